@@ -198,6 +198,7 @@
     X(decided_voters_up, GAUGE, COUNT, "reachable voters that can write their Raft log")                                 \
     X(decided_lag, GAUGE, COUNT, "committed entries that the slowest of these voters lacks")                             \
     X(decided_options_differ, GAUGE, YES, "whether one of them has other decided-keys or decided-databases than this node") \
+    X(decided_rule, TEXT, NONE, "settled; or after a change of decided-keys or decided-databases: waiting, copying or sweeping") \
     X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
     X(decided_store_failures, COUNTER, COUNT, "failed store requests for decided keys; they are retried")                \
     X(decided_keys, GAUGE, COUNT, "decided keys, as the leader has last said")                                           \
@@ -493,6 +494,7 @@ static void take_decided(struct host *h, struct snapshot *s) {
     s->decided_index = (int64_t)raft_status->index;
     s->decided_voters = (int64_t)raft_status->voters;
     s->decided_voters_up = (int64_t)raft_status->voters_up;
+    set_text(s->decided_rule, "%s", rule_progress(host_rule(h)));
     s->decided_store_behind_ms = atomic_load(&host_consensus(h)->backup_behind_ms);
     s->decided_store_failures = atomic_load(&host_consensus(h)->backup_failures);
     s->decided_lag = (int64_t)raft_status->lag;

@@ -16,8 +16,9 @@ struct backup {
     struct backup_config config;
     struct raft_backup raft_backup;
     enum { IDLE, RESTORING, STORING, LISTING, DELETING } job;
-    _Atomic uint64_t begun;   /* see backup_begin */
-    _Atomic uint64_t has_all; /* this node has nothing left to upload up to this index */
+    _Atomic uint64_t begun;             /* see backup_begin */
+    _Atomic uint64_t has_all;           /* this node has nothing left to upload up to this index */
+    _Atomic uint64_t stored_leadership; /* of the last object that was uploaded */
     atomic_bool stops;
 
     pthread_mutex_t lock; /* guards these: */
@@ -268,10 +269,15 @@ static void end_storing(struct backup *b) {
     b->number += 1 + b->parts.count;
     end_parts(b);
     atomic_store(&b->has_all, b->index);
+    atomic_store(&b->stored_leadership, b->leadership);
 }
 
 void backup_begin(struct backup *b, uint64_t leadership) {
     if (atomic_exchange(&b->begun, leadership) != leadership) waker_ring(&b->config.waker);
+}
+
+bool backup_has(struct backup *b, uint64_t leadership, uint64_t index) {
+    return atomic_load(&b->stored_leadership) == leadership && atomic_load(&b->has_all) >= index;
 }
 
 bool backup_flush(struct backup *b, uint64_t index) {

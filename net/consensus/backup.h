@@ -32,6 +32,7 @@ struct restored {
 bool backup_restore(struct backup *b, uint64_t leadership, struct restored *out);
 /* Starts the uploads. Call it once the committed Raft log has the restored keys: an earlier generation would hide those in the store. */
 void backup_begin(struct backup *b, uint64_t leadership);
+bool backup_has(struct backup *b, uint64_t leadership, uint64_t index); /* the store has this leadership's Raft log up to `index` */
 /* For a node that stops: uploads all committed entries at once. Returns true when none is left up to `index`. */
 bool backup_flush(struct backup *b, uint64_t index);
 

@@ -106,7 +106,8 @@ static bool restore(struct decider *d, bool *is_restored) {
 
 /* A new leader knows what is committed only when an entry of its own is. */
 static void try_to_lead(struct decider *d, const struct voter_view *view) {
-    struct leadership_config config = {d->config.host, d->config.voter, &d->replica, *view, .stopped = &d->stopped};
+    struct leadership_config config = {
+        d->config.host, d->config.voter, &d->replica, *view, .stopped = &d->stopped, .backup = d->config.backup, .waker = d->config.waker};
     if (d->elected != view->leadership) {
         struct buf batch = {0};
         pack_number(&batch, (uint64_t)d->replica.time_ms);

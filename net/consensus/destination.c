@@ -3,6 +3,7 @@
 #include "core/minmax.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
+#include "net/consensus/rule_change/participant.h"
 #include "net/options.h"
 #include "net/reply.h"
 
@@ -12,12 +13,21 @@
 static void open_consensus(struct host *h) {
     struct consensus *c = h->router->consensus = mem_zero(1, sizeof *c);
     c->route = route_new(h, DESTINATION_LEADER);
-    c->voter_table = voter_table_new(&(struct voter_table_config){
-        node_wide(h->node), h->node->clock, h->config, config_bool(h->config, OPTION_VOTER), &h->router->rule, route_set_target, c->route});
+    c->rule_participant = rule_participant_new(h);
+    c->voter_table = voter_table_new(&(struct voter_table_config){node_wide(h->node),
+                                                                  h->node->clock,
+                                                                  h->config,
+                                                                  config_bool(h->config, OPTION_VOTER),
+                                                                  &h->router->rule,
+                                                                  route_set_target,
+                                                                  c->route,
+                                                                  &h->router->rule_is_new_until_us,
+                                                                  {rule_participant_note_rule, c->rule_participant}});
 }
 
 static void close_consensus(struct host *h) {
     voter_table_free(host_consensus(h)->voter_table);
+    rule_participant_free(host_consensus(h)->rule_participant);
     route_free(host_consensus(h)->route);
     mem_free(host_consensus(h));
 }
@@ -32,6 +42,7 @@ static void tick(struct host *h) {
     atomic_store(&c->voters_trip_ms, voter_table_trip_ms(c->voter_table));
     atomic_store(&c->voters_sync_ms, voter_table_sync_ms(c->voter_table));
     route_tick(c->route);
+    rule_participant_tick(c->rule_participant);
 }
 
 static void follow_options(struct host *h) { voter_table_follow_options(host_consensus(h)->voter_table); }

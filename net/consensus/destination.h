@@ -13,6 +13,7 @@ struct consensus {
     struct voter_table *voter_table;
     struct route *route;
     atomic_uint voters_trip_ms, voters_sync_ms;
+    struct rule_participant *rule_participant;
     struct voter *_Atomic voter;      /* NULL: this node is not a voter */
     _Atomic int64_t backup_behind_ms; /* lag of the Raft backup in the object store */
     _Atomic uint64_t backup_failures;

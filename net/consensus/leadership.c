@@ -1,10 +1,9 @@
 #include "net/consensus/leadership.h"
 
-#include "core/log.h"
 #include "core/minmax.h"
 #include "net/clients/events.h"
-#include "net/consensus/destination.h"
-#include "net/consensus/rule_change.h"
+#include "net/consensus/backup.h"
+#include "net/consensus/rule_change/coordinator.h"
 
 #define CHORES_MS 50
 #define MARK_MS 250   /* heartbeat interval */
@@ -32,13 +31,11 @@ struct leadership {
     struct buf events, changes; /* for all downstream nodes, until their batch is sealed */
     struct shard_tracker tracker;
     bool tracks;
-    struct rule *rule;
-    struct gather *gather; /* fetches the keys of a new rule; kept until its commit */
-    bool awaits_rule;      /* the first rule is about to come; requests would be refused without it */
+    struct rule_coordinator *coordinator;
     struct held *first, **end;
     uint64_t sealed, released; /* indexes of batches */
     uint64_t rule_at;          /* the batch with a new rule, or UNSEALED; 0: the rule is committed */
-    bool noted_groups;         /* the warning of may_move_keys was logged */
+    uint64_t rule_index;       /* of the last batch of this leadership that has committed a rule */
     int64_t due_since_us;      /* when the oldest unsealed work arrived; 0: none */
     int64_t chores_us, mark_us;
     int64_t offset_ms;             /* the leader's time minus the monotonic clock */
@@ -125,81 +122,18 @@ static void follow_wants(struct downstreams *peers) {
 
 /* --------------------------------------------------------------------- rule */
 
-static bool voters_agree(struct leadership *r) {
-    struct voter_table *voter_table = host_consensus(r->config.front)->voter_table;
-    struct voter_announcement own, other;
-    uint64_t leader;
-    if (!voter_table_leader(voter_table, &leader, &own)) return false;
-    for (const struct raft_member *member = own.membership.at; member < own.membership.at + own.membership.count; member++)
-        if (member->votes && (!voter_table_get(voter_table, member->node, &other) || other.options != voter_table_options(voter_table)))
-            return false;
-    return true;
-}
-
-/* Keys are copied before the rule is committed, and deleted from the merged ones after it. So a crash in between loses none. */
-static void change_rule(struct leadership *r, struct bytes text) {
-    struct replica *replica = replica_of(r);
-    struct node *front = r->config.front->node;
-    struct rule *rule = rule_new(text, text);
-    uint64_t left = rule_change_copy(replica->node, rule, KEYS_MERGED, front, r->rule);
-    rule_change_delete(replica->node, rule, KEYS_MERGED);
-    uint64_t taken = text.len ? rule_change_copy(front, rule, KEYS_DECIDED, replica->node, r->rule) : 0;
-    node_flush(front);
-    log_line(LOG_NOTICE,
-             "voter: the decided databases and keys are now \"%.*s\"; %llu merged keys became decided, and %llu decided ones merged",
-             (int)text.len, text.len ? (const char *)text.data : "", (unsigned long long)taken, (unsigned long long)left);
-    rule_free(r->rule);
-    atomic_store(&r->host.router->rule, r->rule = rule);
-    buf_set(&replica->rule, text);
-    replica->rule_number++;
+static void log_rule(void *leadership, struct bytes text) {
+    struct leadership *r = leadership;
+    buf_set(&replica_of(r)->rule, text);
+    replica_of(r)->rule_number++;
     r->rule_at = UNSEALED;
 }
 
-/* A change moves keys only between the voters and the leader's own group. Other groups' keys would be lost, or land in the wrong one. */
-static bool may_move_keys(struct leadership *r) {
-    const struct node *mesh = r->config.front->node->mesh;
-    if (!mesh || !gossip_has_other_groups(mesh->gossip)) return true;
-    if (!r->noted_groups)
-        log_line(LOG_WARNING,
-                 "voter: the decided databases and keys stay as they are: they cannot be changed in a cluster of several groups");
-    r->noted_groups = true;
-    return false;
-}
-
-static void end_gather(struct leadership *r) {
-    gather_free(r->gather);
-    r->gather = NULL;
-}
-
-static bool adds_keys(const struct leadership *r, struct bytes text) {
-    struct rule *rule = rule_new(text, text);
-    bool adds = !rule_covers(r->rule, rule);
-    rule_free(rule);
-    return adds;
-}
-
-/* Returns true while keys are being fetched. */
-static bool approach_rule(struct leadership *r, struct bytes text) {
-    if (!r->gather && adds_keys(r, text)) r->gather = gather_new(r->config.front->node, text);
-    enum gathered gathered = r->gather ? gather_step(r->gather) : GATHER_DONE;
-    if (gathered == GATHER_DONE) change_rule(r, text);
-    return gathered == GATHER_GOES_ON;
-}
-
-/* The first rule is the first leader's. Later ones need all voters, or the rule would change with each leader of a rolling restart.
- * Returns true if it has more to do. */
-static bool follow_options(struct leadership *r) {
-    const struct replica *replica = replica_of(r);
-    struct buf text = {0};
-    if (r->rule_at || atomic_load(&r->config.front->loading)) return false;
-    rule_text_of(r->host.config, &text);
-    bool differs = !bytes_equal(buf_bytes(&text), buf_bytes(&replica->rule));
-    if (!differs) r->noted_groups = false;
-    bool changes = !replica->rule_number || (differs && voters_agree(r) && may_move_keys(r));
-    if (r->gather && (!changes || gather_is_outdated(r->gather, buf_bytes(&text)))) end_gather(r);
-    bool goes_on = changes && approach_rule(r, buf_bytes(&text));
-    buf_fini(&text);
-    return goes_on;
+static int64_t step_rule(struct leadership *r, int64_t now_us) {
+    struct backup *backup = r->config.backup;
+    struct log_progress log = {.is_committed = !r->rule_at, .has_room = !r->first || !r->first->next};
+    log.is_stored = log.is_committed && (!backup || backup_has(backup, r->config.view.leadership, r->rule_index));
+    return rule_coordinator_step(r->coordinator, log, now_us);
 }
 
 bool leadership_has_new_rule(const struct leadership *r) { return r->rule_at; }
@@ -306,10 +240,8 @@ static void drop_held(struct leadership *r) {
 
 static void release(struct leadership *r, uint64_t commit) {
     if (r->rule_at && r->rule_at <= commit) {
+        r->rule_index = r->rule_at;
         r->rule_at = 0;
-        if (replica_of(r)->rule.len) rule_change_delete(r->config.front->node, r->rule, KEYS_DECIDED);
-        end_gather(r);
-        node_flush(r->config.front->node);
     }
     for (; r->first && r->first->index <= commit; drop_held(r)) {
         send_held(r, r->first);
@@ -334,9 +266,7 @@ static void mark(struct leadership *r, int64_t now_us) {
 static void do_chores(struct leadership *r, int64_t now_us) {
     host_set_limits(&r->host);
     atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
-    bool loads = atomic_load(&r->config.front->loading), gathers = follow_options(r);
-    r->awaits_rule = !replica_of(r)->rule_number && (loads || gathers);
-    r->chores_us = now_us + (gathers || worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
+    r->chores_us = now_us + (worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
 }
 
 int64_t leadership_step(struct leadership *r, const struct voter_view *view, struct mailbox *mail) {
@@ -345,8 +275,9 @@ int64_t leadership_step(struct leadership *r, const struct voter_view *view, str
     int64_t now_us = set_time(r);
     set_room(r);
     if (now_us >= r->chores_us) do_chores(r, now_us);
-    if (!r->awaits_rule) downstreams_take_mail(&r->downstreams, mail);
-    int64_t next_us = downstreams_go_on(&r->downstreams, now_us);
+    int64_t rule_us = step_rule(r, now_us);
+    if (!rule_coordinator_holds_requests(r->coordinator)) downstreams_take_mail(&r->downstreams, mail);
+    int64_t next_us = min_i64(rule_us, downstreams_go_on(&r->downstreams, now_us));
     if (!r->due_since_us && has_news(r)) r->due_since_us = now_us;
     bool seals = r->downstreams.must_undo || (r->due_since_us && (!r->first || now_us >= r->due_since_us + SEAL_US));
     if (seals && !leadership_seal(r)) return 0;
@@ -362,14 +293,14 @@ struct leadership *leadership_begin(const struct leadership_config *config) {
     r->sealed = r->released = config->index;
     r->rule_at = config->is_restored ? UNSEALED : 0;
     r->tracker = (struct shard_tracker){on_changed, r};
-    r->rule = rule_new(buf_bytes(&config->replica->rule), (struct bytes){0});
     r->slewed_us = r->stepped_us = node_now(config->front->node).mono_us;
     r->offset_ms = config->replica->time_ms - r->stepped_us / MS;
     replica_lead(config->replica);
     set_time(r);
     host_init_behind(&r->host, config->replica->node, config->front);
     r->host.router->hold_event = hold_event;
-    atomic_store(&r->host.router->rule, r->rule);
+    r->coordinator = rule_coordinator_new(
+        &(struct rule_coordinator_config){&r->host, config->replica, config->view.lineage, config->waker, log_rule, r});
     worker_init(&r->worker, &r->host);
     r->downstreams =
         (struct downstreams){.worker = &r->worker, .follow_wants = follow_wants, .note_write = log_outcome, .stopped = *config->stopped};
@@ -378,7 +309,6 @@ struct leadership *leadership_begin(const struct leadership_config *config) {
 
 void leadership_end(struct leadership *r) {
     *r->config.stopped = r->downstreams.stopped;
-    end_gather(r);
     downstreams_fini(&r->downstreams);
     worker_fini(&r->worker);
     host_fini(&r->host);
@@ -386,6 +316,6 @@ void leadership_end(struct leadership *r) {
     buf_fini(&r->events);
     buf_fini(&r->changes);
     buf_fini(&r->outcomes);
-    rule_free(r->rule);
+    rule_coordinator_free(r->coordinator);
     mem_free(r);
 }

@@ -19,6 +19,8 @@ struct leadership_config {
     uint64_t index;               /* of the last entry */
     bool is_restored;             /* the replica has keys from the object store that are not committed yet */
     struct forwarded_id *stopped; /* see struct downstreams; it outlives the leadership */
+    struct backup *backup;        /* NULL without an object store */
+    struct waker waker;
 };
 
 struct leadership *leadership_begin(const struct leadership_config *config);

@@ -2,6 +2,7 @@
 
 #include "core/log.h"
 #include "core/thread_posix.h"
+#include "net/consensus/rule_change/participant.h"
 #include "net/consensus/voting.h"
 #include "net/main/archiver_posix.h"
 #include "persist/disk/disk_posix.h"
@@ -130,9 +131,29 @@ static bool open_store(struct app *a, struct voting_config *config) {
     return is_open;
 }
 
+static int64_t step_rule(void *host) {
+    const struct host *h = host;
+    return us_until(h->node, rule_participant_step(host_consensus(h)->rule_participant));
+}
+
+/* Any node may have keys that become decided. The thread sleeps until then. */
+static bool start_rule_thread(struct app *a) {
+    a->rule_thread = mem_zero(1, sizeof *a->rule_thread);
+    bell_init(&a->rule_thread->bell);
+    rule_participant_wake_by(host_consensus(&a->host)->rule_participant, (struct waker){bell_wake, &a->rule_thread->bell});
+    return stepper_start(a->rule_thread, step_rule, &a->host) || BUF_FAIL(&a->error, "cannot start a thread");
+}
+
+static void stop_rule_thread(struct app *a) {
+    steppers_stop(a->rule_thread, 1);
+    rule_participant_wake_by(host_consensus(&a->host)->rule_participant, (struct waker){0});
+    bell_fini(&a->rule_thread->bell);
+    mem_free(a->rule_thread);
+}
+
 /* After a failure nothing is freed, since the process ends. */
 bool consensus_threads_open(struct app *a, bool (*is_interrupted)(void *arg), void *arg) {
-    if (!restore_past(a, is_interrupted, arg)) return false;
+    if (!restore_past(a, is_interrupted, arg) || !start_rule_thread(a)) return false;
     if (!config_bool(a->config, OPTION_VOTER)) return true;
     struct consensus_threads *v = a->consensus = mem_zero(1, sizeof *v);
     char *dir = option_text(a, OPTION_DIR);
@@ -172,6 +193,7 @@ static void flush_backup(struct app *a, struct voting *v) {
 
 void consensus_threads_close(struct app *a) {
     struct consensus_threads *v = a->consensus;
+    if (a->rule_thread) stop_rule_thread(a);
     if (!v) return;
     if (v->voting->backup) flush_backup(a, v->voting);
     steppers_stop(v->parts, v->parts_run);

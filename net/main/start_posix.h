@@ -23,6 +23,7 @@ struct app {
     struct importer *importer;
     struct slots_threads *slots;         /* NULL: this node is in no group */
     struct consensus_threads *consensus; /* NULL: this node is no voter */
+    struct stepper *rule_thread;
     char address[GOSSIP_ADDRESS_MAX];
     char *cluster_name, *region, *group;
     struct buf join, error;

@@ -49,9 +49,10 @@ static inline const struct destination_kind *destination_kind(unsigned number) {
 
 /* host->router. Any thread. */
 struct router {
-    const struct rule *_Atomic rule; /* which keys are decided; NULL: none */
-    struct slot_map *slot_map;       /* which group has a merged key; NULL: the node is in no group */
-    struct consensus *consensus;     /* the destinations' own state, which routing never looks into */
+    const struct rule *_Atomic rule;      /* which keys are decided; NULL: none */
+    _Atomic int64_t rule_is_new_until_us; /* until then, commands wait for keys that change their kind (fence.h) */
+    struct slot_map *slot_map;            /* which group has a merged key; NULL: the node is in no group */
+    struct consensus *consensus;          /* the destinations' own state, which routing never looks into */
     struct group_state *grouped;
     _Atomic int64_t event_classes;                         /* keyspace events that other nodes want */
     void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */

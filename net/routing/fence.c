@@ -10,8 +10,39 @@ static const struct wait_reason MOVES = {.name = "slots that move", .state_bytes
 
 static unsigned located_at(const struct session *s) { return s->routing ? s->routing->located_at : 0; }
 
+/* ----------------------------------------------------------------- the rule */
+
+static const struct wait_reason RULE = {.name = "keys that move to or from the voters"};
+
+static bool rule_is_new(const struct call *call) {
+    return call->mono_us < atomic_load_explicit(&call->session->host->router->rule_is_new_until_us, memory_order_relaxed);
+}
+
+bool fence_awaits_rule(struct call *call, const struct location *where) {
+    struct session *s = call->session;
+    if (s->wait.begun && where->used == KEYS_DECIDED) wait_restart(s, NULL); /* a blocked client waits on at the leader */
+    if (!where->is_changing || !rule_is_new(call) || (s->background && !s->imports)) return false;
+    call_park(call, &RULE, call->mono_us + LOOK_US);
+    return true;
+}
+
+/* The call was located or admitted by an earlier rule, or has been blocked since then. */
+static enum verdict check_rule(struct call *waiter) {
+    const struct session *s = waiter->session;
+    struct location where;
+    if (!host_rule(s->host) || (s->wait.begun && !waiter->in_script && !(waiter->command->flags & COMMAND_WAITS))) return GATE_RUN;
+    (call_is_exec(waiter) ? locate_request : locate_call)(waiter, &where);
+    if (waiter->command->fan_out || !(where.is_changing || where.used & (s->host->front ? KEYS_MERGED : KEYS_DECIDED))) return GATE_RUN;
+    if (s->host->front || waiter->in_script) return gate_refuse(waiter, "TRYAGAIN the key is moving to or from the voters");
+    if (!s->background || s->imports) call_park(waiter, &RULE, waiter->mono_us);
+    return GATE_WAIT;
+}
+
+/* ------------------------------------------------------------- the slot map */
+
 bool routing_needs_fence(const struct call *call) {
     const struct slot_map *map = host_slot_map(call->session->host);
+    if (rule_is_new(call)) return true;
     return map && (call->in_script || located_at(call->session) != atomic_load(&map->changes) || slot_map_may_be_stale(map, call->mono_us));
 }
 
@@ -53,6 +84,8 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
     bool writes = false, loads = session->imports && atomic_load(&session->host->loading);
     if ((waiter->in_transaction && !waiter->in_script) || wait_must_end(&session->wait) || loads)
         return GATE_RUN; /* EXEC has passed the fence; a migration waits for sliced commands */
+    enum verdict by_rule = rule_is_new(waiter) ? check_rule(waiter) : GATE_RUN;
+    if (by_rule != GATE_RUN || !s.slot_map) return by_rule;
     bool doubts = !waiter->in_script && slot_map_may_be_stale(host_slot_map(session->host), waiter->mono_us);
     if (slot_map_owns_all(host_slot_map(session->host)) && !doubts) return GATE_RUN;
     for (const struct call *call = calls; call < calls + count; call++) {

@@ -50,6 +50,7 @@ static bool joins_by_keys(const struct call *call) {
     if (call_is_exec(call) ? !is_plain_transaction(s->transaction, &flags) : !command_specs(call->command)->any) return false;
     if (!(f->kinds & KEYS_MERGED)) f->map_changes = map_changes(s);
     locate_request(call, &where);
+    if (where.is_changing) return false;
     const struct key_groups *keys = &where.key_groups;
     enum key_kinds kind = where.used & KEYS_DECIDED ? KEYS_DECIDED : KEYS_MERGED;
     unsigned destination = kind == KEYS_DECIDED ? DESTINATION_LEADER : keys->has_keys ? keys->group : GROUP_OWN;

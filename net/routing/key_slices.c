@@ -40,13 +40,15 @@ static uint64_t size_of(const struct shard *shard, const struct key *key) {
 /* 4 MB by default. A string in slices is written by patches, and a node that loads cannot evict those. */
 static uint64_t whole_string_most(const struct shard *shard) { return max_u64(SLICE_BYTES, UINT64_C(2048) * shard_large(shard)); }
 
-bool key_slices_are_needed(const struct rdb_key *k) {
+static bool is_large(const struct rdb_key *k) {
     struct rdb_form form;
-    if (shard_level(k->shard) < LEVEL_FAR_LINKS || !rdb_form_of(k, &form)) return false;
+    if (!rdb_form_of(k, &form)) return false;
     uint64_t size = size_of(k->shard, k->key);
     if (key_type(k->shard, k->key) == KEY_STRING) return size > whole_string_most(k->shard);
     return size > shard_slice(k->shard) || key_mem_bytes(k->key, 0) > SLICE_BYTES;
 }
+
+bool key_slices_are_needed(const struct rdb_key *key) { return shard_level(key->shard) >= LEVEL_FAR_LINKS && is_large(key); }
 
 struct reading {
     struct key_cursor *cursor;
@@ -204,7 +206,8 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
         [KEY_LIST] = read_order,    [KEY_STREAM] = read_stream, [KEY_GROUP] = read_group};
     struct key_transfer t;
     unsigned uses = shard_level(key->shard) >= LEVEL_FAR_LINKS ? cursor->uses : 0;
-    if (has_changed(cursor, key)) *cursor = key_slices_are_needed(key) ? cursor_of(key) : (struct key_cursor){0};
+    if (has_changed(cursor, key))
+        *cursor = (cursor->is_level_3 ? is_large : key_slices_are_needed)(key) ? cursor_of(key) : (struct key_cursor){0};
     if (!cursor->type) return pack_whole(key, uses, out);
     struct reading r = {cursor, key, .head = cursor->next};
     cursor->next.is_first = false;

@@ -127,3 +127,12 @@ static void pack_revocation(void *arg, const struct revoked_key *key) {
 void key_walk_pack_revocations(const struct key_walk *w, int64_t ending_after_ms, bool with_owners, struct buf *out) {
     shard_scan_revocations(shard_of(w), 0, SIZE_MAX, pack_revocation, &(struct revocations){w, ending_after_ms, with_owners, out});
 }
+
+void key_walk_end_revocations(const struct key_walk *w, int64_t now_ms) {
+    struct buf records = {0};
+    struct key_transfer t;
+    key_walk_pack_revocations(w, 0, false, &records);
+    for (struct unpacker u = {buf_bytes(&records), false}; key_transfer_unpack(&u, &t);)
+        shard_unrevoke(shard_of(w), shard_ref(shard_of(w), t.name), now_ms);
+    buf_fini(&records);
+}

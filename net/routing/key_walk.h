@@ -50,5 +50,7 @@ enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walke
 /* These append records. The first returns false if this release does not know the key's type. */
 bool key_walk_pack(const struct key_walk *w, const struct key *key, int64_t now_ms, struct buf *out);
 void key_walk_pack_revocations(const struct key_walk *w, int64_t ending_after_ms, bool with_owners, struct buf *out);
+/* A key's new home may end its revocation. A copy that stayed here would count again when the key comes back. Needs format level 3. */
+void key_walk_end_revocations(const struct key_walk *w, int64_t now_ms);
 
 #endif

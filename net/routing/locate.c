@@ -50,6 +50,7 @@ static void begin(const struct session *session, struct location *s) {
     s->rule = host_rule(session->host);
     s->selected = atomic_load_explicit(&session->database, memory_order_relaxed);
     s->used = KEYS_NONE;
+    s->is_changing = false;
     s->local_only = s->fans_out = NULL;
     s->key_groups = (struct key_groups){.slot_map = slot_map_owns_all(map) ? NULL : map};
 }
@@ -66,6 +67,7 @@ static void use_keys(struct location *s, const struct call *call) {
     size_t only = command_specs(call->command)->only;
     if (only && only < call->argc && !call->command->describe) {
         use(s, rule_kind(s->rule, s->selected, call->argv[only]), (struct example){.key = call->argv[only]});
+        s->is_changing |= rule_changes_key(s->rule, s->selected, call->argv[only]);
         return;
     }
     description_make(call, &d);
@@ -74,6 +76,7 @@ static void use_keys(struct location *s, const struct call *call) {
         unsigned database = u->flags & USE_ELSEWHERE ? u->database : s->selected;
         if (u->flags & USE_OVERRIDDEN || (!key.len && call->command->flags & COMMAND_SCRIPT)) continue;
         use(s, (u->flags & USE_PATTERN ? rule_kinds : rule_kind)(s->rule, database, key), (struct example){.key = key});
+        s->is_changing |= rule_changes_key(s->rule, database, key);
     }
     description_fini(&d);
 }
@@ -84,6 +87,7 @@ static void add_to_rule(struct location *s, const struct call *call) {
         use(s, fan_out_kinds(s->rule, s->selected, call), (struct example){.command = c->name});
     else if (command_specs(c)->any)
         use_keys(s, call);
+    s->is_changing |= c->fan_out && c->flags & COMMAND_WRITE && s->used & KEYS_DECIDED && rule_phase(s->rule) == RULE_COPYING;
     if (c->flags & COMMAND_SCRIPT && rule_kinds(s->rule, s->selected, bytes_str("*")) == KEYS_DECIDED)
         use(s, KEYS_DECIDED, (struct example){.command = c->name});
 }
@@ -184,11 +188,18 @@ void locate_refuse_other(struct call *call, const struct location *s, enum key_k
     put_example(&text, &s->of[other], other == KEYS_MERGED ? "merged" : "decided");
     if (!call->in_script)
         buf_put_str(&text, " by the rule of the voters, and decided by the options of this node; give all voters the same decided-keys and "
-                           "decided-databases, and wait until the leader has moved the keys");
+                           "decided-databases, and wait until the leader has moved the keys; its log file names any obstacle");
     else if (other == KEYS_MERGED)
         buf_put_str(&text, ", and this script runs on decided keys; a script cannot use both kinds");
     else
         buf_put_str(&text, ", and this script runs on merged keys; pass a decided key in KEYS, and use no other kind");
+    end_error(call, &text);
+}
+
+void locate_refuse_changing(struct call *call) {
+    struct buf text = begin_error(call, "TRYAGAIN");
+    buf_put_str(&text,
+                "keys are moving to or from the voters, after a change of decided-keys or decided-databases; see the leader's log file");
     end_error(call, &text);
 }
 

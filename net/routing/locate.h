@@ -25,6 +25,7 @@ static inline bool key_groups_is_here(const struct key_groups *s) { return !s->h
 struct location {
     const struct rule *rule; /* may be NULL */
     unsigned selected, used;
+    bool is_changing; /* a key is about to become decided or merged */
     struct example {
         const char *command; /* a command that uses all keys; NULL: see `key` */
         struct bytes key;
@@ -41,6 +42,7 @@ void locate_request(const struct call *call, struct location *out);
 /* Each appends an error. For EXEC, it also discards the transaction. */
 void locate_refuse_mixed(struct call *call, const struct location *s);
 void locate_refuse_other(struct call *call, const struct location *s, enum key_kinds other); /* for routing_admit */
+void locate_refuse_changing(struct call *call);
 void locate_refuse_cross_group(struct call *call, const struct location *s);
 void locate_refuse_local_only(struct call *call, const struct location *s);
 

@@ -41,7 +41,18 @@ bool routing_may_forward(const struct host *h, unsigned database, struct bytes k
 
 void routing_report_cross_slot(const struct host *h, struct buf *out) { cross_slot_report(h, out); }
 bool routing_has_all_keys(const struct host *h) { return slot_map_owns_all(host_slot_map(h)) && !host_rule(h); }
-bool routing_shows(const struct host *h, struct bytes stored_name) { return slot_map_shows(host_slot_map(h), stored_name); }
+
+static bool rule_shows(const struct host *h, const struct rule *rule, struct bytes stored_name) {
+    struct database_order order = databases_order(&h->node->databases);
+    unsigned database = database_selected(&order, database_of(stored_name));
+    return rule_stored_kind(rule, database, database_shown(stored_name)) == (h->front ? KEYS_DECIDED : KEYS_MERGED);
+}
+
+bool routing_shows(const struct host *h, struct bytes stored_name) {
+    const struct rule *rule = host_rule(h);
+    if (rule && database_of(stored_name) < DATABASES_MAX && !rule_shows(h, rule, stored_name)) return false;
+    return slot_map_shows(host_slot_map(h), stored_name);
+}
 
 /* ------------------------------------------------------------------ threads */
 

@@ -17,8 +17,9 @@ enum verdict routing_admit(struct call *call) {
     enum key_kinds other = call->session->host->front ? KEYS_MERGED : KEYS_DECIDED;
     if (call->in_script) cross_slot_note_in_script(call);
     if (call->in_script && !host_rule(call->session->host)) return GATE_RUN;
-    if (call->command->fan_out && !call->in_script) return GATE_RUN; /* the client's node runs the other part */
     locate_call(call, &s);
+    if (s.is_changing) return locate_refuse_changing(call), GATE_REFUSE;
+    if (call->command->fan_out && !call->in_script) return GATE_RUN; /* the client's node runs the other part */
     if (!(s.used & other)) return GATE_RUN;
     locate_refuse_other(call, &s, other);
     return GATE_REFUSE;
@@ -115,6 +116,7 @@ static void run_fresh(struct call *call) {
         gate_run(call);
         return;
     }
+    if (fence_awaits_rule(call, &where)) return;
     if (call->command->fan_out)
         fan_out_begin(call, where.rule ? where.used : KEYS_MERGED);
     else if (where.used == KEYS_BOTH)

@@ -20,7 +20,7 @@ const char *routing_why_unready(const struct host *h);                 /* NULL: 
 void routing_report_cross_slot(const struct host *h, struct buf *out); /* see cross_slot.h */
 bool routing_has_all_keys(const struct host *h);
 bool routing_may_forward(const struct host *h, unsigned database, struct bytes key);
-bool routing_shows(const struct host *h, struct bytes stored_name); /* false for a copy that a slot migration has made or left */
+bool routing_shows(const struct host *h, struct bytes stored_name); /* false for a copy that a key transfer has made or left */
 /* Sends changed scripts, users or purges (net/node/stamps.h) to the destinations that keep their own, and frees `news`. `h` may be NULL. */
 void routing_broadcast(struct host *h, struct buf *news);
 

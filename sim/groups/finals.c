@@ -282,6 +282,11 @@ void finals_check(struct trial *t) {
     trial_run(t, INT64_C(1000) * COPY_MS);
     FAMILIES_EACH(f, t)
     for (unsigned i = 0; i < f->count; i++) t->counts.kept += f->items[i].add.state == WRITE_DONE && !t->has_two_maps;
+    if (t->decides_families) {
+        rules_await(t);
+        read_all(t, "deciding a database");
+        rules_take_back(t);
+    }
     read_all(t, "the faults");
     t->has_two_maps = false;
     if (t->swarm->ssds && !t->has_failed) check_ssds(t);

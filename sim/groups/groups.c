@@ -162,6 +162,7 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     world_faults_begin(t->world);
     for (int64_t i = 0; i < swarm->ops && !t->has_failed; i++) {
         operators_act(t);
+        rules_act(t, i);
         trial_run(t, trial_draw(t, swarm->pause_us));
     }
     t->is_calm = true;

@@ -4,6 +4,7 @@
 
 #include "net/clients/accounts.h"
 #include "net/routing/route.h"
+#include "net/consensus/rule_change/participant.h"
 #include "net/consensus/voting.h"
 #include "net/slots/serving.h"
 #include "net/slots/migration/migrator.h"
@@ -17,7 +18,7 @@
 #define PROBES 64U
 #define WORDS_MAX 40U
 
-enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_VOTING };
+enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_RULE_CHANGE, PART_VOTING };
 _Static_assert(PART_VOTING + VOTING_PARTS <= WORLD_PARTS, "each thread is a part");
 
 void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
@@ -109,6 +110,7 @@ static void open_server(struct trial *t, uint32_t index) {
     s->worker.outboxes.arg = wakers->arg;
     s->migrator = migrator_new(&s->host, wakers[PART_MIGRATOR]);
     s->serving = serving_new(&s->host, wakers[PART_SERVING]);
+    rule_participant_wake_by(host_consensus(&s->host)->rule_participant, wakers[PART_RULE_CHANGE]);
     waker_ring(&wakers[PART_MIGRATOR]);
     waker_ring(&wakers[PART_SERVING]);
     if (is_voter(t, index)) open_voter(t, index);
@@ -177,6 +179,7 @@ static void on_message(void *session, struct bytes message) {
 static int64_t serve_clients(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     if (!s->config) open_server(t, index);
+    rules_follow(t, s);
     if (!server_up(t, index)) join(t, index);
     if (!server_up(t, index)) return trial_now(t) + JOIN_LOOK_US;
     if (trial_now(t) >= s->tick_us) {
@@ -308,6 +311,7 @@ int64_t server_step(void *trial, uint32_t index, unsigned part) {
     t->running = index;
     if (part == PART_CLIENTS) return serve_clients(t, index);
     if (part == PART_MIGRATOR) return move(t, index);
+    if (part == PART_RULE_CHANGE) return rule_participant_step(host_consensus(&t->servers[index].host)->rule_participant);
     if (part >= PART_VOTING) return step_voting(t, index, part);
     return part == PART_SERVING ? serving_step(t->servers[index].serving)
                                 : global_state_step(host_global_state(&t->servers[index].host), true);

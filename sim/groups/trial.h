@@ -11,6 +11,7 @@
  *   large_keys.c moves large keys in slices
  *   backups.c    takes and restores a backup, and ends revocations
  *   plans.c      previews, refuses and cancels plans
+ *   rules.c      changes which keys are decided
  *   groups.c     the course of a run */
 #ifndef ANNEAL_SIM_GROUPS_TRIAL_H
 #define ANNEAL_SIM_GROUPS_TRIAL_H
@@ -79,6 +80,7 @@ struct server {
     struct serving *serving;
     struct visit_of_client visits[SERVING];
     struct connection own; /* of the operator, and of the last checks */
+    bool decides_families; /* by its options */
     struct buf pushed;     /* the messages to that connection */
     struct voting *voting; /* NULL: the node is no voter */
     uint64_t lost_keys;
@@ -96,6 +98,7 @@ struct trial {
     struct rng rng;
     const char *watch; /* a key, or NULL */
     bool is_verbose, has_failed, is_calm;
+    bool decides_families;
     uint32_t nodes, running;
     struct server servers[WORLD_NODES_MAX];
     struct family families[FAMILIES_MAX];
@@ -178,6 +181,12 @@ struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) 
 /* plans.c */
 void plans_cancel(struct trial *t, uint32_t index);   /* the running plan, if there is one */
 void plans_overfill(struct trial *t, uint32_t index); /* drains a group into full ones, and cancels that */
+
+/* rules.c */
+void rules_act(struct trial *t, int64_t op);
+void rules_follow(struct trial *t, struct server *s); /* gives the running node the operator's options */
+void rules_await(struct trial *t);
+void rules_take_back(struct trial *t);
 
 /* backups.c */
 void backups_take(struct trial *t, struct buf *file);

@@ -120,7 +120,7 @@ struct world_ports {
     bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
-#define WORLD_PARTS 8
+#define WORLD_PARTS 9
 
 /* The nodes start at the addresses n0:1, n1:1 and so on. `swarm` is not copied and must outlive the world. Faults begin later, with
  * world_faults_begin. */

@@ -88,22 +88,38 @@ static void a_pattern_needs_only_the_sides_that_its_keys_may_be_on(void **state)
     assert_sides(0, "*", KEYS_MERGED);
 }
 
-static bool covers(const char *text) {
-    struct rule *other = rule_new(bytes_str(text), bytes_str(text));
-    bool is_covered = rule_covers(rule, other);
-    rule_free(other);
-    return is_covered;
+static void given_change(const char *current, const char *next) {
+    struct buf text = {0};
+    rule_state_write(&(struct rule_state){RULE_COPYING, false, bytes_str(current), bytes_str(next)}, &text);
+    rule_free(rule);
+    rule = rule_new(buf_bytes(&text), bytes_str(""));
+    buf_fini(&text);
+}
+
+static bool covers(const char *current, const char *next) {
+    given_change(current, next);
+    return !rule_may_change_to(rule, KEYS_DECIDED);
+}
+
+static void keys_that_are_copied_stay_valid_at_their_source(void **state) {
+    (void)state;
+    given_change("|leaves stays", "|stays comes");
+    assert_side(0, "leaves", KEYS_DECIDED);
+    assert_side(0, "comes", KEYS_DECIDED);
+    assert_int_equal(rule_stored_kind(rule, 0, bytes_str("leaves")), KEYS_DECIDED);
+    assert_int_equal(rule_stored_kind(rule, 0, bytes_str("comes")), KEYS_MERGED);
+    assert_true(rule_changes_key(rule, 0, bytes_str("leaves")) && rule_changes_key(rule, 0, bytes_str("comes")));
+    assert_false(rule_changes_key(rule, 0, bytes_str("stays")) || rule_changes_key(rule, 0, bytes_str("page")));
 }
 
 static void a_rule_covers_those_that_add_no_key(void **state) {
     static const char *const narrower[] = {"", "3|", "3 2|match *_L q:", "|q:a except *b", "|lock: except *x except *y"};
     static const char *const wider[] = {"1|", "|q", "|q: r:", "|lock:", "|lock: except *y", "|*x", "|*_L", "|match *_LL"};
     (void)state;
-    given("2 3|q: lock: except *x match *_L", "");
-    for (size_t i = 0; i < sizeof narrower / sizeof *narrower; i++) assert_true(covers(narrower[i]));
-    for (size_t i = 0; i < sizeof wider / sizeof *wider; i++) assert_false(covers(wider[i]));
-    given("", "");
-    assert_false(covers("|q:"));
+    const char *current = "2 3|q: lock: except *x match *_L";
+    for (size_t i = 0; i < sizeof narrower / sizeof *narrower; i++) assert_true(covers(current, narrower[i]));
+    for (size_t i = 0; i < sizeof wider / sizeof *wider; i++) assert_false(covers(current, wider[i]));
+    assert_false(covers("", "|q:"));
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -111,6 +127,7 @@ static void a_rule_covers_those_that_add_no_key(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(names_count_in_all_databases_and_databases_for_all_names),
+        CASE(keys_that_are_copied_stay_valid_at_their_source),
         CASE(a_rule_covers_those_that_add_no_key),
         CASE(only_the_first_bar_divides_the_text),
         CASE(a_key_is_decided_if_either_text_says_so),

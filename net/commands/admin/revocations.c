@@ -49,14 +49,6 @@ static bool is_wanted(const struct search *s, const struct revoked_key *r) {
     return user_may(login_user(call->session), call->command->name, &key, s->ends ? MAY_WRITE : MAY_READ);
 }
 
-/* False for a copy that a migration is making or has left here. */
-static bool is_shown(const struct call *call, struct bytes stored) {
-    const struct host *h = call->session->host;
-    const struct rule *rule = host_rule(h);
-    if (rule && rule_kind(rule, call->session->database, database_shown(stored)) != (h->front ? KEYS_DECIDED : KEYS_MERGED)) return false;
-    return routing_shows(h, stored);
-}
-
 static uint64_t end_of_cursors(const struct call *call) { return (uint64_t)call->node->shard_count * TABLE_TAGS; }
 
 static void scan(struct search *s, uint32_t index, revoked_visit *visit) {
@@ -80,7 +72,7 @@ static void put_user(struct search *s, const struct revoked_key *r) {
 static void list_one(void *search, const struct revoked_key *r) {
     struct search *s = search;
     s->seen++;
-    if (!is_wanted(s, r) || !is_shown(s->call, r->name)) return;
+    if (!is_wanted(s, r) || !routing_shows(s->call->session->host, r->name)) return;
     resp_array(&s->found, 3);
     resp_bulk(&s->found, database_shown(r->name));
     resp_integer(&s->found, (r->until_ms - s->call->now_ms + 999) / 1000);
@@ -130,7 +122,7 @@ static bool end_in_shard(struct call *call, uint32_t index, void *search) {
     scan(s, index, note_one);
     for (struct unpacker names = {buf_bytes(&s->found), false}; unpack_more(&names);) {
         struct bytes name = unpack_text(&names);
-        s->count += shard_unrevoke(shard, shard_ref(shard, name), call->now_ms) && is_shown(call, name);
+        s->count += shard_unrevoke(shard, shard_ref(shard, name), call->now_ms) && routing_shows(call->session->host, name);
     }
     buf_fini(&s->found);
     return s->cursor / TABLE_TAGS > index && s->seen < (size_t)s->want;

@@ -161,7 +161,9 @@ static void take_decided(const struct call *call, struct sync *sync, struct buf 
     if (!(call->session->sync_wishes & WISH_NO_KEYS)) sync_decided_take(call, &sync->decided, &sync->export, out);
 }
 
-static bool is_decided(const void *rule, unsigned database, struct bytes name) { return rule_kind(rule, database, name) == KEYS_DECIDED; }
+static bool is_decided(const void *rule, unsigned database, struct bytes name) {
+    return rule_stored_kind(rule, database, name) == KEYS_DECIDED;
+}
 
 static void begin_file(const struct call *call, struct sync *sync) {
     struct rng rng = call_rng(call);

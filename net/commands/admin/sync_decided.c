@@ -44,9 +44,16 @@ static void keep_export(struct session *s, struct spool *keys) {
     s->routing->export = spool_keep(keys);
 }
 
+/* A change of the rule has made or left such a copy. */
+static bool is_merged(const void *rule, unsigned database, struct bytes name) {
+    return rule_stored_kind(rule, database, name) == KEYS_MERGED;
+}
+
 void sync_decided_export(struct call *call) {
     struct node *node = call->node;
     struct rdb_export export = {.replicas = node->replicas, .order = databases_order(&node->databases), .now_ms = call->now_ms};
+    export.arg = host_rule(call->session->host);
+    export.skips = export.arg ? is_merged : NULL;
     struct spool *keys = export_all(call, &export);
     size_t reply_at = call->out->len;
     bool has_pages = spool_chunks(keys) > 1 && gossip_level(call->session->host->front->node->gossip) >= LEVEL_FAR_LINKS;

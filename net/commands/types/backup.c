@@ -82,7 +82,8 @@ struct paging {
     struct backup_question asked;
     struct backup_page page;
     struct rdb_export walk;
-    const struct rule *hiding; /* merged keys that it names are hidden by decided ones */
+    const struct rule *rule; /* may be NULL */
+    enum key_kinds kind;     /* keys of the other kind are copies that a change of the rule has made or left */
     struct slot_set slots;
     bool has_slots, catches_up;
     struct catch_up catch_up;
@@ -102,7 +103,7 @@ static bool name_entry(const struct paging *p, struct bytes stored, struct backu
     if (database_of(stored) >= DATABASES_MAX) return false;
     e->name = database_shown(stored);
     e->database = database_selected(&p->walk.order, database_of(stored));
-    return slot_set_has(&p->slots, slot_of(e->name)) && !(p->hiding && rule_kind(p->hiding, e->database, e->name) == KEYS_DECIDED);
+    return slot_set_has(&p->slots, slot_of(e->name)) && (!p->rule || rule_stored_kind(p->rule, e->database, e->name) == p->kind);
 }
 
 static bool put_key(void *paging, const struct rdb_key *k) {
@@ -363,7 +364,7 @@ static void begin_page(struct call *call, struct backup_question asked) {
     struct paging *p = call_park(call, &PAGING, call->mono_us);
     uint64_t times = page_times(call->node);
     asked.window = asked.window > times * WINDOW_NEAR ? times * WINDOW_NEAR : asked.window + !asked.window;
-    *p = (struct paging){asked, .hiding = h->front ? NULL : host_rule(h), .moved_us = call->mono_us};
+    *p = (struct paging){asked, .rule = host_rule(h), .kind = h->front ? KEYS_DECIDED : KEYS_MERGED, .moved_us = call->mono_us};
     p->walk = (struct rdb_export){.replicas = call->node->replicas,
                                   .order = databases_order(&call->node->databases),
                                   .takes = put_key,

@@ -5,6 +5,9 @@
 
 #include "lattice/values/hash.h"
 
+#define COPY_WAIT_MS 15000   /* commands wait so long for keys that are being copied */
+#define OPTIONS_WAIT_MS 3000 /* and so long for the operator to give all nodes the same options */
+
 struct voter_table {
     struct voter_table_config config;
     pthread_mutex_t lock;
@@ -32,9 +35,12 @@ static void make_rule(struct voter_table *t) {
     struct rule *rule = NULL;
     if (t->own_rule.len || t->logged_rule.len) {
         t->rules = mem_realloc(t->rules, (t->rule_count + 1) * sizeof(struct rule *));
-        rule = t->rules[t->rule_count++] = rule_new(buf_bytes(&t->own_rule), buf_bytes(&t->logged_rule));
+        rule = t->rules[t->rule_count++] = rule_new(buf_bytes(t->rule_index ? &t->logged_rule : &t->own_rule), buf_bytes(&t->own_rule));
+        int64_t wait_ms = rule_phase(rule) == RULE_COPYING ? COPY_WAIT_MS : OPTIONS_WAIT_MS;
+        if (t->config.rule_is_new_until_us) atomic_store(t->config.rule_is_new_until_us, now_us(t) + wait_ms * MS);
     }
     atomic_store(t->config.rule, rule);
+    waker_ring(&t->config.rule_waker);
 }
 
 static void set_text(struct voter_table *t, struct buf *text, struct bytes fresh) {
@@ -64,7 +70,15 @@ static void note_rule(struct voter_table *t, const struct voter_announcement *fr
     if (!from->rule_index || !lineage_is_same(from->lineage, t->lineage) || !is_newer) return;
     t->rule_lineage = from->lineage;
     t->rule_index = from->rule_index;
-    set_text(t, &t->logged_rule, rule);
+    buf_set(&t->logged_rule, rule);
+    make_rule(t);
+}
+
+uint64_t voter_table_rule_number(struct voter_table *t, struct lineage lineage) {
+    pthread_mutex_lock(&t->lock);
+    uint64_t number = lineage_is_same(lineage, t->rule_lineage) ? t->rule_index : 0;
+    pthread_mutex_unlock(&t->lock);
+    return number;
 }
 
 /* ------------------------------------------------------------ announcements */

@@ -6,6 +6,7 @@
 #define ANNEAL_NET_CONSENSUS_RAFT_VOTER_TABLE_H
 
 #include "gossip/lines.h"
+#include "net/node/mailbox.h"
 #include "net/routing/rule.h"
 #include "persist/decided/raft_log.h"
 
@@ -48,12 +49,15 @@ struct voter_table_config {
     const struct rule *_Atomic *rule;      /* is set to the rule for this node's clients, or NULL. Valid until voter_table_free */
     void (*led)(void *arg, uint64_t node); /* called for a new leader or leadership, with the lock of gossip held */
     void *arg;
+    _Atomic int64_t *rule_is_new_until_us; /* is set with `rule`; may be NULL */
+    struct waker rule_waker;               /* rings after that */
 };
 
 struct voter_table *voter_table_new(const struct voter_table_config *config);
 void voter_table_free(struct voter_table *t);
 void voter_table_follow_options(struct voter_table *t); /* call it when decided-keys or decided-databases may have changed */
 uint64_t voter_table_options(struct voter_table *t);    /* see voter_announcement.options */
+uint64_t voter_table_rule_number(struct voter_table *t, struct lineage lineage); /* of the rule in force; 0 in another lineage */
 void voter_table_announce(struct voter_table *t, const struct voter_announcement *own, struct bytes rule);
 
 /* These return false if there is no such announcement from the last VOTER_ANNOUNCEMENT_FRESH_MS. voter_table_leader then

@@ -12,11 +12,6 @@ void coordinator_set_obstacle(struct coordinator *c, const char *format, ...) {
     va_end(arguments);
 }
 
-bool has_larger_peer(const struct node *node) {
-    enum company company = gossip_company(node->gossip);
-    return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF);
-}
-
 /* A smaller node deletes large values that its larger peers do not confirm in time. A node that has evicted would have to fetch values, and
  * one in another region would get them late. */
 const struct roster_node *best_node_of(const struct migrator *m, const struct group_id *group, bool wants_near) {

@@ -109,17 +109,6 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     return end_slice(s, step);
 }
 
-/* The slot's group may end a revocation. A copy that stayed here would count again when the slot comes back. */
-static void end_revocations(const struct slot_keys *s, int64_t now_ms) {
-    struct buf records = {0};
-    struct key_transfer t;
-    if (shard_level(shard_of(s)) < LEVEL_FAR_LINKS) return;
-    key_walk_pack_revocations(&s->walk, 0, false, &records);
-    for (struct unpacker u = {buf_bytes(&records), false}; key_transfer_unpack(&u, &t);)
-        shard_unrevoke(shard_of(s), shard_ref(shard_of(s), t.name), now_ms);
-    buf_fini(&records);
-}
-
 /* A large collection is buried, or thinned a slice at a time. */
 static size_t work_of_delete(const struct shard *shard, const struct walked_key *k) {
     enum key_type type = k->is_wanted ? key_type(shard, k->key) : KEY_STRING;
@@ -145,7 +134,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
         if (!k.is_wanted) release_fetched(s, &k);
         if (key_walk_delete_slice(w, &k, now.wall_ms) == KEY_SLICE_PART) break;
     }
-    if (step == KEY_WALK_END) end_revocations(s, now.wall_ms);
+    if (step == KEY_WALK_END && shard_level(shard_of(s)) >= LEVEL_FAR_LINKS) key_walk_end_revocations(w, now.wall_ms);
     return end_slice(s, step);
 }
 

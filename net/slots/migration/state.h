@@ -4,6 +4,7 @@
 
 #include "lattice/cache/dots.h"
 #include "net/clients/host.h"
+#include "net/routing/key_hold.h"
 #include "net/slots/migration/migrator.h"
 #include "net/slots/migration/slot_keys.h"
 
@@ -182,7 +183,6 @@ void coordinator_fini(struct migrator *m);
 
 /* requests.c: the coordinator's lines. */
 const struct roster_node *best_node_of(const struct migrator *m, const struct group_id *group, bool wants_near); /* NULL: none serves */
-bool has_larger_peer(const struct node *node);
 bool coordinator_is_self(const struct migrator *m);
 bool participants_connect(struct migrator *m); /* false: coordinator.obstacle says why */
 enum audience { TO_SOURCE = 1, TO_TARGET = 2, TO_ALL = 3 };

@@ -1,0 +1,388 @@
+#include "net/consensus/rule_change/coordinator.h"
+
+#include "core/log.h"
+#include "core/minmax.h"
+#include "gossip/trips.h"
+#include "net/clients/waiters.h"
+#include "net/consensus/rule_change/keys.h"
+#include "net/consensus/rule_change/members.h"
+
+#define LOOK_MS 50
+#define JOIN_MS 2000   /* without an answer, a member is left out */
+#define STALL_MS 10000 /* and later the attempt fails */
+#define RETRY_MS 100
+#define RETRY_MS_CHEAP 1000 /* the longest pause after an attempt that has held up no command */
+#define RETRY_MS_MOST 60000
+#define FIRST_RULE_MS 2000
+#define FENCE_MS 1000
+#define REPORT_MS 5000
+#define BATCHES_AT_ONCE 4U
+
+enum stage { IDLE, JOINING, FENCING, CLEARING, PULLING, PUSHING, HOLDING };
+
+struct rule_coordinator {
+    struct rule_coordinator_config config;
+    struct host *front;
+    struct rule *served; /* the rule of the leader's commands */
+    enum rule_phase phase;
+    bool is_first, is_cleared; /* is_cleared: the replica has no copies left */
+    struct buf current, next;
+    struct log_progress log;
+    int64_t now_us, began_us, resume_us, pause_us, report_us;
+    /* Why the last attempt for `next` has failed. */
+    bool needs_all;
+    uint64_t short_bytes; /* the maxmemory that was too small */
+    struct buf logged_obstacle;
+    /* The present attempt, to copy or to sweep. */
+    enum stage stage;
+    bool has_level, has_pulled, has_pushed;
+    uint64_t pushed_keys;
+    struct rule_members members;
+    struct rule_member *delegate; /* whose turn it is */
+    struct rule_keys keys;
+};
+
+static struct node *decided_node(const struct rule_coordinator *c) { return c->config.host->node; }
+static uint64_t maxmemory(const struct rule_coordinator *c) { return atomic_load(&c->front->node->room.most); }
+static bool has_level(const struct rule_coordinator *c) { return gossip_level(node_wide(c->front->node)) >= LEVEL_FAR_LINKS; }
+static bool sweeps(const struct rule_coordinator *c) { return c->phase == RULE_SWEEPING; }
+
+static void enter(struct rule_coordinator *c, enum stage stage) {
+    c->stage = stage;
+    c->members.heard_us = c->now_us;
+    rule_keys_fini(&c->keys);
+}
+
+/* -------------------------------------------------------------------- rules */
+
+static void write_state(const struct rule_coordinator *c, enum rule_phase phase, struct buf *out) {
+    struct bytes next = phase == RULE_COPYING ? buf_bytes(&c->next) : (struct bytes){0};
+    rule_state_write(&(struct rule_state){phase, c->is_first, buf_bytes(&c->current), next}, out);
+}
+
+/* Blocked clients run again, so that none waits for a key that has left. */
+static void serve_phase(struct rule_coordinator *c) {
+    struct router *router = c->config.host->router;
+    struct buf text = {0};
+    write_state(c, c->phase, &text);
+    rule_free(c->served);
+    atomic_store(&router->rule, c->served = rule_new(buf_bytes(&text), (struct bytes){0}));
+    atomic_store(&router->rule_is_new_until_us, c->phase == RULE_COPYING ? INT64_MAX : c->now_us + FENCE_MS * MS);
+    waiters_wake(c->config.host->waiters);
+    buf_fini(&text);
+}
+
+/* Below format level 3, other nodes know only plain rules, and no phase outlives the leadership. */
+static void log_phase(struct rule_coordinator *c, enum rule_phase phase) {
+    const struct replica *replica = c->config.replica;
+    struct buf text = {0};
+    c->phase = phase;
+    c->is_cleared = false;
+    if (c->has_level)
+        write_state(c, phase, &text);
+    else
+        buf_put_bytes(&text, buf_bytes(&c->current));
+    if (!bytes_equal(buf_bytes(&text), buf_bytes(&replica->rule)) || (!replica->rule_number && !c->is_first)) {
+        c->config.log_rule(c->config.arg, buf_bytes(&text));
+        c->log.is_committed = c->log.is_stored = false;
+    }
+    buf_fini(&text);
+}
+
+static void end_attempt(struct rule_coordinator *c, enum rule_phase phase) {
+    rule_members_disconnect(&c->members);
+    enter(c, IDLE);
+    log_phase(c, phase);
+    serve_phase(c);
+}
+
+static uint64_t pulled_keys(const struct rule_coordinator *c) {
+    uint64_t keys = 0;
+    RULE_MEMBERS_EACH (m, &c->members) keys += m->keys;
+    return keys;
+}
+
+static void commit(struct rule_coordinator *c) {
+    log_line(LOG_NOTICE,
+             "voter: the decided databases and keys are now \"%.*s\"; %llu merged keys became decided, and %llu decided ones merged",
+             (int)c->next.len, c->next.len ? (const char *)c->next.data : "", (unsigned long long)pulled_keys(c),
+             (unsigned long long)c->pushed_keys);
+    buf_set(&c->current, buf_bytes(&c->next));
+    c->is_first = c->needs_all = false;
+    c->pause_us = 0;
+    c->logged_obstacle.len = 0;
+    end_attempt(c, c->has_pulled ? RULE_SWEEPING : c->has_pushed ? RULE_CLEARING : RULE_SETTLED);
+}
+
+/* The old rule stays, and the copies go. */
+static void give_up(struct rule_coordinator *c) {
+    bool has_walked = c->stage > FENCING || (c->phase == RULE_COPYING && !c->is_first);
+    if (!bytes_equal(buf_bytes(&c->logged_obstacle), bytes_str(c->members.obstacle)))
+        log_line(LOG_WARNING, "voter: %s for now: %s",
+                 sweeps(c) ? "old copies of decided keys stay in memory" : "the decided databases and keys stay as they are",
+                 c->members.obstacle);
+    buf_set(&c->logged_obstacle, bytes_str(c->members.obstacle));
+    c->needs_all |= c->members.missing && !sweeps(c) && c->stage > CLEARING;
+    c->pause_us = min_i64(2 * c->pause_us + RETRY_MS * MS, (has_walked ? RETRY_MS_MOST : RETRY_MS_CHEAP) * MS);
+    c->resume_us = c->now_us + c->pause_us;
+    bool was_cleared = sweeps(c);
+    end_attempt(c, sweeps(c) || c->has_pushed ? RULE_SWEEPING : c->has_pulled ? RULE_CLEARING : RULE_SETTLED);
+    c->is_cleared = was_cleared;
+}
+
+/* ---------------------------------------------------------------- beginning */
+
+static bool voters_agree(const struct rule_coordinator *c) {
+    struct voter_table *voter_table = host_consensus(c->front)->voter_table;
+    struct voter_announcement own, other;
+    uint64_t leader;
+    if (!voter_table_leader(voter_table, &leader, &own)) return false;
+    for (const struct raft_member *member = own.membership.at; member < own.membership.at + own.membership.count; member++)
+        if (member->votes && (!voter_table_get(voter_table, member->node, &other) || other.options != voter_table_options(voter_table)))
+            return false;
+    return true;
+}
+
+/* Returns true if the options name another rule than `next`, which then gets it. */
+static bool read_options(struct rule_coordinator *c) {
+    struct buf text = {0};
+    rule_text_of(c->front->config, &text);
+    bool is_new = !bytes_equal(buf_bytes(&text), buf_bytes(&c->next));
+    if (is_new) {
+        buf_set(&c->next, buf_bytes(&text));
+        c->needs_all = false;
+        c->short_bytes = c->logged_obstacle.len = 0;
+        c->resume_us = c->pause_us = 0;
+    }
+    buf_fini(&text);
+    return is_new;
+}
+
+/* The first rule is the first leader's. Later ones need all voters, or the rule would change with each leader of a rolling restart. */
+static bool is_due(const struct rule_coordinator *c) {
+    if (c->now_us < c->resume_us || atomic_load(&c->front->loading)) return false;
+    if (sweeps(c)) return c->log.is_stored;
+    if (c->short_bytes && c->short_bytes == maxmemory(c)) return false;
+    return c->is_first || (!bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current)) && voters_agree(c));
+}
+
+/* Below format level 3, only the leader's own node takes part. */
+static bool reaches_all_groups(struct rule_coordinator *c) {
+    const struct node *mesh = c->front->node->mesh;
+    if (c->has_level || sweeps(c) || !mesh || !gossip_has_other_groups(mesh->gossip)) return true;
+    if (!c->is_first) return rule_members_fail(&c->members, 0, "with several groups, a change needs format level 3; send ANNEAL UPGRADE");
+    log_line(LOG_WARNING, "voter: below format level 3, the first rule hides the keys that it names in other groups");
+    return true;
+}
+
+static bool begin(struct rule_coordinator *c) {
+    struct buf text = {0};
+    c->has_pulled = c->has_pushed = false;
+    c->pushed_keys = 0;
+    c->report_us = c->now_us + REPORT_MS * MS;
+    if (!sweeps(c) && bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current))) return commit(c), true;
+    if (!reaches_all_groups(c)) return false;
+    rule_members_connect(&c->members, !c->has_level);
+    if (c->needs_all && !sweeps(c) && !rule_members_are_complete(&c->members)) return false;
+    lineage_pack(&text, c->config.lineage);
+    write_state(c, sweeps(c) ? RULE_SWEEPING : RULE_COPYING, &text);
+    rule_members_ask_all(&c->members, RULE_JOIN, c->has_level, buf_bytes(&text));
+    buf_fini(&text);
+    enter(c, JOINING);
+    return true;
+}
+
+/* ------------------------------------------------------------------ copying */
+
+/* A key is in memory twice while it moves. Keys that this node has in memory anyway only change their place. */
+static bool fits(struct rule_coordinator *c) {
+    uint64_t bytes = 0, new_bytes = 0;
+    RULE_MEMBERS_EACH (m, &c->members) {
+        if (m->delegate != m) continue;
+        bytes += m->warm_bytes + m->cold_bytes;
+        new_bytes += m->cold_bytes + (m->is_self ? 0 : m->warm_bytes);
+    }
+    if (!maxmemory(c) || !new_bytes || bytes <= maxmemory(c) / 2) return true;
+    c->short_bytes = maxmemory(c);
+    return rule_members_fail(&c->members, 0, "the keys to move take over half of maxmemory; raise it, or decide fewer keys");
+}
+
+/* A member that is away may have later writes to the keys. Only a change that finds no key goes on without it. */
+static bool may_move_keys(struct rule_coordinator *c) {
+    c->needs_all = true;
+    return rule_members_are_complete(&c->members) && fits(c);
+}
+
+static bool fence(struct rule_coordinator *c) {
+    if (!rule_members_choose_delegates(&c->members)) return false;
+    RULE_MEMBERS_EACH (m, &c->members)
+        if (!sweeps(c) && (m->warm_bytes || c->needs_all) && !may_move_keys(c)) return false;
+    if (!sweeps(c)) log_phase(c, RULE_COPYING);
+    rule_members_ask_all(&c->members, RULE_FENCE, c->has_level ? c->config.replica->rule_number : 0, (struct bytes){0});
+    enter(c, FENCING);
+    return true;
+}
+
+/* The leader has served the old rule until now, for requests that were on their way. */
+static void clear(struct rule_coordinator *c) {
+    serve_phase(c);
+    rule_members_ask_to_await(&c->members);
+    RULE_MEMBERS_EACH (m, &c->members)
+        if (m->delegate == m) rule_members_ask(&c->members, m, RULE_CLEAR, 0, (struct bytes){0});
+    c->delegate = NULL;
+    enter(c, CLEARING);
+}
+
+static enum rule_keys_step walk(struct rule_coordinator *c, enum rule_work work, const struct slot_set *slots, struct buf *batch) {
+    struct node *node = decided_node(c);
+    node_lock(node, 0);
+    bool is_quiet = c->keys.node || !shard_has_reserved(node->shards[0], NULL);
+    node_unlock(node, 0);
+    if (!is_quiet || !c->log.has_room) return RULE_KEYS_WAIT;
+    if (!c->keys.node) c->keys = (struct rule_keys){node, KEYS_DECIDED, c->served, work, slots, .has_level = c->has_level};
+    c->members.heard_us = c->now_us;
+    return rule_keys_step(&c->keys, batch);
+}
+
+static bool clear_replica(struct rule_coordinator *c) {
+    struct buf none = {0};
+    if (!c->is_cleared) c->is_cleared = walk(c, RULE_DELETE, NULL, &none) == RULE_KEYS_DONE;
+    buf_fini(&none);
+    return c->is_cleared;
+}
+
+static void next_delegate(struct rule_coordinator *c) {
+    const struct rule_member *end = c->members.at + c->members.count;
+    do c->delegate = c->delegate ? c->delegate + 1 : c->members.at;
+    while (c->delegate < end && c->delegate->delegate != c->delegate);
+    if (c->delegate < end && !sweeps(c)) {
+        c->delegate->has_more = rule_may_change_to(c->served, KEYS_DECIDED);
+        enter(c, PULLING);
+        return;
+    }
+    if (c->has_pushed || sweeps(c)) rule_members_ask_to_hold(&c->members);
+    enter(c, HOLDING);
+}
+
+static bool take_batch(void *coordinator, struct bytes batch) {
+    struct rule_coordinator *c = coordinator;
+    if (!may_move_keys(c)) return false;
+    c->has_pulled = true;
+    return (c->stage == PULLING && rule_keys_write(decided_node(c), KEYS_DECIDED, batch, &(size_t){0}) == RULE_KEYS_DONE) ||
+           rule_members_fail(&c->members, 0, "this node cannot write a key: it lacks memory, or its release does not know the type");
+}
+
+static void pull(struct rule_coordinator *c) {
+    while (c->delegate->has_more && c->delegate->unanswered < BATCHES_AT_ONCE && c->log.has_room)
+        rule_members_ask(&c->members, c->delegate, RULE_PULL, !c->members.missing, (struct bytes){0});
+    if (!c->delegate->has_more && !c->delegate->unanswered) enter(c, PUSHING);
+}
+
+static bool push(struct rule_coordinator *c) {
+    struct buf batch = {0};
+    uint64_t keys = c->keys.keys;
+    bool has_more = !c->keys.shard && rule_may_change_to(c->served, KEYS_MERGED);
+    if (!has_more && !c->delegate->unanswered) next_delegate(c);
+    if (!has_more || c->delegate->unanswered >= BATCHES_AT_ONCE) return true;
+    bool is_ok = walk(c, RULE_PACK, &c->delegate->slots, &batch) != RULE_KEYS_UNREADABLE ||
+                 rule_members_fail(&c->members, 0, "a decided key has a type that this release does not know");
+    if (is_ok && batch.len) is_ok = may_move_keys(c);
+    if (is_ok && batch.len) rule_members_ask(&c->members, c->delegate, RULE_PUSH, 0, buf_bytes(&batch));
+    c->has_pushed |= is_ok && batch.len;
+    c->pushed_keys += c->keys.keys - keys;
+    buf_fini(&batch);
+    return is_ok;
+}
+
+/* ----------------------------------------------------------------- stepping */
+
+static bool rest(struct rule_coordinator *c) {
+    c->has_level = has_level(c);
+    if (c->phase != RULE_SETTLED && !clear_replica(c)) return true;
+    if (c->phase == RULE_CLEARING) end_attempt(c, RULE_SETTLED);
+    return !c->log.is_committed || !is_due(c) || begin(c);
+}
+
+/* Returns false after a failure. */
+static bool advance(struct rule_coordinator *c) {
+    const struct rule_member *awaited = rule_members_awaited(&c->members);
+    int64_t silence_us = c->now_us - c->members.heard_us - (awaited ? 4 * gossip_trip_us(c->members.mail.gossip) : 0);
+    if (!awaited) c->members.heard_us = c->now_us;
+    if (awaited && silence_us > STALL_MS * MS)
+        return rule_members_fail(&c->members, awaited->node, "waits too long for a peer, a command, memory, its disk or the object store");
+    switch (c->stage) {
+    case IDLE:
+        return rest(c);
+    case JOINING:
+        return (awaited && silence_us < JOIN_MS * MS) || fence(c);
+    case FENCING:
+        if (!awaited) clear(c);
+        break;
+    case CLEARING:
+        if (clear_replica(c) && !awaited) next_delegate(c);
+        break;
+    case PULLING:
+        pull(c);
+        break;
+    case PUSHING:
+        return push(c);
+    case HOLDING:
+        if (!awaited && sweeps(c))
+            end_attempt(c, RULE_SETTLED);
+        else if (!awaited)
+            commit(c);
+        break;
+    }
+    return true;
+}
+
+static void report(struct rule_coordinator *c) {
+    if (c->phase != RULE_COPYING || c->now_us < c->report_us) return;
+    c->report_us = c->now_us + REPORT_MS * MS;
+    log_line(LOG_NOTICE,
+             "voter: the decided databases and keys are changing; so far, %llu keys were copied to the voters and %llu from them",
+             (unsigned long long)pulled_keys(c), (unsigned long long)c->pushed_keys);
+}
+
+int64_t rule_coordinator_step(struct rule_coordinator *c, struct log_progress log, int64_t now_us) {
+    enum stage stage = c->stage;
+    if (stage == IDLE && c->phase == RULE_SETTLED && c->now_us && now_us < c->now_us + LOOK_MS * MS) return c->now_us + LOOK_MS * MS;
+    c->now_us = now_us;
+    c->log = log;
+    if (!c->began_us || atomic_load(&c->front->loading)) c->began_us = now_us;
+    bool is_ok = !read_options(c) || stage == IDLE || sweeps(c) || rule_members_fail(&c->members, 0, "the options have changed again");
+    if (!is_ok || !rule_members_read(&c->members, now_us, take_batch, c) || !advance(c)) give_up(c);
+    report(c);
+    bool walks = c->stage == PUSHING || (c->phase != RULE_SETTLED && c->stage != FENCING && !c->is_cleared);
+    return c->stage != stage ? now_us : now_us + (walks ? 1 : LOOK_MS) * MS;
+}
+
+bool rule_coordinator_holds_requests(const struct rule_coordinator *c) {
+    return c->is_first && (c->stage != IDLE || c->now_us < c->began_us + FIRST_RULE_MS * MS);
+}
+
+/* The last leader's attempt has ended with its lines. */
+struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_config *config) {
+    struct rule_coordinator *c = mem_alloc(sizeof *c);
+    struct rule_state state = rule_state_read(buf_bytes(&config->replica->rule));
+    *c = (struct rule_coordinator){*config, config->host->front, .phase = state.phase,
+                                   .is_first = state.is_first || !config->replica->rule_number};
+    buf_set(&c->current, state.current);
+    buf_set(&c->next, state.next);
+    mailbox_init(&c->members.mail, node_wide(c->front->node), config->waker);
+    serve_phase(c);
+    c->has_level = true;
+    if (c->phase == RULE_COPYING) end_attempt(c, rule_may_change_to(c->served, KEYS_MERGED) ? RULE_SWEEPING : RULE_CLEARING);
+    return c;
+}
+
+void rule_coordinator_free(struct rule_coordinator *c) {
+    rule_members_disconnect(&c->members);
+    mailbox_fini(&c->members.mail);
+    rule_keys_fini(&c->keys);
+    rule_free(c->served);
+    buf_fini(&c->current);
+    buf_fini(&c->next);
+    buf_fini(&c->logged_obstacle);
+    mem_free(c);
+}

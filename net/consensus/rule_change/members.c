@@ -1,0 +1,169 @@
+#include "net/consensus/rule_change/members.h"
+
+#include <stdio.h>
+
+#include "net/routing/protocol.h"
+
+bool rule_members_fail(struct rule_members *all, uint64_t node, const char *what) {
+    if (node)
+        snprintf(all->obstacle, sizeof all->obstacle, "node %016llx %s", (unsigned long long)node, what);
+    else
+        snprintf(all->obstacle, sizeof all->obstacle, "%s", what);
+    return false;
+}
+
+bool rule_members_are_complete(struct rule_members *all) {
+    return !all->missing || rule_members_fail(all, all->missing, "is unreachable or starting; if it is lost for good, send ANNEAL FORGET");
+}
+
+void rule_members_connect(struct rule_members *all, bool only_self) {
+    struct gossip *g = all->mail.gossip;
+    size_t room = only_self ? 1 : gossip_roll(g, NULL, 0);
+    struct member_line *roll = mem_alloc(room * sizeof *roll);
+    size_t count = gossip_roll(g, roll, room);
+    all->at = mem_zero(room, sizeof *all->at);
+    all->missing = 0;
+    for (size_t i = 0; i < count && i < room; i++) {
+        uint64_t node = roll[i].id.node;
+        if (!i || roll[i].status == MEMBER_UP)
+            all->at[all->count++] = (struct rule_member){node, gossip_line_open(g, LINE_RULE, node, &all->mail.user), .is_self = !i};
+        else if (roll[i].status != MEMBER_LEFT && roll[i].status != MEMBER_GONE)
+            all->missing = node;
+    }
+    mem_free(roll);
+}
+
+void rule_members_disconnect(struct rule_members *all) {
+    RULE_MEMBERS_EACH (m, all)
+        if (m->line) gossip_line_close(all->mail.gossip, m->line);
+    mem_free(all->at);
+    all->at = NULL;
+    all->count = 0;
+}
+
+static void leave_out(struct rule_members *all, struct rule_member *m) {
+    gossip_line_close(all->mail.gossip, m->line);
+    m->line = m->unanswered = 0;
+    all->missing = m->node;
+}
+
+/* ----------------------------------------------------------------- requests */
+
+void rule_members_ask(struct rule_members *all, struct rule_member *m, enum rule_request kind, uint64_t number, struct bytes text) {
+    struct buf request = {0};
+    m->unanswered++;
+    pack_number(&request, kind);
+    pack_number(&request, number);
+    pack_text(&request, text);
+    gossip_line_send(all->mail.gossip, m->line, buf_bytes(&request));
+    buf_fini(&request);
+}
+
+void rule_members_ask_all(struct rule_members *all, enum rule_request kind, uint64_t number, struct bytes text) {
+    RULE_MEMBERS_EACH (m, all)
+        if (m->line) rule_members_ask(all, m, kind, number, text);
+}
+
+void rule_members_ask_to_await(struct rule_members *all) {
+    RULE_MEMBERS_EACH (delegate, all) {
+        struct buf tokens = {0};
+        RULE_MEMBERS_EACH (m, all)
+            if (m->delegate == delegate && m != delegate) token_pack(&tokens, &m->token);
+        if (tokens.len) rule_members_ask(all, delegate, RULE_AWAIT, 0, buf_bytes(&tokens));
+        buf_fini(&tokens);
+    }
+}
+
+void rule_members_ask_to_hold(struct rule_members *all) {
+    RULE_MEMBERS_EACH (m, all) {
+        struct buf token = {0};
+        if (!m->delegate) continue;
+        token_pack(&token, &m->delegate->token);
+        rule_members_ask(all, m, RULE_HOLD, 0, buf_bytes(&token));
+        buf_fini(&token);
+    }
+}
+
+/* ------------------------------------------------------------------ answers */
+
+static void take_join(struct rule_member *m, struct unpacker *u, struct bytes text) {
+    struct unpacker joined = {text, false};
+    m->has_joined = true;
+    m->warm_bytes = m->cold_bytes;
+    m->cold_bytes = m->keys = 0;
+    m->maxmemory = unpack_number(&joined);
+    if (!m->maxmemory) m->maxmemory = UINT64_MAX;
+    if (joined.rest.len == sizeof m->slots)
+        memcpy(&m->slots, joined.rest.data, sizeof m->slots);
+    else
+        unpack_fail(u);
+}
+
+static bool take_answer(struct rule_members *all, struct rule_member *m, struct bytes answer, struct bytes *batch) {
+    struct unpacker u = {answer, false};
+    char reason[sizeof all->obstacle / 2];
+    enum rule_status status = (enum rule_status)unpack_at_most(&u, RULE_DONE);
+    if (status == RULE_WORKS) return true;
+    m->token = token_unpack(&u);
+    m->keys = unpack_number(&u);
+    m->cold_bytes = unpack_at_most(&u, INT64_MAX / GOSSIP_LINKS);
+    m->has_more = status == RULE_MORE;
+    struct bytes text = unpack_text(&u);
+    if (status == RULE_FAILED && text.len) {
+        snprintf(reason, sizeof reason, "%.*s", (int)text.len, (const char *)text.data);
+        return rule_members_fail(all, m->node, reason);
+    }
+    if (m->has_joined)
+        *batch = text;
+    else
+        take_join(m, &u, text);
+    if (u.bad || status == RULE_FAILED || !m->unanswered) return rule_members_fail(all, m->node, "gave an answer that cannot be read");
+    m->unanswered--;
+    return true;
+}
+
+bool rule_members_read(struct rule_members *all, int64_t now_us, bool (*take)(void *arg, struct bytes batch), void *arg) {
+    struct letter letter;
+    for (struct unpacker letters = mailbox_take(&all->mail); letter_next(&letters, &letter);) {
+        RULE_MEMBERS_EACH (m, all) {
+            struct bytes batch = {0};
+            if (m->line != letter.line) continue;
+            all->heard_us = now_us;
+            if (letter.is_end && m->has_joined) return rule_members_fail(all, m->node, "was lost");
+            if (letter.is_end)
+                leave_out(all, m);
+            else if (!take_answer(all, m, letter.bytes, &batch) || (batch.len && !take(arg, batch)))
+                return false;
+        }
+    }
+    return true;
+}
+
+const struct rule_member *rule_members_awaited(const struct rule_members *all) {
+    RULE_MEMBERS_EACH (m, all)
+        if (m->unanswered) return m;
+    return NULL;
+}
+
+/* ---------------------------------------------------------------- delegates */
+
+static struct rule_member *delegate_of(const struct rule_members *all, const struct slot_set *slots) {
+    struct rule_member *best = NULL;
+    RULE_MEMBERS_EACH (m, all)
+        if (memcmp(&m->slots, slots, sizeof *slots) == 0 && (!best || m->maxmemory > best->maxmemory)) best = m;
+    return best;
+}
+
+bool rule_members_choose_delegates(struct rule_members *all) {
+    struct slot_set covered = {0};
+    unsigned slots = 0;
+    RULE_MEMBERS_EACH (m, all) {
+        if (m->unanswered) leave_out(all, m);
+        if (slot_set_count(&m->slots)) m->delegate = delegate_of(all, &m->slots);
+        if (m->delegate != m) continue;
+        slots += slot_set_count(&m->slots);
+        for (size_t i = 0; i < sizeof covered.bits / sizeof *covered.bits; i++) covered.bits[i] |= m->slots.bits[i];
+    }
+    if (slots == SLOTS && slot_set_count(&covered) == SLOTS) return true;
+    return rule_members_are_complete(all) && rule_members_fail(all, 0, "not all slots have one reachable group; see ANNEAL GROUPS");
+}

@@ -1,0 +1,301 @@
+#include "net/consensus/rule_change/participant.h"
+
+#include "core/log.h"
+#include "core/minmax.h"
+#include "net/clients/tracking.h"
+#include "net/clients/waiters.h"
+#include "net/consensus/destination.h"
+#include "net/consensus/rule_change/keys.h"
+#include "net/routing/key_hold.h"
+#include "net/routing/protocol.h"
+
+#define WORKS_MS 500
+#define LOOK_MS_MOST 20
+#define HOLD_MS 300000 /* a checkpoint may take long */
+
+struct task {
+    enum rule_request kind;
+    uint64_t number;
+    struct bytes text;
+};
+
+/* The state of one line. */
+struct attempt {
+    uint64_t line;
+    struct buf requests; /* texts */
+    size_t done;         /* shards or bytes of the first request */
+    int64_t joined_us, since_us, answered_us;
+    bool has_begun, has_progress;
+    struct lineage lineage;
+    uint64_t rule_number;
+    struct rule *rule;
+    bool is_first, has_level;
+    struct slot_set slots;
+    uint64_t epoch; /* of the slot map */
+    struct rule_keys pins, keys;
+    struct key_hold hold;
+    struct buf text; /* of the next answer */
+};
+
+struct rule_participant {
+    struct host *host;
+    struct node *node;
+    struct mailbox mail;
+    pthread_mutex_t lock;       /* held by a tick that steps */
+    pthread_mutex_t waker_lock; /* taken last */
+    struct waker waker;
+    bool has_thread;
+    atomic_bool has_new_rule;
+    int64_t now_us;
+    struct attempt a;
+};
+
+/* ----------------------------------------------------------------- requests */
+
+/* The functions below return RULE_WORKS while the request has to wait. */
+static enum rule_status fail(struct rule_participant *p, const char *why) {
+    buf_set(&p->a.text, bytes_str(why));
+    return RULE_FAILED;
+}
+
+static enum rule_status status_of(struct rule_participant *p, enum rule_keys_step step) {
+    if (step == RULE_KEYS_UNREACHABLE) return fail(p, "cannot fetch its evicted values");
+    if (step == RULE_KEYS_UNREADABLE) return fail(p, "cannot transfer a key: it lacks memory, or its release does not know the type");
+    return step == RULE_KEYS_DONE ? RULE_DONE : RULE_WORKS;
+}
+
+static enum rule_status walk(struct rule_participant *p, struct rule_keys *k, enum rule_work work, bool may_skip) {
+    struct attempt *a = &p->a;
+    bool copies = rule_phase(a->rule) == RULE_COPYING, fetches = work == RULE_PACK || !copies;
+    if (copies && !rule_may_change_to(a->rule, work == RULE_DELETE ? KEYS_MERGED : KEYS_DECIDED)) return RULE_DONE;
+    if (!k->node || k->work != work) {
+        rule_keys_fini(k);
+        *k = (struct rule_keys){p->node, KEYS_MERGED, a->rule, work, &a->slots, fetches, may_skip, .has_level = a->has_level};
+    }
+    uint64_t fetched = k->fetched, skipped = k->skipped;
+    enum rule_keys_step step = rule_keys_step(k, &a->text);
+    if (step == RULE_KEYS_MORE || k->fetched != fetched) a->since_us = p->now_us;
+    a->has_progress |= a->since_us == p->now_us || k->refused_us;
+    if (k->skipped && !skipped && work == RULE_PACK)
+        log_line(LOG_WARNING, "voter: no member has the values of some evicted keys, so the change of the decided keys leaves them out");
+    return status_of(p, step);
+}
+
+static uint64_t epoch_of(struct slot_map *map) { return map ? slot_map_holders(map).epoch : 0; }
+
+static bool slots_move(const struct rule_participant *p) {
+    struct slot_map *map = host_slot_map(p->host);
+    return map && p->a.has_level && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
+}
+
+static void begin_attempt(struct rule_participant *p, const struct task *t) {
+    struct attempt *a = &p->a;
+    struct slot_map *map = host_slot_map(p->host);
+    struct unpacker u = {t->text, false};
+    a->lineage = lineage_unpack(&u);
+    a->rule = rule_new(u.rest, (struct bytes){0});
+    a->is_first = rule_state_read(u.rest).is_first;
+    a->has_level = t->number;
+    a->joined_us = p->now_us;
+    a->epoch = epoch_of(map);
+    memset(&a->slots, UINT8_MAX, sizeof a->slots);
+    if (map && a->has_level) slot_map_own_slots(map, 0, &a->slots);
+}
+
+static enum rule_status join(struct rule_participant *p, const struct task *t) {
+    struct attempt *a = &p->a;
+    struct slot_map *map = host_slot_map(p->host);
+    if (atomic_load(&p->host->loading) || (t->number && map && !slot_map_is_published(map))) return RULE_WORKS;
+    if (!a->rule) begin_attempt(p, t);
+    enum rule_status status = rule_phase(a->rule) == RULE_COPYING ? walk(p, &a->pins, RULE_MEASURE, true) : RULE_DONE;
+    if (status != RULE_DONE) return status;
+    pack_number(&a->text, atomic_load(&p->node->room.most));
+    buf_put(&a->text, &a->slots, sizeof a->slots);
+    return RULE_DONE;
+}
+
+static uint64_t rule_number(const struct rule_participant *p) {
+    return voter_table_rule_number(host_consensus(p->host)->voter_table, p->a.lineage);
+}
+
+/* A command checks a new rule again with its shards locked. So none follows the old one once each shard has been free. */
+static enum rule_status fence(struct rule_participant *p, const struct task *t) {
+    struct attempt *a = &p->a;
+    if (rule_number(p) < t->number) return RULE_WORKS;
+    a->rule_number = t->number;
+    if (rule_phase(a->rule) != RULE_COPYING) return RULE_DONE;
+    for (; a->done < p->node->shard_count; a->done++) {
+        if (!node_enter(p->node, (uint32_t)a->done)) return RULE_WORKS;
+        bool is_quiet = !shard_has_reserved(p->node->shards[a->done], NULL);
+        node_unlock(p->node, (uint32_t)a->done);
+        if (!is_quiet) return RULE_WORKS;
+    }
+    if (!a->is_first) tracking_tell_all(p->host->trackers); /* the keys' next home does not know who has read them */
+    return RULE_DONE;
+}
+
+static enum rule_status await(struct rule_participant *p, const struct task *t) {
+    return tokens_are_reached(p->node, t->text, p->now_us) ? RULE_DONE : RULE_WORKS;
+}
+
+static enum rule_status clear(struct rule_participant *p, const struct task *t) {
+    (void)t;
+    return walk(p, &p->a.keys, RULE_DELETE, true);
+}
+
+/* Each answer costs a round trip, so a batch waits for evicted values. */
+static enum rule_status pull(struct rule_participant *p, const struct task *t) {
+    enum rule_status status = walk(p, &p->a.keys, RULE_PACK, t->number);
+    return status == RULE_WORKS && p->a.text.len >= RULE_BATCH_BYTES ? RULE_MORE : status;
+}
+
+static enum rule_status push(struct rule_participant *p, const struct task *t) {
+    enum room_admits admits = room_make(p->node) ? ROOM_TAKES : room_admits(p->node);
+    if (admits != ROOM_TAKES) return admits == ROOM_REFUSES ? fail(p, "has no room for more keys (maxmemory)") : RULE_WORKS;
+    return status_of(p, rule_keys_write(p->node, KEYS_MERGED, t->text, &p->a.done));
+}
+
+static enum rule_status hold(struct rule_participant *p, const struct task *t) {
+    p->a.has_progress = p->now_us < p->a.since_us + HOLD_MS * MS;
+    if (await(p, t) != RULE_DONE) return RULE_WORKS;
+    enum status status = key_hold_all(&p->a.hold, p->host, p->now_us);
+    return status == STATUS_OK ? RULE_DONE : status == STATUS_ERR_BUSY ? RULE_WORKS : fail(p, "cannot write to its disk");
+}
+
+/* A deposed leader must not delete by its rule, and keys must not slip away to a group that was walked already. */
+static const char *obstacle_of(const struct rule_participant *p) {
+    if (p->a.rule_number && p->a.rule_number != rule_number(p)) return "knows a later rule";
+    return slots_move(p) ? "waits for the end of a slot migration; see ANNEAL GROUPS" : NULL;
+}
+
+static enum rule_status run_task(struct rule_participant *p, const struct task *t) {
+    static enum rule_status (*const handlers[RULE_REQUESTS])(struct rule_participant * p,
+                                                             const struct task *t) = {join, fence, await, clear, pull, push, hold};
+    const char *obstacle = obstacle_of(p);
+    enum rule_status status = obstacle ? RULE_FAILED : handlers[t->kind](p, t);
+    if (!obstacle) obstacle = obstacle_of(p);
+    return obstacle ? fail(p, obstacle) : status;
+}
+
+/* ----------------------------------------------------------------- stepping */
+
+static void answer(struct rule_participant *p, enum rule_request kind, enum rule_status status) {
+    struct attempt *a = &p->a;
+    struct gossip_token token = {0};
+    struct buf out = {0};
+    if (status == RULE_DONE && gossip_token(p->node->gossip, a->joined_us, &token) != STATUS_OK) status = fail(p, "has resynced");
+    pack_number(&out, status);
+    token_pack(&out, &token);
+    pack_number(&out, kind == RULE_JOIN ? a->pins.keys : a->keys.work == RULE_PACK ? a->keys.keys : 0);
+    pack_number(&out, kind == RULE_JOIN ? a->pins.bytes : a->keys.work == RULE_PACK ? a->keys.cold_bytes : 0);
+    pack_text(&out, status == RULE_WORKS ? (struct bytes){0} : buf_bytes(&a->text));
+    gossip_line_send(node_wide(p->node), a->line, buf_bytes(&out));
+    buf_fini(&out);
+    a->answered_us = p->now_us;
+    a->has_progress = false;
+}
+
+static void end_attempt(struct rule_participant *p) {
+    struct attempt *a = &p->a;
+    if (a->line) gossip_line_close(node_wide(p->node), a->line);
+    rule_keys_fini(&a->pins);
+    rule_keys_fini(&a->keys);
+    key_hold_fini(&a->hold);
+    rule_free(a->rule);
+    buf_fini(&a->requests);
+    buf_fini(&a->text);
+    *a = (struct attempt){0};
+}
+
+/* Returns false if the first request has to wait. */
+static bool run_request(struct rule_participant *p) {
+    struct attempt *a = &p->a;
+    struct unpacker all = {buf_bytes(&a->requests), false}, u = {unpack_text(&all), false};
+    struct task t = {.kind = (enum rule_request)unpack_at_most(&u, RULE_REQUESTS - 1)};
+    t.number = unpack_number(&u);
+    t.text = unpack_text(&u);
+    if (!a->has_begun) a->since_us = a->answered_us = p->now_us;
+    enum rule_status status = u.bad ? fail(p, "cannot read a request") : run_task(p, &t);
+    a->has_begun = status == RULE_WORKS;
+    if (!a->has_begun || (a->has_progress && p->now_us >= a->answered_us + WORKS_MS * MS)) answer(p, t.kind, status);
+    if (a->has_begun) return false;
+    memmove(a->requests.data, a->requests.data + a->requests.len - all.rest.len, all.rest.len);
+    a->requests.len = all.rest.len;
+    a->text.len = a->done = 0;
+    if (status == RULE_FAILED) end_attempt(p);
+    return true;
+}
+
+/* A new leader does not wait until the line of the last one has timed out. */
+static void take_letter(struct rule_participant *p, const struct letter *letter) {
+    if (letter->line != p->a.line && letter->bytes.len && letter->bytes.data[0] == RULE_JOIN) {
+        end_attempt(p);
+        p->a.line = letter->line;
+    }
+    if (letter->line != p->a.line)
+        gossip_line_close(node_wide(p->node), letter->line);
+    else if (letter->is_end)
+        end_attempt(p);
+    else
+        pack_text(&p->a.requests, letter->bytes);
+}
+
+int64_t rule_participant_step(struct rule_participant *p) {
+    struct letter letter;
+    if (atomic_exchange(&p->has_new_rule, false) && !atomic_load(&p->host->loading)) {
+        waiters_wake(p->host->waiters);
+        if (p->host->ports.wake) p->host->ports.wake(p->host->ports.arg);
+    }
+    for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_letter(p, &letter);
+    if (!p->a.requests.len) return INT64_MAX;
+    p->now_us = node_now(p->node).mono_us;
+    while (p->a.requests.len && run_request(p)) continue;
+    node_flush(p->node);
+    return p->a.requests.len ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, LOOK_MS_MOST * MS) : INT64_MAX;
+}
+
+void rule_participant_tick(struct rule_participant *p) {
+    pthread_mutex_lock(&p->lock);
+    if (!p->has_thread) rule_participant_step(p);
+    pthread_mutex_unlock(&p->lock);
+}
+
+static void ring(void *participant) {
+    struct rule_participant *p = participant;
+    pthread_mutex_lock(&p->waker_lock);
+    waker_ring(&p->waker);
+    pthread_mutex_unlock(&p->waker_lock);
+}
+
+void rule_participant_note_rule(void *participant) {
+    atomic_store(&((struct rule_participant *)participant)->has_new_rule, true);
+    ring(participant);
+}
+
+void rule_participant_wake_by(struct rule_participant *p, struct waker waker) {
+    pthread_mutex_lock(&p->lock);
+    pthread_mutex_lock(&p->waker_lock);
+    p->has_thread = true;
+    p->waker = waker;
+    pthread_mutex_unlock(&p->waker_lock);
+    pthread_mutex_unlock(&p->lock);
+}
+
+struct rule_participant *rule_participant_new(struct host *host) {
+    struct rule_participant *p = mem_zero(1, sizeof *p);
+    p->host = host;
+    p->node = host->node;
+    pthread_mutex_init(&p->lock, NULL);
+    pthread_mutex_init(&p->waker_lock, NULL);
+    mailbox_init(&p->mail, node_wide(p->node), (struct waker){ring, p});
+    gossip_listen(node_wide(p->node), LINE_RULE, &p->mail.user);
+    return p;
+}
+
+void rule_participant_free(struct rule_participant *p) {
+    end_attempt(p);
+    mailbox_fini(&p->mail);
+    pthread_mutex_destroy(&p->lock);
+    pthread_mutex_destroy(&p->waker_lock);
+    mem_free(p);
+}

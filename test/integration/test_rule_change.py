@@ -1,0 +1,137 @@
+"""Keys move to and from the voters beside groups, writers, nodes that are down, and crashes."""
+import concurrent.futures
+import threading
+
+import pytest
+import redis
+from groups import PATIENT, client, grouped, key_in, serve
+from servers import until
+from voters import leader_of, retried, settled, status, voting
+
+pytestmark = pytest.mark.long
+LOCKS = ["--decided-keys", "lock:"]
+JOBS = [f"job:{i}" for i in range(60)]
+
+
+def ask_for(clients, rule):
+    for c in clients:
+        c.config_set("decided-keys", rule)
+
+
+def decide(clients, rule, keys):
+    ask_for(clients, rule)
+    until(lambda: all((s["decided_rule"], s["decided_keys"]) == ("settled", keys) for s in map(status, clients)))
+
+
+def test_no_write_is_lost_while_the_rule_changes_in_two_groups():
+    with voting(4, 3, "--groups", "2", rule=LOCKS, groups="abab") as (cluster, clients):
+        done = threading.Event()
+
+        def count(c):
+            rounds = 0
+            while not done.is_set():
+                rounds += all(retried(c.incr, job) for job in JOBS)
+            return rounds
+
+        for job in JOBS:
+            retried(clients[0].incr, job)
+        clients[1].rpush("job:large", *range(50000))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            writers = [pool.submit(count, c) for c in clients]
+            try:
+                for _ in range(2):
+                    decide(clients, "lock: job:", len(JOBS) + 1)
+                    decide(clients, "lock:", 0)
+            finally:
+                done.set()
+        total = 1 + sum(writer.result() for writer in writers)
+        until(lambda: all(c.mget(JOBS) == [str(total)] * len(JOBS) for c in clients))
+        assert clients[2].lrange("job:large", 0, -1) == [str(n) for n in range(50000)]
+        assert clients[3].dbsize() == len(JOBS) + 1
+
+
+def test_the_first_voter_takes_the_keys_of_all_groups():
+    with grouped("ab", "--appendonly", "yes", "--voters", "1") as (cluster, clients):
+        clients[0].mset(dict.fromkeys(JOBS, 1))
+        for i in 1, 0:
+            cluster.nodes[i].stop()
+            cluster.start(i, "--decided-keys", "job:", "--voter", "no" if i else "yes")
+        assert retried(client(cluster, 1).mget, JOBS) == ["1"] * len(JOBS)
+
+
+def test_a_change_waits_for_a_member_with_unsent_writes():
+    with voting(2, 1, "--appendonly", "yes", rule=LOCKS) as (cluster, clients):
+        clients[0].set("job:old", 1)
+        until(lambda: clients[1].exists("job:old"))
+        cluster.nodes[0].kill()
+        clients[1].pipeline().delete("job:old").set("job:new", 1).execute()
+        cluster.nodes[1].kill()
+        cluster.start(0, "--decided-keys", "lock: job:")
+        until(lambda: "send ANNEAL FORGET" in cluster.nodes[0].output())
+        assert status(clients[0])["decided_rule"] == "waiting" and clients[0].set("lock:a", 1)
+        with pytest.raises(redis.ResponseError, match="TRYAGAIN"):
+            clients[0].get("job:old")
+        cluster.start(1)
+        assert retried(clients[0].mget, "job:old", "job:new") == [None, "1"]
+
+
+def test_a_full_group_leaves_the_keys_at_the_voters():
+    with voting(2, 1, "--groups", "2", rule=["--decided-keys", "job:"], groups="ab") as (cluster, clients):
+        jobs = dict.fromkeys(JOBS, "v" * 100_000)
+        retried(clients[0].mset, jobs)
+        clients[1].config_set("maxmemory", "1mb", "maxmemory-policy", "noeviction")
+        ask_for(clients, "lock:")
+        until(lambda: "has no room" in cluster.nodes[0].output())
+        assert retried(clients[1].mget, JOBS) == list(jobs.values())
+        assert retried(clients[1].delete, *JOBS[1:]) == len(JOBS) - 1
+        clients[1].config_set("maxmemory", 0)
+        decide(clients, "lock:", 0)
+        assert clients[1].keys() == JOBS[:1]
+
+
+@pytest.mark.parametrize("durability", [["--save", "3600 1"], ["--appendonly", "yes"]])
+def test_a_crash_after_a_change_neither_loses_nor_revives_keys(durability):
+    with voting(2, 1, "--groups", "2", *durability, rule=LOCKS, groups="ab") as (cluster, clients):
+        retried(clients[0].mset, dict.fromkeys(JOBS, "old"))
+        assert all(c.save() for c in clients)
+        decide(clients, "lock: job:", len(JOBS))
+        clients[0].pipeline().delete(*JOBS[30:]).mset(dict.fromkeys(JOBS[:30], "new")).execute()
+        decide(clients, "lock:", 0)
+        for node in cluster.nodes:
+            node.kill()
+        for i in 0, 1:
+            cluster.start(i)
+        settled(clients, 1)
+        serve(clients, ["a", "b"])
+        assert clients[1].mget(JOBS) == ["new"] * 30 + [None] * 30
+
+
+def test_the_next_leader_repeats_an_interrupted_change():
+    with voting(3, 3, "--appendonly", "yes", rule=LOCKS) as (cluster, clients):
+        clients[0].sadd("job:large", *range(300_000))
+        assert clients[0].wait(2, 0) == 2
+        leader = leader_of(clients)
+        ask_for(clients, "lock: job:")
+        until(lambda: status(clients[leader])["decided_rule"] != "waiting")
+        cluster.nodes[leader].kill()
+        cluster.start(leader, *PATIENT, "--decided-keys", "lock: job:")
+        assert retried(clients[leader - 1].scard, "job:large") == 300_000
+
+
+def test_blocked_clients_and_revocations_follow_their_keys():
+    with voting(2, 1, "--groups", "2", rule=LOCKS, groups="ab") as (cluster, clients), concurrent.futures.ThreadPoolExecutor() as pool:
+        c, queue = clients[1], key_in(1, 2, "job:")
+        retried(c.execute_command, "REVOKE", "job:session", "EX", 900)
+        c.set("job:kept", 1)
+        worker = pool.submit(retried, c.blpop, queue, 60)
+        until(lambda: c.info()["blocked_clients"])
+        decide(clients, "lock: job:", 1)
+        assert c.rpush(queue, "a") and worker.result() == (queue, "a")
+        assert not c.set("job:session", 1)
+        worker = pool.submit(retried, c.blpop, queue, 60)
+        until(lambda: c.info()["blocked_clients"])
+        decide(clients, "lock:", 0)
+        assert c.rpush(queue, "b") and worker.result() == (queue, "b")
+        assert c.execute_command("UNREVOKE", "job:*") == 1 and c.set("job:session", 2)
+        decide(clients, "lock: job:", 2)
+        assert c.get("job:session") == "2"
