@@ -1,6 +1,6 @@
 /* Messages that clients publish (PUBLISH). Every node gets all of them, and passes them to its own subscribers.
  *
- *   POSTS := number of the batch, (1 or 2, channel, text)* 0         1: PUBLISH, 2: SPUBLISH
+ *   POSTS := number of the batch, (kind, channel, text)* 0         1: PUBLISH, 2: SPUBLISH, 3: the text is tokens (post_order.h)
  *
  * Clients put their messages into a queue. They leave with the next writes, in batches. Batches of a process are numbered, and a receiver
  * drops each one that is not newer than the last. So no message arrives twice, and those of one node stay in their order. A batch that is
@@ -9,13 +9,17 @@
  * The queue is bounded. It grows while peers take no broadcasts (window.c), and when it is full, further messages are dropped.
  *
  * `posts.lock` guards the queue. It is taken last, so shards may be locked. */
+#include "gossip/services/post_order.h"
 #include "gossip/services/services.h"
 
 #define WAITING_BYTES_MAX (UINT64_C(16) << 20)
 #define BATCH_BYTES (UINT64_C(64) << 10)
 _Static_assert(BATCH_BYTES + GOSSIP_POST_BYTES_MAX < MESSAGE_FRAMES_MAX * (GOSSIP_FRAME_BYTES_MAX / 4 * 3), "a batch is at most this long");
 
+enum { KIND_TOKENS = 3 };
+
 struct waiting_post {
+    unsigned kind;
     struct waiting_post *next;
     struct post post;
     uint8_t data[]; /* the channel, then the text */
@@ -44,7 +48,7 @@ void posts_follow_members(struct gossip *g) {
     atomic_store_explicit(&g->services->posts.unheard, first == g->member_count, memory_order_relaxed);
 }
 
-enum status gossip_post(struct gossip *g, const struct post *post) {
+static enum status add(struct gossip *g, const struct post *post, unsigned kind) {
     struct posts *p = &g->services->posts;
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
     if (atomic_load_explicit(&p->unheard, memory_order_relaxed)) return STATUS_OK;
@@ -52,6 +56,7 @@ enum status gossip_post(struct gossip *g, const struct post *post) {
     bool fits = !p->first || p->bytes + weight(post) <= queues_limit(g->config.queues, QUEUE_PUBSUB, WAITING_BYTES_MAX);
     if (fits) {
         *p->end = copy_of(post);
+        (*p->end)->kind = kind;
         p->end = &(*p->end)->next;
         p->bytes += weight(post);
         queues_count(g->config.queues, QUEUE_PUBSUB, &p->counted, p->bytes);
@@ -61,6 +66,18 @@ enum status gossip_post(struct gossip *g, const struct post *post) {
     if (!fits) return STATUS_ERR_BUSY;
     gossip_hurry(g);
     return STATUS_OK;
+}
+
+enum status gossip_post(struct gossip *g, const struct post *post) { return add(g, post, post->sharded ? 2 : 1); }
+
+void gossip_post_tokens(struct gossip *g, struct bytes tokens) {
+    if (gossip_level(g) >= LEVEL_FAR_LINKS) add(g, &(struct post){.text = tokens}, KIND_TOKENS);
+}
+
+void gossip_filter_posts(struct gossip *g, const struct post_filter *filter) {
+    pthread_mutex_lock(&g->lock);
+    g->services->posts.filter = filter;
+    pthread_mutex_unlock(&g->lock);
 }
 
 /* Frees the first message of the queue. */
@@ -79,8 +96,9 @@ static uint64_t write_batch(struct gossip *g, struct wire_writer *w) {
     message_begin(g, w, MESSAGE_POSTS);
     wire_u64(w, ++p->number);
     pthread_mutex_lock(&p->lock);
-    for (; p->first && w->body.len < BATCH_BYTES; pop(p), count++) {
-        wire_u64(w, p->first->post.sharded ? 2 : 1);
+    for (; p->first && w->body.len < BATCH_BYTES; pop(p)) {
+        count += p->first->kind != KIND_TOKENS;
+        wire_u64(w, p->first->kind);
         wire_bytes(w, p->first->post.channel);
         wire_bytes(w, p->first->post.text);
     }
@@ -110,6 +128,7 @@ uint64_t posts_send(struct gossip *g) {
 
 void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct heard_posts *h = &from->services->posts;
+    const struct post_filter *filter = g->services->posts.filter;
     uint64_t number = wire_read_u64(r), kind;
     if (r->bad || !posts_concern(g, from)) return;
     if (h->incarnation == from->id.incarnation && number <= h->number) {
@@ -121,9 +140,14 @@ void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         struct post post = {.sharded = kind == 2};
         post.channel = wire_read_bytes(r);
         post.text = wire_read_bytes(r);
-        if (kind > 2) r->bad = true;
+        if (kind > KIND_TOKENS || (kind == KIND_TOKENS && post.channel.len)) r->bad = true;
         if (r->bad) return;
+        if (kind == KIND_TOKENS) {
+            if (filter) filter->take_tokens(filter->arg, from->id.node, post.text);
+            continue;
+        }
         g->stats.posts_received++;
+        if (filter && filter->holds(filter->arg, from->id.node, &post)) continue;
         if (g->config.posted) g->config.posted(g->config.applied.self, &post);
     }
 }

@@ -55,10 +55,11 @@ struct posts {
     atomic_bool unheard; /* there is no other member, so messages need not wait here */
     pthread_mutex_t lock;
     struct waiting_post *first, **end;
-    uint64_t bytes;      /* their memory */
-    uint64_t counted;    /* see queues_count */
-    atomic_bool waiting; /* there are any */
-    uint64_t number;     /* batches sent so far; guarded by the lock of gossip */
+    uint64_t bytes;                   /* their memory */
+    uint64_t counted;                 /* see queues_count */
+    atomic_bool waiting;              /* there are any */
+    uint64_t number;                  /* batches sent so far; guarded by the lock of gossip */
+    const struct post_filter *filter; /* may be NULL; guarded by the lock of gossip */
 };
 
 /* Evicted values that clients want back (fetch.c). */

@@ -12,6 +12,7 @@
  *
  * replication/points.c finds out which points this node has reached. A token is lost only if its node has died before it sent another
  * digest, which it does at every heartbeat. */
+#include "gossip/services/post_order.h"
 #include "gossip/services/services.h"
 
 /* ------------------------------------------------------------------- asking */
@@ -47,6 +48,8 @@ enum status gossip_token(struct gossip *g, int64_t since_us, struct gossip_token
     pthread_mutex_unlock(&g->lock);
     return lost ? STATUS_ERR_STALE : STATUS_OK;
 }
+
+uint64_t gossip_point(const struct gossip *g) { return atomic_load(&g->replication->points.last); }
 
 static bool has_reached(const struct gossip *g, const struct gossip_token *token) {
     if (replica_id_compare(token->of, g->config.self) == 0) return true;

@@ -16,6 +16,7 @@
 #include "net/clients/session.h"
 #include "core/glob.h"
 #include "net/reply.h"
+#include "net/routing/routing.h"
 
 struct topic {
     uint64_t hash;
@@ -103,11 +104,9 @@ static uint64_t subscribers_of(void *channels, bool sharded, struct bytes channe
     return pubsub_subscribers(channels, sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, channel);
 }
 
-enum status pubsub_publish(struct host *h, const struct post *post, uint64_t *receivers) {
-    enum status status = gossip_post(h->node->gossip, post);
-    if (status == STATUS_ERR_TOO_LARGE) return status;
-    enum status wide = h->node->mesh ? gossip_post(h->node->mesh->gossip, post) : STATUS_OK;
-    if (status != STATUS_OK || wide != STATUS_OK) atomic_fetch_add(&h->pubsub_messages_dropped, 1);
+enum status pubsub_publish(struct host *h, const struct post *post, const struct session *writer, uint64_t *receivers) {
+    if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
+    if (!routing_post(h, post, writer) && gossip_post(h->node->gossip, post) != STATUS_OK) atomic_fetch_add(&h->pubsub_messages_dropped, 1);
     *receivers = pubsub_tell(h->channels, post);
     return STATUS_OK;
 }

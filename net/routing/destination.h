@@ -5,6 +5,7 @@
 #ifndef ANNEAL_NET_ROUTING_DESTINATION_H
 #define ANNEAL_NET_ROUTING_DESTINATION_H
 
+#include "core/pack.h"
 #include "gossip/lines.h"
 #include "net/clients/host.h"
 #include "net/routing/rule.h"
@@ -29,13 +30,16 @@ struct destination_kind {
     void (*tick)(struct host *h);
     void (*follow_options)(struct host *h);
     void (*wake)(struct host *h); /* a route needs a new node, or the table a refresh. NULL: a route dials the same node again */
-    bool (*is_starting)(const struct route_link *link);                  /* the timeout does not run yet */
-    bool (*is_reachable)(const struct host *h, unsigned number);         /* asked while the route has no working line */
-    void (*put_preamble)(struct route_link *link, struct buf *out);      /* items that must precede the next requests */
-    void (*disconnected)(struct route_link *link);                       /* a line that took requests has ended */
-    bool (*redirect)(struct call *call, unsigned number, unsigned slot); /* true: the reply sends the client there */
-    uint64_t (*count_keys)(const struct host *h, unsigned database);     /* an estimate */
-    void (*broadcast)(struct host *h, struct bytes news);                /* see routing_broadcast */
+    bool (*is_starting)(const struct route_link *link);                                  /* the timeout does not run yet */
+    bool (*is_reachable)(const struct host *h, unsigned number);                         /* asked while the route has no working line */
+    void (*put_preamble)(struct route_link *link, struct buf *out);                      /* items that must precede the next requests */
+    void (*disconnected)(struct route_link *link);                                       /* a line that took requests has ended */
+    bool (*redirect)(struct call *call, unsigned number, unsigned slot);                 /* true: the reply sends the client there */
+    void (*take_item)(const struct route_link *link, unsigned item, struct unpacker *u); /* WROTE and REACHED */
+    void (*post)(struct host *h, const struct post *post, const struct session *writer); /* see routing_post */
+    void (*end_command)(struct session *s);
+    uint64_t (*count_keys)(const struct host *h, unsigned database); /* an estimate */
+    void (*broadcast)(struct host *h, struct bytes news);            /* see routing_broadcast */
 };
 extern const struct destination_kind slots_destination, consensus_destination;
 static inline const struct destination_kind *destination_kind(unsigned number) {

@@ -56,6 +56,19 @@ struct gossip_token token_unpack(struct unpacker *u) {
     return token;
 }
 
+void post_pack(struct buf *out, const struct post *post) {
+    pack_number(out, post->sharded);
+    pack_text(out, post->channel);
+    pack_text(out, post->text);
+}
+
+struct post post_unpack(struct unpacker *u) {
+    struct post post = {.sharded = unpack_number(u)};
+    post.channel = unpack_text(u);
+    post.text = unpack_text(u);
+    return post;
+}
+
 struct forwarded *request_pool_take(struct request_pool *s) {
     struct forwarded *e = s->first;
     if (!e) return mem_zero(1, sizeof *e);
@@ -67,6 +80,7 @@ struct forwarded *request_pool_take(struct request_pool *s) {
 
 void request_pool_put(struct request_pool *s, struct forwarded *e) {
     if (e->attached.count || e->attached.libraries) attached_fini(&e->attached);
+    if (e->pieces.bytes.cap) buf_fini(&e->pieces.bytes);
     buf_empty(&e->bytes, s->count < SPARES_MAX ? SPARE_BYTES : 0);
     if (s->count == SPARES_MAX) {
         mem_free(e);

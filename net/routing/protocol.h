@@ -31,7 +31,16 @@
  *   PAUSED   session                   the reply window is full, so the next request waits for RESUME. From format level 3 on
  *
  *   posts := (sharded channel text)*   messages that the forwarding node must publish for the request
- *   reads := (database key)*           with FORWARDED_TRACKS. A copy of the reply is valid for lasts-ms, unless its key changes */
+ *   reads := (database key)*           with FORWARDED_TRACKS. A copy of the reply is valid for lasts-ms, unless its key changes
+ *
+ * Also from level 3 on, for long items (pieces.h), with piece := session number total offset bytes:
+ *   REQUEST_PIECE piece                the serving end answers with an empty message, so that the next one is sent
+ *   LONG_REQUEST  session is-logged    in place of the REQUEST whose pieces have come
+ *   REPLY_PIECE   piece                the `bytes` of a REPLY with REPLY_IN_PIECES. They may precede or follow it
+ * And between groups, for the order of messages (net/slots/message_order.h):
+ *   WROTE         token                from the serving end: covers the writes whose replies follow
+ *   AWAIT         ticket token         asks for REACHED
+ *   REACHED       ticket               the serving node has the token's writes, and has sent their STALE */
 #ifndef ANNEAL_NET_ROUTING_PROTOCOL_H
 #define ANNEAL_NET_ROUTING_PROTOCOL_H
 
@@ -48,9 +57,27 @@ enum asking_item {
     ITEM_UNBLOCK,
     ITEM_LEAVE,
     ITEM_FACTS,
-    ITEM_RESUME
+    ITEM_RESUME,
+    ITEM_REQUEST_PIECE,
+    ITEM_LONG_REQUEST,
+    ITEM_AWAIT,
+    ASKING_ITEMS
 };
-enum serving_item { ITEM_REPLY, ITEM_WELCOME, ITEM_INDEX, ITEM_EVENT, ITEM_CHANGED, ITEM_FLUSHED, ITEM_STALE, ITEM_GOODBYE, ITEM_PAUSED };
+enum serving_item {
+    ITEM_REPLY,
+    ITEM_WELCOME,
+    ITEM_INDEX,
+    ITEM_EVENT,
+    ITEM_CHANGED,
+    ITEM_FLUSHED,
+    ITEM_STALE,
+    ITEM_GOODBYE,
+    ITEM_PAUSED,
+    ITEM_REPLY_PIECE,
+    ITEM_WROTE,
+    ITEM_REACHED,
+    SERVING_ITEMS
+};
 enum unblock { UNBLOCK_NONE, UNBLOCK_TIMEOUT, UNBLOCK_ERROR };
 enum forwarded_flag {
     FORWARDED_RESP3 = 1,
@@ -59,11 +86,13 @@ enum forwarded_flag {
     FORWARDED_PART = 8, /* part of a fan-out: applies to the serving group only */
     FORWARDED_HOP = 16, /* unit of the hop count, which rises when a node forwards the request again */
 };
-enum reply_flag { REPLY_CLOSES = 1, REPLY_UNSETTLED = 2 };   /* close the client's connection; slots are moving */
+enum reply_flag { REPLY_CLOSES = 1, REPLY_UNSETTLED = 2, REPLY_IN_PIECES = 4 }; /* close the connection; slots are moving; see above */
 enum want { WANT_READ = 1, WANT_CHANGED = 2, WANT_ALL = 4 }; /* track keys that were read; send CHANGED too; track all keys */
 
 void token_pack(struct buf *out, const struct gossip_token *token); /* {0}: none */
 struct gossip_token token_unpack(struct unpacker *u);
+void post_pack(struct buf *out, const struct post *post);
+struct post post_unpack(struct unpacker *u);
 
 /* A thread's free list of requests, with their buffers. Starts as {0}. */
 struct forwarded;

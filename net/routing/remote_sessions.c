@@ -34,12 +34,14 @@ struct remote {
     uint64_t watches;               /* WATCH commands in force */
     uint64_t relayed;               /* session_routing.numbers when the current request began */
     int64_t parked_us;
-    struct task *first, **end;             /* waiting requests, in order */
-    enum { FLOWING, QUEUED, PAUSED } flow; /* unless FLOWING, `first` has not started */
-    struct fifo_link queued;               /* in its downstream's queue */
-    uint64_t message;                      /* number of the message that brought the current batch */
-    size_t unread_bytes;                   /* reply bytes since that message, or since RESUME */
-    enum unblock unblock;                  /* for the batch's next command that blocks */
+    struct task *first, **end;                      /* waiting requests, in order */
+    enum { FLOWING, QUEUED, PAUSED, SENDING } flow; /* unless FLOWING, `first` has not started */
+    struct fifo_link queued;                        /* in its downstream's queue */
+    uint64_t message;                               /* number of the message that brought the current batch */
+    size_t unread_bytes;                            /* reply bytes since that message, or since RESUME */
+    struct long_reply long_reply;                   /* the next request begins when it has left */
+    struct buf long_request;                        /* the pieces that have come */
+    enum unblock unblock;                           /* for the batch's next command that blocks */
 };
 
 static bool has_number(void *remote, const void *number) { return ((struct remote *)remote)->number == *(const uint64_t *)number; }
@@ -55,7 +57,7 @@ static void count_tasks(struct downstreams *peers, uint64_t bytes) {
 }
 
 static void look_at_line(const struct downstreams *peers, struct downstream *peer) {
-    peer->backlog = gossip_line_backlog(node_wide(front_node(peers)), peer->line);
+    peer->backlog = long_replies_backlog(&peer->long_replies, gossip_line_progress(node_wide(front_node(peers)), peer->line));
 }
 
 static size_t waiting_bytes(const struct downstream *peer) { return peer->out.len + peer->held_bytes + peer->backlog; }
@@ -72,7 +74,9 @@ static void enqueue(struct remote *v) {
 
 /* Returns false if the remote session is paused or queued instead. */
 static bool may_begin(const struct downstreams *peers, struct remote *v) {
-    if (fills_window(peers, v->unread_bytes, REMOTE_SHARE) && gossip_level(node_wide(front_node(peers))) >= LEVEL_FAR_LINKS) {
+    if (v->long_reply.bytes.len) {
+        v->flow = SENDING;
+    } else if (fills_window(peers, v->unread_bytes, REMOTE_SHARE) && gossip_level(node_wide(front_node(peers))) >= LEVEL_FAR_LINKS) {
         pack_number(&v->downstream->out, ITEM_PAUSED);
         pack_number(&v->downstream->out, v->number);
         v->flow = PAUSED;
@@ -80,6 +84,44 @@ static bool may_begin(const struct downstreams *peers, struct remote *v) {
         enqueue(v);
     }
     return v->flow == FLOWING;
+}
+
+/* ------------------------------------------------------------- long replies */
+
+static void drop_bytes(struct downstreams *peers, struct buf *counted) {
+    count_tasks(peers, peers->task_bytes - counted->len);
+    buf_fini(counted);
+}
+
+/* A reply that is in the Raft log must not be overtaken by INDEX, and one that a client caches not by its invalidation. */
+static bool goes_in_pieces(const struct downstreams *peers, const struct remote *v, const struct task *t) {
+    if (peers->reply.len < LONG_REPLY_BYTES || peers->reply.len > UINT32_MAX) return false;
+    if ((t->is_logged && v->session->host->front) || (v->request->tracks && v->downstream->wants & WANT_CHANGED)) return false;
+    return gossip_level(node_wide(front_node(peers))) >= LEVEL_FAR_LINKS;
+}
+
+/* Takes peers->reply. */
+static void begin_pieces(struct downstreams *peers, struct remote *v, const struct task *t) {
+    v->long_reply = (struct long_reply){.session = v->number, .number = t->number, .bytes = peers->reply};
+    v->unread_bytes += peers->reply.len;
+    count_tasks(peers, peers->task_bytes + peers->reply.len);
+    peers->reply = (struct buf){0};
+    fifo_add(&v->downstream->long_replies.turns, &v->long_reply.turn, v);
+    look_at_line(peers, v->downstream);
+}
+
+/* Returns true if a session can go on. */
+static bool send_pieces(struct downstreams *peers, struct downstream *peer) {
+    struct gossip *g = node_wide(front_node(peers));
+    bool any = false;
+    if (!peer->long_replies.turns.first) return false;
+    for (struct remote *v; (v = long_replies_send(&peer->long_replies, g, peer->line, peer->stage != DOWNSTREAM_WELCOME));) {
+        drop_bytes(peers, &v->long_reply.bytes);
+        any |= v->flow == SENDING;
+        if (v->flow == SENDING) enqueue(v);
+    }
+    gossip_lines_flush(g);
+    return any;
 }
 
 /* ---------------------------------------------------------- remote sessions */
@@ -150,6 +192,9 @@ static void drop_first(struct downstreams *peers, struct remote *v) {
 static void remote_free(struct downstreams *peers, struct remote *v) {
     deadlines_clear(&peers->deadlines, &v->due);
     fifo_remove(&v->downstream->queue, &v->queued);
+    fifo_remove(&v->downstream->long_replies.turns, &v->long_reply.turn);
+    drop_bytes(peers, &v->long_reply.bytes);
+    drop_bytes(peers, &v->long_request);
     request_finish(v->session);
     if (v->session->unsettled.listed) downstreams_commit(peers);
     spool_drop(v->session->routing->export);
@@ -189,7 +234,8 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     pack_number(packed, v->number);
     pack_number(packed, t->number);
     pack_number(packed, s->database);
-    pack_number(packed, reply_flags(s));
+    if (goes_in_pieces(peers, v, t)) begin_pieces(peers, v, t);
+    pack_number(packed, reply_flags(s) | (v->long_reply.bytes.len ? REPLY_IN_PIECES : 0U));
     pack_text(packed, buf_bytes(&peers->reply));
     pack_text(packed, buf_bytes(&v->request->posts));
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
@@ -378,8 +424,10 @@ int64_t downstreams_go_on(struct downstreams *peers, int64_t now_us) {
     for (struct downstream *peer = peers->first; peer; peer = peer->next)
         if (peer->is_full) run_queued(peers, peer);
     int64_t next_us = retry_parked(peers, now_us);
+    for (struct downstream *peer = peers->first; peer; peer = peer->next)
+        if (send_pieces(peers, peer)) next_us = now_us;
     for (const struct downstream *peer = peers->first; peer && next_us > now_us + ROOM_LOOK_US; peer = peer->next)
-        if (peer->is_full) next_us = now_us + ROOM_LOOK_US;
+        if (peer->is_full || peer->long_replies.turns.first) next_us = now_us + ROOM_LOOK_US;
     return next_us;
 }
 
@@ -410,9 +458,10 @@ static void keep_task(struct downstreams *peers, struct remote *v, const struct 
     v->end = &kept->next;
 }
 
-static struct task read_task(struct downstream *peer, struct unpacker *items) {
+/* `long_request` has the request's bytes if they came in pieces, and is NULL otherwise. */
+static struct task read_task(struct downstream *peer, struct unpacker *items, const struct buf *long_request) {
     struct task t = {.is_logged = unpack_number(items)};
-    struct unpacker u = {unpack_text(items), false};
+    struct unpacker u = {long_request ? buf_bytes(long_request) : unpack_text(items), false};
     t.remote = unpack_number(&u);
     t.number = unpack_number(&u);
     t.database = (unsigned)unpack_at_most(&u, DATABASES_MAX - 1);
@@ -453,11 +502,11 @@ static void prefetch(struct downstreams *peers, struct session *s, const struct 
     pipeline_fetch(&peers->pipeline, s->host->node);
 }
 
-static void take_requests(struct downstreams *peers, struct downstream *peer, struct unpacker *items) {
+static void take_requests(struct downstreams *peers, struct downstream *peer, struct unpacker *items, const struct buf *long_request) {
     struct task tasks[PIPELINE_AHEAD];
     size_t count = 0;
-    do tasks[count++] = read_task(peer, items);
-    while (count < PIPELINE_AHEAD && has_next_of(tasks->remote, items));
+    do tasks[count++] = read_task(peer, items, long_request);
+    while (!long_request && count < PIPELINE_AHEAD && has_next_of(tasks->remote, items));
     struct remote *v = items->bad || peer->stage != DOWNSTREAM_WELCOME ? NULL : remote_of(peers, peer, tasks->remote);
     if (v && v->message != peer->messages) { /* a new batch: it comes in one message, after the client took all earlier replies */
         v->message = peer->messages;
@@ -472,6 +521,32 @@ static void take_requests(struct downstreams *peers, struct downstream *peer, st
             attached_fini(&t->attached);
     }
     end_turn(peers);
+}
+
+static void take_piece(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
+    struct piece p = piece_unpack(u);
+    if (u->bad || peer->stage != DOWNSTREAM_WELCOME) return;
+    struct buf *request = &remote_of(peers, peer, p.session)->long_request;
+    if (!p.offset) drop_bytes(peers, request);
+    if (p.offset != request->len) {
+        unpack_fail(u);
+        return;
+    }
+    buf_put_bytes(request, p.bytes);
+    count_tasks(peers, peers->task_bytes + p.bytes.len);
+    gossip_line_send(node_wide(front_node(peers)), peer->line, bytes_str(""));
+    gossip_lines_flush(node_wide(front_node(peers)));
+}
+
+static void take_long_request(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
+    uint64_t number = unpack_number(u);
+    if (peer->stage != DOWNSTREAM_WELCOME) {
+        unpack_number(u);
+        return;
+    }
+    struct buf *request = &remote_of(peers, peer, number)->long_request;
+    take_requests(peers, peer, u, request);
+    drop_bytes(peers, request);
 }
 
 static void forget_codes(struct downstream *peer) {
@@ -510,12 +585,18 @@ static void take_news_of_remote(struct downstreams *peers, struct downstream *pe
 }
 
 static void take_item(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
-    enum asking_item item = (enum asking_item)unpack_at_most(u, ITEM_RESUME);
-    if (!peers->take_facts && (item == ITEM_LEAVE || item == ITEM_FACTS)) unpack_fail(u);
+    enum asking_item item = (enum asking_item)unpack_at_most(u, ASKING_ITEMS - 1);
+    if (!peers->take_facts && (item == ITEM_LEAVE || item == ITEM_FACTS || item == ITEM_AWAIT)) unpack_fail(u);
     if ((item == ITEM_HELLO) != (peer->stage == DOWNSTREAM_OPEN) || u->bad) {
         unpack_fail(u);
     } else if (item == ITEM_REQUEST) {
-        take_requests(peers, peer, u);
+        take_requests(peers, peer, u, NULL);
+    } else if (item == ITEM_REQUEST_PIECE) {
+        take_piece(peers, peer, u);
+    } else if (item == ITEM_LONG_REQUEST) {
+        take_long_request(peers, peer, u);
+    } else if (item == ITEM_AWAIT) {
+        peers->take_await(peers, peer, u);
     } else if (item == ITEM_HELLO) {
         take_hello(peers, peer, u);
     } else if (item == ITEM_WANT) {
@@ -585,7 +666,7 @@ bool downstream_is_idle(const struct downstream *peer) {
         bool has_acted = routing_has_pending(s) || s->unsettled.writes || (s->wait.begun && !(s->last->flags & COMMAND_WAITS));
         if (v->first && v->flow == FLOWING && has_acted) return false;
     }
-    return true;
+    return !peer->long_replies.turns.first;
 }
 
 void downstream_end_sessions(struct downstreams *peers, struct downstream *peer) {
@@ -602,6 +683,7 @@ void downstream_close(struct downstreams *peers, struct downstream *peer) {
     downstream_end_sessions(peers, peer);
     if (peer->listener) session_free(peer->listener);
     buf_fini(&peer->stale);
+    buf_fini(&peer->awaits);
     if (peer->owner_state) peers->free_state(peer->owner_state);
     forget_codes(peer);
     buf_fini(&peer->out);

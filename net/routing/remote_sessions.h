@@ -12,6 +12,7 @@
 #include "core/table.h"
 #include "net/node/mailbox.h"
 #include "net/routing/forward.h"
+#include "net/routing/pieces.h"
 #include "net/server/deadlines.h"
 #include "net/server/pipeline.h"
 #include "net/server/request.h"
@@ -38,6 +39,9 @@ struct downstream {
     size_t backlog;           /* the line's backlog before the current requests */
     size_t held_bytes;        /* taken from `out` by the owner, but not sent yet */
     uint64_t messages;
+    struct long_replies long_replies;
+    bool has_written;  /* since the last WROTE */
+    struct buf awaits; /* the owner's AWAIT items that are not answered yet */
     void *owner_state;
     struct table remotes, codes;
     struct mem_account account;
@@ -52,6 +56,7 @@ struct downstreams {
     struct worker *worker;
     void (*follow_wants)(struct downstreams *peers);                   /* a downstream has changed its WANT, or has closed */
     void (*take_facts)(struct downstreams *peers, struct bytes facts); /* NULL at the leader */
+    void (*take_await)(struct downstreams *peers, struct downstream *peer, struct unpacker *u); /* NULL at the leader */
     /* Called after a logged request has run. `outcome` is its origin and its packed reply. */
     void (*note_write)(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome);
     void (*free_state)(void *owner_state);

@@ -8,6 +8,7 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
+#include "net/routing/pieces.h"
 #include "persist/decided/raft_log.h"
 
 #define REOPEN_MS 50
@@ -30,8 +31,9 @@ struct route {
     int64_t wanted_events;
     unsigned wants; /* enum want */
     struct buf out;
-    size_t backlog;    /* upper bound of the line's backlog */
-    struct fifo queue; /* senders waiting for room */
+    size_t backlog;      /* upper bound of the line's backlog */
+    struct fifo queue;   /* senders waiting for room */
+    uint64_t pieces_end; /* see pieces_may_send */
     struct route_counts counts;
 };
 
@@ -104,9 +106,11 @@ static void put_requests(struct route *r, struct forwarded *first) {
         }
         put_code(r, e->attached.libraries);
         for (size_t i = 0; i < e->attached.count; i++) put_code(r, e->attached.scripts[i]);
-        pack_number(&r->out, ITEM_REQUEST);
+        bool is_long = !e->later && e->sender->uploaded;
+        pack_number(&r->out, is_long ? ITEM_LONG_REQUEST : ITEM_REQUEST);
+        if (is_long) pack_number(&r->out, e->sender->number);
         pack_number(&r->out, e->is_logged);
-        pack_text(&r->out, buf_bytes(&e->bytes));
+        if (!is_long) pack_text(&r->out, buf_bytes(&e->bytes));
         if (e->unblock) put_unblock(r, e);
         atomic_store_explicit(&e->state, FORWARDED_SENT, memory_order_relaxed);
     }
@@ -114,13 +118,31 @@ static void put_requests(struct route *r, struct forwarded *first) {
 
 static bool has_room(struct route *r) {
     uint64_t most = queues_limit(&r->link.host->node->queues, QUEUE_STREAMS, FORWARDED_BACKLOG_BYTES);
-    if (r->backlog >= most) r->backlog = gossip_line_backlog(gossip_of(r), r->link.line);
-    return r->backlog < most;
+    if (r->backlog < most) return true;
+    struct line_progress line = gossip_line_progress(gossip_of(r), r->link.line);
+    r->backlog = line.queued - line.confirmed;
+    return r->backlog < most + pieces_in_flight(line, r->pieces_end);
+}
+
+/* A long request fills its batch, so it is the last one. Returns false while pieces of it are left. */
+static bool upload(struct route *r, struct sender *c) {
+    const struct forwarded *e = c->last_unsent;
+    if (e->bytes.len < LONG_REQUEST_BYTES || gossip_level(gossip_of(r)) < LEVEL_FAR_LINKS) return true;
+    while (c->uploaded < e->bytes.len && pieces_may_send(gossip_line_progress(gossip_of(r), r->link.line), r->pieces_end)) {
+        pack_number(&r->out, ITEM_REQUEST_PIECE);
+        piece_pack(&r->out, c->number, e->number, buf_bytes(&e->bytes), &c->uploaded);
+        send_out(r);
+        r->pieces_end = gossip_line_progress(gossip_of(r), r->link.line).queued;
+    }
+    return c->uploaded == e->bytes.len;
 }
 
 static void send_queued(struct route *r) {
-    while (r->queue.first && has_room(r)) {
-        const struct sender *c = fifo_remove(&r->queue, r->queue.first);
+    for (struct fifo_link *link = r->queue.first, *next; link && has_room(r); link = next) {
+        struct sender *c = link->item;
+        next = link->behind;
+        if (c->open && !upload(r, c)) continue;
+        fifo_remove(&r->queue, link);
         put_requests(r, c->open);
         send_out(r);
     }
@@ -145,6 +167,7 @@ void route_send(struct route *r, struct sender *c) {
     pthread_mutex_lock(&r->lock);
     if (!r->link.is_welcome && r->kind->is_reachable && !r->open_count) reset_timeout(r);
     c->open = first;
+    c->uploaded = 0;
     r->open_count++;
     for (const struct forwarded *e = first; e; e = e->later) {
         r->counts.commands++;
@@ -224,6 +247,20 @@ static void open_line(struct route *r) {
     send_out(r);
 }
 
+static void forget_pieces(struct route *r) {
+    size_t at = 0;
+    r->pieces_end = 0;
+    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));) {
+        c->uploaded = 0;
+        for (struct forwarded *e = c->open; e; e = e->later) {
+            atomic_fetch_sub(&r->link.host->quota.bytes, e->counted);
+            buf_fini(&e->pieces.bytes);
+            e->pieces = (struct arriving){0};
+            e->counted = 0;
+        }
+    }
+}
+
 /* Invalidations stop with the line, so cached replies are dropped. */
 static void close_line(struct route *r) {
     if (r->link.line) gossip_line_close(gossip_of(r), r->link.line);
@@ -233,6 +270,7 @@ static void close_line(struct route *r) {
     r->link.is_welcome = r->link.has_tracked = false;
     r->wanted_events = 0;
     while (r->queue.first) fifo_remove(&r->queue, r->queue.first);
+    forget_pieces(r);
     forget_codes(r);
 }
 
@@ -266,6 +304,15 @@ struct route_link route_look(struct route *r) {
     struct route_link view = r->link;
     pthread_mutex_unlock(&r->lock);
     return view;
+}
+
+uint64_t route_tell(struct route *r, struct bytes item) {
+    pthread_mutex_lock(&r->lock);
+    uint64_t line = r->link.is_welcome ? r->link.line : 0;
+    if (line) buf_put_bytes(&r->out, item);
+    send_out(r);
+    pthread_mutex_unlock(&r->lock);
+    return line;
 }
 
 void route_leave(struct route *r) {
@@ -303,10 +350,8 @@ void route_tick(struct route *r) {
 
 static void publish(struct route *r, struct unpacker posts) {
     for (uint64_t receivers; unpack_more(&posts);) {
-        struct post post = {.sharded = unpack_number(&posts)};
-        post.channel = unpack_text(&posts);
-        post.text = unpack_text(&posts);
-        if (!posts.bad && pubsub_publish(r->link.host, &post, &receivers) != STATUS_OK) return;
+        struct post post = post_unpack(&posts);
+        if (!posts.bad && pubsub_publish(r->link.host, &post, NULL, &receivers) != STATUS_OK) return;
     }
 }
 
@@ -318,18 +363,52 @@ static void track(struct sender *c, struct unpacker reads) {
 }
 
 /* A reply may have to wait for other destinations. If memory is short, a long reply to a read becomes an error. */
-static void keep_reply(struct host *h, struct forwarded *e, struct bytes reply) {
+static bool admit_reply(struct host *h, struct forwarded *e, size_t len) {
     size_t most = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
-    e->bytes.len = 0;
-    if (reply.len > RESP_SHORT_BYTES && most && !e->writes && h->quota.bytes + reply.len > most + QUOTA_OVERDRAFT_BYTES &&
+    if (len > RESP_SHORT_BYTES && most && !e->writes && h->quota.bytes + len > most + QUOTA_OVERDRAFT_BYTES &&
         !e->sender->session->no_evict) {
-        resp_error(&e->bytes, QUOTA_REFUSAL);
         atomic_fetch_add(&h->replies_refused, 1);
-        atomic_fetch_add(&h->quota.shortages, reply.len <= most);
-        return;
+        atomic_fetch_add(&h->quota.shortages, len <= most);
+        return false;
     }
-    if (reply.len > UNCOUNTED_BYTES) atomic_fetch_add(&h->quota.bytes, e->counted = reply.len);
-    buf_put_bytes(&e->bytes, reply);
+    if (len <= UNCOUNTED_BYTES) return true;
+    atomic_fetch_add(&h->quota.bytes, len);
+    e->counted += len;
+    return true;
+}
+
+static void keep_reply(struct host *h, struct forwarded *e, struct bytes reply) {
+    e->bytes.len = 0;
+    if (admit_reply(h, e, reply.len))
+        buf_put_bytes(&e->bytes, reply);
+    else
+        resp_error(&e->bytes, QUOTA_REFUSAL);
+}
+
+/* Ends the first open request if its REPLY and all pieces have come. Until then it keeps its own bytes, since it may be resent. */
+static void join_pieces(struct route *r, struct sender *c) {
+    struct arriving *a = &c->open->pieces;
+    if (!a->has_reply || !a->total || a->received < a->total) return;
+    if (a->is_refused) resp_error(&a->bytes, QUOTA_REFUSAL);
+    buf_fini(&c->open->bytes);
+    c->open->bytes = a->bytes;
+    *a = (struct arriving){0};
+    end_forwarded(r, c, FORWARDED_REPLIED);
+    worker_add_ready(c->worker, c->session);
+}
+
+static void take_piece(struct route *r, struct unpacker *u) {
+    struct piece p = piece_unpack(u);
+    struct sender *c = table_find(&r->senders, remote_hash(p.session), has_number, &p.session);
+    struct forwarded *e = c ? c->open : NULL;
+    r->link.heard_us = now_us(r);
+    while (e && e->number != p.number) e = e->later;
+    if (e && (p.offset != e->pieces.received || (p.offset && p.total != e->pieces.total))) unpack_fail(u);
+    if (!e || u->bad) return;
+    if (!p.offset) e->pieces.is_refused = !admit_reply(r->link.host, e, e->pieces.total = p.total);
+    if (!e->pieces.is_refused) buf_put_bytes(&e->pieces.bytes, p.bytes);
+    e->pieces.received += p.bytes.len;
+    join_pieces(r, c);
 }
 
 static void take_reply(struct route *r, struct unpacker u) {
@@ -341,11 +420,16 @@ static void take_reply(struct route *r, struct unpacker u) {
     publish(r, (struct unpacker){posts, false});
     if (!c || !c->open || c->open->number != number) return;
     track(c, (struct unpacker){reads, false});
-    keep_reply(r->link.host, c->open, reply);
+    if (!(flags & REPLY_IN_PIECES)) keep_reply(r->link.host, c->open, reply);
     c->open->database = database;
     c->open->flags = flags;
     c->open->lasts_ms = unpack_number(&u);
     if (c->open->writes) c->wrote_on = r->link.line;
+    if (flags & REPLY_IN_PIECES && !u.bad) {
+        c->open->pieces.has_reply = true;
+        join_pieces(r, c);
+        return;
+    }
     end_forwarded(r, c, u.bad ? FORWARDED_UNKNOWN : FORWARDED_REPLIED);
     if (!c->open || c->open->blocks || reply.len > RESP_SHORT_BYTES || flags & REPLY_CLOSES) worker_add_ready(c->worker, c->session);
 }
@@ -399,7 +483,7 @@ static void take_goodbye(struct route *r, struct unpacker *u) {
 
 static void take_item(struct route *r, struct unpacker *u) {
     unsigned database;
-    enum serving_item item = (enum serving_item)unpack_at_most(u, ITEM_PAUSED);
+    enum serving_item item = (enum serving_item)unpack_at_most(u, SERVING_ITEMS - 1);
     if ((item == ITEM_STALE || item == ITEM_GOODBYE) && !r->kind->wake) unpack_fail(u);
     if (u->bad) return;
     switch (item) {
@@ -429,8 +513,20 @@ static void take_item(struct route *r, struct unpacker *u) {
     case ITEM_GOODBYE:
         take_goodbye(r, u);
         break;
+    case ITEM_REPLY_PIECE:
+        take_piece(r, u);
+        break;
+    case ITEM_WROTE:
+    case ITEM_REACHED:
+        if (r->kind->take_item)
+            r->kind->take_item(&r->link, item, u);
+        else
+            unpack_fail(u);
+        break;
     case ITEM_PAUSED:
         take_pause(r, unpack_number(u));
+        break;
+    case SERVING_ITEMS:
         break;
     }
 }

@@ -38,6 +38,11 @@ struct forwarded {
     bool is_muted;                      /* the client wants no reply */
     deferred_finish *finish;            /* NULL unless the command is deferred; `bytes` is then its state */
     size_t parts;
+    struct arriving { /* a reply that comes in pieces; guarded */
+        struct buf bytes;
+        size_t received, total;
+        bool has_reply, is_refused;
+    } pieces;
 };
 static inline bool forwarded_has_ended(const struct forwarded *e) {
     return atomic_load_explicit(&e->state, memory_order_acquire) >= FORWARDED_REPLIED;
@@ -53,6 +58,7 @@ struct sender {
     struct forwarded *open; /* the first unfinished request; guarded, as are `wrote_on` and the bytes of open requests */
     uint64_t wrote_on;      /* the line that carried the last write; 0: none */
     struct forwarded *unsent, *last_unsent;
+    size_t uploaded;         /* bytes of its last request that have left in pieces; guarded */
     struct fifo_link queued; /* while waiting for room on the line; guarded */
 };
 
@@ -85,7 +91,8 @@ struct route_link {
 };
 static inline int64_t route_silence_us(const struct route_link *l) { return node_now(l->host->node).mono_us - l->heard_us; }
 struct route_link route_look(struct route *r);
-void route_leave(struct route *r); /* closes the line gracefully, so that no request fails */
+uint64_t route_tell(struct route *r, struct bytes item); /* sends an item, and returns its line; 0: there is none */
+void route_leave(struct route *r);                       /* closes the line gracefully, so that no request fails */
 
 void route_add_sender(struct route *r, struct sender *c);
 void route_drop_sender(struct route *r, struct sender *c); /* its requests may be freed then */

@@ -29,6 +29,15 @@ void routing_broadcast(struct host *h, struct buf *news) {
     buf_fini(news);
 }
 
+bool routing_post(struct host *h, const struct post *post, const struct session *writer) {
+    if (host_slot_map(h)) slots_destination.post(h, post, writer);
+    return host_slot_map(h);
+}
+
+void routing_end_command(struct session *s) {
+    if (host_slot_map(s->host)) slots_destination.end_command(s);
+}
+
 const char *routing_why_unready(const struct host *h) {
     if (!host_slot_map(h) || slot_map_is_published(host_slot_map(h))) return NULL;
     return "slots: the node does not know yet which group has which keys; see ANNEAL GROUPS";

@@ -109,6 +109,7 @@ static void run(struct session *s, struct call *call, struct now now) {
     if (s->tracking) end_caching(s, c);
     if (hotkeys_due(&s->worker->hotkeys)) sample_keys(s, call, before);
     if (!s->wait.parked) count_reply(s, out, before);
+    if (s->routing) routing_end_command(s);
     if (is_behind) routing_hold_reply(s, out, before);
     session_unsettled(s, out, before, out->len);
 }

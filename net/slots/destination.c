@@ -11,6 +11,7 @@
 #include "net/options.h"
 #include "net/routing/forward_call.h"
 #include "net/slots/group.h"
+#include "net/slots/message_order.h"
 
 #define TIMEOUT_US 3000000 /* applies when a group seems up, but no node accepts the line */
 
@@ -28,6 +29,8 @@ static void open_group(struct host *h) {
     h->router->grouped = g;
     h->router->slot_map = g->slot_map;
     h->router->hold_event = grouped_hold_event;
+    g->sent_messages = sent_messages_new(h);
+    g->held_messages = held_messages_new(h);
 }
 
 static void close_group(struct host *h) {
@@ -36,6 +39,8 @@ static void close_group(struct host *h) {
     global_state_free(g->global);
     for (unsigned i = 0; i < GROUP_NUMBERS; i++)
         if (g->routes[i]) route_free(g->routes[i]);
+    held_messages_free(g->held_messages);
+    sent_messages_free(g->sent_messages);
     roster_free(g->roster);
     slot_map_free(g->slot_map);
     map_fini(&g->map);
@@ -101,6 +106,30 @@ static void disconnected(struct route_link *l) {
     l->heard_us = node_now(l->host->node).mono_us;
 }
 
+static void take_item(const struct route_link *l, unsigned item, struct unpacker *u) {
+    const struct group_state *g = host_group(l->host);
+    if (item == ITEM_REACHED) {
+        held_messages_note_reached(g->held_messages, unpack_number(u));
+        return;
+    }
+    struct gossip_token token = token_unpack(u);
+    if (!u->bad) sent_messages_note_write(g->sent_messages, &g->slot_map->names[l->number], &token);
+}
+
+static void post(struct host *h, const struct post *message, const struct session *writer) {
+    sent_messages_add(host_group(h)->sent_messages, message, writer);
+}
+
+static void end_command(struct session *s) { sent_messages_end_command(host_group(s->host)->sent_messages, s); }
+
+/* The serving thread delivers held messages, unless a slow script has it. */
+static void tick_messages(struct host *h) {
+    if (!host_group(h)) return;
+    sent_messages_tick(host_group(h)->sent_messages);
+    held_messages_step(host_group(h)->held_messages);
+    node_flush(h->node);
+}
+
 void grouped_list_nodes(const struct roster_nodes *all, const struct group_id *group, bool is_tls, struct buf *nodes) {
     size_t from = nodes->len / sizeof(struct sentinel_node), count = 0;
     ROSTER_EACH (f, all) {
@@ -138,6 +167,10 @@ const struct destination_kind slots_destination = {.port = LINE_FORWARDED,
                                                    .is_down = is_down,
                                                    .put_down_error = put_down_error,
                                                    .wants = wants,
+                                                   .tick = tick_messages,
+                                                   .take_item = take_item,
+                                                   .post = post,
+                                                   .end_command = end_command,
                                                    .wake = wake,
                                                    .is_reachable = is_reachable,
                                                    .put_preamble = put_facts,

@@ -9,6 +9,7 @@
 #include "net/slots/roster.h"
 
 #define GROUPED_COUNTERS(X)                                                                                                                \
+    X(message_timeouts, COUNTER, COUNT, "times that messages of PUBLISH were delivered although the writes before them had not arrived")   \
     X(moved_keys_sent, COUNTER, COUNT, "keys that this node has sent to another group")                                                    \
     X(moved_bytes_sent, COUNTER, BYTES, "bytes of these keys")                                                                             \
     X(moved_keys_received, COUNTER, COUNT, "keys that this node has got from another group")                                               \
@@ -18,6 +19,8 @@ struct group_state {
     struct host *host;
     struct slot_map *slot_map;
     struct roster *roster;
+    struct sent_messages *sent_messages; /* these two: message_order.h */
+    struct held_messages *held_messages;
     struct global_state *global;                 /* carries scripts, users and purges to other groups */
     struct route *_Atomic routes[GROUP_NUMBERS]; /* by group number */
     pthread_mutex_t lock;                        /* guards route creation, `map`, the wakers and `events` */

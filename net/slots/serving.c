@@ -4,6 +4,7 @@
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/slots/global_facts.h"
+#include "net/slots/message_order.h"
 #include "net/slots/relayed_writes.h"
 
 #define IDLE_MS 100
@@ -83,6 +84,50 @@ static void take_facts(struct downstreams *peers, struct bytes facts) {
     (void)has_joined; /* if a slow script is in the way, the facts arrive later by global_state.h */
 }
 
+/* ---------------------------------------------------- the order of messages */
+
+#define AWAITS_MAX 4096U /* further ones get no answer, and time out */
+
+struct await {
+    uint64_t ticket;
+    struct gossip_token token;
+    int64_t until_us;
+};
+
+static void take_await(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
+    const struct node *node = peers->worker->host->node;
+    struct await a = {.ticket = unpack_number(u), .until_us = node_now(node).mono_us + message_patience_us(node)};
+    a.token = token_unpack(u);
+    if (!u->bad && peer->awaits.len < AWAITS_MAX * sizeof a) buf_put(&peer->awaits, &a, sizeof a);
+}
+
+static void answer_awaits(struct serving *g, struct downstream *peer, int64_t now_us) {
+    struct await *all = (void *)peer->awaits.data;
+    size_t kept = 0;
+    for (size_t i = 0; i < peer->awaits.len / sizeof *all; i++) {
+        if (gossip_reaches(g->host->node->gossip, &all[i].token, all[i].until_us)) {
+            pack_number(&peer->out, ITEM_REACHED);
+            pack_number(&peer->out, all[i].ticket);
+        } else if (now_us < all[i].until_us) {
+            all[kept++] = all[i];
+        }
+    }
+    peer->awaits.len = kept * sizeof *all;
+}
+
+static void note_write(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome) {
+    peer->has_written = true;
+    relayed_writes_note(peers, peer, s, outcome);
+}
+
+static void tell_token(struct serving *g, struct downstream *peer) {
+    if (!peer->has_written || gossip_level(mesh_of(g)) < LEVEL_FAR_LINKS) return;
+    struct gossip_token token = sent_messages_own_token(host_group(g->host)->sent_messages);
+    pack_number(&peer->stale, ITEM_WROTE);
+    token_pack(&peer->stale, &token);
+    peer->has_written = false;
+}
+
 /* --------------------------------------------------------- downstream nodes */
 
 static bool is_own(const struct serving *g, const struct downstream *peer) { return peer->origin == g->host->run_id[0]; }
@@ -120,6 +165,7 @@ static bool tend(struct serving *g, struct downstream *peer, int64_t now_us) {
 }
 
 static void send_out(struct serving *g, struct downstream *peer) {
+    tell_token(g, peer);
     if (peer->stale.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
     if (peer->out.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));
     peer->notice_bytes += peer->stale.len;
@@ -140,9 +186,12 @@ int64_t serving_step(struct serving *g) {
     int64_t now_us = node_now(g->host->node).mono_us, next_us = downstreams_go_on(&g->downstreams, now_us);
     grouped_note_running(host_group(g->host), now_us);
     downstreams_commit(&g->downstreams);
-    outboxes_deliver(&g->worker.outboxes, &listeners);
+    bool holds_messages = held_messages_step(host_group(g->host)->held_messages);
+    for (struct downstream *peer = g->downstreams.first; peer; peer = peer->next) answer_awaits(g, peer, now_us);
     struct buf events = grouped_take_events(host_group(g->host));
+    outboxes_deliver(&g->worker.outboxes, &listeners); /* after events and REACHED are taken, so that none overtakes its STALE */
     bool has_others = false;
+    if (holds_messages && next_us > now_us + MS) next_us = now_us + MS;
     for (struct downstream *peer = g->downstreams.first, *next; peer; peer = next) {
         next = peer->next;
         if (peer->wanted_events && peer->stage == DOWNSTREAM_WELCOME) {
@@ -150,7 +199,7 @@ int64_t serving_step(struct serving *g) {
             peer->notice_bytes += events.len;
         }
         bool is_changing = tend(g, peer, now_us), holds = relayed_writes_hold(g->host->node, peer, now_us);
-        if ((is_changing || holds) && next_us > now_us + MS) next_us = now_us + MS;
+        if ((is_changing || holds || peer->awaits.len) && next_us > now_us + MS) next_us = now_us + MS;
         if (!peer->has_failed) send_out(g, peer);
         has_others |= !is_own(g, peer);
         if (peer->has_failed) downstream_close(&g->downstreams, peer);
@@ -174,7 +223,8 @@ struct serving *serving_new(struct host *host, struct waker waker) {
     g->downstreams = (struct downstreams){.worker = &g->worker,
                                           .follow_wants = follow_wants,
                                           .take_facts = take_facts,
-                                          .note_write = relayed_writes_note,
+                                          .take_await = take_await,
+                                          .note_write = note_write,
                                           .free_state = relayed_writes_free};
     grouped_wake_by(host_group(host), &host_group(host)->serving, waker);
     mailbox_init(&g->mail, mesh_of(g), waker);

@@ -177,4 +177,5 @@ void services_check(struct trial *t) {
         calm_await(t, "a plan");
         t->counts.services++;
     }
+    forwarding_check(t);
 }

@@ -9,6 +9,7 @@
  *   finals.c     the checks after the faults
  *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
  *   large_keys.c moves large keys in slices
+ *   forwarding.c those of pipelines, long values and the order of messages
  *   backups.c    takes and restores a backup, and ends revocations
  *   plans.c      previews, refuses and cancels plans
  *   rules.c      changes which keys are decided
@@ -200,6 +201,7 @@ void large_keys_check(struct trial *t);
 void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
 bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */
 void services_await_leader(struct trial *t);     /* of decided keys, if the run has voters */
+void forwarding_check(struct trial *t);
 void services_check(struct trial *t);
 void finals_begin_move(struct trial *t, uint32_t index);
 void finals_scan(struct trial *t);

@@ -106,7 +106,8 @@ def test_replies_are_those_of_a_single_node(pair, protocol):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("protocol, form, key", [("resp", "split", THERE), ("resp", "multi", "q:"), ("text", "get", THERE), ("text", "get", "q:")])
+@pytest.mark.parametrize("protocol, form, key",
+                         [("resp", "split", THERE), ("resp", "multi", "q:"), ("text", "get", THERE), ("text", "get", "q:")])
 def test_replies_far_beyond_the_limit_of_clients_arrive(pair, protocol, form, key):
     pair[1].set(key + "page", "~" * 400_000)
     request = PROTOCOLS[protocol][0][form](key + "page", HERE + "none") * 150

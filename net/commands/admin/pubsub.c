@@ -65,13 +65,15 @@ static void cmd_unsubscribe(struct call *call) { unsubscribe(call, SUBJECT_CHANN
 static void cmd_punsubscribe(struct call *call) { unsubscribe(call, SUBJECT_PATTERN); }
 static void cmd_sunsubscribe(struct call *call) { unsubscribe(call, SUBJECT_SHARD_CHANNEL); }
 
-/* A message of a script or transaction on decided keys must not be heard before its writes are committed. So it goes back with the reply. */
+#define HELD_BYTES_MAX (16U << 20)
+
+/* A message of a script or transaction on decided keys must not be heard before its writes are committed. So it goes back with the reply.
+ * That of a request from another group does too, since only the client's node knows the client's earlier writes. */
 static enum status hold_post(const struct session *s, const struct post *post, uint64_t *receivers) {
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
-    pack_number(&session_remote(s)->posts, post->sharded);
-    pack_text(&session_remote(s)->posts, post->channel);
-    pack_text(&session_remote(s)->posts, post->text);
-    *receivers = pubsub_subscribers(s->host->front->channels, post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, post->channel);
+    if (s->host->front || session_remote(s)->posts.len < HELD_BYTES_MAX) post_pack(&session_remote(s)->posts, post);
+    else atomic_fetch_add(&s->host->pubsub_messages_dropped, 1);
+    *receivers = pubsub_subscribers(host_front(s->host)->channels, post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, post->channel);
     return STATUS_OK;
 }
 
@@ -79,7 +81,8 @@ static void publish(struct call *call, bool to_shard) {
     const struct session *s = call->session;
     struct post post = {to_shard, call->argv[1], call->argv[2]};
     uint64_t receivers;
-    if ((s->host->front ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, &receivers)) == STATUS_OK)
+    const struct session *writer = call->in_script || call->in_transaction ? s : NULL;
+    if ((session_remote(s) && !s->background ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, writer, &receivers)) == STATUS_OK)
         resp_integer(call->out, (int64_t)receivers);
     else
         resp_error(call->out, "ERR channel and message are longer than 4 MB, which is the most that nodes send to each other");

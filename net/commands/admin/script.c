@@ -259,6 +259,7 @@ static void job_run(struct job *job) {
     j->call.command->handler(&j->call);
     fitting_end(&j->call);
     interpreter_give_back(h->scripts, i);
+    routing_end_command(&j->session);
     node_flush(h->node);
 }
 

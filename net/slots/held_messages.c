@@ -1,0 +1,215 @@
+/* The subscriber's end of message_order.h.
+ *
+ * Each publishing node has its own queue, so one that is far or lost delays only its own messages. They wait in two rounds: `first` for
+ * tokens that were asked for, and `later` behind it. So a stream of writes and messages cannot delay the oldest for ever.
+ *
+ * `lock` is taken after those of gossip and of routes. The thread that holds `stepping` owns first.tokens, and alone removes publishers. */
+#include "gossip/services/post_order.h"
+#include "net/clients/pubsub.h"
+#include "net/routing/route.h"
+#include "net/slots/message_order.h"
+
+#define HELD_BYTES_MAX (8U << 20) /* beyond it, messages are delivered early */
+
+struct publisher {
+    struct publisher *next;
+    uint64_t node;
+    struct round {
+        struct group_tokens tokens;
+        struct buf posts;
+    } first, later;
+    int64_t until_us; /* of the first round */
+};
+
+struct held_messages {
+    struct host *host;
+    struct post_filter filter;
+    pthread_mutex_t lock, stepping;
+    struct publisher *publishers;
+    struct buf reached; /* tickets, packed */
+    uint64_t tickets, bytes, counted;
+};
+
+static void count(struct held_messages *m, uint64_t bytes) {
+    queues_count(&m->host->node->queues, QUEUE_PUBSUB, &m->counted, m->bytes = bytes);
+}
+static void wake(const struct held_messages *m) { grouped_ring(host_group(m->host), &host_group(m->host)->serving); }
+static void drop_copies(const struct held_messages *m) { hot_invalidate(&host_slot_map(m->host)->staleness, SLOTS); }
+
+static void deliver(struct held_messages *m, struct buf *posts) {
+    for (struct unpacker u = {buf_bytes(posts), false}; unpack_more(&u);) {
+        struct post post = post_unpack(&u);
+        pubsub_tell(m->host->channels, &post);
+    }
+    count(m, m->bytes - posts->len);
+    buf_fini(posts);
+}
+
+/* ----------------------------------------------------------------- arriving */
+
+static struct publisher **find(struct held_messages *m, uint64_t node) {
+    struct publisher **at = &m->publishers;
+    while (*at && (*at)->node != node) at = &(*at)->next;
+    return at;
+}
+
+static void take_tokens(void *arg, uint64_t node, struct bytes tokens) {
+    struct held_messages *m = arg;
+    pthread_mutex_lock(&m->lock);
+    struct publisher **at = find(m, node);
+    if (!*at) *at = mem_zero(1, sizeof **at);
+    (*at)->node = node;
+    for (struct unpacker u = {tokens, false}; unpack_more(&u);) {
+        struct group_token t = {group_named(unpack_text(&u)), .noted_us = node_now(m->host->node).mono_us};
+        t.token = token_unpack(&u);
+        if (!u.bad) group_tokens_put(&(*at)->later.tokens, &t);
+    }
+    pthread_mutex_unlock(&m->lock);
+}
+
+static bool may_have_subscribers(struct channels *c, const struct post *post) {
+    if (post->sharded) return pubsub_subscribers(c, SUBJECT_SHARD_CHANNEL, post->channel);
+    return pubsub_subscribers(c, SUBJECT_CHANNEL, post->channel) || pubsub_names(c, SUBJECT_PATTERN);
+}
+
+static void hold(struct held_messages *m, struct publisher *p, const struct post *post) {
+    size_t before = p->later.posts.len;
+    post_pack(&p->later.posts, post);
+    count(m, m->bytes + p->later.posts.len - before);
+    if (m->bytes <= queues_limit(&m->host->node->queues, QUEUE_PUBSUB, HELD_BYTES_MAX)) return;
+    drop_copies(m);
+    deliver(m, &p->first.posts);
+    deliver(m, &p->later.posts);
+}
+
+static bool holds(void *arg, uint64_t node, const struct post *post) {
+    struct held_messages *m = arg;
+    pthread_mutex_lock(&m->lock);
+    struct publisher *p = *find(m, node);
+    bool waits = p && may_have_subscribers(m->host->channels, post), is_first = waits && !p->later.posts.len;
+    if (waits) hold(m, p, post);
+    pthread_mutex_unlock(&m->lock);
+    if (is_first) wake(m);
+    return p != NULL;
+}
+
+void held_messages_note_reached(struct held_messages *m, uint64_t ticket) {
+    pthread_mutex_lock(&m->lock);
+    pack_number(&m->reached, ticket);
+    pthread_mutex_unlock(&m->lock);
+    wake(m);
+}
+
+/* ------------------------------------------------------------------ waiting */
+
+static struct route *route_of(const struct held_messages *m, const struct group_id *group) {
+    const struct group_state *g = host_group(m->host);
+    for (unsigned number = GROUP_OWN + 1; number < atomic_load(&g->slot_map->named); number++)
+        if (group_is(&g->slot_map->names[number], group)) return atomic_load(&g->routes[number]);
+    return NULL;
+}
+
+static void ask(struct held_messages *m, struct route *route, struct group_token *t) {
+    struct buf item = {0};
+    pack_number(&item, ITEM_AWAIT);
+    pack_number(&item, t->ticket = ++m->tickets);
+    token_pack(&item, &t->token);
+    t->line = route_tell(route, buf_bytes(&item));
+    buf_fini(&item);
+}
+
+/* True if a read through this node sees the token's writes, or fails. The node that took them need not be asked, except for hot copies. */
+static bool is_visible(struct held_messages *m, struct group_token *t, struct bytes reached, int64_t until_us) {
+    if (group_is(&t->group, &host_slot_map(m->host)->names[GROUP_OWN])) return gossip_reaches(m->host->node->gossip, &t->token, until_us);
+    struct route *route = route_of(m, &t->group);
+    if (!route) return true;
+    for (struct unpacker u = {reached, false}; unpack_more(&u);)
+        if (unpack_number(&u) == t->ticket) return true;
+    struct route_link link = route_look(route);
+    if (link.has_no_target || (link.node == t->token.of.node && !link.has_tracked)) return true;
+    if (link.is_welcome && link.line != t->line) ask(m, route, t);
+    return false;
+}
+
+/* Returns true if the first round has ended. Unlocks meanwhile. */
+static bool await_first(struct held_messages *m, struct publisher *p, struct bytes reached, int64_t now_us) {
+    struct group_tokens *tokens = &p->first.tokens;
+    pthread_mutex_unlock(&m->lock);
+    for (size_t i = tokens->count; i--;)
+        if (is_visible(m, &tokens->at[i], reached, p->until_us)) tokens->at[i] = tokens->at[--tokens->count];
+    pthread_mutex_lock(&m->lock);
+    if (tokens->count && now_us < p->until_us) return false;
+    if (tokens->count) drop_copies(m);
+    if (tokens->count) atomic_fetch_add(&host_group(m->host)->message_timeouts, 1);
+    group_tokens_expire(tokens, INT64_MAX);
+    deliver(m, &p->first.posts);
+    return true;
+}
+
+/* Returns true while messages wait. */
+static bool step_publisher(struct held_messages *m, struct publisher *p, struct bytes reached) {
+    int64_t now_us = node_now(m->host->node).mono_us;
+    if (p->first.tokens.count && !await_first(m, p, reached, now_us)) return true;
+    if (!p->later.posts.len) {
+        group_tokens_expire(&p->later.tokens, now_us - TOKEN_KEPT_US);
+        return false;
+    }
+    p->first = p->later;
+    p->later = (struct round){0};
+    p->until_us = now_us + message_patience_us(m->host->node);
+    return !await_first(m, p, reached, now_us) || p->later.posts.len;
+}
+
+static void drop_publisher(struct publisher **at) {
+    struct publisher *p = *at;
+    *at = p->next;
+    mem_free(p->first.tokens.at);
+    mem_free(p->later.tokens.at);
+    buf_fini(&p->first.posts);
+    buf_fini(&p->later.posts);
+    mem_free(p);
+}
+
+bool held_messages_step(struct held_messages *m) {
+    bool any_waits = false;
+    if (pthread_mutex_trylock(&m->stepping)) return true;
+    pthread_mutex_lock(&m->lock);
+    struct buf reached = m->reached;
+    m->reached = (struct buf){0};
+    for (struct publisher **at = &m->publishers; *at;) {
+        bool waits = step_publisher(m, *at, buf_bytes(&reached));
+        any_waits |= waits;
+        if (waits || (*at)->later.tokens.count)
+            at = &(*at)->next;
+        else
+            drop_publisher(at);
+    }
+    pthread_mutex_unlock(&m->lock);
+    pthread_mutex_unlock(&m->stepping);
+    buf_fini(&reached);
+    return any_waits;
+}
+
+/* ----------------------------------------------------------------- lifetime */
+
+struct held_messages *held_messages_new(struct host *host) {
+    struct held_messages *m = mem_zero(1, sizeof *m);
+    m->host = host;
+    m->filter = (struct post_filter){take_tokens, holds, m};
+    pthread_mutex_init(&m->lock, NULL);
+    pthread_mutex_init(&m->stepping, NULL);
+    gossip_filter_posts(host->node->gossip, &m->filter);
+    gossip_filter_posts(host->node->mesh->gossip, &m->filter);
+    return m;
+}
+
+void held_messages_free(struct held_messages *m) {
+    gossip_filter_posts(m->host->node->gossip, NULL);
+    gossip_filter_posts(m->host->node->mesh->gossip, NULL);
+    while (m->publishers) drop_publisher(&m->publishers);
+    count(m, 0);
+    buf_fini(&m->reached);
+    pthread_mutex_destroy(&m->lock);
+    pthread_mutex_destroy(&m->stepping);
+    mem_free(m);
+}

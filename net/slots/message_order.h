@@ -1,0 +1,51 @@
+/* Keeps a message of PUBLISH behind the writes that its node has answered before it, in any group. From format level 3 on.
+ *
+ *     publisher's node      b1 (took the write)      b2 (serves the reads)      subscriber's node
+ *     SET -----------------> replicates ------------>
+ *     <--- WROTE token, reply
+ *     PUBLISH: tokens, message ------------------------------------------------> holds the message
+ *                                                    <-------------------------- AWAIT token
+ *                                                    STALE, REACHED -----------> delivers it
+ *
+ * A token (gossip/services/tokens.c) stands for all writes that a node has applied. Only a node with subscribers waits, and only for the
+ * nodes that it reads from. So the publisher never waits, and a far region delays no near subscriber.
+ *
+ * sent_messages.c is the publisher's end, and held_messages.c the subscriber's. Threads: any, with any locks held, unless noted. */
+#ifndef ANNEAL_NET_SLOTS_MESSAGE_ORDER_H
+#define ANNEAL_NET_SLOTS_MESSAGE_ORDER_H
+
+#include "net/routing/protocol.h"
+#include "net/slots/group.h"
+
+#define TOKEN_KEPT_US 5000000 /* an older write has arrived, or will not within the time that a message waits */
+
+struct group_token {
+    struct group_id group;
+    struct gossip_token token;
+    int64_t noted_us;
+    uint64_t line, ticket; /* of the AWAIT that was sent for it */
+};
+/* The newest token of each node. Starts as {0}. */
+struct group_tokens {
+    struct group_token *at;
+    size_t count;
+};
+void group_tokens_put(struct group_tokens *all, const struct group_token *t);
+void group_tokens_expire(struct group_tokens *all, int64_t oldest_us); /* an empty table holds no memory */
+int64_t message_patience_us(const struct node *node);                  /* the longest wait for a token */
+
+struct sent_messages *sent_messages_new(struct host *host);
+void sent_messages_free(struct sent_messages *m);
+void sent_messages_tick(struct sent_messages *m); /* no lock may be held */
+struct gossip_token sent_messages_own_token(struct sent_messages *m);
+void sent_messages_note_write(struct sent_messages *m, const struct group_id *group, const struct gossip_token *token);
+/* `writer`: the session whose transaction or script publishes, or NULL. The message waits for the end of its command. */
+void sent_messages_add(struct sent_messages *m, const struct post *post, const struct session *writer);
+void sent_messages_end_command(struct sent_messages *m, const struct session *s);
+
+struct held_messages *held_messages_new(struct host *host); /* no lock may be held for these three */
+void held_messages_free(struct held_messages *m);
+bool held_messages_step(struct held_messages *m); /* true: messages wait, so call it again soon */
+void held_messages_note_reached(struct held_messages *m, uint64_t ticket);
+
+#endif
