@@ -134,6 +134,7 @@ STORE_CLIENT := $(BUILD)/test/integration/store
 # A clock that is wrong, for servers under test.
 WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 HUNG_SSD := $(BUILD)/test/integration/hung_ssd.so
+SLOW_SYNC := $(BUILD)/test/integration/slow_sync.so
 # Random pauses for the threads of a program.
 SHAKE := $(BUILD)/test/shake.so
 
@@ -149,7 +150,7 @@ help: ## this list
 
 programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## plain make: server and inspector, with the libraries that are there; NNG=prefix
 
-all: $(TESTS) $(STORE_CLIENT) $(WRONG_CLOCK) $(HUNG_SSD) $(SHAKE) $(BUILD)/describe $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
+all: $(TESTS) $(STORE_CLIENT) $(WRONG_CLOCK) $(HUNG_SSD) $(SLOW_SYNC) $(SHAKE) $(BUILD)/describe $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
 provide = mkdir -p build && sh test/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh test/deps/headers.sh $(HEADERS) && sh test/deps/nng.sh $(NNG) && \

@@ -197,6 +197,8 @@
     X(decided_voters, GAUGE, COUNT, "nodes with a vote")                                                                 \
     X(decided_voters_up, GAUGE, COUNT, "reachable voters that can write their Raft log")                                 \
     X(decided_lag, GAUGE, COUNT, "committed entries that the slowest of these voters lacks")                             \
+    X(decided_sync_ms, GAUGE, MILLISECONDS, "the slowest recent sync of their Raft logs, which may be in progress")      \
+    X(decided_voters_full, GAUGE, COUNT, "those of these voters that have no room for more decided keys")                \
     X(decided_options_differ, GAUGE, YES, "whether one of them has other decided-keys or decided-databases than this node") \
     X(decided_rule, TEXT, NONE, "settled; or after a change of decided-keys or decided-databases: waiting, copying or sweeping") \
     X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
@@ -498,6 +500,8 @@ static void take_decided(struct host *h, struct snapshot *s) {
     s->decided_store_behind_ms = atomic_load(&host_consensus(h)->backup_behind_ms);
     s->decided_store_failures = atomic_load(&host_consensus(h)->backup_failures);
     s->decided_lag = (int64_t)raft_status->lag;
+    s->decided_sync_ms = raft_status->sync_ms;
+    s->decided_voters_full = (int64_t)raft_status->voters_full;
     s->decided_options_differ = raft_status->options_differ;
     s->decided_memory = (int64_t)raft_status->summary.bytes;
     for (unsigned i = 0; i < DATABASES_MAX; i++) s->decided_keys += (int64_t)raft_status->summary.databases[i].keys;

@@ -1,6 +1,7 @@
 #include "net/consensus/decider.h"
 
 #include "core/log.h"
+#include "net/consensus/capacity.h"
 #include "net/consensus/leadership.h"
 #include "net/node/defrag.h"
 
@@ -169,6 +170,7 @@ static void publish_summary(struct decider *d, int64_t now_us) {
     node_set_beside(d->config.host->node, summary.bytes);
     if (!d->replica.snapshot) note_size(d, summary.bytes);
     for (unsigned i = 0; i < DATABASES_MAX; i++) summary.databases[i] = node_database_counts(node, databases_stored(&node->databases, i));
+    if (!atomic_load(&d->config.host->loading)) voter_tell_capacity(d->config.voter, voter_capacity_of(d->config.host, summary.bytes));
     voter_tell(d->config.voter, &summary, d->published_rule = d->replica.rule_number, buf_bytes(&d->replica.rule));
 }
 

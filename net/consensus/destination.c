@@ -37,7 +37,21 @@ static struct route *route_to(struct host *h, unsigned number) {
     return host_consensus(h)->route;
 }
 
+const char *consensus_why_unready(const struct host *h) {
+    struct voter *voter = atomic_load(&host_consensus(h)->voter);
+    return voter ? voter_why_unready(voter) : NULL;
+}
+
+static void note_databases(struct host *h) {
+    struct voter_announcement leader;
+    if (!voter_table_leader(host_consensus(h)->voter_table, &(uint64_t){0}, &leader)) return;
+    for (unsigned i = 0; i < DATABASES_MAX; i++)
+        if (leader.summary.databases[i].keys) router_note_decided(h->router, i);
+    atomic_store(&h->router->decided.is_known, true);
+}
+
 static void tick(struct host *h) {
+    note_databases(h);
     struct consensus *c = host_consensus(h);
     atomic_store(&c->voters_trip_ms, voter_table_trip_ms(c->voter_table));
     atomic_store(&c->voters_sync_ms, voter_table_sync_ms(c->voter_table));

@@ -19,5 +19,6 @@ struct consensus {
     _Atomic uint64_t backup_failures;
 };
 static inline struct consensus *host_consensus(const struct host *h) { return h->router->consensus; }
+const char *consensus_why_unready(const struct host *h); /* see voter_why_unready */
 
 #endif

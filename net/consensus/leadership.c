@@ -4,6 +4,7 @@
 #include "net/clients/events.h"
 #include "net/consensus/backup.h"
 #include "net/consensus/rule_change/coordinator.h"
+#include "net/consensus/capacity.h"
 
 #define CHORES_MS 50
 #define MARK_MS 250   /* heartbeat interval */
@@ -67,17 +68,14 @@ static int64_t set_time(struct leadership *r) {
     return now.mono_us;
 }
 
-/* Decided keys count towards the leader's maxmemory, and are never evicted. They may push all merged keys out, if the policy allows it. */
 static void set_room(struct leadership *r) {
-    struct node *front = r->config.front->node, *node = replica_of(r)->node;
-    uint64_t most = atomic_load(&front->room.most), own = node_mem_about(node);
-    node_set_beside(front, own);
-    bool has_room = room_make(front) || room_admits(front) != ROOM_REFUSES;
-    has_room = has_room || room_bytes_over(front, most) <= atomic_load(&front->queues.excess); /* a snapshot is soon written */
-    uint64_t used = node_mem_about(front), unmerged = own + atomic_load(&front->queues.excess);
-    uint64_t merged = front->room.policy == ROOM_NOEVICTION && used > unmerged ? used - unmerged : 0;
-    atomic_store(&node->memory.is_rough, !most);
-    atomic_store(&node->room.most, !most ? 0 : has_room && merged < most ? most - merged : 1);
+    struct node *node = replica_of(r)->node;
+    uint64_t own = node_mem_about(node);
+    node_set_beside(r->config.front->node, own);
+    struct voter_capacity capacity = voter_capacity_of(r->config.front, own);
+    uint64_t limit = voter_memory_limit(r->config.voter, capacity.limit);
+    atomic_store(&node->memory.is_rough, min_u64(limit, capacity.maxmemory) == UINT64_MAX);
+    atomic_store(&node->room.most, limit == UINT64_MAX ? 0 : max_u64(limit, 1));
 }
 
 /* ------------------------------------------------------------------ notices */

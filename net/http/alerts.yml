@@ -109,6 +109,20 @@ groups:
         annotations:
           summary: "A voter lacks {{ $value }} entries of the leader's log, as {{ $labels.instance }} hears"
           description: ANNEAL VOTERS names it. Its disk or its network is too slow, and decided keys will wait for it if another voter fails.
+      - alert: AnnealVoterDiskSlow
+        expr: anneal_decided_sync_seconds > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A voter needs {{ $value }} s to sync its Raft log, says {{ $labels.instance }}"
+          description: The dashboard names it. Commands on decided keys wait for the disks of a majority. Give it a faster disk.
+      - alert: AnnealVoterFull
+        expr: anneal_decided_voters_full > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of the voters have reached maxmemory, says {{ $labels.instance }}"
+          description: A full voter grows beyond maxmemory while another one leads. When no voter has room, writes to decided keys fail. Raise maxmemory.
       - alert: AnnealVoterOptionsDiffer
         expr: anneal_decided_options_differ == 1
         for: 15m

@@ -294,7 +294,7 @@ function judge_groups(own) {
 
 /* ------------------------------------------------------------------ voters */
 
-const LAG_ENTRIES = 1000; // as in alerts.yml
+const LAG_ENTRIES = 1000, SLOW_SYNC_MS = 500; // as in alerts.yml
 // ANNEAL VOTER takes the id, which is all that is left of a node that was forgotten.
 const voter_name = (voter) => (state.byId.get(voter.id) || fellows().find((node) => node.id === voter.id) || { name: voter.id }).name;
 const has_leader = () => state.decided.voters.some((voter) => voter.role === "leader");
@@ -325,6 +325,9 @@ function judge_voters() {
   const down = voting.filter((voter) => !voter.up), slow = voting.find((voter) => voter.lag > LAG_ENTRIES);
   if (down.length) return ["late", `${list(down.map(voter_name))} ${down.length > 1 ? "do" : "does"} not vote`, majority()];
   if (slow) return ["late", `The voter ${voter_name(slow)} is behind`, `It lacks ${several(slow.lag, "entry", "entries")} of the leader's log.`];
+  const syncing = voting.find((voter) => voter.sync_ms > SLOW_SYNC_MS), full = voting.find((voter) => voter.full);
+  if (syncing) return ["late", `The voter ${voter_name(syncing)} has a slow disk`, `A sync of its Raft log has taken ${count(syncing.sync_ms)} ms.`];
+  if (full) return ["late", `The voter ${voter_name(full)} is full`, "Writes to decided keys fail when no voter has room. Raise its maxmemory."];
   if (state.decided.options_differ) return ["late", "A voter has other options than this node", "decided-keys and decided-databases take effect when all voters have the same."];
   return null;
 }

@@ -7,6 +7,7 @@
 #include "net/clients/accounts.h"
 #include "net/clients/login.h"
 #include "net/clients/ready.h"
+#include "net/consensus/destination.h"
 #include "net/http/files.h"
 #include "net/http/history.h"
 #include "net/http/prometheus.h"
@@ -54,6 +55,7 @@ static void answer_health(struct site *site, struct site_answer *out) {
 
 static void answer_readiness(struct site *site, struct site_answer *out) {
     const char *why = ready_why_not(site->host);
+    if (!why) why = consensus_why_unready(site->host);
     if (why) out->status = 503;
     buf_printf(&site->body, "%s\n", why ? why : "ok");
     if (!why || (strncmp(why, "behind:", 7) != 0 && strncmp(why, "values:", 7) != 0)) return;

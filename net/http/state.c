@@ -208,6 +208,8 @@ static void put_voter_status(const struct voter_status *raft_status, struct buf 
         put_id(line->node, out);
         put_text("role", line->role, out);
         put_yes("votes", line->votes, out);
+        put_yes("full", line->is_full, out);
+        put_number("sync_ms", line->sync_ms, out);
         put_yes("up", line->is_up, out);
         put_number("lag", (int64_t)line->lag, out);
         buf_put_byte(out, '}');

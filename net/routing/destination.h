@@ -62,10 +62,17 @@ struct router {
     void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     LINE_GAP(before_counters);
+    struct {
+        atomic_bool is_known;          /* a leader has reported its keys since this node's start */
+        atomic_bool in[DATABASES_MAX]; /* it has reported some in this database, or a client has used one there */
+    } decided;
 #define X(name, ...) _Atomic uint64_t name;
     ROUTER_COUNTERS(X)
 #undef X
 };
+static inline void router_note_decided(struct router *r, unsigned database) {
+    if (database < DATABASES_MAX && !atomic_load(&r->decided.in[database])) atomic_store(&r->decided.in[database], true);
+}
 static inline struct slot_map *host_slot_map(const struct host *h) { return h->router->slot_map; }
 static inline const struct rule *host_rule(const struct host *h) { return atomic_load_explicit(&h->router->rule, memory_order_acquire); }
 

@@ -55,7 +55,8 @@ bool fan_out_has_groups(const struct session *s) {
 struct fan_out_state {
     enum key_kinds kinds;
     bool has_own_part, is_second_round;
-    uint64_t epoch; /* epoch_of() when the parts were sent to the groups; 0: none were */
+    bool leaves_decided; /* a flush has not reached decided keys that may exist */
+    uint64_t epoch;      /* epoch_of() when the parts were sent to the groups; 0: none were */
     size_t replies;
     struct buf sum;
     uint64_t writers, ticket; /* of ANNEAL AWAIT, for slot_map_refresh */
@@ -185,6 +186,49 @@ static void send_parts(struct call *call, struct fan_out_state *st) {
         send_to_all(call, st);
 }
 
+/* --------------------------------------------------------- without a leader */
+
+static bool is_flush(const struct call *call) {
+    return call->command->fan_out == FAN_OUT_DATABASE || call->command->fan_out == FAN_OUT_DATABASES;
+}
+
+static bool is_listing(const struct call *call) {
+    enum fan_out how = call->command->fan_out;
+    return how == FAN_OUT_LIST || how == FAN_OUT_CURSORS || how == FAN_OUT_ANY || (how == FAN_OUT_SUM && !has_pattern(call));
+}
+
+/* Locks come and go, so the last count of a database proves little. Its flush is whole only if decided keys are known to be elsewhere. */
+static bool may_cover_decided(const struct call *call) {
+    const struct router *r = call->session->host->router;
+    bool has_seen_any = false;
+    for (unsigned i = 0; i < DATABASES_MAX; i++) has_seen_any |= atomic_load(&r->decided.in[i]);
+    if (call->command->fan_out == FAN_OUT_DATABASES || !has_seen_any || !atomic_load(&r->decided.is_known)) return true;
+    return atomic_load(&r->decided.in[call->session->database]);
+}
+
+/* Drops the next reply if it says that no leader has answered, and the command has merged keys to go on with. */
+static bool skips_leader(struct call *call, struct fan_out_state *st) {
+    struct forwarded *e = call->session->routing->first;
+    enum forwarded_state state = atomic_load(&e->state);
+    if (!e->sender || e->sender->destination != DESTINATION_LEADER || (state != FORWARDED_REFUSED && state != FORWARDED_UNKNOWN))
+        return false;
+    if (st->kinds != KEYS_BOTH || !(is_flush(call) || is_listing(call))) return false;
+    size_t before = call->out->len;
+    atomic_store(&e->state, FORWARDED_REFUSED); /* keeps the connection open */
+    forward_take_reply(call->session, call->out);
+    call->out->len = before;
+    st->leaves_decided = is_flush(call) && (state == FORWARDED_UNKNOWN || may_cover_decided(call));
+    if (call->command->fan_out == FAN_OUT_CURSORS) buf_put_str(&st->sum, "*2\r\n$1\r\n0\r\n*0\r\n");
+    return true;
+}
+
+static void report_partial_flush(struct buf *out, size_t reply_at) {
+    if (out->len > reply_at && out->data[reply_at] == '-') return;
+    out->len = reply_at;
+    resp_error(out, "TRYAGAIN the merged keys are flushed, but decided keys may be left: these need a majority of the voters, and this "
+                    "node hears no leader; see ANNEAL VOTERS");
+}
+
 /* ------------------------------------------------------------------ merging */
 
 /* Chooses RANDOMKEY's reply. Without groups, each kind of keys is weighted by its count. */
@@ -267,6 +311,7 @@ static void finish(struct call *call, struct fan_out_state *st) {
     if (fan_out == FAN_OUT_LIST && st->is_second_round && !reply_is_error(buf_bytes(&st->sum))) reply_drop_repeats(&st->sum);
     if (fan_out == FAN_OUT_AWAIT && host_slot_map(s->host)) hot_invalidate(&host_slot_map(s->host)->staleness, SLOTS);
     buf_pour(&st->sum, call->out);
+    if (st->leaves_decided) report_partial_flush(call->out, before);
 }
 
 /* ------------------------------------------------------------------ running */
@@ -311,6 +356,7 @@ void fan_out_resume(struct call *call) {
     struct session *s = call->session;
     struct fan_out_state *st = wait_state(s, &FAN_OUT);
     for (size_t before = call->out->len; routing_has_pending(s);) {
+        if (skips_leader(call, st)) continue;
         forward_take_reply(s, call->out);
         take_in(call, st, before);
     }

@@ -23,7 +23,7 @@ enum announcement_flag {
     ANNOUNCEMENT_POSTED = 1,
     ANNOUNCEMENT_LOADED = 2,    /* it has its group's data */
     ANNOUNCEMENT_SERVES = 4,    /* it also has a slot map, and takes forwarded requests */
-    ANNOUNCEMENT_READY = 8,     /* as /readyz says */
+    ANNOUNCEMENT_READY = 8,     /* see ready_why_not */
     ANNOUNCEMENT_HAS_KEYS = 16, /* from before there was a map, or members without a group that may take some */
     ANNOUNCEMENT_UNSURE = 32,   /* it has just started, and an older cluster may yet find it */
     ANNOUNCEMENT_LEVELED = 64,  /* its group has the format level that slot migration needs */

@@ -109,8 +109,13 @@ void reseating_explain(struct run *r); /* prints the announcements */
 uint32_t node_of_member(const struct raft_member *member);
 
 /* verdicts.c. These do nothing in runs without voters. */
-void verdicts_calm(struct run *r);    /* before check_settled */
-void verdicts_settled(struct run *r); /* after check_settled */
-void verdicts_last(struct run *r);    /* after all other checks */
+void verdicts_calm(struct run *r);                 /* before check_settled */
+void verdicts_settled(struct run *r);              /* after check_settled */
+void verdicts_last(struct run *r);                 /* after all other checks */
+bool verdicts_wait(struct run *r, int64_t end_us); /* lets a moment pass. False: the time is over, or the run has failed */
+/* `words` ends with NULL. Returns the reply, which is empty if the connection is closed. */
+struct bytes verdicts_ask(struct run *r, uint32_t index, const char **words, int64_t within_us);
+
+void voter_operation_check(struct run *r); /* voter_operation.c: slow disks, and a rolling restart */
 
 #endif

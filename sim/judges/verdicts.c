@@ -6,7 +6,7 @@
  * - All voters hold the same keys.
  * - Without a majority, a command fails in time. After ANNEAL VOTER RECOVER, a voter that had all writes still has them.
  * - When all machines were lost (check_comes_back), the keys come back from the object store.
- * - FLUSHALL removes both kinds of keys. */
+ * - FLUSHALL removes both kinds of keys. Without a majority it removes the merged ones, and says so. */
 #include "sim/judges/decided.h"
 #include "net/consensus/destination.h"
 
@@ -15,7 +15,7 @@
 
 static int64_t deadline_us(const struct run *r) { return world_now_us(r->world) + PATIENCE_US; }
 
-static bool waits(struct run *r, int64_t end_us) {
+bool verdicts_wait(struct run *r, int64_t end_us) {
     if (r->failed || world_now_us(r->world) >= end_us) return false;
     world_run(r->world, world_now_us(r->world) + LOOK_US);
     return true;
@@ -45,14 +45,14 @@ static bool reads_all(struct run *r, uint32_t index, int64_t end_us) {
     do
         while (done < d->entity_count && g.orders[done].replies && order_hears(r, &g.orders[done], c) && !g.orders[done].was_refused)
             done++;
-    while (done < d->entity_count && g.orders[done].replies && !connection_is_lost(c) && waits(r, end_us));
+    while (done < d->entity_count && g.orders[done].replies && !connection_is_lost(c) && verdicts_wait(r, end_us));
     for (unsigned i = 0; i < d->entity_count && done < d->entity_count; i++) d->entities[i].history.count--;
     return done == d->entity_count;
 }
 
 static void check_serves(struct run *r, uint32_t index, const char *when) {
     for (int64_t end_us = deadline_us(r); !reads_all(r, index, end_us);) {
-        if (waits(r, end_us)) continue;
+        if (verdicts_wait(r, end_us)) continue;
         run_fail(r, index, "does not serve decided keys %s", when);
         return;
     }
@@ -91,14 +91,14 @@ static bool voters_agree(struct run *r) {
 
 static void check_voters_agree(struct run *r) {
     for (int64_t end_us = deadline_us(r); !r->failed && !voters_agree(r);)
-        if (!waits(r, end_us)) run_fail(r, 0, "the voters hold different decided keys");
+        if (!verdicts_wait(r, end_us)) run_fail(r, 0, "the voters hold different decided keys");
 }
 
 void verdicts_settled(struct run *r) {
     struct decided *d = r->decided;
     if (!d || r->failed) return;
     d->admin.is_whole = false;
-    for (int64_t end_us = deadline_us(r); !(d->admin.is_whole && callers_are_idle(r)) && waits(r, end_us);) reseating_acts(r);
+    for (int64_t end_us = deadline_us(r); !(d->admin.is_whole && callers_are_idle(r)) && verdicts_wait(r, end_us);) reseating_acts(r);
     if (!callers_are_idle(r)) run_fail(r, 0, "a client of decided keys still waits, although all is well");
     if (!d->admin.is_whole) run_fail(r, 0, "the voters have no leader, or one of them gets no seat, although all is well");
     if (r->failed) reseating_explain(r);
@@ -115,13 +115,12 @@ static void put_words(struct connection *c, void *arg) {
     connection_put(c, words, count);
 }
 
-/* Returns the reply, which is empty if the connection is closed. */
-static struct bytes ask(struct run *r, uint32_t index, const char **words, int64_t within_us) {
+struct bytes verdicts_ask(struct run *r, uint32_t index, const char **words, int64_t within_us) {
     struct connection *c = &r->decided->nodes[index].own;
     struct bytes reply = {0};
     voters_send(r, index, put_words, words);
     for (int64_t end_us = world_now_us(r->world) + within_us; !connection_reply(c, &reply) && !connection_is_lost(c) && !r->failed;)
-        if (!waits(r, end_us)) run_fail(r, index, "does not answer %s within %lld us", words[0], (long long)within_us);
+        if (!verdicts_wait(r, end_us)) run_fail(r, index, "does not answer %s within %lld us", words[0], (long long)within_us);
     return reply;
 }
 
@@ -139,7 +138,14 @@ static bool all_follow(struct run *r, uint32_t index) {
 static void check_all_follow(struct run *r, uint32_t index) {
     excuse(EXCUSE_RECOVERY_TWO_LEADERS, !r->failed && !all_follow(r, index));
     for (int64_t end_us = deadline_us(r); !r->failed && !all_follow(r, index);)
-        if (!waits(r, end_us)) run_fail(r, index, "does not lead all nodes after ANNEAL VOTER RECOVER");
+        if (!verdicts_wait(r, end_us)) run_fail(r, index, "does not lead all nodes after ANNEAL VOTER RECOVER");
+}
+
+static void check_flush_alone(struct run *r, uint32_t index) {
+    if (!reply_begins(verdicts_ask(r, index, (const char *[]){"FLUSHALL", NULL}, PATIENCE_US), "-TRYAGAIN"))
+        run_fail(r, index, "does not say that FLUSHALL has left the decided keys");
+    if (!reply_begins(client_ask(r, index, 2, (const char *[]){"KEYS", "*"}), "*0"))
+        run_fail(r, index, "has merged keys after FLUSHALL without a majority");
 }
 
 static void check_recovery(struct run *r) {
@@ -148,11 +154,12 @@ static void check_recovery(struct run *r) {
     world_isolate(r->world, left);
     /* A leader goes on until it notices, which takes up to two elections' time. */
     int64_t within_us = 1000 * (decided_timeout_ms(r) + 2 * r->swarm.election_ms + 500);
-    struct bytes reply = ask(r, left, (const char *[]){"GET", "other", NULL}, within_us);
+    struct bytes reply = verdicts_ask(r, left, (const char *[]){"GET", "other", NULL}, within_us);
     if (!reply_begins(reply, "-TRYAGAIN")) run_fail(r, left, "does not refuse a read without a majority");
+    if (r->swarm.flushes && !r->failed) check_flush_alone(r, left);
     for (int64_t end_us = deadline_us(r); !reply_begins(reply, "+OK") && !r->failed;) {
-        if (!waits(r, end_us)) run_fail(r, left, "does not recover: %.*s", (int)reply.len, (const char *)reply.data);
-        reply = ask(r, left, (const char *[]){"ANNEAL", "VOTER", "RECOVER", "FORCE", NULL}, PATIENCE_US);
+        if (!verdicts_wait(r, end_us)) run_fail(r, left, "does not recover: %.*s", (int)reply.len, (const char *)reply.data);
+        reply = verdicts_ask(r, left, (const char *[]){"ANNEAL", "VOTER", "RECOVER", "FORCE", NULL}, PATIENCE_US);
     }
     if (!r->failed) check_serves(r, left, "after ANNEAL VOTER RECOVER");
     world_heal(r->world);
@@ -164,24 +171,25 @@ static void check_recovery(struct run *r) {
 /* In a run without entities, check_serves has nothing to read, and so waits for no election. */
 static void await_leader(struct run *r, uint32_t index) {
     int64_t end_us = deadline_us(r);
-    while (!r->failed && reply_begins(ask(r, index, (const char *[]){"EXISTS", "other", NULL}, PATIENCE_US), "-"))
-        if (!waits(r, end_us)) run_fail(r, index, "does not serve decided keys, although all is well");
+    while (!r->failed && reply_begins(verdicts_ask(r, index, (const char *[]){"EXISTS", "other", NULL}, PATIENCE_US), "-"))
+        if (!verdicts_wait(r, end_us)) run_fail(r, index, "does not serve decided keys, although all is well");
 }
 
 static void check_flush(struct run *r) {
     uint32_t nodes = world_node_count(r->world), at = (uint32_t)rng_below(&r->decided->rng, nodes);
     for (uint32_t i = 0; i < nodes && !r->decided->entity_count; i++) await_leader(r, i);
-    if (!reply_begins(ask(r, at, (const char *[]){"FLUSHALL", NULL}, PATIENCE_US), "+OK")) run_fail(r, at, "refuses FLUSHALL");
+    if (!reply_begins(verdicts_ask(r, at, (const char *[]){"FLUSHALL", NULL}, PATIENCE_US), "+OK")) run_fail(r, at, "refuses FLUSHALL");
     if (!reply_begins(client_ask(r, at, 2, (const char *[]){"KEYS", "*"}), "*0")) run_fail(r, at, "has merged keys after FLUSHALL");
     for (uint32_t i = 0; i < nodes && !r->failed; i++)
-        if (!reply_begins(ask(r, i, (const char *[]){"DBSIZE", NULL}, PATIENCE_US), ":0"))
+        if (!reply_begins(verdicts_ask(r, i, (const char *[]){"DBSIZE", NULL}, PATIENCE_US), ":0"))
             run_fail(r, i, "has decided keys after FLUSHALL");
 }
 
 void verdicts_last(struct run *r) {
     if (!r->decided || r->failed) return;
     if (r->swarm.stores) check_all_serve(r, "after all machines were lost");
-    if (!r->swarm.stores && r->decided->admin.membership.count > 1) check_recovery(r);
+    if (!r->swarm.stores) voter_operation_check(r);
+    if (!r->swarm.stores && !r->failed && r->decided->admin.membership.count > 1) check_recovery(r);
     if (r->swarm.flushes && !r->failed) check_flush(r);
     r->counts.decided_wiped += r->swarm.stores != 0;
 }

@@ -110,6 +110,8 @@ def ssd(**changed):
     (voters(), {}),
     (voters(available="1x19 0 1x10", voters_up="3x17 2x3 3x8", lag="0x17 5000x3 0x8", options_differ="0x10 1x12 0x6"), {}),
     (voters(available="0x30", voters_up="1x30"), {"AnnealNoLeader": "a", "AnnealVoterDown": "a"}),
+    (voters(sync_seconds="0.002x17 3x3 0.002x8", voters_full="0x17 1x3 0x8"), {}),
+    (voters(sync_seconds="0.7x30", voters_full="1x30"), {"AnnealVoterDiskSlow": "a", "AnnealVoterFull": "a"}),
     (voters(voters_up="2x30"), {"AnnealVoterDown": "a"}),
     (voters(lag="0+500x30"), {"AnnealVoterLags": "a"}),
     (voters(options_differ="1x30"), {"AnnealVoterOptionsDiffer": "a"}),

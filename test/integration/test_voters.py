@@ -131,7 +131,7 @@ def test_a_voter_is_not_removed_just_after_another_one_has_died():
         assert retried(nodes[leader].set, "lock:a", 1) and status(nodes[leader])["decided_voters"] == 3
 
 
-def test_a_voter_with_a_damaged_file_does_not_vote_until_it_is_added():
+def test_a_voter_with_a_damaged_file_gets_a_new_log_before_it_votes_again():
     with voting(3, 3) as (cluster, nodes):
         for n in range(20):
             nodes[2].set("q:n", n)
@@ -143,8 +143,9 @@ def test_a_voter_with_a_damaged_file_does_not_vote_until_it_is_added():
         cluster.start(2)
         assert "is damaged" in cluster.nodes[2].output()
         assert nodes[2].get("q:n") == "19"
-        until(lambda: all(status(c)["decided_voters_up"] == 2 for c in nodes))
-        assert voter(nodes[2], "ADD", node_of(nodes[2])) == "OK"
+        until(lambda: "this node is added" in cluster.nodes[2].output())
+        until(lambda: os.path.exists(os.path.join(cluster.nodes[2].dir, "anneal-votes.aside")))
+        assert voter(nodes[2], "ADD", node_of(nodes[2])) == "OK"  # waits until the change is complete
         settled(nodes, 3)
 
 

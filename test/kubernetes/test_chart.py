@@ -95,6 +95,12 @@ def test_each_group_has_its_own_pods_and_budget_and_only_the_first_one_votes(ren
             assert groups_of(term["labelSelector"]["matchLabels"]) == [i]
 
 
+def test_a_drain_stops_at_most_a_minority_of_the_voters(render):
+    for voters, asked, allowed in (3, 2, 1), (3, "50%", 1), (5, 4, 2), (5, "10%", 1), (3, 0, 0), (1, 3, 1):
+        budgets = render({"groups": 2, "replicas": 8, "voters": voters, "maxUnavailable": asked}, kind="PodDisruptionBudget")
+        assert [item["spec"]["maxUnavailable"] for item in budgets] == [allowed, asked]
+
+
 def test_cluster_clients_reach_their_port(render):
     values = {"clusterClientPort": 6380}
     objects = render(values)

@@ -1,5 +1,6 @@
-/* Membership changes that an operator asks for (ANNEAL VOTER). Raft changes one member at a time. Each call takes the next step from the
+/* Membership changes (ANNEAL VOTER), and the return of a lost vote. Raft changes one member at a time. Each call takes the next step from the
  * current membership, so a new leader can continue a change. */
+#include "core/log.h"
 #include "net/consensus/raft/state.h"
 
 #define VOTERS_MAX 9U
@@ -18,15 +19,15 @@ static enum change_status propose(struct voter *v, const struct membership *memb
     return CHANGE_PENDING;
 }
 
-static uint64_t match_of(struct voter *v, uint64_t id) {
+uint64_t member_match(struct voter *v, uint64_t id) {
     raft_index index = 0;
     return raft_match_index(&v->raft.raft, id, &index) == 0 ? index : 0;
 }
 
 /* Commits may wait for a new voter, so its lag must be small. It also needs the entry that added it, or it could not vote. */
-static bool has_caught_up(struct voter *v, uint64_t node, uint64_t id) {
+bool member_has_caught_up(struct voter *v, uint64_t node, uint64_t id) {
     uint64_t most = CAUGHT_UP_ENTRIES + (uint64_t)peer_of(v, node)->trip_us / ENTRY_US;
-    uint64_t match = match_of(v, id), bytes = 0;
+    uint64_t match = member_match(v, id), bytes = 0;
     if (match < v->raft.raft.configuration_committed_index || match < v->raft_log.before || match + most < v->commit) return false;
     while (match < v->commit) bytes += blob_bytes(raft_log_at(&v->raft_log, ++match)->data).len;
     return bytes <= CAUGHT_UP_BYTES;
@@ -35,7 +36,7 @@ static bool has_caught_up(struct voter *v, uint64_t node, uint64_t id) {
 static bool is_reachable(struct voter *v, const struct raft_member *member) {
     struct voter_announcement b;
     if (member->id == v->raft_log.id) return true;
-    return voter_table_get(v->config.voter_table, member->node, &b) && b.id == member->id && b.role != VOTER_FAILED;
+    return voter_table_member(v->config.voter_table, member, &b);
 }
 
 static bool has_majority(struct voter *v, const struct membership *membership) {
@@ -55,16 +56,8 @@ static bool has_answered(struct voter *v, const struct membership *membership, s
         check->index = consensus_submit(v, RAFT_BARRIER, &nothing);
     }
     for (const struct raft_member *member = membership->at; member < membership->at + membership->count; member++)
-        answers += member->votes && (member->id == v->raft_log.id || match_of(v, member->id) >= check->index);
+        answers += member->votes && (member->id == v->raft_log.id || member_match(v, member->id) >= check->index);
     return check->index && answers > membership_voters(membership) / 2;
-}
-
-/* Transfers the leadership. Returns false if no other voter is reachable. */
-static bool hand_over(struct voter *v, const struct membership *membership) {
-    const struct raft_member *best = NULL;
-    for (const struct raft_member *m = membership->at; m < membership->at + membership->count; m++)
-        if (m->votes && m->id != v->raft_log.id && is_reachable(v, m) && (!best || match_of(v, m->id) > match_of(v, best->id))) best = m;
-    return best && consensus_transfer(v, best->id);
 }
 
 static enum change_status add(struct voter *v, struct membership membership, uint64_t node, uint64_t *id, bool replaces, struct buf *why) {
@@ -80,7 +73,7 @@ static enum change_status add(struct voter *v, struct membership membership, uin
         return propose(v, &membership);
     }
     membership.at[member - membership.at].votes = true;
-    return has_caught_up(v, node, b.id) ? propose(v, &membership) : CHANGE_PENDING;
+    return member_has_caught_up(v, node, b.id) ? propose(v, &membership) : CHANGE_PENDING;
 }
 
 /* Removes all Raft ids of a node from the membership, except `kept`. */
@@ -96,7 +89,7 @@ static enum change_status remove_members(struct voter *v, struct membership memb
     if (is_possible && !is_safe && v->now_us < check->end_us) return CHANGE_PENDING;
     if (!is_safe) return refuse(why, "is needed for a majority; first remove or replace the voters that are down", node);
     if (!is_own) return propose(v, &membership);
-    hand_over(v, &membership);
+    succession_hand_over(v, &membership);
     return CHANGE_PENDING;
 }
 
@@ -110,6 +103,37 @@ static enum change_status change(struct voter *v, uint64_t added, uint64_t remov
     enum change_status status = added ? add(v, membership, added, &id, removed, why) : CHANGE_DONE;
     if (status == CHANGE_DONE && added) status = remove_members(v, membership, added, id, check, why);
     return status == CHANGE_DONE && removed ? remove_members(v, membership, removed, id, check, why) : status;
+}
+
+bool has_former_vote(const struct membership *membership, uint64_t node, uint64_t id) {
+    for (const struct raft_member *m = membership->at; m < membership->at + membership->count; m++)
+        if (m->votes && m->node == node && m->id != id) return true;
+    return false;
+}
+
+/* Returns a voter that runs under a new Raft id, or 0. */
+static uint64_t node_without_log(struct voter *v) {
+    struct membership membership;
+    struct voter_announcement b;
+    membership_now(v, &membership);
+    for (const struct raft_member *m = membership.at; m < membership.at + membership.count; m++) {
+        if (!voter_table_get(v->config.voter_table, m->node, &b) || b.role == VOTER_FAILED) continue;
+        if (has_former_vote(&membership, m->node, b.id)) return m->node;
+    }
+    return 0;
+}
+
+/* The same nodes vote before and after, so no operator has to decide. */
+void changes_tick(struct voter *v) {
+    struct buf why = {0};
+    uint64_t node = v->leadership ? node_without_log(v) : 0;
+    if (node && node != v->repair.node)
+        log_line(LOG_WARNING, "voter: node %016llx has lost its Raft log, and gets its vote back once it has caught up",
+                 (unsigned long long)node);
+    if (node != v->repair.node || (node && change(v, node, node, &v->repair.check, &why) != CHANGE_PENDING))
+        v->repair.check = (struct quorum_check){0};
+    v->repair.node = node;
+    buf_fini(&why);
 }
 
 static enum change_status finish(struct voter *v, enum change_status status) {
@@ -128,7 +152,7 @@ enum change_status voter_hand_over(struct voter *v) {
     voter_lock(v);
     membership_now(v, &membership);
     bool leads = v->raft.runs && raft_state(&v->raft.raft) == RAFT_LEADER;
-    return finish(v, leads && (!v->leadership || hand_over(v, &membership)) ? CHANGE_PENDING : CHANGE_DONE);
+    return finish(v, leads && (!v->leadership || succession_hand_over(v, &membership)) ? CHANGE_PENDING : CHANGE_DONE);
 }
 
 /* ----------------------------------------------------------------- recovery */

@@ -114,7 +114,27 @@ struct voter {
     } member; /* membership.c */
 
     struct {
+        uint64_t node; /* is getting its vote back; 0: none */
+        struct quorum_check check;
+    } repair; /* changes.c */
+
+    struct {
+        _Atomic uint64_t offered, ceiling; /* bytes of decided keys: another leader would take so many; a majority can hold so many */
+        int64_t had_room_us, again_us;
+        int64_t overtaken_us; /* when the others committed beyond the write in progress */
+    } succession;             /* succession.c */
+
+    struct {
+        const char *_Atomic why_not;
+        bool was_ready;
+        int64_t since_us, met_us; /* it has waited for a leader since then, and reached the other groups since then */
+        uint64_t term, index;     /* the goal of this round of catching up; term 0: none */
+        int64_t round_us;
+    } readiness; /* readiness.c */
+
+    struct {
         struct summary summary;
+        struct voter_capacity capacity;
         struct buf rule;
         uint64_t rule_index, digest;
         int64_t next_us;
@@ -192,6 +212,20 @@ bool storage_complete(struct voter *v, enum status status); /* true: voter_step 
 void storage_close(struct voter *v);
 /* A follower takes no entries faster than its disk does. They wait in the leader's log. */
 static inline bool raft_defers_mail(const struct voter *v) { return storage_is_congested(v) && v->raft.raft.state == RAFT_FOLLOWER; }
+
+/* changes.c: a leader changes the membership. */
+void changes_tick(struct voter *v);
+uint64_t member_match(struct voter *v, uint64_t id); /* the last entry that it has acknowledged */
+bool member_has_caught_up(struct voter *v, uint64_t node, uint64_t id);
+bool has_former_vote(const struct membership *membership, uint64_t node, uint64_t id); /* the node votes under another Raft id */
+
+/* succession.c: leadership transfer. */
+void succession_tick(struct voter *v);
+bool succession_hand_over(struct voter *v, const struct membership *membership); /* false: no other voter is reachable */
+
+/* readiness.c */
+void readiness_begin(struct voter *v);
+void readiness_tick(struct voter *v, bool has_joined);
 
 /* membership.c: how a node becomes a member, and leaves. */
 void membership_begin(struct voter *v, bool is_damaged);

@@ -114,6 +114,12 @@ void voter_tell(struct voter *v, const struct summary *summary, uint64_t rule_in
     if (has_new_rule) waker_ring(&v->config.own);
 }
 
+void voter_tell_capacity(struct voter *v, struct voter_capacity capacity) {
+    pthread_mutex_lock(&v->lock);
+    v->announced.capacity = capacity;
+    pthread_mutex_unlock(&v->lock);
+}
+
 static enum voter_role role_of(const struct voter *v) {
     if (v->member.is_broken || v->disk.has_failed) return VOTER_FAILED;
     if (v->raft_log.stage == RAFT_LOG_MEMBER) return v->leadership ? VOTER_LEADER : VOTER_FOLLOWER;
@@ -131,6 +137,8 @@ static void announce(struct voter *v) {
     b.last_term = raft_log_term_at(l, b.last_index);
     b.trip_ms = v->trip_ms;
     b.sync_ms = own_sync_ms(v);
+    b.capacity = v->announced.capacity;
+    b.is_voter_only = v->config.voter_only;
     b.options = voter_table_options(v->config.voter_table);
     b.rule_index = l->stage == RAFT_LOG_MEMBER ? v->announced.rule_index : 0;
     if (l->stage == RAFT_LOG_FOUNDING) b.last_index = 0;
@@ -153,6 +161,8 @@ static void announce_if_due(struct voter *v) {
                              v->leadership,
                              v->announced.rule_index,
                              gossip_level(v->config.group),
+                             v->announced.capacity.maxmemory,
+                             v->announced.capacity.offered > v->announced.summary.bytes,
                              min_u64(own_sync_ms(v), 2 * VOTER_ANNOUNCE_EVERY_MS) / LOOK_MS, /* the others' timers must follow early */
                              v->leadership ? r->configuration_committed_index : 0};
     uint64_t digest = hash_content(bytes_of(news, sizeof news), 0);
@@ -179,6 +189,9 @@ int64_t voter_step(struct voter *v, bool has_joined) {
         v->member.look_us = v->now_us + LOOK_MS * MS;
         membership_tick(v, has_joined);
         timeouts_tick(v);
+        changes_tick(v);
+        succession_tick(v);
+        readiness_tick(v, has_joined);
     }
     if (!raft_defers_mail(v)) messages_take_letters(v);
     int64_t next_us = snapshots_tick(v);
@@ -214,7 +227,8 @@ bool voter_will_sync(const struct voter *v) { return v->disk.write.kind && v->di
 static bool read_raft_log(struct voter *v, struct buf *error) {
     enum status status = raft_log_file_read(&v->disk.file, &v->raft_log);
     if (status == STATUS_ERR_MALFORMED) {
-        log_line(LOG_WARNING, "voter: %s is damaged, so this node has lost its vote. ANNEAL VOTER ADD %016llx gives it a new one",
+        log_line(LOG_WARNING,
+                 "voter: %s is damaged, so this node has lost its vote. If the leader does not give it back, send ANNEAL VOTER ADD %016llx",
                  RAFT_LOG_FILE, (unsigned long long)v->node);
     } else if (status != STATUS_OK) {
         return BUF_FAIL(error, "cannot use %s in dir: %s", RAFT_LOG_FILE,
@@ -232,6 +246,9 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error) {
     v->epoch = 1;
     v->disk.file =
         (struct raft_log_file){.disk = config->disk, .cluster = config->cluster, .memory_bytes = voter_spool_config(v).memory_bytes};
+    v->announced.capacity = VOTER_CAPACITY_UNKNOWN;
+    v->succession.ceiling = UINT64_MAX;
+    readiness_begin(v);
     pthread_mutex_init(&v->lock, NULL);
     mailbox_init(&v->mail, config->gossip, config->own);
     mailbox_init(&v->snapshot_mail, config->gossip, config->own);

@@ -68,6 +68,10 @@ void voter_want_snapshot(struct voter *v);                      /* requests a sn
 void voter_want_snapshot_with(struct voter *v, uint64_t index); /* unless the newest one has this entry */
 /* Sets the summary and the rule that this voter announces. The rule must be committed. */
 void voter_tell(struct voter *v, const struct summary *summary, uint64_t rule_index, struct bytes rule);
+void voter_tell_capacity(struct voter *v, struct voter_capacity capacity);
+/* Returns the bytes that a leader lets the decided keys take, if its own limit is `own`. UINT64_MAX: any. */
+uint64_t voter_memory_limit(struct voter *v, uint64_t own);
+const char *voter_why_unready(struct voter *v); /* for /readyz. NULL: the next voter may restart */
 /* The log has an entry that cannot be applied. This voter takes no further part until it starts again. */
 void voter_fail(struct voter *v);
 

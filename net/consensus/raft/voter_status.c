@@ -8,11 +8,14 @@ const struct voter_status_line *voter_status_find(const struct voter_status *sta
 
 static void add_member(struct voter_table *voter_table, struct voter_status *status, const struct raft_member *member, uint64_t lag) {
     struct voter_announcement b;
-    bool is_up = voter_table_get(voter_table, member->node, &b) && b.id == member->id && b.role != VOTER_FAILED;
+    bool is_up = voter_table_member(voter_table, member, &b), is_full = is_up && b.capacity.limit <= b.summary.bytes;
     const char *role = !member->votes ? "catching-up" : is_up && member->node == status->leader ? "leader" : "follower";
-    status->lines[status->count++] = (struct voter_status_line){member->node, role, member->votes, is_up, lag};
+    status->lines[status->count++] =
+        (struct voter_status_line){member->node, role, member->votes, is_up, lag, is_up ? b.sync_ms : 0, is_full};
     status->voters += member->votes;
     status->voters_up += member->votes && is_up;
+    status->voters_full += member->votes && is_full;
+    if (member->votes && is_up && b.sync_ms > status->sync_ms) status->sync_ms = b.sync_ms;
     status->options_differ |= is_up && b.options != voter_table_options(voter_table);
     if (member->votes && is_up && lag > status->lag) status->lag = lag;
 }

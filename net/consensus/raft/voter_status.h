@@ -9,7 +9,8 @@
 struct voter_status {
     uint64_t leader; /* its node id; 0: no leader is reachable */
     uint64_t term, index;
-    size_t voters, voters_up;
+    size_t voters, voters_up, voters_full;
+    unsigned sync_ms;    /* of the slowest voter that is up */
     uint64_t lag;        /* the greatest of a voter that is up */
     bool options_differ; /* among the voters that are up and this node */
     struct summary summary;
@@ -20,6 +21,8 @@ struct voter_status {
         bool votes;
         bool is_up;   /* it is reachable, has its log, and can write it */
         uint64_t lag; /* committed entries that it lacks, as the leader has last said */
+        unsigned sync_ms;
+        bool is_full;
     } lines[VOTER_STATUS_LINES_MAX];
 };
 

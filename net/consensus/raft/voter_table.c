@@ -106,6 +106,10 @@ void voter_table_announce(struct voter_table *t, const struct voter_announcement
     if (gossip_level(t->config.gossip) >= LEVEL_FAR_LINKS) {
         pack_number(&out, own->trip_ms);
         pack_number(&out, own->sync_ms);
+        pack_number(&out, own->capacity.maxmemory);
+        pack_number(&out, own->capacity.limit);
+        pack_number(&out, own->capacity.offered);
+        pack_number(&out, own->is_voter_only);
     }
     gossip_announce(t->config.gossip, TOPIC_VOTERS, buf_bytes(&out));
     buf_fini(&out);
@@ -129,7 +133,13 @@ static bool read_announcement(struct bytes bytes, struct voter_announcement *out
     }
     *rule = unpack_text(&u);
     if (unpack_more(&u)) out->trip_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
-    if (unpack_more(&u)) out->sync_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
+    out->capacity = VOTER_CAPACITY_UNKNOWN;
+    if (!unpack_more(&u)) return !u.bad;
+    out->sync_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
+    out->capacity.maxmemory = unpack_number(&u);
+    out->capacity.limit = unpack_number(&u);
+    out->capacity.offered = unpack_number(&u);
+    out->is_voter_only = unpack_number(&u);
     return !u.bad;
 }
 
@@ -186,6 +196,10 @@ bool voter_table_get(struct voter_table *t, uint64_t node, struct voter_announce
     return found;
 }
 
+bool voter_table_member(struct voter_table *t, const struct raft_member *m, struct voter_announcement *out) {
+    return voter_table_get(t, m->node, out) && out->id == m->id && out->role != VOTER_FAILED;
+}
+
 bool voter_table_leader(struct voter_table *t, uint64_t *node, struct voter_announcement *out) {
     pthread_mutex_lock(&t->lock);
     bool leads = is_fresh(t, &t->led);
@@ -221,7 +235,7 @@ unsigned voter_table_sync_ms(struct voter_table *t) {
     size_t count = 0;
     voter_table_leader(t, &(uint64_t){0}, &known);
     for (const struct raft_member *m = known.membership.at; m < known.membership.at + known.membership.count; m++) {
-        if (!m->votes || !voter_table_get(t, m->node, &b) || b.id != m->id || b.role == VOTER_FAILED) continue;
+        if (!m->votes || !voter_table_member(t, m, &b)) continue;
         size_t at = count++;
         for (; at && sorted[at - 1] > b.sync_ms; at--) sorted[at] = sorted[at - 1];
         sorted[at] = b.sync_ms;

@@ -24,6 +24,14 @@ struct summary {
     struct database_counts databases[DATABASES_MAX];
 };
 
+/* Bytes of decided keys that a voter can hold. UINT64_MAX: any. */
+struct voter_capacity {
+    uint64_t maxmemory;
+    uint64_t limit;   /* beside its merged keys */
+    uint64_t offered; /* below this, it has enough room to take over from a full leader */
+};
+#define VOTER_CAPACITY_UNKNOWN ((struct voter_capacity){UINT64_MAX, UINT64_MAX, 0})
+
 struct voter_announcement {
     enum voter_role role;
     uint64_t id, drawn_ms;
@@ -39,6 +47,8 @@ struct voter_announcement {
     /* The rest is sent after the rule, from level 3 on. */
     unsigned trip_ms; /* to its farthest voter */
     unsigned sync_ms; /* its slowest recent write to the disk, which may be in progress */
+    struct voter_capacity capacity;
+    bool is_voter_only;
 };
 
 struct voter_table_config {
@@ -64,6 +74,8 @@ void voter_table_announce(struct voter_table *t, const struct voter_announcement
  * sets *out to the last leader's, a follower's, or {0}. */
 bool voter_table_get(struct voter_table *t, uint64_t node, struct voter_announcement *out);
 bool voter_table_leader(struct voter_table *t, uint64_t *node, struct voter_announcement *out);
+bool voter_table_member(struct voter_table *t, const struct raft_member *m,
+                        struct voter_announcement *out); /* also false without its log */
 /* Stores the reachable nodes, in the order of their ids, and returns how many. */
 size_t voter_table_nodes(struct voter_table *t, uint64_t nodes[GOSSIP_LINKS]);
 unsigned voter_table_trip_ms(struct voter_table *t);       /* the longest round trip that a reachable voter or the last leader announces */

@@ -75,7 +75,7 @@ networkPolicy: true
 drainSeconds: 5
 shutdownTimeoutSeconds: 10
 closeSeconds: 30
-# How many nodes of each group a drain of machines may stop at one time.
+# How many nodes of each group a drain of machines may stop at one time. In the group with the voters, at most a minority of those.
 maxUnavailable: 1
 
 metrics:

@@ -67,6 +67,15 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/* maxUnavailable for the group with the voters: at most a minority of them. With one or two voters it is 1, or no drain could end. */}}
+{{- define "anneal.votersUnavailable" -}}
+{{- $text := include "anneal.text" .Values.maxUnavailable }}
+{{- if not (regexMatch "^[0-9]+%?$" $text) }}{{ fail "maxUnavailable must be a number, or a percentage such as 25%" }}{{ end }}
+{{- $pods := trimSuffix "%" $text | atoi }}
+{{- if hasSuffix "%" $text }}{{ $pods = div (add (mul $pods (int .Values.replicas)) 99) 100 }}{{ end }}
+{{- min $pods (max 1 (div (sub (int .Values.voters) 1) 2)) }}
+{{- end }}
+
 {{- define "anneal.graceSeconds" -}}
 {{ add .Values.drainSeconds .Values.shutdownTimeoutSeconds .Values.closeSeconds }}
 {{- end }}

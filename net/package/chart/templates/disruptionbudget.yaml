@@ -7,7 +7,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "anneal.labels" $ | nindent 4 }}
 spec:
-  maxUnavailable: {{ $.Values.maxUnavailable }}
+  maxUnavailable: {{ if and $group.isFirst (int $.Values.voters) }}{{ include "anneal.votersUnavailable" $ }}{{ else }}{{ $.Values.maxUnavailable }}{{ end }}
   selector:
     matchLabels: {{ toJson $group.pods }}
 {{- end }}
