@@ -27,9 +27,11 @@ enum verdict routing_admit(struct call *call) {
 
 bool routing_stores_elsewhere(const struct call *call) {
     struct location s;
-    if (call->in_script || slot_map_owns_all(host_slot_map(call->session->host))) return false;
+    const struct host *h = call->session->host;
+    if (call->in_script || routing_has_all_keys(h)) return false;
     (call_is_exec(call) ? locate_request : locate_call)(call, &s);
-    return !key_groups_is_here(&s.key_groups) && !(s.used & KEYS_DECIDED);
+    if (s.used & KEYS_DECIDED) return s.used == KEYS_DECIDED && !h->front && !atomic_load(&h->loading); /* the leader checks for room */
+    return !slot_map_owns_all(host_slot_map(h)) && !key_groups_is_here(&s.key_groups);
 }
 
 bool routing_is_remote(const struct call *call) {

@@ -5,7 +5,7 @@
 #define CORRECTED_BYTES_MAX 1024U /* a longer record might be a torn one that only looks flipped */
 #define VERSION 1
 #define NEXT_FILE RAFT_LOG_FILE ".new"
-#define PART_BYTES (2U << 20) /* a part takes only some milliseconds to write, so the voter's heartbeats continue */
+#define PART_BYTES (2U << 20) /* a part takes only some milliseconds to write, so new entries wait little */
 #define PACE 8U /* bytes of parts for each byte of batches meanwhile, since the log grows in memory until the file is replaced */
 
 enum { HEAD = 1, PART, BATCH };
