@@ -268,7 +268,7 @@ void key_slices_unpack(struct unpacker *u, struct key_transfer *t) {
     h->group = unpack_text(&text);
     t->value = text.rest;
     for (struct sent_element e; next_element(&text, &e);)
-        if (!is_valid(h, &e)) unpack_fail(&text);
+        if (!is_valid(h, &e) || (h->type == KEY_STRING && text.rest.len)) unpack_fail(&text);
     if (text.bad || h->least > h->most || h->type == KEY_UNKNOWN) unpack_fail(u);
 }
 

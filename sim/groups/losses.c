@@ -32,7 +32,7 @@ void losses_doubt_all(struct trial *t) { doubt_since(t, 0, t->swarm->ssds ? EXCU
 
 /* A node may have the ghosts of a peer's values on its SSD or in another region, and not the values yet. */
 static bool lacks_values(const struct trial *t, const struct node *node) {
-    return (t->swarm->ssds || (t->swarm->pads && !atomic_load(&node->room.most))) && atomic_load(&node->memory.ghosts);
+    return (t->swarm->ssds || t->swarm->pads) && !atomic_load(&node->room.most) && atomic_load(&node->memory.ghosts);
 }
 
 void losses_note_lacks(struct trial *t) {

@@ -489,7 +489,9 @@ static void pick_groups(uint64_t seed, int64_t groups, struct swarm *s) {
     for (size_t i = 0; is_mild && i < sizeof rates / sizeof *rates; i++) *rates[i] = (*rates[i] + 3) / 4;
     s->rooms = rng_percent(&rng, 12) ? 2000 + any_size(&rng, 13) : 0;
     s->caps = !s->rooms && rng_percent(&rng, 12) ? 6000 + any_size(&rng, 13) : 0;
-    s->voters = groups > 1 && !s->rooms && !s->caps && rng_percent(&rng, 15) ? 3 : 0;
+    s->voters = groups > 1 && rng_percent(&rng, 15) ? 3 : 0;
+    /* Small shards migrate together from 16 on. The tables of many shards alone would fill a node with a limit. */
+    if (rng_percent(&rng, 30)) s->shards = s->rooms || s->caps ? 16 : rng_percent(&rng, 25) ? 256 : 32;
     s->dead = s->misfits = s->copies = s->rekeys = s->founds = s->budget = s->names = s->lives = s->revokes = 0;
 }
 
@@ -654,7 +656,6 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->groups > out->nodes) out->groups = out->nodes;
     if (out->groups < 3 || !out->voters) out->voter_only = 0;
     if (out->groups) out->misfits = out->copies = 0;
-    if (out->groups && out->ssds) out->rooms = out->caps = 0;
     if (out->voters) expect_voters(out);
     if (out->caps) out->strands = 1;
     if (!out->apps) out->fields = 0;

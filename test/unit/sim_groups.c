@@ -212,6 +212,25 @@ static void the_first_writes_of_a_peer_lead_to_no_second_map(void **state) {
     }
 }
 
+/* One shard at a time would take at least four round trips for each. */
+static void small_shards_migrate_together(void **state) {
+    (void)state;
+    set_swarm(2, false);
+    swarm.shards = 256;
+    swarm.regions = 2;
+    swarm.far_us = 50000;
+    t = trial_open(1, &swarm, false, NULL);
+    t->is_calm = true;
+    calm_await(t, "the start");
+    trial_run(t, 3 * SECOND_US);
+    for (unsigned i = 0; i < 100; i++) says(0, "+OK", "SET {" KEY "}%u 1", i);
+    int64_t start_us = trial_now(t);
+    says(0, ":8192", "ANNEAL DRAIN g0");
+    calm_await(t, "a plan");
+    assert_in_range(trial_now(t) - start_us, 0, swarm.shards * swarm.far_us);
+    says(3, ":100\r", "DBSIZE");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_node_that_starts_alone_takes_no_write_by_its_old_map, close_groups),
@@ -224,6 +243,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_flush_that_waits_for_a_frozen_shard_sends_no_invalidations, close_groups),
         cmocka_unit_test_teardown(a_token_holds_on_a_node_that_takes_no_part_in_a_move, close_groups),
         cmocka_unit_test_teardown(a_revocation_outlasts_the_map_that_it_was_made_by, close_groups),
+        cmocka_unit_test_teardown(small_shards_migrate_together, close_groups),
         cmocka_unit_test(the_first_writes_of_a_peer_lead_to_no_second_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

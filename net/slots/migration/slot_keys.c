@@ -125,7 +125,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
     for (size_t work = 0; work < SLICE_KEYS;) {
         step = key_walk_next(w, now, &k);
         if (step == KEY_WALK_UNREACHABLE && s->is_rewound) { /* it was packed, so its slot is known without its name */
-            shard_end_lost(shard_of(s), k.hash, 0, now.wall_ms);
+            if (shard_thin(shard_of(s), k.hash, now.wall_ms)) return s->steps++, end_slice(s, KEY_WALK_KEY);
             step = key_walk_next(w, now, &k);
         }
         if (step != KEY_WALK_KEY) break;
