@@ -69,7 +69,7 @@ sim/connection: core net/
 sim/world: core lattice/ gossip/ persist/ net/ sim/devices
 sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/recount sim/connection sim/world
 sim/maelstrom: core lattice/ gossip/ persist/ net/ sim/devices sim/connection
-sim/groups: core lattice/ gossip/ persist/backup net/ sim/connection sim/world sim/judges
+sim/groups: core lattice/ gossip/ persist/backup persist/disk net/ sim/connection sim/world sim/judges
 sim/far: core lattice/ gossip/ net/ sim/connection sim/world
 sim: core sim/world sim/judges sim/groups sim/far
 END

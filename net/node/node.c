@@ -9,6 +9,7 @@
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
 #include "net/node/invalidations.h"
+#include "net/node/mesh_file.h"
 #include "net/node/room_loading.h"
 #include "net/node/salvage.h"
 #include "net/node/tier/tier.h"
@@ -189,6 +190,7 @@ void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     find_databases(node);
     if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
     if (keeper) (recovered ? gossip_recovered : gossip_recovered_empty)(node->gossip, keeper_members_found(keeper));
+    if (keeper && node->mesh) mesh_file_read(node);
 }
 
 /* Saves this process's id with the data on the disk, so that the next process of this node knows who wrote it. It goes to the disk

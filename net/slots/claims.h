@@ -15,7 +15,7 @@
  *       2      1     72      no      that attempt was given up, and a still has shard 1
  *       2      1     73      yes
  *       2      2     73      no
- *       3      0      0      no      b has the slot
+ *       3      0     74      no      b has the slot
  *
  * From format level 3 on, a migration can be cancelled. It stops, and a **return** brings back the shards below `end`:
  *
@@ -47,7 +47,7 @@ struct claim {
     struct group_id owner, to; /* equal unless the slot moves */
     uint64_t epoch;
     uint32_t done;        /* `to` has the keys of the shards below this one */
-    uint64_t ballot;      /* of the last attempt to move a shard */
+    uint64_t ballot;      /* of the last attempt to move a shard. After the migration: a time later than its writes, or 0 */
     bool is_frozen;       /* that attempt, for the shard `done`, has not ended */
     uint64_t coordinator; /* of that attempt */
     unsigned span_log;    /* a frozen attempt has 2^span_log shards from `done` on; above 0 only from format level 3 on */

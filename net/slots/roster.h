@@ -28,7 +28,11 @@ enum announcement_flag {
     ANNOUNCEMENT_UNSURE = 32,   /* it has just started, and an older cluster may yet find it */
     ANNOUNCEMENT_LEVELED = 64,  /* its group has the format level that slot migration needs */
     ANNOUNCEMENT_EVICTS = 128,
-    ANNOUNCEMENT_SMALLER = 4096, /* a member of its group has more room, and keeps the keys that it evicts. From format level 3 on */
+    ANNOUNCEMENT_SMALLER = 4096,     /* a member of its group has more room, and keeps the keys that it evicts. From format level 3 on */
+    ANNOUNCEMENT_PERSISTS = 1 << 13, /* it has a write-ahead log, `save` or an object store */
+    ANNOUNCEMENT_VOLATILE = 1 << 14, /* it has none of these, and no checkpoint */
+    ANNOUNCEMENT_ORPHANS = 1 << 15,  /* it has found keys of other groups */
+    ANNOUNCEMENT_WITNESS = 1 << 16,  /* and it has seen slots leave its group (migration/orphans.c) */
 };
 
 struct announcement {

@@ -30,6 +30,7 @@
 #include "persist/disk/backlog.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
+#include "persist/disk/partial.h"
 #include "persist/replay.h"
 
 #define SYNC_US 1000000
@@ -37,6 +38,7 @@
 #define STEP_US 100000
 #define SECURE_US 2000
 #define LOGS_MAX 64u /* each start begins a log; so many are replaced by a checkpoint, however short they are */
+#define PARTIALS_MAX 1024u /* and so many partial checkpoints */
 #define NUMBER_DIGITS 20
 #define NUMBERS ((uint64_t)INT64_MAX) /* greater numbers are not ours: after such a file there would be no number for the next log */
 #define BATCH_BYTES (32u << 20) /* most bytes of images that several threads read together */
@@ -60,6 +62,8 @@ struct keeper {
     _Atomic uint64_t found_bytes; /* size of the logs of earlier processes; they count as part of the log until a checkpoint replaces them */
     _Atomic uint64_t found_logs;  /* and their number */
     _Atomic unsigned level;
+    _Atomic uint64_t resyncs, saved_resyncs; /* the latter: when the last good checkpoint began */
+    atomic_bool needs_checkpoint;            /* as the base of partial ones, or to replace them */
     struct buf cluster; /* its name, with the terminating 0 */
 
     struct lanes dirty;                   /* one bit for each shard */
@@ -83,7 +87,7 @@ struct keeper {
 
     /* The checkpoint that is being made. Used only by the thread that calls keeper_step. */
     struct journal *image;
-    uint64_t image_number;
+    uint64_t image_number, image_resyncs;
     uint32_t image_shard;
     struct replay_slices slices; /* of that shard */
     unsigned image_level; /* of its last header */
@@ -411,10 +415,12 @@ void keeper_flush_peers(struct keeper *k) {
 }
 
 void keeper_reset_begin(struct keeper *k) {
+    k->resyncs++;
     if (k->config.logs) pthread_mutex_lock(&k->gather);
 }
 
 void keeper_reset(struct keeper *k) {
+    k->resyncs++; /* again, since a checkpoint that began in between may have old shards */
     if (!k->config.logs) return;
     for (uint32_t s = 0; s < k->config.shard_count; s++) k->logged[s] = 0;
     backlog_clear(&k->backlog, k->config.shard_count);
@@ -565,6 +571,8 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
     if (status == STATUS_OK) {
         k->status.saved_at_ms = now_ms;
         k->status.checkpoint_bytes = bytes;
+        k->saved_resyncs = k->image_resyncs;
+        k->needs_checkpoint = false;
     }
     pthread_mutex_unlock(&k->lock);
     if (status == STATUS_OK && k->healing && journal_status(k->log) == STATUS_OK) {
@@ -584,6 +592,7 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     k->healing = k->config.logs && keeper_failure(k) != STATUS_OK;
     k->image_shard = 0;
     k->image_synced = 0;
+    k->image_resyncs = k->resyncs;
     if (spills(k)) k->config.values->begin(k->config.values->replay.self);
     /* The images are taken after the new log has begun, so they contain everything from the old logs. If an earlier
      * attempt to recover has already begun a log, that one is used. */
@@ -650,6 +659,7 @@ static uint64_t log_bytes(struct keeper *k) { return atomic_load(&k->found_bytes
 
 static bool is_log_long(struct keeper *k) {
     uint64_t percent = atomic_load(&k->rewrite_percent), bytes = log_bytes(k);
+    if (k->needs_checkpoint) return true;
     if (k->config.logs && percent && atomic_load(&k->found_logs) >= LOGS_MAX) return true;
     if (!k->config.logs || !percent || bytes < atomic_load(&k->rewrite_bytes_min)) return false;
     return bytes >= k->status.checkpoint_bytes / 100 * percent;
@@ -728,6 +738,34 @@ void keeper_status(struct keeper *k, struct keeper_status *out) {
     pthread_mutex_unlock(&k->lock);
     out->failure = keeper_failure(k);
     out->log_bytes = log_bytes(k);
+}
+
+/* ------------------------------------------------------ partial checkpoints */
+
+const struct keeper_config *keeper_config_of(const struct keeper *k) { return &k->config; }
+size_t keeper_image_bytes_max(const struct keeper *k) { return image_bytes_max(k); }
+uint64_t keeper_generation(struct keeper *k) { return k->resyncs + keeper_level(k); }
+uint64_t keeper_take_number(struct keeper *k) { return k->next_number++; }
+
+enum status keeper_await_base(struct keeper *k) {
+    pthread_mutex_lock(&k->lock);
+    bool has_base = k->status.checkpoint_bytes && k->saved_resyncs == k->resyncs;
+    enum status last = k->status.last_save;
+    if (!has_base) k->needs_checkpoint = true;
+    pthread_mutex_unlock(&k->lock);
+    return has_base ? STATUS_OK : last == STATUS_OK ? STATUS_ERR_BUSY : last;
+}
+
+void keeper_add_head(struct keeper *k, struct journal *to) {
+    add_header(k, to);
+    add_members(k, to);
+}
+
+void keeper_count_partial(struct keeper *k, uint64_t bytes) {
+    uint64_t total = k->found_bytes += bytes, files = ++k->found_logs;
+    pthread_mutex_lock(&k->lock);
+    if (files >= PARTIALS_MAX || total > k->rewrite_bytes_min + 2 * k->status.checkpoint_bytes) k->needs_checkpoint = true;
+    pthread_mutex_unlock(&k->lock);
 }
 
 /* ----------------------------------------------------------------- recovery */

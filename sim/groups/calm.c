@@ -63,7 +63,7 @@ static const char *lack_of(struct trial *t, uint32_t index) {
     for (const struct visit_of_client *v = s->visits; t->is_calm && v < s->visits + SERVING; v++)
         if (v->answered < v->count) return "has a client that waits";
     if (t->has_lifted_limits && atomic_load(&s->host.node->memory.ghosts)) return "has no limit, and lacks values";
-    return !excuse(EXCUSE_GROUP_STRAY_KEYS, t->has_strays) && holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
+    return holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
 }
 
 static void explain(struct trial *t, uint32_t index) {

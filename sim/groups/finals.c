@@ -241,6 +241,7 @@ static void check_loss_of_group(struct trial *t) {
 static void check_restart(struct trial *t) {
     world_flush(t->world);
     for (int i = 0; i < 100 && t->swarm->stores && !world_is_flushed(t->world); i++) trial_run(t, SECOND_US / 10);
+    for (uint32_t i = 0; t->swarm->stores && i < t->swarm->groups; i++) t->groups[i].saving = (struct saving){.due_us = INT64_MAX};
     finals_begin_move(t, trial_draw(t, t->nodes));
     for (uint32_t i = 0; i < t->nodes; i++) (t->swarm->stores ? world_lose : world_stop)(t->world, i, SECOND_US);
     world_heal(t->world);
@@ -296,6 +297,11 @@ void finals_check(struct trial *t) {
     check_move(t);
     services_check(t);
     large_keys_check(t);
+    if (t->has_failed) return;
+    if (t->swarm->saves) {
+        saves_crash_in_move(t);
+        read_all(t, "a crash with checkpoints alone");
+    }
     if (t->has_failed) return;
     unsigned choice = trial_draw(t, 4);
     if (choice == 0) check_loss_of_group(t);

@@ -1,7 +1,8 @@
 /* Says which acknowledged writes a cluster without groups might have lost, too. It knows nothing of moves, so these excuse nothing.
  *
  * A node that ends, or starts over, takes the writes along that only it has. These were made since its group last agreed. If all nodes of
- * a group have ended since then, only the writes in the object store are sure. Disks that sync each write lose none. */
+ * a group have ended since then, only the writes in the object store or its checkpoints are sure.
+ * Disks that sync each write lose none. */
 #include <stdio.h>
 
 #include "sim/groups/trial.h"
@@ -51,12 +52,13 @@ static void lose(struct trial *t, uint32_t index, bool has_twin) {
     bool are_all_behind = true;
     t->upsets++;
     t->standings[index].is_behind = true;
-    if (s->disks && !s->rots && !s->disks_lost && (s->sync == 2 || !s->power) && !t->has_given_up) return;
+    if (s->disks && !s->saves && !s->rots && !s->disks_lost && (s->sync == 2 || !s->power) && !t->has_given_up) return;
     t->has_lost_data = true;
     for (uint32_t i = 0; i < t->nodes; i++) are_all_behind &= !trial_is_in(t, i, group) || t->standings[i].is_behind;
-    t->has_lost_group |= are_all_behind && !t->groups[group].stored_us;
-    if (are_all_behind || !has_twin)
-        doubt_since(t, are_all_behind ? t->groups[group].stored_us : t->groups[group].agreed_us, EXCUSE_GROUP_WRITE_LOST);
+    int64_t safe_us = t->groups[group].saving.saved_us;
+    if (t->groups[group].stored_us > safe_us) safe_us = t->groups[group].stored_us;
+    t->has_lost_group |= are_all_behind && !safe_us;
+    if (are_all_behind || !has_twin) doubt_since(t, are_all_behind ? safe_us : t->groups[group].agreed_us, EXCUSE_GROUP_WRITE_LOST);
     struct tail *tail = &t->groups[group].tail;
     if (are_all_behind && tail->to_us) doubt_between(t, tail->from_us, tail->to_us, EXCUSE_GROUP_WRITE_LOST);
     if (s->stores && !t->is_calm) *tail = (struct tail){tail->to_us ? tail->from_us : t->groups[group].stored_us, trial_now(t), 0};
@@ -71,6 +73,7 @@ void losses_note_end(struct trial *t, uint32_t index, bool has_died) {
 
 void losses_note_start_over(struct trial *t, uint32_t index) {
     t->has_given_up = true;
+    t->groups[swarm_group(t->swarm, index)].saving = (struct saving){0};
     lose(t, index, false);
 }
 
@@ -88,6 +91,7 @@ static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
     if (!tail->due_us) tail->due_us = trial_now(t) + TAIL_US;
     if (is_stored && trial_now(t) >= tail->due_us) tail->to_us = 0;
     for (uint32_t i = first; i < end; i++) t->standings[i].is_behind = false;
+    if (t->swarm->saves) saves_look(t, first, end);
 }
 
 void losses_note_given_up(struct trial *t, uint32_t index) {

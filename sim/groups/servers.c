@@ -99,6 +99,7 @@ static void open_server(struct trial *t, uint32_t index) {
              1 + swarm_group(t->swarm, (uint32_t)(t->nodes - t->swarm->late - 1)));
     s->config = config_new(option_table, OPTION_COUNT);
     configure(s, text);
+    if (swarm_only_saves(t->swarm, index)) configure(s, "save 3600 1\n");
     if (t->swarm->users) configure(s, "acl-replicate yes\n");
     if (t->swarm->voters) configure_voters(t, index);
     if (t->swarm->voter_only) configure_voter_only(t, index);
@@ -272,7 +273,6 @@ static void follow_map(struct trial *t, uint32_t index) {
     bool is_old = is_from_late_list(t, s);
     if (!t->has_two_maps) t->why_two_maps = is_second ? EXCUSE_GROUP_TWO_MAPS : EXCUSE_GROUP_OLD_MAP;
     t->has_two_maps |= is_second || is_old;
-    t->has_strays |= t->has_two_maps;
     if (host_group(&s->host)->map.founded) t->founded = host_group(&s->host)->map.founded;
     check_single_writer(t, index);
     if (t->is_calm || !frozen || frozen->coordinator != world_node_id(t->world, index) || frozen->ballot == t->ballot) return;

@@ -4,6 +4,7 @@
  *   families.c   the commands of clients, and what their replies may be
  *   visits.c     clients that send these commands, to any node
  *   losses.c     says which writes a cluster without groups might have lost, too
+ *   saves.c      checkpoints of nodes without a write-ahead log
  *   operators.c  plan moves, and stop and forget nodes
  *   calm.c       waits until all is well, and asks nodes
  *   finals.c     the checks after the faults
@@ -84,7 +85,7 @@ struct server {
     bool decides_families; /* by its options */
     struct buf pushed;     /* the messages to that connection */
     struct voting *voting; /* NULL: the node is no voter */
-    uint64_t lost_keys;
+    uint64_t lost_keys, awaited_save;
     bool has_joined, is_limited, has_watched;
     int64_t tick_us, stop_us;
     unsigned changes;
@@ -115,7 +116,6 @@ struct trial {
     bool has_given_up, has_lost_group, has_two_maps, has_lifted_limits;
     enum excuse why_two_maps;
     bool has_lost_data, has_checked_ssd;
-    bool has_strays; /* keys that were written by a map that has lost against another one stay where they are */
     struct {
         bool is_behind; /* it may have lost something since its group last agreed */
         uint64_t times_given_up;
@@ -126,6 +126,10 @@ struct trial {
             int64_t from_us, to_us;   /* to_us is 0 if there are none */
             int64_t due_us;           /* 0 until the group agrees again */
         } tail;
+        struct saving {
+            int64_t saved_us; /* the checkpoints of all its nodes have the writes from before */
+            int64_t begun_us, due_us;
+        } saving;
     } groups[WORLD_GROUPS_MAX];
 };
 
@@ -166,6 +170,11 @@ void losses_note_given_up(struct trial *t, uint32_t index); /* if it has left or
 void losses_note_end(struct trial *t, uint32_t index, bool has_died);
 void losses_note_start_over(struct trial *t, uint32_t index);
 int64_t losses_agreed_us(const struct trial *t); /* all nodes have all writes from before; 0 while one is behind */
+
+/* saves.c */
+void saves_look(struct trial *t, uint32_t first, uint32_t end); /* these nodes, a group, agree now */
+void saves_await_all(struct trial *t);
+void saves_crash_in_move(struct trial *t); /* or soon after it */
 
 /* operators.c */
 void operators_act(struct trial *t);

@@ -41,7 +41,6 @@
     X(GROUP_SSD_VALUE_LOST)                                                                                                                \
     X(GROUP_TWO_MAPS)                                                                                                                      \
     X(GROUP_OLD_MAP)                                                                                                                       \
-    X(GROUP_STRAY_KEYS)                                                                                                                    \
     X(GROUP_TWO_WRITERS)                                                                                                                   \
     X(GROUP_SLOW_WRITE)                                                                                                                    \
     X(GROUP_STALE_AFTER_FAULT)                                                                                                             \

@@ -9,7 +9,8 @@ void swarm_print_features(const struct swarm *s) {
         const char *name;
         bool is_used;
     } features[] = {
-        {"log", s->disks},
+        {"log", s->disks && s->saves != 1},
+        {"save", s->saves},
         {"store", s->stores},
         {"ssd", s->ssds && (!plain || evicts || s->caps)},
         {"eviction", evicts},

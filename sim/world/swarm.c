@@ -507,6 +507,14 @@ static void pick_ssds(uint64_t seed, const struct swarm *given, struct swarm *s)
     s->ssd_rots = maybe(&rng, 25, 30);
 }
 
+static void pick_saves(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x5a7e5);
+    bool is_drawn = rng_percent(&rng, 25) && given->groups > 0 && given->disks == SWARM_UNSET;
+    s->saves = given->saves != SWARM_UNSET ? given->saves : is_drawn ? 1 + rng_percent(&rng, 30) : 0;
+    if (s->saves) s->disks = 1, s->rots = s->disks_lost = 0;
+}
+
 static void shape_measured(struct swarm *s) {
     shape_calm(s);
     s->ooms = s->jumps = s->skew_ms = s->drift = s->duplicates = s->reorders = s->stores = s->rooms = s->terms = s->plans = s->past = 0;
@@ -646,6 +654,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     out->groups = out->plans = out->ambushes = out->measures = 0;
     if (given->groups > 0) pick_groups(seed, given->groups, out);
     pick_ssds(seed, given, out);
+    pick_saves(seed, given, out);
     pick_defaults(seed, given, out);
     pick_links(seed, given, out);
     if (given->groups > 0 && given->measures > 0) shape_measured(out);
@@ -656,6 +665,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->groups > out->nodes) out->groups = out->nodes;
     if (out->groups < 3 || !out->voters) out->voter_only = 0;
     if (out->groups) out->misfits = out->copies = 0;
+    if (!out->groups || !out->disks) out->saves = 0;
     if (out->voters) expect_voters(out);
     if (out->caps) out->strands = 1;
     if (!out->apps) out->fields = 0;
@@ -663,6 +673,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
     if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */
     if (out->rooms && !out->strands) keep_values(out);
+    if (out->saves) out->disks = 1;
     if ((out->apps || (out->rooms && out->revokes)) && !out->lives && !out->groups) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
     if (!out->disks && !out->voters) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
     if (!out->stores) out->store_fails = out->store_outs = out->list_lag_ms = 0;
@@ -677,3 +688,5 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->copies || out->misfits) out->corrupts = 0; /* a damaged frame looks like one under another key */
     if (out->late >= out->nodes) out->late = out->nodes - 1;
 }
+
+bool swarm_only_saves(const struct swarm *s, uint32_t index) { return s->saves && swarm_group(s, index) % s->saves == 0; }

@@ -136,6 +136,7 @@
     X(ssd_us, 1, 1000000, "most time that an SSD takes")                                                                            \
     X(ssd_fails, 0, 1000000, "writes and syncs of SSDs that fail, in a million; SSDs then also run full")                           \
     X(ssd_rots, 0, 600, "bits that flip on each SSD in a minute")                                                                   \
+    X(saves, 0, 2, "with groups and disks. 1: nodes write checkpoints and no log; 2: those of every other group do")                \
     X(link_kbit, 0, 10000000, "kbit/s from one region to another, for all connections together; 0: no limit")                       \
     X(link_queue_ms, 0, 600000, "such a link queues so much before its senders notice")                                             \
     X(floods, 0, 1000, "times a minute that foreign traffic fills such a queue; with --load and no partition, once")                \
@@ -195,5 +196,6 @@ int64_t *swarm_at(struct swarm *s, int field);
 void swarm_print(const struct swarm *given);
 /* features.c: prints the line "drawn: +log -store ...", with + for each feature that the run uses. */
 void swarm_print_features(const struct swarm *s);
+bool swarm_only_saves(const struct swarm *s, uint32_t index); /* the node has `save`, and no log */
 
 #endif

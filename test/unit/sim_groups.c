@@ -96,7 +96,7 @@ static void a_lone_node_serves_once_its_peers_are_forgotten(void **state) {
     says(0, "+OK", "SET " KEY " v");
 }
 
-/* n0 ends the grace period of n1, and then loses that knowledge. So n1 does not start over. */
+/* n0 loses the deletes of the moved keys, so n1 keeps its copies. */
 static void let_n1_miss_a_move(void) {
     int64_t end_us = trial_now(t) + 10 * SECOND_US;
     t->world->nodes[1].stopped_until_us = end_us;
@@ -135,6 +135,58 @@ static void keys_that_have_moved_without_a_node_are_deleted_there(void **state) 
     world_mend(t->world);
     calm_await(t, "the return");
     says(1, ":1", "EXISTS " KEY);
+}
+
+static void late_writes_of_a_forgotten_node_follow_their_slots(void **state) {
+    (void)state;
+    open_groups(2, true);
+    says(1, "+OK", "MSET {b}old 1 {b}newer 1 {b}deleted 1 {b}session 1");
+    says(1, ":1", "HSET {b}hash old 1");
+    trial_run(t, SECOND_US);
+    world_isolate(t->world, 1);
+    says(1, "+OK", "SET {b}early 22");
+    drain_without_n1();
+    says(2, ":0", "REVOKE {b}revoked EX 9000");
+    says(1, "+OK", "MSET {b}old 22 {b}newer 22 {b}new 22 {b}revoked 22");
+    says(1, ":1", "HSET {b}hash new 1");
+    says(1, ":2", "RPUSH {b}list x y");
+    says(1, ":1", "REVOKE {b}session EX 9000");
+    trial_run(t, SECOND_US);
+    says(2, "+OK", "SET {b}newer 333");
+    says(2, ":1", "DEL {b}deleted");
+    world_mend(t->world);
+    calm_await(t, "the return");
+    says(3, ":2", "STRLEN {b}old");
+    says(3, ":2", "STRLEN {b}new");
+    says(3, ":2", "STRLEN {b}early");
+    says(3, ":3", "STRLEN {b}newer");
+    says(3, ":2", "HLEN {b}hash");
+    says(3, ":2", "LLEN {b}list");
+    says(3, ":0", "EXISTS {b}deleted {b}revoked {b}session");
+}
+
+static void an_old_copy_does_not_undo_a_delete(void **state) {
+    (void)state;
+    open_groups(2, false);
+    says(1, "+OK", "SET " KEY " v");
+    trial_run(t, SECOND_US);
+    world_isolate(t->world, 1);
+    let_n1_miss_a_move();
+    says(2, ":1", "DEL " KEY);
+    world_mend(t->world);
+    calm_await(t, "the return");
+    says(1, ":0", "EXISTS " KEY);
+}
+
+static void a_node_whose_group_had_all_slots_waits_for_the_other_group(void **state) {
+    (void)state;
+    open_groups(2, true);
+    says(0, ":8192", "ANNEAL DRAIN g1");
+    calm_await(t, "a plan");
+    world_stop(t->world, 1, SECOND_US);
+    world_isolate(t->world, 1);
+    await_start(1);
+    says(1, "-CLUSTERDOWN slots may", "SET " KEY " v");
 }
 
 /* Only the published maps are frozen, so nothing thaws them. */
@@ -180,6 +232,7 @@ static void a_revocation_outlasts_the_map_that_it_was_made_by(void **state) {
     (void)state;
     open_groups(2, true);
     says(0, ":0", "REVOKE " KEY " EX 9000");
+    says(0, "+OK", "SET {b}kept v");
     for (uint32_t i = 0; i < 2; i++) world_stop(t->world, i, SECOND_US);
     ranges_append(&older.claims, SLOTS - 1, &(struct claim){{"g1"}, {"g1"}, .epoch = 1});
     grouped_learn_map(host_group(&t->servers[2].host), &older);
@@ -187,6 +240,7 @@ static void a_revocation_outlasts_the_map_that_it_was_made_by(void **state) {
     calm_await(t, "the meeting");
     trial_run(t, SECOND_US);
     says(3, "$-1", "SET " KEY " v");
+    says(3, ":1", "EXISTS {b}kept");
     says(3, ":1", "UNREVOKE " KEY);
     world_stop(t->world, 0, SECOND_US);
     calm_await(t, "a restart");
@@ -240,6 +294,9 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_has_stood_still_writes_by_the_new_map, close_groups),
         cmocka_unit_test_teardown(a_node_that_has_stood_still_serves_in_a_partition, close_groups),
         cmocka_unit_test_teardown(keys_that_have_moved_without_a_node_are_deleted_there, close_groups),
+        cmocka_unit_test_teardown(late_writes_of_a_forgotten_node_follow_their_slots, close_groups),
+        cmocka_unit_test_teardown(an_old_copy_does_not_undo_a_delete, close_groups),
+        cmocka_unit_test_teardown(a_node_whose_group_had_all_slots_waits_for_the_other_group, close_groups),
         cmocka_unit_test_teardown(a_flush_that_waits_for_a_frozen_shard_sends_no_invalidations, close_groups),
         cmocka_unit_test_teardown(a_token_holds_on_a_node_that_takes_no_part_in_a_move, close_groups),
         cmocka_unit_test_teardown(a_revocation_outlasts_the_map_that_it_was_made_by, close_groups),

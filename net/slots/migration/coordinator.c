@@ -182,6 +182,7 @@ static void finish(struct migrator *m) {
     log_line(LOG_NOTICE, "groups: %u slots have moved from %s to %s; this node has sent %llu keys", slot_set_count(&c->slots),
              m->group->text, c->move.to.text, (unsigned long long)c->keys_sent);
     c->move = (struct claim){c->move.to, c->move.to, .epoch = map_epoch(&m->map) + 1};
+    c->move.ballot = (uint64_t)gossip_latest_ms(m->node->gossip, m->now_us);
     raise_claims(m);
     c->move.owner = *m->group;
     request_map(m, MOVE_TELL, 0);
@@ -402,6 +403,7 @@ static bool has_stalled(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     uint64_t bytes = c->step_bytes + target_bytes_per_shard(m);
     if (m->now_us < c->progress_us + (STALL_MS + (int64_t)(bytes / STALL_BYTES)) * MS + 2 * gossip_trip_us(m->mesh)) return false;
+    if (c->stage >= HOLDING && m->now_us < c->progress_us + STALL_MS * MS + durability_patience_us(m)) return false;
     const char *what = c->stage <= DELETING ? waits_for[c->stage] : NULL;
     coordinator_set_obstacle(c, "it has waited too long for %s", what ? what : "a member, its disk or the object store");
     return true;

@@ -1,8 +1,8 @@
-/* Two sides of a partition may each bootstrap a slot map, and one map loses (net/slots/claims.h). Revocations that were made under it are
- * handed over to the groups that own their slots.
+/* Sends revocations and late writes (late_writes.h) to the groups that own their slots. They were made by a stale slot map, or by one that
+ * has lost against another (net/slots/claims.h).
  *
- * The losing map stays stored, so each member does this, also after a crash. It sends one node of the owner JOIN, which keeps that group's
- * slots in place, ADOPT for each shard, and HOLD. Then it ends its own copies. */
+ * One node of the owner gets JOIN, which keeps that group's slots in place, then ADOPT or MERGE, and HOLD. Each member sends the
+ * revocations that it finds, and then ends its own copies. Late writes come from orphans.c. */
 #include "net/routing/key_transfer.h"
 #include "net/slots/migration/state.h"
 
@@ -13,6 +13,24 @@ bool handover_is_pending(const struct migrator *m) { return m->handover.is_due &
 
 static void request(struct migrator *m, enum move_request kind, uint64_t number, struct bytes text) {
     request_one(m, &m->handover.receiver, kind, number, text);
+}
+
+static void connect_to(struct migrator *m, const struct roster_node *receiver) {
+    m->handover.receiver.line = gossip_line_open(m->mesh, LINE_MOVE, receiver->node, &m->handover.mail.user);
+    request(m, MOVE_JOIN, m->hash, buf_bytes(&m->packed));
+}
+
+bool handover_send_keys(struct migrator *m, const struct group_id *to, uint32_t shard, struct bytes records) {
+    struct handover *h = &m->handover;
+    const struct roster_node *receiver = best_node_of(m, to, true);
+    if (!receiver || h->receiver.line || m->now_us < h->due_us) return false;
+    connect_to(m, receiver);
+    request(m, MOVE_MERGE, shard, records);
+    request(m, MOVE_HOLD, 0, (struct bytes){0});
+    h->is_sending_keys = true;
+    h->has_sent_keys = false;
+    h->due_us = m->now_us + ANSWER_MS * MS;
+    return true;
 }
 
 struct search {
@@ -43,17 +61,14 @@ static void send_to_one_group(struct migrator *m) {
     for (; s.shard < m->node->shard_count && node_enter(m->node, s.shard); s.shard++) {
         shard_scan_revocations(m->node->shards[s.shard], 0, SIZE_MAX, pack_if_foreign, &s);
         node_unlock(m->node, s.shard);
-        if (s.receiver && !h->receiver.line) {
-            h->receiver.line = gossip_line_open(m->mesh, LINE_MOVE, s.receiver->node, &h->mail.user);
-            request(m, MOVE_JOIN, m->hash, buf_bytes(&m->packed));
-        }
+        if (s.receiver && !h->receiver.line) connect_to(m, s.receiver);
         if (s.batch.len) request(m, MOVE_ADOPT, s.shard, buf_bytes(&s.batch));
         buf_fini(&s.batch);
     }
     if (s.receiver) request(m, MOVE_HOLD, 0, (struct bytes){0});
     h->founded = m->map.founded;
     h->is_due = s.has_found || s.shard < m->node->shard_count;
-    h->due_us = m->now_us + (s.receiver ? ANSWER_MS : 5 * RETRY_MS) * MS;
+    h->due_us = m->now_us + (s.receiver ? ANSWER_MS : h->is_due ? 5 * RETRY_MS : 0) * MS;
 }
 
 static void end_copies(struct migrator *m) {
@@ -71,6 +86,8 @@ static void disconnect(struct migrator *m, bool is_done) {
     if (is_done && h->founded == m->map.founded) end_copies(m);
     gossip_line_close(m->mesh, h->receiver.line);
     buf_fini(&h->names);
+    h->has_sent_keys |= is_done && h->is_sending_keys;
+    h->is_sending_keys = false;
     h->receiver = (struct participant_line){0};
     h->due_us = m->now_us + (is_done ? 0 : (int64_t)rng_below(&m->rng, 2 * RETRY_MS * MS));
 }
@@ -84,10 +101,10 @@ void handover_step(struct migrator *m) {
         h->due_us = m->now_us + ANSWER_MS * MS;
         if (!is_done || !--h->receiver.unanswered) disconnect(m, is_done);
     }
-    if (m->now_us < h->due_us || !handover_is_pending(m)) return;
+    if (m->now_us < h->due_us) return;
     if (h->receiver.line)
         disconnect(m, false);
-    else if (!m->participant.line && maps_settle(m))
+    else if (handover_is_pending(m) && !m->participant.line && maps_settle(m))
         send_to_one_group(m);
 }
 

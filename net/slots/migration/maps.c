@@ -21,7 +21,11 @@
 
 static void copy(struct migrator *m) {
     if (slot_map_learned(m->slot_map) == m->copied) return;
+    struct map before = m->map;
+    m->map = (struct map){0};
     m->copied = grouped_copy_map(m->grouped, &m->map);
+    orphans_compare(m, &before);
+    map_fini(&before);
     m->packed.len = 0;
     map_pack(&m->map, &m->packed);
     m->hash = hash_content(buf_bytes(&m->packed), 0) | 1;
@@ -44,23 +48,27 @@ static bool next_stored(struct shard *shard, const struct key *key, size_t *at, 
     return false;
 }
 
-/* Learns the stored maps, and appends the names of their fields. Those of another bootstrap are left out, and so stay for handover.c. */
+/* Learns the stored maps, and appends the names of their fields. Those of another bootstrap are left out, until its keys are swept. */
 static void read_stored(struct migrator *m, struct shard *shard, int64_t now_ms, struct buf *names) {
     const struct key *key = shard_peek(shard, m->node->code.key, now_ms);
     struct bytes name;
     struct map map;
     uint64_t losing = 0;
+    struct buf losers = {0};
     for (size_t at = 0; next_stored(shard, key, &at, &name, &map); map_fini(&map)) grouped_learn_map(m->grouped, &map);
     copy(m);
     for (size_t at = 0; next_stored(shard, key, &at, &name, &map); map_fini(&map)) {
         if (map.founded == m->map.founded) {
-            orphans_compare(m, &map);
+            if (!m->stored_us) orphans_compare(m, &map);
             buf_put_bytes(names, name);
         } else {
             losing += hash_content(name, 0);
+            buf_put_bytes(&losers, name);
         }
     }
-    m->handover.is_due |= losing != m->handover.stored;
+    if (losing && losing != m->handover.stored) orphans_suspect(m);
+    if (losing == m->handover.swept) buf_put_bytes(names, buf_bytes(&losers));
+    buf_fini(&losers);
     m->handover.stored = losing;
 }
 
@@ -104,6 +112,17 @@ static bool has_heard_groups_of(const struct migrator *m, const struct ranges *r
     return true;
 }
 
+/* A group that the map does not name may have got slots since. */
+static bool has_heard_another_group(const struct migrator *m) {
+    bool knows_any = false;
+    ROSTER_EACH (f, &m->nodes) {
+        if (group_is(&f->group, m->group)) continue;
+        if (has_map_of(m, f)) return true;
+        knows_any = true;
+    }
+    return !knows_any;
+}
+
 /* Slots may have migrated while this node was away. Any node that serves would know. If all nodes are starting, the maps of all members of
  * this group suffice, or one map from each other group. */
 static bool is_map_confirmed(const struct migrator *m) {
@@ -113,7 +132,8 @@ static bool is_map_confirmed(const struct migrator *m) {
         if (roster_node_has(f, ANNOUNCEMENT_SERVES)) return true;
         if (group_is(&f->group, m->group)) view = view_with(view, f->node);
     }
-    return view == m->group_view || (has_heard_groups_of(m, &m->map.claims) && has_heard_groups_of(m, &m->map.plan.targets));
+    return view == m->group_view ||
+           (has_heard_another_group(m) && has_heard_groups_of(m, &m->map.claims) && has_heard_groups_of(m, &m->map.plan.targets));
 }
 
 static bool has_heard_all(const struct migrator *m) {

@@ -72,6 +72,7 @@ static int64_t post(struct migrator *m) {
     participant_list_quits(m, &p);
     p.has_details = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
     p.capacity.maxmemory = atomic_load(&m->node->room.most);
+    if (gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS) p.flags |= durability_flags(m) | orphans_flags(m);
     if (!has_news(&p, &m->posted, epoch, m->posted_epoch) && m->now_us < m->post_us + roster_every_us(m->nodes.count)) return INT64_MAX;
     beacon.ready_since_ms = (uint64_t)m->host->started.wall_ms;
     memcpy(p.beacon, &beacon, sizeof beacon);
@@ -100,7 +101,9 @@ int64_t migrator_step(struct migrator *m) {
     handover_step(m);
     next_us = sooner(next_us, participant_step(m));
     next_us = sooner(next_us, coordinator_step(m));
+    next_us = sooner(next_us, orphan_scan_step(m));
     next_us = sooner(next_us, orphans_step(m));
+    next_us = sooner(next_us, durability_step(m));
     if (m->looked_us == m->now_us) {
         participant_thaw(m);
         if (m->loaded_us) next_us = sooner(next_us, heavy_slots_step(m->heavy_slots, m->now_us));
@@ -126,6 +129,8 @@ struct migrator *migrator_new(struct host *host, struct waker waker) {
     coordinator_init(m, waker);
     refresh_init(m, waker);
     handover_init(m, waker);
+    orphans_init(m);
+    durability_init(m);
     roster_wake_by(m->grouped->roster, waker);
     grouped_wake_by(m->grouped, &m->grouped->migrator, waker);
     return m;
@@ -134,7 +139,8 @@ struct migrator *migrator_new(struct host *host, struct waker waker) {
 void migrator_free(struct migrator *m) {
     grouped_wake_by(m->grouped, &m->grouped->migrator, (struct waker){0});
     roster_wake_by(m->grouped->roster, (struct waker){0});
-    slot_keys_fini(&m->orphans.keys);
+    durability_fini(m);
+    orphans_fini(m);
     handover_fini(m);
     refresh_fini(m);
     coordinator_fini(m);

@@ -1,34 +1,155 @@
-/* Deletes orphaned keys: those of slots that have migrated while this node was away.
+/* Sweeps **orphans**: keys in slots of other groups.
  *
- * Normally the node gets the coordinator's deletes, or resyncs. But all members that knew of the migration may have lost their data since.
- * And a damaged write-ahead log or store may have a key, but not its delete. */
+ * Some are old copies of migrated keys, whose deletes were lost in a crash or a restore. Their owner may have deleted them since, so they
+ * must not be served again. Others were written by a stale map, and exist nowhere else. So a sweep takes three steps for each batch:
+ *
+ *   1. Keys that are surely new go to their slots' owners (late_writes.h).
+ *   2. All keys are saved in a file (orphan_file.h).
+ *   3. Keys that have not changed meanwhile are deleted.
+ *
+ * A sweep fetches every evicted key to learn its name. So it runs only with a cause: orphan_scan.c has found an orphan, this node has
+ * missed a migration, its map has lost, or its files were damaged. 
+ *
+ * An orphan is surely new if it was written after its slot's last migration. So is any orphan on a **witness**: a process that took part in
+ * the whole migration, and so has the deletes of all that was copied. Of the members that announce orphans, one sweeps at a time:
+ * witnesses first, then the lowest id. */
+#include "core/log.h"
+#include "gossip/trips.h"
+#include "net/commands/rdb/values.h"
+#include "net/slots/migration/late_writes.h"
+#include "net/slots/migration/orphan_file.h"
 #include "net/slots/migration/state.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 
 #define LAG_SHARDS 2U /* by so many shards a participant's stored map may lag */
+#define BATCH_KEYS 256U
+#define BATCH_BYTES (96U << 10)
+#define LATE_BYTES_MAX (1U << 20) /* a larger key is only saved */
+#define FETCHED_AT_ONCE 16U
+#define TURN_MS 500 /* for the announcements of other members */
+#define RETRY_MS 10000
+#define REPORT_MS 10000
+
+struct orphans {
+    uint32_t shards_left;
+    bool has_checked_load, is_again_due, has_turn;
+    bool has_skipped_moves;                           /* some slots were migrating */
+    int64_t found_us;                                 /* 0: this sweep has found no orphan */
+    int64_t due_us, report_us, retry_us, patience_us; /* the last two: for keys that were unreachable */
+    uint64_t map_hash;                                /* when the walk began */
+    struct key_walk walk;
+    struct orphan *batch;
+    size_t count;
+    struct group_id asked; /* the group that has been sent late writes */
+    struct orphan_file file;
+    uint64_t swept, sent;
+    bool has_heard_peer; /* announce orphans */
+    struct witness {
+        struct slot_set begun, ended;
+        uint64_t incarnation;
+    } witness;
+};
+
+static const struct claim *claim_of(const struct migrator *m, struct bytes stored_name) {
+    return ranges_find(&m->map.claims, slot_of(database_shown(stored_name)));
+}
+
+bool orphans_is_foreign(const void *migrator, struct bytes stored_name) {
+    const struct migrator *m = migrator;
+    const struct claim *c = claim_of(m, stored_name);
+    return !claim_moves(c) && !group_is(&c->owner, m->group);
+}
+
+/* -------------------------------------------------------------- late writes */
+
+static void follow_resync(struct migrator *m) {
+    uint64_t incarnation = gossip_self(m->node->gossip).incarnation;
+    if (incarnation != m->orphans->witness.incarnation) m->orphans->witness = (struct witness){.incarnation = incarnation};
+}
+
+void orphans_witness(struct migrator *m) {
+    struct witness *w = &m->orphans->witness;
+    follow_resync(m);
+    RANGES_EACH (range, &m->map.claims) {
+        const struct claim *c = &range->claim;
+        if (!claim_moves(c) || !group_is(&c->owner, m->group) || c->done % m->node->shard_count) continue;
+        for (unsigned slot = range->first; slot <= range->last; slot++)
+            if (!c->done || slot_set_has(&w->begun, slot)) slot_set_add(c->done ? &w->ended : &w->begun, slot);
+    }
+}
+
+static void forget_returned_slots(struct migrator *m) {
+    struct witness *w = &m->orphans->witness;
+    RANGES_EACH (range, &m->map.claims) {
+        for (unsigned slot = range->first, returns = group_is(&range->claim.to, m->group); returns && slot <= range->last; slot++) {
+            w->begun.bits[slot / 64] &= ~(UINT64_C(1) << slot % 64);
+            w->ended.bits[slot / 64] &= ~(UINT64_C(1) << slot % 64);
+        }
+    }
+}
+
+/* No migration has copied a write of this key from after the returned time. Claims of release 0.2.0 do not tell their time. */
+static int64_t copied_until_ms(const struct migrator *m, struct bytes stored_name) {
+    const struct claim *c = claim_of(m, stored_name);
+    if (c->epoch == 1 || slot_set_has(&m->orphans->witness.ended, slot_of(database_shown(stored_name)))) return 0;
+    return c->ballot ? (int64_t)c->ballot : INT64_MAX;
+}
+
+/* ------------------------------------------------------------------- causes */
+
+void orphans_suspect(struct migrator *m) { m->orphans->is_again_due = true; }
+
+unsigned orphans_flags(const struct migrator *m) {
+    if (!m->orphans->found_us) return 0;
+    return ANNOUNCEMENT_ORPHANS | (slot_set_count(&m->orphans->witness.ended) ? ANNOUNCEMENT_WITNESS : 0U);
+}
+
+void orphans_found(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    if (!o->found_us) o->found_us = m->now_us | 1;
+    if (m->orphan_scan.shard + (o->walk.node != NULL) >= o->shards_left) orphans_suspect(m);
+}
 
 static uint32_t shards_held(const struct migrator *m, const struct claim *c) {
     return claim_shards_held(c, m->group, m->node->shard_count);
 }
 
-static void suspect(struct migrator *m, unsigned first, unsigned last) {
-    for (unsigned slot = first; slot <= last; slot++) slot_set_add(&m->orphans.slots, slot);
-    m->orphans.shards_left = m->node->shard_count;
-    slot_keys_fini(&m->orphans.keys);
-}
-
-void orphans_compare(struct migrator *m, const struct map *stored) {
-    RANGES_EACH (then, &stored->claims) {
+static bool has_missed_move(const struct migrator *m, const struct map *before) {
+    RANGES_EACH (then, &before->claims) {
         uint32_t held = shards_held(m, &then->claim);
         if (!held) continue;
         RANGES_EACH (now, &m->map.claims) {
             if (now->last < then->first || now->first > then->last) continue;
-            if (held <= shards_held(m, &now->claim) + (claim_concerns(&now->claim, m->group) ? LAG_SHARDS * coordinator_span_most(m) : 0))
-                continue;
-            suspect(m, now->first > then->first ? now->first : then->first, now->last < then->last ? now->last : then->last);
+            if (held > shards_held(m, &now->claim) + (claim_concerns(&now->claim, m->group) ? LAG_SHARDS * coordinator_span_most(m) : 0))
+                return true;
         }
     }
+    return false;
+}
+
+void orphans_compare(struct migrator *m, const struct map *before) {
+    bool has_missed = has_missed_move(m, before);
+    forget_returned_slots(m);
+    if (has_missed || before->founded != m->map.founded) m->orphans->witness = (struct witness){0};
+    if (has_missed) orphans_suspect(m);
+    if (has_missed && m->is_open)
+        log_line(LOG_WARNING, "groups: this node has served by a stale slot map. Its deletes and TTL changes of keys that another group "
+                              "owns are lost, so repeat them. Its other writes go to that group, or into a file in dir");
+}
+
+/* A witness can hand over more than the member that has found the orphans. */
+static void hear_peers(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    bool hears = false;
+    ROSTER_EACH (f, &m->nodes)
+        hears |= !f->is_self && group_is(&f->group, m->group) && roster_node_has(f, ANNOUNCEMENT_ORPHANS) &&
+                 !roster_node_has(f, ANNOUNCEMENT_WITNESS);
+    if (hears && !o->has_heard_peer && !o->found_us && slot_set_count(&o->witness.ended)) {
+        o->found_us = m->now_us | 1;
+        orphans_suspect(m);
+    }
+    o->has_heard_peer = hears;
 }
 
 static bool has_loaded_damage(const struct migrator *m) {
@@ -39,14 +160,20 @@ static bool has_loaded_damage(const struct migrator *m) {
     return disk.recovery.damaged || disk.recovery.malformed || disk.recovery.gaps_left || store.read_damaged || store.gaps_left;
 }
 
-/* After damage the stored map says nothing about the keys, so all slots that ever moved are swept. Keys of a map that has lost are the only
- * copies, and stay. */
-static void check_load(struct migrator *m) {
-    m->orphans.has_checked_load = true;
-    if (m->handover.stored || !has_loaded_damage(m)) return;
-    RANGES_EACH (range, &m->map.claims)
-        if (range->claim.epoch > 1 && shards_held(m, &range->claim) < m->node->shard_count) suspect(m, range->first, range->last);
+static bool has_moves(const struct map *map) {
+    RANGES_EACH (range, &map->claims)
+        if (claim_moves(&range->claim)) return true;
+    return false;
 }
+
+static bool has_cause(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    if (!o->has_checked_load && has_loaded_damage(m)) orphans_suspect(m);
+    o->has_checked_load = true;
+    return o->is_again_due || (o->has_skipped_moves && !has_moves(&m->map)) || (o->retry_us && m->now_us >= o->retry_us);
+}
+
+/* --------------------------------------------------------------- conditions */
 
 /* The slots may have come back by a map that this node lacks. No further move can leave it out while its peers count it as a member. */
 static bool is_safe(const struct migrator *m) {
@@ -58,21 +185,200 @@ static bool is_safe(const struct migrator *m) {
     return !slot_map_may_be_stale(m->slot_map, m->now_us);
 }
 
+/* The deletes of a coordinator, or of another member's sweep, may be on their way. */
+static bool lacks_writes(const struct migrator *m) {
+    struct member_info *members;
+    bool lacks = false;
+    for (size_t i = node_list_members(m->node, &members); --i;)
+        lacks |= members[i].status == MEMBER_UP && (members[i].missing || members[i].digest_age_ms < 0);
+    mem_free(members);
+    return lacks;
+}
+
+static bool take_turn(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    bool is_witness = orphans_flags(m) & ANNOUNCEMENT_WITNESS;
+    ROSTER_EACH (f, &m->nodes) {
+        bool goes_first = roster_node_has(f, ANNOUNCEMENT_WITNESS) == is_witness ? f->node < m->self : !is_witness;
+        if (f->is_self || !goes_first || !group_is(&f->group, m->group) || !roster_node_has(f, ANNOUNCEMENT_ORPHANS)) continue;
+        o->found_us = m->now_us | 1;
+        o->has_turn = false;
+    }
+    int64_t waited_us = m->now_us - o->found_us - 2 * gossip_trip_us(m->mesh);
+    o->has_turn = o->has_turn || waited_us >= RETRY_MS * MS || (waited_us >= TURN_MS * MS && !lacks_writes(m));
+    return o->has_turn;
+}
+
+/* ---------------------------------------------------------------- one batch */
+
+static void drop_batch(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    for (struct orphan *k; o->count;) {
+        k = &o->batch[--o->count];
+        room_unpin(&m->node->room, k->hash);
+        buf_fini(&k->name);
+        buf_fini(&k->dump);
+        buf_fini(&k->late);
+    }
+    mem_free(o->batch);
+    o->batch = NULL;
+    o->asked = (struct group_id){0};
+}
+
+/* A file must not have a key twice, so a shard that is read again begins a new one. */
+static void rewind_shard(struct migrator *m) {
+    drop_batch(m);
+    if (m->orphans->walk.node) m->orphans->file.bytes = 0;
+    key_walk_fini(&m->orphans->walk);
+}
+
+static size_t add_to_batch(struct migrator *m, const struct walked_key *k, int64_t now_ms) {
+    struct orphans *o = m->orphans;
+    struct shard *shard = m->node->shards[o->walk.shard];
+    struct orphan one = {k->hash, .expiry = key_expiry(k->key)};
+    if (!dump_value(&(struct rdb_key){shard, k->key, m->node->replicas, now_ms}, &one.dump)) return 0;
+    buf_put_bytes(&one.name, key_name(k->key));
+    if (shard_level(shard) >= LEVEL_FAR_LINKS && one.dump.len <= LATE_BYTES_MAX)
+        late_writes_pack(m->node, shard, k->key, copied_until_ms(m, buf_bytes(&one.name)), &one.late);
+    room_pin(&m->node->room, k->hash);
+    if (!o->batch) o->batch = mem_alloc(BATCH_KEYS * sizeof *o->batch);
+    o->batch[o->count++] = one;
+    return one.name.len + one.dump.len + one.late.len;
+}
+
+static enum key_walk_step gather(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    struct now now = node_now(m->node);
+    struct walked_key k;
+    enum key_walk_step step = KEY_WALK_KEY;
+    if (!node_enter(m->node, o->walk.shard)) return KEY_WALK_FETCHING;
+    for (size_t keys = 0, bytes = 0; step == KEY_WALK_KEY && keys < BATCH_KEYS && bytes < BATCH_BYTES; keys++) {
+        step = key_walk_next(&o->walk, now, &k);
+        if (step == KEY_WALK_KEY && k.is_wanted) bytes += add_to_batch(m, &k, now.wall_ms);
+    }
+    if (step == KEY_WALK_UNREACHABLE) {
+        key_walk_skip(&o->walk);
+        o->retry_us = INT64_MAX;
+    }
+    node_unlock(m->node, o->walk.shard);
+    return step;
+}
+
+/* Asks one group at a time. Returns true when the owners have all late writes of the batch. */
+static bool hand_over(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    struct buf records = {0};
+    const struct group_id *to = NULL;
+    for (struct orphan *k = o->batch; k < o->batch + o->count; k++) {
+        const struct group_id *owner = &claim_of(m, buf_bytes(&k->name))->owner;
+        if (k->late.len && m->handover.has_sent_keys && group_is(owner, &o->asked)) {
+            k->late.len = 0;
+            o->sent++;
+        }
+        if (k->late.len && !to) to = owner;
+        if (to && group_is(owner, to)) buf_put_bytes(&records, buf_bytes(&k->late));
+    }
+    if (to && handover_send_keys(m, to, o->walk.shard, buf_bytes(&records))) o->asked = *to;
+    buf_fini(&records);
+    return !to;
+}
+
+static bool delete_if_unchanged(struct migrator *m, struct shard *shard, const struct orphan *k) {
+    int64_t now_ms = node_now(m->node).wall_ms;
+    const struct key *key = shard_peek_hash(shard, k->hash, now_ms);
+    struct buf dump = {0};
+    if (shard_has_ghosts(shard, k->hash)) return false;
+    bool is_same = key && dump_value(&(struct rdb_key){shard, key, m->node->replicas, now_ms}, &dump) &&
+                   bytes_equal(buf_bytes(&dump), buf_bytes(&k->dump));
+    if (is_same) shard_delete(shard, (struct key_ref){buf_bytes(&k->name), k->hash}, now_ms);
+    m->orphans->swept += is_same;
+    buf_fini(&dump);
+    return is_same || !key;
+}
+
+static void save_and_delete(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    enum status status = orphan_file_append(&o->file, m->node, o->batch, o->count);
+    if (status != STATUS_OK) {
+        log_line(LOG_WARNING, "groups: keys of other groups stay, and hold up migrations, until dir takes a file: %s", status_text(status));
+        o->due_us = m->now_us + RETRY_MS * MS;
+        return;
+    }
+    bool is_done = node_enter(m->node, o->walk.shard);
+    if (is_done) {
+        for (size_t i = 0; i < o->count; i++) is_done &= delete_if_unchanged(m, m->node->shards[o->walk.shard], &o->batch[i]);
+        node_unlock(m->node, o->walk.shard);
+    }
+    durability_mark(m, o->walk.shard);
+    (is_done ? drop_batch : rewind_shard)(m);
+}
+
+/* ----------------------------------------------------------------- stepping */
+
+static void begin_sweep(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    o->shards_left = m->node->shard_count;
+    o->is_again_due = o->has_skipped_moves = false;
+    o->swept = o->sent = o->file.bytes = 0;
+    o->retry_us = 0;
+    o->report_us = m->now_us + REPORT_MS * MS;
+    m->handover.is_due = true;
+}
+
+/* The deletes are saved at once. After a crash, the keys would else be sent again, and undo their owner's deletes. */
+static void end_shard(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    key_walk_fini(&o->walk);
+    if (o->swept) durability_poll(m);
+    if (--o->shards_left ? m->now_us >= o->report_us : o->swept != 0) {
+        log_line(LOG_NOTICE, "groups: %llu keys of other groups are swept, of which %llu were sent to their owners; %u shards to go",
+                 (unsigned long long)o->swept, (unsigned long long)o->sent, o->shards_left);
+        o->report_us = m->now_us + REPORT_MS * MS;
+    }
+    if (o->shards_left) return;
+    o->patience_us = o->retry_us ? 2 * o->patience_us + RETRY_MS * MS : 0;
+    if (o->retry_us) o->retry_us = m->now_us + o->patience_us;
+    if (o->is_again_due) return;
+    if (!o->retry_us && !o->has_skipped_moves) m->handover.swept = m->handover.stored;
+    o->found_us = 0;
+    o->has_turn = false;
+}
+
+static int64_t sweep(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    if (o->count) {
+        if (m->handover.receiver.line || !hand_over(m)) return INT64_MAX;
+        save_and_delete(m);
+        return m->now_us;
+    }
+    if (!o->walk.node) o->walk = (struct key_walk){m->node, o->shards_left - 1, orphans_is_foreign, m, .window = FETCHED_AT_ONCE};
+    o->has_skipped_moves |= has_moves(&m->map);
+    enum key_walk_step step = slot_map_owns_all(m->slot_map) ? KEY_WALK_END : gather(m);
+    if (o->count && !o->found_us) o->found_us = m->now_us | 1;
+    if (!o->count && step == KEY_WALK_END) end_shard(m);
+    return m->now_us + (step == KEY_WALK_FETCHING ? 2 * MS : 0);
+}
+
 int64_t orphans_step(struct migrator *m) {
-    struct orphans *o = &m->orphans;
-    if (!o->has_checked_load && m->is_open && is_safe(m)) check_load(m);
-    if (!o->shards_left || !is_safe(m)) return INT64_MAX;
-    if (!o->keys.walk.node || o->map_hash != m->hash) {
-        struct slot_set slots;
-        slot_map_own_slots(m->slot_map, o->shards_left - 1, &slots);
-        for (size_t i = 0; i < SLOTS / 64; i++) slots.bits[i] = o->slots.bits[i] & ~slots.bits[i];
-        slot_keys_begin(&o->keys, m->node, o->shards_left - 1, &slots);
-        o->map_hash = m->hash;
-    }
-    enum slice_result result = slot_keys_delete(&o->keys);
-    if (result == SLICE_DONE) {
-        slot_keys_fini(&o->keys);
-        if (!--o->shards_left) o->slots = (struct slot_set){0};
-    }
-    return m->now_us + (result == SLICE_WAITS ? 10 * MS : 0);
+    struct orphans *o = m->orphans;
+    if (!m->is_open) return INT64_MAX;
+    hear_peers(m);
+    if (!o->shards_left && has_cause(m)) begin_sweep(m);
+    if (!o->shards_left) return INT64_MAX;
+    follow_resync(m);
+    bool waits = o->found_us && !take_turn(m);
+    if (waits || o->map_hash != m->hash) rewind_shard(m);
+    o->map_hash = m->hash;
+    return waits || m->now_us < o->due_us || !is_safe(m) ? INT64_MAX : sweep(m);
+}
+
+void orphans_init(struct migrator *m) {
+    m->orphans = mem_zero(1, sizeof *m->orphans);
+    m->orphan_scan.versions = mem_zero(m->node->shard_count, sizeof *m->orphan_scan.versions);
+}
+
+void orphans_fini(struct migrator *m) {
+    rewind_shard(m);
+    mem_free(m->orphans);
+    mem_free(m->orphan_scan.versions);
 }

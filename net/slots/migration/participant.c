@@ -6,9 +6,9 @@
 #include "gossip/replication/grace.h"
 #include "gossip/services/holders.h"
 #include "net/routing/protocol.h"
+#include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/state.h"
 #include "persist/archive/archive.h"
-#include "persist/disk/keeper.h"
 
 #define TOKEN_MS 1000
 #define FETCHED_KEYS_MAX 16U /* at a time */
@@ -89,13 +89,36 @@ static bool lacks_copies(struct migrator *m) {
     return false;
 }
 
-/* The source group deletes its keys next. A crash may lose the last second of writes, so the copies must be durable first. */
-static bool hold(struct migrator *m, struct task *t) {
-    struct keeper *keeper = m->node->keeper;
+/* Waits until the slot map and the marked shards are durable. */
+static bool save(struct migrator *m, struct task *t) {
     struct archive *archive = m->node->archive;
-    if (!reach(m, t) || lacks_copies(m) || (archive && !is_stored(m, archive))) return false;
-    enum status status = keeper ? keeper_sync(keeper) : STATUS_OK;
-    return status == STATUS_OK || status == STATUS_ERR_NOT_FOUND || fail(t, "cannot write its disk log");
+    if (!m->participant.is_saving) durability_mark_map(m);
+    m->participant.is_saving = true;
+    if (archive && !is_stored(m, archive)) return false;
+    enum status status = durability_poll(m);
+    return status != STATUS_ERR_BUSY && (status == STATUS_OK || fail(t, "cannot write to its disk"));
+}
+
+static void mark_deletes(struct migrator *m) {
+    struct participant *p = &m->participant;
+    RANGES_EACH (range, &m->map.claims) {
+        const struct claim *c = &range->claim;
+        bool is_current = p->attempt.is_frozen && claim_is_of_move(c, &p->attempt);
+        if (!group_is(&c->owner, m->group) || (p->attempt.is_frozen && !is_current)) continue;
+        for (uint32_t shard = c->done; shard > p->deletes_saved && c->done - shard < coordinator_span_most(m);) durability_mark(m, --shard);
+        if (is_current) p->deletes_saved = c->done;
+    }
+}
+
+/* A target saves the copies, since the source group deletes its keys next. A source saves the deletes of the previous attempt. */
+static bool hold(struct migrator *m, struct task *t) {
+    const struct participant *p = &m->participant;
+    if (p->is_saving) return save(m, t);
+    if (!reach(m, t) || lacks_copies(m) || !maps_settle(m)) return false;
+    if (t->text.len) orphans_witness(m);
+    if (t->text.len) mark_deletes(m);
+    for (uint32_t shard = p->attempt.done; is_target(m) && shard < claim_span_end(&p->attempt); shard++) durability_mark(m, shard);
+    return save(m, t);
 }
 
 static bool join(struct migrator *m, struct task *t) {
@@ -103,7 +126,21 @@ static bool join(struct migrator *m, struct task *t) {
     if (!take_map(m, t)) return false;
     if (t->number && t->number != m->hash) return fail(t, "has another map");
     if (!t->number && handover_is_pending(m)) return fail(t, "has revocations to hand over first"); /* CLEAR would end them */
+    if (!t->number && orphans_flags(m)) return fail(t, "has keys of other groups to sweep first");
     return t->failure || !map_frozen_for(&m->map, m->group) || fail(t, "has a shard that is still frozen");
+}
+
+/* A member in its grace period may return with writes to migrated keys, and orphans.c takes care of these. But a migration cannot wait for
+ * values that only this member has. And if slots come back, its writes would lose silently against the newer copies. */
+static void limit_grace(struct migrator *m) {
+    struct participant *p = &m->participant;
+    bool runs = gossip_count_in_grace(m->node->gossip);
+    const struct roster_node *largest = best_node_of(m, m->group, false);
+    bool may_lack = room_evicts(m->node) && largest && largest->is_self && atomic_load(&m->node->memory.ghosts);
+    for (uint32_t shard = p->attempt.done; !room_evicts(m->node) && shard < claim_span_end(&p->attempt); shard++)
+        may_lack |= shard_lacks_values(m->node->shards[shard]);
+    if (may_lack || (is_target(m) && p->has_given_in_grace)) gossip_end_grace(m->node->gossip, 0, "slots move without it");
+    p->has_given_in_grace = runs && (p->has_given_in_grace || !is_target(m));
 }
 
 /* Waits for commands that began before the freeze and work in slices. */
@@ -116,7 +153,7 @@ static bool freeze(struct migrator *m, struct task *t) {
         if (c->is_frozen && c->ballot == t->number && c->coordinator == p->coordinator && claim_concerns(c, m->group)) p->attempt = *c;
     }
     if (!p->attempt.is_frozen || claim_span_end(&p->attempt) > m->node->shard_count) return fail(t, "knows that the attempt has ended");
-    gossip_end_grace(m->node->gossip, 0, "slots move without it");
+    limit_grace(m);
     bool is_quiet = true;
     for (uint32_t shard = p->attempt.done; is_quiet && shard < claim_span_end(&p->attempt); shard++) {
         if (!node_enter(m->node, shard)) return false;
@@ -156,7 +193,17 @@ static bool adopt(struct migrator *m, struct task *t) {
     uint64_t keys = 0;
     enum slice_result result =
         t->number < m->node->shard_count ? slot_keys_write(m->node, (uint32_t)t->number, t->text, &keys) : SLICE_FAILED;
+    durability_mark(m, (uint32_t)t->number);
     return result == SLICE_FAILED ? fail(t, "cannot read the revocations") : result == SLICE_DONE;
+}
+
+/* A full node takes none. The sender saves them in a file, and a migration can then make room. */
+static bool merge(struct migrator *m, struct task *t) {
+    enum room_admits admits = room_make(m->node) ? ROOM_TAKES : room_admits(m->node);
+    if (admits != ROOM_TAKES) return admits == ROOM_REFUSES;
+    enum slice_result result = t->number < m->node->shard_count ? late_writes_merge(m->node, (uint32_t)t->number, t->text) : SLICE_FAILED;
+    durability_mark(m, (uint32_t)t->number);
+    return result == SLICE_FAILED ? fail(t, "cannot read the keys") : result == SLICE_DONE;
 }
 
 /* The coordinator's node never commits first: if it then crashed, no other node would know of the commit. */
@@ -164,7 +211,7 @@ static bool commit(struct migrator *m, struct task *t) {
     struct participant *p = &m->participant;
     if (!p->attempt.is_frozen || p->coordinator == m->self) return fail(t, "knows of no such attempt");
     if (!p->has_begun && map_end_attempt(&m->map, &p->attempt, true)) maps_change(m);
-    return maps_settle(m);
+    return maps_settle(m) && save(m, t);
 }
 
 static void answer(struct migrator *m, uint64_t line, const struct task *t) {
@@ -188,11 +235,11 @@ static void leave_move(struct migrator *m) {
     struct participant *p = &m->participant;
     if (p->line) gossip_line_close(m->mesh, p->line);
     p->line = p->coordinator = p->at = 0;
-    p->has_begun = p->attempt.is_frozen = false;
+    p->has_begun = p->is_saving = p->attempt.is_frozen = false;
     buf_fini(&p->requests);
     buf_fini(&p->counters);
     dot_set_fini(&p->copies);
-    p->shards_held = 0;
+    p->shards_held = p->deletes_saved = 0;
     slot_keys_fini(&p->keys);
     slot_writer_fini(&p->writer, m->node);
 }
@@ -217,7 +264,7 @@ static void take_letter(struct migrator *m, const struct letter *letter) {
 /* Returns false if the first request has to wait. */
 static bool run_request(struct migrator *m) {
     static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct task * t) = {join,       take_map, freeze, reach, clear,
-                                                                                       write_keys, hold,     commit, adopt};
+                                                                                       write_keys, hold,     commit, adopt, merge};
     struct participant *p = &m->participant;
     struct unpacker all = {bytes_of(p->requests.data + p->at, p->requests.len - p->at), false}, u = {unpack_text(&all), false};
     struct task t = {.kind = (enum move_request)unpack_at_most(&u, MOVE_KINDS - 1)};
@@ -228,6 +275,7 @@ static bool run_request(struct migrator *m) {
     if (p->has_begun) return false;
     answer(m, p->line, &t);
     p->at = p->requests.len - all.rest.len;
+    p->is_saving = false;
     p->counters.len = 0;
     p->copies.count = p->shards_held = 0;
     if (p->at >= all.rest.len) { /* the queue may never run empty while a large key arrives */

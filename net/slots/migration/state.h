@@ -22,9 +22,10 @@ enum move_request {
     MOVE_AWAIT,  /* text: tokens, whose writes the participant waits for */
     MOVE_CLEAR,  /* deletes keys that an earlier attempt or a losing map has left */
     MOVE_KEYS,   /* text: a batch (slot_keys.h); number: its shard, from the first frozen one. The answer's token covers the copies */
-    MOVE_HOLD,   /* AWAIT, and then waits for the write-ahead log and the object store */
+    MOVE_HOLD,   /* AWAIT, and then waits for the disk and the object store */
     MOVE_COMMIT,
     MOVE_ADOPT, /* text: a batch of revocations; number: their shard. From level 3 on */
+    MOVE_MERGE, /* text: records of late_writes.h; number: their shard. From level 3 on */
     MOVE_KINDS
 };
 
@@ -34,6 +35,9 @@ struct participant {
     struct buf requests;        /* texts, from `at` on */
     size_t at;
     bool has_begun; /* the request at `at` */
+    bool is_saving; /* it waits only for the disk and the store */
+    bool has_given_in_grace;
+    uint32_t deletes_saved; /* in the shards below this one, on this line */
     int64_t since_us, joined_us;
     struct claim attempt; /* valid if is_frozen */
     struct slot_keys keys;
@@ -77,18 +81,20 @@ struct refresh {
     int64_t stepped_us, doubted_us;
 };
 
-struct orphans {
-    struct slot_set slots;
-    uint32_t shards_left;
-    bool has_checked_load;
-    struct slot_keys keys;
-    uint64_t map_hash; /* when the walk began */
+struct orphan_scan {
+    uint32_t shard, database, cursor;
+    uint32_t hurried;   /* shards that are left to scan at full speed */
+    uint64_t *versions; /* by shard: of its writes and the map, when its last scan began */
+    uint64_t group_view;
+    int64_t due_us;
 };
 
 struct handover {
     struct mailbox mail;
     uint64_t stored; /* a hash of the losing maps */
+    uint64_t swept;  /* `stored` after the last complete sweep */
     bool is_due;
+    bool is_sending_keys, has_sent_keys; /* the latter: the receiver has confirmed the last batch */
     struct participant_line receiver;
     struct buf names; /* of the revocations that were sent */
     uint64_t founded; /* of the map by which they were sent */
@@ -130,7 +136,9 @@ struct migrator {
     struct participant participant;
     struct coordinator coordinator;
     struct refresh refresh;
-    struct orphans orphans;
+    struct durability *durability;
+    struct orphans *orphans;
+    struct orphan_scan orphan_scan;
     struct handover handover;
     struct heavy_slots *heavy_slots;
 };
@@ -154,12 +162,32 @@ int64_t refresh_step(struct migrator *m);
 void refresh_init(struct migrator *m, struct waker waker);
 void refresh_fini(struct migrator *m);
 
-/* orphans.c */
-void orphans_compare(struct migrator *m, const struct map *stored); /* with `map`, which is about to replace it */
+/* durability.c */
+void durability_mark(struct migrator *m, uint32_t shard);
+void durability_mark_map(struct migrator *m);
+enum status durability_poll(struct migrator *m);     /* OK: the shards are on disk as they were when marked. ERR_BUSY: not yet */
+unsigned durability_flags(const struct migrator *m); /* for the announcement */
+bool durability_would_drop(const struct migrator *m, const struct claim *move); /* only its source group persists keys */
+int64_t durability_patience_us(const struct migrator *m);                       /* of the coordinator, for a participant to save a shard */
+int64_t durability_step(struct migrator *m);
+void durability_init(struct migrator *m);
+void durability_fini(struct migrator *m);
+
+/* orphans.c and orphan_scan.c */
+bool orphans_is_foreign(const void *migrator, struct bytes stored_name); /* false while the key's slot migrates */
+void orphans_suspect(struct migrator *m);
+void orphans_found(struct migrator *m);                             /* in the shard that is being scanned */
+void orphans_compare(struct migrator *m, const struct map *before); /* with `map`, which replaces it */
+void orphans_witness(struct migrator *m);                           /* this node has all writes of its group's coordinator */
+unsigned orphans_flags(const struct migrator *m);                   /* for the announcement; 0: no orphan is known */
 int64_t orphans_step(struct migrator *m);
+int64_t orphan_scan_step(struct migrator *m);
+void orphans_init(struct migrator *m);
+void orphans_fini(struct migrator *m);
 
 /* handover.c */
 bool handover_is_pending(const struct migrator *m);
+bool handover_send_keys(struct migrator *m, const struct group_id *to, uint32_t shard, struct bytes records); /* false: try later */
 void handover_step(struct migrator *m);
 void handover_init(struct migrator *m, struct waker waker);
 void handover_fini(struct migrator *m);
