@@ -347,10 +347,11 @@ static void add_removed(struct shard *shard, struct parsed *p) {
     context_add_all(&shard->context, p->removed_dots, (uint32_t)p->removed_dot_count);
 }
 
-static bool meets_reserved(const struct shard *shard, const struct parsed *p) {
-    for (size_t i = 0; replication_of(shard)->reserved.len && i < p->unit_count; i++)
-        if (p->units[i].flush || shard_reserver(shard, p->units[i].key_hash)) return true;
-    return false;
+static bool meets_reserved(struct shard *shard, const struct delta *d) {
+    bool meets = false;
+    for (size_t i = 0; replication_of(shard)->reserved.len && i < d->parsed.unit_count; i++)
+        meets |= d->parsed.units[i].flush || reserved_delays(shard, d->parsed.units[i].key_hash, (struct waiting_write){d->origin, d->hi});
+    return meets;
 }
 
 /* True if the delta would show a part of a collection whose other writes are still on their way. */
@@ -369,7 +370,8 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
         goto out;
     }
     uint64_t applied = vclock_get(&shard->context.applied, d.origin);
-    bool gap = applied < d.lo || (may_wait && applied < d.hi && (meets_reserved(shard, &d.parsed) || lacks_base(shard, &d.parsed)));
+    bool is_reserved = may_wait && applied < d.hi && meets_reserved(shard, &d);
+    bool gap = applied < d.lo || is_reserved || (may_wait && applied < d.hi && lacks_base(shard, &d.parsed));
     gap = gap || (may_wait && applied < d.hi && resets_delay(shard, &d.parsed.resets, d.origin));
     for (size_t i = 0; i < d.parsed.unit_count && !gap; i++)
         gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;

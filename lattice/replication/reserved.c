@@ -7,6 +7,7 @@
 struct reservation {
     uint64_t key_hash;
     const void *owner;
+    struct waiting_write waiting;
 };
 
 static struct reservation *all_of(const struct shard *shard) { return (struct reservation *)(void *)replication_of(shard)->reserved.data; }
@@ -21,7 +22,7 @@ static struct reservation *find(const struct shard *shard, uint64_t key_hash) {
 void shard_reserve(struct shard *shard, uint64_t key_hash, const void *owner) {
     shard_assert_held(shard);
     assert(!find(shard, key_hash));
-    buf_put(&replication_of(shard)->reserved, &(struct reservation){key_hash, owner}, sizeof(struct reservation));
+    buf_put(&replication_of(shard)->reserved, &(struct reservation){key_hash, .owner = owner}, sizeof(struct reservation));
     if (shard->config.total) atomic_fetch_add(&shard->config.total->reserved, 1);
 }
 
@@ -38,6 +39,17 @@ void shard_release(struct shard *shard, uint64_t key_hash) {
 const void *shard_reserver(const struct shard *shard, uint64_t key_hash) {
     const struct reservation *one = find(shard, key_hash);
     return one ? one->owner : NULL;
+}
+
+struct waiting_write shard_waiting_write(const struct shard *shard, uint64_t key_hash) {
+    const struct reservation *one = find(shard, key_hash);
+    return one ? one->waiting : (struct waiting_write){0};
+}
+
+bool reserved_delays(struct shard *shard, uint64_t key_hash, struct waiting_write write) {
+    struct reservation *one = find(shard, key_hash);
+    if (one) one->waiting = write;
+    return one;
 }
 
 bool shard_has_reserved(const struct shard *shard, const void *owner) {

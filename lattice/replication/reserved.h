@@ -14,6 +14,14 @@ const void *shard_reserver(const struct shard *shard, uint64_t key_hash); /* NUL
 /* True if a command other than `owner`, which may be NULL, has reserved a key. */
 bool shard_has_reserved(const struct shard *shard, const void *owner);
 
+/* The last delta of a peer that had to wait for a reserved key. `counter` is 0 if there was none. */
+struct waiting_write {
+    uint32_t origin;
+    uint64_t counter;
+};
+struct waiting_write shard_waiting_write(const struct shard *shard, uint64_t key_hash);
+bool reserved_delays(struct shard *shard, uint64_t key_hash, struct waiting_write write); /* false: the key is not reserved */
+
 /* shard_read_delta, but STATUS_ERR_GAP if the delta touches a reserved key. */
 enum status shard_offer_delta(struct shard *shard, struct wire_reader *reader, int64_t now_ms) MUST_CHECK;
 

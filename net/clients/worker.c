@@ -85,7 +85,7 @@ void worker_add_ready(struct worker *w, struct session *s) {
     if (added && w->outboxes.wake) w->outboxes.wake(w->outboxes.arg);
 }
 
-struct session *worker_next_ready(struct worker *w) {
+static struct session *take_ready(struct worker *w) {
     pthread_mutex_lock(&w->ready_lock);
     struct session *s = w->ready;
     if (s) {
@@ -93,6 +93,12 @@ struct session *worker_next_ready(struct worker *w) {
         s->wait.ready = false;
     }
     pthread_mutex_unlock(&w->ready_lock);
+    return s;
+}
+
+struct session *worker_next_ready(struct worker *w) {
+    struct session *s = take_ready(w);
+    while (s && routing_runs_detached(s)) s = take_ready(w);
     return s;
 }
 

@@ -20,6 +20,8 @@
 #define ADDRESS(table) &(table),
 TABLES(DECLARE)
 DECLARE(memcached_commands)
+DECLARE(rename_step_commands)
 
 const struct command_table *const command_tables[] = {TABLES(ADDRESS) NULL};
-const struct command_table *const command_table_unnamed = &memcached_commands;
+/* Forwarded requests name these commands by their position. */
+const struct command_table *const command_tables_unnamed[] = {&memcached_commands, &rename_step_commands, NULL};

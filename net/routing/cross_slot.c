@@ -81,10 +81,13 @@ static void put_prefix(struct buf *text, struct bytes key) {
 
 static void log_first(const struct command *c, const struct span *span, enum cross_slot_fate fate) {
     struct buf keys = {0};
+    buf_put_str(&keys, " (");
     put_prefix(&keys, span->first);
     buf_put_str(&keys, " and ");
     put_prefix(&keys, span->other);
-    log_line(LOG_NOTICE, "'%s' has used keys of several slots (%.*s). Across groups it %s%s. INFO groups counts such calls", c->name,
+    buf_put_byte(&keys, ')');
+    if (!memchr(keys.data, ':', keys.len)) keys.len = 0;
+    log_line(LOG_NOTICE, "'%s' has used keys of several slots%.*s. Across groups it %s%s. INFO groups counts such calls", c->name,
              (int)keys.len, (const char *)keys.data,
              fate == CROSS_SLOT_SPLIT ? "works, but is not atomic" : "gets CROSSSLOT: give its keys one {tag}",
              fate == CROSS_SLOT_REFUSED && c->flags & COMMAND_EXECUTES ? ", or see split-transactions" : "");

@@ -40,6 +40,7 @@ struct destination_kind {
     void (*end_command)(struct session *s);
     uint64_t (*count_keys)(const struct host *h, unsigned database); /* an estimate */
     void (*broadcast)(struct host *h, struct bytes news);            /* see routing_broadcast */
+    bool (*join)(struct host *h, struct bytes news);                 /* takes the news of a forwarded request; false: try again */
 };
 extern const struct destination_kind slots_destination, consensus_destination;
 static inline const struct destination_kind *destination_kind(unsigned number) {
@@ -60,6 +61,7 @@ struct router {
     struct group_state *grouped;
     _Atomic int64_t event_classes;                         /* keyspace events that other nodes want */
     void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */
+    struct reply_posts *posts;
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     LINE_GAP(before_counters);
     struct {

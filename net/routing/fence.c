@@ -92,6 +92,7 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
         key_groups_add_call(&s, call, call->database);
         writes |= may_write(call);
     }
+    s.is_frozen &= !(waiter->command->split == SPLIT_STEP && located_at(session)); /* it has reserved its key */
     s.is_frozen |= doubts && s.has_keys;
     if (key_groups_is_here(&s) && !s.is_incoming && !(s.is_frozen && writes) && !(waiter->in_script && s.has_wild_pattern)) return GATE_RUN;
     return waiter->in_script ? refuse_in_script(waiter, &s) : await_map(waiter, LOOK_US);

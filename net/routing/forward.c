@@ -5,6 +5,8 @@
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
 #include "net/reply.h"
+#include "net/routing/reply_posts.h"
+#include "net/routing/rename_steps.h"
 #include "persist/disk/keeper.h"
 
 #define BATCH_REQUESTS 1024U
@@ -167,7 +169,7 @@ void routing_send(struct session *s) {
 
 /* ------------------------------------------------------------------ replies */
 
-static bool awaits_reader(struct session *s) { return s->worker->awaits_reader && s->worker->awaits_reader(s); }
+static bool awaits_reader(struct session *s) { return s->worker->awaits_reader && !session_is_detached(s) && s->worker->awaits_reader(s); }
 
 static void unblock_first(struct forwarded *e, bool error) {
     while (e && (!e->blocks || forwarded_has_ended(e))) e = e->next;
@@ -219,6 +221,7 @@ static void put_reply(struct session *s, const struct forwarded *e, struct buf *
     buf_put_bytes(out, buf_bytes(&e->bytes));
     atomic_store_explicit(&s->database, e->database, memory_order_relaxed);
     s->closing = e->flags & REPLY_CLOSES;
+    reply_posts_run_queued(s->host);
     s->routing->saw_moves |= e->flags & REPLY_UNSETTLED;
     if (e->ticket && e->bytes.len && e->bytes.data[0] != '-')
         hot_cache_fill(worker_hot_cache(s->worker), e->ticket, buf_bytes(&e->bytes), e->lasts_ms);
@@ -297,6 +300,7 @@ void routing_end_session(struct session *s) {
         mem_free(f->senders[destination]);
     }
     mem_free(f->senders);
+    rename_steps_end_session(s);
     while (f->first) drop_first(s);
     remote_request_fini(&f->remote);
     user_drop(f->user);

@@ -40,7 +40,9 @@ struct session_routing {
     bool closes;          /* close the connection after the batch's replies */
     struct user *user;    /* the user that `rules` describes */
     struct buf rules;
-    struct spool *export; /* of a remote session: the decided keys that SYNC has yet to fetch */
+    struct spool *export;         /* of a remote session: the decided keys that SYNC has yet to fetch */
+    struct renamed_keys *renamed; /* of a remote session (rename_steps.h); may be NULL */
+    struct fifo_link detached;
 };
 
 static inline struct session_routing *session_routing(struct session *s) {
@@ -50,10 +52,13 @@ static inline struct remote_request *session_remote(const struct session *s) {
     return s->routing && s->routing->is_remote ? &s->routing->remote : NULL;
 }
 static inline bool session_has_forwarded(const struct session *s) { return s->routing && s->routing->sender_count; }
+static inline bool session_is_detached(const struct session *s) { return s->routing && s->routing->detached.item; }
 
 struct worker_routing {
     struct hot_cache *hot_cache; /* NULL until the thread reads from another group */
     struct request_pool pool;
+    struct fifo detached; /* sessions (detached.h) */
+    size_t detached_count;
 };
 static inline struct worker_routing *worker_routing(struct worker *w) {
     return w->routing ? w->routing : (w->routing = mem_zero(1, sizeof *w->routing));

@@ -9,17 +9,18 @@ static void add_needs(struct call *call, struct forward_options *kind, struct at
     if (call->command->brings) call->command->brings(call, attached);
 }
 
-static void put_call(struct session *s, const struct command *c, const struct bytes *argv, size_t argc) {
+void forward_put_command(struct session *s, const struct command *c, const struct bytes *argv, size_t argc) {
     forward_put(s, command_number(c) < command_count() ? 0 : command_number(c) - command_count() + 1, argv, argc);
 }
 
-void forward_call(struct call *call, struct forward_options kind) {
+void forward_add_call(struct call *call, struct forward_options kind) {
     struct session *s = call->session;
     const struct transaction *t = call_is_exec(call) ? s->transaction : NULL;
     struct attached attached = {0};
     kind.command = call->command;
     kind.blocks = call->command->flags & COMMAND_WAITS;
     kind.is_alone |= s->background;
+    kind.is_part |= t && session_remote(s) && session_remote(s)->is_part;
     add_needs(call, &kind, &attached);
     for (const struct queued *q = t ? t->first : NULL; q; q = q->next) {
         struct call queued = call_of_queued(call, q);
@@ -28,11 +29,15 @@ void forward_call(struct call *call, struct forward_options kind) {
     if (session_remote(s)) attached_copy(&attached, &session_remote(s)->attached);
     forward_begin(s, &kind, &attached);
     if (t) forward_put(s, 0, &(struct bytes){(const uint8_t *)"multi", 5}, 1);
-    for (const struct queued *q = t ? t->first : NULL; q; q = q->next) put_call(s, q->command, q->argv, q->argc);
-    put_call(s, call->command, call->argv, call->argc);
+    for (const struct queued *q = t ? t->first : NULL; q; q = q->next) forward_put_command(s, q->command, q->argv, q->argc);
+    forward_put_command(s, call->command, call->argv, call->argc);
     if (t) transaction_discard(s);
     if (call->command->watches) transaction_watch_elsewhere(s, kind.destination);
-    if (kind.is_alone) forward_park(s, call->argv, call->argc);
+}
+
+void forward_call(struct call *call, struct forward_options kind) {
+    forward_add_call(call, kind);
+    if (call->session->routing->is_alone) forward_park(call->session, call->argv, call->argc);
 }
 
 void forward_part(struct call *call, unsigned destination, const struct bytes *argv, size_t argc, bool is_part) {
@@ -40,7 +45,7 @@ void forward_part(struct call *call, unsigned destination, const struct bytes *a
     struct forward_options kind = {call->command,         destination,      flags & COMMAND_WRITE,
                                    flags & COMMAND_WAITS, .is_alone = true, .is_part = is_part};
     forward_begin(call->session, &kind, &(struct attached){0});
-    put_call(call->session, call->command, argv, argc);
+    forward_put_command(call->session, call->command, argv, argc);
 }
 
 /* --------------------------------------------------------------- hot copies */

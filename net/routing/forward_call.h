@@ -16,6 +16,8 @@ static inline struct call call_of_queued(const struct call *exec, const struct q
 /* Forwards the call, or the whole transaction of an EXEC, to kind.destination. `kind` adds to what the commands' flags say. If the request
  * is alone (forward.h), the client is parked. */
 void forward_call(struct call *call, struct forward_options kind);
+void forward_add_call(struct call *call, struct forward_options kind); /* like forward_call, but never parks */
+void forward_put_command(struct session *s, const struct command *c, const struct bytes *argv, size_t argc); /* see forward_put */
 /* Like forward_call, but a hot copy (hot_copies.h) may answer a single-key read at once. */
 void forward_read(struct call *call, unsigned group, unsigned slot);
 /* Forwards one part of a fan-out or multi-key command. Call forward_park after the last part. */

@@ -35,7 +35,7 @@ static bool joins_groups(const struct call *call, const struct key_groups *keys,
     if (f->blocks || call->session->cluster_port || keys->has_wild_pattern || call->command->watches) return false;
     if (keys->is_cross_group) {
         f->joining.how = JOIN_SPLIT;
-        return call->command->split;
+        return split_is_by_key(call->command->split);
     }
     if (f->joining.destination != GROUP_OWN) return true;
     if (!has_unsent_to(f, GROUP_OWN) || !(f->writes || flags & COMMAND_WRITE)) f->joining.how = JOIN_HERE;

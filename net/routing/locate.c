@@ -92,7 +92,7 @@ static void add_to_rule(struct location *s, const struct call *call) {
         use(s, KEYS_DECIDED, (struct example){.command = c->name});
 }
 
-static bool local_only(const struct command *c) {
+bool locate_is_local_only(const struct command *c) {
     unsigned travels = COMMAND_SELECTS | COMMAND_PUBLISHES, local = COMMAND_ALONE | COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_EVERY_SHARD;
     return !fan_out_uses_keys(c->fan_out) && !command_specs(c)->any && c->flags & (local | COMMAND_PUBSUB) && !(c->flags & travels) &&
            !c->is_idle_in_multi;
@@ -103,7 +103,7 @@ static void add_call(struct location *s, const struct call *call) {
     if (s->rule) add_to_rule(s, call);
     if (s->key_groups.slot_map) key_groups_add_call(&s->key_groups, call, databases_stored(&call->node->databases, s->selected));
     if (fan_out_uses_keys(c->fan_out) && c->fan_out != FAN_OUT_SWAP) s->fans_out = c;
-    if (local_only(c)) s->local_only = c;
+    if (locate_is_local_only(c)) s->local_only = c;
     if (c->flags & COMMAND_SELECTS) call_is_database(call, call->argv[1], &s->selected);
 }
 
@@ -203,18 +203,34 @@ void locate_refuse_changing(struct call *call) {
     end_error(call, &text);
 }
 
+static const char *other_remedy(const struct call *call, const struct command *c) {
+    const struct transaction *t = call->session->transaction;
+    if (c->split) return ", or send ANNEAL UPGRADE: from format level 3 on, this command works across groups";
+    if (!(c->flags & COMMAND_EXECUTES)) return "";
+    return t->watches || t->watches_elsewhere ? "; split-transactions does not apply after WATCH"
+                                              : ", or set split-transactions if the transaction need not be atomic";
+}
+
+void locate_refuse_keys(struct call *call, const struct command *c, const struct key_groups *keys) {
+    struct buf text = begin_error(call, keys->has_other_slots ? "CROSSSLOT" : "TRYAGAIN");
+    buf_put_str(&text, "the keys ");
+    put_key(&text, keys->first);
+    buf_put_str(&text, " and ");
+    put_key(&text, keys->other);
+    if (c != call->command) buf_printf(&text, " of '%s'", c->name);
+    buf_printf(&text, " are in different groups%s; give keys that are used together one {tag}%s",
+               keys->has_other_slots ? "" : " while their slot moves", other_remedy(call, c));
+    end_error(call, &text);
+}
+
 void locate_refuse_cross_group(struct call *call, const struct location *s) {
     const struct key_groups *keys = &s->key_groups;
-    bool is_passing = keys->is_cross_group && !keys->has_other_slots;
-    struct buf text = begin_error(call, is_passing ? "TRYAGAIN" : "CROSSSLOT");
-    if (keys->is_cross_group) {
-        buf_put_str(&text, "the keys ");
-        put_key(&text, keys->first);
-        buf_put_str(&text, " and ");
-        put_key(&text, keys->other);
-        buf_printf(&text, " are in different groups%s; give keys that are used together one {tag}",
-                   is_passing ? " while their slot moves" : "");
-    } else if (keys->has_wild_pattern) {
+    if (keys->is_cross_group && !keys->has_wild_pattern && !s->fans_out) {
+        locate_refuse_keys(call, call->command, keys);
+        return;
+    }
+    struct buf text = begin_error(call, "CROSSSLOT");
+    if (keys->has_wild_pattern) {
         buf_put_str(&text, "a pattern may name keys of any group; put the {tag} of the key in front of its *");
     } else if (s->fans_out) {
         buf_printf(&text, "'%s' uses the keys of all groups, so it cannot be part of a transaction", s->fans_out->name);

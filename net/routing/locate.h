@@ -35,6 +35,7 @@ struct location {
     struct key_groups key_groups;     /* without a slot map, all keys are here */
 };
 
+bool locate_is_local_only(const struct command *c);
 void locate_call(const struct call *call, struct location *out);
 /* Like locate_call, but EXEC covers its transaction and the kinds of its watched keys. A command being queued uses no keys. */
 void locate_request(const struct call *call, struct location *out);
@@ -44,6 +45,7 @@ void locate_refuse_mixed(struct call *call, const struct location *s);
 void locate_refuse_other(struct call *call, const struct location *s, enum key_kinds other); /* for routing_admit */
 void locate_refuse_changing(struct call *call);
 void locate_refuse_cross_group(struct call *call, const struct location *s);
+void locate_refuse_keys(struct call *call, const struct command *c, const struct key_groups *keys); /* `c` has keys in two groups */
 void locate_refuse_local_only(struct call *call, const struct location *s);
 
 #endif

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "core/minmax.h"
+
 static bool is_null(struct bytes reply) { return reply.len < 2 || reply.data[0] == '_' || reply.data[1] == '-'; }
 
 /* Appends the minimum of two integers, or of two arrays by element. */
@@ -52,6 +54,18 @@ void replies_merge(enum fan_out how, struct buf *sum, struct bytes reply, bool i
         return;
     buf_fini(sum);
     *sum = joined;
+}
+
+struct bytes reply_take_whole(struct bytes *replies) {
+    struct bytes all = *replies;
+    for (size_t left = 1; left && replies->len; left--) {
+        uint8_t type = replies->data[0];
+        int64_t number = reply_take_line(replies);
+        size_t count = number < 0 ? 0 : min_u64((uint64_t)number, replies->len), skipped = min_u64(count + 2, replies->len);
+        if ((type == '$' || type == '=') && number >= 0) *replies = bytes_of(replies->data + skipped, replies->len - skipped);
+        if (type == '*' || type == '~' || type == '%') left += type == '%' ? 2 * count : count;
+    }
+    return bytes_of(all.data, all.len - replies->len);
 }
 
 static int by_bytes(const void *a, const void *b) { return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b); }

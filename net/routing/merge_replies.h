@@ -7,6 +7,7 @@
 
 /* Merges a reply into *sum, which starts empty. The first error wins. FAN_OUT_ANY takes the reply if `is_drawn`, or if *sum has no key. */
 void replies_merge(enum fan_out how, struct buf *sum, struct bytes reply, bool is_drawn);
-void reply_drop_repeats(struct buf *list); /* `list` is an array of strings */
+struct bytes reply_take_whole(struct bytes *replies); /* takes one reply of any type, with all its elements */
+void reply_drop_repeats(struct buf *list);            /* `list` is an array of strings */
 
 #endif

@@ -30,7 +30,7 @@
  *   GOODBYE  token                     the last item: unanswered requests have not run, and never will
  *   PAUSED   session                   the reply window is full, so the next request waits for RESUME. From format level 3 on
  *
- *   posts := (sharded channel text)*   messages that the forwarding node must publish for the request
+ *   posts := (kind channel text)*      messages and purges for the forwarding node (reply_posts.h)
  *   reads := (database key)*           with FORWARDED_TRACKS. A copy of the reply is valid for lasts-ms, unless its key changes
  *
  * Also from level 3 on, for long items (pieces.h), with piece := session number total offset bytes:

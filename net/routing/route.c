@@ -9,6 +9,7 @@
 #include "net/options.h"
 #include "net/reply.h"
 #include "net/routing/pieces.h"
+#include "net/routing/reply_posts.h"
 #include "persist/decided/raft_log.h"
 
 #define REOPEN_MS 50
@@ -348,13 +349,6 @@ void route_tick(struct route *r) {
 
 /* ----------------------------------------------------------- incoming items */
 
-static void publish(struct route *r, struct unpacker posts) {
-    for (uint64_t receivers; unpack_more(&posts);) {
-        struct post post = post_unpack(&posts);
-        if (!posts.bad && pubsub_publish(r->link.host, &post, NULL, &receivers) != STATUS_OK) return;
-    }
-}
-
 static void track(struct sender *c, struct unpacker reads) {
     while (unpack_more(&reads)) {
         unsigned database = (unsigned)unpack_number(&reads);
@@ -417,7 +411,7 @@ static void take_reply(struct route *r, struct unpacker u) {
     unsigned flags = (unsigned)unpack_number(&u);
     struct bytes reply = unpack_text(&u), posts = unpack_text(&u), reads = unpack_text(&u);
     struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
-    publish(r, (struct unpacker){posts, false});
+    reply_posts_take(r->link.host, posts);
     if (!c || !c->open || c->open->number != number) return;
     track(c, (struct unpacker){reads, false});
     if (!(flags & REPLY_IN_PIECES)) keep_reply(r->link.host, c->open, reply);

@@ -1,7 +1,9 @@
 /* The functions of routing.h that concern a whole node or thread. */
 #include "net/options.h"
 #include "net/routing/cross_slot.h"
+#include "net/routing/detached.h"
 #include "net/routing/forward.h"
+#include "net/routing/reply_posts.h"
 
 static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination};
 #define KIND_COUNT (sizeof KINDS / sizeof(const struct destination_kind *))
@@ -11,11 +13,14 @@ struct router *routing_new(void) {
 }
 
 void routing_open(struct host *h) {
+    h->router->posts = reply_posts_new();
     for (size_t i = 0; i < KIND_COUNT; i++) KINDS[i]->open(h);
 }
 
 void routing_close(struct host *h) {
     for (size_t i = KIND_COUNT; i--;) KINDS[i]->close(h);
+    reply_posts_free(h->router->posts);
+    h->router->posts = NULL;
 }
 
 void routing_follow_options(struct host *h) {
@@ -78,6 +83,7 @@ struct hot_cache *worker_hot_cache(struct worker *w) {
 }
 
 void routing_tick(struct worker *w) {
+    reply_posts_run_queued(w->host);
     if (w->routing && w->routing->hot_cache) tick_hot_cache(w, w->alive_us);
     for (size_t i = 0; w->number == 0 && i < KIND_COUNT; i++)
         if (KINDS[i]->tick) KINDS[i]->tick(w->host);
@@ -85,6 +91,7 @@ void routing_tick(struct worker *w) {
 
 void routing_end_worker(struct worker *w) {
     if (!w->routing) return;
+    detached_free_all(w);
     hot_cache_free(w->routing->hot_cache);
     request_pool_fini(&w->routing->pool);
     mem_free(w->routing);

@@ -1,5 +1,6 @@
 #include "net/routing/routing.h"
 
+#include "net/routing/cross_rename.h"
 #include "net/routing/cross_slot.h"
 #include "net/routing/fan_out.h"
 #include "net/routing/fence.h"
@@ -7,6 +8,8 @@
 #include "net/routing/joining.h"
 #include "net/routing/locate.h"
 #include "net/routing/multi_key.h"
+#include "net/routing/rename_steps.h"
+#include "net/routing/split_exec.h"
 
 static bool has_destinations(const struct session *s) {
     return host_slot_map(s->host) || (host_rule(s->host) && !s->host->front) || session_has_forwarded(s);
@@ -79,17 +82,35 @@ static bool follow_watches(struct call *call, struct location *where, unsigned c
     return false;
 }
 
+static void advance_rename(struct call *call) {
+    if (!cross_rename_advance(call)) forward_park(call->session, call->argv, call->argc);
+}
+
+static void run_across_groups(struct call *call, const struct location *where, unsigned changes) {
+    struct session *s = call->session;
+    session_routing(s)->map_changes = changes;
+    if (split_is_by_key(call->command->split)) {
+        multi_key_begin(call);
+    } else if (call->command->split && cross_rename_is_available(s->host)) {
+        wait_restart(s, NULL);
+        advance_rename(call);
+    } else if (call_is_exec(call) && split_exec_is_allowed(s) && !where->fans_out && !where->key_groups.has_wild_pattern) {
+        split_exec_begin(call, where, SPLIT_BY_GROUP);
+    } else {
+        locate_refuse_cross_group(call, where);
+    }
+}
+
 static void run_in_group(struct call *call, struct location *where, unsigned changes) {
     struct session *s = call->session;
     const struct key_groups *keys = &where->key_groups;
     bool is_exec = call_is_exec(call), is_lost = session_remote(s) && session_remote(s)->hops >= HOPS_MAX;
     bool is_wild = keys->has_wild_pattern && slot_map_holders(host_slot_map(s->host)).count > 1;
-    if (keys->is_cross_group && call->command->split && !is_lost) {
-        session_routing(s)->map_changes = changes;
-        multi_key_begin(call);
+    if (keys->is_cross_group && !is_lost) {
+        run_across_groups(call, where, changes);
         return;
     }
-    if ((keys->is_cross_group && !is_lost) || is_wild || (is_exec && where->fans_out && fan_out_has_groups(s))) {
+    if (is_wild || (is_exec && where->fans_out && fan_out_has_groups(s))) {
         locate_refuse_cross_group(call, where);
         return;
     }
@@ -98,7 +119,7 @@ static void run_in_group(struct call *call, struct location *where, unsigned cha
     if (key_groups_is_here(keys) || is_lost) {
         gate_run(call);
     } else if (is_exec && where->local_only) {
-        locate_refuse_local_only(call, where);
+        split_exec_begin(call, where, keys->group);
     } else if (!redirects(call, keys)) {
         wait_restart(s, NULL); /* a blocked client waits on at the key's new group */
         forward_read(call, keys->group, keys->slot);
@@ -124,8 +145,8 @@ static void run_fresh(struct call *call) {
         fan_out_begin(call, where.rule ? where.used : KEYS_MERGED);
     else if (where.used == KEYS_BOTH)
         locate_refuse_mixed(call, &where);
-    else if (where.used == KEYS_DECIDED && where.local_only)
-        locate_refuse_local_only(call, &where);
+    else if (where.used == KEYS_DECIDED && where.local_only && call_is_exec(call))
+        split_exec_begin(call, &where, DESTINATION_LEADER);
     else if (where.used == KEYS_DECIDED)
         forward_call(call, (struct forward_options){0});
     else if (host_slot_map(s->host))
@@ -140,6 +161,12 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
     const struct wait *w = &s->wait;
     if (w->reason && fan_out_has_begun(s))
         fan_out_resume(call);
+    else if (w->reason && split_exec_has_begun(s))
+        split_exec_resume(call);
+    else if (w->reason && cross_rename_has_begun(s))
+        advance_rename(call);
+    else if (call->command->split == SPLIT_STEP)
+        rename_step_run(call);
     else if (routing_has_pending(s) && s->routing->is_alone)
         forward_take_reply(s, call->out);
     else if (routing_has_pending(s))

@@ -55,6 +55,9 @@ void routing_send(struct session *s);                     /* at the end of a tur
 bool routing_collect(struct session *s, struct buf *out); /* appends the replies that have come; false: more are to come */
 bool routing_is_done(const struct session *s);            /* the client was parked only for these replies, and has no command to retry */
 void routing_end_session(struct session *s);
+/* For a client that is gone. True: its command must not stop halfway, so routing ends it, and frees the session then (detached.h). */
+bool routing_detach(struct session *s);
+bool routing_runs_detached(struct session *s); /* for a session that is ready. False: it is not detached */
 
 /* --------------------------------------------------- clients of other nodes */
 

@@ -63,6 +63,13 @@ static struct route *route_to(struct host *h, unsigned group) {
 static void wake(struct host *h) { grouped_ring(host_group(h), &host_group(h)->migrator); }
 static void broadcast(struct host *h, struct bytes news) { global_state_tell(host_global_state(h), news); }
 
+/* The news must also precede this node's next requests to third groups. */
+static bool join(struct host *h, struct bytes news) {
+    if (!facts_join(h->node, news, &(size_t){0})) return false;
+    broadcast(h, news);
+    return true;
+}
+
 static bool is_down(const struct route_link *l) {
     return !l->is_welcome && (l->has_no_target || route_silence_us(l) > TIMEOUT_US + 4 * gossip_trip_us(node_wide(l->host->node)));
 }
@@ -176,4 +183,5 @@ const struct destination_kind slots_destination = {.port = LINE_FORWARDED,
                                                    .put_preamble = put_facts,
                                                    .disconnected = disconnected,
                                                    .redirect = redirect,
+                                                   .join = join,
                                                    .broadcast = broadcast};

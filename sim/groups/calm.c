@@ -96,12 +96,16 @@ void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const 
 
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) {
     char words[500];
-    struct bytes reply;
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(words, sizeof words, format, arguments);
     va_end(arguments);
     if (!t->has_failed) server_send(t, index, words);
+    return calm_reply(t, index, words);
+}
+
+struct bytes calm_reply(struct trial *t, uint32_t index, const char *words) {
+    struct bytes reply;
     for (int64_t start_us = trial_now(t); !t->has_failed;) {
         t->running = index;
         if (connection_reply(&t->servers[index].own, &reply)) return reply;

@@ -11,6 +11,7 @@
  *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
  *   large_keys.c moves large keys in slices
  *   forwarding.c those of pipelines, long values and the order of messages
+ *   renames.c    RENAME and transactions across groups
  *   backups.c    takes and restores a backup, and ends revocations
  *   plans.c      previews, refuses and cancels plans
  *   rules.c      changes which keys are decided
@@ -187,6 +188,10 @@ void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const 
 bool calm_is_frozen(struct trial *t, uint32_t index);
 /* The reply lasts until the node's next one. Empty: the run has failed. */
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) __attribute__((format(printf, 3, 4)));
+struct bytes calm_reply(struct trial *t, uint32_t index, const char *words); /* to the words that server_send has sent */
+
+/* renames.c */
+void renames_check(struct trial *t);
 
 /* plans.c */
 void plans_cancel(struct trial *t, uint32_t index);   /* the running plan, if there is one */

@@ -98,7 +98,8 @@ static bool read_cases(const char *path, struct bytes pattern) {
 
 static void check_that_all_commands_have_cases(void) {
     for (size_t i = 0; i < command_count_all(); i++)
-        if (!is_covered[i] && command_at(i)->handler) fail(bytes_str(command_at(i)->name), "the command has no case");
+        if (!is_covered[i] && command_at(i)->handler && command_at(i)->split != SPLIT_STEP)
+            fail(bytes_str(command_at(i)->name), "the command has no case");
 }
 
 /* ---------------------------------------------------------------- running them */

@@ -13,11 +13,11 @@ from voters import voting
 
 differential.ACCEPTED.append(
     (
-        "a transaction that runs at the leader cannot ask about the client's node, or flush its keys",
+        "a transaction that runs at the leader cannot flush the keys of the client's node",
         True,
         lambda c, a, _: c[0] == b"EXEC"
         and differential.is_error(a)
-        and re.search(rb"'(pubsub|client|config)\|\w+' cannot be part of it|'flushall' uses (decided and )?merged", a),
+        and re.search(rb"'flushall' uses (decided and )?merged", a),
     )
 )
 

@@ -12,15 +12,15 @@ import differential
 import grammar
 from groups import add, group_of, grouped, serve
 
-SPLIT = {b"MGET", b"MSET", b"DEL", b"UNLINK", b"EXISTS", b"TOUCH"}
+SPLIT = {b"MGET", b"MSET", b"DEL", b"UNLINK", b"EXISTS", b"TOUCH", b"RENAME", b"RENAMENX", b"COPY"}
 
 differential.ACCEPTED[:0] = [
-    ("a transaction that runs in another group cannot ask about the client's node", True,
-     lambda c, a, _: c[0] == b"EXEC" and differential.is_error(a) and re.search(rb"runs there, and '[\w|]+' cannot be part of it", a)),
+    ("a transaction that runs in another group cannot change the scripts, or swap databases if it is split", True,
+     lambda c, a, _: c[0] == b"EXEC" and differential.is_error(a) and re.search(rb"'(swapdb|(script|function)\|\w+)' cannot be part of it", a)),
     ("transactions and scripts cannot use the keys of all groups", True,
      lambda c, a, _: differential.is_error(a) and b"the keys of all groups" in a),
     ("keys that are used together, or by a pattern, must be in one group", True,
-     lambda c, a, _: differential.is_error(a) and b"CROSSSLOT" in a),
+     lambda c, a, _: differential.is_error(a) and b"CROSSSLOT" in a and c[0] not in SPLIT and b"set split-transactions" not in a),
 ]
 
 
@@ -39,7 +39,7 @@ def to_one_group(program):
 
 @contextlib.contextmanager
 def to_three_groups(program):
-    with grouped("abc", redis=program) as (cluster, _):
+    with grouped("abc", "--split-transactions", "yes", redis=program) as (cluster, _):
         yield cluster.ports[1], cluster.redis.port
 
 
@@ -48,5 +48,4 @@ if __name__ == "__main__":
     seed = int(sys.argv[2]) if len(sys.argv) > 2 else random.SystemRandom().randrange(1 << 32)
     is_alike = differential.run(number // 2, seed, servers=to_one_group)
     grammar.LEFT_OUT.append(crosses)
-    checks = [check for check in differential.CHECKS if check is not differential.check_pop]  # it copies a key
-    sys.exit(0 if is_alike and differential.run(number // 2, seed, checks=checks, servers=to_three_groups) else 1)
+    sys.exit(0 if is_alike and differential.run(number // 2, seed, servers=to_three_groups) else 1)

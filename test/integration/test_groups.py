@@ -68,7 +68,7 @@ def test_commands_with_keys_in_several_groups(three, cluster, c):
     assert c.mset({A: 1, B: 2}) and c.execute_command("REVOKE", A, B, "PX", 300_000) == 2 and not c.set(B, 1)
     cluster.pass_time(three[1], 400)
     until(lambda: c.set(A, 1) and c.set(B, 1))
-    assert f"the keys '{A}' and '{B}' are in different groups; give keys that are used together one {{tag}}" in error_of(c.rename, A, B)
+    assert f"the keys '{A}' and '{B}' are in different groups; give keys that are used together one {{tag}}" in error_of(c.sunion, A, B)
     assert "different groups" in error_of(c.pipeline().incr(A).incr(B).execute) and c.mget(A, B) == ["1", "1"]
     assert "all groups" in error_of(c.pipeline().flushdb().execute) and c.dbsize() == 2
     assert c.rename(B, f"{{{B}}}x") and c.pipeline().incr(B).incr(f"{{{B}}}x").execute() == [1, 2]

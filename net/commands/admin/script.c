@@ -328,6 +328,7 @@ bool call_collects(struct call *call) {
     }
     resp_take_over(call->out, &j->out);
     s->closing |= j->session.closing;
+    if (session_remote(s)) buf_pour(&session_remote(&j->session)->posts, &session_remote(s)->posts);
     call->passes_secret = j->call.passes_secret;
     s->script_lines.len = 0;
     buf_put_bytes(&s->script_lines, buf_bytes(&j->session.script_lines));
@@ -678,7 +679,7 @@ static const struct command rows[] = {
      "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "2.6.0", "O(1)", "Stop a slow script that has not written yet"},
     {"script|load", script_load, 3, ADMINISTERS | COMMAND_WRITE, NO_KEYS,
      "stale -write request_policy:all_nodes response_policy:all_succeeded", "script", "2.6.0", "O(N) for N bytes",
-     "Let all nodes know a script, and return its SHA1"},
+     "Let all nodes know a script, and return its SHA1", .in_forwarded = IN_FORWARDED_BEFORE},
     COMMAND_HELP("script", "stale"),
 };
 COMMAND_TABLE(script_commands, "scripting", rows);

@@ -177,7 +177,7 @@ static const struct command rows[] = {
      "(ON | OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "6.0.0",
      "O(1). Some options may introduce additional complexity.", "Get a message when a key changes that this client has read"},
     {"client|caching", client_caching, 3, CLIENT, NO_KEYS, "stale", "(YES | NO)", "6.0.0", "O(1)",
-     "Let the next command be tracked (OPTIN), or not (OPTOUT)"},
+     "Let the next command be tracked (OPTIN), or not (OPTOUT)", .in_forwarded = IN_FORWARDED_BEFORE},
     {"client|getredir", client_getredir, 2, CLIENT, NO_KEYS, "stale", "", "6.0.0", "O(1)",
      "Get the id of the client that gets the messages of CLIENT TRACKING"},
     {"client|trackinginfo", client_trackinginfo, 2, CLIENT, NO_KEYS, "stale", "", "6.2.0", "O(1)",

@@ -24,7 +24,7 @@ struct index {
 static struct index commands, subcommands;
 static struct numbered_command all[COUNTED_COMMANDS]; /* copies of the rows of all tables */
 static const char *groups[COUNTED_COMMANDS];
-static size_t all_count;
+static size_t all_count, named_count;
 static pthread_once_t indexed = PTHREAD_ONCE_INIT;
 static atomic_bool is_indexed; /* saves each command the call of pthread_once */
 
@@ -54,8 +54,8 @@ static void add_name(const struct command *c) {
     index->slots[slot] = c;
 }
 
-static void add_unnamed(const struct command *row) {
-    size_t number = command_number(add(row, command_table_unnamed->group)), right = 0;
+static void add_unnamed(const struct command *row, const char *group) {
+    size_t number = command_number(add(row, group)), right = 0;
     while (right < number && strcmp(all[right].command.name, row->as) != 0) right++;
     assert(right < number);
     all[number].right = right;
@@ -64,7 +64,9 @@ static void add_unnamed(const struct command *row) {
 static void build_index(void) {
     for (const struct command_table *const *t = command_tables; *t; t++)
         for (size_t i = 0; i < (*t)->count; i++) add_name(add(&(*t)->rows[i], (*t)->group));
-    for (size_t i = 0; i < command_table_unnamed->count; i++) add_unnamed(&command_table_unnamed->rows[i]);
+    named_count = all_count;
+    for (const struct command_table *const *t = command_tables_unnamed; *t; t++)
+        for (size_t i = 0; i < (*t)->count; i++) add_unnamed(&(*t)->rows[i], (*t)->group);
     atomic_store(&is_indexed, true);
 }
 
@@ -105,7 +107,10 @@ const struct command *command_named(struct bytes name) {
     return c ? c : look_up(&subcommands, name);
 }
 
-size_t command_count(void) { return command_count_all() - command_table_unnamed->count; }
+size_t command_count(void) {
+    command_count_all(); /* builds the index */
+    return named_count;
+}
 
 size_t command_count_all(void) {
     pthread_once(&indexed, build_index);

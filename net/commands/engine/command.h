@@ -137,16 +137,15 @@ enum fan_out {
     FAN_OUT_AWAIT,
 };
 static inline bool fan_out_uses_keys(enum fan_out fan_out) { return fan_out && fan_out < FAN_OUT_WRITES; }
-/* How a command whose keys are in several groups joins their replies (multi_key.h). SPLIT_NOT: it is refused. The last three
- * transfer a key instead (cross_rename.h). */
-enum split { SPLIT_NOT, SPLIT_SUM, SPLIT_LIST, SPLIT_OK, SPLIT_RENAME, SPLIT_RENAME_NEW, SPLIT_COPY };
+/* How a command whose keys are in several groups joins their replies (multi_key.h). SPLIT_NOT: it is refused. From SPLIT_RENAME on,
+ * a key is transferred instead (cross_rename.h), by commands with SPLIT_STEP. */
+enum split { SPLIT_NOT, SPLIT_SUM, SPLIT_LIST, SPLIT_OK, SPLIT_RENAME, SPLIT_RENAME_NEW, SPLIT_COPY, SPLIT_STEP };
 static inline bool split_is_by_key(enum split split) { return split && split < SPLIT_RENAME; }
 /* Where a command without keys runs if its transaction is forwarded (split_exec.h). */
 enum in_forwarded {
     IN_FORWARDED_BY_FLAGS,
     IN_FORWARDED_ALONG,   /* with the transaction, and it concerns the keys of all groups */
     IN_FORWARDED_BEFORE,  /* on the client's node, before the transaction */
-    IN_FORWARDED_REFUSED, /* it changes how the client gets its replies */
 };
 
 struct attached;
@@ -197,8 +196,8 @@ struct command_table {
     const struct command *rows;
     size_t count;
 };
-/* The program gives the engine its commands by defining these. NULL ends the first. No name finds the commands of the second. */
-extern const struct command_table *const command_tables[], *const command_table_unnamed;
+/* The program gives the engine its commands by defining these. NULL ends each. No name finds the commands of the second. */
+extern const struct command_table *const command_tables[], *const command_tables_unnamed[];
 /* The last line of a file of commands. */
 #define COMMAND_TABLE(name, group, rows) const struct command_table name = {group, rows, sizeof rows / sizeof *rows}
 /* The row for the HELP of a family, such as "client". */
@@ -214,7 +213,7 @@ const struct command *command_find(const struct bytes *argv, size_t argc);
 const struct command *command_named(struct bytes name);
 /* For walking through all commands, with their subcommands. */
 size_t command_count(void);
-/* The commands of memcached come behind those. They are counted and timed like the others, but no name finds them. */
+/* The commands of memcached, and those between nodes, come behind those. They are counted and timed like the others, but no name finds them. */
 size_t command_count_all(void);
 const struct command *command_at(size_t index);
 const char *command_group(const struct command *c);

@@ -4,6 +4,8 @@
 #include "gossip/express.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
+#include "net/routing/reply_posts.h"
+#include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
 
 /* -------------------------------------------------------------------- tags */
@@ -39,9 +41,12 @@ static void send_ahead(struct node *node, struct bytes tag, enum purge_how how) 
     gossip_express(node->gossip, &(struct express_copy){how == PURGE_SOFT ? EXPRESS_SOFT_PURGE : EXPRESS_PURGE, index, tag, clock, 0});
 }
 
+static bool is_soft(const struct call *call) { return call->argc > 2 && bytes_is(call->argv[call->argc - 1], "soft"); }
+static bool is_forwarded(const struct call *call) { return call->session && routing_is_remote_session(call->session, NULL); }
+
 static bool purge(struct call *call, uint32_t index, void *arg) {
     (void)arg;
-    bool soft = call->argc > 2 && bytes_is(call->argv[call->argc - 1], "soft");
+    bool soft = is_soft(call);
     int64_t latest_ms = gossip_latest_ms(call->node->gossip, call->mono_us);
     int64_t widest_ms = gossip_latest_ms(node_wide(call->node), call->mono_us);
     enum purge_how how = soft ? PURGE_SOFT : PURGE_HARD;
@@ -51,12 +56,22 @@ static bool purge(struct call *call, uint32_t index, void *arg) {
         facts_note_purge(call->node, call->argv[i], how, &news);
         send_ahead(call->node, call->argv[i], how);
     }
+    if (is_forwarded(call)) reply_posts_add(call->session, POST_FACTS, (struct bytes){0}, buf_bytes(&news));
     call_tell_groups(call, &news);
     return true;
 }
 
+/* Decided keys have no tags. The client's node purges the merged keys once the script's writes are committed. */
+static bool purge_after_commit(struct call *call) {
+    for (size_t i = 1; i < call->argc - is_soft(call); i++)
+        if (!reply_posts_add(call->session, POST_PURGE, call->argv[i], bytes_str(is_soft(call) ? "soft" : "")))
+            return call_fail(call, "ERR PURGE in a script on decided keys needs format level 3; send ANNEAL UPGRADE");
+    return true;
+}
+
 static void cmd_purge(struct call *call) {
-    call_shard(call, call->node->purges.shard, purge, NULL);
+    if (!is_forwarded(call) || !call->session->host->front) call_shard(call, call->node->purges.shard, purge, NULL);
+    else if (!purge_after_commit(call)) return;
     resp_status(call->out, "OK");
 }
 
@@ -149,7 +164,7 @@ static const struct command rows[] = {
     {"tag", cmd_tag, -3, COMMAND_WRITE | COMMAND_ADDS, USES("RW access update 1"), "-denyoom", "key tag [tag ...]", "1.0.0", "O(N) for N tags",
      "Give tags to the value at a key, for PURGE"},
     {"purge", cmd_purge, -2, COMMAND_WRITE | COMMAND_EVERY_SHARD | COMMAND_ANY_KEY, NO_KEYS, "", "tag [tag ...] [SOFT]", "1.0.0", "O(N) for N tags",
-     "Remove all values with these tags on all nodes, or with SOFT mark them as stale"},
+     "Remove all values with these tags on all nodes, or with SOFT mark them as stale", .in_forwarded = IN_FORWARDED_ALONG},
     {"getlease", cmd_getlease, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_LOOKS | COMMAND_SEES_REVOKED, USES("RW access update 1"), "-denyoom",
      "key milliseconds [EARLY milliseconds]", "1.0.0", "O(1)", "Get a string, whether it is stale, and a lease if this client is to compute a new one"},
     {"stale", cmd_stale, 2, COMMAND_WRITE, USES("RW access update 1"), "", "key", "1.0.0", "O(1)",
