@@ -129,3 +129,14 @@ def test_a_route_turns_to_the_node_with_all_keys_and_a_scan_goes_on():
             clients[0].mset({f"{THERE}{at}:{n}": "x" * 1000 for n in range(100)})
         assert clients[0].dbsize() == 3300 > int(clients[1].info("keyspace")["db0"]["keys"])
         assert found.union(scan) == early
+
+
+def test_keys_and_flush_through_a_small_node_cover_the_large_one_of_another_region():
+    small = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"]
+    with grouped("abb", own={0: ["--region", "edge"], 1: ["--region", "edge", *small], 2: ["--region", "hub"]}) as (_, clients):
+        until(lambda: target_of(clients, 0, (1, 2)) == 1, 60)
+        for at in range(30):
+            clients[2].mset({f"{THERE}{at}:{n}": "x" * 1000 for n in range(100)})
+        until(lambda: len(clients[0].keys()) == len(set(clients[0].scan_iter(count=500))) == 3000)
+        clients[0].flushall()
+        until(lambda: clients[2].dbsize() == 0)
