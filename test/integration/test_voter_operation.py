@@ -8,7 +8,7 @@ import pytest
 import redis
 from servers import CLOCK, Cluster, free_port, until
 from test_http import get
-from voters import RULE, client, leader_of, node_of, retried, settled, status, voting, wipe
+from voters import PATIENT, RULE, client, leader_of, node_of, retried, settled, status, voting, wipe
 
 
 @pytest.fixture
@@ -138,3 +138,17 @@ def test_a_leader_hands_over_when_its_disk_hangs_and_when_it_is_full(disks):
         with pytest.raises(redis.ResponseError, match="maxmemory"):
             nodes[leader].incr("q:n")
         assert transfers() == before
+
+
+@pytest.mark.long
+def test_a_voter_without_the_cache_leads_only_while_the_others_are_full():
+    data = ["--group", "main", "--voter", "yes"]
+    with Cluster(3, *RULE, *PATIENT, own={0: data, 1: data, 2: ["--voter", "only"]}) as cluster:
+        nodes = [client(cluster, i) for i in range(3)]
+        settled(nodes, 3)
+        retried(nodes[0].mset, {f"page:{n}": "p" * 4000 for n in range(1000)}, errors=("TRYAGAIN", "CLUSTERDOWN"))
+        for count, (maxmemory, leaders) in enumerate([("2mb", [2]), ("1gb", [0, 1])]):
+            for c in nodes[:2]:
+                c.config_set("maxmemory", maxmemory)
+            until(lambda leaders=leaders: leader_of(nodes) in leaders)
+            assert nodes[0].incr("q:n") == count + 1
