@@ -345,7 +345,3 @@ bool key_slices_write(struct call *call, struct place *to, const struct key_tran
     end_slice(call, to, t);
     return true;
 }
-
-void key_slices_keep(struct shard *shard, struct key_ref ref, int64_t now_ms) {
-    if (key_is_being_filled(shard_peek(shard, ref, now_ms), now_ms)) shard_keep_filling(shard, ref, now_ms);
-}

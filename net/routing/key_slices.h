@@ -52,9 +52,6 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
 void key_slices_pack_abort(struct key_cursor *cursor, struct bytes stored_name, struct buf *out);
 bool key_slices_are_needed(const struct rdb_key *key);
 
-/* Keeps an unfinished key from expiring while its next slice is late. Call it about once a second. */
-void key_slices_keep(struct shard *shard, struct key_ref ref, int64_t now_ms);
-
 /* For key_transfer.c. The first leaves the elements in t->value. */
 void key_slices_unpack(struct unpacker *u, struct key_transfer *t);
 bool key_slices_write(struct call *call, struct place *to, const struct key_transfer *t) MUST_CHECK;

@@ -74,15 +74,7 @@ enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walk
     return KEY_WALK_KEY;
 }
 
-bool key_walk_pack(const struct key_walk *w, const struct key *key, int64_t now_ms, struct buf *out) {
-    struct key_transfer t;
-    if (!key_transfer_read(&(struct rdb_key){shard_of(w), key, w->node->replicas, now_ms}, &t)) return false;
-    key_transfer_pack(&t, out);
-    key_transfer_fini(&t);
-    return true;
-}
-
-void key_walk_delete(const struct key_walk *w, const struct walked_key *k, int64_t now_ms) {
+static void delete_at_once(const struct key_walk *w, const struct walked_key *k, int64_t now_ms) {
     struct buf name = {0}; /* a copy, since the delete frees the key */
     buf_put_bytes(&name, key_name(k->key));
     shard_delete(shard_of(w), (struct key_ref){buf_bytes(&name), k->hash}, now_ms);
@@ -108,7 +100,7 @@ enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walke
     if (w->is_thinning || (k->is_wanted && key_is_thick(shard_of(w), k->key)))
         w->is_thinning = shard_thin(shard_of(w), k->hash, now_ms);
     else if (k->is_wanted)
-        key_walk_delete(w, k, now_ms);
+        delete_at_once(w, k, now_ms);
     return w->is_thinning ? stay(w, KEY_SLICE_PART) : KEY_SLICE_DONE;
 }
 

@@ -34,7 +34,6 @@ enum key_walk_step { KEY_WALK_KEY, KEY_WALK_FETCHING, KEY_WALK_UNREACHABLE /* no
 /* The walk moves on only with KEY_WALK_KEY, or by key_walk_skip. */
 enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walked_key *out);
 void key_walk_skip(struct key_walk *w);
-void key_walk_delete(const struct key_walk *w, const struct walked_key *k, int64_t now_ms);
 
 /* These two do a slice of the work. Call them after each KEY_WALK_KEY, also if the key is not wanted: it may have ended between two slices.
  * After PART or WAITS the walk returns the same key again, so unlock the shard first. */
@@ -47,8 +46,6 @@ enum key_walk_slice {
 enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms, struct buf *out) MUST_CHECK;
 enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms) MUST_CHECK;
 
-/* These append records. The first returns false if this release does not know the key's type. */
-bool key_walk_pack(const struct key_walk *w, const struct key *key, int64_t now_ms, struct buf *out);
 void key_walk_pack_revocations(const struct key_walk *w, int64_t ending_after_ms, bool with_owners, struct buf *out);
 /* A key's new home may end its revocation. A copy that stayed here would count again when the key comes back. Needs format level 3. */
 void key_walk_end_revocations(const struct key_walk *w, int64_t now_ms);
