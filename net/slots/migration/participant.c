@@ -131,16 +131,14 @@ static bool join(struct migrator *m, struct task *t) {
 }
 
 /* A member in its grace period may return with writes to migrated keys, and orphans.c takes care of these. But a migration cannot wait for
- * values that only this member has. And if slots come back, its writes would lose silently against the newer copies. */
+ * values that only this member has. And a member of the target may hold copies of a failed attempt, which CLEAR cannot reach. */
 static void limit_grace(struct migrator *m) {
     struct participant *p = &m->participant;
-    bool runs = gossip_count_in_grace(m->node->gossip);
     const struct roster_node *largest = best_node_of(m, m->group, false);
     bool may_lack = room_evicts(m->node) && largest && largest->is_self && atomic_load(&m->node->memory.ghosts);
     for (uint32_t shard = p->attempt.done; !room_evicts(m->node) && shard < claim_span_end(&p->attempt); shard++)
         may_lack |= shard_lacks_values(m->node->shards[shard]);
-    if (may_lack || (is_target(m) && p->has_given_in_grace)) gossip_end_grace(m->node->gossip, 0, "slots move without it");
-    p->has_given_in_grace = runs && (p->has_given_in_grace || !is_target(m));
+    if (may_lack || is_target(m)) gossip_end_grace(m->node->gossip, 0, "slots move without it");
 }
 
 /* Waits for commands that began before the freeze and work in slices. */

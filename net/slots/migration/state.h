@@ -34,9 +34,8 @@ struct participant {
     uint64_t line, coordinator; /* 0: this node is in no migration */
     struct buf requests;        /* texts, from `at` on */
     size_t at;
-    bool has_begun; /* the request at `at` */
-    bool is_saving; /* it waits only for the disk and the store */
-    bool has_given_in_grace;
+    bool has_begun;         /* the request at `at` */
+    bool is_saving;         /* it waits only for the disk and the store */
     uint32_t deletes_saved; /* in the shards below this one, on this line */
     int64_t since_us, joined_us;
     struct claim attempt; /* valid if is_frozen */
