@@ -5,8 +5,8 @@ import signal
 
 import pytest
 from groups import add, client, grouped, key_in
-from links import linked
 from servers import agree, freeze, until
+from slow_links import linked
 
 pytestmark = pytest.mark.long
 HERE, THERE = ("{%s}" % key_in(group, 2) for group in (0, 1))
