@@ -12,6 +12,7 @@ from nodes import Broken, until
 
 SLOTS = 16384
 ADDED = 2  # nodes of a group that joins
+CANCEL, NO_ROOM = ['REBALANCE', 'CANCEL'], 'the plan does not fit'
 Happening = Callable[[Any, random.Random], None]
 
 
@@ -37,9 +38,16 @@ def while_slots_move(happening: Happening) -> Happening:
 
 # ------------------------------------------------------------------- operators
 
+def fields(reply: list[Any]) -> dict[str, Any]:
+    return dict(zip(reply[::2], reply[1::2]))
+
+
 def overview(node: Any, timeout_s: float = 20) -> dict[str, Any]:
-    rows = [dict(zip(row[::2], row[1::2])) for row in node.ask('ANNEAL', 'GROUPS', timeout_s=timeout_s)]
-    return {row['group']: row for row in rows}
+    return {row['group']: row for row in map(fields, node.ask('ANNEAL', 'GROUPS', timeout_s=timeout_s))}
+
+
+def shares(node: Any) -> dict[str, int]:
+    return {name: row['slots-planned'] for name, row in overview(node).items()}
 
 
 def rests(rows: dict[str, Any]) -> bool:
@@ -65,47 +73,80 @@ def settle(life: Any) -> None:
           lambda: f'the move does not end: { {node.name: overview(node) for node in life.nodes} }')
 
 
+def next_plan(rows: dict[str, Any], rng: random.Random) -> list[str]:
+    return ['DRAIN', rng.choice(sorted(rows))] if all(row['slots-planned'] for row in rows.values()) else ['REBALANCE']
+
+
+def ask_for(life: Any, node: Any, words: list[str], timeout_s: float = 20) -> int | None:
+    """Returns the slots to move, or None after an error. Only a full cache may lack room for a plan, and its operator insists."""
+    reply = node.ask('ANNEAL', *words, timeout_s=timeout_s)
+    life.note(f'{node.name}: ANNEAL {" ".join(words)} -> {reply}')
+    if NO_ROOM in str(reply) and 'FORCE' not in words:
+        if not any(life.plan.limits):
+            life.cluster.complaints.append(f'{node.name} refuses a plan that fits: {reply}')
+        return ask_for(life, node, words + ['FORCE'], timeout_s)
+    return reply if isinstance(reply, int) else None
+
+
+def insist_on(life: Any, node: Any, words: list[str]) -> None:
+    life.repeat(lambda: ask_for(life, node, words) is not None, lambda: f'no plan is taken: {life.notes[-1]}')
+
+
 def send_plan(life: Any, rng: random.Random, at_once: bool) -> bool:
-    """An operator at any node drains a group, or fills it again. Now and then one overturns a plan that is being followed."""
+    """An operator at any node drains a group, or fills it again. Now and then one overturns or cancels a plan that is being followed."""
     node = rng.choice(life.nodes)
     rows = overview(node, timeout_s=1)
     if not (at_once or rests(rows) or rng.random() < 0.1):
         return False
-    words = ['DRAIN', rng.choice(sorted(rows))] if all(row['slots-planned'] for row in rows.values()) else ['REBALANCE']
-    words += ['LIMIT', '200kb'] * (rng.random() < 0.3)
-    reply = node.ask('ANNEAL', *words, timeout_s=1)
-    life.note(f'{node.name}: ANNEAL {" ".join(words)} -> {reply}')
-    return isinstance(reply, int)
+    cancels = life.plan.has_level_3 and not rests(rows) and rng.random() < 0.5
+    words = (CANCEL if cancels else next_plan(rows, rng)) + ['LIMIT', '200kb'] * (rng.random() < 0.3)
+    return ask_for(life, node, words, timeout_s=1) is not None
 
 
-def rebalance(life: Any) -> None:
-    """The last plan may have left a group without keys."""
+@contextlib.contextmanager
+def migration(life: Any) -> Iterator[None]:
+    """Tells the judges that slots move. Afterwards the last move must end by itself."""
     life.moves.append([time.monotonic(), math.inf])
-    life.repeat(lambda: isinstance(life.nodes[0].ask('ANNEAL', 'REBALANCE'), int), lambda: 'ANNEAL REBALANCE is refused')
+    yield
     settle(life)
     life.moves[-1][1] = time.monotonic()
 
 
+def rebalance(life: Any) -> None:
+    """The last plan may have left a group without keys."""
+    with migration(life):
+        insist_on(life, life.nodes[0], ['REBALANCE'])
+
+
+def preview(life: Any, node: Any, words: list[str]) -> dict[str, int]:
+    """Returns the slots that each group would get. No migration is running, and the preview must not start one."""
+    before, said = shares(node), fields(node.ask('ANNEAL', *words, 'PREVIEW'))
+    planned = {row['group']: row['slots-planned'] for row in map(fields, said['groups'])}
+    life.note(f'{node.name}: ANNEAL {" ".join(words)} PREVIEW -> {said}')
+    arriving = sum(max(0, planned[name] - slots) for name, slots in before.items())
+    if shares(node) != before or sum(planned.values()) != SLOTS or said['slots-to-move'] < arriving or said['cross-slot']:
+        raise RuntimeError(f'the preview is wrong, or has changed the plan from {before} to {shares(node)}: {said}')
+    return planned
+
+
 @contextlib.contextmanager
 def moving(life: Any, rng: random.Random, again: bool = True) -> Iterator[None]:
-    """Slots move, again and again. Afterwards the last move must end by itself."""
+    """Slots move, again and again."""
     def operate() -> None:
         while again and not stopping.wait(rng.uniform(0.2, 1)):
             with contextlib.suppress(Broken):
                 send_plan(life, rng, at_once=False)
 
-    life.moves.append([time.monotonic(), math.inf])
-    life.repeat(lambda: send_plan(life, rng, at_once=True), lambda: f'no plan is taken: {life.notes[-1]}')
-    stopping, operator = threading.Event(), threading.Thread(target=operate, daemon=True)
-    operator.start()
-    try:
-        yield
-    finally:
-        stopping.set()
-        operator.join()
-    life.sync()
-    settle(life)
-    life.moves[-1][1] = time.monotonic()
+    with migration(life):
+        life.repeat(lambda: send_plan(life, rng, at_once=True), lambda: f'no plan is taken: {life.notes[-1]}')
+        stopping, operator = threading.Event(), threading.Thread(target=operate, daemon=True)
+        operator.start()
+        try:
+            yield
+        finally:
+            stopping.set()
+            operator.join()
+        life.sync()
 
 
 # ------------------------------------------------------------------ happenings
@@ -123,6 +164,52 @@ def group_joins(life: Any, rng: random.Random) -> None:
     life.add_group(chr(ord('a') + len(life.members())), ADDED)
     with moving(life, rng, again=False):
         life.go_on(0.5)
+
+
+def plan_cancelled(life: Any, rng: random.Random) -> None:
+    """An operator previews a plan, starts it slowly, and cancels it. The room of a small node may change after the preview."""
+    node = rng.choice(life.nodes)
+    words = next_plan(overview(node), rng)
+    previewed = preview(life, node, words)
+    with migration(life):
+        insist_on(life, node, words + ['LIMIT', '10kb'])
+        planned = shares(node)
+        if planned != previewed and not life.plan.has_small_nodes:
+            raise RuntimeError(f'the plan is {planned}, and its preview was {previewed}')
+        life.go_on(rng.uniform(0.5, 3))
+        returning = ask_for(life, node, CANCEL)
+        if returning is None and not rests(overview(node)):
+            raise RuntimeError(f'the plan is not cancelled: {life.notes[-1]}')
+    if returning and shares(node) == planned:
+        raise RuntimeError(f'the cancelled plan has run to its end: {planned}')
+
+
+def save(life: Any, nodes: list[Any]) -> None:
+    life.sync()
+    for node in nodes:
+        life.order(node, 'SAVE', again_on='in progress')
+
+
+def all_crash_after_save(life: Any, rng: random.Random) -> None:
+    """SAVE, a migration, and a crash of all nodes during or after it. No saved write may be lost, and no saved delete undone.
+
+    The judges require all that came before a sync, so each sync is followed by SAVE. A drained group needs none, as it has no keys."""
+    node, when = rng.choice(life.nodes), rng.choice(('during', 'after', 'after another SAVE'))
+    save(life, life.nodes)
+    with migration(life):
+        insist_on(life, node, next_plan(overview(node), rng))
+        life.go_on(rng.uniform(0.1, 1))
+        if when != 'during':
+            settle(life)
+        if when == 'after another SAVE':
+            life.go_on(2)
+            save(life, [owner for owner in life.nodes if shares(node)[owner.group]])
+        life.note(f'all nodes crash: {when}')
+        for victim in rng.sample(life.nodes, len(life.nodes)):
+            victim.kill()
+        for victim in rng.sample(life.nodes, len(life.nodes)):
+            victim.start()
+        life.sync()
 
 
 def any_group(life: Any, rng: random.Random) -> list[Any]:

@@ -81,7 +81,7 @@ def node_without_disk_replaced(life, rng):
     def dead():
         return {node.name: states for node in life.nodes if (states := set(node.member_states()) - {'self', 'up', 'left', 'gone'})}
 
-    diskless = [node for node in life.nodes if not node.policy and not node.has_ssd]
+    diskless = [node for node in life.nodes if not (node.policy or node.has_ssd or node.saves)]
     if not diskless:
         new_machine(life, rng)
         return
@@ -246,6 +246,7 @@ def upgrade(life, rng):
         life.expiry_since = time.monotonic()
         life.set_limits()
         life.use_level_2()
+    life.use_level_3()
     life.go_on(2)  # so the next happening meets keys that have the new promises
 
 

@@ -74,12 +74,13 @@ class Op:
 
 class History:
     """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade.
-    `newest_since`: the same for the promises of the highest format level. `voters` has the names of the nodes that vote."""
+    `newest_since`: the same for the promises of the highest format level. `voters` has the names of the nodes that vote.
+    `rule_changes` has (began, ended) for each time that merged keys went to the voters and back."""
 
-    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), voters=(), newest_since=-math.inf):
+    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), voters=(), newest_since=-math.inf, rule_changes=()):
         self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
         self.voters, self.newest_since, self.tally = set(voters), newest_since, Tally(excuses.NAMES)
-        self.syncs_sent = [sync.sent for sync in syncs]
+        self.syncs_sent, self.rule_changes = [sync.sent for sync in syncs], rule_changes
         decided = [op for op in ops if op.answered and op.key.startswith(('jobs:', 'lock:'))]
         self.decided_served = {start: sorted(op.sent for op in served) for start, served in by(lambda op: op.start, decided)}
         self.builds = [op for op in ops if op.kind == 'build']
@@ -121,6 +122,13 @@ class History:
 
     def is_moving(self, since, until):
         return False
+
+    def waited_for_voters(self, op):
+        """Whether TRYAGAIN is the due answer: a delay has held up a change of the rule, or has left the voters without a leader."""
+        if not (op.refused and op.reply.startswith('TRYAGAIN') and 'voters' in op.reply):
+            return False
+        is_changing = any(began <= op.done and op.sent <= ended for began, ended in self.rule_changes)
+        return is_changing and self.limits.was_delayed(op.sent, op.done)
 
     def synced_after(self, moment):
         """When all nodes had all that any had at that moment."""

@@ -73,7 +73,7 @@ def untried(history, verdict):
     """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
     limits = history.limits
     prefixes = {op.key.split(':')[0] for op in history.ops}
-    later = apps.WITH_SSDS + apps.WITH_LEVEL_2 + (() if limits else apps.WITH_ROOMY_SSDS)
+    later = apps.WITH_SSDS + apps.WITH_LEVEL_2 + apps.WITH_GROUPS + apps.WITH_SPLITS + (() if limits else apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
     working = apps.ALWAYS + apps.WITH_LIMITS * bool(limits) + begun + apps.WITH_VOTERS * bool(history.voters)
     working += apps.WITH_LINKS * ('article' in prefixes)

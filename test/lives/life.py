@@ -60,6 +60,8 @@ class Machine(Node):
         words += ['--acl-replicate', 'yes'] * self.plan.shares_users
         words += ['--group', self.group, '--groups', str(len(set(self.plan.founders)) or 1)] * bool(self.group)
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
+        words += ['--save', self.plan.save] * self.saves
+        words += ['--split-transactions', 'yes'] * (self.plan.splits_transactions and self.program == self.cluster.program)
         if not self.joins_by_name:
             return words
         words[words.index('--join') + 1] = SERVICE
@@ -68,6 +70,10 @@ class Machine(Node):
     @property
     def joins_by_name(self):
         return self.plan.by_name and self.cluster.network.apart and servers.hosts_are_private()
+
+    @property
+    def saves(self):
+        return bool(self.plan.save) and not self.policy and servers.knows_levels(self.program)
 
     @property
     def has_ssd(self):
@@ -105,7 +111,8 @@ class Machine(Node):
         return set(names) if all(re.fullmatch(r'[\d:]+', name) for name in names) else None
 
     def note_outage(self, how):
-        self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
+        keeps_all = self.policy is not None or (self.saves and how == 'stop')
+        self.outages.append(Outage(how, [self.name], time.monotonic(), logged=keeps_all))
 
     def stop(self, has_left=False):
         start = self.start_
@@ -153,7 +160,7 @@ class Life:
             f.writelines(f'{host} {SERVICE}\n' for host in ('::1', '127.0.0.2', *(network.host(i) for i in range(plan.nodes))))
         self.agenda, self.workers = Agenda(), []
         self.applications, self.seats, self.decided_agenda = {}, None, Agenda()
-        self.banners, self.moves = Banners(self), []
+        self.banners, self.moves, self.rule_changes = Banners(self), [], []
         self.operator = None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
         self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
@@ -265,6 +272,10 @@ class Life:
             if self.plan.voters:
                 self.use_voters()
 
+    def use_level_3(self):
+        if self.plan.has_groups and self.plan.has_level_3:
+            self.begin_applications(apps.WITH_GROUPS + apps.WITH_SPLITS * self.plan.splits_transactions)
+
     def use_voters(self):
         self.seats = Seats(self)
         self.begin_applications(apps.WITH_VOTERS, self.decided_agenda)
@@ -359,7 +370,7 @@ class Life:
         limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages, self.stalls,
                         self.members().values(), self.plan.reads_wait_s, self.overloads)
         voters = [node.name for node in self.nodes[:self.plan.voters]]
-        history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since)
+        history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since, self.rule_changes)
         return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves) if self.members() else history
 
     def begin_applications(self, kinds, agenda=None):
@@ -417,6 +428,8 @@ class Life:
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
         self.begin_applications(apps.ALWAYS)
         self.use_level_2()
+        if not self.plan.upgrade:
+            self.use_level_3()
         self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
         if self.plan.has_links:
             self.use_links()

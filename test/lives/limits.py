@@ -16,7 +16,7 @@ class Outage:
     With `how` outgrown no node is away, and a small one has had no room for the names of all keys. With `how` forgotten, the
     operator has given up the node that is away.
 
-    `divides_users`: both sides of a cut have users. `logged`: the node that is away keeps a log."""
+    `divides_users`: both sides of a cut have users. `logged`: the node that is away keeps a log, or saves as it stops."""
 
     def __init__(self, how, away, began, ended=math.inf, divides_users=False, logged=False):
         self.how, self.away, self.began, self.ended = how, set(away), began, ended

@@ -7,6 +7,7 @@ import grouping
 import happenings
 import links
 import ssds
+import voting
 from apps import WITH_VOTERS
 from apps.sessions import REVOKED_S
 from limits import DEFAULT_READS_WAIT_S, READS_WAIT_S
@@ -18,10 +19,13 @@ AMPLE_BYTES = 512 << 20
 
 
 class Plan:
-    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None, has_network=True):
+    decided_keys = ' '.join(app.prefix + ':' for app in WITH_VOTERS)
+
+    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None, has_network=True,
+                 has_level_3=True):
         """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`: whether the life has some; None draws it.
-        `has_network`: nodes have networks of their own, and are not on loopback."""
-        self.seed = seed
+        `has_network`: nodes have networks of their own, and are not on loopback. `has_level_3`: the program knows that format level."""
+        self.seed, self.has_level_3 = seed, has_level_3
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
         self.founders = self.draw('founders', '', 'aabb', 'aabb') if self.has_groups and not self.upgrade else ''
@@ -71,6 +75,18 @@ class Plan:
         self.has_links = bool(self.regions) and has_network and not is_old
         if self.has_links:
             self.draw_links()
+        self.save, self.splits_transactions = None, False
+        if has_level_3:
+            self.draw_for_level_3()
+
+    def draw_for_level_3(self):
+        """Only nodes without a write-ahead log get `save`."""
+        if self.has_groups:
+            self.save = self.draw('save', None, '3600 1', '3600 1', '5 1') if None in self.logs else None
+            self.splits_transactions = self.draw('split transactions', False, True)
+            self.happenings += [grouping.plan_cancelled] * self.draw('cancel', 0, 1) + [grouping.all_crash_after_save] * bool(self.save)
+        if self.voters:
+            self.happenings += voting.draw(random.Random(f'{self.seed} voting'))
 
     def draw_links(self):
         """Each region has one link for all that it receives. One or two nodes of other regions fill that of `far_region`."""
@@ -91,9 +107,10 @@ class Plan:
         self.happenings = self.happenings[:-1] + ssds.draw(rng)
 
     def draw_groups(self):
-        """Other happenings take the place of the first ones, so that the life is no longer. Each shard of a move takes some round trips."""
+        """Other happenings take the place of the first ones, so that the life is no longer."""
         rng = random.Random(f'{self.seed} moves')
-        self.shards = 4 if self.regions else self.draw('few shards', 2, 4, 8)
+        if not self.has_level_3:  # each shard migrates alone, in some round trips
+            self.shards = 4
         pair = [min(filter(None, self.limits), default=0), min(self.limits) and max(self.limits)]  # each group has a large node, or none
         self.limits = (2 * pair if self.founders else self.limits) + pair
         growth, faults = grouping.draw(rng, bool(self.founders), all(self.logs))
@@ -133,7 +150,7 @@ class Plan:
 
     def left_at_default(self):
         """Options that the nodes of test/stress set, and those of this life do not."""
-        names = ['--gossip-log-bytes', '--auto-aof-rewrite-min-size'] + ['--shards'] * (not self.has_groups)
+        names = ['--gossip-log-bytes', '--auto-aof-rewrite-min-size'] + ['--shards'] * (self.has_level_3 or not self.has_groups)
         return ['--join-patience-ms'] + (names + ['--threads'] * ('ANNEAL_THREADS' not in os.environ)) * self.has_defaults
 
     def features(self):
@@ -146,7 +163,10 @@ class Plan:
                 'final-deletes': self.final_deletes, 'join-by-name': self.by_name, 'early-retirement': bool(self.retire_after_ms),
                 'key-rotation': 'cluster_key_changes' in names, 'fault-during-overload': 'overload' in names,
                 'volatile-policy': self.is_volatile, 'default-options': self.has_defaults, 'store-away': 'store_away' in names,
-                'member-forgotten': 'member_forgotten' in names,
+                'member-forgotten': 'member_forgotten' in names, 'save': bool(self.save),
+                '256-shards': self.shards == 256 or '--shards' in self.left_at_default(), 'split-transactions': self.splits_transactions,
+                'plan-cancelled': 'plan_cancelled' in names, 'rule-change': 'rule_changes' in names,
+                'voters-restart': 'voters_restart_in_turn' in names,
                 'upgrade-from-level-2': self.upgrade and not self.begins_at_level_1}
 
     def excuses(self):
@@ -162,7 +182,7 @@ class Plan:
 
     def voter_options(self, i):
         """For a program that knows them. The first nodes vote."""
-        words = ['--decided-keys', ' '.join(app.prefix + ':' for app in WITH_VOTERS), '--voters', str(self.voters)]
+        words = ['--decided-keys', self.decided_keys, '--voters', str(self.voters)]
         words += ['--voter', 'yes'] * (i < self.voters)
         return words if self.voters else []
 
@@ -185,7 +205,8 @@ class Plan:
                  self.upgrade and f'from {self.first_release}', any(self.logs) and 'logs', self.store and 'store',
                  self.final_deletes and 'final deletes', self.by_name and 'join by name', self.shares_users and 'users',
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
-                 self.has_defaults and 'defaults',
+                 'defaults' if self.has_defaults else f'{self.shards} shards', self.save and f'save {self.save}',
+                 self.splits_transactions and 'split transactions',
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
         return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)

@@ -10,12 +10,13 @@ from history import FOR_EVER, History, has_all_of, is_grouped
 from limits import Outage
 
 STALL_S = 1.5  # half of the silence after which nodes give each other up
+SPREAD_S = 1  # after a migration, the reply to a write waits so long for all nodes of the new group
 
 
 class GroupedHistory(History):
     def __init__(self, base: History, starts: list[Any], members: dict[str, set[str]], moves: list[list[float]]) -> None:
         """`members` has the nodes of each group, and `moves` when slots began and ceased to move."""
-        super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.voters, base.newest_since)
+        super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.voters, base.newest_since, base.rule_changes)
         self.starts, self.members, self.moves = starts, members, moves
         self.looks = {start: sorted(getattr(start, 'looks', ())) for start in starts}
         self.running: dict[Any, list[Any]] = {}
@@ -25,6 +26,9 @@ class GroupedHistory(History):
 
     def is_moving(self, since: float, until: float) -> bool:
         return any(began <= until and since <= ended for began, ended in self.moves)
+
+    def has_outage(self, since: float, until: float) -> bool:
+        return any(outage.overlaps(since, until) for outage in self.outages)
 
     def safe_since(self, write: Any, outage: Outage) -> float:
         """A move writes a key again, in its new group."""
@@ -48,7 +52,7 @@ class GroupedHistory(History):
         end, looks = second.done or FOR_EVER, self.looks[first.start]
         before, after = bisect.bisect_left(looks, (first.sent,)) - 1, bisect.bisect_left(looks, (end,))
         has_kept = before >= 0 and after < len(looks) and looks[before][1] == looks[after][1]
-        if self.is_moving(first.sent, end):
+        if self.is_moving(first.sent, end) and (first.over - first.sent >= SPREAD_S or self.has_outage(first.sent, end)):
             return not self.allows('stale-read-after-move')
         return has_kept or not self.allows('stale-read-after-rerouting')
 
@@ -80,5 +84,7 @@ class GroupedHistory(History):
             hidden |= everybody - outage.away if outage.how in ('cut', 'freeze') and op.start.node in outage.away else outage.away
         if down := re.match(r"CLUSTERDOWN the group '(\w+)'", op.reply):
             return self.members[down[1]] <= hidden
+        if op.reply.startswith('CLUSTERDOWN slots may have moved'):  # from a node that has started, and reaches none that serves
+            return any(nodes <= hidden for nodes in self.members.values())
         is_divided = len(hidden) > 1 or any(outage.how == 'cut' for outage in outages)
-        return op.reply.startswith('TRYAGAIN the key is moving') and is_divided
+        return op.reply.startswith(('TRYAGAIN the key is moving', 'TRYAGAIN one of the two keys')) and is_divided

@@ -129,7 +129,7 @@ def main():
     network = make_network(1, 0)[0]
     network.close()
     is_old = args.release in (OLD_RELEASE, '0.1.0')
-    plans = [Plan(seed, may_upgrade=not other, may_limit=not is_old, is_old=is_old,
+    plans = [Plan(seed, may_upgrade=not other, may_limit=not is_old, is_old=is_old, has_level_3=b'split-transactions' in options,
                   may_decide=b'decided-keys' in options, groups=groups, ssd=ssd, has_network=network.apart and not args.loopback)
              for seed in range(args.first, args.first + args.seeds)]
     old = {commit: release(commit) for commit in {plan.first_release for plan in plans if plan.upgrade}}

@@ -567,7 +567,7 @@ class GroupedTale(Tale):
         return GroupedHistory(super().history(), self.starts, {'g': {'a', 'b'}, 'h': {'c'}}, self.moves)
 
 
-@pytest.mark.parametrize('turns, moves, faults', [(1, [], {'write lost'}), (2, [], set()), (1, [[0, 1.5]], set())])
+@pytest.mark.parametrize('turns, moves, faults', [(1, [], {'write lost'}), (2, [], set()), (1, [[0, 1.5]], {'write lost'})])
 def test_a_client_reads_its_writes_while_its_node_keeps_to_the_same_nodes(turns, moves, faults):
     tale = GroupedTale()
     tale.running['c'].looks[1], tale.moves = (9, turns), moves
@@ -582,6 +582,7 @@ def test_a_move_may_lose_no_write_but_a_node_without_a_log_may_have_run_it(kille
     tale.moves = [[0, 9]]
     tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
     tale.kill(2, killed)
+    tale.limit({}, Outage('kill', killed, 2, 3))
     tale.sync(3)
     tale.ask(4, 'c', 'read', 'ledger:count:0', None)
     assert tale.faults() == faults
@@ -604,6 +605,65 @@ def test_each_life_with_groups_has_a_move_under_a_fault():
     plans = [plan for plan in map(Plan, range(100)) if plan.has_groups]
     assert any(plan.upgrade for plan in plans) and any(plan.founders for plan in plans) and all('+moves' in str(plan) for plan in plans)
     assert not any('group' in str(Plan(seed, groups=False)) for seed in range(50))
+
+
+@pytest.mark.parametrize('first, others', [
+    ('groups', 'save 256-shards default-options eviction split-transactions plan-cancelled'),
+    ('voters', 'eviction ssd groups upgrade upgrade-from-level-2'), ('rule-change', 'eviction ssd groups upgrade save'),
+    ('voters-restart', 'eviction ssd groups upgrade')])
+def test_groups_and_voters_are_drawn_beside_other_features(first, others):
+    lives = [features for seed in range(300) if (features := Plan(seed).features())[first]]
+    assert [name for name in others.split() if not any(features[name] for features in lives)] == []
+
+
+def test_groups_crash_with_nothing_but_save_and_keep_the_default_shards():
+    plans = [plan for plan in map(Plan, range(300)) if plan.has_groups]
+    assert any('all_crash_after_save' in str(plan) and not any(plan.logs) and not plan.store for plan in plans)
+    assert {'--shards' in plan.left_at_default() for plan in plans if plan.has_defaults} == {True}
+
+
+@pytest.mark.parametrize('sent, outages', [(0, []), (1, [Outage('stop', 'a', 0, 1)])])
+def test_a_migration_excuses_a_stale_read_only_after_a_slow_write_or_a_fault(sent, outages):
+    tale = GroupedTale()
+    tale.moves = [[0, 9]]
+    tale.limit({}, *outages)
+    tale.ask(1, 'c', 'count', 'ledger:count:0', 1).sent = sent
+    tale.ask(2, 'c', 'read', 'ledger:count:0', None)
+    assert tale.excused() == {'stale-read-after-move': 1}
+
+
+GUEST = Seen(['cart', 'token'], 20)
+
+
+@pytest.mark.parametrize('reply, old, new, faults', [
+    ('OK', None, GUEST, set()), ('OK', GUEST, GUEST, {'old name stays'}), ('OK', None, None, {'session lost'}),
+    ('OK', None, Seen(['cart'], 20), {'session not whole'}), ('OK', None, GUEST._replace(left_s=FOR_EVER), {'session not whole'}),
+    (Error('CROSSSLOT'), GUEST, None, {'request not taken'}),
+    (Error('ERR no such key'), None, None, {'request not taken', 'session lost'})])
+def test_a_login_renames_its_session_while_slots_move(reply, old, new, faults):
+    tale = GroupedTale()
+    tale.moves = [[0, 9]]
+    tale.ask(1, 'c', 'arrive', 'login:1', 'OK', ttl_s=25)
+    tale.ask(2, 'c', 'rename', 'login:1', reply)
+    tale.ask(3, 'c', 'old name', 'login:1', old)
+    tale.ask(3, 'c', 'new name', 'login:1', new)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('replies, lengths, faults', [
+    ([1, 2, 3, 4], [1, 2, 3, 4], set()), ([1, 3, 2, 4], [1, 2, 3, 4], {'wrong replies'}), ([1, 2, 3, 4], [1, 0, 3, 4], {'write lost'}),
+    ([1, 2, 3, 4], [1, 4, 3, 4], {'write lost', 'write invented'})])
+def test_a_split_transaction_runs_each_command_once(replies, lengths, faults):
+    tale = GroupedTale()
+    tale.ask(1, 'c', 'post', 'feed:1', replies + [1] * 4, ttl_s=10)
+    tale.ask(2, 'c', 'read', 'feed:1', lengths)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('changes, delays, is_due', [([(0, 2)], [(0, 2)], True), ([(0, 2)], [], False), ([], [(0, 2)], False)])
+def test_a_change_of_the_rule_refuses_requests_only_after_a_delay(tale, changes, delays, is_due):
+    op = tale.ask(1, 'a', 'count', 'ledger:count:0', Error('TRYAGAIN the key is moving to or from the voters'))
+    assert judges.is_due(History([op], [], limits=Limits(delays=delays), rule_changes=changes), op) == is_due
 
 
 def test_with_groups_a_purge_holds_on_its_own_node_at_once():
@@ -759,13 +819,12 @@ def test_a_lost_write_is_counted_and_one_on_its_way_is_not(kind, name):
     assert tale.excused() == {name: 1}
 
 
-@pytest.mark.parametrize('turns, moves, name', [(2, [], 'stale-read-after-rerouting'), (1, [[0, 1.5]], 'stale-read-after-move')])
-def test_a_read_that_lacks_its_own_write_is_counted(turns, moves, name):
+def test_a_read_that_lacks_its_own_write_is_counted():
     tale = GroupedTale()
-    tale.running['c'].looks[1], tale.moves = (9, turns), moves
+    tale.running['c'].looks[1] = (9, 2)
     tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
     tale.ask(2, 'c', 'read', 'ledger:count:0', None)
-    assert tale.excused() == {name: 1}
+    assert tale.excused() == {'stale-read-after-rerouting': 1}
 
 
 def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():

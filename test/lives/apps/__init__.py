@@ -5,11 +5,13 @@ from apps.baskets import Baskets
 from apps.devices import Devices
 from apps.editions import Editions
 from apps.favourites import Favourites
+from apps.feeds import Feeds
 from apps.jobs import Jobs
 from apps.journals import Journals
 from apps.ledger import Ledger
 from apps.limiters import Limiters
 from apps.locks import Locks
+from apps.logins import Logins
 from apps.pages import Pages
 from apps.photos import Photos
 from apps.records import Records
@@ -25,4 +27,6 @@ WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of 
 WITH_SSDS = (Tiers,)  # it begins with level 2 too
 WITH_ROOMY_SSDS = (Photos, Records)  # they take the place of WITH_LIMITS where the SSDs have room for all
 WITH_LINKS = (Articles,)  # it has clients of its own, since its reads may wait for a far region
-ALL = ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS
+WITH_GROUPS = (Logins,)  # it begins with format level 3
+WITH_SPLITS = (Feeds,)  # it begins with that level too, if nodes have split-transactions
+ALL = ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS

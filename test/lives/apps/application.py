@@ -2,6 +2,8 @@
 import bisect
 import random
 
+from history import lives_until
+
 
 class Application:
     prefix = ''  # of its keys, up to the first colon
@@ -35,7 +37,7 @@ class Application:
     @staticmethod
     def may_fail(history, op):
         """Whether the manual names this error, or a closed connection, for the state that the cluster was in."""
-        return history.limits.waited_in_vain(op)
+        return history.limits.waited_in_vain(op) or history.waited_for_voters(op)
 
     @staticmethod
     def excuse_for(history, op):
@@ -53,6 +55,34 @@ class Application:
     def judge(history, ops, verdict):
         """Checks the requests for one key. Refused ones are left out."""
         raise NotImplementedError
+
+
+def misses_source(op):
+    return op.refused and op.kind == 'rename' and 'no such key' in op.reply
+
+
+class Renaming(Application):
+    """It renames keys that the same client has just written."""
+
+    @staticmethod
+    def source_of(history, rename):
+        """The request that wrote the source."""
+        raise NotImplementedError
+
+    @classmethod
+    def may_fail(cls, history, op):
+        """The source may have expired, or have been evicted."""
+        if not misses_source(op):
+            return Application.may_fail(history, op)
+        write = cls.source_of(history, op)
+        return lives_until(history, write, [write]) <= op.done or not history.keeps(op, [write])
+
+    @classmethod
+    def excuse_for(cls, history, op):
+        """With groups, RENAME may come to a node that does not have the source yet."""
+        if not misses_source(op):
+            return history.excuse_for(op)
+        return None if history.knows(op, cls.source_of(history, op)) else 'rename-misses-key'
 
 
 class Decided(Application):

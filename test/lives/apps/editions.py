@@ -1,6 +1,5 @@
 """A publisher builds a set that is too large for one step, and renames it. Clients on other nodes read the new name meanwhile."""
-from apps.application import Application
-from history import lives_until
+from apps.application import Renaming
 
 EDITION_EVERY_S, READS_AFTER_S, LIFE_S = 7, (0.02, 0.05, 1), 20
 MEMBERS, BYTES = 8300, 520_000
@@ -8,14 +7,7 @@ RARELY_S, BRIEFLY_S = 20, 4  # small nodes have room for one edition
 BUILD = "for i = 1, ARGV[1] do redis.call('SADD', KEYS[1], i) end return redis.call('EXPIRE', KEYS[1], ARGV[2])"
 
 
-def missed_build(history, op):
-    """The request that built the draft, if `op` is a RENAME that has not found it."""
-    if not (op.refused and op.kind == 'rename' and 'no such key' in op.reply):
-        return None
-    return next(build for build in history.ops if build.kind == 'build' and build.key == op.key.replace(':', ':draft:'))
-
-
-class Editions(Application):
+class Editions(Renaming):
     prefix = 'edition'
 
     def begin(self):
@@ -26,7 +18,8 @@ class Editions(Application):
         return client.ask('read', key, [['SCARD', key]])
 
     def publish(self, client, n):
-        key, draft = f'edition:{{{n}}}', f'edition:draft:{{{n}}}'
+        name = n if self.plan.has_level_3 else f'{{{n}}}'  # earlier releases rename only within a group
+        key, draft = f'edition:{name}', f'edition:draft:{name}'
         if client.ask('build', draft, [['EVAL', BUILD, 1, draft, MEMBERS, self.life_s]], value=BYTES, ttl_s=self.life_s).reply != 1:
             return
         for later_s in READS_AFTER_S:
@@ -34,18 +27,8 @@ class Editions(Application):
         client.ask('rename', key, [['RENAME', draft, key]])
 
     @staticmethod
-    def may_fail(history, op):
-        """The draft may have expired, or have been evicted."""
-        if build := missed_build(history, op):
-            return lives_until(history, build, [build]) <= op.done or not history.keeps(op, [build])
-        return Application.may_fail(history, op)
-
-    @staticmethod
-    def excuse_for(history, op):
-        """With groups, RENAME may come to a node that does not have the draft yet."""
-        if build := missed_build(history, op):
-            return None if history.knows(op, build) else 'rename-misses-key'
-        return history.excuse_for(op)
+    def source_of(history, rename):
+        return next(build for build in history.builds if build.key == rename.key.replace(':', ':draft:'))
 
     @staticmethod
     def judge(history, ops, verdict):

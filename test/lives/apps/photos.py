@@ -23,7 +23,7 @@ class Photos(Application):
 
     def begin(self) -> None:
         self.keys: list[str] = []
-        self.agenda.every(PHOTO_EVERY_S * (2 if self.plan.has_groups else 1), self.store)  # each move copies them
+        self.agenda.every(PHOTO_EVERY_S, self.store)
 
     def watched(self) -> list[str]:
         return self.rng.sample(self.keys, min(WATCHED, len(self.keys)))

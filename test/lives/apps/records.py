@@ -96,7 +96,7 @@ class Records(Application):
 
     def visit(self, client, key, part, left):
         self.come_again(key, part + 1, left - 1)
-        how = self.rng.choice(('plain', 'transaction', 'script', *['undeclared'] * (not self.plan.has_groups)))
+        how = self.rng.choice(('plain', 'transaction', 'script', 'undeclared'))
         self.ask(client, key, how, (part,) if self.rng.random() < 0.6 else ())
 
     def ask(self, client, key, how, parts):
