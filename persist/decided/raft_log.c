@@ -2,6 +2,8 @@
 
 #include <assert.h>
 
+#include "persist/decided/piece.h"
+
 void lineage_pack(struct buf *out, struct lineage lineage) {
     pack_number(out, lineage.born_ms);
     pack_number(out, lineage.id);
@@ -83,10 +85,15 @@ uint64_t raft_log_term_at(const struct raft_log *l, uint64_t index) {
     return entry ? entry->term : index == l->snapshot.index ? l->snapshot.term : 0;
 }
 
+/* A compressed entry counts with its plain size, which readers of the log need room for. */
+static size_t bytes_of_entry(const struct entry *entry) {
+    return entry->type == ENTRY_PROPOSAL ? piece_plain_bytes(blob_bytes(entry->data)) : blob_bytes(entry->data).len;
+}
+
 static void cut_behind(struct raft_log *l, uint64_t index) {
     while (raft_log_last(l) > index) {
         struct blob *data = l->entries[--l->count].data;
-        if (raft_log_last(l) >= l->snapshot.index) l->bytes -= blob_bytes(data).len;
+        if (raft_log_last(l) >= l->snapshot.index) l->bytes -= bytes_of_entry(&l->entries[l->count]);
         blob_drop(data);
     }
 }
@@ -97,14 +104,14 @@ void raft_log_put(struct raft_log *l, uint64_t index, struct entry entry) {
     cut_behind(l, index - 1);
     if (l->count == l->cap) l->entries = mem_realloc(l->entries, (l->cap = 2 * l->cap + 64) * sizeof *l->entries);
     l->entries[l->count++] = entry;
-    l->bytes += blob_bytes(entry.data).len;
+    l->bytes += bytes_of_entry(&entry);
 }
 
 void raft_log_compact(struct raft_log *l, const struct raft_log_snapshot *snapshot, uint64_t trailing) {
     assert(raft_log_at(l, snapshot->index));
     assert(trailing <= snapshot->index - l->before);
     size_t dropped = snapshot->index - trailing - l->before;
-    for (uint64_t i = l->snapshot.index + 1; i <= snapshot->index; i++) l->bytes -= blob_bytes(raft_log_at(l, i)->data).len;
+    for (uint64_t i = l->snapshot.index + 1; i <= snapshot->index; i++) l->bytes -= bytes_of_entry(raft_log_at(l, i));
     for (size_t i = 0; i < dropped; i++) blob_drop(l->entries[i].data);
     memmove(l->entries, l->entries + dropped, (l->count -= dropped) * sizeof *l->entries);
     l->before += dropped;
@@ -152,12 +159,14 @@ static size_t bytes_between(const struct raft_log *l, uint64_t after, uint64_t l
 
 bool raft_log_read_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index, struct buf *proposal) {
     uint64_t last = raft_log_find_proposal(l, upto, index);
+    struct buf scratch = {0};
     proposal->len = 0;
     if (last > *index + 1) snapshot_reserve(proposal, 2 * bytes_between(l, *index, last)); /* the reader may add to it */
     while (*index < last) {
         struct bytes piece = blob_bytes(raft_log_at(l, ++*index)->data);
         assert(piece.len); /* raft_log_find_proposal moves over an empty entry */
-        buf_put(proposal, piece.data + 1, piece.len - 1);
+        buf_put_bytes(proposal, piece_content(piece, &scratch));
     }
+    buf_fini(&scratch);
     return last;
 }

@@ -485,7 +485,7 @@ static void describe_cost(struct reading *r, size_t at, struct buf *out) {
     if (item->kind == OBJECT_CLAIM || item->kind == OBJECT_VERDICT)
         buf_printf(out, "nothing is lost: the next start of node %016" PRIx64 " may have to wait some seconds", item->writer.node);
     else if (item->kind == OBJECT_DECIDED)
-        buf_put_str(out, "a restore from its generation ends in front of it; the voters have the decided keys, and the next leader begins a new one");
+        buf_put_str(out, "a restore from its generation ends in front of it, or uses an older one; the voters have the decided keys, and the next leader begins a new one");
     else if (r->blind)
         buf_put_str(out, "the loss is unknown without --key-file");
     else if (!r->state.shards)

@@ -2,6 +2,7 @@
  *
  * input  := record*
  * record := kind, length, payload */
+#include "persist/decided/piece.h"
 #include "persist/decided/raft_log_file.h"
 #include "sim/devices/disk.h"
 #include "test/fuzz/fuzz.h"
@@ -21,7 +22,10 @@ static void write_records(const struct disk_port *disk, struct input *in) {
 static struct buf write_anew(struct raft_log_file *f, const struct raft_log *l) {
     struct buf all = {0};
     uint64_t bytes = 0;
-    for (uint64_t i = l->snapshot.index + 1; i <= raft_log_last(l); i++) bytes += blob_bytes(raft_log_at(l, i)->data).len;
+    for (uint64_t i = l->snapshot.index + 1; i <= raft_log_last(l); i++) {
+        struct bytes data = blob_bytes(raft_log_at(l, i)->data);
+        bytes += raft_log_at(l, i)->type == ENTRY_PROPOSAL ? piece_plain_bytes(data) : data.len;
+    }
     CHECK(bytes == l->bytes);
     CHECK(raft_log_pack_batch(l, l->snapshot.index + 1, SIZE_MAX, &all) == raft_log_last(l));
     raft_log_file_begin(f, l);

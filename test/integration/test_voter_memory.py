@@ -15,6 +15,7 @@ pytestmark = pytest.mark.skipif(bool(os.environ.get("SAN")), reason="sanitizers 
 
 LIMIT_MB = 96
 BOUND_MB = 1.25 * LIMIT_MB + 32
+SHARE = 1 / 2.5  # of maxmemory, for decided keys
 VALUE_BYTES = 10_000
 AT_ONCE = 50
 FITTING = (LIMIT_MB << 20) // VALUE_BYTES
@@ -45,7 +46,7 @@ def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts():
     with voting(3, 3, *OPTIONS) as (cluster, clients):
         leader = leader_of(clients)
         c, follower = clients[leader], (leader + 1) % 3
-        count = fill(c, 1 / 3)
+        count = fill(c, SHARE)
         write(c, "q:", count)
         check(cluster, "snapshots")
         freeze(cluster.nodes[follower].pid())
@@ -64,7 +65,7 @@ def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts():
 @pytest.mark.long
 def test_a_full_voter_keeps_the_bound_while_it_stores_and_restores(tmp_path):
     with voting(1, 1, *OPTIONS, *in_store(tmp_path)) as (cluster, (c,)):
-        count = fill(c, 1 / 4)
+        count = fill(c, SHARE)
         for _ in range(4):
             write(c, "q:", count)
         check(cluster, "storing")
@@ -78,11 +79,12 @@ def test_a_full_voter_keeps_the_bound_while_it_stores_and_restores(tmp_path):
 
 
 def test_the_snapshot_of_deleted_keys_is_freed():
-    with voting(1, 1) as (_, (c,)):
+    with voting(1, 1) as (cluster, (c,)):
         write(c, "q:", 4000)
         until(lambda: status(c)["decided_memory"] > 4000 * VALUE_BYTES)
         c.delete(*c.keys("q:*"))
         until(lambda: c.info("memory")["mem_queues_raft"] < 20 << 20)
+        until(lambda: pathlib.Path(cluster.nodes[0].dir, "anneal-votes").stat().st_size < 20 << 20)
 
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])

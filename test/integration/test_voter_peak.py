@@ -1,4 +1,6 @@
-"""Without maxmemory, a voter's process grows to at most 2.5 times its decided keys. Run it with -s for the figures."""
+"""Without maxmemory, a voter's process grows to at most 2.5 times its decided keys.
+
+DECIDED_MB sets their size, and adds the slow shapes with short elements. pytest -s prints the figures."""
 
 import os
 import pathlib

@@ -1,5 +1,6 @@
 /* An image that is written in slices, while the shard changes, is as good as one that is written at once in the end. */
 #include "lattice/replication/image.h"
+#include "lattice/replication/image_read.h"
 #include "test/unit/lattice_nodes.h"
 
 #define SLICE 5
@@ -130,12 +131,56 @@ static void an_image_may_be_given_up(void **state) {
     assert_int_equal(replication_of(node[A])->log.count, 0);
 }
 
+static struct buf image_of_taken_slices(void) {
+    struct wire_writer w;
+    struct buf slices = {0};
+    enum image_progress progress;
+    wire_init(&w, cast.replicas[A]);
+    wire_u64(&w, node[A]->index + 1);
+    struct image *image = image_begin(node[A], &w, SLICE, false);
+    while ((progress = image_take_slice(image, &slices)) == IMAGE_GOES_ON) write_on_both();
+    assert_int_equal(progress, IMAGE_DONE);
+    struct buf message = finished(&w);
+    image_filter_slice(image, buf_bytes(&slices), &message);
+    image_end(image);
+    buf_fini(&slices);
+    return message;
+}
+
+static bool read_in_pieces(int at, struct bytes message) {
+    struct image_reader reader = {0};
+    size_t used = 0;
+    for (size_t end = 0; end < message.len; end += (size_t)draw(30))
+        used += image_read_more(&reader, node[at], bytes_of(message.data + used, end - used));
+    used += image_read_more(&reader, node[at], bytes_of(message.data + used, message.len - used));
+    bool is_good = image_read_end(&reader, node[at], bytes_of(message.data + used, message.len - used), now);
+    image_reader_fini(&reader);
+    return is_good;
+}
+
+static void slices_that_are_taken_give_an_image_that_can_be_read_in_pieces(void **state) {
+    (void)state;
+    for (uint64_t seed = 1; seed <= 60; seed++, start_again()) {
+        rng_seed(&rng, seed);
+        for (int at = A; at <= D; at++) shard_set_level(node[at], LEVEL_LIFETIMES);
+        for (int i = 0; i < 200; i++) write_something(A);
+        struct buf message = image_of_taken_slices();
+        assert_true(read_in_pieces(C, buf_bytes(&message)));
+        assert_int_equal(shard_digest(node[C]), shard_digest(node[A]));
+        assert_int_equal(applied(&cast, C, A), applied(&cast, A, A));
+        assert_false(read_in_pieces(D, bytes_of(message.data, (size_t)draw((int)message.len))));
+        shard_reset(node[D], shard_self(node[D])); /* half an image is no valid state */
+        buf_fini(&message);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(writes_between_the_slices_are_in_the_image),
         CASE(values_may_go_and_come_back_between_the_slices),
         CASE(after_a_flush_the_rest_is_written_at_once),
         CASE(an_image_may_be_given_up),
+        CASE(slices_that_are_taken_give_an_image_that_can_be_read_in_pieces),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

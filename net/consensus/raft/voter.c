@@ -3,6 +3,7 @@
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/consensus/raft/state.h"
+#include "persist/decided/piece.h"
 
 #define LOOK_MS 100 /* between two checks of the voter table */
 
@@ -28,38 +29,43 @@ struct voter_view voter_look(struct voter *v) {
     return view;
 }
 
-/* `ends`: whether these bytes begin and end their proposal. `after`: the entry that they must follow, or 0. */
-static uint64_t submit(struct voter *v, uint64_t leadership, struct bytes proposal, unsigned ends, uint64_t after) {
-    uint64_t index = 0;
-    voter_lock(v);
-    if (after && after != raft_log_last(&v->raft_log)) proposal.len = 0;
-    for (size_t at = 0, len; leadership == v->leadership && at < proposal.len; at += len) {
-        len = proposal.len - at < v->config.piece_bytes ? proposal.len - at : v->config.piece_bytes;
-        struct buf piece = {.data = mem_alloc(len + 1), .cap = len + 1};
-        buf_put_byte(&piece, (uint8_t)((at ? 0 : ends & PROPOSAL_FIRST) | (at + len == proposal.len ? ends & PROPOSAL_LAST : 0)));
-        buf_put(&piece, proposal.data + at, len);
-        if (!(index = consensus_submit(v, RAFT_COMMAND, &piece))) break;
-    }
+static void unlock_after_submit(struct voter *v) {
     bool has_unsent = entries_tick(v) != INT64_MAX;
     pthread_mutex_unlock(&v->lock);
     waker_ring(&v->config.writer);
     gossip_lines_flush(v->config.gossip);
     if (has_unsent) waker_ring(&v->config.own);
-    return index;
 }
 
 uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposal) {
-    return submit(v, leadership, proposal, PROPOSAL_FIRST | PROPOSAL_LAST, 0);
+    uint64_t index = 0;
+    voter_lock(v);
+    for (size_t at = 0, len; leadership == v->leadership && at < proposal.len; at += len) {
+        len = proposal.len - at < v->config.piece_bytes ? proposal.len - at : v->config.piece_bytes;
+        struct buf piece = {.data = mem_alloc(len + 1), .cap = len + 1};
+        buf_put_byte(&piece, (at ? 0 : PROPOSAL_FIRST) | (at + len == proposal.len ? PROPOSAL_LAST : 0));
+        buf_put(&piece, proposal.data + at, len);
+        if (!(index = consensus_submit(v, RAFT_COMMAND, &piece))) break;
+    }
+    unlock_after_submit(v);
+    return index;
 }
 
+/* Each chunk becomes an entry. They are compressed, since an image of short list items is far larger than their memory. */
 uint64_t voter_submit_spool(struct voter *v, uint64_t leadership, struct spool *proposal) {
-    struct buf chunk = {0};
     uint64_t index = 0;
-    for (size_t i = 0, count = spool_chunks(proposal); i < count && (index || !i); i++, chunk.len = 0) {
-        unsigned ends = (i ? 0U : PROPOSAL_FIRST) | (i + 1 < count ? 0U : PROPOSAL_LAST);
-        index = spool_read(proposal, i, &chunk) ? submit(v, leadership, buf_bytes(&chunk), ends, index) : 0;
+    for (size_t i = 0, count = spool_chunks(proposal); i < count && (index || !i); i++) {
+        struct buf piece = {0};
+        buf_put_byte(&piece, (i ? 0 : PROPOSAL_FIRST) | (i + 1 < count ? 0 : PROPOSAL_LAST));
+        bool is_read = spool_read(proposal, i, &piece);
+        piece.data = mem_realloc(piece.data, piece.cap = piece.len);
+        if (gossip_level(v->config.group) >= LEVEL_FAR_LINKS) piece_compress(&piece);
+        voter_lock(v);
+        bool follows = is_read && leadership == v->leadership && (!i || index == raft_log_last(&v->raft_log));
+        index = follows ? consensus_submit(v, RAFT_COMMAND, &piece) : 0;
+        unlock_after_submit(v);
+        buf_fini(&piece);
     }
-    buf_fini(&chunk);
     return index;
 }
 
@@ -71,8 +77,9 @@ bool voter_read_pieces(struct voter *v, uint64_t epoch, uint64_t *index, void (*
     for (size_t i = 0; i < count; i++) pieces[i] = blob_keep(raft_log_at(&v->raft_log, ++*index)->data);
     pthread_mutex_unlock(&v->lock);
     for (size_t i = 0; i < count; i++) {
-        struct bytes piece = blob_bytes(pieces[i]);
-        take(arg, bytes_of(piece.data + 1, piece.len - 1));
+        struct buf scratch = {0};
+        take(arg, piece_content(blob_bytes(pieces[i]), &scratch));
+        buf_fini(&scratch);
         blob_drop(pieces[i]);
     }
     mem_free(pieces);
