@@ -116,12 +116,12 @@ static bool may_evict(const struct overview *o, const struct group_size *sizes) 
     return is_full && after >= before;
 }
 
-static const struct group_size *find_overfull(const struct overview *o, struct group_size *sizes, uint32_t shards) {
+static const struct group_size *find_overfull(const struct overview *o, struct group_size *sizes, uint32_t shards, bool allows_eviction) {
     for (size_t i = 0; i < o->count; i++) sizes[i].planned_bytes = sizes[i].bytes;
     for (size_t i = 0; i < o->count; i++)
         if (o->lines[i].keys) estimate_moves(o, sizes, i, shards);
     for (const struct group_size *s = sizes; s < sizes + o->count; s++)
-        if (s->planned_bytes > larger(s->room, s->bytes) && !(s->evicts && may_evict(o, sizes))) return s;
+        if (s->planned_bytes > larger(s->room, s->bytes) && !(s->evicts && allows_eviction)) return s;
     return NULL;
 }
 
@@ -173,7 +173,7 @@ const struct group_size *sizing_plan(struct overview *o, struct group_size *size
         names[takers.count++] = o->lines[i].name;
     }
     plan_rebalance(&o->map, &takers, stamp, limit);
-    const struct group_size *overfull = find_overfull(o, sizes, shards);
+    const struct group_size *overfull = find_overfull(o, sizes, shards, false);
     if (!overfull || !takers.weights) return overfull;
     struct pinned_slot *pins = mem_alloc(o->count * HEAVY_SLOTS_MAX * sizeof *pins);
     takers.pin_count = pin_heavy(o, sizes, &takers, rooms, pins);
@@ -181,5 +181,5 @@ const struct group_size *sizing_plan(struct overview *o, struct group_size *size
     takers.weights = rooms;
     plan_rebalance(&o->map, &takers, stamp, limit);
     mem_free(pins);
-    return find_overfull(o, sizes, shards);
+    return find_overfull(o, sizes, shards, may_evict(o, sizes));
 }

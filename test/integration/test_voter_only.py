@@ -48,6 +48,9 @@ def test_it_votes_and_forwards_and_the_others_lose_no_feature(tmp_path):
         until(lambda: works(lambda: b.exists("other")))
         cluster.start(2, *PATIENT)
         await_voters([a, b, client(cluster, 2)])
+        for i in range(3):
+            client(cluster, i).config_set("decided-keys", "lock: other")
+        until(lambda: client(cluster, 2).info("decided")["decided_keys"] == 2, 60)
         cluster.nodes[0].kill()
         until(lambda: works(lambda: b.get("lock:a") == "anna" and b.set("lock:b", "ben")), 60)
 
