@@ -55,6 +55,17 @@ def test_it_votes_and_forwards_and_the_others_lose_no_feature(tmp_path):
         until(lambda: works(lambda: b.get("lock:a") == "anna" and b.set("lock:b", "ben")), 60)
 
 
+def test_a_node_that_starts_alone_serves_merged_keys_without_it():
+    with Cluster(3, *DECIDED, "--appendonly", "yes", "--appendfsync", "always", own={0: DATA, 1: DATA, 2: ONLY}) as cluster:
+        clients = [client(cluster, i) for i in range(3)]
+        await_voters(clients)
+        serve(clients, ["main"] * 2)
+        clients[0].set("k", "v")
+        assert [node.stop() for node in cluster.nodes] == [0] * 3
+        cluster.start(0)
+        until(lambda: works(lambda: client(cluster, 0).append("k", "w")) == 2)
+
+
 def test_it_waits_until_the_others_have_a_group():
     with Cluster(3, *DECIDED, own={0: DATA[2:], 1: DATA[2:], 2: ONLY}, awaits_level=False) as cluster:
         until(lambda: "all others need the option group" in cluster.nodes[2].output())

@@ -112,11 +112,11 @@ static bool has_heard_groups_of(const struct migrator *m, const struct ranges *r
     return true;
 }
 
-/* A group that the map does not name may have got slots since. */
+/* A group that the map does not name may have got slots since. A node with `voter only` has not. */
 static bool has_heard_another_group(const struct migrator *m) {
     bool knows_any = false;
     ROSTER_EACH (f, &m->nodes) {
-        if (group_is(&f->group, m->group)) continue;
+        if (!*f->group.text || group_is(&f->group, m->group)) continue;
         if (has_map_of(m, f)) return true;
         knows_any = true;
     }
