@@ -70,7 +70,7 @@ def test_the_peak_of_voters_through_all_that_needs_a_snapshot(shape, tmp_path):
         measure("catch-up")
         old = leader_of(clients)
         freeze(cluster.nodes[old].pid())
-        leader_of(clients[:old] + clients[old + 1 :])
+        leader_of([other for i, other in enumerate(clients) if i != old])
         os.kill(cluster.nodes[old].pid(), signal.SIGCONT)
         until(lambda: status(clients[old])["decided_role"] != "leader")
         churn(turns // 4)
