@@ -7,6 +7,7 @@
 
 #define SESSIONS 10U
 #define FIELDS_MOST 60U
+#define FIELDS_AT_ONCE 16U
 #define EXPIRY "4102444800000"
 
 enum upset { UPSET_NONE, UPSET_HANG_UP, UPSET_WRITE, UPSET_LOGOUT, UPSET_PARTITION, UPSETS };
@@ -26,8 +27,12 @@ static void make_session(struct trial *t, uint32_t index, unsigned n, struct log
     struct buf fields = {0};
     l->upset = (enum upset)trial_draw(t, n + 1 < SESSIONS ? UPSET_PARTITION : UPSETS);
     l->fields = 1 + trial_draw(t, FIELDS_MOST);
-    for (unsigned i = 0; i < l->fields; i++) buf_printf(&fields, " %u 1", i);
-    calm_expect(t, calm_ask(t, index, "HSET guest:%u%.*s", n, (int)fields.len, fields.data), ":", "for a new session");
+    for (unsigned i = 1; i <= l->fields; i++) {
+        buf_printf(&fields, " %u 1", i);
+        if (i % FIELDS_AT_ONCE && i < l->fields) continue;
+        calm_expect(t, calm_ask(t, index, "HSET guest:%u%.*s", n, (int)fields.len, fields.data), ":", "for a new session");
+        fields.len = 0;
+    }
     calm_ask(t, index, "PEXPIREAT guest:%u " EXPIRY, n);
     buf_fini(&fields);
 }

@@ -16,7 +16,8 @@ SPLIT = {b"MGET", b"MSET", b"DEL", b"UNLINK", b"EXISTS", b"TOUCH", b"RENAME", b"
 
 differential.ACCEPTED[:0] = [
     ("a transaction that runs in another group cannot change the scripts, or swap databases if it is split", True,
-     lambda c, a, _: c[0] == b"EXEC" and differential.is_error(a) and re.search(rb"'(swapdb|(script|function)\|\w+)' cannot be part of it", a)),
+     lambda c, a, _: c[0] == b"EXEC" and differential.is_error(a)
+     and re.search(rb"'(swapdb|(script|function)\|\w+)' cannot be part of it", a)),
     ("transactions and scripts cannot use the keys of all groups", True,
      lambda c, a, _: differential.is_error(a) and b"the keys of all groups" in a),
     ("keys that are used together, or by a pattern, must be in one group", True,
