@@ -33,6 +33,8 @@ struct renamed_keys {
     struct key_cursor cursor;
     int64_t until_ms; /* of the source */
     bool has_field_expiries;
+    struct waiting_write delayed; /* by the last attempt, for the key `delayed_hash`; it may still wait when the next one begins */
+    uint64_t delayed_hash;
 };
 
 /* The state of a step that takes several turns. */
@@ -90,20 +92,23 @@ static void release(struct reserved *r) {
     *r = (struct reserved){0};
 }
 
-static void lock_and_release(struct reserved *r) {
+static void lock_and_release(struct renamed_keys *keys, struct reserved *r) {
     struct shard *shard = r->shard;
     if (!shard) return;
     shard_lock(shard);
+    keys->delayed = shard_waiting_write(shard, keys->delayed_hash = r->hash);
     release(r);
     shard_unlock(shard);
 }
 
+static void release_both(struct renamed_keys *keys) {
+    lock_and_release(keys, &keys->target);
+    lock_and_release(keys, &keys->source);
+}
+
 void rename_steps_end_session(struct session *s) {
-    struct renamed_keys *keys = s->routing->renamed;
-    if (!keys) return;
-    lock_and_release(&keys->source);
-    lock_and_release(&keys->target);
-    mem_free(keys);
+    if (s->routing->renamed) release_both(s->routing->renamed);
+    mem_free(s->routing->renamed);
     s->routing->renamed = NULL;
 }
 
@@ -173,6 +178,8 @@ static bool delete_reserved(struct call *call, struct reserved *r, struct place 
 
 /* --------------------------------------------------------------- the source */
 
+static bool is_applied(struct shard *shard, struct waiting_write w) { return vclock_get(shard_applied(shard), w.origin) >= w.counter; }
+
 /* A reserved key still changes by a purge, a revocation or an object store. Its fields expire in the copy too. */
 static enum step_result check_source(const struct call *call, struct renamed_keys *keys, const struct place *place) {
     struct reserved *r = &keys->source;
@@ -188,7 +195,10 @@ static enum step_result reserve_source(const struct call *call, struct renamed_k
     keys->until_ms = key_expiry(place->key);
     keys->has_field_expiries = place->type == KEY_HASH && key_has_field_expiries(place->key);
     tell_backups(call);
-    return reserve(&keys->source, call, place) ? STEP_DONE : STEP_AGAIN;
+    if (!reserve(&keys->source, call, place)) return STEP_AGAIN;
+    if (keys->delayed_hash == place->ref.hash && !is_applied(place->shard, keys->delayed))
+        reserved_delays(place->shard, place->ref.hash, keys->delayed);
+    return STEP_DONE;
 }
 
 static void reply_records(struct call *call, struct key_cursor *cursor, const struct place *place) {
@@ -231,7 +241,7 @@ static bool yields(struct call *call, struct reserved *r, const struct place *pl
         if (p.awaited.counter) release(r);
     }
     if (!p.awaited.counter) return false;
-    if (vclock_get(shard_applied(place->shard), p.awaited.origin) < p.awaited.counter && call->mono_us < p.since_us + YIELD_US_MOST)
+    if (!is_applied(place->shard, p.awaited) && call->mono_us < p.since_us + YIELD_US_MOST)
         park(call, p, LOOK_US);
     else
         resp_integer(call->out, STEP_AGAIN);
@@ -340,11 +350,11 @@ static void step_await(struct call *call) {
 }
 
 static void step_release(struct call *call) {
-    const struct renamed_keys *keys = keys_of(call->session);
+    struct renamed_keys *keys = keys_of(call->session);
     struct progress p = progress_of(call);
     bool is_slow = (keys->source.shard && node_is_slow(call->node, keys->source.index)) ||
                    (keys->target.shard && node_is_slow(call->node, keys->target.index));
-    if (!is_slow) rename_steps_end_session(call->session);
+    if (!is_slow) release_both(keys);
     if (is_slow || call->mono_us < p.since_us + 1000 * number_at(call, 1))
         park(call, p, LOOK_US);
     else
