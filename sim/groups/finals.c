@@ -296,6 +296,7 @@ void finals_check(struct trial *t) {
     check_cancel(t);
     check_move(t);
     services_check(t);
+    if (t->seed % 3 != 1) renames_check(t); /* the other seeds take a backup */
     large_keys_check(t);
     if (t->has_failed) return;
     if (t->swarm->saves) {
