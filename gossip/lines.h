@@ -16,7 +16,18 @@
 #define LINE_SILENCE_MS 5000
 
 /* Selects the listener at the other end. The numbers are part of the wire format. */
-enum line_port { LINE_RAFT, LINE_SNAPSHOT, LINE_DECIDER, LINE_FORWARDED, LINE_MAP, LINE_MOVE, LINE_GLOBAL_STATE, LINE_RULE, LINE_PORTS };
+enum line_port {
+    LINE_RAFT,
+    LINE_SNAPSHOT,
+    LINE_DECIDER,
+    LINE_FORWARDED,
+    LINE_MAP,
+    LINE_MOVE,
+    LINE_GLOBAL_STATE,
+    LINE_RULE,
+    LINE_SCRIPT_KILL,
+    LINE_PORTS
+};
 
 /* The callbacks may still run for a line that their user has just closed. */
 struct line_user {

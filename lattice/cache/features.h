@@ -193,7 +193,7 @@ struct shard_change {
     enum key_type type;
     bool hidden;     /* the observer was told before that the key has expired */
     bool lives;      /* the element, or an expiry, is there now */
-    int64_t was_due; /* for CHANGE_EXPIRY: when the key would have expired */
+    int64_t was_due; /* for CHANGE_EXPIRY and CHANGE_EXPIRED: when the key would have expired */
     uint64_t by;     /* sums to 0 if a merge removed something and put it back */
 };
 struct shard_observer {

@@ -137,7 +137,7 @@ void watched_expired(struct shard *shard, const struct key *key, uint64_t key_ha
     struct key_ref ref = {key_name(key), key_hash};
     if (held_is_hidden(shard, key_hash)) return;
     tell(shard, ref);
-    show(shard, (struct shard_change){.key = ref, .kind = CHANGE_EXPIRED});
+    show(shard, (struct shard_change){.key = ref, .kind = CHANGE_EXPIRED, .was_due = key_expiry(key)});
 }
 
 void watched_fields_expired(struct shard *shard, const struct key *key, uint64_t key_hash) {
@@ -233,7 +233,8 @@ void watched_ghosts_expire(struct shard *shard, uint64_t key_hash) {
     struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
     if (!one || one->has_expired) return;
     tell(shard, one->ref);
-    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_EXPIRED});
+    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_EXPIRED,
+                                      .was_due = expiry_due(shard, shard_key_by_hash(shard, key_hash), key_hash, NULL)});
     show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ENDS});
     one->has_expired = true;
 }

@@ -53,11 +53,14 @@ static void on_changed(void *arg, const struct shard_change *change) {
         *(change->lives ? &event->added : &event->removed) = true;
         break;
     case CHANGE_EXPIRY:
-        if (!event->expiry) event->was_due = change->was_due;
+        if (!event->expiry && !event->expired) event->was_due = change->was_due;
         event->expiry = true;
         event->expires = change->lives;
         break;
-    case CHANGE_EXPIRED: event->expired = true; break;
+    case CHANGE_EXPIRED:
+        event->was_due = change->was_due;
+        event->expired = true;
+        break;
     case CHANGE_FIELD_EXPIRY:
         event->field_expiry = true;
         event->field_expires = change->lives;
@@ -130,6 +133,13 @@ void events_send(struct host *host, enum event_class class, const char *name, st
     routing_send_event(host, class, bytes_str(name), database, database_shown(key));
 }
 
+void events_send_expired(struct host *host, const struct key_event *event) {
+    struct bytes key = event_key(event);
+    if (!(wanted(host) & EVENT_EXPIRED) || database_is_hidden(database_of(key))) return;
+    struct database_order order = databases_order(&host->node->databases);
+    if (!routing_send_expiry(host, database_selected(&order, database_of(key)), key, event->was_due)) events_send(host, EVENT_EXPIRED, "expired", key);
+}
+
 static const struct {
     enum event_class class;
     const char *added, *removed;
@@ -156,7 +166,7 @@ static void tell(struct host *host, const struct key_event *event, int64_t now_m
     struct bytes key = event_key(event);
     bool existed = event->existed && !event->expired;
     if (event->fields_expired) events_send(host, EVENT_HASH, "hexpired", key);
-    if (event->expired || (existed && !event->exists && event->was_due <= now_ms)) events_send(host, EVENT_EXPIRED, "expired", key);
+    if (event->expired || (existed && !event->exists && event->was_due <= now_ms)) events_send_expired(host, event);
     else if (existed && !event->exists) events_send(host, EVENT_GENERIC, "del", key);
     if (!event->exists || (existed && !event->sum)) return;
     if (!existed) events_send(host, EVENT_NEW, "new", key);

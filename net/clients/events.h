@@ -74,6 +74,7 @@ int64_t events_chosen(const struct host *host); /* the classes for this node's c
 bool events_want(const struct host *host, enum event_class class);
 /* The class of events about elements of a type, and the names above. NULL: there is no event. */
 enum event_class event_class_of(enum key_type type);
+void events_send_expired(struct host *host, const struct key_event *event);
 void events_send_field_expiry(struct host *host, const struct key_event *event); /* hexpire or hpersist, if there was such a change */
 const char *event_plain_name(const struct key_event *event);
 

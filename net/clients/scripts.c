@@ -44,10 +44,17 @@ struct script *script_keep(struct script *script) {
     return script;
 }
 
+static void set_decided(struct scripts *front, struct scripts *decided) {
+    pthread_mutex_lock(&front->lock);
+    front->decided = decided;
+    pthread_mutex_unlock(&front->lock);
+}
+
 struct scripts *scripts_new(struct host *host) {
     struct scripts *s = mem_zero(1, sizeof *s);
     s->host = host;
     pthread_mutex_init(&s->lock, NULL);
+    if (host->front) set_decided(host->front->scripts, s);
     return s;
 }
 
@@ -89,6 +96,26 @@ int64_t scripts_slow_since(struct scripts *s, bool *is_function) {
     return since_us;
 }
 
+bool scripts_is_too_slow(const struct running *r, const struct host *h, int64_t now_us) {
+    return r->slow && now_us - r->since_us >= 1000 * config_integer(h->config, OPTION_BUSY_REPLY_THRESHOLD);
+}
+
+/* A script that has written must not end in the middle, so it is not killed. Of several slow scripts, all others are. */
+enum kill_result scripts_kill(struct scripts *s, bool is_function) {
+    int64_t now_us = s->host->node->clock.now(s->host->node->clock.self).mono_us;
+    pthread_mutex_lock(&s->lock);
+    enum kill_result best = s->decided ? scripts_kill(s->decided, is_function) : KILL_NOT_BUSY;
+    for (struct interpreter *i = s->interpreters; i; i = i->next) {
+        struct running *r = &i->running;
+        if (!scripts_is_too_slow(r, s->host, now_us)) continue;
+        enum kill_result result = atomic_load(&r->has_written) ? KILL_UNKILLABLE : r->is_function != is_function ? KILL_OTHER_KIND : KILL_DONE;
+        if (result == KILL_DONE) atomic_store(&r->killed, true);
+        if (result > best) best = result;
+    }
+    pthread_mutex_unlock(&s->lock);
+    return best;
+}
+
 bool scripts_is_quick(const struct scripts *s, uint64_t hash) {
     return atomic_load_explicit(&s->quick[hash % SCRIPTS_QUICK_SLOTS], memory_order_relaxed) == hash;
 }
@@ -98,6 +125,7 @@ void scripts_set_quick(struct scripts *s, uint64_t hash, bool quick) {
 }
 
 void scripts_free(struct scripts *s) {
+    if (s->host->front) set_decided(s->host->front->scripts, NULL);
     for (struct interpreter *next; s->spare; s->spare = next) {
         next = s->spare->next_spare;
         interpreter_free(s, s->spare);

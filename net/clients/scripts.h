@@ -22,6 +22,7 @@
 #define SCRIPTS_QUICK_SLOTS 4096u
 #define SCRIPTS_BUSY_SCRIPT "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 #define SCRIPTS_BUSY_FUNCTION "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+#define SCRIPTS_KILLED "Script killed by user with SCRIPT KILL..."
 #define SCRIPTS_TOO_LONG "A script on decided keys may run for half of decided-timeout-ms. It was stopped, and has changed nothing."
 
 /* A text. It does not change, and is counted by reference. */
@@ -85,6 +86,7 @@ struct scripts {
     uint64_t heard;           /* a hash of how often all nodes have called SCRIPT FLUSH; 0: not looked yet */
     _Atomic uint64_t looked;  /* node.code.changes + 1 when that was read */
     struct interpreter *interpreters;
+    struct scripts *decided;   /* while this node is the Raft leader: those of host_init_behind. Their lock is taken after this one */
     struct interpreter *spare; /* of threads that have ended, for the next ones */
     _Atomic uint64_t quick[SCRIPTS_QUICK_SLOTS];
     atomic_bool ends; /* the server stops, and waits for scripts until busy-reply-threshold */
@@ -103,6 +105,11 @@ void script_drop(struct script *script);
 size_t scripts_count(struct scripts *s);
 /* Returns when the slow script began that runs for longest, or 0 if there is none. */
 int64_t scripts_slow_since(struct scripts *s, bool *is_function);
+/* Stops the scripts, or the functions, that have run for busy-reply-threshold and have not written. Of several results, the highest counts.
+ * The numbers are part of the wire format. Any thread. */
+enum kill_result { KILL_NOT_BUSY, KILL_UNANSWERED, KILL_OTHER_KIND, KILL_UNKILLABLE, KILL_DONE };
+enum kill_result scripts_kill(struct scripts *s, bool is_function);
+bool scripts_is_too_slow(const struct running *r, const struct host *h, int64_t now_us); /* it has run for busy-reply-threshold */
 
 /* Which scripts and functions ended quickly when they ran last, by a hash of their SHA1 or name. Others run in a thread of their own. The table
  * forgets some when it has many. Any thread. */

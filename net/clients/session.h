@@ -55,6 +55,7 @@ struct session {
     uint64_t request_tag;
     uint64_t reply_number; /* commands with the same number make up one reply, which ends at the first error; 0: each has its own */
     struct counts *counts; /* of the worker's thread */
+    struct command_report *report; /* replaces `counts` and the logs for a client of another node (commands/engine/report.h); else NULL */
     struct {
         bool times_all;   /* SLOWLOG wants to know how long each command took */
         bool is_seen;     /* clients that run MONITOR are told of each command */
@@ -87,6 +88,7 @@ struct session {
     const struct import_hints *imports; /* belongs to an import (net/import/writer.h), which also writes while the node loads; else NULL */
     struct transaction *transaction; /* after MULTI or WATCH; else NULL */
     struct tracking *tracking; /* after CLIENT TRACKING; else NULL */
+    uint64_t noloop; /* for a client of another node: tracking_noloop there */
     struct subscriber *subscriber; /* after SUBSCRIBE; else NULL */
     struct { /* for CLIENT LIST and INFO, which other threads run */
         _Atomic int64_t queued;                  /* how many commands wait for EXEC, or -1 */

@@ -27,6 +27,8 @@ static void free_entries(struct slow_command *e) {
     }
 }
 
+void slow_command_free(struct slow_command *entry) { free_entries(entry); }
+
 void slowlog_free(struct slowlog *log) {
     free_entries(log->newest);
     pthread_mutex_destroy(&log->lock);

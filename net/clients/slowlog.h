@@ -26,6 +26,7 @@ void slowlog_free(struct slowlog *log);
 /* Copies the arguments. The log takes over the entry, and gives it an id. Then it drops the oldest entries beyond entries_max. */
 struct slow_command *slow_command_new(const struct bytes *argv, size_t argc);
 void slowlog_add(struct slowlog *log, struct slow_command *entry, uint64_t entries_max);
+void slow_command_free(struct slow_command *entry); /* that is in no log; NULL is allowed */
 void slowlog_reset(struct slowlog *log); /* ids go on */
 uint64_t slowlog_count(struct slowlog *log);
 /* Calls `visit` for the newest entries, `most` of them at most, while the log is locked. `begin` gets their number before. */

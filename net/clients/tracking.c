@@ -14,6 +14,7 @@ struct tracking {
     size_t refs; /* this and the rest are guarded by trackers.lock; the client's own thread writes `choice` and `prefixes`, and may read them */
     bool on, broken;
     bool is_listener; /* for a node of another group. It hears only of keys here, or two nodes would tell each other for ever */
+    uint64_t number;  /* see tracking_noloop */
     struct tracking_choice choice;
     struct outbox *own, *to; /* to: NULL if there is no redirection */
     struct bytes *prefixes;
@@ -37,7 +38,8 @@ struct trackers {
     pthread_mutex_t lock;
     struct tracking *list;
     _Atomic uint64_t clients, broadcasts, keys;
-    _Atomic uint64_t own_broadcasts; /* without listeners */
+    _Atomic uint64_t own_clients, own_broadcasts; /* without listeners */
+    _Atomic uint64_t numbers;
     atomic_size_t bytes;             /* of the keys, as the quota counts them */
     uint64_t keys_max; /* of each shard */
     const struct session *_Atomic flushes; /* runs FLUSHALL; if several do, one of them */
@@ -60,9 +62,10 @@ static void count_bytes(struct trackers *t, size_t more) {
 }
 
 static _Thread_local const struct session *running_session; /* this thread runs commands of this client */
-static const struct tracking *running(void) { return running_session ? running_session->tracking : NULL; }
 
 void tracking_runs(const struct session *s) { running_session = s; }
+uint64_t tracking_noloop(const struct session *s) { return tracking_choice(s) && s->tracking->choice.noloop ? s->tracking->number : s->noloop; }
+uint64_t tracking_writer(void) { return running_session ? tracking_noloop(running_session) : 0; }
 
 /* ---------------------------------------------------------------- messages */
 
@@ -93,8 +96,17 @@ static void send(struct tracking *t, struct message *m) {
     }
 }
 
+static void send_change(struct tracking *t, struct message *m, uint64_t writer) {
+    if (writer && t->is_listener) {
+        struct message *by = message_new(bytes_of(&writer, sizeof writer));
+        send(t, by);
+        message_drop(by);
+    }
+    if (writer != t->number) send(t, m);
+}
+
 static bool wants(const struct tracking *t, struct bytes name) {
-    if (!t->choice.bcast || (t->choice.noloop && t == running())) return false;
+    if (!t->choice.bcast) return false;
     for (size_t i = 0; i < t->prefix_count; i++) {
         struct bytes prefix = t->prefixes[i];
         if (name.len >= prefix.len && (!prefix.len || memcmp(name.data, prefix.data, prefix.len) == 0)) return true;
@@ -119,11 +131,11 @@ static bool has_hash(void *item, const void *hash) { return ((struct read_key *)
 static struct read_key *find(struct shard_keys *keys, uint64_t hash) { return table_find(&keys->table, hash, has_hash, &hash); }
 
 /* Frees a key that is in no table any more. If there is a message, the clients that have read the key get it. */
-static void release(struct trackers *t, struct read_key *key, struct message *m) {
+static void release(struct trackers *t, struct read_key *key, struct message *m, uint64_t writer) {
     atomic_fetch_sub(&t->keys, 1);
     for (size_t i = 0; i < key->count; i++) {
         struct tracking *by = key->by[i];
-        if (m && by->on && !by->choice.bcast && !(by->choice.noloop && by == running())) send(by, m);
+        if (m && by->on && !by->choice.bcast) send_change(by, m, writer);
         drop(by);
     }
     count_bytes(t, -bytes_of_key(key));
@@ -132,14 +144,14 @@ static void release(struct trackers *t, struct read_key *key, struct message *m)
     mem_free(key);
 }
 
-static void forget(struct trackers *t, struct shard_keys *keys, struct read_key *key, struct message *m) {
+static void forget(struct trackers *t, struct shard_keys *keys, struct read_key *key, struct message *m, uint64_t writer) {
     table_remove(&keys->table, key->hash, key, &keys->account);
-    release(t, key, m);
+    release(t, key, m, writer);
 }
 
 static void forget_all(struct trackers *t, struct shard_keys *keys) {
     size_t at = 0;
-    for (struct read_key *key; (key = table_next(&keys->table, &at));) release(t, key, NULL);
+    for (struct read_key *key; (key = table_next(&keys->table, &at));) release(t, key, NULL, 0);
     table_fini(&keys->table, &keys->account);
 }
 
@@ -150,14 +162,29 @@ static void tell_all(struct trackers *t, bool of_elsewhere) {
     message_drop(m);
 }
 
-static void key_changed(struct trackers *t, struct shard_keys *keys, uint64_t hash, struct bytes name) {
+/* Invalidations from another node follow the replies of a whole batch, so the writer may have read the key again. It stays a reader, and the
+ * others get the message. Returns false, and does nothing, if it is no reader. */
+static bool keep_writer(struct read_key *key, struct message *m, uint64_t writer) {
+    size_t at = 0;
+    while (at < key->count && key->by[at]->number != writer) at++;
+    if (at == key->count) return false;
+    for (size_t i = 0; i < key->count; i++) {
+        if (key->by[i]->on && !key->by[i]->choice.bcast) send_change(key->by[i], m, writer);
+        if (i != at) drop(key->by[i]);
+    }
+    key->by[0] = key->by[at];
+    key->count = 1;
+    return true;
+}
+
+static void key_changed(struct trackers *t, struct shard_keys *keys, uint64_t hash, struct bytes name, uint64_t writer) {
     struct read_key *key = find(keys, hash);
     if (!key && !atomic_load(&t->broadcasts)) return;
     struct message *m = key_message(name);
     pthread_mutex_lock(&t->lock);
-    if (key) forget(t, keys, key, m);
+    if (key && !(writer && keys == &t->elsewhere && keep_writer(key, m, writer))) forget(t, keys, key, m, writer);
     for (struct tracking *one = atomic_load(&t->broadcasts) ? t->list : NULL; one; one = one->next)
-        if (wants(one, name) && (keys != &t->elsewhere || !one->is_listener)) send(one, m);
+        if (wants(one, name) && (keys != &t->elsewhere || !one->is_listener)) send_change(one, m, writer);
     pthread_mutex_unlock(&t->lock);
     message_drop(m);
 }
@@ -169,12 +196,12 @@ static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
         const struct read_key *read = find(&t->shards[shard], key.hash);
         struct buf name = {0}; /* a copy, since the key is forgotten */
         if (read) buf_put_bytes(&name, buf_bytes(&read->name));
-        if (read) key_changed(t, &t->shards[shard], key.hash, buf_bytes(&name));
+        if (read) key_changed(t, &t->shards[shard], key.hash, buf_bytes(&name), tracking_writer());
         buf_fini(&name);
         return;
     }
     if (key.hash) {
-        key_changed(t, &t->shards[shard], key.hash, database_shown(key.name));
+        key_changed(t, &t->shards[shard], key.hash, database_shown(key.name), tracking_writer());
         return;
     }
     pthread_mutex_lock(&t->lock);
@@ -237,7 +264,7 @@ static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed
     struct read_key *key = table_random(&keys->table, &rng);
     struct message *m = key_message(buf_bytes(&key->name));
     pthread_mutex_lock(&t->lock);
-    forget(t, keys, key, m);
+    forget(t, keys, key, m, 0);
     pthread_mutex_unlock(&t->lock);
     message_drop(m);
 }
@@ -278,9 +305,9 @@ void tracking_read_elsewhere(struct session *s, unsigned database, struct bytes 
     pthread_mutex_unlock(&t->elsewhere_lock);
 }
 
-void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key) {
+void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key, uint64_t writer) {
     pthread_mutex_lock(&t->elsewhere_lock);
-    key_changed(t, &t->elsewhere, hash_elsewhere(t, database, key), key);
+    key_changed(t, &t->elsewhere, hash_elsewhere(t, database, key), key, writer);
     pthread_mutex_unlock(&t->elsewhere_lock);
 }
 
@@ -360,6 +387,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
     if (!s->tracking) {
         s->tracking = mem_zero(1, sizeof *s->tracking);
         s->tracking->refs = 1;
+        s->tracking->number = (s->host->run_id[0] >> 1) + atomic_fetch_add(&t->numbers, 1) + 1;
         s->tracking->is_listener = routing_is_remote_session(s, NULL);
         s->tracking->own = s->outbox;
         outbox_keep(s->outbox);
@@ -371,6 +399,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
     atomic_store(&s->shown.redirect, (int64_t)choice->redirect);
     if (!s->tracking->on) {
         atomic_fetch_add(&t->clients, 1);
+        atomic_fetch_add(&t->own_clients, !s->tracking->is_listener);
         atomic_fetch_add(&t->broadcasts, choice->bcast);
         atomic_fetch_add(&t->own_broadcasts, choice->bcast && !s->tracking->is_listener);
         link_up(t, s->tracking, true);
@@ -386,6 +415,7 @@ void tracking_off(struct session *s) {
     pthread_mutex_lock(&t->switching);
     pthread_mutex_lock(&t->lock);
     link_up(t, one, false);
+    atomic_fetch_sub(&t->own_clients, !one->is_listener);
     atomic_fetch_sub(&t->broadcasts, one->choice.bcast);
     atomic_fetch_sub(&t->own_broadcasts, one->choice.bcast && !one->is_listener);
     for (size_t i = 0; i < one->prefix_count; i++) mem_free((void *)(uintptr_t)one->prefixes[i].data);
@@ -448,6 +478,6 @@ void trackers_free(struct trackers *t) {
     mem_free(t);
 }
 
-uint64_t trackers_clients(const struct trackers *t) { return atomic_load(&t->clients); }
+uint64_t trackers_clients(const struct trackers *t) { return atomic_load(&t->own_clients); }
 uint64_t trackers_broadcasts(const struct trackers *t) { return atomic_load(&t->own_broadcasts); }
 uint64_t trackers_keys(const struct trackers *t) { return atomic_load(&t->keys); }

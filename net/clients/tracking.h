@@ -26,7 +26,7 @@ struct tracking_choice {
 
 struct trackers *trackers_new(struct host *host);
 void trackers_free(struct trackers *t); /* free the sessions first */
-uint64_t trackers_clients(const struct trackers *t);
+uint64_t trackers_clients(const struct trackers *t); /* without the listeners of other nodes */
 uint64_t trackers_broadcasts(const struct trackers *t); /* clients with BCAST */
 uint64_t trackers_keys(const struct trackers *t);
 
@@ -46,12 +46,16 @@ bool tracking_excepts(const struct session *s);
 
 /* The thread runs commands of this client, or (NULL) of none. Changes that the client makes itself are left out if it chose NOLOOP. */
 void tracking_runs(const struct session *s);
+/* A number by which all nodes know a client that has chosen NOLOOP; 0 for other clients. The listener of another node gets it as a message
+ * of its own, in 8 bytes, in front of the invalidation that this client has caused. */
+uint64_t tracking_noloop(const struct session *s);
+uint64_t tracking_writer(void); /* tracking_noloop of the client whose commands this thread runs */
 /* The client has read a key, whose shard is still locked. */
 void tracking_read(struct session *s, uint32_t shard, struct key_ref key);
 bool tracking_notes_reads(const struct session *s); /* of its present command */
 /* The same for decided keys and those of other groups, which are in no shard of this node. Their node says which were read, and which have changed. Any thread. */
 void tracking_read_elsewhere(struct session *s, unsigned database, struct bytes key);
-void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key);
+void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key, uint64_t writer);
 void tracking_elsewhere_flushed(struct trackers *t);
 /* Invalidates the keys of a shard that this node no longer serves. No shard may be locked. False: a slow script is in the way. */
 bool tracking_keys_moved(struct trackers *t, uint32_t shard, bool (*has_moved)(const void *arg, struct bytes key), const void *arg);

@@ -13,7 +13,7 @@ static struct transaction *transaction_of(struct session *s) {
 static void show(struct session *s) {
     const struct transaction *t = s->transaction;
     atomic_store_explicit(&s->shown.queued, transaction_is_open(t) ? (int64_t)t->count : -1, memory_order_relaxed);
-    atomic_store_explicit(&s->shown.watching, t ? t->watch_count : 0, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.watching, t ? t->watch_count + t->keys_elsewhere : 0, memory_order_relaxed);
     atomic_store_explicit(&s->shown.queued_bytes, t ? t->bytes : 0, memory_order_relaxed);
 }
 
@@ -66,10 +66,12 @@ bool transaction_watch(struct session *s, struct shard *shard, struct key_ref re
     return true;
 }
 
-void transaction_watch_elsewhere(struct session *s, unsigned destination) {
+void transaction_watch_elsewhere(struct session *s, unsigned destination, size_t keys) {
     struct transaction *t = transaction_of(s);
     t->is_watched_apart |= t->watches_elsewhere++ && t->watched_destination != destination;
     t->watched_destination = destination;
+    t->keys_elsewhere += keys;
+    show(s);
 }
 
 bool transaction_is_broken(const struct transaction *t, int64_t now_ms) {

@@ -42,6 +42,7 @@ struct transaction {
     size_t count;
     struct watching *watches;
     size_t watch_count;
+    size_t keys_elsewhere;    /* watched keys of other nodes, for CLIENT LIST */
     size_t watches_elsewhere; /* its WATCH commands that other nodes have run, */
     unsigned watched_destination;   /* and where (destination.h) */
     bool is_watched_apart;    /* at several destinations */
@@ -55,7 +56,7 @@ void transaction_open(struct session *s);
 struct queued *transaction_add(struct session *s, const struct command *command, const struct bytes *argv, size_t argc);
 /* Watches a key, whose shard is locked. False: as above. */
 bool transaction_watch(struct session *s, struct shard *shard, struct key_ref ref, int64_t now_ms);
-void transaction_watch_elsewhere(struct session *s, unsigned destination);
+void transaction_watch_elsewhere(struct session *s, unsigned destination, size_t keys);
 /* True if a watched key has changed. The shards of all watched keys are locked. */
 bool transaction_is_broken(const struct transaction *t, int64_t now_ms);
 /* Ends all watches. `locked`: the shards of the watched keys are locked already. */

@@ -59,6 +59,7 @@ struct wait {
     const struct wait_reason *reason; /* NULL: the present command has not waited */
     int64_t deadline_us;              /* of the monotonic clock; INT64_MAX for none */
     int64_t due_us;                   /* when the command must be tried again at the latest; a reason may bring it forward */
+    int64_t worked_us;                /* that another thread or node has spent on the command */
     struct bytes *argv;               /* the copy of the arguments */
     size_t argc;
     struct kept_state *states;

@@ -20,6 +20,7 @@ struct decider {
     struct leadership *leadership;
     uint64_t elected, first_index; /* the voter's leadership for which a first batch was submitted, and its index */
     struct forwarded_id stopped;
+    int64_t event_classes;
     bool is_broken;
     int64_t summary_us;
     uint64_t published_rule;
@@ -49,6 +50,7 @@ static void fail(struct decider *d, const char *source) {
 static void apply_piece(void *arg, struct bytes piece) {
     struct decider *d = arg;
     struct batch_reader reader = replica_reader(&d->replica);
+    reader.event_classes = &d->event_classes;
     batch_stream_feed(&d->batch, &reader, piece);
 }
 
@@ -109,6 +111,7 @@ static bool restore(struct decider *d, bool *is_restored) {
 static void try_to_lead(struct decider *d, const struct voter_view *view) {
     struct leadership_config config = {
         d->config.host, d->config.voter, &d->replica, *view, .stopped = &d->stopped, .backup = d->config.backup, .waker = d->config.waker};
+    config.event_classes = &d->event_classes;
     if (d->elected != view->leadership) {
         struct buf batch = {0};
         pack_number(&batch, (uint64_t)d->replica.time_ms);

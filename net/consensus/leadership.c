@@ -2,7 +2,9 @@
 
 #include "core/minmax.h"
 #include "net/clients/events.h"
+#include "net/clients/tracking.h"
 #include "net/consensus/backup.h"
+#include "net/consensus/logged_events.h"
 #include "net/consensus/rule_change/coordinator.h"
 #include "net/consensus/capacity.h"
 
@@ -13,6 +15,8 @@
 #define SLEW_MS 8     /* a clock ahead of the cluster's loses 1 ms per SLEW_MS */
 #define DELAY_MS 3000 /* a slow message can make a peer's clock look behind by so much */
 #define KEPT_BYTES (256U << 10)
+#define RETURN_MS 60000 /* events are logged for so long after the last node has wanted them, since it may come back */
+#define ARRIVAL_MS 1000 /* nodes find a new leader within this time */
 #define UNSEALED UINT64_MAX
 
 /* The messages of a batch that is not committed yet. */
@@ -32,6 +36,7 @@ struct leadership {
     struct buf events, changes; /* for all downstream nodes, until their batch is sealed */
     struct shard_tracker tracker;
     bool tracks;
+    int64_t wanted_events, wanted_us; /* the classes that downstream nodes want; since when */
     struct rule_coordinator *coordinator;
     struct held *first, **end;
     uint64_t sealed, released; /* indexes of batches */
@@ -39,7 +44,8 @@ struct leadership {
     uint64_t rule_index;       /* of the last batch of this leadership that has committed a rule */
     int64_t due_since_us;      /* when the oldest unsealed work arrived; 0: none */
     int64_t chores_us, mark_us;
-    int64_t offset_ms;             /* the leader's time minus the monotonic clock */
+    int64_t expiry_us; /* active expiry waits until then, or a burst of it could push events out of the Raft log before any node is back */
+    int64_t offset_ms; /* the leader's time minus the monotonic clock */
     int64_t slewed_us, stepped_us; /* when offset_ms last fell; when the last step ended */
 };
 
@@ -86,10 +92,10 @@ static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
     bool is_one = key.hash && key.hash != r->host.node->databases.key.hash;
     (void)shard;
     if (is_one && database_is_hidden(database_of(key.name))) return;
-    pack_number(&r->changes, is_one ? ITEM_CHANGED : ITEM_FLUSHED);
-    if (!is_one) return;
-    pack_number(&r->changes, database_selected(&order, database_of(key.name)));
-    pack_text(&r->changes, database_shown(key.name));
+    if (is_one)
+        changed_pack(&r->changes, database_selected(&order, database_of(key.name)), database_shown(key.name), tracking_writer());
+    else
+        pack_number(&r->changes, ITEM_FLUSHED);
 }
 
 static void hold_event(struct host *h, struct bytes item) {
@@ -102,16 +108,31 @@ static void log_outcome(struct downstreams *peers, struct downstream *peer, cons
     batch_put(&((struct leadership *)peers)->outcomes, PART_OUTCOME, outcome);
 }
 
+static bool logs_events(const struct leadership *r) { return gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS; }
+static bool has_new_classes(const struct leadership *r) {
+    return logs_events(r) && r->host.router->event_classes != *r->config.event_classes;
+}
+
+static void choose_events(struct leadership *r, int64_t classes) {
+    if (atomic_exchange(&r->host.router->event_classes, classes) != classes) events_choose(r->host.events);
+}
+
+static void log_events(struct leadership *r, struct buf *batch) {
+    if (!has_new_classes(r) && !(logs_events(r) && r->host.router->event_classes)) return;
+    logged_events_put(batch, *r->config.event_classes = r->host.router->event_classes, buf_bytes(&r->events));
+}
+
 static void follow_wants(struct downstreams *peers) {
     struct leadership *r = (struct leadership *)peers;
     struct shard *shard = r->host.node->shards[0];
     bool tracks = false;
-    r->host.router->event_classes = 0;
+    r->wanted_events = 0;
+    r->wanted_us = node_now(r->config.front->node).mono_us;
     for (const struct downstream *peer = peers->first; peer; peer = peer->next) {
-        r->host.router->event_classes |= peer->wanted_events;
+        r->wanted_events |= peer->wanted_events;
         tracks |= peer->wants != 0;
     }
-    events_choose(r->host.events);
+    choose_events(r, r->host.router->event_classes | r->wanted_events);
     shard_lock(shard);
     if (tracks != r->tracks) shard_track(shard, tracks ? &r->tracker : NULL);
     r->tracks = tracks;
@@ -141,12 +162,12 @@ bool leadership_has_new_rule(const struct leadership *r) { return r->rule_at; }
 static bool has_news(const struct leadership *r) {
     for (const struct downstream *peer = r->downstreams.first; peer; peer = peer->next)
         if (peer->out.len || peer->stage == DOWNSTREAM_GREETED) return true;
-    return r->outcomes.len || r->rule_at == UNSEALED || r->events.len || replica_has_writes(replica_of(r));
+    return r->outcomes.len || r->rule_at == UNSEALED || r->events.len || has_new_classes(r) || replica_has_writes(replica_of(r));
 }
 
 /* Invalidations follow the replies of their batch, since a read in it may be outdated already. */
 static void hold(struct leadership *r, struct held *held, struct downstream *peer) {
-    if (peer->wanted_events) buf_put_bytes(&peer->out, buf_bytes(&r->events));
+    if (peer->wanted_events && peer->stage != DOWNSTREAM_GREETED) buf_put_bytes(&peer->out, buf_bytes(&r->events)); /* else by welcome */
     if (peer->wants) buf_put_bytes(&peer->out, buf_bytes(&r->changes));
     if (!peer->out.len && peer->stage != DOWNSTREAM_GREETED) return;
     pack_number(&peer->out, ITEM_INDEX);
@@ -170,6 +191,7 @@ uint64_t leadership_seal(struct leadership *r) {
     pack_number(&batch, (uint64_t)replica->time_ms);
     if (r->rule_at == UNSEALED) replica_pack_rule(replica, &batch);
     replica_pack_writes(replica, &batch);
+    log_events(r, &batch);
     buf_put_bytes(&batch, buf_bytes(&r->outcomes));
     r->sealed = voter_submit(r->config.voter, r->config.view.leadership, buf_bytes(&batch));
     buf_fini(&batch);
@@ -205,8 +227,10 @@ static void welcome(struct leadership *r, struct downstream *peer, uint64_t upto
     struct buf batch = {0};
     uint64_t index = peer->seen;
     bool can_tell = peer->seen && lineage_is_same(peer->lineage, view->lineage);
-    while (can_tell && index < upto && voter_read(r->config.voter, view->epoch, &index, &batch))
+    while (can_tell && index < upto && voter_read(r->config.voter, view->epoch, &index, &batch)) {
         put_outcomes(buf_bytes(&batch), peer->origin, out);
+        if (peer->wanted_events) buf_put_bytes(out, logged_events_of(buf_bytes(&batch)));
+    }
     buf_fini(&batch);
     pack_number(out, ITEM_WELCOME);
     lineage_pack(out, view->lineage);
@@ -261,9 +285,20 @@ static void mark(struct leadership *r, int64_t now_us) {
 
 /* ----------------------------------------------------------------- stepping */
 
+/* Decided keys are never evicted, but redis-cli --hotkeys stops at a key without OBJECT FREQ. */
+static void count_uses(struct leadership *r) {
+    struct shard *shard = r->host.node->shards[0];
+    uint32_t policy = r->config.front->node->room.policy;
+    shard_lock(shard);
+    shard_watch_use(shard, policy == ROOM_ALLKEYS_LFU || policy == ROOM_VOLATILE_LFU);
+    shard_unlock(shard);
+}
+
 static void do_chores(struct leadership *r, int64_t now_us) {
     host_set_limits(&r->host);
-    atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
+    count_uses(r);
+    if (now_us >= r->wanted_us + RETURN_MS * MS) choose_events(r, r->wanted_events);
+    if (now_us >= r->expiry_us) atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
     r->chores_us = now_us + (worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
 }
 
@@ -297,6 +332,9 @@ struct leadership *leadership_begin(const struct leadership_config *config) {
     set_time(r);
     host_init_behind(&r->host, config->replica->node, config->front);
     r->host.router->hold_event = hold_event;
+    r->wanted_us = r->stepped_us;
+    choose_events(r, *config->event_classes | events_chosen(config->front));
+    if (r->host.router->event_classes & EVENT_EXPIRED) r->expiry_us = r->stepped_us + ARRIVAL_MS * MS;
     r->coordinator = rule_coordinator_new(
         &(struct rule_coordinator_config){&r->host, config->replica, config->view.lineage, config->waker, log_rule, r});
     worker_init(&r->worker, &r->host);

@@ -21,6 +21,7 @@ struct leadership_config {
     struct forwarded_id *stopped; /* see struct downstreams; it outlives the leadership */
     struct backup *backup;        /* NULL without an object store */
     struct waker waker;
+    int64_t *event_classes; /* as the Raft log has them (logged_events.h); they outlive it, too */
 };
 
 struct leadership *leadership_begin(const struct leadership_config *config);

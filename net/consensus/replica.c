@@ -39,7 +39,7 @@ void replica_reset(struct replica *r) {
 /* ---------------------------------------------------------------- following */
 
 struct batch_reader replica_reader(struct replica *r) {
-    return (struct batch_reader){&r->replay, READER, &r->time_ms, &r->snapshot, &r->rule, &r->rule_number};
+    return (struct batch_reader){&r->replay, READER, &r->time_ms, &r->snapshot, &r->rule, &r->rule_number, NULL};
 }
 
 void replica_tidy(struct replica *r) {

@@ -10,6 +10,7 @@
 /* A thread whose clients keep it busy comes back seldom. It does more in a call then, or keys would expire faster than they go. */
 #define WORK_A_MS 400
 #define SLICE_MOST 65536
+#define CATCH_UP_MOST (UINT64_C(1) << 20)
 
 #define EARLY_AT_ONCE_BYTES 8192U                /* that are freed while a shard is locked once */
 #define EARLY_A_STEP_BYTES (UINT64_C(256) << 10) /* so that clients wait for some milliseconds only */
@@ -67,6 +68,12 @@ static bool expire_shard(struct node *node, uint32_t index, struct now now, size
     node_unlock(node, index);
     *work += done;
     return next_ms <= now_ms && done;
+}
+
+void expire_catch_up(struct node *node, uint32_t shard) {
+    struct now now = node_now(node);
+    size_t removed = 0;
+    for (uint64_t work = 0; expire_shard(node, shard, now, &removed, &work) && work < CATCH_UP_MOST;) continue;
 }
 
 static uint64_t slice_of(const struct expire_round *round, int64_t now_us) {

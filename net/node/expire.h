@@ -38,6 +38,7 @@ static inline size_t node_expire(struct node *node, uint32_t first, uint32_t ste
     struct expire_round round = {0};
     return expire_slice(node, first, step, &round);
 }
+void expire_catch_up(struct node *node, uint32_t shard); /* notices all keys of a shard that have expired by now */
 /* Removes held keys of about so many bytes, the oldest of each shard first. Returns how many. */
 size_t expire_early(struct node *node, uint64_t bytes);
 /* Brings back expired keys whose TTL another node has extended (lattice/cache/revival.h). Call it after each frame. */

@@ -63,6 +63,8 @@ struct router {
     void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */
     struct reply_posts *posts;
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
+    struct expiry_events *expiry_events;
+    struct line_user kills; /* script_kill.h */
     LINE_GAP(before_counters);
     struct {
         atomic_bool is_known;          /* a leader has reported its keys since this node's start */

@@ -69,6 +69,15 @@ static unsigned flags_of(const struct session *s, const struct forward_options *
     return flags | (kind->is_part ? FORWARDED_PART : 0U) | (s->routing->is_remote ? (s->routing->remote.hops + 1) * FORWARDED_HOP : 0U);
 }
 
+static void put_flags(const struct session *s, unsigned flags, struct buf *out) {
+    bool reports = forward_gets_reports(s);
+    pack_number(out, flags | (reports ? FORWARDED_REPORTS : 0U));
+    if (!reports) return;
+    pack_number(out, (uint64_t)command_slower_us(s) + 1);
+    pack_text(out, bytes_str(s->timing.is_seen ? s->peer : ""));
+    pack_number(out, tracking_noloop(s));
+}
+
 void forward_begin(struct session *s, const struct forward_options *kind, struct attached *attached) {
     struct sender *c = forward_sender(s, kind->destination);
     struct session_routing *f = s->routing;
@@ -80,6 +89,7 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     e->blocks = kind->blocks;
     e->tracks = caches || kind->ticket;
     e->ticket = kind->ticket;
+    e->is_reported = kind->is_reported;
     e->attached = *attached;
     *attached = (struct attached){0};
     *(c->unsent ? &c->last_unsent->later : &c->unsent) = e;
@@ -93,7 +103,7 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     pack_number(&e->bytes, c->number);
     pack_number(&e->bytes, e->number);
     pack_number(&e->bytes, atomic_load_explicit(&s->database, memory_order_relaxed));
-    pack_number(&e->bytes, flags_of(s, kind, e->tracks));
+    put_flags(s, flags_of(s, kind, e->tracks), &e->bytes);
     pack_number(&e->bytes, s->request_tag);
     pack_number(&e->bytes, s->transaction ? s->transaction->watches_elsewhere : 0);
     put_user(f, s, &e->bytes);
@@ -124,6 +134,16 @@ void forward_defer(struct session *s, const struct command *command, deferred_fi
     struct forwarded *e = add_local(s, command, state);
     e->finish = finish;
     e->parts = parts;
+}
+
+static void tell_monitors(struct session *s, const struct command *command, struct bytes lines, size_t parts, struct buf *out) {
+    (void)command, (void)parts, (void)out;
+    monitors_tell(&s->host->monitors, lines);
+}
+
+bool routing_hold_monitor_lines(struct session *s, struct bytes lines) {
+    if (routing_has_pending(s)) forward_defer(s, NULL, tell_monitors, lines, 0);
+    return routing_has_pending(s);
 }
 
 void routing_hold_reply(struct session *s, struct buf *out, size_t from) {
@@ -217,17 +237,18 @@ static void put_own_reply(struct session *s, const struct forwarded *e, struct b
     if (s->reword_error) s->reword_error(out, before, e->request_tag);
 }
 
-static void put_reply(struct session *s, const struct forwarded *e, struct buf *out) {
+static void put_reply(struct session *s, struct forwarded *e, struct buf *out) {
     buf_put_bytes(out, buf_bytes(&e->bytes));
     atomic_store_explicit(&s->database, e->database, memory_order_relaxed);
     s->closing = e->flags & REPLY_CLOSES;
     reply_posts_run_queued(s->host);
     s->routing->saw_moves |= e->flags & REPLY_UNSETTLED;
-    if (e->ticket && e->bytes.len && e->bytes.data[0] != '-')
-        hot_cache_fill(worker_hot_cache(s->worker), e->ticket, buf_bytes(&e->bytes), e->lasts_ms);
+    if (!e->ticket || !e->bytes.len || e->bytes.data[0] == '-') return;
+    buf_put_byte(&e->bytes, report_lookup(buf_bytes(&e->report))); /* forward_read takes it off again */
+    hot_cache_fill(worker_hot_cache(s->worker), e->ticket, buf_bytes(&e->bytes), e->lasts_ms);
 }
 
-static void put_outcome(struct session *s, const struct forwarded *e, struct buf *out) {
+static void put_outcome(struct session *s, struct forwarded *e, struct buf *out) {
     enum forwarded_state state = atomic_load_explicit(&e->state, memory_order_relaxed);
     if (!e->sender)
         put_own_reply(s, e, out);
@@ -243,6 +264,7 @@ static void finish_first(struct session *s, struct buf *out) {
     struct forwarded *e = s->routing->first;
     s->routing->first = e->next;
     e->finish(s, e->command, buf_bytes(&e->bytes), e->parts, out);
+    if (!s->routing->is_alone) s->wait.worked_us = 0;
     request_pool_put(&worker_routing(s->worker)->pool, e);
 }
 
@@ -252,7 +274,9 @@ const struct command *forward_take_reply(struct session *s, struct buf *out) {
     if (f->first->finish) {
         finish_first(s, out);
     } else {
+        enum report_of of = f->first->is_reported ? REPORT_OF_WHOLE : f->is_alone ? REPORT_OF_PART : REPORT_OF_LATE_PART;
         if (!s->closing) put_outcome(s, f->first, out);
+        if (f->first->sender) report_show(s, command, of, buf_bytes(&f->first->report));
         drop_first(s);
     }
     if (!f->first) end_batch(s);
@@ -303,6 +327,7 @@ void routing_end_session(struct session *s) {
     rename_steps_end_session(s);
     while (f->first) drop_first(s);
     remote_request_fini(&f->remote);
+    buf_fini(&f->remote.report.records);
     user_drop(f->user);
     buf_fini(&f->rules);
     mem_free(f);

@@ -32,10 +32,11 @@ void forward_add_call(struct call *call, struct forward_options kind) {
     for (const struct queued *q = t ? t->first : NULL; q; q = q->next) forward_put_command(s, q->command, q->argv, q->argc);
     forward_put_command(s, call->command, call->argv, call->argc);
     if (t) transaction_discard(s);
-    if (call->command->watches) transaction_watch_elsewhere(s, kind.destination);
+    if (call->command->watches) transaction_watch_elsewhere(s, kind.destination, call->argc - 1);
 }
 
 void forward_call(struct call *call, struct forward_options kind) {
+    kind.is_reported = call->is_reported = forward_gets_reports(call->session);
     forward_add_call(call, kind);
     if (call->session->routing->is_alone) forward_park(call->session, call->argv, call->argc);
 }
@@ -97,6 +98,7 @@ void forward_read(struct call *call, unsigned group, unsigned slot) {
         forward_call(call, kind);
         return;
     }
+    report_repeat_lookup(call, copy.data[--copy.len]);
     forward_sender(s, group); /* ANNEAL TOKEN covers the read */
     buf_put_bytes(call->out, copy);
 }

@@ -65,7 +65,7 @@ static void use(struct location *s, enum key_kinds kinds, struct example example
 static void use_keys(struct location *s, const struct call *call) {
     struct description d = {.made = false};
     size_t only = command_specs(call->command)->only;
-    if (only && only < call->argc && !call->command->describe) {
+    if (only && only < call->argc && !call->command->describe && !(command_specs(call->command)->at->flags & USE_NOT_KEY)) {
         use(s, rule_kind(s->rule, s->selected, call->argv[only]), (struct example){.key = call->argv[only]});
         s->is_changing |= rule_changes_key(s->rule, s->selected, call->argv[only]);
         return;
@@ -74,7 +74,7 @@ static void use_keys(struct location *s, const struct call *call) {
     for (const struct key_use *u = d.at; u < d.at + d.count; u++) {
         struct bytes key = call->argv[u->at];
         unsigned database = u->flags & USE_ELSEWHERE ? u->database : s->selected;
-        if (u->flags & USE_OVERRIDDEN || (!key.len && call->command->flags & COMMAND_SCRIPT)) continue;
+        if (u->flags & (USE_OVERRIDDEN | USE_NOT_KEY) || (!key.len && call->command->flags & COMMAND_SCRIPT)) continue;
         use(s, (u->flags & USE_PATTERN ? rule_kinds : rule_kind)(s->rule, database, key), (struct example){.key = key});
         s->is_changing |= rule_changes_key(s->rule, database, key);
     }

@@ -69,12 +69,19 @@ struct post post_unpack(struct unpacker *u) {
     return post;
 }
 
+void changed_pack(struct buf *out, unsigned database, struct bytes key, uint64_t writer) {
+    pack_number(out, writer ? ITEM_CHANGED_BY : ITEM_CHANGED);
+    if (writer) pack_number(out, writer);
+    pack_number(out, database);
+    pack_text(out, key);
+}
+
 struct forwarded *request_pool_take(struct request_pool *s) {
     struct forwarded *e = s->first;
     if (!e) return mem_zero(1, sizeof *e);
     s->first = e->next;
     s->count--;
-    *e = (struct forwarded){.bytes = e->bytes};
+    *e = (struct forwarded){.bytes = e->bytes, .report = e->report};
     return e;
 }
 
@@ -82,6 +89,7 @@ void request_pool_put(struct request_pool *s, struct forwarded *e) {
     if (e->attached.count || e->attached.libraries) attached_fini(&e->attached);
     if (e->pieces.bytes.cap) buf_fini(&e->pieces.bytes);
     buf_empty(&e->bytes, s->count < SPARES_MAX ? SPARE_BYTES : 0);
+    buf_empty(&e->report, s->count < SPARES_MAX ? SPARE_BYTES : 0);
     if (s->count == SPARES_MAX) {
         mem_free(e);
         return;
@@ -95,6 +103,7 @@ void request_pool_fini(struct request_pool *s) {
     while (s->first) {
         struct forwarded *e = request_pool_take(s);
         buf_fini(&e->bytes);
+        buf_fini(&e->report);
         mem_free(e);
     }
 }

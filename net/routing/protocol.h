@@ -40,12 +40,26 @@
  * And between groups, for the order of messages (net/slots/message_order.h):
  *   WROTE         token                from the serving end: covers the writes whose replies follow
  *   AWAIT         ticket token         asks for REACHED
- *   REACHED       ticket               the serving node has the token's writes, and has sent their STALE */
+ *   REACHED       ticket               the serving node has the token's writes, and has sent their STALE
+ *
+ * From format level 3 on, WANT follows HELLO at once, and the leader also sends the events since `seen`. Each request has
+ * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (commands/engine/report.h) follows lasts-ms in its
+ * reply. `address` is the client's if MONITOR runs, else empty; `noloop` is tracking_noloop. The serving end also sends:
+ *   CHANGED_BY    noloop database key  CHANGED, by a client with NOLOOP
+ *   EXPIRED       time database key    a group's event `expired` (expiry_events.h)
+ *   BUSY          kind messages        a slow script holds the serving thread; kind: `enum busy`. Requests that follow so many messages
+ *                                      are dropped until BUSY_SEEN, and the forwarding end answers them with the error BUSY
+ *   KILLED        session number       the request's script was killed. The reply follows, unless the line is lost
+ * The forwarding end:
+ *   BUSY_SEEN                          answers each BUSY but that of BUSY_NOT
+ *   WAS_KILLED    session number       precedes such a request when it is resent, so that it only gets its error
+ *   EXPIRED_SINCE time                 asks for the backlog of EXPIRED */
 #ifndef ANNEAL_NET_ROUTING_PROTOCOL_H
 #define ANNEAL_NET_ROUTING_PROTOCOL_H
 
 #include "core/pack.h"
 #include "gossip/gossip.h"
+#include "net/commands/engine/report.h"
 
 enum asking_item {
     ITEM_HELLO,
@@ -61,6 +75,9 @@ enum asking_item {
     ITEM_REQUEST_PIECE,
     ITEM_LONG_REQUEST,
     ITEM_AWAIT,
+    ITEM_BUSY_SEEN,
+    ITEM_WAS_KILLED,
+    ITEM_EXPIRED_SINCE,
     ASKING_ITEMS
 };
 enum serving_item {
@@ -76,8 +93,13 @@ enum serving_item {
     ITEM_REPLY_PIECE,
     ITEM_WROTE,
     ITEM_REACHED,
+    ITEM_CHANGED_BY,
+    ITEM_EXPIRED,
+    ITEM_BUSY,
+    ITEM_KILLED,
     SERVING_ITEMS
 };
+enum busy { BUSY_NOT, BUSY_SCRIPT, BUSY_FUNCTION };
 enum unblock { UNBLOCK_NONE, UNBLOCK_TIMEOUT, UNBLOCK_ERROR };
 enum forwarded_flag {
     FORWARDED_RESP3 = 1,
@@ -85,12 +107,14 @@ enum forwarded_flag {
     FORWARDED_TRACKS = 4,
     FORWARDED_PART = 8, /* part of a fan-out: applies to the serving group only */
     FORWARDED_HOP = 16, /* unit of the hop count, which rises when a node forwards the request again */
+    FORWARDED_REPORTS = 256,
 };
 enum reply_flag { REPLY_CLOSES = 1, REPLY_UNSETTLED = 2, REPLY_IN_PIECES = 4 }; /* close the connection; slots are moving; see above */
 enum want { WANT_READ = 1, WANT_CHANGED = 2, WANT_ALL = 4 }; /* track keys that were read; send CHANGED too; track all keys */
 
 void token_pack(struct buf *out, const struct gossip_token *token); /* {0}: none */
 struct gossip_token token_unpack(struct unpacker *u);
+void changed_pack(struct buf *out, unsigned database, struct bytes key, uint64_t writer); /* CHANGED, or CHANGED_BY if there is a writer */
 void post_pack(struct buf *out, const struct post *post);
 struct post post_unpack(struct unpacker *u);
 
@@ -133,8 +157,11 @@ struct remote_request {
     struct session *listener; /* in a group: tracks keys for the client's node; may be NULL */
     uint64_t lasts_ms;
     struct buf posts, reads;
-    size_t waiting_bytes; /* earlier replies still pending for the client's node */
-    bool must_be_undone;  /* its script was stopped after it had written */
+    struct command_report report;
+    uint64_t number;
+    struct downstreams *server; /* NULL: its script has a thread of its own */
+    size_t waiting_bytes;       /* earlier replies still pending for the client's node */
+    bool must_be_undone;        /* its script was stopped after it had written */
 };
 void remote_request_fini(struct remote_request *request);
 

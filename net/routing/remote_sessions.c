@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "net/clients/scripts.h"
+#include "net/routing/expiry_events.h"
 
 #define KEPT_BYTES (256U << 10)
 #define LOOK_US 100
@@ -18,8 +19,10 @@ struct task {
     size_t bytes; /* size of the allocation */
     uint64_t remote, number, request_tag, watches;
     unsigned database, flags;
-    bool is_logged;
-    struct bytes user, rules, commands; /* commands: only those not yet started */
+    bool is_logged, was_killed;
+    int64_t slower_us;
+    uint64_t noloop;
+    struct bytes address, user, rules, commands; /* commands: only those not yet started */
     struct attached attached;
 };
 
@@ -176,6 +179,7 @@ static struct remote *remote_of(struct downstreams *peers, struct downstream *pe
     snprintf(address, sizeof address, "node-%016llx:0", (unsigned long long)peer->node);
     v->session = session_new_remote(peers->worker, address);
     v->request = session_remote(v->session);
+    v->request->server = peers;
     v->session->owner = v;
     table_insert(&peer->remotes, remote_hash(number), v, &peer->account);
     return v;
@@ -202,6 +206,43 @@ static void remote_free(struct downstreams *peers, struct remote *v) {
     while (v->first) drop_first(peers, v);
     forget_user(v);
     mem_free(v);
+}
+
+/* ------------------------------------------------------------- slow scripts */
+
+/* The item overtakes `out`, which the owner cannot send now. The next tick of this node's routes flushes it. */
+static void send_at_once(struct downstreams *peers, const struct downstream *peer, enum serving_item kind, uint64_t a, uint64_t b) {
+    struct buf item = {0};
+    pack_number(&item, kind);
+    pack_number(&item, a);
+    pack_number(&item, b);
+    gossip_line_send(node_wide(front_node(peers)), peer->line, buf_bytes(&item));
+    buf_fini(&item);
+}
+
+static struct downstreams *server_of(const struct session *s) { return s->report ? s->routing->remote.server : NULL; }
+
+static void tell_busy(struct downstreams *peers, enum busy busy) {
+    if (peers->busy == busy) return;
+    peers->busy = busy;
+    for (struct downstream *peer = peers->first; peer; peer = peer->next) {
+        if (peer->stage != DOWNSTREAM_WELCOME) continue;
+        if (busy && !peer->unseen_busy++) peer->busy_at = peer->messages;
+        send_at_once(peers, peer, ITEM_BUSY, busy, peer->messages);
+    }
+}
+
+static bool is_refused_as_busy(const struct downstream *peer) { return peer->unseen_busy && peer->messages > peer->busy_at; }
+
+void remote_script_is_busy(const struct session *s, bool is_function) {
+    if (server_of(s)) tell_busy(server_of(s), is_function ? BUSY_FUNCTION : BUSY_SCRIPT);
+}
+
+void remote_script_ends(const struct session *s, bool was_killed) {
+    if (!server_of(s)) return;
+    const struct remote *v = s->owner;
+    if (was_killed) send_at_once(server_of(s), v->downstream, ITEM_KILLED, v->number, v->request->number);
+    tell_busy(server_of(s), BUSY_NOT);
 }
 
 /* ------------------------------------------------------------------ running */
@@ -241,9 +282,11 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
     pack_text(packed, buf_bytes(&v->request->reads));
     pack_number(packed, v->request->lasts_ms);
+    if (s->report) report_pack(s->report, packed);
     pack_number(&v->downstream->out, ITEM_REPLY);
     pack_text(&v->downstream->out, bytes_of(packed->data + at, packed->len - at));
-    v->unread_bytes += peers->reply.len;
+    v->unread_bytes += peers->reply.len + v->request->report.records.len;
+    report_clear(&v->request->report);
     if (v->downstream->wants && is_relayed) drop_copies(v);
     owe_commit(s);
     peers->served++;
@@ -251,6 +294,16 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     buf_empty(packed, KEPT_BYTES);
     buf_empty(&peers->reply, KEPT_BYTES);
     remote_request_fini(v->request);
+}
+
+static void prepare_report(struct remote *v, const struct task *t) {
+    struct session *s = v->session;
+    s->report = t->flags & FORWARDED_REPORTS ? &v->request->report : NULL;
+    s->noloop = t->noloop;
+    v->request->report.slower_us = t->slower_us;
+    v->request->report.is_monitored = t->address.len;
+    if (t->address.len) snprintf(s->peer, sizeof s->peer, "%.*s", (int)t->address.len, (const char *)t->address.data);
+    command_choose_timing(s);
 }
 
 static void prepare(struct remote *v, struct task *t) {
@@ -262,7 +315,9 @@ static void prepare(struct remote *v, struct task *t) {
     v->request->listener = v->downstream->listener;
     v->request->tracks = t->flags & FORWARDED_TRACKS && (s->host->front || v->downstream->listener);
     v->request->is_part = t->flags & FORWARDED_PART;
-    v->request->hops = t->flags / FORWARDED_HOP;
+    v->request->hops = t->flags % FORWARDED_REPORTS / FORWARDED_HOP;
+    v->request->number = t->number;
+    prepare_report(v, t);
     v->request->lasts_ms = 0;
     v->request->waiting_bytes = waiting_bytes(v->downstream);
     v->relayed = s->routing->numbers;
@@ -320,6 +375,7 @@ static void run_commands(struct downstreams *peers, struct remote *v, struct tas
     do {
         struct unpacker u = {t->commands, false};
         reply->len = 0;
+        report_clear(&v->request->report); /* the client's node has shown MULTI itself */
         if (!read_call(peers, &u, &call)) {
             resp_error(reply, "ERR the node that has the keys cannot read this command");
             return;
@@ -366,6 +422,8 @@ static bool run(struct downstreams *peers, struct remote *v, struct task *t) {
     prepare(v, t);
     if (memcmp(&id, &peers->stopped, sizeof id) == 0)
         resp_error(&peers->reply, "ERR " SCRIPTS_TOO_LONG);
+    else if (t->was_killed)
+        resp_error(&peers->reply, "ERR " SCRIPTS_KILLED);
     else
         run_commands(peers, v, t);
     if (v->request->must_be_undone) peers->stopped = id;
@@ -445,12 +503,13 @@ static struct bytes copy_to(uint8_t **at, struct bytes text) {
 
 /* Copies a request that must wait, since the mailbox reuses its buffer. */
 static void keep_task(struct downstreams *peers, struct remote *v, const struct task *t) {
-    size_t bytes = sizeof *t + t->user.len + t->rules.len + t->commands.len;
+    size_t bytes = sizeof *t + t->address.len + t->user.len + t->rules.len + t->commands.len;
     struct task *kept = mem_alloc(bytes);
     uint8_t *at = (uint8_t *)(kept + 1);
     *kept = *t;
     kept->bytes = bytes;
     count_tasks(peers, peers->task_bytes + bytes);
+    kept->address = copy_to(&at, t->address);
     kept->user = copy_to(&at, t->user);
     kept->rules = copy_to(&at, t->rules);
     kept->commands = copy_to(&at, t->commands);
@@ -465,7 +524,13 @@ static struct task read_task(struct downstream *peer, struct unpacker *items, co
     t.remote = unpack_number(&u);
     t.number = unpack_number(&u);
     t.database = (unsigned)unpack_at_most(&u, DATABASES_MAX - 1);
-    t.flags = (unsigned)unpack_at_most(&u, UINT8_MAX);
+    t.flags = (unsigned)unpack_at_most(&u, 2 * FORWARDED_REPORTS - 1);
+    if (t.flags & FORWARDED_REPORTS) {
+        t.slower_us = (int64_t)(unpack_number(&u) - 1);
+        t.address = unpack_text(&u);
+        t.noloop = unpack_number(&u);
+    }
+    t.was_killed = t.remote == peer->killed_remote && t.number == peer->killed_number;
     t.request_tag = unpack_number(&u);
     t.watches = unpack_number(&u);
     t.user = unpack_text(&u);
@@ -507,7 +572,8 @@ static void take_requests(struct downstreams *peers, struct downstream *peer, st
     size_t count = 0;
     do tasks[count++] = read_task(peer, items, long_request);
     while (!long_request && count < PIPELINE_AHEAD && has_next_of(tasks->remote, items));
-    struct remote *v = items->bad || peer->stage != DOWNSTREAM_WELCOME ? NULL : remote_of(peers, peer, tasks->remote);
+    struct remote *v =
+        items->bad || peer->stage != DOWNSTREAM_WELCOME || is_refused_as_busy(peer) ? NULL : remote_of(peers, peer, tasks->remote);
     if (v && v->message != peer->messages) { /* a new batch: it comes in one message, after the client took all earlier replies */
         v->message = peer->messages;
         v->unblock = UNBLOCK_NONE;
@@ -606,6 +672,13 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
     } else if (item == ITEM_CODE) {
         struct script *script = script_new(unpack_text(u));
         table_insert(&peer->codes, script->hash, script, &peer->account);
+    } else if (item == ITEM_BUSY_SEEN) {
+        peer->unseen_busy -= peer->unseen_busy > 0;
+    } else if (item == ITEM_WAS_KILLED) {
+        peer->killed_remote = unpack_number(u);
+        peer->killed_number = unpack_number(u);
+    } else if (item == ITEM_EXPIRED_SINCE) {
+        expiry_events_put_backlog(host_front(peers->worker->host), (int64_t)unpack_at_most(u, INT64_MAX), &peer->out);
     } else if (item == ITEM_FORGET) {
         forget_codes(peer);
     } else if (item == ITEM_LEAVE) {

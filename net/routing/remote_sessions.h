@@ -40,8 +40,11 @@ struct downstream {
     size_t held_bytes;        /* taken from `out` by the owner, but not sent yet */
     uint64_t messages;
     struct long_replies long_replies;
-    bool has_written;  /* since the last WROTE */
-    struct buf awaits; /* the owner's AWAIT items that are not answered yet */
+    bool has_written;                      /* since the last WROTE */
+    struct buf awaits;                     /* the owner's AWAIT items that are not answered yet */
+    uint64_t busy_at, unseen_busy;         /* `messages` at the first BUSY that is not answered yet; how many are not */
+    uint64_t killed_remote, killed_number; /* of the last WAS_KILLED */
+    uint64_t writer;                       /* of the listener's next invalidation */
     void *owner_state;
     struct table remotes, codes;
     struct mem_account account;
@@ -67,6 +70,7 @@ struct downstreams {
      * the owner must drop all writes since the last Raft batch. */
     struct forwarded_id stopped;
     bool must_undo;
+    enum busy busy;               /* as the downstreams were told */
     uint64_t task_bytes, counted; /* memory of waiting requests; see queues_count */
     struct buf reply, packed;     /* scratch */
     struct turn turn;
@@ -77,6 +81,10 @@ struct downstreams {
 
 /* The session is in no list, and gets no messages. The caller sets its login. */
 struct session *session_new_remote(struct worker *worker, const char *peer);
+
+/* For a slow script. If it holds the thread that serves other nodes, these tell their clients BUSY. Shards may be locked. */
+void remote_script_is_busy(const struct session *s, bool is_function);
+void remote_script_ends(const struct session *s, bool was_killed);
 
 struct downstream *downstreams_find(const struct downstreams *peers, uint64_t line); /* NULL: there is none */
 /* Handles all messages, and runs their requests. A new line opens a downstream, and HELLO closes that node's earlier ones. */

@@ -1,5 +1,6 @@
 #include "net/routing/route.h"
 
+#include "core/minmax.h"
 #include "core/queues.h"
 #include "core/sorted.h"
 #include "net/clients/events.h"
@@ -8,6 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
+#include "net/routing/expiry_events.h"
 #include "net/routing/pieces.h"
 #include "net/routing/reply_posts.h"
 #include "persist/decided/raft_log.h"
@@ -36,6 +38,9 @@ struct route {
     struct fifo queue;   /* senders waiting for room */
     uint64_t pieces_end; /* see pieces_may_send */
     struct route_counts counts;
+    uint64_t messages; /* sent on this line */
+    enum busy busy;
+    int64_t expiries_ms; /* since when this node wants the event `expired`; 0: it does not */
 };
 
 static struct gossip *gossip_of(const struct route *r) { return node_wide(r->link.host->node); }
@@ -45,6 +50,7 @@ static bool has_number(void *sender, const void *number) { return ((struct sende
 
 static void send_out(struct route *r) {
     if (r->out.len) gossip_line_send(gossip_of(r), r->link.line, buf_bytes(&r->out));
+    r->messages += r->out.len > 0;
     r->backlog += r->out.len;
     buf_empty(&r->out, KEPT_BYTES);
 }
@@ -71,6 +77,17 @@ static void give_up(struct route *r, struct sender *c) {
     worker_add_ready(c->worker, c->session);
 }
 
+static void refuse_busy(struct route *r, struct sender *c) {
+    fifo_remove(&r->queue, &c->queued);
+    while (c->open) {
+        c->open->bytes.len = 0;
+        resp_error(&c->open->bytes, r->busy == BUSY_FUNCTION ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT);
+        c->open->database = atomic_load(&c->session->database);
+        end_forwarded(r, c, FORWARDED_REPLIED);
+    }
+    worker_add_ready(c->worker, c->session);
+}
+
 static void put_code(struct route *r, const struct script *code) {
     if (!code || sorted_has(&r->codes, code->hash)) return;
     sorted_add(&r->codes, &code->hash, &r->account);
@@ -86,6 +103,8 @@ static void forget_codes(struct route *r) {
 static void put_wants(struct route *r) {
     int64_t events;
     unsigned changes = r->kind->wants(&r->link, &events);
+    if (!(events & EVENT_EXPIRED)) r->expiries_ms = 0;
+    if (events & EVENT_EXPIRED && !r->expiries_ms) r->expiries_ms = node_now(r->link.host->node).wall_ms;
     if (events == r->wanted_events && changes == r->wants) return;
     pack_number(&r->out, ITEM_WANT);
     pack_number(&r->out, (uint64_t)(r->wanted_events = events));
@@ -98,6 +117,12 @@ static void put_unblock(struct route *r, const struct forwarded *e) {
     pack_number(&r->out, e->unblock == UNBLOCK_ERROR);
 }
 
+static void put_was_killed(struct route *r, const struct forwarded *e) {
+    pack_number(&r->out, ITEM_WAS_KILLED);
+    pack_number(&r->out, e->sender->number);
+    pack_number(&r->out, e->number);
+}
+
 static void put_requests(struct route *r, struct forwarded *first) {
     if (r->kind->put_preamble) r->kind->put_preamble(&r->link, &r->out);
     for (struct forwarded *e = first; e; e = e->later) {
@@ -107,6 +132,8 @@ static void put_requests(struct route *r, struct forwarded *first) {
         }
         put_code(r, e->attached.libraries);
         for (size_t i = 0; i < e->attached.count; i++) put_code(r, e->attached.scripts[i]);
+        if (e->was_killed) put_was_killed(r, e);
+        e->sender->message = r->messages + 1;
         bool is_long = !e->later && e->sender->uploaded;
         pack_number(&r->out, is_long ? ITEM_LONG_REQUEST : ITEM_REQUEST);
         if (is_long) pack_number(&r->out, e->sender->number);
@@ -174,7 +201,9 @@ void route_send(struct route *r, struct sender *c) {
         r->counts.commands++;
         r->link.has_tracked |= e->tracks;
     }
-    if (r->link.is_welcome) {
+    if (r->busy) {
+        refuse_busy(r, c);
+    } else if (r->link.is_welcome) {
         put_wants(r);
         fifo_add(&r->queue, &c->queued, c);
         send_queued(r);
@@ -237,14 +266,24 @@ void route_drop_sender(struct route *r, struct sender *c) {
 
 /* ----------------------------------------------------------------- the line */
 
+/* A new line brings the events that this node has missed without one. */
+static void put_first_wants(struct route *r) {
+    put_wants(r);
+    if (!r->expiries_ms || !r->kind->wake) return;
+    pack_number(&r->out, ITEM_EXPIRED_SINCE);
+    pack_number(&r->out, (uint64_t)max_i64(r->expiries_ms, expiry_events_known_ms(r->link.host)));
+}
+
 static void open_line(struct route *r) {
+    bool resumes = gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS;
     r->link.line = gossip_line_open(gossip_of(r), r->kind->port, r->link.node, &r->user);
     r->link.aimed_us = now_us(r);
     pack_number(&r->out, ITEM_HELLO);
     pack_number(&r->out, r->link.host->run_id[0]);
     lineage_pack(&r->out, r->lineage);
-    pack_number(&r->out, r->open_count ? r->seen : 0);
+    pack_number(&r->out, r->open_count || (resumes && events_chosen(r->link.host)) ? r->seen : 0);
     token_pack(&r->out, &r->last_token);
+    if (resumes) put_first_wants(r);
     send_out(r);
 }
 
@@ -270,6 +309,8 @@ static void close_line(struct route *r) {
     r->link.line = r->link.preamble_at = r->wants = 0;
     r->link.is_welcome = r->link.has_tracked = false;
     r->wanted_events = 0;
+    r->messages = 0;
+    r->busy = BUSY_NOT;
     while (r->queue.first) fifo_remove(&r->queue, r->queue.first);
     forget_pieces(r);
     forget_codes(r);
@@ -418,6 +459,7 @@ static void take_reply(struct route *r, struct unpacker u) {
     c->open->database = database;
     c->open->flags = flags;
     c->open->lasts_ms = unpack_number(&u);
+    if (unpack_more(&u)) buf_set(&c->open->report, unpack_text(&u));
     if (c->open->writes) c->wrote_on = r->link.line;
     if (flags & REPLY_IN_PIECES && !u.bad) {
         c->open->pieces.has_reply = true;
@@ -467,6 +509,28 @@ static void take_event(struct route *r, struct unpacker *u) {
     if (!u->bad) events_publish(r->link.host, class, name, database, key);
 }
 
+static void take_change(struct route *r, uint64_t writer, struct unpacker *u) {
+    unsigned database = (unsigned)unpack_number(u);
+    tracking_changed_elsewhere(r->link.host->trackers, database, unpack_text(u), writer);
+}
+
+static void take_busy(struct route *r, struct unpacker *u) {
+    size_t at = 0;
+    r->busy = (enum busy)unpack_at_most(u, BUSY_FUNCTION);
+    uint64_t taken = unpack_number(u);
+    if (!r->busy || u->bad) return;
+    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));)
+        if (c->open && (c->queued.item || c->message > taken)) refuse_busy(r, c);
+    pack_number(&r->out, ITEM_BUSY_SEEN);
+    send_out(r);
+}
+
+static void take_killed(struct route *r, struct unpacker *u) {
+    uint64_t remote = unpack_number(u), number = unpack_number(u);
+    const struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
+    for (struct forwarded *e = c ? c->open : NULL; e; e = e->later) e->was_killed |= e->number == number;
+}
+
 static void take_goodbye(struct route *r, struct unpacker *u) {
     size_t at = 0;
     r->last_token = token_unpack(u);
@@ -476,7 +540,6 @@ static void take_goodbye(struct route *r, struct unpacker *u) {
 }
 
 static void take_item(struct route *r, struct unpacker *u) {
-    unsigned database;
     enum serving_item item = (enum serving_item)unpack_at_most(u, SERVING_ITEMS - 1);
     if ((item == ITEM_STALE || item == ITEM_GOODBYE) && !r->kind->wake) unpack_fail(u);
     if (u->bad) return;
@@ -494,9 +557,18 @@ static void take_item(struct route *r, struct unpacker *u) {
     case ITEM_EVENT:
         take_event(r, u);
         break;
+    case ITEM_EXPIRED:
+        expiry_events_take(r->link.host, u);
+        break;
     case ITEM_CHANGED:
-        database = (unsigned)unpack_number(u);
-        tracking_changed_elsewhere(r->link.host->trackers, database, unpack_text(u));
+    case ITEM_CHANGED_BY:
+        take_change(r, item == ITEM_CHANGED_BY ? unpack_number(u) : 0, u);
+        break;
+    case ITEM_BUSY:
+        take_busy(r, u);
+        break;
+    case ITEM_KILLED:
+        take_killed(r, u);
         break;
     case ITEM_FLUSHED:
         tracking_elsewhere_flushed(r->link.host->trackers);

@@ -43,6 +43,9 @@ struct forwarded {
         size_t received, total;
         bool has_reply, is_refused;
     } pieces;
+    struct buf report;
+    bool is_reported; /* the request is a whole command, which its report counts */
+    bool was_killed;  /* guarded */
 };
 static inline bool forwarded_has_ended(const struct forwarded *e) {
     return atomic_load_explicit(&e->state, memory_order_acquire) >= FORWARDED_REPLIED;
@@ -57,6 +60,7 @@ struct sender {
     uint64_t number;
     struct forwarded *open; /* the first unfinished request; guarded, as are `wrote_on` and the bytes of open requests */
     uint64_t wrote_on;      /* the line that carried the last write; 0: none */
+    uint64_t message;       /* the number of the message that carried the open requests; guarded */
     struct forwarded *unsent, *last_unsent;
     size_t uploaded;         /* bytes of its last request that have left in pieces; guarded */
     struct fifo_link queued; /* while waiting for room on the line; guarded */

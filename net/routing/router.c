@@ -2,6 +2,8 @@
 #include "net/options.h"
 #include "net/routing/cross_slot.h"
 #include "net/routing/detached.h"
+#include "net/routing/expiry_events.h"
+#include "net/routing/script_kill.h"
 #include "net/routing/forward.h"
 #include "net/routing/reply_posts.h"
 
@@ -14,6 +16,8 @@ struct router *routing_new(void) {
 
 void routing_open(struct host *h) {
     h->router->posts = reply_posts_new();
+    h->router->expiry_events = expiry_events_new();
+    script_kill_listen(h);
     for (size_t i = 0; i < KIND_COUNT; i++) KINDS[i]->open(h);
 }
 
@@ -21,6 +25,8 @@ void routing_close(struct host *h) {
     for (size_t i = KIND_COUNT; i--;) KINDS[i]->close(h);
     reply_posts_free(h->router->posts);
     h->router->posts = NULL;
+    script_kill_stop_listening(h);
+    expiry_events_free(h->router->expiry_events);
 }
 
 void routing_follow_options(struct host *h) {

@@ -156,6 +156,11 @@ static void run_fresh(struct call *call) {
     if (is_first_watch && s->transaction) s->transaction->watched_at = changes;
 }
 
+static void take_own_reply(struct call *call) {
+    call->is_reported = call->session->routing->first->is_reported;
+    forward_take_reply(call->session, call->out);
+}
+
 static __attribute__((noinline)) void dispatch(struct call *call) {
     struct session *s = call->session;
     const struct wait *w = &s->wait;
@@ -168,7 +173,7 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
     else if (call->command->split == SPLIT_STEP)
         rename_step_run(call);
     else if (routing_has_pending(s) && s->routing->is_alone)
-        forward_take_reply(s, call->out);
+        take_own_reply(call);
     else if (routing_has_pending(s))
         joining_run(call);
     else if (wait_must_end(w) || (w->begun && !(call->command->flags & COMMAND_WAITS)))

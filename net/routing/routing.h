@@ -54,6 +54,7 @@ void routing_hold_reply(struct session *s, struct buf *out, size_t from);
 void routing_send(struct session *s);                     /* at the end of a turn: sends the pending requests, and parks the client */
 bool routing_collect(struct session *s, struct buf *out); /* appends the replies that have come; false: more are to come */
 bool routing_is_done(const struct session *s);            /* the client was parked only for these replies, and has no command to retry */
+bool routing_hold_monitor_lines(struct session *s, struct bytes lines); /* behind those of pending requests; false: there are none */
 void routing_end_session(struct session *s);
 /* For a client that is gone. True: its command must not stop halfway, so routing ends it, and frees the session then (detached.h). */
 bool routing_detach(struct session *s);
@@ -67,5 +68,7 @@ bool routing_tracks_reads(const struct session *s); /* the client's node caches 
 void routing_report_reads(struct call *call, const struct description *d);
 int64_t routing_event_classes(const struct host *h); /* the keyspace events that other nodes have subscribed to */
 void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes key);
+/* Sends the event `expired` to subscribers here and in other groups (expiry_events.h). False: send it like any other event. */
+bool routing_send_expiry(struct host *h, unsigned database, struct bytes stored_name, int64_t at_ms);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "net/clients/tracking.h"
 #include "net/routing/routing.h"
+#include "net/commands/engine/report.h"
 #include "net/commands/engine/timed.h"
 
 #define NOW_COMMANDS 16  /* the clock is read once for so many commands of a pipeline */
@@ -70,12 +71,13 @@ static void end_caching(struct session *s, const struct command *c) {
     if (!(c && c->flags & COMMAND_KEEPS_CACHING) && !transaction_is_open(s->transaction)) tracking_except(s, false);
 }
 
-/* Counts the keys of this command for ANNEAL HOTKEYS, unless the reply, which began at `before`, is an error or still to come. */
+/* Counts the keys of this command for ANNEAL HOTKEYS, unless the reply, which began at `before`, is an error, or the command will be tried again. */
 static __attribute__((noinline)) void sample_keys(struct session *s, const struct call *call, size_t before) {
     const struct command *c = call->command;
     struct hotkeys *hot = &s->worker->hotkeys;
     struct description d = {.made = false};
-    if (call->out->len > before && call->out->data[before] != '-') description_make(call, &d);
+    bool is_in_batch = c && !s->wait.parked && routing_has_pending(s);
+    if (call->out->len > before ? call->out->data[before] != '-' : is_in_batch) description_make(call, &d);
     size_t few[8] = {0}, *at = d.keys > 8 ? mem_alloc(d.keys * sizeof *at) : few, keys = 0;
     for (size_t i = 0; i < d.keys; i++)
         if (!(d.at[i].flags & USE_UNLISTED)) at[keys++] = d.at[i].at;
@@ -106,7 +108,7 @@ static void run(struct session *s, struct call *call, struct now now) {
         queue(s, call);
     else if (verdict == GATE_RUN)
         command_timed(s, call, before, routing_run);
-    if (s->tracking) end_caching(s, c);
+    if (s->tracking && !s->wait.parked) end_caching(s, c);
     if (hotkeys_due(&s->worker->hotkeys)) sample_keys(s, call, before);
     if (!s->wait.parked) count_reply(s, out, before);
     if (s->routing) routing_end_command(s);
@@ -133,9 +135,7 @@ static void look_at_clock(struct turn *turn) {
     turn->now = node_now(s->host->node);
     if (!turn->commands) turn->end_us = turn->now.mono_us + TURN_US;
     s->yields = turn->now.mono_us >= turn->end_us;
-    s->timing.times_all = command_times_all(s->host);
-    s->timing.is_seen = monitors_watch(&s->host->monitors);
-    s->timing.follows_all = s->timing.times_all || s->timing.is_seen;
+    command_choose_timing(s);
 }
 
 void request_run(struct turn *turn, struct call *call) {
@@ -168,7 +168,7 @@ void turn_end(struct turn *turn) {
     routing_send(s);
     if (s->login.has_rates) login_charge_replies(s, turn->out->len - turn->replies_at);
     if (s->names.newest) names_forget(&s->names, NULL);
-    if (turn->commands) lanes_add(&s->host->commands, turn->commands);
+    if (turn->commands && !s->report) lanes_add(&s->host->commands, turn->commands);
     s->slow = s->yields && turn->commands < SLOW_COMMANDS;
     if (s->unsettled.places.len) worker_add_unsettled(s->worker, s);
 }

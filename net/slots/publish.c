@@ -71,6 +71,7 @@ static bool publish_range(struct slot_map *a, const struct slot_range *range) {
     if (same > range->last) return true;
     for (uint32_t s = slot_done(frozen); slot_concerns_us(word) && slot_freezes(frozen, s) && s < a->node->shard_count; s++)
         shards[count++] = s;
+    for (size_t i = 0; i < count && old & SLOT_FROZEN; i++) expire_catch_up(a->node, shards[i]); /* expired keys were not copied */
     if (!node_enter_several(a->node, shards, count)) return false;
     for (unsigned slot = range->first; slot <= range->last; slot++) atomic_store_explicit(&a->words[slot], word, memory_order_release);
     atomic_fetch_add(&a->changes, 1);

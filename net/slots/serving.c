@@ -33,18 +33,26 @@ static size_t backlog_bytes_max(const struct serving *g) {
 }
 
 static void tell_change(struct downstream *peer, const struct bytes *key) {
+    uint64_t writer = peer->writer;
+    peer->writer = 0;
     pack_number(&peer->stale, ITEM_STALE);
     pack_number(&peer->stale, key ? slot_of(*key) : SLOTS);
     if (!(peer->wants & WANT_CHANGED)) return;
     size_t before = peer->out.len;
-    pack_number(&peer->out, key ? ITEM_CHANGED : ITEM_FLUSHED);
-    if (key) pack_number(&peer->out, 0);
-    if (key) pack_text(&peer->out, *key);
+    if (key)
+        changed_pack(&peer->out, 0, *key, writer);
+    else
+        pack_number(&peer->out, ITEM_FLUSHED);
     peer->notice_bytes += peer->out.len - before;
 }
 
-/* The message is "invalidate", with an array of one key or a null. */
-static void on_invalidation(void *peer, struct bytes message) {
+/* The message is "invalidate", with an array of one key or a null. Its writer may come first: see tracking_noloop. */
+static void on_invalidation(void *downstream, struct bytes message) {
+    struct downstream *peer = downstream;
+    if (message.len == sizeof peer->writer) {
+        if (gossip_level(node_wide(peer->listener->host->node)) >= LEVEL_FAR_LINKS) memcpy(&peer->writer, message.data, message.len);
+        return;
+    }
     reply_take_line(&message);
     reply_take_element(&message);
     bool has_key = reply_take_line(&message);
@@ -194,7 +202,7 @@ int64_t serving_step(struct serving *g) {
     if (holds_messages && next_us > now_us + MS) next_us = now_us + MS;
     for (struct downstream *peer = g->downstreams.first, *next; peer; peer = next) {
         next = peer->next;
-        if (peer->wanted_events && peer->stage == DOWNSTREAM_WELCOME) {
+        if (peer->wanted_events && peer->stage != DOWNSTREAM_LEFT) {
             buf_put_bytes(&peer->out, buf_bytes(&events));
             peer->notice_bytes += events.len;
         }

@@ -32,8 +32,14 @@ static bool read_rule(const struct batch_reader *r, struct bytes part) {
     return !u.bad;
 }
 
+static bool read_outcome(const struct batch_reader *r, struct bytes part) {
+    struct unpacker u = {part, false};
+    if (r->event_classes && unpack_number(&u) == ORIGIN_OF_EVENTS) *r->event_classes = (int64_t)unpack_at_most(&u, INT32_MAX);
+    return true;
+}
+
 static bool apply_part(const struct batch_reader *r, enum batch_part kind, struct bytes text) {
-    return kind == PART_OUTCOME || (kind == PART_DELTA ? read_delta : read_rule)(r, text);
+    return (kind == PART_OUTCOME ? read_outcome : kind == PART_DELTA ? read_delta : read_rule)(r, text);
 }
 
 /* ---------------------------------------------------------------- streaming

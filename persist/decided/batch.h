@@ -5,7 +5,8 @@
  *   DELTA     the writes since the batch before (lattice/replication/exchange.h)
  *   IMAGE     all keys (persist/replay.h), which replace those that there were
  *   RULE      number rule                which keys are decided from now on (net/routing/rule.h). The numbers count from 1
- *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/routing/protocol.h) */
+ *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/routing/protocol.h)
+ *   OUTCOME   0 classes item*            keyspace events (net/consensus/logged_events.h), from format level 3 on */
 #ifndef ANNEAL_PERSIST_DECIDED_BATCH_H
 #define ANNEAL_PERSIST_DECIDED_BATCH_H
 
@@ -14,6 +15,7 @@
 #include "persist/decided/snapshot_writer.h"
 
 enum batch_part { PART_DELTA, PART_IMAGE, PART_RULE, PART_OUTCOME };
+#define ORIGIN_OF_EVENTS 0
 
 static inline void batch_put(struct buf *batch, enum batch_part kind, struct bytes text) {
     pack_number(batch, kind);
@@ -41,6 +43,7 @@ struct batch_reader {
     struct snapshot_writer **own; /* a snapshot under way, which an image ends; may be NULL */
     struct buf *rule;             /* NULL: rules are skipped */
     uint64_t *rule_number;
+    int64_t *event_classes; /* of the last batch with events; may be NULL */
 };
 /* False: the batch is invalid. Its first parts may have been applied. */
 bool batch_apply(const struct batch_reader *r, struct bytes batch);

@@ -298,6 +298,7 @@ void finals_check(struct trial *t) {
     services_check(t);
     if (t->seed % 3 != 1) renames_check(t); /* the other seeds take a backup */
     large_keys_check(t);
+    watchers_check(t);
     if (t->has_failed) return;
     if (t->swarm->saves) {
         saves_crash_in_move(t);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "net/clients/accounts.h"
+#include "net/clients/events.h"
 #include "net/routing/route.h"
 #include "net/consensus/rule_change/participant.h"
 #include "net/consensus/voting.h"
@@ -214,6 +215,18 @@ static void send_words(void *arg) {
     connection_serve(&s->own);
     worker_commit(&s->worker);
     worker_flush(&s->worker);
+}
+
+static void set_events(void *arg) {
+    const struct sending *sending = arg;
+    char text[80];
+    snprintf(text, sizeof text, "notify-keyspace-events %s\n", sending->words);
+    configure(sending->server, text);
+    events_choose(sending->server->host.events);
+}
+
+void server_set_events(struct trial *t, uint32_t index, const char *letters) {
+    if (server_up(t, index)) world_enter(t->world, index, set_events, &(struct sending){&t->servers[index], letters});
 }
 
 void server_send(struct trial *t, uint32_t index, const char *words) {

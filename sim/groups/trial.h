@@ -12,6 +12,7 @@
  *   large_keys.c moves large keys in slices
  *   forwarding.c those of pipelines, long values and the order of messages
  *   renames.c    RENAME and transactions across groups
+ *   watchers.c   those of expiry events, NOLOOP and statistics
  *   backups.c    takes and restores a backup, and ends revocations
  *   plans.c      previews, refuses and cancels plans
  *   rules.c      changes which keys are decided
@@ -149,6 +150,7 @@ struct server *server_up(struct trial *t, uint32_t index); /* NULL unless it ser
 /* Sends a command, whose words have single spaces between them, on the node's own connection. NULL closes that. */
 void server_send(struct trial *t, uint32_t index, const char *words);
 void server_limit(struct server *s, int64_t bytes);
+void server_set_events(struct trial *t, uint32_t index, const char *letters);     /* notify-keyspace-events */
 void words_put_padded(struct connection *c, const char *words, size_t pad_bytes); /* the last word gets the padding */
 void words_put(struct connection *c, const char *words);
 
@@ -217,6 +219,7 @@ bool ssds_break_one(struct trial *t);            /* false: none has values that 
 void services_await_leader(struct trial *t);     /* of decided keys, if the run has voters */
 void forwarding_check(struct trial *t);
 void services_check(struct trial *t);
+void watchers_check(struct trial *t);
 void finals_begin_move(struct trial *t, uint32_t index);
 void finals_scan(struct trial *t);
 void finals_check(struct trial *t);

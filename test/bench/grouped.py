@@ -171,7 +171,7 @@ def forwarding(rounds: int) -> None:
 
 def hot(_: int) -> None:
     def reads() -> int:
-        return int(two.clients[1].info("stats")["keyspace_hits"])
+        return int(two.clients[1].info("groups")["groups_commands_served"])
 
     with contextlib.ExitStack() as stack:
         two, count = Grouped(stack, 2, 1), 400 * 16 * CLIENTS

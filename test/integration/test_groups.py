@@ -42,8 +42,8 @@ def direct(cluster, i):
     return redis.Redis(port=cluster.cluster_ports[i], decode_responses=True, single_connection_client=True)
 
 
-def calls(c, command):
-    return c.info("commandstats").get("cmdstat_" + command, {"calls": 0})["calls"]
+def served(c):
+    return c.info("groups")["groups_commands_served"]
 
 
 def test_each_group_holds_its_own_keys_and_any_node_serves_all(cluster, c):
@@ -147,13 +147,13 @@ def test_wait_and_tokens_cover_the_groups_that_a_client_has_used(cluster, c):
 def test_a_hot_key_is_read_from_a_copy_until_it_changes(cluster, c):
     home = client(cluster, 4)
     home.hset(C, "f", 0)
-    before = calls(home, "hgetall")
+    before = served(home)
     for _ in range(50):
         pipeline = c.pipeline(transaction=False)
         for _ in range(100):
             pipeline.hgetall(C)
         assert pipeline.execute() == [{"f": "0"}] * 100
-    assert calls(home, "hgetall") - before < 2500
+    assert served(home) - before < 2500
     for n in range(1, 200):
         assert c.hincrby(C, "f") == n and [c.hgetall(C) for _ in range(4)] == [{"f": str(n)}] * 4
         assert c.pipeline(transaction=False).hset(C, "g", n).hgetall(C).hdel(C, "g").execute()[1]["g"] == str(n)
@@ -171,8 +171,8 @@ def test_without_a_budget_every_read_goes_to_its_group(cluster, c):
     c.config_set("hot-copies-bytes", 0)
 
     def all_arrive():
-        before = calls(home, "strlen")
-        return [c.strlen(C) for _ in range(50)] and calls(home, "strlen") - before == 50
+        before = served(home)
+        return [c.strlen(C) for _ in range(50)] and served(home) - before == 50
 
     until(all_arrive)
     c.config_set("hot-copies-bytes", "32mb")
@@ -276,7 +276,7 @@ def test_a_write_that_a_silent_node_may_have_run_closes_the_connection():
         key = key_in(1, 2)
         writer, reader = (client(cluster, 0, single_connection_client=True) for _ in range(2))
         assert writer.incr(key) == 1 and writer.execute_command("WAIT", 1, 0) == 1
-        pid = cluster.nodes[1 if calls(others[0], "incrby") else 2].pid()
+        pid = cluster.nodes[1 if served(others[0]) > served(others[1]) else 2].pid()
         freeze(pid)
         try:
             writer.connection.send_command("INCR", key)

@@ -128,10 +128,12 @@ static void monitors_and_the_slow_log_show_arguments_safely(void **state) {
     talk(&c, "", "+...x7f\" +1.000000 [0 there:1] \"HELLO\" \"2\" \"AUTH\" \"(redacted)\" \"(redacted)\" \"SETNAME\" \"me\"");
     go(&c);
     set(p, "slowlog-log-slower-than", "-1");
-    assert_false(command_times_all(&p->host));
+    talk(&a, "PING", "+PONG");
+    assert_false(a.session->timing.times_all);
     assert_false(monitors_watch(&p->host.monitors));
     set(p, "slowlog-log-slower-than", "1000");
-    assert_false(command_times_all(&p->host));
+    talk(&a, "PING", "+PONG");
+    assert_false(a.session->timing.times_all);
     set(p, "slowlog-log-slower-than", "0");
     talk(&a, "CONFIG SET x y requirepass z timeout 1; AUTH default x", "-ERR... +OK");
     talk(&a, "SLOWLOG GET -1", "[[:1 :1 :0 [AUTH (redacted) (redacted)] there:1 me] [:0 :1 :0 [CONFIG SET x y requirepass (redacted) timeout 1] there:1 me]]");

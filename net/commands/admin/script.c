@@ -15,6 +15,8 @@
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/secrets.h"
 #include "net/routing/fence.h"
+#include "net/routing/remote_sessions.h"
+#include "net/routing/script_kill.h"
 #include "net/options.h"
 
 #define DRY_LOOKS_MOST 1000 /* a script that computes for long does not do so twice */
@@ -110,6 +112,7 @@ static void end_slow(struct execution *e) {
     struct running *r = &e->interpreter->running;
     struct host *h = e->call->session->host;
     if (!r->slow) return;
+    remote_script_ends(e->call->session, atomic_load(&r->killed));
     pthread_mutex_lock(&h->scripts->lock);
     buf_fini(&r->command);
     *r = (struct running){0};
@@ -119,21 +122,16 @@ static void end_slow(struct execution *e) {
 /* A script can go on in a thread of its own if it has not written yet. CLIENT TRACKING needs the session of the client. */
 static bool may_move(const struct call *call) {
     const struct session *s = call->session;
-    return s->host->ports.run && !s->background && !call->in_transaction && !s->tracking && !routing_tracks_reads(s);
-}
-
-/* True if it has run for longer than busy-reply-threshold. */
-static bool is_too_slow(const struct running *r, const struct host *h, int64_t now_us) {
-    return r->slow && now_us - r->since_us >= 1000 * config_integer(h->config, OPTION_BUSY_REPLY_THRESHOLD);
+    return s->host->ports.run && !s->background && !call->in_transaction && !s->tracking && !s->noloop && !routing_tracks_reads(s);
 }
 
 /* All other commands on decided keys wait for a script, and their nodes would give the leader up. Its writes can be undone, since they are not
  * in the log yet. */
-static const char *stops_at_leader(const struct execution *e, int64_t now_us) {
+static bool stops_at_leader(const struct execution *e, int64_t now_us) {
     const struct session *s = e->call->session;
-    if (now_us - e->call->mono_us < config_integer(s->host->config, OPTION_DECIDED_TIMEOUT_MS) * 1000 / 2) return NULL;
+    if (now_us - e->call->mono_us < config_integer(s->host->config, OPTION_DECIDED_TIMEOUT_MS) * 1000 / 2) return false;
     session_remote(s)->must_be_undone |= e->holding.writes || e->call->in_transaction;
-    return SCRIPTS_TOO_LONG;
+    return true;
 }
 
 static const char *stops(void *arg) {
@@ -141,7 +139,7 @@ static const char *stops(void *arg) {
     const struct host *h = e->call->session->host;
     int64_t now_us = h->node->clock.now(h->node->clock.self).mono_us;
     if (e->loads) return now_us - e->call->mono_us > LOAD_US ? "FUNCTION LOAD timeout" : NULL;
-    if (h->front) return stops_at_leader(e, now_us);
+    if (h->front && stops_at_leader(e, now_us)) return SCRIPTS_TOO_LONG;
     struct running *r = &e->interpreter->running;
     if (!e->first_us) e->first_us = now_us;
     if (!r->slow && now_us - e->first_us > SCRIPTS_QUICK_US) {
@@ -152,8 +150,9 @@ static const char *stops(void *arg) {
     }
     if (e->dry.commands && ++e->dry_looks > DRY_LOOKS_MOST) return "The dry run ends.";
     if (r->slow && e->holding.writes) atomic_store(&r->has_written, true);
-    if (atomic_load(&h->scripts->ends) && is_too_slow(r, h, now_us)) return "The server stops.";
-    return atomic_load(&r->killed) ? "Script killed by user with SCRIPT KILL..." : NULL;
+    if (atomic_load(&h->scripts->ends) && scripts_is_too_slow(r, h, now_us)) return "The server stops.";
+    if (scripts_is_too_slow(r, h, now_us)) remote_script_is_busy(e->call->session, r->is_function);
+    return atomic_load(&r->killed) ? SCRIPTS_KILLED : NULL;
 }
 
 static const struct vm_user vm_user = {.call = call_command, .stops = stops, .may_call = may_call};
@@ -227,6 +226,7 @@ struct script_job {
     struct call call;
     struct buf words, out;
     unsigned goes_to;
+    int64_t took_us;
     struct bytes *argv;
 };
 
@@ -258,6 +258,7 @@ static void job_run(struct job *job) {
     fitting_begin(&j->call);
     j->call.command->handler(&j->call);
     fitting_end(&j->call);
+    j->took_us = node_now(h->node).mono_us - now.mono_us;
     interpreter_give_back(h->scripts, i);
     routing_end_command(&j->session);
     node_flush(h->node);
@@ -276,6 +277,7 @@ static struct script_job *job_new(const struct call *call) {
     if (session_remote(s)) {
         session_routing(&j->session)->is_remote = true;
         attached_copy(&j->session.routing->remote.attached, &session_remote(s)->attached);
+        if (s->report) j->session.report = &j->session.routing->remote.report;
     }
     j->session.timing.is_seen = s->timing.is_seen;
     memcpy(j->session.peer, s->peer, sizeof s->peer);
@@ -329,6 +331,8 @@ bool call_collects(struct call *call) {
     resp_take_over(call->out, &j->out);
     s->closing |= j->session.closing;
     if (session_remote(s)) buf_pour(&session_remote(&j->session)->posts, &session_remote(s)->posts);
+    s->wait.worked_us = j->took_us;
+    if (s->report) report_add(s->report, j->session.report);
     call->passes_secret = j->call.passes_secret;
     s->script_lines.len = 0;
     buf_put_bytes(&s->script_lines, buf_bytes(&j->session.script_lines));
@@ -631,27 +635,17 @@ static void script_flush(struct call *call) {
 
 static void script_debug(struct call *call) { resp_error(call->out, "ERR SCRIPT DEBUG is not supported: there is no debugger for Lua here"); }
 
-/* A script that has written must not end in the middle, so it is not killed. Of several slow scripts, all others are. */
 void call_kill(struct call *call, bool function) {
-    struct scripts *s = call->session->host->scripts;
-    const char *error = "NOTBUSY No scripts in execution right now.";
-    bool killed = false;
-    int64_t now_us = call->node->clock.now(call->node->clock.self).mono_us;
-    pthread_mutex_lock(&s->lock);
-    for (struct interpreter *i = s->interpreters; i; i = i->next) {
-        struct running *r = &i->running;
-        if (!is_too_slow(r, call->session->host, now_us)) continue;
-        if (atomic_load(&r->has_written))
-            error = "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the script termination or "
-                    "kill the server in a hard way using the SHUTDOWN NOSAVE command.";
-        else if (r->is_function != function)
-            error = r->is_function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT;
-        else
-            atomic_store(&r->killed, killed = true);
-    }
-    pthread_mutex_unlock(&s->lock);
-    if (killed) resp_status(call->out, "OK");
-    else resp_error(call->out, error);
+    const char *const errors[] = {
+        [KILL_NOT_BUSY] = "NOTBUSY No scripts in execution right now.",
+        [KILL_UNANSWERED] = "TRYAGAIN no slow script was found, but the leader or a node of another group has not answered",
+        [KILL_OTHER_KIND] = function ? SCRIPTS_BUSY_SCRIPT : SCRIPTS_BUSY_FUNCTION,
+        [KILL_UNKILLABLE] = ("UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the script termination or "
+                             "kill the server in a hard way using the SHUTDOWN NOSAVE command.")};
+    enum kill_result result;
+    if (!script_kill_everywhere(call, function, &result)) return;
+    if (result == KILL_DONE) resp_status(call->out, "OK");
+    else resp_error(call->out, errors[result]);
 }
 
 static void script_kill(struct call *call) { call_kill(call, false); }

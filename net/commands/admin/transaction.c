@@ -6,6 +6,7 @@
  *
  * Commands that cannot run while shards are locked, such as INFO, run after that. Their replies stand where they belong. */
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/report.h"
 #include "net/commands/engine/timed.h"
 #include "net/commands/engine/touching.h"
 
@@ -145,8 +146,11 @@ static void run_one(struct execution *e, struct call *call) {
     bool runs = login_is_free(&call->session->login) || permit_queued(call) == GATE_RUN;
     if (runs) command_timed(call->session, call, before, gate_run_locked);
     take_refusal(e);
-    if (e->out->len > before && e->out->data[before] == '-')
-        command_erred(call->session, call->command, bytes_of(e->out->data + before, e->out->len - before), runs);
+    if (e->out->len > before && e->out->data[before] == '-') {
+        struct bytes error = bytes_of(e->out->data + before, e->out->len - before);
+        if (call->session->report) report_failed(call->session->report, call->command, error, runs);
+        command_erred(call->session, call->command, error, runs);
+    }
     e->too_long = e->too_long || e->out->len - e->start > call->session->host->out_bytes_max;
     if (e->too_long) e->out->len = e->start;
 }

@@ -48,6 +48,7 @@ struct call {
     bool holds_every_shard; /* command_lock has locked all shards for a group */
     bool in_transaction;    /* EXEC runs it, or a script: it must not wait */
     bool in_script;
+    bool is_reported;       /* another node runs it, and it is counted by that node's report (report.h) */
     bool no_touch;          /* it does not count as a use of its keys: CLIENT NO-TOUCH */
     bool passes_secret;     /* its script has called a command with a password, which may stand in any of its own arguments */
     bool reads_only, is_full; /* its script or transaction writes nothing; its script may not begin to add data */
@@ -273,7 +274,7 @@ void command_missed(const struct call *call, struct bytes key);
 /* For timed.h. command_ended notes how long the call took since command_begins, or since the clock was last read. If it was long, it adds the
  * call to SLOWLOG, unless the call is `quick` and only a sample of its kind is timed. Clients that run MONITOR are told of it. */
 void command_begins(struct session *s);
-void command_ended(struct call *call, bool quick);
+bool command_ended(struct call *call, bool quick); /* false: the call is not counted on this node */
 void command_ran_in_script(const struct call *call); /* call it if session->timing.is_seen */
 /* Counts a reply that is an error, and begins at `before`. `ran`: false if the command was refused. The command may be unknown (NULL). */
 void command_erred(struct session *s, const struct command *c, struct bytes error, bool ran);
@@ -284,8 +285,6 @@ static inline bool command_was_quick(const struct call *call, size_t before) {
     return call->command->flags & COMMAND_QUICK && call->argc < MANY_ARGS && call->out->len - before < LONG_BYTES &&
            call->argv[call->argc - 1].len < LONG_BYTES;
 }
-/* True if slowlog-log-slower-than is so short that every command must be timed. */
-bool command_times_all(const struct host *h);
 /* The time from which EX 10 counts: now_ms, or a later one if the clocks of the nodes differ and no majority agrees (gossip.h). */
 int64_t call_later_ms(const struct call *call);
 /* Finds, checks and runs a command without a client. */

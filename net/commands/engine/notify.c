@@ -25,7 +25,7 @@ static void tell_begin(const struct call *call, const struct event_names *rule, 
     struct host *host = call->session->host;
     bool is_new = !event->existed || event->expired || rule->flags & TELL_WHOLE; /* Redis deletes a key before another one takes its place */
     if (event->fields_expired) events_send(host, EVENT_HASH, "hexpired", event_key(event));
-    if (event->expired) events_send(host, EVENT_EXPIRED, "expired", event_key(event));
+    if (event->expired) events_send_expired(host, event);
     if (event->exists && is_new) events_send(host, EVENT_NEW, "new", event_key(event));
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "net/clients/session.h"
+#include "net/commands/engine/report.h"
 
 /* ---------------------------------------------------------------- checking */
 
@@ -96,19 +97,23 @@ static void reply_denied(struct call *call, enum denied denied, enum place_of_ca
     resp_error(call->out, text);
 }
 
+void permit_log(struct session *s, enum denied reason, bool in_script, bool in_multi, struct bytes object) {
+    struct buf client = {0};
+    if (s->report) {
+        report_denied(s->report, reason, in_script, object);
+        return;
+    }
+    const char *context = in_script ? "lua" : in_multi ? "multi" : "toplevel";
+    client_line(s, node_now(s->host->node).mono_us, &client);
+    accounts_deny(s->host,
+                  (struct denial){reason, context, object, s->login.account->name, .client = bytes_of(client.data, client.len - 1)});
+    buf_fini(&client);
+}
+
 static enum verdict deny(struct call *call, struct permit p, enum place_of_call where) {
     struct session *s = call->session;
-    struct buf client = {0};
-    bool in_multi = where == IN_EXEC || transaction_is_open(s->transaction);
-    client_line(s, call->mono_us, &client);
-    accounts_deny(s->host, (struct denial){.reason = p.denied,
-                                           .context = where == IN_SCRIPT ? "lua"
-                                                      : in_multi         ? "multi"
-                                                                         : "toplevel",
-                                           .object = p.at ? call->argv[p.at] : bytes_str(catalog_name(command_right(call->command))),
-                                           .user = s->login.account->name,
-                                           .client = bytes_of(client.data, client.len - 1)});
-    buf_fini(&client);
+    permit_log(s, p.denied, where == IN_SCRIPT, where == IN_EXEC || transaction_is_open(s->transaction),
+               p.at ? call->argv[p.at] : bytes_str(catalog_name(command_right(call->command))));
     reply_denied(call, p.denied, where);
     if (atomic_load(&s->login.account->is_deleted)) s->closing = true;
     return GATE_REFUSE;

@@ -28,5 +28,6 @@ void reply_too_many_connections(struct call *call, const struct account *account
 
 /* Appends a line of CLIENT LIST. For the session of another thread, the host's lock must be held. */
 void client_line(const struct session *s, int64_t now_us, struct buf *out);
+void permit_log(struct session *s, enum denied reason, bool in_script, bool in_multi, struct bytes object); /* adds to ACL LOG */
 
 #endif

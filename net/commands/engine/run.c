@@ -4,6 +4,7 @@
 
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/report.h"
 #include "net/commands/engine/steps.h"
 
 /* ------------------------------------------------------------------ locking */
@@ -197,7 +198,8 @@ struct place call_locate(const struct call *call, struct bytes key) {
 }
 
 void call_looked(const struct call *call, struct bytes key, bool found) {
-    count_up(&call->session->counts->looked[found], 1);
+    if (call->session->report) call->session->report->looked[found]++;
+    else count_up(&call->session->counts->looked[found], 1);
     if (!found) command_missed(call, key);
 }
 
@@ -233,8 +235,11 @@ static __attribute__((noinline)) void note_lookup(const struct call *call, struc
     if (!call->session) return;
     if (flags & COMMAND_LOOKS) {
         if (reads(call, key)) call_looked(call, key, found);
+    } else if (flags & COMMAND_READ && call->in_script) { /* its call is not counted, so `missed` would be taken from other calls' hits */
+        call_looked(call, key, false);
     } else if (flags & COMMAND_READ) {
-        count_up(&call->session->counts->of[command_number(call->command)].missed, 1);
+        if (call->session->report) call->session->report->missed++;
+        else count_up(&call->session->counts->of[command_number(call->command)].missed, 1);
         command_missed(call, key);
     }
 }

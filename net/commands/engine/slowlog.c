@@ -6,32 +6,43 @@
 #include "net/clients/slowlog.h"
 
 #include "net/clients/session.h"
+#include "net/commands/engine/report.h"
 #include "net/commands/engine/traits.h"
 #include "net/commands/engine/secrets.h"
 #include "net/options.h"
+#include "net/routing/routing.h"
 
 #define EXACT_US 1000
 
 static int64_t clock_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
 
-bool command_times_all(const struct host *h) {
-    int64_t slower_us = config_integer(h->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
-    return slower_us >= 0 && slower_us < EXACT_US;
+int64_t command_slower_us(const struct session *s) {
+    return s->report ? s->report->slower_us : config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
+}
+
+void command_choose_timing(struct session *s) {
+    int64_t slower_us = command_slower_us(s);
+    s->timing.times_all = slower_us >= 0 && slower_us < EXACT_US;
+    s->timing.is_seen = s->report ? s->report->is_monitored : monitors_watch(&s->host->monitors);
+    s->timing.follows_all = s->timing.times_all || s->timing.is_seen || s->report;
 }
 
 void command_begins(struct session *s) { s->timing.timed_us = clock_us(s->host->node); }
 
-static void add(const struct call *call, int64_t took_us) {
-    struct session *s = call->session;
+static struct slow_command *entry_of(const struct call *call) {
     struct bytes *argv = mem_alloc(call->argc * sizeof *argv);
     for (size_t i = 0; i < call->argc; i++) argv[i] = secret_hidden(call, i);
     struct slow_command *entry = slow_command_new(argv, call->argc);
-    entry->at_s = call->now_ms / 1000;
+    mem_free(argv);
+    return entry;
+}
+
+static void add(const struct session *s, struct slow_command *entry, int64_t took_us) {
+    entry->at_s = (node_now(s->host->node).wall_ms - took_us / 1000) / 1000;
     entry->took_us = took_us;
     buf_put_str(&entry->peer, s->peer);
     buf_put_bytes(&entry->name, buf_bytes(&s->name));
     slowlog_add(s->host->slowlog, entry, (uint64_t)config_integer(s->host->config, OPTION_SLOWLOG_MAX_LEN));
-    mem_free(argv);
 }
 
 static void put_quoted(struct buf *out, struct bytes text) {
@@ -67,31 +78,46 @@ void command_ran_in_script(const struct call *call) {
 }
 
 /* The commands of a script follow its own line. */
-static void tell_monitors(const struct call *call) {
+static void put_lines(const struct call *call, struct buf *lines) {
     struct session *s = call->session;
-    struct buf lines = {0};
-    put_line(call, s->peer, &lines);
-    buf_put_bytes(&lines, buf_bytes(&s->script_lines));
-    if (lines.len) monitors_tell(&s->host->monitors, buf_bytes(&lines));
+    put_line(call, s->peer, lines);
+    buf_put_bytes(lines, buf_bytes(&s->script_lines));
     buf_fini(&s->script_lines);
-    buf_fini(&lines);
 }
 
-void command_ended(struct call *call, bool quick) {
+void command_show_slow(struct session *s, const struct command_record *r) {
+    if (r->slow) add(s, r->slow, r->took_us);
+    if (r->took_us >= 1000 && !(r->command->flags & COMMAND_EXECUTES)) latency_took(s->host, r->is_quick ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, r->took_us);
+}
+
+void command_show(struct session *s, const struct command_record *r) {
+    count_time(s->counts, &s->counts->of[command_number(r->command)], (uint64_t)r->took_us, r->is_quick);
+    command_show_slow(s, r);
+    if (r->lines.len) monitors_tell(&s->host->monitors, r->lines);
+}
+
+bool command_ended(struct call *call, bool quick) {
     struct session *s = call->session;
     bool is_exec = call->command->flags & COMMAND_EXECUTES; /* the commands of the transaction were timed one by one */
-    int64_t slower_us = config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
+    int64_t slower_us = command_slower_us(s);
     int64_t began_us = s->timing.timed_us > call->mono_us && !is_exec ? s->timing.timed_us : call->mono_us;
     s->timing.timed_us = clock_us(s->host->node);
     int64_t took_us = s->timing.timed_us > began_us ? s->timing.timed_us - began_us : 0;
-    count_time(s->counts, &s->counts->of[command_number(call->command)], (uint64_t)took_us, quick);
-    if (slower_us >= 0 && took_us >= slower_us && !is_exec && (!quick || s->timing.times_all)) add(call, took_us);
-    if (took_us >= 1000 && !is_exec) latency_took(s->host, quick ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, took_us);
-    if (s->timing.is_seen) tell_monitors(call);
+    struct command_record record = {call->command, quick, call->in_transaction, .took_us = took_us + s->wait.worked_us};
+    struct buf lines = {0};
+    s->wait.worked_us = 0;
+    if (slower_us >= 0 && record.took_us >= slower_us && !is_exec && (!quick || s->timing.times_all)) record.slow = entry_of(call);
+    if (s->timing.is_seen) put_lines(call, &lines);
+    if (lines.len && (s->report || !routing_hold_monitor_lines(s, buf_bytes(&lines)))) record.lines = buf_bytes(&lines);
+    if (s->report) report_ran(s->report, &record);
+    else command_show(s, &record);
+    if (lines.cap) buf_fini(&lines);
+    return !s->report;
 }
 
 void command_erred(struct session *s, const struct command *c, struct bytes error, bool ran) {
     struct command_count *count = c ? &s->counts->of[command_number(c)] : NULL;
+    if (s->report) return; /* the client's node counts the reply */
     atomic_fetch_add_explicit(&s->host->total_error_replies, 1, memory_order_relaxed);
     count_error_code(&s->host->counts, error);
     if (count) count_up(ran ? &count->failed : &count->rejected, 1);

@@ -13,9 +13,9 @@ static inline void command_timed(struct session *s, struct call *call, size_t be
     bool timed = count_times_next(count) || s->timing.follows_all;
     if (timed) command_begins(s);
     run(call);
-    if (s->wait.parked) return;
+    if (s->wait.parked | call->is_reported) return;
     bool quick = command_was_quick(call, before);
-    if (timed || !quick) command_ended(call, quick);
+    if ((timed || !quick) && !command_ended(call, quick)) return;
     count_up(&count->calls, 1);
 }
 

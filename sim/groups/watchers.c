@@ -1,0 +1,133 @@
+/* Checks that a client on a node that stays up sees the cluster as one Redis, while slots move, or while the node that serves it is cut off:
+ *
+ * - It hears once of each key that expires.
+ * - With NOLOOP, it gets no invalidation for its own write, and one for another client's.
+ * - Its commands are counted once, on its own node. */
+#include <stdio.h>
+
+#include "net/routing/route.h"
+#include "sim/groups/trial.h"
+
+#define TIMERS 48U
+#define TIMERS_APART_MS 40
+#define COPIES 4U
+#define LOG_BYTES_LEAST 4096 /* missed events come from the Raft log, so it must reach back over an election */
+#define CUT_US (6 * SECOND_US)
+#define ARRIVAL_US (20 * SECOND_US)
+
+enum upset { UPSET_MOVE, UPSET_ROUTE, UPSET_ELECTION };
+
+static unsigned times_in(struct bytes text, const char *format, unsigned number) {
+    char part[2 * NAME_BYTES];
+    unsigned times = 0;
+    snprintf(part, sizeof part, format, number);
+    for (size_t at = 0; at < text.len; at++) times += reply_begins(bytes_of(text.data + at, text.len - at), part);
+    return times;
+}
+
+static unsigned times_heard(const struct trial *t, uint32_t home, const char *format, unsigned number) {
+    return times_in(buf_bytes(&t->servers[home].pushed), format, number);
+}
+
+static void connect_anew(struct trial *t, uint32_t index, unsigned database) {
+    server_send(t, index, NULL);
+    t->servers[index].pushed.len = 0;
+    calm_ask(t, index, "HELLO 3");
+    calm_ask(t, index, "SELECT %u", database);
+}
+
+/* Returns the time of the first expiry. All are far enough ahead for the writes to reach every node. */
+static int64_t set_timers(struct trial *t, uint32_t home) {
+    int64_t began_us = trial_now(t);
+    for (unsigned i = 0; i < TIMERS; i++) calm_expect(t, calm_ask(t, home, "PSETEX timer:%u 900000 1", i), "+OK", "for PSETEX");
+    int64_t first_us = trial_now(t) + 2 * (trial_now(t) - began_us) + 5 * SECOND_US;
+    for (unsigned i = 0; i < TIMERS; i++)
+        calm_ask(t, home, "PEXPIRE timer:%u %lld", i, (long long)((first_us - trial_now(t)) / 1000 + (int64_t)i * TIMERS_APART_MS));
+    return first_us;
+}
+
+static void judge_counts(struct trial *t, uint32_t home) {
+    for (uint32_t i = 0; i < t->nodes; i++) {
+        struct bytes info = calm_ask(t, i, "INFO commandstats");
+        if (i == home ? !times_in(info, "cmdstat_psetex:calls=%u,", TIMERS) : times_in(info, "cmdstat_psetex", 0))
+            trial_fail(t, "n%u miscounts the commands of a client of n%u", i, home);
+    }
+}
+
+static void write_and_cache(struct trial *t, uint32_t home) {
+    calm_ask(t, home, "CLIENT TRACKING ON NOLOOP");
+    for (unsigned i = 0; i < COPIES; i++) {
+        calm_ask(t, home, "GET cached:%u", i);
+        calm_expect(t, calm_ask(t, home, "SET cached:%u own", i), "+OK", "for SET");
+        calm_ask(t, home, "GET cached:%u", i);
+    }
+    if (times_heard(t, home, "cached:", 0)) trial_fail(t, "a client of n%u with NOLOOP is told of its own write", home);
+}
+
+static void cut_off_server(struct trial *t, uint32_t home, enum upset upset) {
+    struct host *h = &t->servers[home].host;
+    struct holders holders = slot_map_holders(host_slot_map(h));
+    unsigned to = upset == UPSET_ELECTION ? DESTINATION_LEADER : holders.groups[trial_draw(t, (int64_t)holders.count)];
+    uint64_t node = to == GROUP_OWN ? 0 : route_look(destination_kind(to)->route(h, to)).node;
+    for (uint32_t i = 0; i < t->nodes; i++)
+        if (i != home && world_node_id(t->world, i) == node) world_isolate(t->world, i);
+    trial_run(t, CUT_US);
+    world_heal(t->world);
+}
+
+static void judge_timers(struct trial *t, uint32_t home) {
+    for (int64_t end_us = trial_now(t) + ARRIVAL_US; times_heard(t, home, "timer:", 0) < TIMERS && trial_now(t) < end_us;)
+        trial_run(t, SECOND_US / 2);
+    for (unsigned i = 0; i < TIMERS; i++) {
+        unsigned times = times_heard(t, home, "timer:%u\r", i);
+        if (times != 1) trial_fail(t, "the subscriber on n%u has heard %u times that timer:%u has expired", home, times, i);
+    }
+}
+
+static void judge_copies(struct trial *t, uint32_t home, uint32_t writer) {
+    for (unsigned i = 0; i < COPIES; i++) calm_expect(t, calm_ask(t, writer, "DEL cached:%u", i), ":1", "for DEL");
+    int64_t end_us = trial_now(t) + ARRIVAL_US;
+    for (unsigned i = 0; i < COPIES; i++)
+        while (!times_heard(t, home, "cached:%u", i) && !times_heard(t, home, "invalidate\r\n_", 0) && !t->has_failed) {
+            if (trial_now(t) > end_us) trial_fail(t, "cached:%u has changed, and its client on n%u was not told", i, home);
+            trial_run(t, SECOND_US / 10);
+        }
+}
+
+static bool has_level(const struct trial *t) {
+    for (uint32_t i = 0; i < t->nodes; i++)
+        if (gossip_level(node_wide(t->servers[i].host.node)) < LEVEL_FAR_LINKS) return false;
+    return true;
+}
+
+void watchers_check(struct trial *t) {
+    enum upset upset = t->swarm->voters && t->swarm->voter_log_bytes >= LOG_BYTES_LEAST && trial_draw(t, 2)
+                           ? UPSET_ELECTION
+                           : (enum upset)trial_draw(t, UPSET_ELECTION);
+    unsigned database = upset == UPSET_ELECTION ? DATABASES : trial_draw(t, DATABASES);
+    uint32_t home = trial_draw(t, t->nodes), writer = (home + 1) % t->nodes;
+    bool drops_values = (t->swarm->rooms || t->swarm->caps) && !t->has_lifted_limits;
+    if (t->has_failed || !has_level(t) || excuse(EXCUSE_EVENTS_UNJUDGED, drops_values)) return;
+    services_await_leader(t);
+    for (uint32_t i = 0; i < t->nodes; i++) server_set_events(t, i, "Ex");
+    connect_anew(t, home, database);
+    calm_ask(t, home, "SUBSCRIBE __keyevent@%u__:expired", database);
+    write_and_cache(t, home);
+    int64_t first_us = set_timers(t, home);
+    judge_counts(t, home);
+    calm_expect(t, calm_ask(t, home, "SCRIPT KILL"), "-NOTBUSY", "for SCRIPT KILL");
+    while (trial_now(t) < first_us && !t->has_failed) trial_run(t, SECOND_US / 4);
+    if (upset == UPSET_MOVE) finals_begin_move(t, writer);
+    if (upset != UPSET_MOVE) cut_off_server(t, home, upset);
+    calm_await(t, "an upset beside a subscriber");
+    judge_timers(t, home);
+    services_await_leader(t);
+    connect_anew(t, writer, database);
+    judge_copies(t, home, writer);
+    for (uint32_t i = 0; i < t->nodes; i++) {
+        server_send(t, i, NULL);
+        server_set_events(t, i, "\"\"");
+    }
+    calm_await(t, "some deletes");
+    t->counts.services++;
+}
