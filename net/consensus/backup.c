@@ -201,7 +201,8 @@ static bool can_begin_generation(struct backup *b) {
     return !b->is_too_large;
 }
 
-/* A generation must begin with all that earlier ones have. A long log would be in memory twice for that, so a new snapshot replaces it. */
+/* A generation must begin with all that earlier ones have. A long log would be in memory twice for that, so a new snapshot replaces it.
+ * The leader's last generation goes on meanwhile. */
 static bool awaits_snapshot(struct backup *b, const struct voter_view *view) {
     if (!b->awaited) b->awaited = view->commit;
     if (view->snapshot >= b->awaited || view->log_bytes <= RAFT_BACKUP_PART_BYTES) return false;
@@ -210,12 +211,12 @@ static bool awaits_snapshot(struct backup *b, const struct voter_view *view) {
 }
 
 static void begin_generation(struct backup *b, const struct voter_view *view, uint64_t leadership) {
+    uint64_t upto = b->leadership && b->index > b->awaited ? b->index : b->awaited;
     b->leadership = 0;
-    if (awaits_snapshot(b, view)) return;
     struct spool *snapshot = voter_snapshot(b->config.voter, &b->epoch, &b->index);
     bool has_parts = may_use_parts(b) && spool_bytes(snapshot) > b->config.part_bytes;
     bool is_read = !spool_bytes(snapshot) || (read_time(b, snapshot) && (has_parts || pack_snapshot(b, snapshot)));
-    if (is_read && b->epoch == view->epoch && pack_log(b, b->awaited, SIZE_MAX)) b->leadership = leadership;
+    if (is_read && b->epoch == view->epoch && pack_log(b, upto, SIZE_MAX)) b->leadership = leadership;
     b->generation = (struct raft_backup_generation){view->lineage, b->index, b->time_ms};
     b->first_bytes = has_parts ? 0 : b->batches.len;
     b->awaited = b->later_bytes = b->number = 0;
@@ -239,14 +240,16 @@ static bool pack_object(struct backup *b, int64_t now_us) {
     uint64_t begun = atomic_load(&b->begun);
     struct voter_view view = voter_look(b->config.voter);
     bool leads = begun && begun == view.leadership, stops = atomic_load(&b->stops);
-    if (!leads && !stops) b->leadership = 0;
+    if (leads ? b->leadership != begun : !stops) b->leadership = 0;
     if (!leads || b->awaiting_leadership != begun) b->awaited = 0;
     b->awaiting_leadership = begun;
     b->is_too_large &= leads;
     if (now_us < b->next_us && !stops && (!leads || b->leadership == begun || b->is_too_large)) return false;
     if (!is_held_up(b)) b->packed_us = now_us;
     b->next_us = now_us + option(b, OPTION_SEGMENT_INTERVAL_MS) * MS;
-    if (leads && (b->leadership != begun || (!stops && is_generation_long(b))) && can_begin_generation(b))
+    bool is_due = leads && (!b->leadership || (!stops && is_generation_long(b))) && can_begin_generation(b);
+    if (!is_due) b->awaited = 0;
+    if (is_due && !awaits_snapshot(b, &view))
         begin_generation(b, &view, begun);
     else if (b->leadership && !pack_log(b, view.commit, OBJECT_BYTES))
         b->leadership = 0;

@@ -47,6 +47,21 @@ def test_a_generation_in_parts_is_restored_whole_or_passed_over(tmp_path):
             assert c.mget(expected) == list(expected.values())
 
 
+def test_uploads_go_on_while_the_next_generation_waits_for_a_snapshot(tmp_path):
+    with voting(1, 1, *in_store(tmp_path)) as (cluster, (c,)):
+        stored(c, tmp_path, "first")
+        obstacle = os.path.join(cluster.nodes[0].dir, "anneal-votes.new")
+        os.mkdir(obstacle)
+        fill(c)
+        until(lambda: "anneal-votes.new" in cluster.nodes[0].output())
+        values, before = fill(c), rows(tmp_path)[-1]
+        c.config_set("auto-aof-rewrite-min-size", "1mb")
+        stored(c, tmp_path, "last")
+        os.rmdir(obstacle)
+        until(lambda: rows(tmp_path)[-1] != before)
+        assert {**values, "q:mark": "last"}.items() <= dumped(tmp_path).items()
+
+
 def test_an_export_has_all_pages():
     with voting(2, 1) as (cluster, clients):
         fill(clients[0])
