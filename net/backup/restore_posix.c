@@ -35,6 +35,16 @@ static bool check_file(struct restoring *r) {
     return tool_fail(r->tool, "nothing was written: this backup needs --partial", bytes_str(backup_gaps_text(r->file.gaps)));
 }
 
+/* DBSIZE leaves the decided keys out while there is no leader. A page of a backup needs one. */
+static bool await_leader(struct tool *t) {
+    struct buf question = {0};
+    struct tool_reply reply;
+    backup_question_pack(&(struct backup_question){0}, &question);
+    bool leads = TOOL_CALL(t, &reply, bytes_str("ANNEAL"), bytes_str("BACKUP"), bytes_str(BACKUP_DECIDED), buf_bytes(&question));
+    buf_fini(&question);
+    return leads;
+}
+
 static bool check_cluster(struct restoring *r) {
     struct tool *t = r->tool;
     struct backup_outline outline;
@@ -44,6 +54,7 @@ static bool check_cluster(struct restoring *r) {
     if (r->file.at.counts.databases > outline.databases) return refuse(t, "the backup has more databases than the option databases allows");
     if (r->file.at.counts.tagged && !bytes_equal(outline.cluster, buf_bytes(&r->file.cluster)))
         return tool_fail(t, "nothing was written: the backup has tags, which only work with its cluster-name", buf_bytes(&r->file.cluster));
+    if (outline.rule && !t->replaces && !await_leader(t)) return false;
     for (unsigned database = 0; database < outline.databases && !t->replaces; database++) {
         if (!select_database(r, database) || !TOOL_CALL(t, &reply, bytes_str("DBSIZE"))) return false;
         if (!bytes_is(reply.text, "0")) return refuse(t, "the cluster has keys. Send FLUSHALL first, or write over them with --replace");
