@@ -1,10 +1,11 @@
 /* Checks that three or more voters are safe to operate, when all else is well:
  *
  * - Slow disks cause no election. An election ends in spite of them.
- * - A leader whose disk hangs hands over.
+ * - A leader whose disk hangs hands over. So does a full one, and no write is refused meanwhile.
+ * - A voter that fails while it gets its vote back leaves the others a majority.
  * - A rolling restart that follows readiness keeps the majority, also if a voter comes back without its Raft log.
  *
- * A read needs a commit as a write does, and leaves the histories as they are. */
+ * A read needs a commit as a write does. The key "other" is in no history. */
 #include "net/consensus/destination.h"
 #include "persist/decided/raft_log_file.h"
 #include "sim/judges/decided.h"
@@ -12,6 +13,7 @@
 #define SECOND_US INT64_C(1000000)
 #define PATIENCE_US (120 * SECOND_US)
 #define HANG_US (30 * SECOND_US)
+#define STEP_US INT64_C(5000)
 #define TERMS_MAX 5 /* for one election */
 
 static int64_t after(const struct run *r, int64_t us) { return world_now_us(r->world) + us; }
@@ -78,25 +80,74 @@ static void check_hung_disk(struct run *r) {
     world_run(r->world, end_us + SECOND_US);
 }
 
+static void set_maxmemory(struct run *r, uint32_t index, const char *bytes) {
+    const char *words[] = {"CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", bytes, NULL};
+    if (!reply_begins(verdicts_ask(r, index, words, PATIENCE_US), "+OK")) run_fail(r, index, "refuses a maxmemory");
+}
+
+static void check_full_leader(struct run *r) {
+    size_t leader = find_leader(r);
+    uint32_t full = voter_at(r, leader), other = voter_at(r, leader + 1);
+    if (gossip_level(world_node(r->world, full)->gossip) < LEVEL_FAR_LINKS) return;
+    set_maxmemory(r, full, "1");
+    int64_t end_us = after(r, PATIENCE_US);
+    for (size_t is = leader; (is == leader || is == voter_count(r)) && !r->failed; is = find_leader(r)) {
+        struct bytes reply = verdicts_ask(r, other, (const char *[]){"SET", "other", "1", NULL}, PATIENCE_US);
+        if (!reply_begins(reply, "+OK")) run_fail(r, other, "fails a write while only the leader is full");
+        if (!verdicts_wait(r, end_us)) run_fail(r, full, "goes on leading while it is full");
+    }
+    if (!reply_begins(verdicts_ask(r, full, (const char *[]){"DEL", "other", NULL}, PATIENCE_US), ":1"))
+        run_fail(r, full, "has lost a write that it took while it was full");
+    set_maxmemory(r, full, "0");
+}
+
 static bool is_ready(struct run *r, uint32_t index) {
     return world_node(r->world, index) && r->decided->nodes[index].voting && !consensus_why_unready(&r->clients[index].host);
 }
 
-static void check_restart(struct run *r) {
-    size_t first = rng_below(&r->decided->rng, voter_count(r));
-    uint32_t index = voter_at(r, first);
+static void restart(struct run *r, uint32_t index, bool loses_log) {
     struct disk_port disk = world_disk(r->world, index);
     world_crash(r->world, index, SECOND_US);
-    if (rng_percent(&r->decided->rng, 70) && disk.remove(disk.self, RAFT_LOG_FILE) != STATUS_OK) run_fail(r, index, "keeps its Raft log");
+    if (loses_log && disk.remove(disk.self, RAFT_LOG_FILE) != STATUS_OK) run_fail(r, index, "keeps its Raft log");
+}
+
+static void await_ready(struct run *r, uint32_t index) {
     for (int64_t end_us = after(r, PATIENCE_US); !is_ready(r, index) && !r->failed;)
         if (!verdicts_wait(r, end_us)) run_fail(r, index, "does not get ready after a restart");
+}
+
+static void check_restart(struct run *r) {
+    size_t first = rng_below(&r->decided->rng, voter_count(r));
+    restart(r, voter_at(r, first), rng_percent(&r->decided->rng, 70));
+    await_ready(r, voter_at(r, first));
     world_isolate(r->world, voter_at(r, first + 1));
     check_reads(r, voter_at(r, first + 2), "in a rolling restart that follows readiness");
     world_heal(r->world);
 }
 
+static uint64_t commit_at(struct run *r, uint32_t index) {
+    struct voting *v = r->decided->nodes[index].voting;
+    return world_node(r->world, index) && v ? voter_look(v->voter).commit : 0;
+}
+
+static void check_second_failure(struct run *r) {
+    size_t place = find_leader(r);
+    uint32_t leader = voter_at(r, place), index = voter_at(r, place + 1);
+    restart(r, index, true);
+    int64_t end_us = after(r, PATIENCE_US);
+    while (commit_at(r, index) < commit_at(r, leader) && after(r, 0) < end_us && !r->failed) world_run(r->world, after(r, STEP_US));
+    world_run(r->world, after(r, STEP_US << rng_below(&r->decided->rng, 7))); /* the leader changes the membership meanwhile */
+    restart(r, index, rng_percent(&r->decided->rng, 50));
+    world_isolate(r->world, index);
+    world_run(r->world, after(r, SECOND_US));
+    check_reads(r, leader, "after one voter has failed twice");
+    world_heal(r->world);
+    await_ready(r, index);
+}
+
 void voter_operation_check(struct run *r) {
-    static void (*const checks[])(struct run *) = {check_slow_disks, check_hung_disk, check_restart};
+    static void (*const checks[])(struct run *) = {check_slow_disks, check_hung_disk, check_full_leader, check_restart,
+                                                   check_second_failure};
     if (voter_count(r) < 3) return;
     r->decided->admin.is_whole = false; /* a node that restarts keeps its disk */
     for (size_t i = 0; i < voter_count(r); i++) check_reads(r, voter_at(r, i), "although all is well");

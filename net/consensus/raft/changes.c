@@ -60,6 +60,13 @@ static bool has_answered(struct voter *v, const struct membership *membership, s
     return check->index && answers > membership_voters(membership) / 2;
 }
 
+/* Returns the member under which the node votes, if that has another Raft id. */
+static const struct raft_member *former_vote(const struct membership *membership, uint64_t node, uint64_t id) {
+    for (const struct raft_member *m = membership->at; m < membership->at + membership->count; m++)
+        if (m->votes && m->node == node && m->id != id) return m;
+    return NULL;
+}
+
 static enum change_status add(struct voter *v, struct membership membership, uint64_t node, uint64_t *id, bool replaces, struct buf *why) {
     struct voter_announcement b;
     if (!voter_table_get(v->config.voter_table, node, &b)) return refuse(why, "is not heard, or was started without voter yes", node);
@@ -72,7 +79,9 @@ static enum change_status add(struct voter *v, struct membership membership, uin
         membership.at[membership.count++] = (struct raft_member){b.id, node, false};
         return propose(v, &membership);
     }
-    membership.at[member - membership.at].votes = true;
+    /* The former id loses its vote first. A node with two votes of four would take the majority away if it failed again. */
+    const struct raft_member *former = former_vote(&membership, node, b.id);
+    membership.at[(former ? former : member) - membership.at].votes = !former;
     return member_has_caught_up(v, node, b.id) ? propose(v, &membership) : CHANGE_PENDING;
 }
 
@@ -105,10 +114,11 @@ static enum change_status change(struct voter *v, uint64_t added, uint64_t remov
     return status == CHANGE_DONE && removed ? remove_members(v, membership, removed, id, check, why) : status;
 }
 
-bool has_former_vote(const struct membership *membership, uint64_t node, uint64_t id) {
-    for (const struct raft_member *m = membership->at; m < membership->at + membership->count; m++)
-        if (m->votes && m->node == node && m->id != id) return true;
-    return false;
+/* Neither id votes at one step of `add`. A new leader recognises that step by the two ids. */
+bool has_lost_vote(const struct membership *membership, uint64_t node, uint64_t id) {
+    size_t ids = 0;
+    for (const struct raft_member *m = membership->at; m < membership->at + membership->count; m++) ids += m->node == node;
+    return ids > 1 || former_vote(membership, node, id);
 }
 
 /* Returns a voter that runs under a new Raft id, or 0. */
@@ -118,7 +128,7 @@ static uint64_t node_without_log(struct voter *v) {
     membership_now(v, &membership);
     for (const struct raft_member *m = membership.at; m < membership.at + membership.count; m++) {
         if (!voter_table_get(v->config.voter_table, m->node, &b) || b.role == VOTER_FAILED) continue;
-        if (has_former_vote(&membership, m->node, b.id)) return m->node;
+        if (has_lost_vote(&membership, m->node, b.id)) return m->node;
     }
     return 0;
 }

@@ -47,7 +47,7 @@ static const char *why_not_with_leader(struct voter *v, const struct voter_annou
     bool hangs = storage_busy_us(v) > 2 * VOTERS_SYNC_MS_MAX * MS && v->sync_ms < VOTERS_SYNC_MS_MAX;
     if (own && v->member.is_broken) return "vote: the node has stopped voting; its log file says why";
     if (own && (v->disk.has_failed || hangs)) return "vote: the node cannot write " RAFT_LOG_FILE "; check its disk";
-    if (has_former_vote(membership, v->node, v->raft_log.id))
+    if (has_lost_vote(membership, v->node, v->raft_log.id))
         return "vote: the node has lost " RAFT_LOG_FILE ", and is getting its vote back; if that does not end, send ANNEAL VOTER ADD";
     if (v->readiness.was_ready) return NULL;
     /* A voter that has lost its whole disk has a new node id, and looks like any spare. */

@@ -37,6 +37,7 @@ struct disk_write {
     uint64_t term, vote, last; /* of the batch. `last` falls when its entries are replaced */
     bool is_obsolete;          /* the whole log was replaced meanwhile */
     int64_t began_us;
+    struct buf dropped; /* the spools that the writer drops with this write */
 };
 
 struct voter {
@@ -67,7 +68,8 @@ struct voter {
         uint64_t copied, copy_end; /* the new file has the entries up to `copied` */
         uint64_t waiting_bytes;    /* of the entries that no write has taken yet */
         int64_t slowest_us, slowest_until_us;
-    } disk; /* storage.c */
+        struct buf dropped; /* pointers to spools; see storage_drop_later */
+    } disk;                 /* storage.c */
 
     struct {
         struct raft raft;
@@ -205,6 +207,8 @@ bool storage_has_work(const struct voter *v);                           /* the w
 bool storage_is_congested(const struct voter *v);                       /* more than a batch waits for the disk */
 int64_t storage_busy_us(const struct voter *v);                         /* the age of the write in progress, or 0 */
 int64_t storage_slowest_us(const struct voter *v);                      /* about the longest recent write that has ended */
+/* Leaves the reference to the writer. The last one may delete a large file, which is too slow for the lock. */
+void storage_drop_later(struct voter *v, struct spool **spool);
 /* The writer calls these three in turn. */
 int64_t storage_plan(struct voter *v);                      /* returns when to go on */
 enum status storage_perform(struct voter *v);               /* without the lock */
@@ -217,7 +221,7 @@ static inline bool raft_defers_mail(const struct voter *v) { return storage_is_c
 void changes_tick(struct voter *v);
 uint64_t member_match(struct voter *v, uint64_t id); /* the last entry that it has acknowledged */
 bool member_has_caught_up(struct voter *v, uint64_t node, uint64_t id);
-bool has_former_vote(const struct membership *membership, uint64_t node, uint64_t id); /* the node votes under another Raft id */
+bool has_lost_vote(const struct membership *membership, uint64_t node, uint64_t id); /* `id`: the one that the node runs under */
 
 /* succession.c: leadership transfer. */
 void succession_tick(struct voter *v);
