@@ -114,12 +114,11 @@ void spool_free_disk(struct spool *s) {
     if (s && s->place == TEMPORARY_FILE) move_to_memory(s);
 }
 
-/* A crash between the two calls leaves an empty file, which the next spool uses. */
 static bool open_temporary(struct spool *s) {
     const struct disk_port *disk = &s->config.disk;
-    if (disk->open(disk->self, s->config.name, &s->file) != STATUS_OK) return false;
+    if (disk->open_temporary(disk->self, s->config.name, &s->file) != STATUS_OK) return false;
     s->place = TEMPORARY_FILE;
-    return disk->remove(disk->self, s->config.name) == STATUS_OK;
+    return true;
 }
 
 static bool write_to_file(struct spool *s, struct bytes chunk) {

@@ -30,6 +30,8 @@ struct disk_port {
     enum status (*list)(void *self, void (*visit)(void *arg, const char *name, uint64_t size), void *arg);
     void *self;
     void (*expect)(void *self, int file, uint64_t at, size_t len); /* these bytes will be read soon; may be NULL */
+    /* Creates an empty file and removes its name, without waiting for a sync. After a crash, the next call reuses what is left. */
+    enum status (*open_temporary)(void *self, const char *name, int *file);
 };
 
 #endif

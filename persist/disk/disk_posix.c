@@ -38,6 +38,15 @@ static enum status disk_open_file(void *self, const char *name, int *file) {
     return status;
 }
 
+static enum status disk_open_temporary(void *self, const char *name, int *file) {
+    const struct disk *d = self;
+    *file = openat(d->dir, name, O_RDWR | O_APPEND | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0640);
+    if (*file < 0) return failed("open", name);
+    enum status status = unlinkat(d->dir, name, 0) == 0 ? STATUS_OK : failed("remove", name);
+    if (status != STATUS_OK) close(*file);
+    return status;
+}
+
 static void disk_close_file(void *self, int file) {
     (void)self;
     close(file);
@@ -124,5 +133,5 @@ void disk_close(struct disk *d) {
 
 struct disk_port disk_port(struct disk *d) {
     return (struct disk_port){disk_open_file, disk_close_file, disk_append, disk_sync, disk_cut, disk_read,
-                              disk_rename, disk_remove, disk_list, d, disk_expect};
+                              disk_rename, disk_remove, disk_list, d, disk_expect, disk_open_temporary};
 }

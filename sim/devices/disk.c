@@ -228,12 +228,18 @@ static enum status port_remove(void *self, const char *name) {
     before(self);
     return after(self, sim_remove(self, name));
 }
+static enum status port_open_temporary(void *self, const char *name, int *file) {
+    enum status status = port_open(self, name, file);
+    if (status == STATUS_OK && (status = port_remove(self, name)) != STATUS_OK) sim_close(self, *file);
+    return status;
+}
 
 void disk_sim_dark(struct disk_sim *d, uint64_t operations) { d->until_dark = operations; }
 bool disk_sim_is_dark(const struct disk_sim *d) { return d->dark; }
 
 struct disk_port disk_sim_port(struct disk_sim *d) {
-    return (struct disk_port){port_open, sim_close, port_append, port_sync, port_cut, sim_read, port_rename, port_remove, sim_list, d, NULL};
+    return (struct disk_port){port_open, sim_close, port_append, port_sync, port_cut, sim_read, port_rename, port_remove, sim_list, d, NULL,
+                              port_open_temporary};
 }
 
 static void close_all(struct disk_sim *d) {

@@ -7,18 +7,20 @@ import socket
 import pytest
 import redis
 from servers import CLOCK, Cluster, free_port, until
+from test_backup import tool
+from test_export import cli, exported
 from test_http import get
 from voters import PATIENT, RULE, client, leader_of, node_of, retried, settled, status, voting, wipe
 
 
 @pytest.fixture
 def disks(monkeypatch):
-    """Returns a function that sets how long the syncs of a node's Raft log take."""
+    """Returns a function that sets how long the syncs of a node's Raft log take; see slow_sync.c."""
     monkeypatch.setenv("LD_PRELOAD", os.path.join(os.path.dirname(CLOCK), "slow_sync.so"), prepend=" ")
     monkeypatch.setenv("ASAN_OPTIONS", "verify_asan_link_order=0", prepend=":")
 
-    def set_syncs(node, ms):
-        with pathlib.Path(node.dir, "sync-ms").open("a") as f:
+    def set_syncs(node, ms, mark="sync-ms"):
+        with pathlib.Path(node.dir, mark).open("a") as f:
             f.truncate(ms)
 
     return set_syncs
@@ -91,6 +93,23 @@ def test_a_node_without_a_majority_lists_and_flushes_its_merged_keys():
 
 
 @pytest.mark.long
+def test_backups_exports_and_restores_fail_without_a_majority(tmp_path):
+    with voting(2, 1, rule=["--decided-keys", "lock:"]) as (cluster, (_, c)):
+        port = cluster.ports[1]
+        c.set("page", 1)
+        c.set("lock:a", "old")
+        tool("backup", tmp_path / "whole", port)
+        c.delete("page")
+        cluster.nodes[0].kill()
+        c.config_set("decided-timeout-ms", 1000)
+        code, said, _ = cli(port)
+        assert code and "need a majority" in said
+        tool("backup", tmp_path / "part", port, "--patience", 0, "--partial", fails_with="need a majority")
+        tool("restore", tmp_path / "whole", port, "--patience", 0, fails_with="need a majority")
+        assert not c.exists("page")
+
+
+@pytest.mark.long
 def test_syncs_that_outlast_all_default_timeouts_fail_no_write_and_no_election(disks):
     with Cluster(3, "--voter", "yes", *RULE) as cluster:
         nodes = [client(cluster, i) for i in range(3)]
@@ -106,6 +125,26 @@ def test_syncs_that_outlast_all_default_timeouts_fail_no_write_and_no_election(d
         assert status(c)["decided_term"] <= term + 3 and status(c)["decided_sync_ms"] >= 2500
         for node in cluster.nodes:
             disks(node, 0)
+
+
+@pytest.mark.long
+def test_a_leader_serves_while_its_slow_disk_takes_a_snapshot_and_gives_it_back(disks):
+    with voting(3, 3, "--decided-election-ms", "2000") as (cluster, nodes):
+        leader = leader_of(nodes)
+        c, node, follower = nodes[leader], cluster.nodes[leader], (leader + 1) % 3
+        disks(node, 600_000, "dir-ms")
+        c.set("q:large", os.urandom(3 << 20))
+        assert len(exported(cluster.ports[leader])) > 3 << 20  # it takes a temporary file, as a snapshot does
+        disks(node, 0, "dir-ms")
+
+        cluster.nodes[follower].kill()
+        for _ in range(24):  # more than the Raft log keeps
+            c.set("q:other", os.urandom(3 << 19))
+        term = status(c)["decided_term"]
+        disks(node, 300, "read-ms")
+        readiness = start(cluster, follower)
+        until(lambda: c.incr("q:n") and readiness() == "ok")
+        assert status(c)["decided_term"] == term
 
 
 @pytest.mark.long

@@ -11,7 +11,8 @@
 #define LOGS_KEPT 4U        /* so many times the usual log is kept for a voter that catches up */
 #define PIECES_IN_MEMORY 4U /* a longer snapshot is only on the disk */
 #define SHIP_AGAIN_MS 5
-#define ENTRY_BYTES 256U /* each entry counts as at least this size, which bounds their number */
+#define SHIP_PAUSE_US 200 /* between two chunks, so that the other threads get the lock */
+#define ENTRY_BYTES 256U  /* each entry counts as at least this size, which bounds their number */
 
 /* ------------------------------------------------------------------- taking */
 
@@ -133,26 +134,24 @@ void snapshots_ship(struct voter *v, uint64_t node, struct bytes head) {
 
 void snapshots_end_shipping(struct voter *v, struct raft_peer *c) {
     if (c->snapshot_line) gossip_line_close(v->config.gossip, c->snapshot_line);
-    spool_drop(c->snapshot);
-    c->snapshot = NULL;
+    storage_drop_later(v, &c->snapshot);
     c->snapshot_line = 0;
 }
 
-/* Returns true if more is left. */
-static bool ship_more(struct voter *v, struct raft_peer *c) {
+/* Sends one chunk in each step, since heartbeats wait while it is read. Returns when to call again. */
+static int64_t ship_chunk(struct voter *v, struct raft_peer *c) {
     struct buf chunk = {0};
-    for (; c->shipped < spool_chunks(c->snapshot) && gossip_line_backlog(v->config.gossip, c->snapshot_line) < BACKLOG_BYTES;
-         chunk.len = 0) {
-        if (spool_read(c->snapshot, c->shipped++, &chunk))
-            gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&chunk));
-        else
-            snapshots_end_shipping(v, c);
+    if (c->shipped >= spool_chunks(c->snapshot)) {
+        storage_drop_later(v, &c->snapshot);
+        return INT64_MAX;
     }
+    if (gossip_line_backlog(v->config.gossip, c->snapshot_line) >= BACKLOG_BYTES) return v->now_us + SHIP_AGAIN_MS * MS;
+    if (spool_read(c->snapshot, c->shipped++, &chunk))
+        gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&chunk));
+    else
+        snapshots_end_shipping(v, c);
     buf_fini(&chunk);
-    if (c->shipped < spool_chunks(c->snapshot)) return true;
-    spool_drop(c->snapshot);
-    c->snapshot = NULL;
-    return false;
+    return v->config.clock.now(v->config.clock.self).mono_us + SHIP_PAUSE_US;
 }
 
 /* ---------------------------------------------------------------- receiving */
@@ -199,15 +198,15 @@ static void install(struct voter *v) {
 
 int64_t snapshots_tick(struct voter *v) {
     struct letter letter;
-    bool ships = false;
+    int64_t next_us = INT64_MAX;
     for (struct unpacker letters = mailbox_take(&v->snapshot_mail); letter_next(&letters, &letter);) take_letter(v, &letter);
     install(v);
     take_offer(v);
     for (struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++) {
         if (!v->leadership) snapshots_end_shipping(v, c);
-        ships = (c->snapshot_line && ship_more(v, c)) || ships;
+        next_us = min_i64(next_us, ship_chunk(v, c));
     }
-    return ships ? v->now_us + SHIP_AGAIN_MS * MS : INT64_MAX;
+    return next_us;
 }
 
 void snapshots_forget(struct voter *v) {

@@ -33,7 +33,12 @@ void storage_note_entry(struct voter *v, uint64_t index, size_t bytes) {
     v->disk.waiting_bytes += bytes;
 }
 
-bool storage_has_work(const struct voter *v) { return !v->disk.write.kind && (owes_batch(v) || owes_rewrite(v)); }
+void storage_drop_later(struct voter *v, struct spool **spool) {
+    if (*spool) buf_put(&v->disk.dropped, spool, sizeof(struct spool *));
+    *spool = NULL;
+}
+
+bool storage_has_work(const struct voter *v) { return !v->disk.write.kind && (owes_batch(v) || owes_rewrite(v) || v->disk.dropped.len); }
 bool storage_is_congested(const struct voter *v) { return raft_is_ready(v) && v->disk.waiting_bytes > batch_bytes(v); }
 int64_t storage_busy_us(const struct voter *v) { return v->disk.write.kind ? v->now_us - v->disk.write.began_us : 0; }
 int64_t storage_slowest_us(const struct voter *v) { return v->now_us < v->disk.slowest_until_us ? v->disk.slowest_us : 0; }
@@ -82,7 +87,8 @@ int64_t storage_plan(struct voter *v) {
     bool appends = owes_batch(v) && (w->kind == WRITE_PART || w->kind == WRITE_END || !owes_rewrite(v));
     *w = (struct disk_write){.term = v->raft_log.term, .vote = v->raft_log.vote, .began_us = v->now_us};
     w->kind = appends ? plan_append(v) : owes_rewrite(v) ? plan_rewrite(v) : WRITE_NONE;
-    return w->kind ? v->now_us : replaces(v) ? v->disk.again_us : INT64_MAX;
+    buf_pour(&v->disk.dropped, &w->dropped);
+    return w->kind || w->dropped.len ? v->now_us : replaces(v) ? v->disk.again_us : INT64_MAX;
 }
 
 /* --------------------------------------------------------------- performing */
@@ -105,7 +111,14 @@ static enum status perform(struct raft_log_file *f, enum disk_write_kind kind, s
     return STATUS_OK;
 }
 
+static void drop_spools(struct buf *list) {
+    struct spool **spools = (struct spool **)(void *)list->data;
+    for (size_t i = 0; i < list->len / sizeof(struct spool *); i++) spool_drop(spools[i]);
+    buf_fini(list);
+}
+
 static void drop_batch(struct voter *v) {
+    drop_spools(&v->disk.write.dropped);
     buf_fini(&v->disk.write.batch);
     queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &v->disk.write.counted, 0);
 }
@@ -118,6 +131,7 @@ enum status storage_perform(struct voter *v) {
 
 void storage_close(struct voter *v) {
     drop_batch(v);
+    drop_spools(&v->disk.dropped);
     raft_log_file_close(&v->disk.file);
 }
 
