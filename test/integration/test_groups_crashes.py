@@ -4,6 +4,7 @@ import shutil
 import subprocess
 
 import pytest
+import redis
 from groups import PATIENT, grouped, key_in, overview, plan, serve, settle, slots
 from servers import until
 from test_groups_moves import own_keys
@@ -56,16 +57,27 @@ def test_moved_keys_and_the_map_outlast_a_crash_of_all_nodes(source, target, tmp
 
 
 @pytest.mark.long
-def test_saved_keys_do_not_move_to_a_group_that_saves_nothing():
+@pytest.mark.parametrize("remedy", ["save", "force"])
+def test_a_plan_that_moves_saved_keys_to_a_group_that_saves_nothing_is_refused(remedy):
+    def is_refused():
+        return "only in memory" in str(a.execute_command("ANNEAL", "DRAIN", "a", "PREVIEW"))
+
     with grouped("ab", own={0: SAVE}) as (cluster, clients):
         a, b = clients
         a.set(KEYS[0], "v")
-        plan(a, "DRAIN", "a")
-        until(lambda: "only in memory" in overview(a)["a"]["waits-for"])
-        b.config_set("save", "3600 1")
-        settle(clients)
-        crash_all(cluster, clients)
-        assert b.get(KEYS[0]) == "v"
+        until(is_refused)
+        with pytest.raises(redis.ResponseError, match="only in memory.*FORCE"):
+            a.execute_command("ANNEAL", "DRAIN", "a")
+        assert overview(a)["a"]["slots-to-give"] == 0
+        if remedy == "save":
+            b.config_set("save", "3600 1")
+            until(lambda: not is_refused())
+            drain(clients)
+            crash_all(cluster, clients)
+        else:
+            plan(a, "DRAIN", "a", "FORCE")
+            settle(clients, 180)
+        assert slots(b) == {"a": 0, "b": 16384} and b.get(KEYS[0]) == "v"
 
 
 @pytest.mark.long

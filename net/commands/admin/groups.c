@@ -126,6 +126,31 @@ static bool may_move(const struct overview *o, const struct group_size *sizes, b
     return true;
 }
 
+/* A node that is down counts with its last announcement. Below level 3, that has neither flag. */
+static bool loses_persistence(const struct overview *o, const struct group_id *from, const struct group_id *to) {
+    bool persists = false;
+    ROSTER_EACH (f, &o->nodes) {
+        if (group_is(&f->group, to) && !(f->announcement.flags & ANNOUNCEMENT_VOLATILE)) return false;
+        persists |= group_is(&f->group, from) && (f->announcement.flags & ANNOUNCEMENT_PERSISTS);
+    }
+    return persists;
+}
+
+static bool keeps_persistence(const struct overview *o, struct buf *why) {
+    struct slot_set slots;
+    for (const struct group_line *from = o->lines; from < o->lines + o->count; from++) {
+        for (const struct group_line *to = o->lines; to < o->lines + o->count; to++) {
+            if (!to->nodes || !loses_persistence(o, &from->name, &to->name)) continue;
+            if (!plan_slots_to_give(&o->map, &from->name, &to->name, &slots)) continue;
+            return BUF_FAIL(why,
+                            "the group '%s' persists its keys, and '%s' would keep them only in memory; give its nodes save, appendonly "
+                            "or object-store, or add FORCE",
+                            from->name.text, to->name.text);
+        }
+    }
+    return true;
+}
+
 static void put_overflow(const struct group_line *l, const struct group_size *s, struct buf *why) {
     buf_printf(why,
                "the plan does not fit: the group '%s' would hold %.1f MB, and has room for %.1f MB. Raise its maxmemory or add a group; "
@@ -210,7 +235,7 @@ static void spread(struct call *call, struct overview *o, const struct request *
     }
     if (has_level_3(call)) remember_drained(o, r->drained);
     const struct group_size *overfull = sizing_plan(o, sizes, call->node->shard_count, (uint64_t)call->now_ms, (uint64_t)r->limit);
-    if (may_move(o, sizes, has_level_3(call) && !r->forces, &refusal) && overfull && !r->forces)
+    if (may_move(o, sizes, has_level_3(call) && !r->forces, &refusal) && !r->forces && keeps_persistence(o, &refusal) && overfull)
         put_overflow(&o->lines[overfull - sizes], overfull, &refusal);
     sum_cross_slot(call, o, &cross_slot);
     if (r->previews) {

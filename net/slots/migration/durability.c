@@ -41,18 +41,6 @@ unsigned durability_flags(const struct migrator *m) {
     return disk == DISK_UNUSED ? ANNOUNCEMENT_VOLATILE : 0U;
 }
 
-/* A migration that has begun goes on, so that a cancelled one can return. */
-bool durability_would_drop(const struct migrator *m, const struct claim *move) {
-    bool persists = false;
-    RANGES_EACH (range, &m->map.claims)
-        if (group_is(&range->claim.owner, &move->owner) && group_is(&range->claim.to, &move->to)) return false;
-    ROSTER_EACH (f, &m->nodes) {
-        if (group_is(&f->group, &move->to) && !roster_node_has(f, ANNOUNCEMENT_VOLATILE)) return false;
-        persists |= group_is(&f->group, &move->owner) && roster_node_has(f, ANNOUNCEMENT_PERSISTS);
-    }
-    return persists;
-}
-
 int64_t durability_patience_us(const struct migrator *m) {
     uint64_t bytes = 0;
     ROSTER_EACH (f, &m->nodes)

@@ -4,14 +4,9 @@
  * says so in its announcement. When all but the coordinator have quit, any node may thaw the shard. */
 #include "core/log.h"
 #include "gossip/replication/grace.h"
-#include "gossip/services/holders.h"
 #include "net/routing/protocol.h"
 #include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/state.h"
-#include "persist/archive/archive.h"
-
-#define TOKEN_MS 1000
-#define FETCHED_KEYS_MAX 16U /* at a time */
 
 /* ------------------------------------------------------------------- requests */
 
@@ -33,68 +28,24 @@ static bool take_map(struct migrator *m, struct task *t) {
     return maps_settle(m);
 }
 
-static bool reach(struct migrator *m, struct task *t) {
-    bool has_all = true;
-    for (struct unpacker u = {t->text, false}; unpack_more(&u);) {
-        struct gossip_token token = token_unpack(&u);
-        if (!gossip_reaches(m->node->gossip, &token, m->now_us + TOKEN_MS * MS)) has_all = false;
-    }
-    return has_all;
-}
-
-static bool is_stored(struct migrator *m, struct archive *archive) {
-    struct buf *counters = &m->participant.counters;
-    for (uint32_t shard; (shard = (uint32_t)(counters->len / sizeof(uint64_t))) < m->node->shard_count;) {
-        if (!node_enter(m->node, shard)) return false;
-        buf_put(counters, &(uint64_t){shard_own(m->node->shards[shard])}, sizeof(uint64_t));
-        node_unlock(m->node, shard);
-        if (shard + 1 == m->node->shard_count) archive_hurry(archive);
-    }
-    for (uint32_t shard = 0; shard < m->node->shard_count; shard++)
-        if (archive_stored(archive, shard) < ((const uint64_t *)(const void *)counters->data)[shard]) return false;
-    return !archive_lacks_values(archive) || !archive_owes(archive);
-}
+static bool reach(struct migrator *m, struct task *t) { return tokens_are_reached(m->node, t->text, m->now_us); }
 
 static bool is_target(const struct migrator *m) {
     return map_find_ballot(&m->map, &m->participant.attempt) && group_is(&m->participant.attempt.to, m->group);
 }
 
-/* The copies may have spilled before this node pulled them, or have crossed a full link. It has only their ghosts then, until it has fetched
- * the values. Later writes do not count, since other slots of the shard may get new ghosts all the time. */
-static bool lacks_copies_in(struct migrator *m, uint32_t index) {
-    struct participant *p = &m->participant;
-    struct dot_set had = {0};
-    struct buf keys = {0};
-    if (!shard_lacks_values(m->node->shards[index])) return false;
-    if (!node_enter(m->node, index)) return true;
-    if (!p->copies.count)
-        VCLOCK_EACH(e, shard_applied(m->node->shards[index])) dot_set_add(&p->copies, dots_after(e->replica, 0, e->counter));
-    shard_find_had(m->node->shards[index], &p->copies, &had, &keys, FETCHED_KEYS_MAX);
-    node_unlock(m->node, index);
-    size_t count = keys.len / sizeof(uint64_t);
-    for (size_t i = 0; i < count; i++) gossip_fetch(m->node->gossip, index, ((const uint64_t *)(const void *)keys.data)[i], m->now_us);
-    bool lacks = dot_set_size(&had) < dot_set_size(&p->copies);
-    node_flush(m->node);
-    dot_set_fini(&had);
-    buf_fini(&keys);
-    return lacks;
-}
-
-/* A node that evicts need not have values for which it has no room, or which a larger peer has. */
 static bool lacks_copies(struct migrator *m) {
     struct participant *p = &m->participant;
-    if (!is_target(m) || has_larger_peer(m->node) || (room_evicts(m->node) && !gossip_gets_all_values(m->node->gossip))) return false;
-    for (; p->attempt.done + p->shards_held < claim_span_end(&p->attempt); p->shards_held++, p->copies.count = 0)
-        if (lacks_copies_in(m, p->attempt.done + p->shards_held)) return true;
-    return false;
+    if (!is_target(m) || key_hold_values(&p->hold, m->node, p->attempt.done, claim_span_end(&p->attempt), m->now_us)) return false;
+    node_flush(m->node);
+    return true;
 }
 
 /* Waits until the slot map and the marked shards are durable. */
 static bool save(struct migrator *m, struct task *t) {
-    struct archive *archive = m->node->archive;
     if (!m->participant.is_saving) durability_mark_map(m);
     m->participant.is_saving = true;
-    if (archive && !is_stored(m, archive)) return false;
+    if (!key_hold_store(&m->participant.hold, m->node)) return false;
     enum status status = durability_poll(m);
     return status != STATUS_ERR_BUSY && (status == STATUS_OK || fail(t, "cannot write to its disk"));
 }
@@ -235,9 +186,8 @@ static void leave_move(struct migrator *m) {
     p->line = p->coordinator = p->at = 0;
     p->has_begun = p->is_saving = p->attempt.is_frozen = false;
     buf_fini(&p->requests);
-    buf_fini(&p->counters);
-    dot_set_fini(&p->copies);
-    p->shards_held = p->deletes_saved = 0;
+    key_hold_fini(&p->hold);
+    p->deletes_saved = 0;
     slot_keys_fini(&p->keys);
     slot_writer_fini(&p->writer, m->node);
 }
@@ -274,8 +224,7 @@ static bool run_request(struct migrator *m) {
     answer(m, p->line, &t);
     p->at = p->requests.len - all.rest.len;
     p->is_saving = false;
-    p->counters.len = 0;
-    p->copies.count = p->shards_held = 0;
+    key_hold_fini(&p->hold);
     if (p->at >= all.rest.len) { /* the queue may never run empty while a large key arrives */
         memmove(p->requests.data, p->requests.data + p->at, all.rest.len);
         p->requests.len = all.rest.len;

@@ -51,11 +51,6 @@ bool participants_connect(struct migrator *m) {
     }
     if (!receiver) coordinator_set_obstacle(c, "group %s has no node", c->move.to.text);
     if (!receiver) return false;
-    if (durability_would_drop(m, &c->move)) {
-        coordinator_set_obstacle(c, "group %s would keep the keys only in memory; give its nodes save, appendonly or object-store",
-                                 c->move.to.text);
-        return false;
-    }
     c->participants = mem_alloc(m->nodes.count * sizeof *c->participants);
     ROSTER_EACH (f, &m->nodes) {
         if (!claim_concerns(&c->move, &f->group)) continue;

@@ -2,7 +2,6 @@
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_STATE_H
 #define ANNEAL_NET_SLOTS_MIGRATION_STATE_H
 
-#include "lattice/cache/dots.h"
 #include "net/clients/host.h"
 #include "net/routing/key_hold.h"
 #include "net/slots/migration/migrator.h"
@@ -40,9 +39,7 @@ struct participant {
     int64_t since_us, joined_us;
     struct claim attempt; /* valid if is_frozen */
     struct slot_keys keys;
-    struct buf counters;   /* for each shard, this node's writes that the store must have */
-    struct dot_set copies; /* the writes of a frozen shard whose values must be here */
-    uint32_t shards_held;  /* frozen shards before that one */
+    struct key_hold hold;
     struct slot_writer writer;
 };
 
@@ -164,10 +161,9 @@ void refresh_fini(struct migrator *m);
 /* durability.c */
 void durability_mark(struct migrator *m, uint32_t shard);
 void durability_mark_map(struct migrator *m);
-enum status durability_poll(struct migrator *m);     /* OK: the shards are on disk as they were when marked. ERR_BUSY: not yet */
-unsigned durability_flags(const struct migrator *m); /* for the announcement */
-bool durability_would_drop(const struct migrator *m, const struct claim *move); /* only its source group persists keys */
-int64_t durability_patience_us(const struct migrator *m);                       /* of the coordinator, for a participant to save a shard */
+enum status durability_poll(struct migrator *m);          /* OK: the shards are on disk as they were when marked. ERR_BUSY: not yet */
+unsigned durability_flags(const struct migrator *m);      /* for the announcement */
+int64_t durability_patience_us(const struct migrator *m); /* of the coordinator, for a participant to save a shard */
 int64_t durability_step(struct migrator *m);
 void durability_init(struct migrator *m);
 void durability_fini(struct migrator *m);
