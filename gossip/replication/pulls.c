@@ -13,6 +13,7 @@
 #include "gossip/replication/prefixes.h"
 #include "gossip/replication/replication.h"
 #include "lattice/replication/missed_patches.h"
+#include "lattice/replication/quiet.h"
 
 #define FAR_PATIENCE_MS 1000       /* how long nodes wait for their region's first node to fetch what all lack */
 #define FAR_PATIENCE_MS_MOST 30000 /* while that node reports catching up */
@@ -158,8 +159,8 @@ static bool is_source(struct gossip *g, const struct member *m, uint32_t s) {
 /* An answer may touch any key, so it waits while one is reserved (lattice/replication/reserved.h). The wait is bounded, since commands may
  * never pause. Unlocks the shard if it returns true. */
 static bool waits_for_command(struct gossip *g, uint32_t s) {
-    bool waits =
-        shard_has_reserved(g->config.shards[s], NULL) && g->now.mono_us - g->replication->shards[s].behind_since_us < RESERVED_MS * MS;
+    bool waits = !shard_ask_quiet(g->config.shards[s], NULL, g->now.mono_us) &&
+                 g->now.mono_us - g->replication->shards[s].behind_since_us < RESERVED_MS * MS;
     if (waits) shard_unlock(g->config.shards[s]);
     return waits;
 }

@@ -349,7 +349,7 @@ static void add_removed(struct shard *shard, struct parsed *p) {
 
 static bool meets_reserved(struct shard *shard, const struct delta *d) {
     bool meets = false;
-    for (size_t i = 0; replication_of(shard)->reserved.len && i < d->parsed.unit_count; i++)
+    for (size_t i = 0; replication_of(shard)->reserved.len && shard_has_reserved(shard, NULL) && i < d->parsed.unit_count; i++)
         meets |= d->parsed.units[i].flush || reserved_delays(shard, d->parsed.units[i].key_hash, (struct waiting_write){d->origin, d->hi});
     return meets;
 }

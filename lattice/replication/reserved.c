@@ -2,7 +2,11 @@
 
 #include <assert.h>
 
+#include "lattice/replication/quiet.h"
 #include "lattice/replication/state.h"
+
+#define ASKED_US 100000
+#define TURN_US 2000000 /* a reservation may last long, so new ones wait only in every other turn */
 
 struct reservation {
     uint64_t key_hash;
@@ -10,8 +14,18 @@ struct reservation {
     struct waiting_write waiting;
 };
 
-static struct reservation *all_of(const struct shard *shard) { return (struct reservation *)(void *)replication_of(shard)->reserved.data; }
-static size_t count_of(const struct shard *shard) { return replication_of(shard)->reserved.len / sizeof(struct reservation); }
+/* The content of `reserved`, unless that is empty. */
+struct reservations {
+    int64_t asked_since_us, asked_until_us; /* for a quiet shard */
+    struct reservation all[];
+};
+
+static struct reservations *head_of(const struct shard *shard) { return (void *)replication_of(shard)->reserved.data; }
+static struct reservation *all_of(const struct shard *shard) { return head_of(shard)->all; }
+
+static size_t count_of(const struct shard *shard) {
+    return head_of(shard) ? (replication_of(shard)->reserved.len - sizeof(struct reservations)) / sizeof(struct reservation) : 0;
+}
 
 static struct reservation *find(const struct shard *shard, uint64_t key_hash) {
     for (size_t i = 0; i < count_of(shard); i++)
@@ -22,6 +36,7 @@ static struct reservation *find(const struct shard *shard, uint64_t key_hash) {
 void shard_reserve(struct shard *shard, uint64_t key_hash, const void *owner) {
     shard_assert_held(shard);
     assert(!find(shard, key_hash));
+    if (!head_of(shard)) buf_put(&replication_of(shard)->reserved, &(struct reservations){0}, sizeof(struct reservations));
     buf_put(&replication_of(shard)->reserved, &(struct reservation){key_hash, .owner = owner}, sizeof(struct reservation));
     if (shard->config.total) atomic_fetch_add(&shard->config.total->reserved, 1);
 }
@@ -32,7 +47,7 @@ void shard_release(struct shard *shard, uint64_t key_hash) {
     assert(one);
     *one = all_of(shard)[count_of(shard) - 1];
     replication_of(shard)->reserved.len -= sizeof *one;
-    if (!count_of(shard)) buf_fini(&replication_of(shard)->reserved);
+    if (!count_of(shard) && !head_of(shard)->asked_until_us) buf_fini(&replication_of(shard)->reserved);
     if (shard->config.total) atomic_fetch_sub(&shard->config.total->reserved, 1);
 }
 
@@ -56,4 +71,17 @@ bool shard_has_reserved(const struct shard *shard, const void *owner) {
     for (size_t i = 0; i < count_of(shard); i++)
         if (all_of(shard)[i].owner != owner) return true;
     return false;
+}
+
+bool shard_ask_quiet(struct shard *shard, const void *owner, int64_t now_us) {
+    struct reservations *r = head_of(shard);
+    if (!shard_has_reserved(shard, owner)) return true;
+    if (now_us >= r->asked_until_us) r->asked_since_us = now_us;
+    r->asked_until_us = now_us + ASKED_US;
+    return false;
+}
+
+bool shard_wants_quiet(const struct shard *shard, int64_t now_us) {
+    const struct reservations *r = head_of(shard);
+    return r && now_us < r->asked_until_us && (now_us - r->asked_since_us) / TURN_US % 2 == 0;
 }

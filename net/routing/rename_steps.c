@@ -2,6 +2,7 @@
 
 #include "core/minmax.h"
 #include "gossip/services/touched.h"
+#include "lattice/replication/quiet.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/fitting.h"
@@ -81,6 +82,14 @@ static bool reserve(struct reserved *r, const struct call *call, const struct pl
     buf_put_bytes(&r->name, place->ref.name);
     shard_reserve(r->shard, r->hash, call->session);
     shard_watch(r->shard, ref_of(r), call->now_ms, &r->watch);
+    return true;
+}
+
+/* True: the call is parked. */
+static bool gives_way(struct call *call, const struct place *place) {
+    static const struct wait_reason QUIET = {.name = "other key transfers"};
+    if (!shard_wants_quiet(place->shard, call->mono_us)) return false;
+    call_park(call, &QUIET, call->mono_us + LOOK_US);
     return true;
 }
 
@@ -215,6 +224,7 @@ static void reply_records(struct call *call, struct key_cursor *cursor, const st
     buf_fini(&records);
 }
 
+/* A source that is read again does not give way, since its outdated copy must stay reserved. */
 static void step_read(struct call *call) {
     static const struct wait_reason BACKUP = {.name = "end of a backup"};
     struct renamed_keys *keys = keys_of(call->session);
@@ -224,6 +234,7 @@ static void step_read(struct call *call) {
         call_park(call, &BACKUP, call->mono_us + LOOK_US);
         return;
     }
+    if (is_first && !number_at(call, ARG_PATIENCE) && gives_way(call, &place)) return;
     if (is_first && place.key && has_flag(call, STEP_MOVES) && !call_may_delete(call, call->argv[ARG_KEY])) return;
     enum step_result result = (is_first ? reserve_source : check_source)(call, keys, &place);
     call_place_again(call, &place);
@@ -300,6 +311,7 @@ static void step_write(struct call *call) {
     struct bytes all = call->argv[ARG_RECORDS];
     struct unpacker u = {bytes_of(all.data + p.written, all.len - p.written), false};
     struct key_transfer t;
+    if (!r->shard && gives_way(call, &place)) return;
     enum step_result result = check_target(call, r, &place);
     if (result != STEP_DONE) {
         resp_integer(call->out, result);

@@ -59,20 +59,23 @@ def execute(ask, *commands):
     return ask("EXEC")
 
 
-def reads(c):
-    return c.info("commandstats").get("cmdstat_transfer_read", {"calls": 0})["calls"]
+def served(c):
+    return c.info("groups")["groups_commands_served"]
+
+
+def is_reserved(c, key):
+    return "TRYAGAIN" in c.eval("local r = redis.pcall('exists', ARGV[1]) return type(r) == 'table' and r.err or ''", 0, key)
 
 
 @contextlib.contextmanager
 def halfway(cluster, source, target):
     """Yields the socket of a RENAME through A1 that has read its source in the group a, and waits for the group b."""
     a, b = client(cluster, A1), client(cluster, B)
-    before = reads(a)
     b.execute_command("CLIENT", "PAUSE", 100000, "WRITE")
     s = socket.create_connection(("127.0.0.1", cluster.ports[A1]), 120)
     try:
         s.sendall(f"RENAME {source} {target}\r\n".encode())
-        until(lambda: reads(a) > before)
+        until(lambda: is_reserved(a, source))
         yield s
     finally:
         b.execute_command("CLIENT", "UNPAUSE")
@@ -152,12 +155,12 @@ def test_a_large_key_goes_in_slices_and_no_node_shows_a_part(cluster):
     (a, b, c), node, reader = keys(), client(cluster, C), client(cluster, A2)
     node.hset(b, mapping={i: "v" * 30 for i in range(30000)})
     node.hset(a, "old", 1)
-    before, sizes = reads(client(cluster, B)), set()
+    before, sizes = served(client(cluster, B)), set()
     with ThreadPoolExecutor() as pool:
         renamed = pool.submit(node.rename, b, a)
         while not renamed.done():
             sizes.add(reader.hlen(a))
-    assert renamed.result() and sizes <= {0, 1, 30000} and reads(client(cluster, B)) > before + 3
+    assert renamed.result() and sizes <= {0, 1, 30000} and served(client(cluster, B)) > before + 4
     assert (node.hlen(a), node.ttl(a), node.exists(b)) == (30000, -1, 0)
     node.eval("for i = 1, 30000 do redis.call('hincrby', KEYS[1], i, i) end", 1, c)  # counters are deleted in slices
     assert node.rename(c, b) and node.hget(b, 7) == "7" and not node.exists(c)
@@ -249,11 +252,10 @@ def test_purge_and_node_commands_in_a_forwarded_transaction_or_script(cluster, i
 def test_a_frozen_node_does_not_keep_the_source(cluster):
     (a, b, _), owners = keys(), [client(cluster, A1), client(cluster, A2)]
     client(cluster, C).set(a, 1)
-    before = sum(map(reads, owners))
     client(cluster, B).execute_command("CLIENT", "PAUSE", 100000, "WRITE")
     with socket.create_connection(("127.0.0.1", cluster.ports[C])) as s:
         s.sendall(f"RENAME {a} {b}\r\n".encode())
-        until(lambda: sum(map(reads, owners)) > before)
+        until(lambda: any(is_reserved(owner, a) for owner in owners))
         freeze(cluster.nodes[C].pid())
         try:
             until(lambda: [owner.get(a) for owner in owners] == ["1", "1"])
@@ -301,3 +303,44 @@ def test_logins_and_transactions_go_on_while_slots_move():
         for user in users:
             user.result()
         until(lambda: clients[0].dbsize() == 6)
+
+
+@long
+def test_overlapping_transfers_give_way_to_a_flush_and_a_migration():
+    with grouped("abc", shards=1) as (cluster, clients), ThreadPoolExecutor(1) as pool:
+        ended, triples = [], [keys() for _ in range(60)]
+        clients[0].mset({a: 1 for a, _, _ in triples})
+
+        def copy():
+            with contextlib.ExitStack() as stack:
+                requests = {stack.enter_context(socket.create_connection(("127.0.0.1", cluster.ports[0]), 120)):
+                            f"COPY {a} {others[i % 2]} REPLACE\r\n".encode() for i, (a, *others) in enumerate(triples)}
+                for s, request in requests.items():
+                    s.sendall(request * 20)
+                for s in itertools.takewhile(lambda _: not ended, itertools.cycle(requests)):
+                    replies = s.recv(4096)
+                    assert replies and not replies.strip(b":1\r\n")
+                    s.sendall(requests[s] * replies.count(b"\n"))
+
+        copier = pool.submit(copy)
+        try:
+            until(lambda: clients[0].exists(*triples[-1]) == 2)
+            assert client(cluster, 0, db=5, socket_timeout=40).flushdb()
+            assert plan(clients[0], "DRAIN", "b") > 0
+            settle(clients)
+        finally:
+            ended.append(True)
+        copier.result()
+
+
+@long
+def test_a_migration_takes_a_write_that_is_concurrent_with_a_delete():
+    with grouped("aab", shards=1) as (cluster, (node, peer, other)):
+        (a, b), (name, _) = keys(groups=2), keys(groups=2)
+        node.pipeline().set(a, 1).sadd(name, "early").expire(name, 900).execute()
+        until(lambda: peer.ttl(name) > 0)
+        with halfway(cluster, a, b):
+            assert peer.set(a, 2) and peer.delete(name) and node.sadd(name, "late")  # the delete waits behind the reserved key
+            assert plan(peer, "DRAIN", "a") > 0
+        settle([node, peer, other])
+        assert other.smembers(name) == {"late"}

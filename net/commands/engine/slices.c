@@ -1,5 +1,6 @@
 #include "net/commands/engine/slices.h"
 
+#include "lattice/replication/quiet.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/steps.h"
 #include "net/routing/routing.h"
@@ -174,7 +175,7 @@ static bool is_busy(const struct call *call, struct shard *shard, uint64_t hash)
 }
 
 bool call_meets_busy(const struct call *call, struct shard *shard) {
-    return shard_has_reserved(shard, call->session) || shard_is_filling_any(shard, call->now_ms);
+    return !shard_ask_quiet(shard, call->session, call->mono_us) || shard_is_filling_any(shard, call->now_ms);
 }
 
 /* FLUSHALL in a transaction touches keys that it does not name. */
@@ -182,7 +183,7 @@ static bool touches_busy(const struct call *call) {
     unsigned all = COMMAND_EVERY_SHARD | COMMAND_WRITE;
     bool busy = false;
     if ((call->command->flags & all) != all || !call->holds_every_shard) return false;
-    for (uint32_t i = 0; i < call->node->shard_count && !busy; i++) busy = call_meets_busy(call, call->node->shards[i]);
+    for (uint32_t i = 0; i < call->node->shard_count; i++) busy |= call_meets_busy(call, call->node->shards[i]);
     return busy;
 }
 

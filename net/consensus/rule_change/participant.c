@@ -2,6 +2,7 @@
 
 #include "core/log.h"
 #include "core/minmax.h"
+#include "lattice/replication/quiet.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
 #include "net/consensus/destination.h"
@@ -126,7 +127,7 @@ static enum rule_status fence(struct rule_participant *p, const struct task *t) 
     if (rule_phase(a->rule) != RULE_COPYING) return RULE_DONE;
     for (; a->done < p->node->shard_count; a->done++) {
         if (!node_enter(p->node, (uint32_t)a->done)) return RULE_WORKS;
-        bool is_quiet = !shard_has_reserved(p->node->shards[a->done], NULL);
+        bool is_quiet = shard_ask_quiet(p->node->shards[a->done], NULL, node_now(p->node).mono_us);
         node_unlock(p->node, (uint32_t)a->done);
         if (!is_quiet) return RULE_WORKS;
     }

@@ -20,7 +20,22 @@
 #define TARGET_KEY_BYTES 256U
 #define STUCK_MS (7 * RETRY_MS) /* the pause after three failures in a row */
 
-enum stage { IDLE, JOINING, TELLING, RESTING, FREEZING, AWAITING, COPYING, HOLDING, COMMITTING, SECURING, DELETING, ENDING, CLOSING };
+enum stage {
+    IDLE,
+    JOINING,
+    TELLING,
+    RESTING,
+    FREEZING,
+    MERGING,
+    AWAITING,
+    COPYING,
+    HOLDING,
+    COMMITTING,
+    SECURING,
+    DELETING,
+    ENDING,
+    CLOSING
+};
 
 static void enter(struct migrator *m, enum stage stage) {
     m->coordinator.stage = stage;
@@ -254,9 +269,18 @@ static void rest(struct migrator *m) {
     enter(m, ENDING);
 }
 
-static bool await_writes(struct migrator *m) {
+/* A write that is concurrent with a delete is hidden until a node that had its expiry has merged both, and written that expiry again. */
+static bool await_merges(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     if (!participants_are_complete(m)) return false;
+    for (struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++)
+        if (p->is_source && p != c->self) request_await(m, p);
+    enter(m, MERGING);
+    return true;
+}
+
+static void await_writes(struct migrator *m) {
+    struct coordinator *c = &m->coordinator;
     request_await(m, c->self);
     if (c->is_first_step) request_await(m, c->receiver);
     request_one(m, c->receiver, MOVE_CLEAR, 0, (struct bytes){0});
@@ -264,7 +288,6 @@ static bool await_writes(struct migrator *m) {
     c->batch_count = 0;
     c->has_packed = false;
     enter(m, AWAITING);
-    return true;
 }
 
 static bool may_send_batch(const struct coordinator *c) {
@@ -367,7 +390,10 @@ static bool advance(struct migrator *m) {
         rest(m);
         break;
     case FREEZING:
-        return await_writes(m);
+        return await_merges(m);
+    case MERGING:
+        await_writes(m);
+        break;
     case COPYING:
         if (c->has_packed) hold(m);
         break;
@@ -397,6 +423,7 @@ static bool advance(struct migrator *m) {
 
 static bool has_stalled(struct migrator *m) {
     static const char *const waits_for[] = {[FREEZING] = "a long command or script",
+                                            [MERGING] = "the last writes of a member",
                                             [AWAITING] = "the last writes of a member",
                                             [COPYING] = "evicted values, or room for the keys",
                                             [DELETING] = "evicted values"};

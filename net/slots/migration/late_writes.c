@@ -1,6 +1,7 @@
 #include "net/slots/migration/late_writes.h"
 
 #include "lattice/cache/key_age.h"
+#include "lattice/replication/quiet.h"
 #include "net/routing/key_transfer.h"
 
 static bool has_fields(uint64_t type) { return type == KEY_HASH || type == KEY_SET; }
@@ -72,7 +73,7 @@ enum slice_result late_writes_merge(struct node *node, uint32_t shard, struct by
     struct call call = {.node = node, .out = &error, .now_ms = now.wall_ms, .mono_us = now.mono_us};
     struct unpacker u = {records, false};
     if (!node_enter(node, shard)) return SLICE_WAITS;
-    bool is_quiet = !shard_has_reserved(node->shards[shard], NULL);
+    bool is_quiet = shard_ask_quiet(node->shards[shard], NULL, now.mono_us);
     for (struct record r; is_quiet && unpack_record(&u, &r);) {
         struct place to = {.shard = node->shards[shard]};
         if (node_locate(node, r.key.name, &to.ref) != shard || !merge(&call, &to, &r)) unpack_fail(&u);

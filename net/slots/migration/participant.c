@@ -4,6 +4,7 @@
  * says so in its announcement. When all but the coordinator have quit, any node may thaw the shard. */
 #include "core/log.h"
 #include "gossip/replication/grace.h"
+#include "lattice/replication/quiet.h"
 #include "net/routing/protocol.h"
 #include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/state.h"
@@ -29,6 +30,17 @@ static bool take_map(struct migrator *m, struct task *t) {
 }
 
 static bool reach(struct migrator *m, struct task *t) { return tokens_are_reached(m->node, t->text, m->now_us); }
+
+/* Locking a shard repairs the expiries that its merges have left (lattice/cache/mend.h), so the answer's token covers these writes. */
+static bool catch_up(struct migrator *m, struct task *t) {
+    const struct claim *attempt = &m->participant.attempt;
+    if (!reach(m, t)) return false;
+    for (uint32_t shard = attempt->done; attempt->is_frozen && shard < claim_span_end(attempt); shard++) {
+        if (!node_enter(m->node, shard)) return false;
+        node_unlock(m->node, shard);
+    }
+    return true;
+}
 
 static bool is_target(const struct migrator *m) {
     return map_find_ballot(&m->map, &m->participant.attempt) && group_is(&m->participant.attempt.to, m->group);
@@ -104,9 +116,10 @@ static bool freeze(struct migrator *m, struct task *t) {
     if (!p->attempt.is_frozen || claim_span_end(&p->attempt) > m->node->shard_count) return fail(t, "knows that the attempt has ended");
     limit_grace(m);
     bool is_quiet = true;
-    for (uint32_t shard = p->attempt.done; is_quiet && shard < claim_span_end(&p->attempt); shard++) {
+    for (uint32_t shard = p->attempt.done + p->shards_quiet; shard < claim_span_end(&p->attempt); shard++) {
         if (!node_enter(m->node, shard)) return false;
-        is_quiet = !shard_has_reserved(m->node->shards[shard], NULL);
+        is_quiet &= shard_ask_quiet(m->node->shards[shard], NULL, m->now_us);
+        p->shards_quiet += is_quiet; /* later reservations are not of frozen keys */
         node_unlock(m->node, shard);
     }
     return is_quiet;
@@ -185,6 +198,7 @@ static void leave_move(struct migrator *m) {
     if (p->line) gossip_line_close(m->mesh, p->line);
     p->line = p->coordinator = p->at = 0;
     p->has_begun = p->is_saving = p->attempt.is_frozen = false;
+    p->shards_quiet = 0;
     buf_fini(&p->requests);
     key_hold_fini(&p->hold);
     p->deletes_saved = 0;
@@ -211,8 +225,8 @@ static void take_letter(struct migrator *m, const struct letter *letter) {
 
 /* Returns false if the first request has to wait. */
 static bool run_request(struct migrator *m) {
-    static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct task * t) = {join,       take_map, freeze, reach, clear,
-                                                                                       write_keys, hold,     commit, adopt, merge};
+    static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct task * t) = {join,       take_map, freeze, catch_up, clear,
+                                                                                       write_keys, hold,     commit, adopt,    merge};
     struct participant *p = &m->participant;
     struct unpacker all = {bytes_of(p->requests.data + p->at, p->requests.len - p->at), false}, u = {unpack_text(&all), false};
     struct task t = {.kind = (enum move_request)unpack_at_most(&u, MOVE_KINDS - 1)};
@@ -224,6 +238,7 @@ static bool run_request(struct migrator *m) {
     answer(m, p->line, &t);
     p->at = p->requests.len - all.rest.len;
     p->is_saving = false;
+    p->shards_quiet = 0;
     key_hold_fini(&p->hold);
     if (p->at >= all.rest.len) { /* the queue may never run empty while a large key arrives */
         memmove(p->requests.data, p->requests.data + p->at, all.rest.len);

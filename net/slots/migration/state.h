@@ -36,6 +36,7 @@ struct participant {
     bool has_begun;         /* the request at `at` */
     bool is_saving;         /* it waits only for the disk and the store */
     uint32_t deletes_saved; /* in the shards below this one, on this line */
+    uint32_t shards_quiet;  /* of the attempt, for FREEZE */
     int64_t since_us, joined_us;
     struct claim attempt; /* valid if is_frozen */
     struct slot_keys keys;
