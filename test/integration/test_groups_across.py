@@ -5,7 +5,7 @@ import os
 import signal
 import socket
 import struct
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 import redis
@@ -344,3 +344,29 @@ def test_a_migration_takes_a_write_that_is_concurrent_with_a_delete():
             assert plan(peer, "DRAIN", "a") > 0
         settle([node, peer, other])
         assert other.smembers(name) == {"late"}
+
+
+@long
+def test_a_flush_ends_although_each_transfer_is_sent_before_the_last_one_ends():
+    with grouped("abc", shards=1) as (cluster, clients), ThreadPoolExecutor(4) as pool:
+        def begin(group):
+            names = keys()
+            clients[0].set(names[0], 1)
+            clients[group].execute_command("CLIENT", "PAUSE", 100000, "WRITE")
+            return names[0], pool.submit(connect(cluster, 0), "RENAME", names[0], names[group])
+
+        clients[0].set(mark := keys()[0], 1)
+        source, renamed = begin(1)
+        try:
+            until(lambda: is_reserved(clients[0], source))
+            pool.submit(clients[0].flushdb)
+            for group in itertools.takewhile(lambda _: clients[0].exists(mark), [2, 1] * 10):
+                _, following = begin(group)
+                wait([following], 0.2)
+                clients[3 - group].execute_command("CLIENT", "UNPAUSE")
+                assert renamed.result() in ("OK", "no such key")
+                renamed = following
+            assert not clients[0].exists(mark)
+        finally:
+            for c in clients:
+                c.execute_command("CLIENT", "UNPAUSE")
