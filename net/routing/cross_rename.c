@@ -22,7 +22,7 @@ struct renaming {
     struct side from, to;
     bool replaces, has_more;
     enum { COPIED_NOTHING, COPIED_PART, COPIED_ALL } copied;
-    bool has_yielded;
+    bool has_yielded, may_restart;
     unsigned reads, retries; /* reads: in this attempt */
     int64_t until_us;        /* for retries */
     struct buf reply;
@@ -150,9 +150,19 @@ static void take_result(const struct call *call, struct renaming *r, int64_t res
     }
 }
 
+/* A restarted RENAMENX would take its own copy for an existing key. */
+static void end_pause(const struct call *call, struct renaming *r) {
+    struct location where;
+    locate_call(call, &where);
+    if (!(where.used & KEYS_DECIDED))
+        read_source(call, r);
+    else if (!r->may_restart || (r->copied && !r->replaces))
+        finish(call, r, bytes_str("-TRYAGAIN one of the two keys is moving to the voters; the source is unchanged\r\n"));
+}
+
 static void take_reply(const struct call *call, struct renaming *r, struct bytes reply) {
     if (r->stage == PAUSING)
-        read_source(call, r);
+        end_pause(call, r);
     else if (reply_is_error(reply))
         finish(call, r, reply);
     else if (r->stage == READING && reply.len && reply.data[0] == '$')
@@ -197,12 +207,14 @@ static bool begin(struct call *call) {
     return true;
 }
 
-bool cross_rename_advance(struct call *call) {
+bool cross_rename_advance(struct call *call, bool *must_restart) {
     struct session *s = call->session;
     if (!cross_rename_has_begun(s)) return !begin(call);
     struct renaming *r = wait_state(s, &RENAMING);
+    r->may_restart = must_restart;
     take_replies(call, r);
     if (routing_has_pending(s)) return false;
+    if (must_restart) *must_restart = r->stage == PAUSING && !s->closing;
     buf_put_bytes(call->out, buf_bytes(&r->reply));
     end_renaming(s, r);
     return true;

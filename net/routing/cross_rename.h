@@ -13,7 +13,8 @@
 
 bool cross_rename_is_available(const struct host *h); /* by the format level */
 bool cross_rename_has_begun(const struct session *s);
-/* Begins or continues the command. False: requests are pending; park the client, and call it again with their replies. */
-bool cross_rename_advance(struct call *call) MUST_CHECK;
+/* Begins or continues the command. False: requests are pending; park the client, and call it again with their replies.
+ * If a key is going to the voters, it may end without a reply and set `*must_restart`. With NULL there, the command gets TRYAGAIN. */
+bool cross_rename_advance(struct call *call, bool *must_restart) MUST_CHECK;
 
 #endif

@@ -394,7 +394,10 @@ static void run_on_key(struct call *call, const struct slot_map *map) {
     call->first_ref = (struct key_ref){0};
     call->first_key = NULL;
     if (!stays_merged(call)) {
-        locate_refuse_changing(call);
+        if (s->wait.begun)
+            locate_refuse_changing(call);
+        else
+            resp_integer(call->out, STEP_AGAIN);
         return;
     }
     key_groups_add(&where, call->database, call->argv[ARG_KEY]);

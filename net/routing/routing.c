@@ -83,7 +83,10 @@ static bool follow_watches(struct call *call, struct location *where, unsigned c
 }
 
 static void advance_rename(struct call *call) {
-    if (!cross_rename_advance(call)) forward_park(call->session, call->argv, call->argc);
+    static const struct wait_reason RESTART = {.name = "rename of keys that go to the voters"};
+    bool must_restart = false;
+    if (!cross_rename_advance(call, &must_restart)) forward_park(call->session, call->argv, call->argc);
+    if (must_restart) call_park(call, &RESTART, call->mono_us);
 }
 
 static void run_across_groups(struct call *call, const struct location *where, unsigned changes) {

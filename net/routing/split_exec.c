@@ -243,7 +243,8 @@ static void run_single(struct splitting *x, struct call *exec, struct entry *e) 
         reply_arity(&call, call.command->name);
     else if (e->role != RENAMES)
         run_here(x, exec, e->queued);
-    else if ((cross_rename_has_begun(s) || login_is_free(&s->login) || permit_queued(&call) == GATE_RUN) && !cross_rename_advance(&call))
+    else if ((cross_rename_has_begun(s) || login_is_free(&s->login) || permit_queued(&call) == GATE_RUN) &&
+             !cross_rename_advance(&call, NULL))
         forward_park(s, exec->argv, exec->argc);
     e->to = x->replies.len;
     x->has_run |= e->role != HERE_FIRST;

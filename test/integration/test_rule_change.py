@@ -50,6 +50,21 @@ def test_no_write_is_lost_while_the_rule_changes_in_two_groups():
         assert clients[3].dbsize() == len(JOBS) + 1
 
 
+def test_a_rename_across_groups_waits_for_the_new_rule():
+    with voting(2, 1, "--groups", "2", rule=LOCKS, groups="ab") as (cluster, clients):
+        old, new = key_in(1, 2, "job:"), key_in(0, 2, "job:")
+        retried(clients[0].set, old, "anna")
+        ask_for(clients[1:], "lock: job:")
+        forwarded = clients[0].info("groups")["groups_commands_forwarded"]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            renamed = pool.submit(clients[0].rename, old, new)
+            until(lambda: renamed.done() or clients[0].info("groups")["groups_commands_forwarded"] > forwarded + 4)
+            assert not renamed.done()
+            decide(clients, "lock: job:", 1)
+            assert renamed.result()
+        assert clients[1].mget(old, new) == [None, "anna"]
+
+
 def test_the_first_voter_takes_the_keys_of_all_groups():
     with grouped("ab", "--appendonly", "yes", "--voters", "1") as (cluster, clients):
         clients[0].mset(dict.fromkeys(JOBS, 1))
