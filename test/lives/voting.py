@@ -3,10 +3,11 @@ import math
 import os
 import time
 
+from apps.records import AT_TIMES_DECIDED
 from nodes import info, until
 
 # These keys go to the voters and back: counters, sets, sessions of all types with their revocations, and cold records.
-MOVED = ('ledger:', 'sess:', 'login:', 'record:0:counter:', 'record:1:hash:')
+MOVED = ('ledger:', 'sess:', 'login:', *AT_TIMES_DECIDED)
 PROBE = 'lock:probe'
 
 

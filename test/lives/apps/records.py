@@ -11,6 +11,7 @@ RECORD_EVERY_S, PAUSES_S, VISITS = 0.12, (1, 20), (0, 1, 2, 3)
 FIRST = (0, 1, 2)  # the parts of a new record
 LARGE, LARGE_BYTES, LARGE_EVERY = 9, 4000, 10  # a part that some strings have
 PART_BYTES, WATCHED = 300, 30
+AT_TIMES_DECIDED = ('record:0:counter:', 'record:1:hash:')  # a script must have a decided key in KEYS
 
 
 def text(part):
@@ -96,7 +97,7 @@ class Records(Application):
 
     def visit(self, client, key, part, left):
         self.come_again(key, part + 1, left - 1)
-        how = self.rng.choice(('plain', 'transaction', 'script', 'undeclared'))
+        how = self.rng.choice(('plain', 'transaction', 'script', 'script' if key.startswith(AT_TIMES_DECIDED) else 'undeclared'))
         self.ask(client, key, how, (part,) if self.rng.random() < 0.6 else ())
 
     def ask(self, client, key, how, parts):
