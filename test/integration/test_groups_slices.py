@@ -5,6 +5,7 @@ import random
 import pytest
 from groups import grouped, key_in, overview, plan, settle
 from servers import until
+from slow_links import linked
 
 TAG = "{" + key_in(0, 2) + "}"  # of keys that begin in the group a
 FAR_MS = 4000000000000
@@ -165,3 +166,13 @@ def test_hot_keys_of_both_groups_stay_in_memory_beside_ssds(tmp_path):
             reads.append(clients[1].info()["ssd_reads"] - before)
         assert max(reads) <= 10, reads
         assert [key for key in keys[0] + keys[1] if clients[1].get(key) != key.ljust(4000)] == []
+
+
+@pytest.mark.long
+def test_a_limited_migration_to_a_far_group_takes_several_shards_at_once():
+    with linked("ab", "--shards", "64") as (_, clients, links):
+        clients[0].mset({f"page:{n}": "x" * 1000 for n in range(2400)})
+        links.delay_s, steps = 0.05, set()
+        plan(clients[0], "DRAIN", "a", "LIMIT", "300kb")
+        until(lambda: steps.add(overview(clients[0])["a"]["slots-to-give"]) or 0 in steps, 120)
+        assert len(steps) < 40

@@ -16,7 +16,9 @@
 #define BYTES_AT_ONCE (768U << 10)
 #define SPAN_BYTES (2U << 20) /* small shards are frozen together, up to so much data */
 #define SPAN_PART 8U          /* and this part of all shards */
-#define GHOST_BYTES 4096U     /* guesses for an evicted value, and for the work that a key of the target is to CLEAR */
+#define SPAN_MS_LEAST 100U    /* and what the limit allows in the time of an attempt, within these bounds */
+#define SPAN_MS_MOST 1000U
+#define GHOST_BYTES 4096U /* guesses for an evicted value, and for the work that a key of the target is to CLEAR */
 #define TARGET_KEY_BYTES 256U
 #define STUCK_MS (7 * RETRY_MS) /* the pause after three failures in a row */
 
@@ -224,10 +226,16 @@ static uint64_t target_bytes_per_shard(const struct migrator *m) {
     return receiver ? min_u64(receiver->announcement.keys, UINT32_MAX) * TARGET_KEY_BYTES / m->node->shard_count : 0;
 }
 
+/* A far node or a store makes each attempt slow. It must then carry more, or the migration would stay far below its limit. */
+static uint64_t span_bytes_most(const struct migrator *m) {
+    uint64_t ms = min_u64(max_u64((uint64_t)(m->coordinator.frozen_us / MS), SPAN_MS_LEAST), SPAN_MS_MOST);
+    return limit_of(m) ? min_u64(limit_of(m) / 1000 * ms, SPAN_BYTES) : SPAN_BYTES;
+}
+
 /* An attempt costs several round trips, however few keys it has. After a failure it has one shard, since it may hold up writes in vain. */
 static unsigned choose_span_log(const struct migrator *m) {
     const struct coordinator *c = &m->coordinator;
-    uint64_t most = limit_of(m) ? min_u64(limit_of(m) / 10, SPAN_BYTES) : SPAN_BYTES, bytes = 0;
+    uint64_t most = span_bytes_most(m), bytes = 0;
     uint64_t unseen = target_bytes_per_shard(m) + atomic_load(&m->node->memory.ghosts) * GHOST_BYTES / m->node->shard_count;
     unsigned span_log = 0;
     if (c->patience_us || gossip_level(m->node->gossip) < LEVEL_FAR_LINKS) return 0;
@@ -343,6 +351,7 @@ static bool secure(struct migrator *m) {
     }
     c->move = *now;
     c->is_first_step = false;
+    c->frozen_us = m->now_us - c->step_us;
     c->patience_us = 0;
     c->obstacle[0] = 0;
     request_one(m, c->self, MOVE_HOLD, 0, (struct bytes){0});

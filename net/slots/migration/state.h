@@ -65,6 +65,7 @@ struct coordinator {
     bool is_first_step, has_packed;
     uint64_t step_bytes, keys_sent;
     int64_t progress_us, step_us; /* the last progress; the start of the present shard */
+    int64_t frozen_us;            /* how long the last attempt took to commit */
     int64_t resume_us, patience_us;
     uint64_t plan_stamp; /* a new plan ends the pause */
     char obstacle[OBSTACLE_BYTES];
