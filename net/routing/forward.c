@@ -78,6 +78,12 @@ static void put_flags(const struct session *s, unsigned flags, struct buf *out) 
     pack_number(out, tracking_noloop(s));
 }
 
+static bool has_unsent_beside(const struct session_routing *f, const struct sender *c) {
+    for (size_t i = 0; i < f->sender_count; i++)
+        if (f->senders[i] && f->senders[i] != c && f->senders[i]->unsent) return true;
+    return false;
+}
+
 void forward_begin(struct session *s, const struct forward_options *kind, struct attached *attached) {
     struct sender *c = forward_sender(s, kind->destination);
     struct session_routing *f = s->routing;
@@ -90,6 +96,7 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     e->tracks = caches || kind->ticket;
     e->ticket = kind->ticket;
     e->is_reported = kind->is_reported;
+    e->holds_posts = f->writes && !kind->is_alone && has_unsent_beside(f, c);
     e->attached = *attached;
     *attached = (struct attached){0};
     *(c->unsent ? &c->last_unsent->later : &c->unsent) = e;
@@ -209,8 +216,15 @@ static bool has_reply(struct session *s) {
     return !open;
 }
 
+static void release_posts(struct host *h, struct forwarded *e) {
+    if (!e->posts.len) return;
+    reply_posts_take(h, buf_bytes(&e->posts));
+    buf_fini(&e->posts);
+}
+
 static void drop_first(struct session *s) {
     struct forwarded *e = s->routing->first;
+    release_posts(s->host, e); /* also if the client has left */
     s->routing->first = e->next;
     if (e->counted) atomic_fetch_sub(&s->host->quota.bytes, e->counted);
     request_pool_put(&worker_routing(s->worker)->pool, e);
@@ -241,6 +255,7 @@ static void put_reply(struct session *s, struct forwarded *e, struct buf *out) {
     buf_put_bytes(out, buf_bytes(&e->bytes));
     atomic_store_explicit(&s->database, e->database, memory_order_relaxed);
     s->closing = e->flags & REPLY_CLOSES;
+    release_posts(s->host, e);
     reply_posts_run_queued(s->host);
     s->routing->saw_moves |= e->flags & REPLY_UNSETTLED;
     if (!e->ticket || !e->bytes.len || e->bytes.data[0] == '-') return;
@@ -326,6 +341,7 @@ void routing_end_session(struct session *s) {
     mem_free(f->senders);
     rename_steps_end_session(s);
     while (f->first) drop_first(s);
+    if (s->background && !s->host->front) reply_posts_take(s->host, buf_bytes(&f->remote.posts)); /* a script has outlived its client */
     remote_request_fini(&f->remote);
     buf_fini(&f->remote.report.records);
     user_drop(f->user);

@@ -234,6 +234,13 @@ static void tell_busy(struct downstreams *peers, enum busy busy) {
 
 static bool is_refused_as_busy(const struct downstream *peer) { return peer->unseen_busy && peer->messages > peer->busy_at; }
 
+/* The downstream has refused the long requests that it was still sending. */
+static void take_busy_seen(struct downstreams *peers, struct downstream *peer) {
+    size_t slot = 0;
+    peer->unseen_busy -= peer->unseen_busy > 0;
+    for (struct remote *v; (v = table_next(&peer->remotes, &slot));) drop_bytes(peers, &v->long_request);
+}
+
 void remote_script_is_busy(const struct session *s, bool is_function) {
     if (server_of(s)) tell_busy(server_of(s), is_function ? BUSY_FUNCTION : BUSY_SCRIPT);
 }
@@ -673,7 +680,7 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
         struct script *script = script_new(unpack_text(u));
         table_insert(&peer->codes, script->hash, script, &peer->account);
     } else if (item == ITEM_BUSY_SEEN) {
-        peer->unseen_busy -= peer->unseen_busy > 0;
+        take_busy_seen(peers, peer);
     } else if (item == ITEM_WAS_KILLED) {
         peer->killed_remote = unpack_number(u);
         peer->killed_number = unpack_number(u);

@@ -452,8 +452,12 @@ static void take_reply(struct route *r, struct unpacker u) {
     unsigned flags = (unsigned)unpack_number(&u);
     struct bytes reply = unpack_text(&u), posts = unpack_text(&u), reads = unpack_text(&u);
     struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
-    reply_posts_take(r->link.host, posts);
-    if (!c || !c->open || c->open->number != number) return;
+    bool is_awaited = c && c->open && c->open->number == number;
+    if (is_awaited && c->open->holds_posts && posts.len)
+        buf_set(&c->open->posts, posts);
+    else
+        reply_posts_take(r->link.host, posts);
+    if (!is_awaited) return;
     track(c, (struct unpacker){reads, false});
     if (!(flags & REPLY_IN_PIECES)) keep_reply(r->link.host, c->open, reply);
     c->open->database = database;

@@ -46,6 +46,8 @@ struct forwarded {
     struct buf report;
     bool is_reported; /* the request is a whole command, which its report counts */
     bool was_killed;  /* guarded */
+    bool holds_posts; /* its messages wait in `posts` for the earlier replies of other destinations */
+    struct buf posts;
 };
 static inline bool forwarded_has_ended(const struct forwarded *e) {
     return atomic_load_explicit(&e->state, memory_order_acquire) >= FORWARDED_REPLIED;

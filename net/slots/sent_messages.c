@@ -38,16 +38,15 @@ static void note(struct sent_messages *m, const struct group_id *group, struct g
     group_tokens_put(&m->written, &(struct group_token){*group, token, .noted_us = node_now(m->host->node).mono_us});
 }
 
-/* The nodes of a group that has all slots get writes and messages as in a cluster without groups. */
+/* A group that has all slots needs them too, since a write that a peer must pull arrives after the message. */
 static void send_tokens(struct sent_messages *m) {
-    const struct slot_map *map = host_slot_map(m->host);
     struct buf tokens = {0};
     if (!m->written.count) return;
     for (size_t i = 0; i < m->written.count; i++) {
         pack_text(&tokens, bytes_str(m->written.at[i].group.text));
         token_pack(&tokens, &m->written.at[i].token);
     }
-    if (!slot_map_owns_all(map)) gossip_post_tokens(m->host->node->gossip, buf_bytes(&tokens));
+    gossip_post_tokens(m->host->node->gossip, buf_bytes(&tokens));
     gossip_post_tokens(m->host->node->mesh->gossip, buf_bytes(&tokens));
     group_tokens_expire(&m->written, INT64_MAX);
     buf_fini(&tokens);

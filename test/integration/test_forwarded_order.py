@@ -117,6 +117,31 @@ def test_a_message_waits_for_a_replica_but_not_for_ever(four):
             os.kill(cluster.nodes[serving].pid(), signal.SIGCONT)
 
 
+def test_a_script_publishes_after_the_earlier_writes_of_its_pipeline():
+    with grouped("abc", "--threads", "1") as (cluster, clients), subscribed(clients[0]) as subscriber:
+        c, first, second = clients[0], key_in(1, 3), key_in(2, 3)
+        c.mset({first: 0, second: 0})
+        connection = c.connection_pool.get_connection("SET")
+        freeze(cluster.nodes[1].pid())
+        try:
+            connection.send_packed_command(connection.pack_commands([("SET", first, 1), ("EVAL", SCRIPT, 1, second, "late")]))
+            for _ in range(3):  # these replies follow that of the script
+                c.strlen(second)
+            c.publish("changes", "early")
+        finally:
+            os.kill(cluster.nodes[1].pid(), signal.SIGCONT)
+        assert [subscriber.get_message(timeout=60)["data"] for _ in range(2)] == ["early", "late"]
+
+
+def test_a_message_waits_for_its_write_in_a_group_with_all_slots():
+    with grouped("aa") as (_, clients), subscribed(clients[1]) as subscriber:
+        for n in range(1, 6):
+            before = timeouts(clients[1])
+            clients[0].pipeline(transaction=False).set("page", os.urandom(n << 20)).publish("changes", n).execute()
+            assert subscriber.get_message(timeout=60)["data"] == str(n)
+            assert clients[1].strlen("page") == n << 20 or timeouts(clients[1]) > before
+
+
 def test_a_route_turns_to_the_node_with_all_keys_and_a_scan_goes_on():
     with grouped("ab", own={1: ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"]}) as (cluster, clients):
         early = {f"{THERE}early{n}" for n in range(300)}
