@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "net/commands/engine/gate.h"
+#include "net/routing/fence.h"
 #include "net/routing/forward_call.h"
 #include "net/routing/merge_replies.h"
 #include "net/routing/scan_cursor.h"
@@ -53,6 +54,7 @@ bool fan_out_has_groups(const struct session *s) {
 /* ------------------------------------------------------------------ sending */
 
 struct fan_out_state {
+    const struct rule *rule; /* that gave `kinds`; may be NULL */
     enum key_kinds kinds;
     bool has_own_part, is_second_round;
     bool leaves_decided; /* a flush has not reached decided keys that may exist */
@@ -260,6 +262,13 @@ static bool needs_second_round(const struct call *call, const struct fan_out_sta
     return has_met_move(s, st) || (fan_out_has_groups(s) && slot_map_is_unsettled(host_slot_map(s->host), call->mono_us));
 }
 
+/* Keys may have moved from a part that was not flushed yet to one that was. */
+static bool flush_has_met_rule(const struct call *call, const struct fan_out_state *st) {
+    const struct rule *rule = host_rule(call->session->host);
+    if (!is_flush(call) || rule == st->rule) return false;
+    return !rule || !st->rule || rule_phase(rule) == RULE_COPYING || rule_hash(rule) != rule_hash(st->rule);
+}
+
 static void park(struct call *call, struct fan_out_state *st) {
     struct fan_out_state *kept = wait_keep(call->session, &FAN_OUT);
     if (kept != st) *kept = *st;
@@ -298,6 +307,12 @@ static void finish(struct call *call, struct fan_out_state *st) {
     if (st->has_own_part && !has_failed) gate_run(call);
     if (s->wait.parked) park(call, st);
     if (s->wait.parked) return;
+    if (flush_has_met_rule(call, st)) {
+        call->out->len = before;
+        buf_fini(&st->sum);
+        fence_restart(call);
+        return;
+    }
     if (fan_out == FAN_OUT_EXPORT && !has_failed) st->sum.len = 0; /* the handler has put the other replies into the file */
     if (st->sum.len || fan_out == FAN_OUT_CURSORS) take_in(call, st, before);
     if (!reply_is_error(buf_bytes(&st->sum)) && needs_second_round(call, st)) {
@@ -334,8 +349,9 @@ static bool has_decided_part(const struct call *call) {
     return slot_map_holders(host_slot_map(s->host)).groups[0] == GROUP_OWN;
 }
 
-void fan_out_begin(struct call *call, enum key_kinds kinds) {
-    struct fan_out_state st = {.kinds = has_decided_part(call) ? kinds : KEYS_MERGED,
+void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds kinds) {
+    struct fan_out_state st = {.rule = rule,
+                               .kinds = has_decided_part(call) ? kinds : KEYS_MERGED,
                                .epoch = fan_out_has_groups(call->session) ? epoch_of(call->session) : 0};
     const char *error = refusal(call, kinds);
     if (error) {

@@ -14,7 +14,7 @@ enum key_kinds fan_out_kinds(const struct rule *rule, unsigned selected, const s
 /* True if the client's commands cover other groups too. Cluster clients ask each group themselves. */
 bool fan_out_has_groups(const struct session *s);
 
-void fan_out_begin(struct call *call, enum key_kinds kinds);
+void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds kinds);
 bool fan_out_has_begun(const struct session *s);
 void fan_out_resume(struct call *call);               /* call when all replies have come, or to retry the local part */
 struct bytes fan_out_others(const struct call *call); /* for the local handler: the merged replies of the other destinations */

@@ -9,6 +9,7 @@
 static const struct wait_reason MOVES = {.name = "slots that move", .state_bytes = sizeof(int64_t)};
 
 static unsigned located_at(const struct session *s) { return s->routing ? s->routing->located_at : 0; }
+static bool has_reserved_key(const struct call *call) { return call->command->split == SPLIT_STEP && located_at(call->session); }
 
 /* ----------------------------------------------------------------- the rule */
 
@@ -24,6 +25,11 @@ bool fence_awaits_rule(struct call *call, const struct location *where) {
     if (!where->is_changing || !rule_is_new(call) || (s->background && !s->imports)) return false;
     call_park(call, &RULE, call->mono_us + LOOK_US);
     return true;
+}
+
+void fence_restart(struct call *call) {
+    wait_restart(call->session, NULL);
+    call_park(call, &RULE, call->mono_us);
 }
 
 /* The call was located or admitted by an earlier rule, or has been blocked since then. */
@@ -84,7 +90,7 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
     bool writes = false, loads = session->imports && atomic_load(&session->host->loading);
     if ((waiter->in_transaction && !waiter->in_script) || wait_must_end(&session->wait) || loads)
         return GATE_RUN; /* EXEC has passed the fence; a migration waits for sliced commands */
-    enum verdict by_rule = rule_is_new(waiter) ? check_rule(waiter) : GATE_RUN;
+    enum verdict by_rule = rule_is_new(waiter) && !has_reserved_key(waiter) ? check_rule(waiter) : GATE_RUN;
     if (by_rule != GATE_RUN || !s.slot_map) return by_rule;
     bool doubts = !waiter->in_script && slot_map_may_be_stale(host_slot_map(session->host), waiter->mono_us);
     if (slot_map_owns_all(host_slot_map(session->host)) && !doubts) return GATE_RUN;
@@ -92,7 +98,7 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
         key_groups_add_call(&s, call, call->database);
         writes |= may_write(call);
     }
-    s.is_frozen &= !(waiter->command->split == SPLIT_STEP && located_at(session)); /* it has reserved its key */
+    s.is_frozen &= !has_reserved_key(waiter);
     s.is_frozen |= doubts && s.has_keys;
     if (key_groups_is_here(&s) && !s.is_incoming && !(s.is_frozen && writes) && !(waiter->in_script && s.has_wild_pattern)) return GATE_RUN;
     return waiter->in_script ? refuse_in_script(waiter, &s) : await_map(waiter, LOOK_US);
@@ -117,7 +123,9 @@ unsigned fence_sends_script(const struct call *command) {
 
 void fence_restart_script(struct call *call, unsigned group) {
     wait_restart(call->session, group == GROUP_OWN ? &MOVES : NULL);
-    if (group == GROUP_OWN)
+    if (!host_slot_map(call->session->host))
+        fence_restart(call);
+    else if (group == GROUP_OWN)
         await_map(call, SOON_US);
     else
         forward_call(call, (struct forward_options){.destination = group, .is_alone = true});

@@ -1,4 +1,4 @@
-/* The **fence** keeps calls away from keys that a slot migration has frozen or taken away.
+/* The **fence** keeps calls away from keys that a slot migration has frozen or taken away, or that move to or from the voters.
  *
  * routing_run locates a call before any shard is locked, so the slot map may change afterwards. The fence looks again with the shards
  * locked. A call that it stops is parked, and is located again when the map has changed. routing.h declares its steps of the gate. */
@@ -18,5 +18,6 @@ void fence_restart_script(struct call *call, unsigned group);
 /* Call it before a located call runs or is forwarded. True: it is parked, since its keys move to or from the voters. */
 struct location;
 bool fence_awaits_rule(struct call *call, const struct location *where);
+void fence_restart(struct call *call); /* drops the state of the call, which is then located anew */
 
 #endif

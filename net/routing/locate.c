@@ -107,8 +107,20 @@ static void add_call(struct location *s, const struct call *call) {
     if (c->flags & COMMAND_SELECTS) call_is_database(call, call->argv[1], &s->selected);
 }
 
+static _Thread_local struct kept_rule {
+    bool is_set;
+    const struct rule *rule;
+} kept;
+
+void locate_keep_rule(const struct host *h) {
+    if (!kept.is_set) kept = (struct kept_rule){true, host_rule(h)};
+}
+
+void locate_release_rule(void) { kept.is_set = false; }
+
 void locate_call(const struct call *call, struct location *out) {
     begin(call->session, out);
+    if (call->in_script && kept.is_set) out->rule = kept.rule;
     add_call(out, call);
 }
 

@@ -40,6 +40,11 @@ void locate_call(const struct call *call, struct location *out);
 /* Like locate_call, but EXEC covers its transaction and the kinds of its watched keys. A command being queued uses no keys. */
 void locate_request(const struct call *call, struct location *out);
 
+/* Between these two, the commands of this thread's scripts go by one rule, so a new one stops no script halfway. A shard must be locked all
+ * that time, since a change of the rule waits for each shard. Calling the first again does nothing. */
+void locate_keep_rule(const struct host *h);
+void locate_release_rule(void);
+
 /* Each appends an error. For EXEC, it also discards the transaction. */
 void locate_refuse_mixed(struct call *call, const struct location *s);
 void locate_refuse_other(struct call *call, const struct location *s, enum key_kinds other); /* for routing_admit */

@@ -375,15 +375,15 @@ static void step_release(struct call *call) {
 
 /* ------------------------------------------------------------------ running */
 
-static bool stays_merged(const struct call *call) {
+static bool stays_merged(const struct call *call, bool has_key) {
     const struct rule *rule = host_rule(call->session->host);
     if (!rule) return true;
     struct database_order order = databases_order(&call->node->databases);
     unsigned selected = database_selected(&order, call->database);
-    return rule_kind(rule, selected, call->argv[ARG_KEY]) == KEYS_MERGED && !rule_changes_key(rule, selected, call->argv[ARG_KEY]);
+    return (has_key ? rule_stored_kind : rule_kind)(rule, selected, call->argv[ARG_KEY]) == KEYS_MERGED;
 }
 
-/* A reserved key skips the fence: its slot may be frozen, but the migration waits for this command. */
+/* A reserved key skips the fence: a slot migration or a change of the rule waits for this command. */
 static void run_on_key(struct call *call, const struct slot_map *map) {
     struct session *s = call->session;
     const struct renamed_keys *keys = keys_of(s);
@@ -393,7 +393,8 @@ static void run_on_key(struct call *call, const struct slot_map *map) {
     call->database = (uint8_t)(number_at(call, ARG_DATABASE) % DATABASES_MAX);
     call->first_ref = (struct key_ref){0};
     call->first_key = NULL;
-    if (!stays_merged(call)) {
+    bool has_key = is_reserved(&keys->source, call) || is_reserved(&keys->target, call);
+    if (!stays_merged(call, has_key)) {
         if (s->wait.begun)
             locate_refuse_changing(call);
         else
@@ -401,7 +402,6 @@ static void run_on_key(struct call *call, const struct slot_map *map) {
         return;
     }
     key_groups_add(&where, call->database, call->argv[ARG_KEY]);
-    bool has_key = is_reserved(&keys->source, call) || is_reserved(&keys->target, call);
     bool hurries = !has_key && number_at(call, ARG_PATIENCE);
     int64_t until_us = kept ? *kept : call->mono_us + 1000 * number_at(call, ARG_PATIENCE);
     if (s->wait.begun) until_us = progress_of(call).since_us + YIELD_US_MOST;

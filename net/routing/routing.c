@@ -145,7 +145,7 @@ static void run_fresh(struct call *call) {
     if (fence_awaits_rule(call, &where)) return;
     if (where.used == KEYS_DECIDED) router_note_decided(s->host->router, s->database);
     if (call->command->fan_out)
-        fan_out_begin(call, where.rule ? where.used : KEYS_MERGED);
+        fan_out_begin(call, where.rule, where.rule ? where.used : KEYS_MERGED);
     else if (where.used == KEYS_BOTH)
         locate_refuse_mixed(call, &where);
     else if (where.used == KEYS_DECIDED && where.local_only && call_is_exec(call))

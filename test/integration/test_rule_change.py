@@ -1,5 +1,6 @@
 """Keys move to and from the voters beside groups, writers, nodes that are down, and crashes."""
 import concurrent.futures
+import contextlib
 import threading
 
 import pytest
@@ -21,6 +22,26 @@ def ask_for(clients, rule):
 def decide(clients, rule, keys):
     ask_for(clients, rule)
     until(lambda: all((s["decided_rule"], s["decided_keys"]) == ("settled", keys) for s in map(status, clients)))
+
+
+@contextlib.contextmanager
+def repeating(*actions):
+    """Runs each action over and over, in a thread of its own. Yields the list of their results."""
+    done, results = threading.Event(), []
+
+    def repeat(action):
+        while not done.is_set():
+            results.append(action())
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        threads = [pool.submit(repeat, action) for action in actions]
+        try:
+            until(lambda: len(results) >= len(actions))
+            yield results
+        finally:
+            done.set()
+    for thread in threads:
+        thread.result()
 
 
 def test_no_write_is_lost_while_the_rule_changes_in_two_groups():
@@ -150,3 +171,47 @@ def test_blocked_clients_and_revocations_follow_their_keys():
         assert c.execute_command("UNREVOKE", "job:*") == 1 and c.set("job:session", 2)
         decide(clients, "lock: job:", 2)
         assert c.get("job:session") == "2"
+
+
+@pytest.mark.parametrize("clients_count, in_transaction", [(1, False), (1, True), (4, False)])
+def test_a_new_rule_stops_no_script_halfway(clients_count, in_transaction):
+    script = "for i = 1, 30000 do redis.call('incr', KEYS[1]) end"
+    with voting(1, 1, "--threads", "4", rule=LOCKS) as (cluster, clients):
+        def run():
+            return clients[0].pipeline(in_transaction).eval(script, 1, "job:a").eval(script, 1, "job:a").execute()
+
+        with repeating(*[run] * clients_count) as runs:
+            decide(clients, "lock: job:", 1)
+        assert int(clients[0].get("job:a")) == 60000 * len(runs)
+
+
+def test_a_new_rule_stops_no_copy_across_groups_halfway():
+    with voting(2, 1, "--groups", "2", rule=LOCKS, groups="ab") as (cluster, clients):
+        c, source, target = clients[0], key_in(0, 2, "job:"), key_in(1, 2, "job:")
+        retried(c.rpush, source, *["v" * 1000] * 8000)
+
+        def copy():
+            try:
+                c.copy(source, target, replace=True)
+            except redis.ResponseError as error:
+                assert "TRYAGAIN" in str(error) and retried(c.llen, target) == 8000
+
+        def served():
+            return clients[1].info("groups")["groups_commands_served"]
+
+        with repeating(copy):
+            before = served()
+            until(lambda: served() > before + 1)  # the next copy has begun to write
+            decide(clients, "lock: job:", 2)
+
+
+def test_a_flush_covers_keys_that_move_between_its_parts():
+    with voting(2, 1, "--groups", "2", rule=LOCKS, groups="ab") as (cluster, clients), concurrent.futures.ThreadPoolExecutor() as pool:
+        retried(clients[0].mset, dict.fromkeys(JOBS, 1))
+        clients[0].set("lock:a", 1)
+        clients[1].client_pause(60000, all=False)
+        flush = pool.submit(clients[0].flushall)
+        until(lambda: not clients[0].exists("lock:a"))
+        decide(clients, "lock: job:", len(JOBS))
+        clients[1].client_unpause()
+        assert flush.result() and clients[0].keys() == []

@@ -15,6 +15,7 @@
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/secrets.h"
 #include "net/routing/fence.h"
+#include "net/routing/locate.h"
 #include "net/routing/remote_sessions.h"
 #include "net/routing/script_kill.h"
 #include "net/options.h"
@@ -60,6 +61,7 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     if (gate_admit(&call) != GATE_RUN) return NULL;
     if (is_unplaced(e) && (e->goes_to = fence_sends_script(&call))) return "The script goes to the group of its keys.";
     e->held = holding_add(&e->holding, &call);
+    if (e->holding.count) locate_keep_rule(s->host);
     bool goes_on = e->held == HELD;
     if (e->may_lack_keys && !e->run->history->has_undeclared) e->run->history->has_undeclared = !dry_run_is_declared(e->call, &call);
     if (goes_on) {
@@ -366,6 +368,11 @@ static void run_locked(struct execution *e, const struct vm_run *described) {
     if (call->out->len == before) vm_run(e->run->vm, described, call->out);
 }
 
+static void end_holding(struct execution *e) {
+    if (!e->holding.every) locate_release_rule();
+    holding_end(&e->holding);
+}
+
 /* Runs it once. Returns false if it must begin anew. */
 static bool run_once(struct execution *e, const struct vm_run *described, bool heavy) {
     struct call *call = e->call;
@@ -375,13 +382,14 @@ static bool run_once(struct execution *e, const struct vm_run *described, bool h
     e->first_us = 0;
     e->held = holding_begin(&e->holding, call, heavy, call->session->background);
     if (e->held != HELD) return false;
+    if (e->holding.count) locate_keep_rule(call->session->host);
     if (routing_needs_fence(call) && routing_fence_all(call, call, 1) != GATE_RUN) {
-        holding_end(&e->holding);
+        end_holding(e);
         return true;
     }
     run_locked(e, described);
     e->run->history->writes = e->holding.writes;
-    holding_end(&e->holding);
+    end_holding(e);
     if (e->holding.slow) wake_others(call->session->host);
     atomic_store(&call->session->database, selected); /* SELECT in a script holds for the script only */
     return e->held == HELD && !e->moves && !e->goes_to;

@@ -9,6 +9,7 @@
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/timed.h"
 #include "net/commands/engine/touching.h"
+#include "net/routing/locate.h"
 
 static void cmd_multi(struct call *call) {
     if (transaction_is_open(call->session->transaction)) {
@@ -216,8 +217,10 @@ static bool execute(struct call *exec, struct transaction *t) {
     size_t before = e.out->len, *ends = t->alone ? mem_alloc((e.count + 1) * sizeof *ends) : NULL;
     bool locked = command_lock(e.calls, e.count + 1, &locks);
     for (size_t i = 1; i <= e.count; i++) e.calls[i].locks = &locks;
+    if (locked) locate_keep_rule(exec->session->host);
     enum verdict verdict = locked ? gate_gather(exec, e.calls + 1, e.count) : GATE_WAIT;
     if (verdict != GATE_RUN) {
+        locate_release_rule();
         if (locked) command_unlock(e.calls, &locks);
         transaction_return(exec->session, t);
         if (verdict == GATE_REFUSE || (!locked && !command_set_aside(exec))) abort_by_error(exec, before); /* a slow script has some keys */
@@ -242,6 +245,7 @@ static bool execute(struct call *exec, struct transaction *t) {
     }
     if (touching_matters(exec) && !broken) tell_backups(&e);
     view_purges(exec->node, &locks, NULL);
+    locate_release_rule();
     purges_view_fini(&view);
     command_unlock(e.calls, &locks);
     if (ends && !broken) run_others(&e, ends);
