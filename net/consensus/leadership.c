@@ -151,6 +151,7 @@ static void log_rule(void *leadership, struct bytes text) {
 static int64_t step_rule(struct leadership *r, int64_t now_us) {
     struct backup *backup = r->config.backup;
     struct log_progress log = {.is_committed = !r->rule_at, .has_room = !r->first || !r->first->next};
+    log.majority_bytes = voter_memory_limit(r->config.voter, UINT64_MAX);
     log.is_stored = log.is_committed && (!backup || backup_has(backup, r->config.view.leadership, r->rule_index));
     return rule_coordinator_step(r->coordinator, log, now_us);
 }

@@ -215,3 +215,48 @@ def test_a_flush_covers_keys_that_move_between_its_parts():
         decide(clients, "lock: job:", len(JOBS))
         clients[1].client_unpause()
         assert flush.result() and clients[0].keys() == []
+
+
+def test_a_large_leader_takes_no_more_keys_than_the_other_voters_can_hold():
+    with voting(4, 3, "--groups", "2", rule=LOCKS, groups="aaab") as (cluster, clients):
+        leader, tag = leader_of(clients), key_in(1, 2)
+        jobs = [f"{job}{{{tag}}}" for job in JOBS]
+        for i in {0, 1, 2} - {leader}:
+            clients[i].config_set("maxmemory", "3mb")
+        retried(clients[3].mset, dict.fromkeys(jobs, "v" * 100_000))
+        ask_for(clients[:3], "lock: job:")
+        until(lambda: any("more than the voters have free" in node.output() for node in cluster.nodes))
+        assert clients[3].set("lock:a", 1) and clients[3].delete(*jobs[1:]) == len(jobs) - 1
+        decide(clients, "lock: job:", 2)
+
+
+def test_a_full_group_that_evicts_takes_large_keys_back():
+    with voting(2, 1, "--groups", "2", rule=["--decided-keys", "job:"], groups="ab") as (cluster, clients):
+        jobs = [f"{job}{{{key_in(1, 2)}}}" for job in JOBS[:12]]
+        for job in jobs:
+            retried(clients[0].rpush, job, *["v" * 1000] * 1500)
+        clients[1].config_set("maxmemory", "4mb", "maxmemory-policy", "allkeys-random")
+        decide(clients, "lock:", 0)
+        assert {clients[1].llen(job) for job in jobs} == {0, 1500}
+
+
+def test_long_strings_and_streams_reach_the_next_leader_and_come_back():
+    with voting(3, 3, rule=LOCKS) as (cluster, clients):
+        leader = leader_of(clients)
+        c, text = clients[leader - 1], "".join(map(str, range(1_000_000)))
+        c.set("job:text", text, ex=9000)
+        c.eval("for i = 1, 3000 do redis.call('xadd', KEYS[1], i, 'field', i) end", 1, "job:stream")
+        c.xgroup_create("job:stream", "workers", 0)
+        c.xreadgroup("workers", "first", {"job:stream": ">"}, 2000)
+
+        def check(read):
+            until(lambda: c.get("job:text") == text)
+            assert c.ttl("job:text") > 0 and c.xlen("job:stream") == 3000 and c.xpending("job:stream", "workers")["pending"] == read
+            assert c.xreadgroup("workers", "second", {"job:stream": ">"}, 1)[0][1][0][0] == f"{read + 1}-0"
+
+        decide(clients, "lock: job:", 2)
+        cluster.nodes[leader].stop()
+        cluster.start(leader, "--decided-keys", "lock: job:")
+        check(2000)
+        decide(clients, "lock:", 0)
+        check(2001)

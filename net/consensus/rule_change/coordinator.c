@@ -13,12 +13,18 @@
 #define RETRY_MS 100
 #define RETRY_MS_CHEAP 1000 /* the longest pause after an attempt that has held up no command */
 #define RETRY_MS_MOST 60000
+#define MEASURE_MS 5000
 #define FIRST_RULE_MS 2000
 #define FENCE_MS 1000
 #define REPORT_MS 5000
 #define BATCHES_AT_ONCE 4U
 
 enum stage { IDLE, JOINING, FENCING, CLEARING, PULLING, PUSHING, HOLDING };
+
+/* Memory of the keys that become decided. new_bytes: of those that are not in this node's memory yet. */
+struct demand {
+    uint64_t bytes, new_bytes;
+};
 
 struct rule_coordinator {
     struct rule_coordinator_config config;
@@ -31,12 +37,14 @@ struct rule_coordinator {
     int64_t now_us, began_us, resume_us, pause_us, report_us;
     /* Why the last attempt for `next` has failed. */
     bool needs_all;
-    uint64_t short_bytes; /* the maxmemory that was too small */
+    struct demand refused; /* it did not fit */
+    int64_t refused_until_us;
     struct buf logged_obstacle;
     /* The present attempt, to copy or to sweep. */
     enum stage stage;
     bool has_level, has_pulled, has_pushed;
     uint64_t pushed_keys;
+    struct demand room; /* before the first copy */
     struct rule_members members;
     struct rule_member *delegate; /* whose turn it is */
     struct rule_keys keys;
@@ -151,18 +159,30 @@ static bool read_options(struct rule_coordinator *c) {
     if (is_new) {
         buf_set(&c->next, buf_bytes(&text));
         c->needs_all = false;
-        c->short_bytes = c->logged_obstacle.len = 0;
-        c->resume_us = c->pause_us = 0;
+        c->logged_obstacle.len = 0;
+        c->refused_until_us = c->resume_us = c->pause_us = 0;
     }
     buf_fini(&text);
     return is_new;
+}
+
+/* With an SSD, merged keys make room under any policy. */
+static void measure_room(struct rule_coordinator *c) {
+    uint64_t used = node_mem_about(decided_node(c)), limit = c->front->node->tier ? maxmemory(c) : atomic_load(&decided_node(c)->room.most);
+    c->room = (struct demand){sub_or_zero(c->log.majority_bytes, used), limit ? sub_or_zero(limit, used) : UINT64_MAX};
+}
+
+/* A key is in memory twice while it moves. Keys that this node has in memory anyway only change their place. */
+static bool has_room(const struct rule_coordinator *c, struct demand d) {
+    if (d.new_bytes && maxmemory(c) && d.bytes > maxmemory(c) / 2) return false;
+    return d.bytes <= c->room.bytes && d.new_bytes <= c->room.new_bytes;
 }
 
 /* The first rule is the first leader's. Later ones need all voters, or the rule would change with each leader of a rolling restart. */
 static bool is_due(const struct rule_coordinator *c) {
     if (c->now_us < c->resume_us || atomic_load(&c->front->loading)) return false;
     if (sweeps(c)) return c->log.is_stored;
-    if (c->short_bytes && c->short_bytes == maxmemory(c)) return false;
+    if (c->now_us < c->refused_until_us && !has_room(c, c->refused)) return false;
     return c->is_first || (!bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current)) && voters_agree(c));
 }
 
@@ -194,17 +214,20 @@ static bool begin(struct rule_coordinator *c) {
 
 /* ------------------------------------------------------------------ copying */
 
-/* A key is in memory twice while it moves. Keys that this node has in memory anyway only change their place. */
+/* Clients may delete keys, so these are measured again, unless that needs a copy, which holds up commands. */
 static bool fits(struct rule_coordinator *c) {
-    uint64_t bytes = 0, new_bytes = 0;
+    struct demand d = {0};
     RULE_MEMBERS_EACH (m, &c->members) {
         if (m->delegate != m) continue;
-        bytes += m->warm_bytes + m->cold_bytes;
-        new_bytes += m->cold_bytes + (m->is_self ? 0 : m->warm_bytes);
+        d.bytes += m->warm_bytes + m->cold_bytes;
+        d.new_bytes += m->cold_bytes + (m->is_self ? 0 : m->warm_bytes);
     }
-    if (!maxmemory(c) || !new_bytes || bytes <= maxmemory(c) / 2) return true;
-    c->short_bytes = maxmemory(c);
-    return rule_members_fail(&c->members, 0, "the keys to move take over half of maxmemory; raise it, or decide fewer keys");
+    if (has_room(c, d)) return true;
+    c->refused = d;
+    c->refused_until_us = c->stage == JOINING ? c->now_us + MEASURE_MS * MS : INT64_MAX;
+    return rule_members_fail(
+        &c->members, 0,
+        "the keys to move take over half of maxmemory, or more than the voters have free; raise it on all voters, or decide fewer keys");
 }
 
 /* A member that is away may have later writes to the keys. Only a change that finds no key goes on without it. */
@@ -228,7 +251,7 @@ static void clear(struct rule_coordinator *c) {
     serve_phase(c);
     rule_members_ask_to_await(&c->members);
     RULE_MEMBERS_EACH (m, &c->members)
-        if (m->delegate == m) rule_members_ask(&c->members, m, RULE_CLEAR, 0, (struct bytes){0});
+        if (m->delegate == m) rule_members_ask(&c->members, m, RULE_CLEAR, !c->members.missing, (struct bytes){0});
     c->delegate = NULL;
     enter(c, CLEARING);
 }
@@ -268,7 +291,7 @@ static bool take_batch(void *coordinator, struct bytes batch) {
     struct rule_coordinator *c = coordinator;
     if (!may_move_keys(c)) return false;
     c->has_pulled = true;
-    return (c->stage == PULLING && rule_keys_write(decided_node(c), KEYS_DECIDED, batch, &(size_t){0}) == RULE_KEYS_DONE) ||
+    return (c->stage == PULLING && rule_keys_write(decided_node(c), NULL, batch, &(size_t){0}) == RULE_KEYS_DONE) ||
            rule_members_fail(&c->members, 0, "this node cannot write a key: it lacks memory, or its release does not know the type");
 }
 
@@ -300,6 +323,7 @@ static bool rest(struct rule_coordinator *c) {
     c->has_level = has_level(c);
     if (c->phase != RULE_SETTLED && !clear_replica(c)) return true;
     if (c->phase == RULE_CLEARING) end_attempt(c, RULE_SETTLED);
+    measure_room(c);
     return !c->log.is_committed || !is_due(c) || begin(c);
 }
 

@@ -17,6 +17,7 @@ struct rule_coordinator_config {
 struct log_progress {
     bool is_committed, is_stored; /* the last rule is; the latter: also in the object store, if there is one */
     bool has_room;                /* few batches are uncommitted */
+    uint64_t majority_bytes;      /* the limit that the maxmemory of the other voters sets */
 };
 
 struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_config *config);

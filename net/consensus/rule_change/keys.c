@@ -71,7 +71,7 @@ static enum key_walk_slice visit(struct rule_keys *k, const struct walked_key *k
 static enum rule_keys_step miss(struct rule_keys *k, int64_t now_us) {
     if (!k->refused_us) k->refused_us = now_us;
     if (!k->skipped && now_us - k->refused_us < PATIENCE_US) return RULE_KEYS_WAIT;
-    if (!k->may_skip) return RULE_KEYS_UNREACHABLE;
+    if (!k->may_skip || k->walk.cursor.type) return RULE_KEYS_UNREACHABLE;
     k->skipped++;
     key_walk_skip(&k->walk);
     return RULE_KEYS_MORE;
@@ -114,8 +114,17 @@ enum rule_keys_step rule_keys_step(struct rule_keys *k, struct buf *batch) {
 
 /* ------------------------------------------------------------------ writing */
 
+static bool write_locked(struct key_writer *writer, struct call *call, struct place *to, struct key_transfer *t) {
+    if (!key_transfer_revokes(t) && place_is_revoked(call, to)) return true;
+    if (writer) return !(writer->failure = key_writer_write(writer, call, to, t));
+    t->is_hidden = true;
+    t->note.tag_count = 0; /* PURGE does not reach the voters */
+    return key_transfer_write(call, to, t);
+}
+
 /* The two nodes may store a database under different numbers. */
-static enum rule_keys_step write_record(struct node *node, const struct database_order *order, const struct key_transfer *t) {
+static enum rule_keys_step write_record(struct node *node, struct key_writer *writer, const struct database_order *order,
+                                        struct key_transfer *t) {
     struct buf stored = {0}, error = {0};
     struct now now = node_now(node);
     struct call call = {.node = node, .out = &error, .now_ms = now.wall_ms, .mono_us = now.mono_us};
@@ -127,8 +136,8 @@ static enum rule_keys_step write_record(struct node *node, const struct database
     uint32_t index = node_locate(node, database || database_has_head(name) ? database_store(database, name, stored.data) : name, &to.ref);
     to.shard = node->shards[index];
     if (node_enter(node, index)) {
-        bool is_void = !key_transfer_revokes(t) && place_is_revoked(&call, &to);
-        step = is_void || key_transfer_write(&call, &to, t) ? RULE_KEYS_DONE : RULE_KEYS_UNREADABLE;
+        bool waits = writer && writer->has_part && slice_pace_waits(&writer->pace, node, index, now.mono_us);
+        if (!waits) step = write_locked(writer, &call, &to, t) ? RULE_KEYS_DONE : RULE_KEYS_UNREADABLE;
         node_unlock(node, index);
     }
     buf_fini(&stored);
@@ -144,15 +153,13 @@ static bool read_order(struct bytes batch, struct database_order *out) {
     return true;
 }
 
-enum rule_keys_step rule_keys_write(struct node *node, enum key_kinds kind, struct bytes batch, size_t *at) {
+enum rule_keys_step rule_keys_write(struct node *node, struct key_writer *writer, struct bytes batch, size_t *at) {
     struct database_order order;
     if (!read_order(batch, &order)) return RULE_KEYS_UNREADABLE;
     if (!*at) *at = sizeof order;
     struct unpacker u = {bytes_of(batch.data + *at, batch.len - *at), false};
     for (struct key_transfer t; key_transfer_unpack(&u, &t); *at = batch.len - u.rest.len) {
-        t.is_hidden = true;
-        if (kind == KEYS_DECIDED) t.note.tag_count = 0; /* PURGE does not reach the voters */
-        enum rule_keys_step step = write_record(node, &order, &t);
+        enum rule_keys_step step = write_record(node, writer, &order, &t);
         if (step != RULE_KEYS_DONE) return step;
     }
     return u.bad ? RULE_KEYS_UNREADABLE : RULE_KEYS_DONE;

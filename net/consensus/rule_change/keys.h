@@ -7,6 +7,7 @@
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 
 #include "net/routing/key_walk.h"
+#include "net/routing/key_writer.h"
 #include "net/routing/rule.h"
 #include "net/routing/slots.h"
 
@@ -41,7 +42,7 @@ void rule_keys_fini(struct rule_keys *k);
 enum rule_keys_step { RULE_KEYS_MORE, RULE_KEYS_WAIT, RULE_KEYS_DONE, RULE_KEYS_UNREACHABLE, RULE_KEYS_UNREADABLE };
 enum rule_keys_step rule_keys_step(struct rule_keys *k, struct buf *batch); /* RULE_PACK fills `batch`, or leaves it empty */
 
-/* Writes a batch from byte *at on, which starts as 0. A key that becomes decided loses its tags. Returns DONE, WAIT or UNREADABLE. */
-enum rule_keys_step rule_keys_write(struct node *node, enum key_kinds kind, struct bytes batch, size_t *at);
+/* Writes a batch from byte *at on, which starts as 0. `writer` is NULL for decided keys, which lose their tags. Returns DONE, WAIT or UNREADABLE. */
+enum rule_keys_step rule_keys_write(struct node *node, struct key_writer *writer, struct bytes batch, size_t *at);
 
 #endif

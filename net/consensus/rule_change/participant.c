@@ -34,6 +34,7 @@ struct attempt {
     struct slot_set slots;
     uint64_t epoch; /* of the slot map */
     struct rule_keys pins, keys;
+    struct key_writer writer;
     struct key_hold hold;
     struct buf text; /* of the next answer */
 };
@@ -139,10 +140,7 @@ static enum rule_status await(struct rule_participant *p, const struct task *t) 
     return tokens_are_reached(p->node, t->text, p->now_us) ? RULE_DONE : RULE_WORKS;
 }
 
-static enum rule_status clear(struct rule_participant *p, const struct task *t) {
-    (void)t;
-    return walk(p, &p->a.keys, RULE_DELETE, true);
-}
+static enum rule_status clear(struct rule_participant *p, const struct task *t) { return walk(p, &p->a.keys, RULE_DELETE, t->number); }
 
 /* Each answer costs a round trip, so a batch waits for evicted values. */
 static enum rule_status pull(struct rule_participant *p, const struct task *t) {
@@ -153,7 +151,8 @@ static enum rule_status pull(struct rule_participant *p, const struct task *t) {
 static enum rule_status push(struct rule_participant *p, const struct task *t) {
     enum room_admits admits = room_make(p->node) ? ROOM_TAKES : room_admits(p->node);
     if (admits != ROOM_TAKES) return admits == ROOM_REFUSES ? fail(p, "has no room for more keys (maxmemory)") : RULE_WORKS;
-    return status_of(p, rule_keys_write(p->node, KEYS_MERGED, t->text, &p->a.done));
+    enum rule_keys_step step = rule_keys_write(p->node, &p->a.writer, t->text, &p->a.done);
+    return p->a.writer.failure ? fail(p, p->a.writer.failure) : status_of(p, step);
 }
 
 static enum rule_status hold(struct rule_participant *p, const struct task *t) {
@@ -201,6 +200,7 @@ static void end_attempt(struct rule_participant *p) {
     if (a->line) gossip_line_close(node_wide(p->node), a->line);
     rule_keys_fini(&a->pins);
     rule_keys_fini(&a->keys);
+    key_writer_fini(&a->writer, p->node);
     key_hold_fini(&a->hold);
     rule_free(a->rule);
     buf_fini(&a->requests);

@@ -14,7 +14,7 @@ enum rule_request {
     RULE_JOIN,
     RULE_FENCE, /* number: of a logged rule, or 0. Waits until all commands follow it. The token covers the writes before that */
     RULE_AWAIT, /* text: tokens, whose writes the node waits for */
-    RULE_CLEAR, /* deletes copies that the rule does not want */
+    RULE_CLEAR, /* number: as for PULL. Deletes copies that the rule does not want */
     RULE_PULL,  /* number: 1 if unreachable values may be skipped. Answers with a batch (keys.h), and the keys and cold bytes so far */
     RULE_PUSH,  /* text: a batch to write */
     RULE_HOLD,  /* AWAIT, and then waits until the writes are as durable as this node makes any */

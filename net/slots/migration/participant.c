@@ -203,7 +203,7 @@ static void leave_move(struct migrator *m) {
     key_hold_fini(&p->hold);
     p->deletes_saved = 0;
     slot_keys_fini(&p->keys);
-    slot_writer_fini(&p->writer, m->node);
+    key_writer_fini(&p->writer, m->node);
 }
 
 static void take_letter(struct migrator *m, const struct letter *letter) {

@@ -1,7 +1,6 @@
 #include "net/slots/migration/slot_keys.h"
 
 #include "core/minmax.h"
-#include "lattice/cache/arrival.h"
 #include "net/routing/key_transfer.h"
 
 #define SLICE_KEYS 1024U
@@ -10,8 +9,6 @@
 #define FETCHED_AT_FIRST 2U
 #define FETCHED_PART 16U /* of maxmemory */
 #define SIZE_SAMPLES 16U
-#define ASK_US 3000
-#define PEERS_US_MOST 250000 /* a reachable but stalled peer must not stop the migration here */
 
 struct packed_key {
     uint64_t shard, hash;
@@ -23,19 +20,6 @@ static bool is_in_slots(const void *slots, struct bytes stored_name) { return sl
 static bool is_filling_up(const struct node *node) {
     uint64_t most = atomic_load(&node->room.most);
     return most && node_mem_about(node) > most - most / 4;
-}
-
-/* Else the replication log would lose slices that a peer lacks. */
-static bool awaits_peers(struct slice_pace *pace, struct node *node, uint32_t shard, int64_t now_us) {
-    if (shard_peers_keep_up(node->shards[shard]) || now_us >= pace->since_us + PEERS_US_MOST) {
-        pace->since_us = now_us;
-        return false;
-    }
-    if (now_us >= pace->asks_us) {
-        gossip_request_acks(node->gossip);
-        pace->asks_us = now_us + ASK_US;
-    }
-    return true;
 }
 
 /* ------------------------------------------------------------------ walking */
@@ -121,7 +105,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
     struct walked_key k;
     enum key_walk_step step = KEY_WALK_KEY;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
-    if (w->is_thinning && awaits_peers(&s->pace, w->node, w->shard, now.mono_us)) return end_slice(s, step), SLICE_WAITS;
+    if (w->is_thinning && slice_pace_waits(&s->pace, w->node, w->shard, now.mono_us)) return end_slice(s, step), SLICE_WAITS;
     for (size_t work = 0; work < SLICE_KEYS;) {
         step = key_walk_next(w, now, &k);
         if (step == KEY_WALK_UNREACHABLE && s->is_rewound) { /* it was packed, so its slot is known without its name */
@@ -140,67 +124,18 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
 
 /* ------------------------------------------------------------------ writing */
 
-static void forget_part(struct slot_writer *w, struct node *node) {
-    if (w->has_part) room_unpin(&node->room, shard_ref(node->shards[0], buf_bytes(&w->name)).hash);
-    w->has_part = false;
-    buf_fini(&w->name);
-}
-
-static void note_part(struct slot_writer *w, struct node *node, const struct place *at) {
-    room_pin(&node->room, at->ref.hash);
-    buf_put_bytes(&w->name, at->ref.name);
-    w->replica = shard_self(at->shard);
-    w->has_part = true;
-}
-
-/* A node that has resynced may have the whole key, from a later attempt without it. A part that stays is hidden, and CLEAR deletes it.
- * Expiry removes a thick key in slices. */
-void slot_writer_fini(struct slot_writer *w, struct node *node) {
-    struct key_ref ref;
-    uint32_t index = w->has_part ? node_locate(node, buf_bytes(&w->name), &ref) : 0;
-    if (w->has_part && node_enter(node, index)) {
-        struct shard *shard = node->shards[index];
-        int64_t now_ms = node_now(node).wall_ms;
-        const struct key *key = shard_self(shard) == w->replica ? shard_peek(shard, ref, now_ms) : NULL;
-        if (key_is_thick(shard, key))
-            shard_expire(shard, ref, now_ms, now_ms);
-        else if (key)
-            shard_delete(shard, ref, now_ms);
-        node_unlock(node, index);
-    }
-    forget_part(w, node);
-}
-
-/* Returns why it has failed, or NULL. A peer in a full group may evict a key between two slices: its other slices are then skipped. */
-static const char *write_record(struct slot_writer *w, struct call *call, uint32_t shard, struct key_transfer *t) {
-    struct node *node = call->node;
-    struct place to = {.shard = node->shards[shard]};
-    uint64_t most = atomic_load(&node->room.most);
-    bool is_next = t->kind == TRANSFER_SLICE && !t->slice.is_first;
-    if (node_locate(node, t->name, &to.ref) != shard || (w->has_part ? !bytes_equal(t->name, buf_bytes(&w->name)) : is_next))
-        return "cannot read the keys";
-    if (most && t->slice.key_bytes > most) return "has no room for a key that is larger than its maxmemory; raise that, or delete the key";
-    bool may_be_evicted = is_next && room_evicts(node) && node_mem_about(node) + t->slice.key_bytes > most / 2;
-    t->is_hidden = true;
-    if (!key_transfer_write(call, &to, t) && !may_be_evicted) return is_next ? "has lost a part of a large key" : "cannot read the keys";
-    if (key_transfer_completes(t)) shard_key_arrived(to.shard, to.ref, t->uses);
-    if (!key_transfer_goes_on(t))
-        forget_part(w, node);
-    else if (!w->has_part)
-        note_part(w, node, &to);
-    return NULL;
-}
-
-enum slice_result slot_writer_write(struct slot_writer *w, struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys) {
+enum slice_result slot_writer_write(struct key_writer *w, struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys) {
     struct now now = node_now(node);
     struct buf error = {0};
     struct call call = {.node = node, .out = &error, .now_ms = now.wall_ms, .mono_us = now.mono_us};
     struct unpacker u = {batch, false};
     if (!node_enter(node, shard)) return SLICE_WAITS;
-    if (w->has_part && awaits_peers(&w->pace, node, shard, now.mono_us)) return node_unlock(node, shard), SLICE_WAITS;
+    if (w->has_part && slice_pace_waits(&w->pace, node, shard, now.mono_us)) return node_unlock(node, shard), SLICE_WAITS;
     w->failure = NULL;
-    for (struct key_transfer t; !w->failure && key_transfer_unpack(&u, &t); *keys += key_transfer_completes(&t))
-        w->failure = write_record(w, &call, shard, &t);
+    for (struct key_transfer t; !w->failure && key_transfer_unpack(&u, &t); *keys += key_transfer_completes(&t)) {
+        struct place to = {.shard = node->shards[shard]};
+        w->failure = node_locate(node, t.name, &to.ref) == shard ? key_writer_write(w, &call, &to, &t) : "cannot read the keys";
+    }
     node_unlock(node, shard);
     buf_fini(&error);
     if (u.bad) w->failure = "cannot read the keys";
@@ -208,8 +143,8 @@ enum slice_result slot_writer_write(struct slot_writer *w, struct node *node, ui
 }
 
 enum slice_result slot_keys_write(struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys) {
-    struct slot_writer w = {0};
+    struct key_writer w = {0};
     enum slice_result result = slot_writer_write(&w, node, shard, batch, keys);
-    slot_writer_fini(&w, node);
+    key_writer_fini(&w, node);
     return result;
 }

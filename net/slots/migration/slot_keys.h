@@ -6,12 +6,8 @@
 #define ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 
 #include "net/routing/key_walk.h"
+#include "net/routing/key_writer.h"
 #include "net/routing/slots.h"
-
-/* A wait for peers between two slices of a key. */
-struct slice_pace {
-    int64_t since_us, asks_us;
-};
 
 /* Starts as {0}. */
 struct slot_keys {
@@ -36,17 +32,8 @@ enum slice_result slot_keys_delete(struct slot_keys *s);
 /* Lets slot_keys_delete remove the keys that were packed. It then fetches no values. */
 void slot_keys_rewind(struct slot_keys *s);
 
-/* The receiver's state between batches. Starts as {0}. */
-struct slot_writer {
-    bool has_part; /* of a key whose last slice has not come. It is pinned */
-    struct buf name;
-    uint32_t replica;
-    struct slice_pace pace;
-    const char *failure; /* completes "node N of group G ..." */
-};
 /* DONE, WAITS or FAILED. The slot map must hide the keys from clients. */
-enum slice_result slot_writer_write(struct slot_writer *w, struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys);
-void slot_writer_fini(struct slot_writer *w, struct node *node); /* deletes the part of a key */
+enum slice_result slot_writer_write(struct key_writer *w, struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys);
 /* slot_writer_write for a batch that stands alone. */
 enum slice_result slot_keys_write(struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys);
 

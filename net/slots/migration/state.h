@@ -41,7 +41,7 @@ struct participant {
     struct claim attempt; /* valid if is_frozen */
     struct slot_keys keys;
     struct key_hold hold;
-    struct slot_writer writer;
+    struct key_writer writer;
 };
 
 /* A participant, as its coordinator sees it. */
