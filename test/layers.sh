@@ -44,7 +44,7 @@ net/server: core lattice/readers.h net/node/ net/clients net/commands/engine net
 net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/commands/rdb net/server net/options.h net/reply.h
 net/slots: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h
 net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/rule.h net/options.h
-net/consensus/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/consensus/destination.h net/consensus/replica.h
+net/consensus/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/consensus/destination.h net/consensus/replica.h net/options.h
 net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/consensus/ net/options.h net/reply.h
 
 net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h

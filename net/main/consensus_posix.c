@@ -3,6 +3,7 @@
 #include "core/log.h"
 #include "core/thread_posix.h"
 #include "net/consensus/rule_change/participant.h"
+#include "net/consensus/rule_change/rule_file.h"
 #include "net/consensus/voting.h"
 #include "net/main/archiver_posix.h"
 #include "persist/disk/disk_posix.h"
@@ -138,6 +139,7 @@ static int64_t step_rule(void *host) {
 
 /* Any node may have keys that become decided. The thread sleeps until then. */
 static bool start_rule_thread(struct app *a) {
+    rule_file_read(&a->host);
     a->rule_thread = mem_zero(1, sizeof *a->rule_thread);
     bell_init(&a->rule_thread->bell);
     rule_participant_wake_by(host_consensus(&a->host)->rule_participant, (struct waker){bell_wake, &a->rule_thread->bell});

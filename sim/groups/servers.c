@@ -6,6 +6,7 @@
 #include "net/clients/events.h"
 #include "net/routing/route.h"
 #include "net/consensus/rule_change/participant.h"
+#include "net/consensus/rule_change/rule_file.h"
 #include "net/consensus/voting.h"
 #include "net/slots/serving.h"
 #include "net/slots/migration/migrator.h"
@@ -112,6 +113,7 @@ static void open_server(struct trial *t, uint32_t index) {
     s->worker.outboxes.arg = wakers->arg;
     s->migrator = migrator_new(&s->host, wakers[PART_MIGRATOR]);
     s->serving = serving_new(&s->host, wakers[PART_SERVING]);
+    rule_file_read(&s->host);
     rule_participant_wake_by(host_consensus(&s->host)->rule_participant, wakers[PART_RULE_CHANGE]);
     waker_ring(&wakers[PART_MIGRATOR]);
     waker_ring(&wakers[PART_SERVING]);

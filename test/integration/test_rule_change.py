@@ -260,3 +260,18 @@ def test_long_strings_and_streams_reach_the_next_leader_and_come_back():
         check(2000)
         decide(clients, "lock:", 0)
         check(2001)
+
+
+def test_a_node_that_restarts_with_old_options_remembers_the_rule():
+    with voting(2, 1, rule=LOCKS) as (cluster, clients):
+        clients[0].set("job:a", "first")
+        decide(clients, "lock: job:", 1)
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start(1, "--decided-timeout-ms", "1000")
+        with pytest.raises(redis.ResponseError, match="TRYAGAIN"):
+            clients[1].set("job:a", "second", nx=True)
+        assert clients[1].set("page", 1)
+        cluster.start(0)
+        decide(clients, "lock:", 0)
+        assert retried(clients[1].get, "job:a") == "first"

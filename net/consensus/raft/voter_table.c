@@ -65,13 +65,33 @@ uint64_t voter_table_options(struct voter_table *t) {
     return hash;
 }
 
-static void note_rule(struct voter_table *t, const struct voter_announcement *from, struct bytes rule) {
-    bool is_newer = !lineage_is_same(from->lineage, t->rule_lineage) || from->rule_index > t->rule_index;
-    if (!from->rule_index || !lineage_is_same(from->lineage, t->lineage) || !is_newer) return;
-    t->rule_lineage = from->lineage;
-    t->rule_index = from->rule_index;
+static void note_rule(struct voter_table *t, struct lineage lineage, uint64_t index, struct bytes rule) {
+    if (!index || (lineage_is_same(lineage, t->rule_lineage) && index <= t->rule_index)) return;
+    t->rule_lineage = lineage;
+    t->rule_index = index;
     buf_set(&t->logged_rule, rule);
     make_rule(t);
+}
+
+void voter_table_pack_rule(struct voter_table *t, struct buf *out) {
+    pthread_mutex_lock(&t->lock);
+    if (t->rule_index) {
+        lineage_pack(out, t->rule_lineage);
+        pack_number(out, t->rule_index);
+        pack_text(out, buf_bytes(&t->logged_rule));
+    }
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* The table's own lineage stays unknown, so that new voters can begin after the loss of all old ones. */
+void voter_table_restore_rule(struct voter_table *t, struct bytes packed) {
+    struct unpacker u = {packed, false};
+    struct lineage lineage = lineage_unpack(&u);
+    uint64_t index = unpack_number(&u);
+    struct bytes rule = unpack_text(&u);
+    pthread_mutex_lock(&t->lock);
+    if (!u.bad && (!t->rule_index || lineage_is_same(lineage, t->rule_lineage))) note_rule(t, lineage, index, rule);
+    pthread_mutex_unlock(&t->lock);
 }
 
 uint64_t voter_table_rule_number(struct voter_table *t, struct lineage lineage) {
@@ -180,7 +200,7 @@ static void on_announcement(void *arg, uint64_t node, struct bytes bytes) {
         announce_lineage(t);
     else if (!t->lineage.id)
         t->lineage = a.lineage;
-    note_rule(t, &a, rule);
+    if (lineage_is_same(a.lineage, t->lineage)) note_rule(t, a.lineage, a.rule_index, rule);
     pthread_mutex_unlock(&t->lock);
     if (has_new_leader) t->config.led(t->config.arg, node);
 }

@@ -68,6 +68,9 @@ void voter_table_free(struct voter_table *t);
 void voter_table_follow_options(struct voter_table *t); /* call it when decided-keys or decided-databases may have changed */
 uint64_t voter_table_options(struct voter_table *t);    /* see voter_announcement.options */
 uint64_t voter_table_rule_number(struct voter_table *t, struct lineage lineage); /* of the rule in force; 0 in another lineage */
+/* These carry the voters' rule across a restart. The first appends nothing if it knows none; the second ignores malformed bytes. */
+void voter_table_pack_rule(struct voter_table *t, struct buf *out);
+void voter_table_restore_rule(struct voter_table *t, struct bytes packed);
 void voter_table_announce(struct voter_table *t, const struct voter_announcement *own, struct bytes rule);
 
 /* These return false if there is no such announcement from the last VOTER_ANNOUNCEMENT_FRESH_MS. voter_table_leader then

@@ -7,9 +7,11 @@
 #include "net/clients/waiters.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/rule_change/keys.h"
+#include "net/consensus/rule_change/rule_file.h"
 #include "net/routing/key_hold.h"
 #include "net/routing/protocol.h"
 
+#define STORE_AGAIN_MS 1000
 #define WORKS_MS 500
 #define LOOK_MS_MOST 20
 #define HOLD_MS 300000 /* a checkpoint may take long */
@@ -48,7 +50,8 @@ struct rule_participant {
     struct waker waker;
     bool has_thread;
     atomic_bool has_new_rule;
-    int64_t now_us;
+    struct rule_file file;
+    int64_t now_us, store_us;
     struct attempt a;
 };
 
@@ -120,6 +123,11 @@ static uint64_t rule_number(const struct rule_participant *p) {
     return voter_table_rule_number(host_consensus(p->host)->voter_table, p->a.lineage);
 }
 
+/* A tick must not wait for the disk. */
+static void store_rule(struct rule_participant *p) {
+    if (p->has_thread) p->store_us = rule_file_follow(&p->file, p->host) ? INT64_MAX : p->now_us + STORE_AGAIN_MS * MS;
+}
+
 /* A command checks a new rule again with its shards locked. So none follows the old one once each shard has been free. */
 static enum rule_status fence(struct rule_participant *p, const struct task *t) {
     struct attempt *a = &p->a;
@@ -132,6 +140,7 @@ static enum rule_status fence(struct rule_participant *p, const struct task *t) 
         node_unlock(p->node, (uint32_t)a->done);
         if (!is_quiet) return RULE_WORKS;
     }
+    store_rule(p);
     if (!a->is_first) tracking_tell_all(p->host->trackers); /* the keys' next home does not know who has read them */
     return RULE_DONE;
 }
@@ -243,16 +252,18 @@ static void take_letter(struct rule_participant *p, const struct letter *letter)
 
 int64_t rule_participant_step(struct rule_participant *p) {
     struct letter letter;
-    if (atomic_exchange(&p->has_new_rule, false) && !atomic_load(&p->host->loading)) {
+    bool has_new_rule = atomic_exchange(&p->has_new_rule, false);
+    if (has_new_rule && !atomic_load(&p->host->loading)) {
         waiters_wake(p->host->waiters);
         if (p->host->ports.wake) p->host->ports.wake(p->host->ports.arg);
     }
     for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_letter(p, &letter);
-    if (!p->a.requests.len) return INT64_MAX;
     p->now_us = node_now(p->node).mono_us;
+    if (has_new_rule || p->now_us >= p->store_us) store_rule(p);
+    if (!p->a.requests.len) return p->store_us;
     while (p->a.requests.len && run_request(p)) continue;
     node_flush(p->node);
-    return p->a.requests.len ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, LOOK_MS_MOST * MS) : INT64_MAX;
+    return p->a.requests.len ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, LOOK_MS_MOST * MS) : p->store_us;
 }
 
 void rule_participant_tick(struct rule_participant *p) {
