@@ -384,11 +384,10 @@ void stable_note_resets(struct gossip *g, const struct shard *shard) {
         g->replication->stable.many_until_us = g->now.mono_us + STABLE_MS * MS;
 }
 
-/* Paces sliced jobs by the slowest reachable peer. */
+/* Paces sliced jobs by the slowest reachable peer. A key transfer reserves no key, but asks for acks while it waits. */
 static void tell_taken(struct gossip *g) {
     const struct mem_total *m = g->config.memory;
-    if (!m || !(atomic_load_explicit(&m->reserved, memory_order_relaxed) || atomic_load_explicit(&m->reclaims, memory_order_relaxed)))
-        return;
+    if (!m || !(atomic_load(&m->reserved) || atomic_load(&m->reclaims) || atomic_load(&g->replication->digests.ask_acks))) return;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         uint64_t least = UINT64_MAX;
         for (uint32_t i = 0; i < g->member_count && publish_has_peers(g); i++) {
