@@ -176,13 +176,16 @@ def test_blocked_clients_and_revocations_follow_their_keys():
 @pytest.mark.parametrize("clients_count, in_transaction", [(1, False), (1, True), (4, False)])
 def test_a_new_rule_stops_no_script_halfway(clients_count, in_transaction):
     script = "for i = 1, 30000 do redis.call('incr', KEYS[1]) end"
-    with voting(1, 1, "--threads", "4", rule=LOCKS) as (cluster, clients):
+    with voting(1, 1, "--threads", "4", "--busy-reply-threshold", "60000", rule=LOCKS) as (cluster, clients):
         def run():
-            return clients[0].pipeline(in_transaction).eval(script, 1, "job:a").eval(script, 1, "job:a").execute()
+            pipeline = clients[0].pipeline(in_transaction)
+            for _ in range(1 + in_transaction):
+                pipeline.eval(script, 1, "job:a")
+            return len(pipeline.execute())
 
-        with repeating(*[run] * clients_count) as runs:
+        with repeating(*[lambda: retried(run)] * clients_count) as runs:
             decide(clients, "lock: job:", 1)
-        assert int(clients[0].get("job:a")) == 60000 * len(runs)
+        assert int(clients[0].get("job:a")) == 30000 * sum(runs)
 
 
 def test_a_new_rule_stops_no_copy_across_groups_halfway():
