@@ -1,7 +1,7 @@
 /* Commands on collections whose large elements are still in another region (net/commands/engine/partial.h). */
 #include "test/unit/net_far.h"
 
-#include "net/consensus/rule_change.h"
+#include "net/consensus/rule_change/keys.h"
 
 /* The client d runs a script, in which L is a value that is too long to travel with its write. */
 static void write_far(const char *script) {
@@ -47,7 +47,11 @@ static void a_key_that_becomes_decided_leaves_no_merged_copy_although_a_field_is
     (void)state;
     struct rule *rule = rule_new(bytes_str("|h"), bytes_str(""));
     write_far("for _, k in ipairs{'g', 'h'} do c('HSET', k, 'user', 'ann', 'photo', L) end");
-    rule_change_delete(p->node, rule, KEYS_DECIDED);
+    struct rule_keys sweep = {p->node, KEYS_MERGED, rule, RULE_DELETE, .fetches = true, .may_skip = true};
+    struct buf none = {0};
+    for (; rule_keys_step(&sweep, &none) != RULE_KEYS_DONE; pass_ms(100)) node_flush(p->node);
+    rule_keys_fini(&sweep);
+    buf_fini(&none);
     node_flush(p->node);
     rule_free(rule);
     pass_ms(15000);
