@@ -288,7 +288,8 @@ static enum step_result check_target(const struct call *call, struct reserved *r
 
 /* The first slice removes the old value, so a copy that cannot fit must not begin. */
 static bool has_room(struct call *call, const struct key_transfer *t) {
-    uint64_t most = atomic_load(&call->node->room.most), kept = atomic_load(&call->node->memory.evicts) ? 0 : node_mem_about(call->node);
+    bool makes_room = room_evicts(call->node) || call->node->tier;
+    uint64_t most = atomic_load(&call->node->room.most), kept = makes_room ? 0 : node_mem_about(call->node);
     if (!most || t->kind != TRANSFER_SLICE || t->slice.key_bytes <= sub_or_zero(most, kept)) return true;
     return call_fail(call, "OOM the key does not fit into maxmemory of the group of its new name; nothing was changed");
 }

@@ -203,6 +203,20 @@ def test_a_write_or_logout_on_a_peer_meanwhile_counts(cluster, command, reply, m
 
 
 @long
+def test_a_cache_that_has_never_evicted_makes_room_for_a_large_key():
+    with grouped("ab") as (_, (source, target)):
+        a, b = keys(groups=2)
+        source.sadd(a, *range(30000))
+        for n in range(1000):
+            target.set(f"{{{b}}}{n}", "x" * 4000)
+        target.config_set("maxmemory", target.info()["used_memory"] + source.memory_usage(a) * 3 // 4)
+        with pytest.raises(redis.ResponseError, match="does not fit"):
+            source.rename(a, b)
+        target.config_set("maxmemory-policy", "allkeys-lru")
+        assert source.rename(a, b) and target.scard(b) == 30000
+
+
+@long
 def test_a_rename_ends_without_its_client(cluster):
     (a, b, _), node = keys(), client(cluster, A1)
     node.set(a, 1)
