@@ -154,10 +154,10 @@ def test_any_node_forgets_a_node_of_any_group():
         until(lambda: in_group(c, 1)[lost] == "up")
 
 
-def test_voters_serve_all_groups_and_keep_their_rule():
+def test_voters_serve_all_groups_and_give_keys_back():
     with voting(3, 2, groups="abc") as (c, clients):
         assert [each.incr("q:n") for each in clients] == [1, 2, 3]
         for each in clients:
             each.config_set("decided-keys", "other:")
-        until(lambda: any("cannot be changed in a cluster of several groups" in node.output() for node in c.nodes))
+        until(lambda: all(each.info("decided")["decided_rule"] == "settled" for each in clients))
         assert [each.incr("q:n") for each in clients] == [4, 5, 6]

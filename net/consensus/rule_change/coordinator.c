@@ -19,7 +19,7 @@
 #define REPORT_MS 5000
 #define BATCHES_AT_ONCE 4U
 
-enum stage { IDLE, JOINING, FENCING, CLEARING, PULLING, PUSHING, HOLDING };
+enum stage { IDLE, JOINING, FENCING, MERGING, CLEARING, PULLING, PUSHING, HOLDING };
 
 /* Memory of the keys that become decided. new_bytes: of those that are not in this node's memory yet. */
 struct demand {
@@ -124,7 +124,7 @@ static void commit(struct rule_coordinator *c) {
 
 /* The old rule stays, and the copies go. */
 static void give_up(struct rule_coordinator *c) {
-    bool has_walked = c->stage > FENCING || (c->phase == RULE_COPYING && !c->is_first);
+    bool has_walked = c->stage > MERGING || (c->phase == RULE_COPYING && !c->is_first);
     if (!bytes_equal(buf_bytes(&c->logged_obstacle), bytes_str(c->members.obstacle)))
         log_line(LOG_WARNING, "voter: %s for now: %s",
                  sweeps(c) ? "old copies of decided keys stay in memory" : "the decided databases and keys stay as they are",
@@ -246,10 +246,16 @@ static bool fence(struct rule_coordinator *c) {
     return true;
 }
 
+/* A write that is concurrent with a delete is hidden until a node that had its expiry has merged both. */
+static void merge(struct rule_coordinator *c) {
+    rule_members_ask_to_await(&c->members, false);
+    enter(c, MERGING);
+}
+
 /* The leader has served the old rule until now, for requests that were on their way. */
 static void clear(struct rule_coordinator *c) {
     serve_phase(c);
-    rule_members_ask_to_await(&c->members);
+    rule_members_ask_to_await(&c->members, true);
     RULE_MEMBERS_EACH (m, &c->members)
         if (m->delegate == m) rule_members_ask(&c->members, m, RULE_CLEAR, !c->members.missing, (struct bytes){0});
     c->delegate = NULL;
@@ -340,6 +346,9 @@ static bool advance(struct rule_coordinator *c) {
     case JOINING:
         return (awaited && silence_us < JOIN_MS * MS) || fence(c);
     case FENCING:
+        if (!awaited) merge(c);
+        break;
+    case MERGING:
         if (!awaited) clear(c);
         break;
     case CLEARING:
@@ -377,7 +386,7 @@ int64_t rule_coordinator_step(struct rule_coordinator *c, struct log_progress lo
     bool is_ok = !read_options(c) || stage == IDLE || sweeps(c) || rule_members_fail(&c->members, 0, "the options have changed again");
     if (!is_ok || !rule_members_read(&c->members, now_us, take_batch, c) || !advance(c)) give_up(c);
     report(c);
-    bool walks = c->stage == PUSHING || (c->phase != RULE_SETTLED && c->stage != FENCING && !c->is_cleared);
+    bool walks = c->stage == PUSHING || (c->phase != RULE_SETTLED && c->stage != FENCING && c->stage != MERGING && !c->is_cleared);
     return c->stage != stage ? now_us : now_us + (walks ? 1 : LOOK_MS) * MS;
 }
 

@@ -64,12 +64,13 @@ void rule_members_ask_all(struct rule_members *all, enum rule_request kind, uint
         if (m->line) rule_members_ask(all, m, kind, number, text);
 }
 
-void rule_members_ask_to_await(struct rule_members *all) {
-    RULE_MEMBERS_EACH (delegate, all) {
+void rule_members_ask_to_await(struct rule_members *all, bool delegates) {
+    RULE_MEMBERS_EACH (asked, all) {
         struct buf tokens = {0};
+        if (!asked->delegate || (asked->delegate == asked) != delegates) continue;
         RULE_MEMBERS_EACH (m, all)
-            if (m->delegate == delegate && m != delegate) token_pack(&tokens, &m->token);
-        if (tokens.len) rule_members_ask(all, delegate, RULE_AWAIT, 0, buf_bytes(&tokens));
+            if (m->delegate == asked->delegate && m != asked) token_pack(&tokens, &m->token);
+        if (tokens.len) rule_members_ask(all, asked, RULE_AWAIT, 0, buf_bytes(&tokens));
         buf_fini(&tokens);
     }
 }

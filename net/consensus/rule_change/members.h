@@ -34,8 +34,8 @@ void rule_members_connect(struct rule_members *all, bool only_self);
 void rule_members_disconnect(struct rule_members *all);
 void rule_members_ask(struct rule_members *all, struct rule_member *m, enum rule_request kind, uint64_t number, struct bytes text);
 void rule_members_ask_all(struct rule_members *all, enum rule_request kind, uint64_t number, struct bytes text);
-void rule_members_ask_to_await(struct rule_members *all); /* each delegate, for the writes of its group */
-void rule_members_ask_to_hold(struct rule_members *all);  /* each member, the writes of its delegate */
+void rule_members_ask_to_await(struct rule_members *all, bool delegates); /* these, or the others: the writes of their groups */
+void rule_members_ask_to_hold(struct rule_members *all);                  /* each member, the writes of its delegate */
 /* Reads the answers that have come, and passes their batches to `take`. */
 bool rule_members_read(struct rule_members *all, int64_t now_us, bool (*take)(void *arg, struct bytes batch), void *arg);
 const struct rule_member *rule_members_awaited(const struct rule_members *all); /* NULL: all have answered */

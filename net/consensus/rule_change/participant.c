@@ -145,8 +145,11 @@ static enum rule_status fence(struct rule_participant *p, const struct task *t) 
     return RULE_DONE;
 }
 
+/* Locking a shard repairs the expiries that its merges have left, so the answer's token covers these writes. */
 static enum rule_status await(struct rule_participant *p, const struct task *t) {
-    return tokens_are_reached(p->node, t->text, p->now_us) ? RULE_DONE : RULE_WORKS;
+    if (!tokens_are_reached(p->node, t->text, p->now_us)) return RULE_WORKS;
+    while (p->a.done < p->node->shard_count && node_enter(p->node, (uint32_t)p->a.done)) node_unlock(p->node, (uint32_t)p->a.done++);
+    return p->a.done == p->node->shard_count ? RULE_DONE : RULE_WORKS;
 }
 
 static enum rule_status clear(struct rule_participant *p, const struct task *t) { return walk(p, &p->a.keys, RULE_DELETE, t->number); }
