@@ -63,7 +63,8 @@ static unsigned patience_ms(const struct call *call, const struct renaming *r) {
 
 static void send_on_key(const struct call *call, struct renaming *r, enum rename_step step, unsigned flags, struct bytes records) {
     struct side *side = step == STEP_READ || step == STEP_DELETE ? &r->from : &r->to, *other = side == &r->to ? &r->from : &r->to;
-    unsigned numbers[] = {side->database, flags | (moves(call) ? STEP_MOVES : 0U), other->may_be_reserved ? patience_ms(call, r) : 0};
+    bool hurries = other->may_be_reserved && step != STEP_UNDO; /* a copy must not outlast a logout */
+    unsigned numbers[] = {side->database, flags | (moves(call) ? STEP_MOVES : 0U), hurries ? patience_ms(call, r) : 0};
     char digits[3][24];
     struct bytes argv[] = {[1] = call->argv[side->at], [5] = records};
     for (size_t i = 0; i < 3; i++) argv[2 + i] = bytes_of(digits[i], bytes_from_i64(numbers[i], digits[i]));
