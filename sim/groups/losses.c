@@ -55,7 +55,7 @@ static void lose(struct trial *t, uint32_t index, bool has_twin) {
     if (s->disks && !s->saves && !s->rots && !s->disks_lost && (s->sync == 2 || !s->power) && !t->has_given_up) return;
     t->has_lost_data = true;
     for (uint32_t i = 0; i < t->nodes; i++) are_all_behind &= !trial_is_in(t, i, group) || t->standings[i].is_behind;
-    int64_t safe_us = t->groups[group].saving.saved_us;
+    int64_t safe_us = s->disks_lost && !t->is_calm ? 0 : t->groups[group].saving.saved_us;
     if (t->groups[group].stored_us > safe_us) safe_us = t->groups[group].stored_us;
     t->has_lost_group |= are_all_behind && !safe_us;
     if (are_all_behind || !has_twin) doubt_since(t, are_all_behind ? safe_us : t->groups[group].agreed_us, EXCUSE_GROUP_WRITE_LOST);

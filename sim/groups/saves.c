@@ -42,6 +42,8 @@ void saves_crash_in_move(struct trial *t) {
     saves_await_all(t);
     finals_begin_move(t, trial_draw(t, t->nodes));
     trial_run(t, trial_draw(t, INT64_C(1) << (10 + trial_draw(t, 12))));
+    t->groups[trial_draw(t, t->swarm->groups)].saving.due_us = 0; /* else all groups might go back to the same moment */
+    if (trial_draw(t, 2)) trial_run(t, trial_draw(t, 3 * SECOND_US));
     uint32_t spared = trial_draw(t, 2 * t->swarm->groups);
     for (uint32_t i = 0; i < t->nodes; i++)
         if (!trial_is_in(t, i, spared)) world_crash(t->world, i, 1 + trial_draw(t, 5 * SECOND_US));

@@ -512,7 +512,7 @@ static void pick_saves(uint64_t seed, const struct swarm *given, struct swarm *s
     rng_seed(&rng, seed ^ 0x5a7e5);
     bool is_drawn = rng_percent(&rng, 25) && given->groups > 0 && given->disks == SWARM_UNSET;
     s->saves = given->saves != SWARM_UNSET ? given->saves : is_drawn ? 1 + rng_percent(&rng, 30) : 0;
-    if (s->saves) s->disks = 1, s->rots = s->disks_lost = 0;
+    if (s->saves) s->disks = 1, s->rots = 0;
 }
 
 static void shape_measured(struct swarm *s) {
