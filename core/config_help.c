@@ -33,6 +33,7 @@ void config_help(const struct config *c, size_t first, size_t end, struct buf *o
         if (*o->choices) buf_printf(&text, " (%s)", o->choices);
         buf_printf(&text, " [%s]", *o->initial ? config_default(o) : "empty");
         buf_printf(out, "  --%-*s", HELP_COLUMN - 4, o->name);
+        if (strlen(o->name) >= HELP_COLUMN - 4) buf_printf(out, "\n%*s", HELP_COLUMN, "");
         put_wrapped(out, buf_bytes(&text));
         buf_fini(&text);
     }
