@@ -54,7 +54,9 @@ static void judge_counts(struct trial *t, uint32_t home) {
     }
 }
 
+/* A key that leaves memory is invalidated despite NOLOOP, like one that Redis evicts. */
 static void write_and_cache(struct trial *t, uint32_t home) {
+    world_pause_spills(t->world, true);
     calm_ask(t, home, "CLIENT TRACKING ON NOLOOP");
     for (unsigned i = 0; i < COPIES; i++) {
         calm_ask(t, home, "GET cached:%u", i);
@@ -62,6 +64,7 @@ static void write_and_cache(struct trial *t, uint32_t home) {
         calm_ask(t, home, "GET cached:%u", i);
     }
     if (times_heard(t, home, "cached:", 0)) trial_fail(t, "a client of n%u with NOLOOP is told of its own write", home);
+    world_pause_spills(t->world, false);
 }
 
 static void cut_off_server(struct trial *t, uint32_t home, enum upset upset) {

@@ -203,6 +203,7 @@ void world_rot_ssd(struct world *w, uint32_t index);
 void world_replace_ssd(struct world *w, uint32_t index, int64_t down_us); /* stops the node, which comes back with an empty one */
 void world_read_ssd(struct world *w, uint32_t index);                     /* all its values are to come back into memory */
 void world_scrub_ssd(struct world *w, uint32_t index);                    /* also those that are in memory are read again */
+void world_pause_spills(struct world *w, bool pause);                     /* those that ssd_spills forces */
 void world_lose(struct world *w, uint32_t index, int64_t down_us);
 /* Asks all nodes to bring everything to the object store soon. world_is_flushed tells whether it is there. */
 void world_flush(struct world *w);

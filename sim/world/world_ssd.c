@@ -81,13 +81,15 @@ static void spill_shard(struct node *node, uint32_t shard) {
     node_unlock(node, shard);
 }
 
+void world_pause_spills(struct world *w, bool pause) { w->pauses_spills = pause; }
+
 /* Keys of a run are few and small, so memory would seldom be short for them. */
 void ssd_spill_some(struct sim_node *n) {
     struct world *w = n->world;
     struct node *node = n->node;
     if (!node->tier || !(w->hostile || w->swarm->groups) || !rng_percent(&w->rare, (unsigned)w->swarm->ssd_spills)) return;
     uint32_t shard = (uint32_t)rng_below(&w->rare, node->shard_count);
-    spill_shard(node, shard);
+    if (!w->pauses_spills) spill_shard(node, shard);
 }
 
 /* The maintenance thread comes by some ten times a second. */

@@ -86,6 +86,7 @@ struct world {
     struct rng rare; /* for faults that were added later, so that old seeds without them still run the same way */
     const struct swarm *swarm;
     bool hostile; /* faults happen */
+    bool pauses_spills;
     int64_t now_us;
     int64_t loaded_us; /* when a node last ended its load of the store */
     uint64_t seq;
