@@ -43,7 +43,7 @@ void losses_note_lacks(struct trial *t) {
 
 static bool agree(struct trial *t, uint32_t a, uint32_t b) {
     const struct node *x = world_node(t->world, a), *y = world_node(t->world, b);
-    return x && y && !lacks_values(t, x) && !lacks_values(t, y) && gossip_digest(x->gossip, -1) == gossip_digest(y->gossip, -1);
+    return x && y && !lacks_values(t, x) && !lacks_values(t, y) && (a == b || gossip_digest(x->gossip, -1) == gossip_digest(y->gossip, -1));
 }
 
 static void lose(struct trial *t, uint32_t index, bool has_twin) {

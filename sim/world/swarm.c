@@ -672,6 +672,8 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
     if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */
+    /* Below level 3 each shard migrates alone, so the plans of one run would take minutes of CPU time. */
+    if (out->groups && out->upgrade && given->shards == SWARM_UNSET && out->shards > 32) out->shards = 32;
     if (out->rooms && !out->strands) keep_values(out);
     if (out->saves) out->disks = 1;
     if ((out->apps || (out->rooms && out->revokes)) && !out->lives && !out->groups) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
