@@ -142,15 +142,14 @@ def test_a_function_is_killed(wire, key):
 
 
 @pytest.mark.long
-def test_a_script_that_has_written_is_unkillable(connect):
+def test_a_script_that_has_written_is_unkillable(connect, key):
     with grouped("ab", "--voters", "1", "--decided-keys", "lock:", "--decided-timeout-ms", "120000", "--busy-reply-threshold", "50",
                  own={0: ["--voter", "yes"]}) as (cluster, clients):
         settled(clients, 1)
-        for key in "lock:a", key_in(0, 2):
-            looper, other = connect(cluster.ports[1]), connect(cluster.ports[1])
-            looper.send(["EVAL", "redis.call('SET', KEYS[1], 1) " + LOOP, 1, key])
-            assert first_kill(other).startswith("-UNKILLABLE")
-            assert other("INCR", key).startswith("-BUSY")
+        looper, other = connect(cluster.ports[1]), connect(cluster.ports[1])
+        looper.send(["EVAL", "redis.call('SET', KEYS[1], 1) " + LOOP, 1, key])
+        assert first_kill(other).startswith("-UNKILLABLE")
+        assert other("INCR", key).startswith("-BUSY")
         cluster.nodes[0].kill()
 
 
