@@ -216,7 +216,7 @@ static void messages_leave_in_numbered_batches_of_about_64_kb(void **state) {
 
 static void the_queue_of_messages_holds_16_mb(void **state) {
     (void)state;
-    size_t quarter = GOSSIP_POST_BYTES_MAX - sizeof(struct post) - sizeof(void *);
+    size_t quarter = GOSSIP_POST_BYTES_MAX - sizeof(struct post) - 2 * sizeof(void *);
     start();
     assert_int_equal(post(false, "a", GOSSIP_POST_BYTES_MAX), STATUS_ERR_TOO_LARGE);
     assert_int_equal(post(false, "", GOSSIP_POST_BYTES_MAX), STATUS_OK); /* nobody is there, so it does not wait */
