@@ -36,7 +36,8 @@ static struct reservation *find(const struct shard *shard, uint64_t key_hash) {
 void shard_reserve(struct shard *shard, uint64_t key_hash, const void *owner) {
     shard_assert_held(shard);
     assert(!find(shard, key_hash));
-    if (!head_of(shard)) buf_put(&replication_of(shard)->reserved, &(struct reservations){0}, sizeof(struct reservations));
+    if (!replication_of(shard)->reserved.len)
+        buf_put(&replication_of(shard)->reserved, &(struct reservations){0}, sizeof(struct reservations));
     buf_put(&replication_of(shard)->reserved, &(struct reservation){key_hash, .owner = owner}, sizeof(struct reservation));
     if (shard->config.total) atomic_fetch_add(&shard->config.total->reserved, 1);
 }
@@ -44,7 +45,7 @@ void shard_reserve(struct shard *shard, uint64_t key_hash, const void *owner) {
 void shard_release(struct shard *shard, uint64_t key_hash) {
     struct reservation *one = find(shard, key_hash);
     shard_assert_held(shard);
-    assert(one);
+    assert(one && head_of(shard));
     *one = all_of(shard)[count_of(shard) - 1];
     replication_of(shard)->reserved.len -= sizeof *one;
     if (!count_of(shard) && !head_of(shard)->asked_until_us) buf_fini(&replication_of(shard)->reserved);

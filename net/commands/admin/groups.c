@@ -106,7 +106,7 @@ static void remember_drained(struct overview *o, const struct group_line *draine
     struct group_id names[GROUPS_MAX];
     size_t count = 0;
     for (const struct group_line *l = o->lines; l < o->lines + o->count; l++)
-        if (l == drained || was_drained(o, l)) names[count++] = l->name;
+        if ((drained && l == drained) || was_drained(o, l)) names[count++] = l->name;
     plan_set_drained(&o->map, names, count);
 }
 
