@@ -1,5 +1,6 @@
 /* Judges what an application does with keys of several groups, while slots move: a login renames its session, and a transaction writes
  * several keys and purges their pages. Names are drawn so that most pairs are in two groups. */
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -96,6 +97,7 @@ void renames_check(struct trial *t) {
         server_send(t, i, NULL);
         calm_expect(t, calm_ask(t, i, "CONFIG SET split-transactions yes"), "+OK", "for an option");
     }
+    assert(t->nodes > 1);
     uint32_t first = trial_draw(t, t->nodes), second = (first + 1 + trial_draw(t, t->nodes - 1)) % t->nodes;
     for (unsigned n = 0; n < SESSIONS; n++) make_session(t, first, n, &logins[n]);
     calm_await(t, "some writes");

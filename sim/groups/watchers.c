@@ -42,7 +42,7 @@ static int64_t set_timers(struct trial *t, uint32_t home) {
     for (unsigned i = 0; i < TIMERS; i++) calm_expect(t, calm_ask(t, home, "PSETEX timer:%u 900000 1", i), "+OK", "for PSETEX");
     int64_t first_us = trial_now(t) + 2 * (trial_now(t) - began_us) + 5 * SECOND_US;
     for (unsigned i = 0; i < TIMERS; i++)
-        calm_ask(t, home, "PEXPIRE timer:%u %lld", i, (long long)((first_us - trial_now(t)) / 1000 + (int64_t)i * TIMERS_APART_MS));
+        calm_ask(t, home, "PEXPIRE timer:%u %lld", i, (first_us - trial_now(t)) / 1000 + (long long)i * TIMERS_APART_MS);
     return first_us;
 }
 

@@ -6,6 +6,8 @@
  * - A rolling restart that follows readiness keeps the majority, also if a voter comes back without its Raft log.
  *
  * A read needs a commit as a write does. The key "other" is in no history. */
+#include <assert.h>
+
 #include "net/consensus/destination.h"
 #include "persist/decided/raft_log_file.h"
 #include "sim/judges/decided.h"
@@ -18,7 +20,10 @@
 
 static int64_t after(const struct run *r, int64_t us) { return world_now_us(r->world) + us; }
 static size_t voter_count(const struct run *r) { return r->decided->admin.membership.count; }
-static uint32_t voter_at(const struct run *r, size_t i) { return node_of_member(&r->decided->admin.membership.at[i % voter_count(r)]); }
+static uint32_t voter_at(const struct run *r, size_t i) {
+    assert(voter_count(r));
+    return node_of_member(&r->decided->admin.membership.at[i % voter_count(r)]);
+}
 
 static void check_reads(struct run *r, uint32_t index, const char *when) {
     for (int64_t end_us = after(r, PATIENCE_US); !r->failed;) {

@@ -8,7 +8,8 @@ from test_http import state
 
 def test_a_node_without_a_group_says_only_that():
     with Cluster(1) as cluster:
-        assert redis.Redis(port=cluster.ports[0]).info("groups") == {"groups_enabled": 0, "cross_slot_unsplittable": 0, "cross_slot_splittable": 0}
+        assert redis.Redis(port=cluster.ports[0]).info("groups") == {
+            "groups_enabled": 0, "cross_slot_unsplittable": 0, "cross_slot_splittable": 0}
 
 
 def test_a_node_says_that_the_groups_have_no_slots_yet():

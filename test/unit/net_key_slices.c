@@ -1,4 +1,6 @@
 /* A large key goes from the node n to another one in slices, where no slot map hides it. */
+#include <assert.h>
+
 #include "net/routing/key_transfer.h"
 #include "test/unit/net_says.h"
 
@@ -132,6 +134,7 @@ static void damaged_slices_do_not_hinder_the_next_transfer(void **state) {
     for (unsigned bit = 0; bit < 8 * 24; bit++) {
         struct buf record = {0};
         buf_put_bytes(&record, buf_bytes(&sound));
+        assert(record.data);
         record.data[bit / 8] ^= (uint8_t)(1U << bit % 8);
         refused += !write_record(record);
     }
