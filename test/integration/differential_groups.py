@@ -21,7 +21,8 @@ differential.ACCEPTED[:0] = [
     ("transactions and scripts cannot use the keys of all groups", True,
      lambda c, a, _: differential.is_error(a) and b"the keys of all groups" in a),
     ("keys that are used together, or by a pattern, must be in one group", True,
-     lambda c, a, _: differential.is_error(a) and b"CROSSSLOT" in a and c[0] not in SPLIT and b"set split-transactions" not in a),
+     lambda c, a, _: differential.is_error(a) and b"CROSSSLOT" in a and b"set split-transactions" not in a
+     and (c[0] not in SPLIT or b"the script uses" in a)),
 ]
 
 
