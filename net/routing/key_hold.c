@@ -15,6 +15,11 @@ void key_hold_fini(struct key_hold *h) {
     *h = (struct key_hold){0};
 }
 
+/* The checkpoint of a single SAVE counts too, since a start would load it. */
+bool uses_checkpoints(const struct host *host, const struct keeper_status *disk) {
+    return disk->checkpoint_bytes || disk->log_bytes || disk->saving || config_integer(host->config, OPTION_SAVE);
+}
+
 bool has_larger_peer(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF);
@@ -83,7 +88,7 @@ enum status key_hold_all(struct key_hold *h, struct host *host, int64_t now_us) 
     if (!node->keeper) return STATUS_OK;
     keeper_status(node->keeper, &disk);
     if (disk.logs) return sync_log(h, node);
-    if (!disk.checkpoint_bytes && !disk.log_bytes && !disk.saving && !config_integer(host->config, OPTION_SAVE)) return STATUS_OK;
+    if (!uses_checkpoints(host, &disk)) return STATUS_OK;
     if (!h->save) h->save = keeper_save(node->keeper, true);
     return disk.saves < h->save ? STATUS_ERR_BUSY : disk.last_save;
 }

@@ -15,8 +15,10 @@ struct key_hold {
 };
 void key_hold_fini(struct key_hold *h);
 
-bool has_larger_peer(const struct node *node);                                   /* the node evicts, and a peer has more room */
-bool tokens_are_reached(struct node *node, struct bytes tokens, int64_t now_us); /* as token_pack has written them */
+struct keeper_status;
+bool uses_checkpoints(const struct host *host, const struct keeper_status *disk); /* for a node without a write-ahead log */
+bool has_larger_peer(const struct node *node);                                    /* the node evicts, and a peer has more room */
+bool tokens_are_reached(struct node *node, struct bytes tokens, int64_t now_us);  /* as token_pack has written them */
 bool key_hold_values(struct key_hold *h, struct node *node, uint32_t first_shard, uint32_t end_shard, int64_t now_us);
 bool key_hold_store(struct key_hold *h, struct node *node); /* the object store, if there is one, has this node's writes */
 /* Both, for all shards, and then the disk. Without a write-ahead log, that takes a checkpoint. ERR_BUSY: ask again. */

@@ -24,13 +24,12 @@ struct durability {
 
 enum disk { DISK_UNUSED, DISK_CHECKPOINTS, DISK_LOG };
 
-/* The checkpoint of a single SAVE counts too, since a start would load it. */
 static enum disk disk_of(const struct migrator *m) {
     struct keeper_status s;
     if (!m->loaded_us || !m->node->keeper) return DISK_UNUSED;
     keeper_status(m->node->keeper, &s);
     if (s.logs) return DISK_LOG;
-    return s.checkpoint_bytes || s.log_bytes || s.saving || config_integer(m->host->config, OPTION_SAVE) ? DISK_CHECKPOINTS : DISK_UNUSED;
+    return uses_checkpoints(m->host, &s) ? DISK_CHECKPOINTS : DISK_UNUSED;
 }
 
 /* ------------------------------------------------------------------- groups */

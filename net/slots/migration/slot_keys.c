@@ -44,10 +44,6 @@ void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t firs
     open_shard(s, node, first, atomic_load(&node->room.most) ? FETCHED_AT_FIRST : FETCHED_AT_ONCE);
 }
 
-void slot_keys_begin(struct slot_keys *s, struct node *node, uint32_t shard, const struct slot_set *slots) {
-    slot_keys_begin_range(s, node, shard, shard + 1, slots);
-}
-
 void slot_keys_rewind(struct slot_keys *s) {
     s->is_rewound = true;
     open_shard(s, s->walk.node, s->first, 0);

@@ -24,7 +24,6 @@ enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or
 
 /* These end the last walk. */
 void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots);
-void slot_keys_begin(struct slot_keys *s, struct node *node, uint32_t shard, const struct slot_set *slots);
 void slot_keys_fini(struct slot_keys *s);
 /* Each call does a slice of the work, in the shard that walk.shard named before. FAILED: this release does not know a value's type. */
 enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_t *keys);
