@@ -23,6 +23,7 @@ void rule_file_read(struct host *h) {
     if (!h->node->keeper || !expects_voters(h)) return;
     if (!record_file_read(h->node, NAME, &packed))
         log_line(LOG_WARNING, "voter: " NAME " cannot be read, so only the options decide keys until this node reaches a voter");
+    if (packed.len) gossip_level_found(h->node->gossip, LEVEL_FAR_LINKS); /* anneal-votes alone would bring the cluster back at level 2 */
     voter_table_restore_rule(table, buf_bytes(&packed));
     if (packed.len && host_rule(h) && rule_hash(host_rule(h)) != voter_table_options(table))
         log_line(LOG_NOTICE, "voter: the voters' last rule differs from the options, and its keys stay decided. If the cluster has no "
