@@ -1,7 +1,12 @@
 #include "net/routing/key_walk.h"
 
+#include "core/minmax.h"
 #include "net/node/tier/tier.h"
 #include "net/routing/key_transfer.h"
+
+#define WINDOW_AT_FIRST 2U
+#define WINDOW_SHARE 16U /* of maxmemory */
+#define SIZE_SAMPLES 16U
 
 static const uint64_t *hashes_of(const struct key_walk *w) { return (const uint64_t *)(const void *)w->hashes.data; }
 static size_t count_of(const struct key_walk *w) { return w->hashes.len / sizeof(uint64_t); }
@@ -21,16 +26,17 @@ static enum key_walk_slice stay(struct key_walk *w, enum key_walk_slice why) {
 }
 
 void key_walk_skip(struct key_walk *w) {
+    w->history.keys++; /* else values that nobody has would be asked for two at a time */
     w->cursor = (struct key_cursor){0};
     w->is_thinning = false;
     move_on(w);
 }
 
 void key_walk_fini(struct key_walk *w) {
-    while (w->at < w->pinned_to) key_walk_skip(w);
+    while (w->at < w->pinned_to) move_on(w);
     buf_fini(&w->hashes);
     buf_fini(&w->sliced_name);
-    *w = (struct key_walk){0};
+    *w = (struct key_walk){.history = w->history};
 }
 
 /* Both kinds of keys are listed under one lock, or a key that is fetched in between would be missed. */
@@ -50,10 +56,21 @@ static void list(struct key_walk *w, int64_t now_ms) {
     w->is_listed = true;
 }
 
+static size_t window_of(const struct key_walk *w) {
+    uint64_t maxmemory = atomic_load(&w->node->room.most), fit = 1 + maxmemory / WINDOW_SHARE / (w->history.largest_bytes + 1);
+    return maxmemory ? min_u64(w->window, min_u64(fit, WINDOW_AT_FIRST + 2 * w->history.keys)) : w->window;
+}
+
+static void note_fetched(struct key_walk *w, const struct key *key) {
+    w->history.keys++;
+    w->history.largest_bytes = max_u64(w->history.largest_bytes, key_mem_bytes(key, SIZE_SAMPLES));
+}
+
 static enum key_walk_step fetch_window(struct key_walk *w, int64_t now_us) {
     enum key_walk_step step = KEY_WALK_UNREACHABLE;
     if (w->pinned_to < w->at) w->pinned_to = w->at;
-    while (w->pinned_to < count_of(w) && w->pinned_to < w->at + w->window) room_pin(&w->node->room, hashes_of(w)[w->pinned_to++]);
+    for (size_t end = min_u64(count_of(w), w->at + window_of(w)); w->pinned_to < end;)
+        room_pin(&w->node->room, hashes_of(w)[w->pinned_to++]);
     for (size_t i = w->at; i < w->pinned_to; i++) {
         if (!shard_has_ghosts(shard_of(w), hashes_of(w)[i])) continue;
         bool is_coming = (w->is_optional ? room_fetch_to_read : node_fetch)(w->node, w->shard, hashes_of(w)[i], now_us);
@@ -70,6 +87,7 @@ enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walk
     if (shard_has_ghosts(shard_of(w), out->hash)) return fetch_window(w, now.mono_us);
     out->key = shard_peek_hash(shard_of(w), out->hash, now.wall_ms);
     out->is_wanted = out->key && is_wanted(w, key_name(out->key)) && !key_is_purged(shard_of(w), out->key);
+    if (w->window && out->key && out->was_evicted) note_fetched(w, out->key);
     move_on(w);
     return KEY_WALK_KEY;
 }

@@ -8,14 +8,20 @@
 #include "net/node/node.h"
 #include "net/routing/key_slices.h"
 
-/* The caller sets the fields up to is_optional. The others start as 0. */
+/* Fetched keys are pinned, and their sizes are not known before. So with a `maxmemory`, the window starts small and follows these. */
+struct fetch_history {
+    uint64_t keys, largest_bytes;
+};
+
+/* The caller sets the fields up to is_optional, and may pass on the history of the last shard. The others start as 0. */
 struct key_walk {
     struct node *node;
     uint32_t shard;
     bool (*wants)(const void *arg, struct bytes stored_name);
     const void *arg;
-    size_t window;    /* keys that are fetched at a time; 0: evicted keys are left out */
+    size_t window;    /* the most keys that are fetched at a time; 0: evicted keys are left out */
     bool is_optional; /* the caller can do without a value (room_fetch_to_read) */
+    struct fetch_history history;
     bool is_listed;
     struct buf hashes;
     size_t at, first_evicted, pinned_to; /* indexes of hashes; those from `at` to pinned_to are pinned */
@@ -23,7 +29,7 @@ struct key_walk {
     struct buf sliced_name;              /* of that key, which may end between two slices */
     bool is_thinning;
 };
-void key_walk_fini(struct key_walk *w);
+void key_walk_fini(struct key_walk *w); /* keeps the history */
 
 struct walked_key {
     uint64_t hash;

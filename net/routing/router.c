@@ -63,8 +63,11 @@ void routing_report_cross_slot(const struct host *h, struct buf *out) { cross_sl
 bool routing_has_all_keys(const struct host *h) { return slot_map_owns_all(host_slot_map(h)) && !host_rule(h); }
 
 static bool rule_shows(const struct host *h, const struct rule *rule, struct bytes stored_name) {
-    struct database_order order = databases_order(&h->node->databases);
-    unsigned database = database_selected(&order, database_of(stored_name));
+    unsigned database = database_of(stored_name);
+    if (databases_stored(&h->node->databases, database) != database) {
+        struct database_order order = databases_order(&h->node->databases);
+        database = database_selected(&order, database);
+    }
     return rule_stored_kind(rule, database, database_shown(stored_name)) == (h->front ? KEYS_DECIDED : KEYS_MERGED);
 }
 

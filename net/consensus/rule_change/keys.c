@@ -4,7 +4,6 @@
 
 #define SLICE_KEYS 1024U
 #define WINDOW_MOST 256U
-#define WINDOW_SHARE 16U    /* of maxmemory, for the keys on their way */
 #define PATIENCE_US 5000000 /* for a value that no node sends */
 #define SAMPLES 8U
 
@@ -30,15 +29,8 @@ void rule_keys_fini(struct rule_keys *k) {
 
 /* ------------------------------------------------------------------ walking */
 
-/* The size of a value is not known before it is here, so the window starts small. */
-static size_t window_of(const struct rule_keys *k) {
-    uint64_t fit = maxmemory(k) ? maxmemory(k) / WINDOW_SHARE / (k->largest_bytes + 1) : WINDOW_MOST;
-    if (fit > k->fetched + k->skipped) fit = k->fetched + k->skipped;
-    return fit < WINDOW_MOST ? fit + 1 : WINDOW_MOST;
-}
-
 static void begin_shard(struct rule_keys *k, int64_t now_ms, struct buf *records) {
-    k->walk = (struct key_walk){k->node, k->shard, is_wanted, k, .window = k->fetches, .is_optional = true};
+    k->walk = (struct key_walk){k->node, k->shard, is_wanted, k, .window = k->fetches, .is_optional = true, .history = k->walk.history};
     if (k->work == RULE_PACK) key_walk_pack_revocations(&k->walk, now_ms, true, records);
     if (k->work == RULE_DELETE && k->has_level) key_walk_end_revocations(&k->walk, now_ms);
 }
@@ -63,7 +55,6 @@ static enum key_walk_slice visit(struct rule_keys *k, const struct walked_key *k
     if (!key->was_evicted) return slice;
     k->fetched++;
     k->cold_bytes += key->is_wanted ? bytes : 0;
-    if (bytes > k->largest_bytes) k->largest_bytes = bytes;
     room_drop_fetched(k->node, k->shard, key->hash);
     return slice;
 }
@@ -83,7 +74,7 @@ static enum rule_keys_step walk_shard(struct rule_keys *k, size_t *looks, struct
     if (!k->walk.node) begin_shard(k, now.wall_ms, records);
     for (; *looks < SLICE_KEYS && records->len < RULE_BATCH_BYTES; ++*looks) {
         struct walked_key key;
-        if (k->walk.is_listed) k->walk.window = window_of(k); /* a listed key may be evicted before its turn */
+        if (k->walk.is_listed) k->walk.window = WINDOW_MOST; /* a listed key may be evicted before its turn */
         enum key_walk_step step = key_walk_next(&k->walk, now, &key);
         if (step == KEY_WALK_UNREACHABLE) return miss(k, now.mono_us);
         if (step != KEY_WALK_KEY) return step == KEY_WALK_END ? RULE_KEYS_DONE : RULE_KEYS_WAIT;

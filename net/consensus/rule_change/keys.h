@@ -25,13 +25,12 @@ struct rule_keys {
     enum key_kinds kind; /* of that node's keys */
     const struct rule *rule;
     enum rule_work work;
-    const struct slot_set *slots;              /* NULL: all */
-    bool fetches;                              /* keys that are evicted or on the SSD count, too */
-    bool may_skip;                             /* values that no node sends are given up after a while */
-    bool has_level;                            /* the cluster has format level 3 */
-    uint64_t keys, bytes, cold_bytes, skipped; /* so far */
-    uint64_t fetched, largest_bytes;
-    int64_t refused_us; /* since when the next value is unreachable; 0: it is not */
+    const struct slot_set *slots;                       /* NULL: all */
+    bool fetches;                                       /* keys that are evicted or on the SSD count, too */
+    bool may_skip;                                      /* values that no node sends are given up after a while */
+    bool has_level;                                     /* the cluster has format level 3 */
+    uint64_t keys, bytes, cold_bytes, fetched, skipped; /* so far */
+    int64_t refused_us;                                 /* since when the next value is unreachable; 0: it is not */
     struct database_order order;
     uint32_t shard;
     struct key_walk walk;

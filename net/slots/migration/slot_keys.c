@@ -1,14 +1,10 @@
 #include "net/slots/migration/slot_keys.h"
 
-#include "core/minmax.h"
 #include "net/routing/key_transfer.h"
 
 #define SLICE_KEYS 1024U
 #define SLICE_BYTES (96U << 10)
 #define FETCHED_AT_ONCE 64U
-#define FETCHED_AT_FIRST 2U
-#define FETCHED_PART 16U /* of maxmemory */
-#define SIZE_SAMPLES 16U
 
 struct packed_key {
     uint64_t shard, hash;
@@ -32,7 +28,7 @@ void slot_keys_fini(struct slot_keys *s) {
 static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, size_t window) {
     const struct packed_key *keys = (const struct packed_key *)(const void *)s->packed.data;
     key_walk_fini(&s->walk);
-    s->walk = (struct key_walk){node, shard, is_in_slots, &s->slots, window, .is_listed = s->is_rewound};
+    s->walk = (struct key_walk){node, shard, is_in_slots, &s->slots, window, .history = s->walk.history, .is_listed = s->is_rewound};
     s->steps++;
     for (size_t i = 0; s->is_rewound && i < s->packed.len / sizeof *keys; i++)
         if (keys[i].shard == shard) buf_put(&s->walk.hashes, &keys[i].hash, sizeof keys[i].hash);
@@ -41,7 +37,7 @@ static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, s
 void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots) {
     slot_keys_fini(s);
     *s = (struct slot_keys){.slots = *slots, .first = first, .end = end};
-    open_shard(s, node, first, atomic_load(&node->room.most) ? FETCHED_AT_FIRST : FETCHED_AT_ONCE);
+    open_shard(s, node, first, FETCHED_AT_ONCE);
 }
 
 void slot_keys_rewind(struct slot_keys *s) {
@@ -49,14 +45,9 @@ void slot_keys_rewind(struct slot_keys *s) {
     open_shard(s, s->walk.node, s->first, 0);
 }
 
-/* Fetched keys are pinned, so the window follows their sizes. A full node evicts them again at once, or they would displace hot keys. */
-static void release_fetched(struct slot_keys *s, const struct walked_key *k) {
-    struct key_walk *w = &s->walk;
-    uint64_t most = atomic_load(&w->node->room.most);
-    if (!k->key || !k->was_evicted || !most || s->is_rewound) return;
-    s->fetched_bytes_most = max_u64(s->fetched_bytes_most, key_mem_bytes(k->key, SIZE_SAMPLES));
-    w->window = min_u64(min_u64(2 * w->window, FETCHED_AT_ONCE), 1 + most / FETCHED_PART / s->fetched_bytes_most);
-    if (is_filling_up(w->node)) room_drop_fetched(w->node, w->shard, k->hash);
+/* A full node evicts fetched keys again at once, or they would displace hot keys. */
+static void release_fetched(const struct slot_keys *s, const struct walked_key *k) {
+    if (k->key && k->was_evicted && !s->is_rewound && is_filling_up(s->walk.node)) room_drop_fetched(s->walk.node, s->walk.shard, k->hash);
 }
 
 static enum slice_result end_slice(struct slot_keys *s, enum key_walk_step step) {

@@ -15,8 +15,7 @@ struct slot_keys {
     struct slot_set slots;
     uint32_t first, end; /* shards */
     uint64_t steps;      /* counts progress */
-    uint64_t fetched_bytes_most;
-    struct buf packed; /* the shard and hash of each key */
+    struct buf packed;   /* the shard and hash of each key */
     bool is_rewound;
     struct slice_pace pace;
 };
