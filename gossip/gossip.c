@@ -6,6 +6,7 @@
 
 #include "gossip/services/far_values.h"
 #include "gossip/replication/holdings.h"
+#include "gossip/services/post_marks.h"
 #include "gossip/services/services.h"
 
 #define X(number, name, reader, flags) [number] = {reader, flags},
@@ -204,6 +205,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, fetches_tick(g));
     next = earlier(next, key_names_tick(g));
     next = earlier(next, outdated_tick(g));
+    post_marks_release(g);
     next = earlier(next, tokens_tick(g));
     next = earlier(next, transfers_tick(g));
     joining_is_over(g);
@@ -305,6 +307,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (pthread_mutex_trylock(&g->lock) != 0) return false;
     g->now = gossip_now(g, now);
     bool taken = !atomic_load(&g->paused) && transfer_urgent(g, frame);
+    if (taken) post_marks_release(g);
     if (taken) tokens_tick(g);
     if (taken && g->services->fill.runs) fill_tick(g), fetches_send(g);
     bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;

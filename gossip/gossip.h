@@ -491,6 +491,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(peers_left_out, COUNTER, COUNT, "times that a slow peer was not waited for any more")                               \
     X(posts_sent, COUNTER, COUNT, "messages of PUBLISH sent to peers")                                                    \
     X(posts_received, COUNTER, COUNT, "messages of PUBLISH received from peers")                                          \
+    X(posts_timeouts, COUNTER, COUNT, "times that such messages were delivered before their client's earlier writes")     \
     X(posts_late, COUNTER, COUNT, "batches of such messages dropped because they arrived late or again")                  \
     X(deltas_sent, COUNTER, COUNT, "deltas sent: one for each shard in a batch of writes")                                \
     X(deltas_received, COUNTER, COUNT, "deltas received")                                                                 \

@@ -27,6 +27,16 @@ uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *wri
     return acked;
 }
 
+bool gossip_all_have_applied(struct gossip *g, const struct gossip_mark *marks, size_t count) {
+    bool all = true;
+    gossip_enter(g);
+    for (uint32_t i = 0; all && i < g->member_count; i++)
+        for (size_t k = 0; all && k < count && member_is_reached(g, g->members[i]); k++)
+            all = marks[k].incarnation != g->config.self.incarnation || has_applied(g, g->members[i], &marks[k]);
+    pthread_mutex_unlock(&g->lock);
+    return all;
+}
+
 void gossip_request_acks(struct gossip *g) {
     atomic_store(&g->replication->digests.ask_acks, true);
     wake_sleeper(g);

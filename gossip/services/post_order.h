@@ -5,6 +5,7 @@
 #include "core/bytes.h"
 
 struct gossip;
+struct gossip_token;
 struct post;
 
 /* Both are called with the lock of gossip held. `node` has published. */
@@ -15,7 +16,12 @@ struct post_filter {
 };
 void gossip_filter_posts(struct gossip *g, const struct post_filter *filter); /* NULL removes it. No shard may be locked */
 
-/* These two: any thread, with any locks held. */
+/* False if no more writes of the token can arrive: its process is unreachable, and no peer has more of them. No shard may be locked. */
+bool gossip_may_reach(struct gossip *g, const struct gossip_token *token);
+
+/* The rest: any thread, with any locks held. */
+/* Peers hold later messages until they have this node's writes to these shards, which are packed numbers. False: the queue is full. */
+bool gossip_post_marks(struct gossip *g, struct bytes shards);
 void gossip_post_tokens(struct gossip *g, struct bytes tokens); /* they travel in order with the messages, from format level 3 on */
 uint64_t gossip_point(const struct gossip *g);                  /* the point that gossip_token would give */
 

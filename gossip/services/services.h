@@ -60,6 +60,11 @@ struct posts {
     atomic_bool waiting;              /* there are any */
     uint64_t number;                  /* batches sent so far; guarded by the lock of gossip */
     const struct post_filter *filter; /* may be NULL; guarded by the lock of gossip */
+    atomic_bool has_skipped_marks;    /* while this node was alone, or below format level 3 */
+    /* post_marks.c; guarded by the lock of gossip. */
+    uint64_t marked_batch, marked_point; /* for LAST_MARKS */
+    struct held_posts *held;
+    uint64_t held_bytes, held_counted;
 };
 
 /* Evicted values that clients want back (fetch.c). */
@@ -166,6 +171,10 @@ int64_t awaited_tick(struct gossip *g); /* returns when to call again */
 message_reader awaited_read;
 void awaited_free(struct gossip *g);
 
+static inline bool member_is_reached(const struct gossip *g, const struct member *m) {
+    return m->up && member_status_of(g, m) == MEMBER_UP;
+}
+
 /* posts.c: messages that clients publish. */
 /* False in the mesh for members of this node's group. Its own gossip brings them posts and censuses, as it does for members without a mesh. */
 static inline bool posts_concern(const struct gossip *g, const struct member *m) {
@@ -235,7 +244,9 @@ message_reader key_names_read_question, key_names_read_answer;
 message_reader census_read, census_answer_read;
 
 /* tokens.c: clients that change nodes. */
-int64_t tokens_tick(struct gossip *g); /* returns when to call again; also called when writes have arrived */
+bool tokens_reach(struct gossip *g, const struct gossip_token *token, int64_t until_us); /* gossip_reaches, with the lock held */
+bool tokens_may_arrive(struct gossip *g, struct replica_id of); /* the process is up, or a member that is up has more of its writes */
+int64_t tokens_tick(struct gossip *g);                          /* returns when to call again; also called when writes have arrived */
 member_listener tokens_end;
 node_listener tokens_start_over;
 

@@ -77,15 +77,45 @@ static void want(struct gossip *g, struct member *m, uint64_t point, int64_t unt
     if (next_us < g->services->tokens.next_us) g->services->tokens.next_us = next_us;
 }
 
-bool gossip_reaches(struct gossip *g, const struct gossip_token *token, int64_t until_us) {
-    gossip_enter(g);
+bool tokens_reach(struct gossip *g, const struct gossip_token *token, int64_t until_us) {
     struct member *m = has_reached(g, token) ? NULL : member_find(g, token->of);
     if (m) points_look(g, m);
     bool reached = has_reached(g, token);
     if (m && !reached) want(g, m, token->point, until_us);
+    return reached;
+}
+
+bool gossip_reaches(struct gossip *g, const struct gossip_token *token, int64_t until_us) {
+    gossip_enter(g);
+    bool reached = tokens_reach(g, token, until_us);
     pthread_mutex_unlock(&g->lock);
     if (!reached) gossip_hurry(g);
     return reached;
+}
+
+static bool has_more_of(struct gossip *g, const struct member *m, uint32_t replica) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        uint64_t theirs = vclock_get(&m->replication->digests.latest[s], replica);
+        shard_view_look(g, s);
+        if (theirs != DOT_COUNTER_MAX && theirs > vclock_get(&g->replication->shards[s].applied, replica)) return true;
+    }
+    return false;
+}
+
+bool tokens_may_arrive(struct gossip *g, struct replica_id of) {
+    const struct member *writer = member_find(g, of);
+    if (writer && member_is_reached(g, writer)) return true;
+    uint32_t replica = replicas_find(g->config.replicas, of);
+    for (uint32_t i = 0; replica && i < g->member_count; i++)
+        if (member_is_reached(g, g->members[i]) && has_more_of(g, g->members[i], replica)) return true;
+    return false;
+}
+
+bool gossip_may_reach(struct gossip *g, const struct gossip_token *token) {
+    gossip_enter(g);
+    bool may = tokens_may_arrive(g, token->of);
+    pthread_mutex_unlock(&g->lock);
+    return may;
 }
 
 void tokens_end(struct gossip *g, struct member *m) {

@@ -104,9 +104,9 @@ static uint64_t subscribers_of(void *channels, bool sharded, struct bytes channe
     return pubsub_subscribers(channels, sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, channel);
 }
 
-enum status pubsub_publish(struct host *h, const struct post *post, const struct session *writer, uint64_t *receivers) {
+enum status pubsub_publish(struct host *h, const struct post *post, struct session *by, bool is_nested, uint64_t *receivers) {
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
-    if (!routing_post(h, post, writer) && gossip_post(h->node->gossip, post) != STATUS_OK) atomic_fetch_add(&h->pubsub_messages_dropped, 1);
+    routing_post(h, post, by, is_nested);
     *receivers = pubsub_tell(h->channels, post);
     return STATUS_OK;
 }

@@ -27,8 +27,8 @@ struct channels *channels_new(struct host *host); /* from now on it gets the mes
 void channels_free(struct channels *c);           /* free the sessions first */
 
 /* Sends the message to the subscribers on this node, and to the other nodes. *receivers: how many subscribers there were here.
- * ERR_TOO_LARGE: nobody gets it, since other nodes would not take it. `writer`: see routing_post. */
-enum status pubsub_publish(struct host *h, const struct post *post, const struct session *writer, uint64_t *receivers) MUST_CHECK;
+ * ERR_TOO_LARGE: nobody gets it, since other nodes would not take it. `by` and `is_nested`: see routing_post. */
+enum status pubsub_publish(struct host *h, const struct post *post, struct session *by, bool is_nested, uint64_t *receivers) MUST_CHECK;
 
 /* Sends the message to the subscribers on this node only, and returns how many there were. */
 uint64_t pubsub_tell(struct channels *c, const struct post *post);

@@ -104,10 +104,35 @@ bool session_unlock(struct session *s, struct node *node, uint32_t shard) {
     return wrote;
 }
 
+static uint32_t wrote_words(const struct session *s) { return (s->host->node->shard_count + 31) / 32; }
+static uint64_t wrote_mask(enum written_since since) { return UINT64_C(0x5555555555555555) * since; }
+
 void session_wrote(struct session *s, uint32_t shard) {
     s->unsettled.writes = true;
-    if (!s->wrote) s->wrote = mem_zero((s->host->node->shard_count + 63) / 64, sizeof *s->wrote);
-    s->wrote[shard / 64] |= UINT64_C(1) << (shard % 64);
+    if (!s->wrote) s->wrote = mem_zero(wrote_words(s), sizeof *s->wrote);
+    s->wrote[shard / 32] |= (uint64_t)(SINCE_WAIT | SINCE_MESSAGE) << (2 * shard % 64);
+}
+
+bool session_next_written(const struct session *s, enum written_since since, uint32_t *shard) {
+    for (uint32_t at = *shard; s->wrote && at / 32 < wrote_words(s); at = (at | 31) + 1) {
+        uint64_t bits = (s->wrote[at / 32] & wrote_mask(since)) >> (2 * at % 64);
+        if (!bits) continue;
+        *shard = at + (uint32_t)__builtin_ctzll(bits) / 2;
+        return true;
+    }
+    return false;
+}
+
+void session_forget_written(struct session *s, enum written_since since) {
+    for (uint32_t w = 0; s->wrote && w < wrote_words(s); w++) s->wrote[w] &= ~wrote_mask(since);
+}
+
+void session_copy_written(struct session *to, const struct session *from, enum written_since since) {
+    session_forget_written(to, since);
+    if (!session_next_written(from, since, &(uint32_t){0})) return;
+    session_list_writes(to); /* first, or the list would count them as earlier writes */
+    if (!to->wrote) to->wrote = mem_zero(wrote_words(to), sizeof *to->wrote);
+    for (uint32_t w = 0; w < wrote_words(to); w++) to->wrote[w] |= from->wrote[w] & wrote_mask(since);
 }
 
 struct unsettled {

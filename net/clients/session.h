@@ -74,7 +74,7 @@ struct session {
     struct names names;
     struct buf seen;    /* tokens of other nodes, whose data the client has seen here, and which this one may not have reached yet */
     int64_t vouched_us; /* the node can still tell what this client has written and read since then (ANNEAL TOKEN) */
-    /* One bit for each shard that this client has written to since its last WAIT. NULL: none yet. */
+    /* The shards that this client has written to, each with the two bits of `enum written_since`. NULL: none yet. */
     uint64_t *wrote;
     struct written *written; /* which writes these were, once peers may get ghosts; else NULL */
     struct gossip_mark *marks; /* for each shard: what its last WAIT waited for. NULL: nothing */
@@ -120,6 +120,10 @@ bool session_unlock(struct session *s, struct node *node, uint32_t shard);
 void session_list_writes(struct session *s); /* makes `written`, if the node lists writes */
 /* Notes that the client has written to a shard. */
 void session_wrote(struct session *s, uint32_t shard);
+enum written_since { SINCE_WAIT = 1, SINCE_MESSAGE = 2 }; /* the client's last WAIT; its last PUBLISH */
+bool session_next_written(const struct session *s, enum written_since since, uint32_t *shard); /* the first one from *shard on */
+void session_forget_written(struct session *s, enum written_since since);
+void session_copy_written(struct session *to, const struct session *from, enum written_since since); /* replaces those of `to` */
 /* Called after each command, whose reply is out[from, to). If the command wrote, notes that its reply depends on the disk log. */
 void session_unsettled(struct session *s, struct buf *out, size_t from, size_t to);
 /* The writes of this client are in the disk log. If that failed, the replies to them become errors. */

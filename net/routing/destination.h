@@ -33,10 +33,11 @@ struct destination_kind {
     bool (*is_starting)(const struct route_link *link);                                  /* the timeout does not run yet */
     bool (*is_reachable)(const struct host *h, unsigned number);                         /* asked while the route has no working line */
     void (*put_preamble)(struct route_link *link, struct buf *out);                      /* items that must precede the next requests */
+    void (*put_awaits)(const struct route_link *link, struct buf *out);                  /* the writes that a new line must show */
     void (*disconnected)(struct route_link *link);                                       /* a line that took requests has ended */
     bool (*redirect)(struct call *call, unsigned number, unsigned slot);                 /* true: the reply sends the client there */
     void (*take_item)(const struct route_link *link, unsigned item, struct unpacker *u); /* WROTE and REACHED */
-    void (*post)(struct host *h, const struct post *post, const struct session *writer); /* see routing_post */
+    void (*post)(struct host *h, const struct post *post);                               /* sends a message of PUBLISH */
     void (*end_command)(struct session *s);
     uint64_t (*count_keys)(const struct host *h, unsigned database); /* an estimate */
     void (*broadcast)(struct host *h, struct bytes news);            /* see routing_broadcast */
@@ -62,6 +63,7 @@ struct router {
     _Atomic int64_t event_classes;                         /* keyspace events that other nodes want */
     void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */
     struct reply_posts *posts;
+    struct message_queue *messages;
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     struct expiry_events *expiry_events;
     struct line_user kills; /* script_kill.h */

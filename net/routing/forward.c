@@ -5,6 +5,7 @@
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
 #include "net/reply.h"
+#include "net/routing/message_queue.h"
 #include "net/routing/reply_posts.h"
 #include "net/routing/rename_steps.h"
 #include "persist/disk/keeper.h"
@@ -339,6 +340,7 @@ void routing_end_session(struct session *s) {
         mem_free(f->senders[destination]);
     }
     mem_free(f->senders);
+    message_queue_release(s);
     rename_steps_end_session(s);
     while (f->first) drop_first(s);
     if (s->background && !s->host->front) reply_posts_take(s->host, buf_bytes(&f->remote.posts)); /* a script has outlived its client */

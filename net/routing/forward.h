@@ -42,6 +42,7 @@ struct session_routing {
     struct buf rules;
     struct spool *export;         /* of a remote session: the decided keys that SYNC has yet to fetch */
     struct renamed_keys *renamed; /* of a remote session (rename_steps.h); may be NULL */
+    bool has_queued_message;      /* of its present command (message_queue.h) */
     struct fifo_link detached;
 };
 

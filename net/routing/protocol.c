@@ -56,6 +56,12 @@ struct gossip_token token_unpack(struct unpacker *u) {
     return token;
 }
 
+void await_pack(struct buf *out, uint64_t ticket, const struct gossip_token *token) {
+    pack_number(out, ITEM_AWAIT);
+    pack_number(out, ticket);
+    token_pack(out, token);
+}
+
 void post_pack(struct buf *out, const struct post *post) {
     pack_number(out, post->sharded);
     pack_text(out, post->channel);

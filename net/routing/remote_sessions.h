@@ -32,6 +32,7 @@ struct downstream {
     /* SEALED: the HELLO waits for a Raft commit. LEAVING: new requests are ignored. LEFT: GOODBYE was sent. */
     enum { DOWNSTREAM_OPEN, DOWNSTREAM_GREETED, DOWNSTREAM_SEALED, DOWNSTREAM_WELCOME, DOWNSTREAM_LEAVING, DOWNSTREAM_LEFT } stage;
     int64_t since_us;         /* when GREETED or LEAVING began */
+    int64_t behind_us;        /* when BEHIND was last sent */
     struct session *listener; /* tracks keys for its node; may be NULL */
     bool has_failed;          /* the owner must close it, and send nothing more */
     bool is_full;             /* sessions must queue */

@@ -80,7 +80,8 @@ static bool run(struct host *h, const struct item *item) {
     uint64_t receivers;
     if (item->kind == POST_PURGE) return purge(h, item);
     if (item->kind == POST_FACTS) return !host_slot_map(h) || destination_kind(GROUP_OWN)->join(h, item->text);
-    enum status status = pubsub_publish(h, &(struct post){item->kind == POST_SHARD_MESSAGE, item->channel, item->text}, NULL, &receivers);
+    enum status status =
+        pubsub_publish(h, &(struct post){item->kind == POST_SHARD_MESSAGE, item->channel, item->text}, NULL, false, &receivers);
     (void)status; /* the serving node has checked the length */
     return true;
 }

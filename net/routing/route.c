@@ -10,11 +10,13 @@
 #include "net/options.h"
 #include "net/reply.h"
 #include "net/routing/expiry_events.h"
+#include "net/routing/message_queue.h"
 #include "net/routing/pieces.h"
 #include "net/routing/reply_posts.h"
 #include "persist/decided/raft_log.h"
 
 #define REOPEN_MS 50
+#define BEHIND_MS 15000 /* requests wait so long for a node that lacks earlier writes, and then time out */
 #define KEPT_BYTES (256U << 10)
 #define UNCOUNTED_BYTES 1024U /* replies up to this size bypass the quota */
 
@@ -24,7 +26,7 @@ struct route {
     pthread_mutex_t lock;
     struct route_link link;
     int64_t looked_us;
-    struct gossip_token last_token;
+    int64_t behind_us; /* when the first BEHIND since the last WELCOME came; 0: none has */
     struct lineage lineage;
     uint64_t seen;
     struct table senders;
@@ -282,8 +284,10 @@ static void open_line(struct route *r) {
     pack_number(&r->out, r->link.host->run_id[0]);
     lineage_pack(&r->out, r->lineage);
     pack_number(&r->out, r->open_count || (resumes && events_chosen(r->link.host)) ? r->seen : 0);
-    token_pack(&r->out, &r->last_token);
+    token_pack(&r->out, &r->link.last_token);
     if (resumes) put_first_wants(r);
+    if (resumes && r->kind->put_awaits) r->kind->put_awaits(&r->link, &r->out);
+    r->link.has_left = false;
     send_out(r);
 }
 
@@ -360,6 +364,7 @@ uint64_t route_tell(struct route *r, struct bytes item) {
 void route_leave(struct route *r) {
     pthread_mutex_lock(&r->lock);
     if (r->link.is_welcome) pack_number(&r->out, ITEM_LEAVE);
+    r->link.has_left |= r->link.is_welcome;
     send_out(r);
     pthread_mutex_unlock(&r->lock);
 }
@@ -453,6 +458,7 @@ static void take_reply(struct route *r, struct unpacker u) {
     struct bytes reply = unpack_text(&u), posts = unpack_text(&u), reads = unpack_text(&u);
     struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
     bool is_awaited = c && c->open && c->open->number == number;
+    if (is_awaited && posts.len) message_queue_mark_writes(c->session); /* it is parked until this reply */
     if (is_awaited && c->open->holds_posts && posts.len)
         buf_set(&c->open->posts, posts);
     else
@@ -495,7 +501,10 @@ static void take_welcome(struct route *r, struct unpacker *u) {
     bool is_whole = unpack_number(u);
     r->link.is_welcome = true;
     r->link.has_tracked = has_tracked_forwarded(r);
-    r->last_token = (struct gossip_token){0};
+    r->link.last_token = (struct gossip_token){0};
+    r->link.has_returned = r->behind_us && r->link.served_by == r->link.node;
+    r->link.served_by = r->link.node;
+    r->behind_us = 0;
     put_wants(r);
     if (r->wants & WANT_CHANGED) tracking_elsewhere_flushed(r->link.host->trackers);
     for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));) {
@@ -537,7 +546,7 @@ static void take_killed(struct route *r, struct unpacker *u) {
 
 static void take_goodbye(struct route *r, struct unpacker *u) {
     size_t at = 0;
-    r->last_token = token_unpack(u);
+    r->link.last_token = token_unpack(u);
     for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));)
         for (struct forwarded *e = c->open; e; e = e->later) atomic_store_explicit(&e->state, FORWARDED_WAITS, memory_order_relaxed);
     lose_line(r);
@@ -592,6 +601,10 @@ static void take_item(struct route *r, struct unpacker *u) {
             r->kind->take_item(&r->link, item, u);
         else
             unpack_fail(u);
+        break;
+    case ITEM_BEHIND:
+        if (!r->behind_us) r->behind_us = now_us(r);
+        if (now_us(r) < r->behind_us + BEHIND_MS * MS) r->link.heard_us = now_us(r);
         break;
     case ITEM_PAUSED:
         take_pause(r, unpack_number(u));

@@ -94,6 +94,11 @@ struct route_link {
     bool has_tracked;    /* a request on this line has asked to track its keys */
     int64_t heard_us, aimed_us, trip_ms;
     uint64_t preamble_at; /* for put_preamble; 0 on a new line */
+
+    uint64_t served_by;             /* the node of the last WELCOME */
+    struct gossip_token last_token; /* of its GOODBYE; {0}: none */
+    bool has_left;                  /* route_leave has ended that line, and no other one was tried yet */
+    bool has_returned;              /* that node has taken the line again, after another one was behind */
 };
 static inline int64_t route_silence_us(const struct route_link *l) { return node_now(l->host->node).mono_us - l->heard_us; }
 struct route_link route_look(struct route *r);

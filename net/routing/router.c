@@ -5,6 +5,7 @@
 #include "net/routing/expiry_events.h"
 #include "net/routing/script_kill.h"
 #include "net/routing/forward.h"
+#include "net/routing/message_queue.h"
 #include "net/routing/reply_posts.h"
 
 static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination};
@@ -16,6 +17,7 @@ struct router *routing_new(void) {
 
 void routing_open(struct host *h) {
     h->router->posts = reply_posts_new();
+    h->router->messages = message_queue_new(h);
     h->router->expiry_events = expiry_events_new();
     script_kill_listen(h);
     for (size_t i = 0; i < KIND_COUNT; i++) KINDS[i]->open(h);
@@ -25,6 +27,8 @@ void routing_close(struct host *h) {
     for (size_t i = KIND_COUNT; i--;) KINDS[i]->close(h);
     reply_posts_free(h->router->posts);
     h->router->posts = NULL;
+    message_queue_free(h->router->messages);
+    h->router->messages = NULL;
     script_kill_stop_listening(h);
     expiry_events_free(h->router->expiry_events);
 }
@@ -38,15 +42,6 @@ void routing_broadcast(struct host *h, struct buf *news) {
     for (size_t i = 0; h && i < KIND_COUNT; i++)
         if (KINDS[i]->broadcast) KINDS[i]->broadcast(h, buf_bytes(news));
     buf_fini(news);
-}
-
-bool routing_post(struct host *h, const struct post *post, const struct session *writer) {
-    if (host_slot_map(h)) slots_destination.post(h, post, writer);
-    return host_slot_map(h);
-}
-
-void routing_end_command(struct session *s) {
-    if (host_slot_map(s->host)) slots_destination.end_command(s);
 }
 
 const char *routing_why_unready(const struct host *h) {
@@ -93,6 +88,7 @@ struct hot_cache *worker_hot_cache(struct worker *w) {
 
 void routing_tick(struct worker *w) {
     reply_posts_run_queued(w->host);
+    message_queue_tick(w->host->router->messages);
     if (w->routing && w->routing->hot_cache) tick_hot_cache(w, w->alive_us);
     for (size_t i = 0; w->number == 0 && i < KIND_COUNT; i++)
         if (KINDS[i]->tick) KINDS[i]->tick(w->host);

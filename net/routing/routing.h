@@ -23,9 +23,9 @@ bool routing_may_forward(const struct host *h, unsigned database, struct bytes k
 bool routing_shows(const struct host *h, struct bytes stored_name); /* false for a copy that a key transfer has made or left */
 /* Sends changed scripts, users or purges (net/node/stamps.h) to the destinations that keep their own, and frees `news`. `h` may be NULL. */
 void routing_broadcast(struct host *h, struct buf *news);
-/* Sends a message of PUBLISH to the other nodes, behind the writes before it. False: the node is in no group, and has sent nothing.
- * `writer` is the session whose transaction or script publishes, or NULL. Its messages leave at routing_end_command. */
-bool routing_post(struct host *h, const struct post *post, const struct session *writer);
+/* Sends a message of PUBLISH to the other nodes, behind the writes before it. `by` is NULL if a reply has brought it.
+ * `is_nested`: a transaction or script of `by` publishes, so the message leaves at routing_end_command. */
+void routing_post(struct host *h, const struct post *post, struct session *by, bool is_nested);
 void routing_end_command(struct session *s); /* the command has unlocked its shards */
 
 /* ---------------------------------------------------------------- a command */

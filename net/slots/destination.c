@@ -11,7 +11,7 @@
 #include "net/options.h"
 #include "net/routing/forward_call.h"
 #include "net/slots/group.h"
-#include "net/slots/message_order.h"
+#include "net/slots/seen_writes.h"
 
 #define TIMEOUT_US 3000000 /* applies when a group seems up, but no node accepts the line */
 
@@ -29,6 +29,7 @@ static void open_group(struct host *h) {
     h->router->grouped = g;
     h->router->slot_map = g->slot_map;
     h->router->hold_event = grouped_hold_event;
+    g->seen_writes = seen_writes_new();
     g->sent_messages = sent_messages_new(h);
     g->held_messages = held_messages_new(h);
 }
@@ -41,6 +42,7 @@ static void close_group(struct host *h) {
         if (g->routes[i]) route_free(g->routes[i]);
     held_messages_free(g->held_messages);
     sent_messages_free(g->sent_messages);
+    seen_writes_free(g->seen_writes);
     roster_free(g->roster);
     slot_map_free(g->slot_map);
     map_fini(&g->map);
@@ -120,12 +122,12 @@ static void take_item(const struct route_link *l, unsigned item, struct unpacker
         return;
     }
     struct gossip_token token = token_unpack(u);
-    if (!u->bad) sent_messages_note_write(g->sent_messages, &g->slot_map->names[l->number], &token);
+    if (u->bad) return;
+    seen_writes_note(l->host, &g->slot_map->names[l->number], &token);
+    sent_messages_note_write(g->sent_messages, &g->slot_map->names[l->number], &token);
 }
 
-static void post(struct host *h, const struct post *message, const struct session *writer) {
-    sent_messages_add(host_group(h)->sent_messages, message, writer);
-}
+static void post(struct host *h, const struct post *message) { sent_messages_add(host_group(h)->sent_messages, message); }
 
 static void end_command(struct session *s) { sent_messages_end_command(host_group(s->host)->sent_messages, s); }
 
@@ -181,6 +183,7 @@ const struct destination_kind slots_destination = {.port = LINE_FORWARDED,
                                                    .wake = wake,
                                                    .is_reachable = is_reachable,
                                                    .put_preamble = put_facts,
+                                                   .put_awaits = seen_writes_put,
                                                    .disconnected = disconnected,
                                                    .redirect = redirect,
                                                    .join = join,

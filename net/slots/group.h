@@ -21,6 +21,7 @@ struct group_state {
     struct roster *roster;
     struct sent_messages *sent_messages; /* these two: message_order.h */
     struct held_messages *held_messages;
+    struct seen_writes *seen_writes;
     struct global_state *global;                 /* carries scripts, users and purges to other groups */
     struct route *_Atomic routes[GROUP_NUMBERS]; /* by group number */
     pthread_mutex_t lock;                        /* guards route creation, `map`, the wakers and `events` */

@@ -3,11 +3,11 @@
  * Each publishing node has its own queue, so one that is far or lost delays only its own messages. They wait in two rounds: `first` for
  * tokens that were asked for, and `later` behind it. So a stream of writes and messages cannot delay the oldest for ever.
  *
- * `lock` is taken after those of gossip and of routes. The thread that holds `stepping` owns first.tokens, and alone removes publishers. */
+ * `lock` is taken after those of gossip and of routes. The thread that holds `stepping` owns first.tokens and `refresh`, and alone removes publishers. */
 #include "gossip/services/post_order.h"
 #include "net/clients/pubsub.h"
 #include "net/routing/route.h"
-#include "net/slots/message_order.h"
+#include "net/slots/seen_writes.h"
 
 #define HELD_BYTES_MAX (8U << 20) /* beyond it, messages are delivered early */
 
@@ -19,6 +19,7 @@ struct publisher {
         struct buf posts;
     } first, later;
     int64_t until_us; /* of the first round */
+    uint64_t refresh; /* the ticket of slot_map_refresh that the first round waits for; 0: none */
 };
 
 struct held_messages {
@@ -111,25 +112,46 @@ static struct route *route_of(const struct held_messages *m, const struct group_
 
 static void ask(struct held_messages *m, struct route *route, struct group_token *t) {
     struct buf item = {0};
-    pack_number(&item, ITEM_AWAIT);
-    pack_number(&item, t->ticket = ++m->tickets);
-    token_pack(&item, &t->token);
+    await_pack(&item, t->ticket = ++m->tickets, &t->token);
     t->line = route_tell(route, buf_bytes(&item));
     buf_fini(&item);
 }
 
-/* True if a read through this node sees the token's writes, or fails. The node that took them need not be asked, except for hot copies. */
+static struct route_link link_of(const struct held_messages *m, const struct group_id *group) {
+    struct route *route = route_of(m, group);
+    return route ? route_look(route) : (struct route_link){0};
+}
+
+/* The node that took the writes need not be asked, except for hot copies. */
+static bool line_shows(const struct route_link *link, const struct group_token *t, struct bytes reached) {
+    for (struct unpacker u = {reached, false}; link->line == t->line && unpack_more(&u);)
+        if (unpack_number(&u) == t->ticket) return true;
+    return link->node == t->token.of.node && !link->has_tracked;
+}
+
+/* True if a read through this node sees the token's writes, or fails. */
 static bool is_visible(struct held_messages *m, struct group_token *t, struct bytes reached, int64_t until_us) {
     if (group_is(&t->group, &host_slot_map(m->host)->names[GROUP_OWN])) return gossip_reaches(m->host->node->gossip, &t->token, until_us);
-    struct route *route = route_of(m, &t->group);
-    if (!route) return true;
-    for (struct unpacker u = {reached, false}; unpack_more(&u);)
-        if (unpack_number(&u) == t->ticket) return true;
-    struct route_link link = route_look(route);
-    if (link.has_no_target || (link.node == t->token.of.node && !link.has_tracked)) return true;
-    if (link.is_welcome && link.line != t->line) ask(m, route, t);
+    struct route_link link = link_of(m, &t->group);
+    if (!link.line || line_shows(&link, t, reached)) {
+        seen_writes_note(m->host, &t->group, &t->token);
+        return link_of(m, &t->group).line == link.line; /* a line that has opened meanwhile may not wait for the token */
+    }
+    if (link.is_welcome && link.line != t->line) ask(m, route_of(m, &t->group), t);
     return false;
 }
+
+/* With an older slot map than the writers', a read would go through the key's old group, to any node of its new one. Unlocks meanwhile. */
+static void refresh_map(struct held_messages *m, struct publisher *p, int64_t now_us) {
+    uint64_t writers = 0;
+    for (size_t i = 0; i < p->first.tokens.count; i++) writers |= slot_map_node_bit(p->first.tokens.at[i].token.of.node);
+    if (!writers || !slot_map_is_unsettled(host_slot_map(m->host), now_us)) return;
+    pthread_mutex_unlock(&m->lock);
+    p->refresh = slot_map_refresh(m->host, writers);
+    pthread_mutex_lock(&m->lock);
+}
+
+static bool first_waits(const struct publisher *p) { return p->first.tokens.count || p->refresh; }
 
 /* Returns true if the first round has ended. Unlocks meanwhile. */
 static bool await_first(struct held_messages *m, struct publisher *p, struct bytes reached, int64_t now_us) {
@@ -138,9 +160,11 @@ static bool await_first(struct held_messages *m, struct publisher *p, struct byt
     for (size_t i = tokens->count; i--;)
         if (is_visible(m, &tokens->at[i], reached, p->until_us)) tokens->at[i] = tokens->at[--tokens->count];
     pthread_mutex_lock(&m->lock);
-    if (tokens->count && now_us < p->until_us) return false;
+    if (atomic_load(&host_slot_map(m->host)->refreshes_done) >= p->refresh) p->refresh = 0;
+    if (first_waits(p) && now_us < p->until_us) return false;
     if (tokens->count) drop_copies(m);
-    if (tokens->count) atomic_fetch_add(&host_group(m->host)->message_timeouts, 1);
+    if (first_waits(p)) atomic_fetch_add(&host_group(m->host)->message_timeouts, 1);
+    p->refresh = 0;
     group_tokens_expire(tokens, INT64_MAX);
     deliver(m, &p->first.posts);
     return true;
@@ -149,7 +173,7 @@ static bool await_first(struct held_messages *m, struct publisher *p, struct byt
 /* Returns true while messages wait. */
 static bool step_publisher(struct held_messages *m, struct publisher *p, struct bytes reached) {
     int64_t now_us = node_now(m->host->node).mono_us;
-    if (p->first.tokens.count && !await_first(m, p, reached, now_us)) return true;
+    if (first_waits(p) && !await_first(m, p, reached, now_us)) return true;
     if (!p->later.posts.len) {
         group_tokens_expire(&p->later.tokens, now_us - TOKEN_KEPT_US);
         return false;
@@ -157,6 +181,7 @@ static bool step_publisher(struct held_messages *m, struct publisher *p, struct 
     p->first = p->later;
     p->later = (struct round){0};
     p->until_us = now_us + message_patience_us(m->host->node);
+    refresh_map(m, p, now_us);
     return !await_first(m, p, reached, now_us) || p->later.posts.len;
 }
 

@@ -6,9 +6,11 @@
 #define PATIENCE_US 1000000
 
 void group_tokens_put(struct group_tokens *all, const struct group_token *t) {
-    size_t i = 0;
-    while (i < all->count && all->at[i].token.of.node != t->token.of.node) i++;
-    if (i == TOKENS_MAX) return;
+    size_t i = 0, oldest = 0;
+    for (; i < all->count && replica_id_compare(all->at[i].token.of, t->token.of) != 0; i++)
+        if (all->at[i].noted_us < all->at[oldest].noted_us) oldest = i;
+    if (i < all->count && all->at[i].token.point > t->token.point) return;
+    if (i == TOKENS_MAX) i = oldest;
     if (i == all->count) all->at = mem_realloc(all->at, ++all->count * sizeof *all->at);
     all->at[i] = *t;
 }

@@ -25,7 +25,7 @@ struct group_token {
     int64_t noted_us;
     uint64_t line, ticket; /* of the AWAIT that was sent for it */
 };
-/* The newest token of each node. Starts as {0}. */
+/* The newest token of each process. A full table drops its oldest one. Starts as {0}. */
 struct group_tokens {
     struct group_token *at;
     size_t count;
@@ -39,8 +39,7 @@ void sent_messages_free(struct sent_messages *m);
 void sent_messages_tick(struct sent_messages *m); /* no lock may be held */
 struct gossip_token sent_messages_own_token(struct sent_messages *m);
 void sent_messages_note_write(struct sent_messages *m, const struct group_id *group, const struct gossip_token *token);
-/* `writer`: the session whose transaction or script publishes, or NULL. The message waits for the end of its command. */
-void sent_messages_add(struct sent_messages *m, const struct post *post, const struct session *writer);
+void sent_messages_add(struct sent_messages *m, const struct post *post);
 void sent_messages_end_command(struct sent_messages *m, const struct session *s);
 
 struct held_messages *held_messages_new(struct host *host); /* no lock may be held for these three */

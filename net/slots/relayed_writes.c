@@ -3,16 +3,18 @@
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
 
-#define PATIENCE_US 1000000
+#define VALUES_US 1000000 /* then a ghost is enough, since a read fetches its value */
+#define PATIENCE_US 30000000
 #define ASK_AGAIN_US 20000 /* a question or its answer may be lost */
 
 struct relayed_writes {
     uint64_t *shards;        /* bitmap of the shards that relayed writes have changed; NULL: none */
+    uint64_t *unmarked;      /* those of `first` that have no mark yet; NULL: none */
     struct buf first, later; /* replies that wait for `marks`, and those behind them */
     struct buf marks;
     struct written *written, *awaited; /* the writes of `shards`, and those of `marks`; may be NULL */
     uint32_t peers;
-    int64_t until_us, ask_us, values_us;
+    int64_t since_us, ask_us, values_us;
 };
 
 void relayed_writes_note(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome) {
@@ -22,13 +24,14 @@ void relayed_writes_note(struct downstreams *peers, struct downstream *peer, con
     struct relayed_writes *d = peer->owner_state;
     size_t words = (s->host->node->shard_count + 63) / 64;
     if (!d->shards) d->shards = mem_zero(words, sizeof *d->shards);
-    for (size_t i = 0; i < words; i++) d->shards[i] |= s->wrote[i];
+    for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) d->shards[shard / 64] |= UINT64_C(1) << shard % 64;
     written_take(s->host->node->gossip, &d->written, s->written);
 }
 
 void relayed_writes_free(void *relayed_writes) {
     struct relayed_writes *d = relayed_writes;
     mem_free(d->shards);
+    mem_free(d->unmarked);
     mem_free(d->written);
     mem_free(d->awaited);
     buf_fini(&d->first);
@@ -50,33 +53,42 @@ static uint32_t count_peers(struct gossip *gossip) {
 static const struct gossip_mark *awaited(const struct relayed_writes *d) { return (const struct gossip_mark *)(const void *)d->marks.data; }
 static size_t count_marks(const struct relayed_writes *d) { return d->marks.len / sizeof(struct gossip_mark); }
 
-/* Skips a shard that a slow script holds. */
-static void take_marks(struct node *node, struct relayed_writes *d) {
+/* False: a slow script holds a shard. */
+static bool take_marks(struct node *node, struct relayed_writes *d) {
     uint64_t incarnation = gossip_self(node->gossip).incarnation;
+    d->marks.len = 0;
     for (uint32_t shard = 0; shard < node->shard_count; shard++) {
-        if (!(d->shards[shard / 64] >> shard % 64 & 1) || !node_enter(node, shard)) continue;
+        if (!(d->unmarked[shard / 64] >> shard % 64 & 1)) continue;
+        if (!node_enter(node, shard)) return false;
         buf_put(&d->marks, &(struct gossip_mark){shard, shard_own(node->shards[shard]), incarnation}, sizeof(struct gossip_mark));
         node_unlock(node, shard);
     }
-    mem_free(d->shards);
+    mem_free(d->unmarked);
+    d->unmarked = NULL;
+    gossip_request_marks(node->gossip, awaited(d), count_marks(d));
+    return true;
+}
+
+static void begin(struct node *node, struct relayed_writes *d, int64_t now_us) {
+    mem_free(d->unmarked);
+    d->unmarked = d->shards;
     d->shards = NULL;
     mem_free(d->awaited);
     d->awaited = d->written;
     d->written = NULL;
     d->values_us = 0;
-}
-
-static void begin(struct node *node, struct relayed_writes *d, int64_t now_us) {
-    take_marks(node, d);
     d->peers = count_peers(node->gossip);
-    d->until_us = now_us + PATIENCE_US + 2 * gossip_trip_us(node->gossip);
+    d->since_us = now_us;
     d->ask_us = now_us + ASK_AGAIN_US;
-    if (d->peers) gossip_request_marks(node->gossip, awaited(d), count_marks(d));
 }
 
 static bool has_spread(struct node *node, struct relayed_writes *d, int64_t now_us) {
+    if (!d->peers) return true;
+    if (d->unmarked && !take_marks(node, d)) return false;
     struct awaited_writes writes = {awaited(d), count_marks(d), d->awaited, false};
-    if (now_us >= d->until_us || gossip_count_holders(node->gossip, &writes) >= d->peers) return true;
+    bool needs_values = now_us < d->since_us + VALUES_US + 2 * gossip_trip_us(node->gossip);
+    bool has_values = !needs_values || gossip_count_holders(node->gossip, &writes) >= d->peers;
+    if (has_values && gossip_all_have_applied(node->gossip, writes.marks, writes.count)) return true;
     if (now_us >= d->values_us) d->values_us = now_us + gossip_request_values(node->gossip, &writes, true);
     if (now_us >= d->ask_us) {
         gossip_request_acks(node->gossip);
@@ -101,6 +113,7 @@ bool relayed_writes_hold(struct node *node, struct downstream *peer, int64_t now
         buf_pour(&d->later, &d->first);
         begin(node, d, now_us);
     }
+    peer->has_failed |= now_us > d->since_us + PATIENCE_US;
     peer->held_bytes = d->first.len + d->later.len;
     return true;
 }

@@ -1,14 +1,16 @@
 #include "net/slots/serving.h"
 
+#include "gossip/services/post_order.h"
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/slots/global_facts.h"
-#include "net/slots/message_order.h"
 #include "net/slots/relayed_writes.h"
+#include "net/slots/seen_writes.h"
 
 #define IDLE_MS 100
-#define TOKEN_MS 1000   /* longest wait for the writes that a new downstream made through another node */
+#define TOKEN_MS 1000   /* the wait for the token of a GOODBYE, also if its node is unreachable */
+#define BEHIND_MS 250   /* between two BEHIND */
 #define LEAVING_MS 1500 /* time for running requests to finish */
 #define KEPT_BYTES (256U << 10)
 #define BACKLOG_BYTES (256U << 20) /* limit of the notices that a node has not read */
@@ -112,6 +114,7 @@ static void take_await(struct downstreams *peers, struct downstream *peer, struc
 static void answer_awaits(struct serving *g, struct downstream *peer, int64_t now_us) {
     struct await *all = (void *)peer->awaits.data;
     size_t kept = 0;
+    if (peer->stage == DOWNSTREAM_GREETED) return;
     for (size_t i = 0; i < peer->awaits.len / sizeof *all; i++) {
         if (gossip_reaches(g->host->node->gossip, &all[i].token, all[i].until_us)) {
             pack_number(&peer->out, ITEM_REACHED);
@@ -140,9 +143,31 @@ static void tell_token(struct serving *g, struct downstream *peer) {
 
 static bool is_own(const struct serving *g, const struct downstream *peer) { return peer->origin == g->host->run_id[0]; }
 
+/* True while writes are missing that the downstream's clients know of (seen_writes.h). The downstream decides when to give up. */
+static bool is_behind(struct serving *g, struct downstream *peer) {
+    struct gossip *gossip = g->host->node->gossip;
+    const struct await *all = (const void *)peer->awaits.data;
+    bool lacks = false;
+    for (size_t i = 0; i < peer->awaits.len / sizeof *all; i++)
+        if (!gossip_reaches(gossip, &all[i].token, INT64_MAX))
+            lacks = lacks || all[i].ticket == TICKET_REQUIRED || gossip_may_reach(gossip, &all[i].token);
+    return lacks;
+}
+
+static void tell_behind(struct downstream *peer, int64_t now_us) {
+    if (now_us < peer->behind_us + BEHIND_MS * MS) return;
+    peer->behind_us = now_us;
+    pack_number(&peer->out, ITEM_BEHIND);
+}
+
 static void welcome(struct serving *g, struct downstream *peer, int64_t now_us) {
     int64_t until_us = peer->since_us + TOKEN_MS * MS + 2 * gossip_trip_us(g->host->node->gossip);
+    if (is_behind(g, peer)) {
+        tell_behind(peer, now_us);
+        return;
+    }
     if (peer->token.of.node && now_us < until_us && !gossip_reaches(g->host->node->gossip, &peer->token, until_us)) return;
+    buf_fini(&peer->awaits);
     pack_number(&peer->out, ITEM_WELCOME);
     lineage_pack(&peer->out, (struct lineage){0});
     pack_number(&peer->out, false);

@@ -98,6 +98,7 @@ struct order order_any_of_family(struct trial *t, struct visit_of_client *v) {
     struct family *last = v->orders[v->count ? v->count - 1 : 0].family, *f = last && trial_draw(t, 2) ? last : family_to_use(t);
     struct order o = {ORDER_READ, f, trial_draw(t, f->count + !f->count), .by = v->number, .upsets = t->upsets, .losses = t->losses};
     o.sent_us = trial_now(t);
+    o.splits = t->splits;
     struct buf words = {0};
     unsigned choice = trial_draw(t, 10);
     if (v->database != f->database) {
@@ -143,14 +144,14 @@ static uint32_t items_in(struct trial *t, const struct family *f, struct bytes r
     return items;
 }
 
-/* A client reads its own writes while no node fails, and its node keeps to the node that took them. */
+/* A client reads its own writes while no node fails and no group is partitioned. In a partition, its node must keep its routes. */
 static bool must_show(struct trial *t, const struct order *read, const struct change *c) {
     if (c->state != WRITE_DONE || t->has_two_maps) return false;
     if (read->sure_us == INT64_MAX) return true;
-    if (read->sure_us <= 0 || read->upsets != t->upsets || t->has_given_up) return false;
-    bool is_own = c->by == read->by && !c->was_slow && c->upsets == t->upsets;
+    if (read->sure_us <= 0 || t->has_given_up) return false;
+    bool is_own = c->by == read->by && (c->splits == t->splits || (!c->was_slow && c->upsets == t->upsets));
     t->counts.own_reads += is_own;
-    return is_own || c->done_us < read->sure_us;
+    return is_own || (read->upsets == t->upsets && c->done_us < read->sure_us);
 }
 
 /* The reason why a read may miss a change. EXCUSE_NONE: the change was not acknowledged, or may still be on its way. */
@@ -158,8 +159,7 @@ static enum excuse excuse_for_miss(const struct trial *t, const struct order *re
     if (c->by != read->by && c->done_us >= read->sure_us) return EXCUSE_NONE;
     if (c->state != WRITE_DONE) return c->loss;
     if (t->has_two_maps) return t->why_two_maps;
-    bool is_undisturbed = read->sure_us > 0 && c->upsets == t->upsets && !t->has_given_up;
-    return c->was_slow && is_undisturbed ? EXCUSE_GROUP_SLOW_WRITE : EXCUSE_GROUP_STALE_AFTER_FAULT;
+    return EXCUSE_GROUP_STALE_AFTER_FAULT;
 }
 
 /* A key is a miss as a whole while one of its values is on its way from another region. */
@@ -213,9 +213,10 @@ static bool begins_with_any(struct bytes reply, const char *const *texts) {
     return *texts;
 }
 
-/* A write whose key has just moved is answered after a second, even if a node of the new group lacks it. */
+/* A write whose key has just moved waits for each node of the new group, until that counts as unreachable. */
 static void end_change(struct trial *t, const struct order *o, struct change *c, bool is_sure) {
     *c = (struct change){is_sure && o->losses == t->losses ? WRITE_DONE : WRITE_UNSURE, trial_now(t), o->by, .upsets = o->upsets};
+    c->splits = o->splits;
     c->was_slow = t->swarm->plans && trial_now(t) - o->sent_us >= SECOND_US;
     if (is_sure && c->state == WRITE_UNSURE) c->loss = EXCUSE_GROUP_WRITE_LOST;
     t->counts.writes += is_sure;

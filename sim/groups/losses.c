@@ -51,6 +51,7 @@ static void lose(struct trial *t, uint32_t index, bool has_twin) {
     uint32_t group = swarm_group(s, index);
     bool are_all_behind = true;
     t->upsets++;
+    t->splits++;
     t->standings[index].is_behind = true;
     if (s->disks && !s->saves && !s->rots && !s->disks_lost && (s->sync == 2 || !s->power) && !t->has_given_up) return;
     t->has_lost_data = true;

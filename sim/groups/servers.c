@@ -297,6 +297,18 @@ static void follow_map(struct trial *t, uint32_t index) {
     if (trial_draw(t, 100) < t->swarm->ambushes) world_ambush(t->world, trial_draw(t, 8 * trip_us));
 }
 
+static bool reaches_group(struct trial *t, uint32_t index) {
+    struct member_line members[2 * WORLD_NODES_MAX];
+    size_t room = sizeof members / sizeof *members, count = gossip_roll(t->servers[index].host.node->gossip, members, room);
+    for (uint32_t i = 0; i < t->nodes; i++) {
+        bool is_reached = i == index || !world_node(t->world, i) || !trial_is_in(t, i, swarm_group(t->swarm, index));
+        for (size_t k = 0; k < count && k < room; k++)
+            is_reached |= members[k].id.node == world_node_id(t->world, i) && members[k].connected && members[k].status == MEMBER_UP;
+        if (!is_reached) return false;
+    }
+    return true;
+}
+
 static int64_t move(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     int64_t next_us = migrator_step(s->migrator);
@@ -308,6 +320,7 @@ static int64_t move(struct trial *t, uint32_t index) {
         aims += counts.leader_changes;
     }
     t->upsets += aims != s->aims;
+    t->splits += !reaches_group(t, index) || (aims != s->aims && gossip_level(node_wide(s->host.node)) < LEVEL_FAR_LINKS);
     s->aims = aims;
     if (s->changes != atomic_load(&g->slot_map->changes)) follow_map(t, index);
     s->changes = atomic_load(&g->slot_map->changes);

@@ -42,6 +42,7 @@ struct change {
     enum { WRITE_NONE, WRITE_OPEN, WRITE_DONE, WRITE_UNSURE } state;
     int64_t done_us;
     uint64_t by, upsets; /* its connection, and trial.upsets when it was sent */
+    uint64_t splits;     /* trial.splits when it was sent */
     enum excuse loss;    /* why it is unsure, although it was acknowledged */
     bool was_slow, got_error;
 };
@@ -62,7 +63,7 @@ struct order {
     unsigned item, count;
     unsigned skips; /* replies that come before its own */
     bool is_transaction;
-    uint64_t by, upsets, losses;
+    uint64_t by, upsets, splits, losses;
     int64_t sure_us; /* a read must show the changes that were done by then */
     int64_t sent_us;
 };
@@ -114,6 +115,7 @@ struct trial {
     /* losses.c */
     uint64_t losses; /* times that writes may have been lost */
     uint64_t upsets; /* times that a node has ended, or has chosen another node of a group */
+    uint64_t splits; /* times that a node has ended, or was seen not to reach its whole group */
     uint64_t epoch;  /* the highest that any map has had */
     bool has_given_up, has_lost_group, has_two_maps, has_lifted_limits;
     enum excuse why_two_maps;

@@ -376,6 +376,8 @@ static struct bytes ask(struct run *r, uint32_t index, int argc, const char *con
     r->attempt = journal_count();
     if (may_miss && !waits && misses(r, index, argc, argv)) return missed(r);
     bool served = request((struct request){r, index, .settles = true, .waits = waits}, argc, argv);
+    const struct mutation *write = served && !waits ? client_wrote(r, 0) : NULL;
+    if (write && write->node == index) r->clients[index].last_write = write->number;
     bool may_find_damage = r->swarm.ssds && r->swarm.ssd_rots; /* a spilled value then turns into an evicted one during the read */
     if (may_miss && (waits || may_find_damage) && served && only_reads(argv[0]) && misses(r, index, argc, argv)) return missed(r);
     struct bytes reply = served ? buf_bytes(&r->clients[index].reply) : bytes_str("-LOST\r\n");
@@ -509,7 +511,7 @@ static void take_marks(struct client *c, struct node *node) {
     }
     c->wait_self = self;
     for (uint32_t s = 0; s < node->shard_count; s++)
-        if (c->waiter->wrote && c->waiter->wrote[s / 64] >> (s % 64) & 1) c->wait_marks[s] = shard_own(node->shards[s]);
+        if (c->waiter->wrote && c->waiter->wrote[s / 32] >> (2 * s % 64) & SINCE_WAIT) c->wait_marks[s] = shard_own(node->shards[s]);
 }
 
 static void be_up(void *arg) {

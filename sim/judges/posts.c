@@ -1,24 +1,24 @@
 /* Checks pub/sub.
  *
- * Each node publishes messages on one channel: "NODE LIFE NUMBER". LIFE says which process of the node it was, and NUMBER grows with each
+ * Each node publishes messages on one channel: "NODE LIFE NUMBER WRITE". LIFE says which process of the node it was, and NUMBER grows with each
  * message. Each node also has a subscriber. It must never get a message twice, or before an older one of the same process. What the node
  * published itself must have reached it when PUBLISH has replied. When all is well again, messages of one node reach all
- * subscribers. */
+ * subscribers. WRITE is the publisher's last write, which the subscriber's node must have, unless INFO shows a timeout. */
 #include <stdio.h>
 
 #include "sim/judges/run.h"
 
 void posts_hear(struct client *c, struct bytes message) {
     char text[64];
-    unsigned node;
+    unsigned node, write;
     unsigned long long life, number;
     struct bytes rest = message;
     for (int i = 0; i < 3; i++) /* "message", the channel, the text */
         if (!next_text(&rest, text, sizeof text)) return;
-    if (sscanf(text, "%u %llu %llu", &node, &life, &number) != 3 || node >= WORLD_NODES_MAX) return;
+    if (sscanf(text, "%u %llu %llu %u", &node, &life, &number, &write) != 4 || node >= WORLD_NODES_MAX) return;
     struct heard_post *last = &c->heard[node];
     if (life == last->life && number <= last->number) c->misheard = true;
-    *last = (struct heard_post){life, number};
+    *last = (struct heard_post){life, number, write};
     c->posts_heard++;
 }
 
@@ -26,6 +26,18 @@ struct listening {
     struct run *r;
     uint32_t index;
 };
+
+static void judge_write(struct run *r, uint32_t index, const struct mutation *write) {
+    const struct node *node = r->clients[index].host.node;
+    struct shard *shard = node->shards[write->shard];
+    struct gossip_stats stats;
+    gossip_stats(node->gossip, &stats);
+    shard_lock(shard);
+    bool has = vclock_get(shard_applied(shard), replicas_find(node->replicas, write->by)) >= write->counter;
+    shard_unlock(shard);
+    if (!has && !excuse(EXCUSE_MESSAGE_BEFORE_WRITE, stats.posts_timeouts || world_times_given_up(r->world, index)))
+        run_fail(r, index, "a subscriber got a message of n%u before write %u of its client", write->node, write->number);
+}
 
 static void listen(void *arg) {
     struct listening *l = arg;
@@ -36,6 +48,10 @@ static void listen(void *arg) {
     if (!c->listens) resp_client_data(c->listener_resp, &query, &c->listener_reply);
     c->listens = true;
     client_hears(c);
+    for (struct heard_post *last = c->heard; last < c->heard + WORLD_NODES_MAX; last++) {
+        if (last->write) judge_write(l->r, l->index, journal_at(last->write));
+        last->write = 0;
+    }
 }
 
 static bool hear(struct run *r, uint32_t index) {
@@ -53,7 +69,9 @@ static uint64_t publish(struct run *r, uint32_t index) {
     uint64_t number = ++r->posted;
     const struct node *node = world_node(r->world, index);
     uint64_t life = node ? self_of(node).incarnation : 0;
-    snprintf(text, sizeof text, "%u %llu %llu", index, (unsigned long long)life, (unsigned long long)number);
+    uint32_t write = r->clients[index].last_write;
+    if (!node || !write || journal_at(write)->by.incarnation != life || gossip_level(node->gossip) < LEVEL_FAR_LINKS) write = 0;
+    snprintf(text, sizeof text, "%u %llu %llu %u", index, (unsigned long long)life, (unsigned long long)number, write);
     return client_ask(r, index, 3, (const char *[]){"PUBLISH", "news", text}).data[0] == ':' ? number : 0;
 }
 

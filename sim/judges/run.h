@@ -99,6 +99,7 @@ struct run_counts {
 /* The last message that a subscriber has got from a process of a node; see posts.c. */
 struct heard_post {
     uint64_t life, number;
+    uint32_t write; /* the last one of its client, until it is judged; 0: none */
 };
 
 /* The clients of a node. One sends commands, one (the waiter) sends WAIT or waits for items, one (the cacher) keeps copies of keys, and one
@@ -122,6 +123,7 @@ struct client {
     struct buf listener_reply;
     bool listens, misheard;                     /* the listener has subscribed; it got a message that it should not have got */
     uint64_t posts_heard;
+    uint32_t last_write;                        /* of `session`, by its number in the journal; 0: none */
     struct heard_post heard[WORLD_NODES_MAX];   /* by the node that published */
     struct session *noticer; /* see notices.c; NULL: none yet */
     struct resp_client *noticer_resp;

@@ -9,6 +9,7 @@
     X(RESET_LOST)                                                                                                                          \
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
     X(MISCONF_WROTE)                                                                                                                       \
+    X(MESSAGE_BEFORE_WRITE)                                                                                                                \
     X(MESSAGE_LOST)                                                                                                                        \
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \
@@ -42,7 +43,6 @@
     X(GROUP_TWO_MAPS)                                                                                                                      \
     X(GROUP_OLD_MAP)                                                                                                                       \
     X(GROUP_TWO_WRITERS)                                                                                                                   \
-    X(GROUP_SLOW_WRITE)                                                                                                                    \
     X(GROUP_STALE_AFTER_FAULT)                                                                                                             \
     X(GROUP_REFUSAL)                                                                                                                       \
     X(GROUP_REFUSED_WROTE)                                                                                                                 \

@@ -17,13 +17,15 @@ class Links:
         self.doors = [socket.create_server(("127.0.0.1", free_port())) for _ in range(nodes)]
         self.addresses = ["127.0.0.1:%d" % door.getsockname()[1] for door in self.doors]
         self.bytes_per_second, self.delay_s, self.carried = float("inf"), 0, 0
+        self.slow_ports = None  # the gossip ports that bytes_per_second applies to; None: all
 
-    def pump(self, source, sink):
+    def pump(self, source, sink, port):
         with contextlib.suppress(OSError), source:
             while source.recv(1, socket.MSG_PEEK):
                 time.sleep(self.delay_s)
                 data = source.recv(1 << 22 if self.delay_s else 1 << 18)
-                time.sleep(len(data) / self.bytes_per_second)
+                if self.slow_ports is None or port in self.slow_ports:
+                    time.sleep(len(data) / self.bytes_per_second)
                 self.carried += len(data)
                 sink.sendall(data)
         with contextlib.suppress(OSError):
@@ -37,14 +39,14 @@ class Links:
                 for source, sink in ends, ends[::-1]:
                     sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 for source, sink in ends, ends[::-1]:
-                    spawn(self.pump, source, sink)
+                    spawn(self.pump, source, sink, port)
 
 
 @contextlib.contextmanager
-def linked(names, *options):
+def linked(names, *options, own=None):
     """Yields a cluster with a node for each group name, its clients and its links. The last node decides the keys that begin with d:."""
     links = Links(len(names))
-    own = {i: ["--group", name, "--gossip-advertise", links.addresses[i]] for i, name in enumerate(names)}
+    own = {i: ["--group", name, "--gossip-advertise", links.addresses[i], *(own or {}).get(i, [])] for i, name in enumerate(names)}
     own[len(names) - 1] += ["--voter", "yes"]
     common = "--groups", str(len(set(names))), "--shards", "8", "--threads", "1", "--voters", "1", "--decided-keys", "d:"
     common += "--join", ",".join(links.addresses)

@@ -3,7 +3,7 @@
 NAMES = (
     # Checks. A fault that two of these hide counts for the later one, as a rule.
     'clock-slack', 'write-lost-with-its-node', 'write-lost-with-any-node',
-    'stale-read-after-move', 'stale-read-after-rerouting',
+    'stale-read-after-fault',
     'limiter-without-expiry', 'job-lost-with-its-take', 'miss-during-outage', 'miss-after-wait',
     'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'evicted-everywhere',
     'evicted-behind-full-link', 'lost-with-forgotten-node',

@@ -113,6 +113,9 @@ class History:
         """Whether a write that the process `start` has run was there for the Sync with the index `at`."""
         return write.done <= getattr(start, 'handed_over_until', -math.inf) or any(sees(later, start) for later in self.syncs[at].starts)
 
+    def keeps_routes(self, first, second):
+        return True
+
     def is_steady(self, first, second):
         """Whether one process has run both requests for certain."""
         return first.start is second.start

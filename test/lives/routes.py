@@ -10,7 +10,6 @@ from history import FOR_EVER, History, has_all_of, is_grouped
 from limits import Outage
 
 STALL_S = 1.5  # half of the silence after which nodes give each other up
-SPREAD_S = 1  # after a migration, the reply to a write waits so long for all nodes of the new group
 
 
 class GroupedHistory(History):
@@ -27,8 +26,8 @@ class GroupedHistory(History):
     def is_moving(self, since: float, until: float) -> bool:
         return any(began <= until and since <= ended for began, ended in self.moves)
 
-    def has_outage(self, since: float, until: float) -> bool:
-        return any(outage.overlaps(since, until) for outage in self.outages)
+    def has_fault(self, since: float, until: float) -> bool:
+        return any(outage.how != 'stop' and outage.overlaps(since, until) for outage in self.outages)
 
     def safe_since(self, write: Any, outage: Outage) -> float:
         """A move writes a key again, in its new group."""
@@ -46,15 +45,22 @@ class GroupedHistory(History):
             self.is_kept[write] = all(self.survives(write, start, at) for start in self.running_during(write))
         return None if self.is_kept[write] else 'write-lost-with-any-node'
 
+    def keeps_routes(self, first: Any, second: Any) -> bool:
+        if not is_grouped(first.start):
+            return True
+        looks = self.looks[first.start]
+        before, after = bisect.bisect_left(looks, (first.sent,)) - 1, bisect.bisect_left(looks, (second.done or FOR_EVER,))
+        return before >= 0 and after < len(looks) and looks[before][1] == looks[after][1]
+
     def is_steady(self, first: Any, second: Any) -> bool:
         if first.start is not second.start or not is_grouped(first.start):
             return super().is_steady(first, second)
-        end, looks = second.done or FOR_EVER, self.looks[first.start]
-        before, after = bisect.bisect_left(looks, (first.sent,)) - 1, bisect.bisect_left(looks, (end,))
-        has_kept = before >= 0 and after < len(looks) and looks[before][1] == looks[after][1]
-        if self.is_moving(first.sent, end) and (first.over - first.sent >= SPREAD_S or self.has_outage(first.sent, end)):
-            return not self.allows('stale-read-after-move')
-        return has_kept or not self.allows('stale-read-after-rerouting')
+        end, has_kept = second.done or FOR_EVER, self.keeps_routes(first, second)
+        if self.has_fault(first.sent, end):
+            is_promised = has_kept and not self.is_moving(first.sent, end)
+        else:
+            is_promised = has_kept or first.sent >= self.newest_since
+        return is_promised or not self.allows('stale-read-after-fault')
 
     def has_reached(self, read: Any, sync: Any) -> bool:
         if not is_grouped(read.start):

@@ -567,13 +567,13 @@ class GroupedTale(Tale):
         return GroupedHistory(super().history(), self.starts, {'g': {'a', 'b'}, 'h': {'c'}}, self.moves)
 
 
-@pytest.mark.parametrize('turns, moves, faults', [(1, [], {'write lost'}), (2, [], set()), (1, [[0, 1.5]], {'write lost'})])
-def test_a_client_reads_its_writes_while_its_node_keeps_to_the_same_nodes(turns, moves, faults):
+@pytest.mark.parametrize('turns, moves', [(1, []), (2, []), (1, [[0, 1.5]])])
+def test_a_client_reads_its_writes_across_migrations_and_routes(turns, moves):
     tale = GroupedTale()
     tale.running['c'].looks[1], tale.moves = (9, turns), moves
     tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
     tale.ask(2, 'c', 'read', 'ledger:count:0', None)
-    assert tale.faults() == faults
+    assert tale.faults() == {'write lost'}
 
 
 @pytest.mark.parametrize('killed, faults', [('a', {'write lost'}), ('b', set())])
@@ -622,14 +622,14 @@ def test_groups_crash_with_nothing_but_save_and_keep_the_default_shards():
     assert {'--shards' in plan.left_at_default() for plan in plans if plan.has_defaults} == {True}
 
 
-@pytest.mark.parametrize('sent, outages', [(0, []), (1, [Outage('stop', 'a', 0, 1)])])
-def test_a_migration_excuses_a_stale_read_only_after_a_slow_write_or_a_fault(sent, outages):
+@pytest.mark.parametrize('how, faults', [('stop', {'write lost'}), ('cut', set())])
+def test_a_migration_excuses_a_stale_read_only_after_a_fault(how, faults):
     tale = GroupedTale()
     tale.moves = [[0, 9]]
-    tale.limit({}, *outages)
-    tale.ask(1, 'c', 'count', 'ledger:count:0', 1).sent = sent
+    tale.limit({}, Outage(how, 'a', 0, 1))
+    tale.ask(1, 'c', 'count', 'ledger:count:0', 1).sent = 0
     tale.ask(2, 'c', 'read', 'ledger:count:0', None)
-    assert tale.excused() == {'stale-read-after-move': 1}
+    assert tale.faults() == faults
 
 
 GUEST = Seen(['cart', 'token'], 20)
@@ -822,9 +822,10 @@ def test_a_lost_write_is_counted_and_one_on_its_way_is_not(kind, name):
 def test_a_read_that_lacks_its_own_write_is_counted():
     tale = GroupedTale()
     tale.running['c'].looks[1] = (9, 2)
+    tale.limit({}, Outage('cut', 'a', 0, 2))
     tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
     tale.ask(2, 'c', 'read', 'ledger:count:0', None)
-    assert tale.excused() == {'stale-read-after-rerouting': 1}
+    assert tale.excused() == {'stale-read-after-fault': 1}
 
 
 def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():

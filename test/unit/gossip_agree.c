@@ -1,5 +1,6 @@
 /* Two nodes come to agree, whatever is lost, late or repeated between them. */
 #include "gossip/replication/grace.h"
+#include "gossip/services/post_order.h"
 #include "test/unit/gossip_pair.h"
 
 /* True if the log still has writes that some member may lack. */
@@ -1186,6 +1187,55 @@ static void messages_of_clients_arrive_once(void **state) {
     stop(&b);
 }
 
+static void mark_and_post(struct side *s, const char *text) {
+    assert_true(gossip_post_marks(s->gossip, bytes_of("\1", 1)));
+    assert_int_equal(post(s, false, bytes_str(text)), STATUS_OK);
+}
+
+static void a_message_after_a_write_takes_one_trip(void **state) {
+    (void)state;
+    static struct side a, b;
+    start_both(&a, &b);
+    run(&a, &b, 3000);
+    latency_ms = 50;
+    write_to(&a, 1, "k");
+    mark_and_post(&a, "1");
+    run(&a, &b, 60);
+    has_posts(&b, "c:1 ");
+    stop(&a);
+    stop(&b);
+}
+
+static void a_message_waits_for_a_lost_write_unless_its_node_is_unreachable(void **state) {
+    (void)state;
+    enum { DELTA, MARKS, NODE };
+    static struct side a, b;
+    for (int lost = DELTA; lost <= NODE; lost++) {
+        struct gossip_stats stats;
+        start_both(&a, &b);
+        run(&a, &b, 3000);
+        assert_int_equal(gossip_level(a.gossip), LEVEL_FAR_LINKS);
+        latency_ms = 20;
+        cut = true;
+        write_to(&a, 1, "k");
+        if (lost == MARKS) mark_and_post(&a, "lost");
+        run(&a, &b, 30);
+        cut = false;
+        if (lost == MARKS) assert_int_equal(post(&a, false, bytes_str("1")), STATUS_OK);
+        else mark_and_post(&a, "1");
+        for (int ms = 0; ms < 5000 && !b.posts.len; ms++) {
+            cut = lost == NODE && ms > 30;
+            run(&a, &b, 1);
+        }
+        has_posts(&b, "c:1 ");
+        gossip_stats(b.gossip, &stats);
+        assert_int_equal(has(&b, 1, "k"), lost != NODE);
+        assert_int_equal(stats.posts_timeouts, lost == NODE);
+        stop(&a);
+        stop(&b);
+    }
+}
+
 /* Late ones are dropped. */
 static void messages_of_clients_keep_their_order(void **state) {
     (void)state;
@@ -1453,6 +1503,8 @@ int main(void) {
         cmocka_unit_test(an_item_wakes_the_clients_of_one_node_first),
         cmocka_unit_test(clients_that_wait_for_many_keys_cost_little),
         cmocka_unit_test(messages_of_clients_arrive_once),
+        cmocka_unit_test(a_message_after_a_write_takes_one_trip),
+        cmocka_unit_test(a_message_waits_for_a_lost_write_unless_its_node_is_unreachable),
         cmocka_unit_test(messages_of_clients_keep_their_order),
         cmocka_unit_test(messages_of_clients_take_little_memory),
         cmocka_unit_test(subscribers_of_all_nodes_are_counted),

@@ -255,6 +255,9 @@ static void only_batches_that_are_newer_than_all_before_reach_subscribers(void *
     say_malformed(1, MESSAGE_POSTS, "'x");
     say_malformed(1, MESSAGE_POSTS, "4 3 'a 'x 0");
     say_malformed(1, MESSAGE_POSTS, "5 1 'a");
+    say_malformed(1, MESSAGE_POSTS, "6 4 ' 'zz 0"); /* a mark for a shard that does not exist */
+    say_malformed(1, MESSAGE_POSTS, "7 5 ' 'z 0");
+    say_malformed(1, MESSAGE_POSTS, "8 6 ' ' 0");
     puppets.restarts[1] = 1; /* an old table of another process is repeated, and the living one outbids it */
     tell_of(1, 1, 2, 1, 0);
     puppets.restarts[1] = 0;

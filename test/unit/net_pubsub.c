@@ -134,7 +134,7 @@ static void a_message_that_peers_would_not_take_is_refused(void **state) {
     buf_reserve(&text, GOSSIP_POST_BYTES_MAX);
     memset(text.data, 'x', text.len = GOSSIP_POST_BYTES_MAX);
     post.text = buf_bytes(&text);
-    assert_int_equal(pubsub_publish(&p->host, &post, NULL, &receivers), STATUS_ERR_TOO_LARGE);
+    assert_int_equal(pubsub_publish(&p->host, &post, NULL, false, &receivers), STATUS_ERR_TOO_LARGE);
     assert_int_equal(receivers, 7);
     is_told(p, &a, "");
     buf_fini(&text);

@@ -181,7 +181,7 @@ static void a_script_runs_in_a_job_until_it_was_quick(void **state) {
     do_job();
     assert_true(request_retry(a.session, &a.out));
     hears(&a, "*2\r\n_\r\n:1057\r\n");
-    assert_int_equal(*a.session->wrote, 1u << node_shard_of(p->node, names_add(&a.session->names, 1, bytes_str("k"))));
+    assert_int_equal(*a.session->wrote, (SINCE_WAIT | SINCE_MESSAGE) << 2 * node_shard_of(p->node, names_add(&a.session->names, 1, bytes_str("k"))));
     talk(&a, sets, "[nil :1057]");
     talk(&b, "", "");
     go(&b);

@@ -45,8 +45,8 @@ static void take_marks(struct call *call) {
         s->marks = mem_realloc(s->marks, count * sizeof *s->marks);
         for (uint32_t i = 0; i < count; i++) s->marks[i] = (struct gossip_mark){.shard = i, .incarnation = incarnation};
     }
-    for (uint32_t w = 0; w < (count + 63) / 64; w++)
-        for (; s->wrote[w]; s->wrote[w] &= s->wrote[w] - 1) call_shard(call, w * 64 + (uint32_t)__builtin_ctzll(s->wrote[w]), take_mark, s->marks);
+    for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) call_shard(call, shard, take_mark, s->marks);
+    session_forget_written(s, SINCE_WAIT);
 }
 
 static void ask_again(struct gossip *gossip, const struct awaited_writes *writes, struct asking *a, int64_t now_us) {

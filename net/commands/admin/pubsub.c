@@ -78,11 +78,11 @@ static enum status hold_post(const struct session *s, const struct post *post, u
 }
 
 static void publish(struct call *call, bool to_shard) {
-    const struct session *s = call->session;
+    struct session *s = call->session;
     struct post post = {to_shard, call->argv[1], call->argv[2]};
     uint64_t receivers;
-    const struct session *writer = call->in_script || call->in_transaction ? s : NULL;
-    if ((session_remote(s) ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, writer, &receivers)) == STATUS_OK)
+    bool is_nested = call->in_script || call->in_transaction;
+    if ((session_remote(s) ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, s, is_nested, &receivers)) == STATUS_OK)
         resp_integer(call->out, (int64_t)receivers);
     else
         resp_error(call->out, "ERR channel and message are longer than 4 MB, which is the most that nodes send to each other");

@@ -276,6 +276,7 @@ static struct script_job *job_new(const struct call *call) {
                                   .database = s->database, .has_awaited = s->has_awaited, .no_evict = s->no_evict,
                                   .last = call->command, .request_slot = s->request_slot};
     login_copy(&j->session, s);
+    session_copy_written(&j->session, s, SINCE_MESSAGE);
     if (session_remote(s)) {
         session_routing(&j->session)->is_remote = true;
         attached_copy(&j->session.routing->remote.attached, &session_remote(s)->attached);
@@ -340,8 +341,8 @@ bool call_collects(struct call *call) {
     buf_put_bytes(&s->script_lines, buf_bytes(&j->session.script_lines));
     if (j->session.written) session_list_writes(s);
     written_take(call->node->gossip, &s->written, j->session.written);
-    for (uint32_t i = 0; j->session.wrote && i < call->node->shard_count; i++)
-        if (j->session.wrote[i / 64] >> (i % 64) & 1) session_wrote(s, i);
+    for (uint32_t i = 0; session_next_written(&j->session, SINCE_WAIT, &i); i++) session_wrote(s, i);
+    session_copy_written(s, &j->session, SINCE_MESSAGE);
     return true;
 }
 

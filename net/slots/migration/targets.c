@@ -2,15 +2,16 @@
  *
  * A ready node comes first, then one of this region, then one that has all keys, then the one with the shortest round trip. Among equals
  * each node draws its own order, so the load spreads. A route keeps its node until that fails, or until there is a better one by the first
- * three measures. */
+ * three measures. If the new node does not take the line, for example since it lacks earlier writes, the route returns to the old one. */
 #include "gossip/trips.h"
 #include "net/routing/route.h"
 #include "net/slots/migration/state.h"
 
-#define AGAIN_MS 20     /* between two lines to one group */
-#define WELCOME_MS 2000 /* for a node to take the line */
-#define KEEP_MS 5000    /* a route keeps its node at least so long */
-#define ALIKE_US 20000  /* round trips that differ less count as equal */
+#define AGAIN_MS 20       /* between two lines to one group */
+#define WELCOME_MS 2000   /* for a node to take the line */
+#define KEEP_MS 5000      /* a route keeps its node at least so long */
+#define RETURNED_MS 30000 /* the same after a return, since each attempt makes clients wait */
+#define ALIKE_US 20000    /* round trips that differ less count as equal */
 
 static unsigned class_of(const struct roster_node *f) {
     return 4U * roster_node_has(f, ANNOUNCEMENT_READY) + 2U * f->is_near + !(f->announcement.flags & ANNOUNCEMENT_SMALLER);
@@ -47,12 +48,15 @@ static int64_t aim(struct migrator *m, struct route *route, const struct group_i
     const struct roster_node *present = roster_nodes_find(&m->nodes, view.node);
     bool is_late = !view.is_welcome && m->now_us > view.aimed_us + WELCOME_MS * MS + 3 * gossip_trip_us(m->mesh);
     if (view.line && present && present->is_up && !is_late) {
-        const struct roster_node *best = m->now_us > view.aimed_us + KEEP_MS * MS && present->is_heard ? best_of(m, group, 0) : NULL;
+        int64_t kept_us = view.aimed_us + (view.has_returned ? RETURNED_MS : KEEP_MS) * MS;
+        const struct roster_node *best = m->now_us > kept_us && present->is_heard ? best_of(m, group, 0) : NULL;
         if (best && class_of(best) > class_of(present)) route_leave(route);
         return INT64_MAX;
     }
     if (m->now_us < view.aimed_us + AGAIN_MS * MS) return view.aimed_us + AGAIN_MS * MS;
-    const struct roster_node *best = best_of(m, group, view.node);
+    const struct roster_node *last = roster_nodes_find(&m->nodes, view.served_by);
+    bool returns = view.node && view.node != view.served_by && may_serve(last) && roster_node_has(last, ANNOUNCEMENT_READY);
+    const struct roster_node *best = returns && group_is(&last->group, group) ? last : best_of(m, group, view.node);
     if (best || !may_serve_soon(m, group)) route_set_target(route, best ? best->node : 0);
     return INT64_MAX;
 }

@@ -58,7 +58,8 @@ class Favourites(Application):
             cold_until = -FOR_EVER if is_own else uses[0].sent
             for before, use in zip(uses, uses[1:]):
                 is_out_of_reach = use.refused and history.excuse_for(use)
-                if is_out_of_reach or not (before.answered and history.is_steady(before, use) and stays_hot(history, before, use)):
+                is_on_one_node = before.answered and history.is_steady(before, use) and history.keeps_routes(before, use)
+                if is_out_of_reach or not (is_on_one_node and stays_hot(history, before, use)):
                     cold_until = use.sent
                 # A key that was cold may have been deleted. A Sync shows that no such delete is on its way.
                 elif before.reply and (cold_until == -FOR_EVER or history.synced_after(cold_until) <= before.sent):
