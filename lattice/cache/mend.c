@@ -239,6 +239,12 @@ void mend_may_be_whole(struct shard *shard, uint64_t key_hash) {
     sorted_remove(&d->waiting, at, &shard->aside);
 }
 
+void mend_list_waiting(struct shard *shard, struct buf *key_hashes) {
+    const struct doubt *one;
+    for (struct sorted_at at = {0}; (one = sorted_next(&cache_of(shard)->doubts.waiting, &at)); at.at++)
+        if (must_wait(shard, shard_key_by_hash(shard, one->key_hash), one)) buf_put(key_hashes, &one->key_hash, sizeof one->key_hash);
+}
+
 struct untimed {
     uint64_t sum, first, last; /* of their dots; clocks */
 };

@@ -53,6 +53,7 @@ void mend_merge_ends(struct shard *shard);
 int64_t key_begun_ms(const struct key *key); /* when the key was last created. INT64_MIN: that write is gone */
 void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* by a write. The key may be freed */
 void mend_lifetimes(struct shard *shard, int64_t now_ms);
+void mend_list_waiting(struct shard *shard, struct buf *key_hashes); /* appends the keys whose repair needs their evicted values */
 void mend_fini(struct shard *shard);
 
 #endif

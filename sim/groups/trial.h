@@ -1,4 +1,4 @@
-/* The state of a run with groups. Only the files of this folder, and test/unit/sim_groups.c, include this header.
+/* The state of a run with groups. Only the files of this folder, and tests in test/unit, include this header.
  *
  *   servers.c    runs the shipped threads of a node
  *   families.c   the commands of clients, and what their replies may be

@@ -9,6 +9,7 @@
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/rule_file.h"
 #include "net/routing/key_hold.h"
+#include "net/routing/key_repairs.h"
 #include "net/routing/protocol.h"
 
 #define STORE_AGAIN_MS 1000
@@ -38,6 +39,7 @@ struct attempt {
     struct rule_keys pins, keys;
     struct key_writer writer;
     struct key_hold hold;
+    struct key_repairs repairs;
     struct buf text; /* of the next answer */
 };
 
@@ -145,11 +147,9 @@ static enum rule_status fence(struct rule_participant *p, const struct task *t) 
     return RULE_DONE;
 }
 
-/* Locking a shard repairs the expiries that its merges have left, so the answer's token covers these writes. */
 static enum rule_status await(struct rule_participant *p, const struct task *t) {
     if (!tokens_are_reached(p->node, t->text, p->now_us)) return RULE_WORKS;
-    while (p->a.done < p->node->shard_count && node_enter(p->node, (uint32_t)p->a.done)) node_unlock(p->node, (uint32_t)p->a.done++);
-    return p->a.done == p->node->shard_count ? RULE_DONE : RULE_WORKS;
+    return key_repairs_run(&p->a.repairs, p->node, 0, p->node->shard_count) ? RULE_DONE : RULE_WORKS;
 }
 
 static enum rule_status clear(struct rule_participant *p, const struct task *t) { return walk(p, &p->a.keys, RULE_DELETE, t->number); }
@@ -214,6 +214,7 @@ static void end_attempt(struct rule_participant *p) {
     rule_keys_fini(&a->keys);
     key_writer_fini(&a->writer, p->node);
     key_hold_fini(&a->hold);
+    key_repairs_fini(&a->repairs);
     rule_free(a->rule);
     buf_fini(&a->requests);
     buf_fini(&a->text);

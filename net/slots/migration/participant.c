@@ -31,15 +31,11 @@ static bool take_map(struct migrator *m, struct task *t) {
 
 static bool reach(struct migrator *m, struct task *t) { return tokens_are_reached(m->node, t->text, m->now_us); }
 
-/* Locking a shard repairs the expiries that its merges have left (lattice/cache/mend.h), so the answer's token covers these writes. */
 static bool catch_up(struct migrator *m, struct task *t) {
-    const struct claim *attempt = &m->participant.attempt;
+    struct participant *p = &m->participant;
     if (!reach(m, t)) return false;
-    for (uint32_t shard = attempt->done; attempt->is_frozen && shard < claim_span_end(attempt); shard++) {
-        if (!node_enter(m->node, shard)) return false;
-        node_unlock(m->node, shard);
-    }
-    return true;
+    if (!p->attempt.is_frozen || !group_is(&p->attempt.owner, m->group)) return true;
+    return key_repairs_run(&p->repairs, m->node, p->attempt.done, claim_span_end(&p->attempt));
 }
 
 static bool is_target(const struct migrator *m) {
@@ -62,25 +58,13 @@ static bool save(struct migrator *m, struct task *t) {
     return status != STATUS_ERR_BUSY && (status == STATUS_OK || fail(t, "cannot write to its disk"));
 }
 
-static void mark_deletes(struct migrator *m) {
-    struct participant *p = &m->participant;
-    RANGES_EACH (range, &m->map.claims) {
-        const struct claim *c = &range->claim;
-        bool is_current = p->attempt.is_frozen && claim_is_of_move(c, &p->attempt);
-        if (!group_is(&c->owner, m->group) || (p->attempt.is_frozen && !is_current)) continue;
-        for (uint32_t shard = c->done; shard > p->deletes_saved && c->done - shard < coordinator_span_most(m);) durability_mark(m, --shard);
-        if (is_current) p->deletes_saved = c->done;
-    }
-}
-
 /* A target saves the copies, since the source group deletes its keys next. A source saves the deletes of the previous attempt. */
 static bool hold(struct migrator *m, struct task *t) {
     const struct participant *p = &m->participant;
     if (p->is_saving) return save(m, t);
     if (!reach(m, t) || lacks_copies(m) || !maps_settle(m)) return false;
     if (t->text.len) orphans_witness(m);
-    if (t->text.len) mark_deletes(m);
-    for (uint32_t shard = p->attempt.done; is_target(m) && shard < claim_span_end(&p->attempt); shard++) durability_mark(m, shard);
+    for (uint32_t shard = 0; t->text.len && shard < m->node->shard_count; shard++) durability_mark(m, shard);
     return save(m, t);
 }
 
@@ -201,7 +185,7 @@ static void leave_move(struct migrator *m) {
     p->shards_quiet = 0;
     buf_fini(&p->requests);
     key_hold_fini(&p->hold);
-    p->deletes_saved = 0;
+    key_repairs_fini(&p->repairs);
     slot_keys_fini(&p->keys);
     key_writer_fini(&p->writer, m->node);
 }
@@ -240,6 +224,7 @@ static bool run_request(struct migrator *m) {
     p->is_saving = false;
     p->shards_quiet = 0;
     key_hold_fini(&p->hold);
+    key_repairs_fini(&p->repairs);
     if (p->at >= all.rest.len) { /* the queue may never run empty while a large key arrives */
         memmove(p->requests.data, p->requests.data + p->at, all.rest.len);
         p->requests.len = all.rest.len;

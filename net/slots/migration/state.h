@@ -4,6 +4,7 @@
 
 #include "net/clients/host.h"
 #include "net/routing/key_hold.h"
+#include "net/routing/key_repairs.h"
 #include "net/slots/migration/migrator.h"
 #include "net/slots/migration/slot_keys.h"
 
@@ -33,14 +34,14 @@ struct participant {
     uint64_t line, coordinator; /* 0: this node is in no migration */
     struct buf requests;        /* texts, from `at` on */
     size_t at;
-    bool has_begun;         /* the request at `at` */
-    bool is_saving;         /* it waits only for the disk and the store */
-    uint32_t deletes_saved; /* in the shards below this one, on this line */
-    uint32_t shards_quiet;  /* of the attempt, for FREEZE */
+    bool has_begun;        /* the request at `at` */
+    bool is_saving;        /* it waits only for the disk and the store */
+    uint32_t shards_quiet; /* of the attempt, for FREEZE */
     int64_t since_us, joined_us;
     struct claim attempt; /* valid if is_frozen */
     struct slot_keys keys;
     struct key_hold hold;
+    struct key_repairs repairs;
     struct key_writer writer;
 };
 
