@@ -43,6 +43,6 @@ void fetched_log(struct gossip *g, struct bytes message, bool is_mail) {
         if (keeps_all && g->config.applied.changed) log_images(g);
         return;
     }
-    if (!g->config.applied.deltas || (g->config.retire.logs && !g->config.retire.logs(g->config.applied.self))) return;
+    if (!g->config.applied.deltas || (g->config.has_disk && !g->config.has_disk(g->config.applied.self))) return;
     if (take_fetched(g, keeps_all ? FETCHED_NEW | FETCHED_AGAIN : FETCHED_NEW) || is_mail) log_values(g, message);
 }

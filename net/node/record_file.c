@@ -3,7 +3,8 @@
 #include <stdio.h>
 
 #include "persist/disk/keeper_files.h"
-#include "persist/disk/partial.h"
+#include "persist/disk/journal.h"
+#include "persist/disk/keeper.h"
 
 #define KIND 1U
 

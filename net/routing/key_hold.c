@@ -4,8 +4,9 @@
 #include "net/options.h"
 #include "net/routing/protocol.h"
 #include "persist/archive/archive.h"
-#include "persist/disk/keeper.h"
+#include "persist/disk/temporary_log.h"
 
+#define RENAMES_US INT64_C(3600000000) /* each new log costs a checkpoint */
 #define TOKEN_US 1000000
 #define FETCHED_KEYS_MAX 16U /* at a time */
 
@@ -18,6 +19,11 @@ void key_hold_fini(struct key_hold *h) {
 /* The checkpoint of a single SAVE counts too, since a start would load it. */
 bool uses_checkpoints(const struct host *host, const struct keeper_status *disk) {
     return disk->checkpoint_bytes || disk->log_bytes || disk->saving || config_integer(host->config, OPTION_SAVE);
+}
+
+void key_hold_renames(struct host *host, int64_t now_us) {
+    struct keeper *keeper = host->node->keeper;
+    if (keeper && config_integer(host->config, OPTION_SAVE)) keeper_log_until(keeper, now_us + RENAMES_US);
 }
 
 bool has_larger_peer(const struct node *node) {

@@ -8,6 +8,7 @@
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/touching.h"
 #include "net/routing/forward.h"
+#include "net/routing/key_hold.h"
 #include "net/routing/key_transfer.h"
 #include "net/routing/locate.h"
 
@@ -410,6 +411,7 @@ static void run_on_key(struct call *call, const struct slot_map *map) {
         resp_integer(call->out, STEP_AGAIN);
         return;
     }
+    if (has_flag(call, STEP_MOVES)) key_hold_renames(s->host, call->mono_us);
     s->routing->located_at = has_key ? changes : 0;
     gate_run(call);
     if (!s->wait.parked || !hurries || s->wait.begun) return;

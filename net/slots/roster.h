@@ -33,6 +33,7 @@ enum announcement_flag {
     ANNOUNCEMENT_VOLATILE = 1 << 14, /* it has none of these, and no checkpoint */
     ANNOUNCEMENT_ORPHANS = 1 << 15,  /* it has found keys of other groups */
     ANNOUNCEMENT_WITNESS = 1 << 16,  /* and it has seen slots leave its group (migration/orphans.c) */
+    ANNOUNCEMENT_SAVING = 1 << 20,   /* it writes the checkpoint with which its temporary log begins */
 };
 
 struct announcement {

@@ -239,6 +239,17 @@ enum status journal_start(struct journal *j, const char *name, bool lose) {
     return status;
 }
 
+void journal_stop(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    if (j->failed == STATUS_OK) j->failed = STATUS_ERR_NOT_FOUND;
+    while (j->writing || j->syncing) pthread_cond_wait(&j->done, &j->lock);
+    close_file(j);
+    buf_fini(&j->added);
+    j->bytes = 0;
+    count(j);
+    pthread_mutex_unlock(&j->lock);
+}
+
 enum status journal_status(struct journal *j) {
     pthread_mutex_lock(&j->lock);
     enum status status = j->failed;

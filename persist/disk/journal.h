@@ -38,6 +38,8 @@ void journal_free(struct journal *j); /* records that were added and not written
  * true, the caller knows that the records are lost and writes their data elsewhere. The journal works again, and
  * threads that wait for the lost records get the error. Call from one thread at a time. */
 enum status journal_start(struct journal *j, const char *name, bool lose) MUST_CHECK;
+/* Closes the file. Records that are not synced count as lost. From the thread that calls journal_start. */
+void journal_stop(struct journal *j);
 /* Adds a record. Any thread. Ignored while no file is open or the journal has failed. */
 void journal_add(struct journal *j, uint16_t kind, struct bytes payload);
 /* journal_add that takes the payload, and leaves it empty. A long one is then not in memory twice. */

@@ -30,7 +30,7 @@
 #include "persist/disk/backlog.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
-#include "persist/disk/partial.h"
+#include "persist/disk/temporary_log.h"
 #include "persist/replay.h"
 
 #define SYNC_US 1000000
@@ -38,7 +38,6 @@
 #define STEP_US 100000
 #define SECURE_US 2000
 #define LOGS_MAX 64u /* each start begins a log; so many are replaced by a checkpoint, however short they are */
-#define PARTIALS_MAX 1024u /* and so many partial checkpoints */
 #define NUMBER_DIGITS 20
 #define NUMBERS ((uint64_t)INT64_MAX) /* greater numbers are not ours: after such a file there would be no number for the next log */
 #define BATCH_BYTES (32u << 20) /* most bytes of images that several threads read together */
@@ -62,8 +61,9 @@ struct keeper {
     _Atomic uint64_t found_bytes; /* size of the logs of earlier processes; they count as part of the log until a checkpoint replaces them */
     _Atomic uint64_t found_logs;  /* and their number */
     _Atomic unsigned level;
-    _Atomic uint64_t resyncs, saved_resyncs; /* the latter: when the last good checkpoint began */
-    atomic_bool needs_checkpoint;            /* as the base of partial ones, or to replace them */
+    _Atomic enum { WAL_OFF, WAL_STARTING, WAL_ON } wal; /* with config.logs, always the last */
+    _Atomic int64_t log_until_us;                       /* of a temporary log */
+    atomic_bool needs_checkpoint;
     struct buf cluster; /* its name, with the terminating 0 */
 
     struct lanes dirty;                   /* one bit for each shard */
@@ -87,7 +87,8 @@ struct keeper {
 
     /* The checkpoint that is being made. Used only by the thread that calls keeper_step. */
     struct journal *image;
-    uint64_t image_number, image_resyncs;
+    uint64_t image_number, log_number;
+    bool was_needed; /* by keeper_save_soon */
     uint32_t image_shard;
     struct replay_slices slices; /* of that shard */
     unsigned image_level; /* of its last header */
@@ -119,6 +120,10 @@ void keeper_file_name(char out[KEEPER_NAME_BYTES], const char *what, uint64_t nu
 
 static bool spills(const struct keeper *k) { return k->config.values && k->config.values->begin; }
 
+static bool is_logging(const struct keeper *k) { return k->wal != WAL_OFF; }
+
+const struct keeper_config *keeper_config_of(const struct keeper *k) { return &k->config; }
+
 struct keeper *keeper_new(const struct keeper_config *config) {
     struct keeper *k = mem_zero(1, sizeof *k);
     size_t words = (config->shard_count + 63) / 64;
@@ -140,7 +145,9 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->logged = mem_zero(config->shard_count, sizeof *k->logged);
     k->unlogged = mem_zero(config->shard_count, sizeof *k->unlogged);
     backlog_init(&k->backlog, config->shard_count, config->queues);
-    atomic_store(&k->sync, (int)config->sync);
+    k->wal = config->logs ? WAL_ON : WAL_OFF;
+    k->log_until_us = INT64_MIN;
+    keeper_set_sync(k, config->sync);
     keeper_set_rewrite(k, config->rewrite_percent, config->rewrite_bytes_min);
     k->status.logs = config->logs;
     return k;
@@ -163,9 +170,9 @@ void keeper_free(struct keeper *k) {
     mem_free(k);
 }
 
-void keeper_set_sync(struct keeper *k, enum keeper_sync sync) { atomic_store(&k->sync, (int)sync); }
+void keeper_set_sync(struct keeper *k, enum keeper_sync sync) { atomic_store(&k->sync, k->config.logs ? (int)sync : SYNC_EVERYSEC); }
 void keeper_set_rewrite(struct keeper *k, uint64_t percent, uint64_t bytes_min) {
-    atomic_store(&k->rewrite_percent, percent);
+    atomic_store(&k->rewrite_percent, percent || k->config.logs ? percent : 100);
     atomic_store(&k->rewrite_bytes_min, bytes_min);
 }
 
@@ -185,6 +192,7 @@ static void remove_unsafe_mark(struct keeper *k) {
 }
 
 static void set_failure(struct keeper *k, enum status failure) {
+    if (!k->config.logs) return; /* keeper_step ends a temporary log that has failed */
     enum status before = (enum status)atomic_exchange(&k->failure, (int)failure);
     if (failure != STATUS_OK && before == STATUS_OK) {
         mark_logs_unsafe(k);
@@ -211,7 +219,7 @@ static bool take_bit(_Atomic uint64_t *bits, uint32_t at) {
 }
 
 void keeper_dirty(struct keeper *k, uint32_t shard) {
-    if (k->config.logs) lanes_mark(&k->dirty, shard);
+    if (is_logging(k)) lanes_mark(&k->dirty, shard);
 }
 
 static bool is_dirty(const struct keeper *k, unsigned lane) { return lanes_has_marks(&k->dirty, lane, (k->config.shard_count + 63) / 64); }
@@ -232,7 +240,7 @@ static void note_resets(struct keeper *k, uint32_t shard) {
 }
 
 void keeper_changed(struct keeper *k, uint32_t shard) {
-    if (!k->config.logs) return;
+    if (!is_logging(k)) return;
     set_bit(k->changed, &k->any_changed, shard);
     k->unlogged[shard].has_changes = true;
     note_resets(k, shard);
@@ -308,7 +316,7 @@ static bool has_unlogged_changes(struct keeper *k, uint32_t index) {
 /* Hold `gather`, so that it finds either the bit or the image. */
 static void log_if_changed(struct keeper *k, uint32_t index) {
     atomic_store(&k->imaging, index + 1);
-    if (take_bit(k->changed, index)) log_image(k, index);
+    if (take_bit(k->changed, index) && is_logging(k)) log_image(k, index);
     atomic_store(&k->imaging, 0);
 }
 
@@ -334,6 +342,7 @@ static void gather(struct keeper *k) {
         for (uint32_t at = 0; at < k->config.shard_count; at += 64)
             for (uint64_t bits = lanes_take_marks(&k->dirty, at / 64); bits; bits &= bits - 1) {
                 uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
+                if (!is_logging(k)) continue;
                 if (always) atomic_store(&k->imaging, index + 1);
                 bool changed = always && has_unlogged_changes(k, index);
                 bool reached = replay_deltas_add(&deltas, &k->shards, index, FEED_DISK, &k->logged[index]);
@@ -352,7 +361,7 @@ static enum status commit(struct keeper *k, bool sync) {
     gather(k);
     enum status status = sync ? journal_sync(k->log) : journal_write(k->log);
     if (status == STATUS_OK) status = keeper_failure(k);
-    if (status != STATUS_OK) {
+    if (status != STATUS_OK && k->config.logs) {
         set_failure(k, status);
         pthread_mutex_lock(&k->lock);
         k->status.commits_failed++;
@@ -362,12 +371,14 @@ static enum status commit(struct keeper *k, bool sync) {
 }
 
 enum status keeper_commit(struct keeper *k) {
-    return k->config.logs ? commit(k, atomic_load(&k->sync) == SYNC_ALWAYS) : STATUS_OK;
+    if (!is_logging(k)) return STATUS_OK;
+    enum status status = commit(k, atomic_load(&k->sync) == SYNC_ALWAYS);
+    return k->config.logs ? status : STATUS_OK;
 }
 
 /* A thread whose clients have only read takes no lock here. */
 void keeper_flush(struct keeper *k) {
-    if (!k->config.logs || keeper_failure(k) != STATUS_OK) return;
+    if (!is_logging(k) || keeper_failure(k) != STATUS_OK) return;
     bool of_peers = atomic_load(&k->unwritten) && atomic_exchange(&k->unwritten, false);
     if (!of_peers && !is_dirty(k, lanes_own(&k->dirty)) && !is_dirty(k, 0)) return;
     enum status status = commit(k, false);
@@ -387,17 +398,17 @@ void keeper_arriving(struct keeper *k, uint32_t shard) {
     if (k->message == MESSAGE_DROPPED) keeper_changed(k, shard);
     else if (atomic_load(&k->unlogged[shard].has_reset)) wait_for_image(k, shard);
     note_resets(k, shard);
-    if (k->config.logs && backlog_note(&k->backlog, shard, shard_last_patch(k->config.shards[shard]))) keeper_dirty(k, shard);
+    if (is_logging(k) && backlog_note(&k->backlog, shard, shard_last_patch(k->config.shards[shard]))) keeper_dirty(k, shard);
     if (k->config.logs && atomic_load_explicit(&k->sync, memory_order_relaxed) == SYNC_ALWAYS) set_bit(k->arriving, &k->any_arriving, shard);
 }
 
 void keeper_deltas(struct keeper *k, struct bytes message) {
-    bool logs = k->config.logs && k->message != MESSAGE_DROPPED;
+    bool logs = is_logging(k) && k->message != MESSAGE_DROPPED;
     k->message = MESSAGE_NONE;
     if (logs && backlog_takes(&k->backlog, message)) atomic_store(&k->backlogged, true);
     else if (logs) journal_add(k->log, RECORD_DELTAS, message);
     if (logs) write_if_full(k);
-    if (k->config.logs && !atomic_load(&k->unwritten)) atomic_store(&k->unwritten, true);
+    if (is_logging(k) && !atomic_load(&k->unwritten)) atomic_store(&k->unwritten, true);
     if (!atomic_exchange(&k->any_arriving, false)) return;
     for (uint32_t at = 0; at < k->config.shard_count; at += 64) atomic_store(&k->arriving[at / 64], 0);
 }
@@ -415,16 +426,13 @@ void keeper_flush_peers(struct keeper *k) {
 }
 
 void keeper_reset_begin(struct keeper *k) {
-    k->resyncs++;
-    if (k->config.logs) pthread_mutex_lock(&k->gather);
+    pthread_mutex_lock(&k->gather);
 }
 
 void keeper_reset(struct keeper *k) {
-    k->resyncs++; /* again, since a checkpoint that began in between may have old shards */
-    if (!k->config.logs) return;
     for (uint32_t s = 0; s < k->config.shard_count; s++) k->logged[s] = 0;
     backlog_clear(&k->backlog, k->config.shard_count);
-    journal_add(k->log, RECORD_RESET, (struct bytes){0});
+    if (is_logging(k)) journal_add(k->log, RECORD_RESET, (struct bytes){0});
     pthread_mutex_unlock(&k->gather);
     if (commit(k, true) != STATUS_OK) {} /* commit has recorded the failure, and a new checkpoint will follow */
 }
@@ -444,7 +452,7 @@ static void set_members(struct keeper *k, struct bytes table) {
 
 void keeper_members(struct keeper *k, struct bytes table) {
     set_members(k, table);
-    if (!k->config.logs) return;
+    if (!is_logging(k)) return;
     add_members(k, k->log);
     if (commit(k, true) != STATUS_OK) {}
 }
@@ -469,7 +477,7 @@ static enum status mark_level(struct keeper *k) {
 void keeper_raise(struct keeper *k, unsigned level) {
     if (level <= keeper_level(k)) return;
     atomic_store(&k->level, level);
-    if (k->config.logs) add_header(k, k->log);
+    if (is_logging(k)) add_header(k, k->log);
     enum status status = k->config.logs ? commit(k, true) : mark_level(k);
     if (status != STATUS_OK) note(k, "format level %u is not on the disk until the next checkpoint: %s", level, status_text(status));
 }
@@ -487,9 +495,82 @@ static void log_changed(struct keeper *k) {
 }
 
 enum status keeper_close(struct keeper *k) {
-    if (!k->config.logs) return STATUS_OK;
+    if (!is_logging(k)) return STATUS_OK;
     log_changed(k);
     return commit(k, true);
+}
+
+/* ------------------------------------------------------------ temporary logs */
+
+enum status keeper_log_until(struct keeper *k, int64_t until_us) {
+    for (int64_t was_us = k->log_until_us; was_us < until_us && !atomic_compare_exchange_weak(&k->log_until_us, &was_us, until_us);) {}
+    if (k->wal == WAL_ON) return STATUS_OK;
+    pthread_mutex_lock(&k->lock);
+    enum status last = k->status.last_save;
+    pthread_mutex_unlock(&k->lock);
+    return last == STATUS_OK ? STATUS_ERR_BUSY : last;
+}
+
+/* A log that has begun meanwhile counts only with its checkpoint. */
+enum status keeper_sync_any_log(struct keeper *k) {
+    enum status status = k->wal == WAL_ON ? commit(k, true) : STATUS_ERR_BUSY;
+    return k->wal == WAL_ON ? status : STATUS_ERR_BUSY;
+}
+
+void keeper_save_soon(struct keeper *k) { k->needs_checkpoint = true; }
+
+static void follow_feeds(struct keeper *k, bool holds) {
+    for (uint32_t s = 0; s < k->config.shard_count; s++) {
+        struct shard *shard = k->config.shards[s];
+        pthread_mutex_lock(&k->gather);
+        shard_lock(shard);
+        k->logged[s] = shard_own(shard);
+        k->unlogged[s].has_changes = false;
+        atomic_store(&k->unlogged[s].has_reset, false);
+        note_resets(k, s);
+        if (holds) feed_hold(shard, FEED_DISK, k->logged[s]);
+        else feed_skip(shard, FEED_DISK);
+        shard_unlock(shard);
+        pthread_mutex_unlock(&k->gather);
+    }
+}
+
+/* On the old checkpoint, a start could apply the deltas of some shards and not those of others. So the log has no number yet. */
+static enum status start_temporary_log(struct keeper *k) {
+    enum status status = k->config.disk.remove(k->config.disk.self, KEEPER_LOG_TMP);
+    pthread_mutex_lock(&k->gather); /* the header comes first */
+    if (status == STATUS_OK) status = journal_start(k->log, KEEPER_LOG_TMP, true);
+    unsigned level = add_header(k, k->log);
+    pthread_mutex_unlock(&k->gather);
+    if (status != STATUS_OK) return status;
+    note(k, "keys move between groups: this node writes a checkpoint, and keeps a temporary write-ahead log");
+    k->log_number = k->next_number++;
+    follow_feeds(k, true);
+    pthread_mutex_lock(&k->gather); /* a resync is logged, or ends before the first image */
+    k->wal = WAL_STARTING;
+    pthread_mutex_unlock(&k->gather);
+    if (level < keeper_level(k)) add_header(k, k->log);
+    for (uint32_t s = 0; s < k->config.shard_count; s++) keeper_dirty(k, s);
+    return STATUS_OK;
+}
+
+static enum status name_temporary_log(struct keeper *k) {
+    char name[KEEPER_NAME_BYTES];
+    keeper_file_name(name, KEEPER_LOG, k->log_number);
+    enum status status = commit(k, true);
+    if (status == STATUS_OK) status = k->config.disk.rename(k->config.disk.self, KEEPER_LOG_TMP, name);
+    if (status == STATUS_OK) k->wal = WAL_ON;
+    return status;
+}
+
+static void stop_temporary_log(struct keeper *k) {
+    enum status status = keeper_close(k);
+    if (status == STATUS_OK) note(k, "the temporary write-ahead log has ended");
+    else note(k, "the temporary write-ahead log cannot be written: %s", status_text(status));
+    if (k->wal == WAL_ON) k->found_bytes += journal_bytes(k->log);
+    k->wal = WAL_OFF;
+    journal_stop(k->log);
+    follow_feeds(k, false);
 }
 
 /* -------------------------------------------------------------- checkpoints */
@@ -500,7 +581,8 @@ enum status keeper_close(struct keeper *k) {
 static enum status start_log(struct keeper *k, bool lose) {
     struct disk_port *disk = &k->config.disk;
     char name[KEEPER_NAME_BYTES];
-    keeper_file_name(name, KEEPER_LOG, k->next_number++);
+    k->log_number = k->next_number++;
+    keeper_file_name(name, KEEPER_LOG, k->log_number);
     enum status status = journal_start(k->log, name, lose);
     if (status == STATUS_OK) {
         add_header(k, k->log);
@@ -563,7 +645,10 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
     if (status != STATUS_OK) {
         note(k, "the checkpoint failed: %s", status_text(status));
         if (k->config.disk.remove(k->config.disk.self, KEEPER_CHECKPOINT_TMP) != STATUS_OK) {} /* the next checkpoint replaces it */
+        if (k->wal == WAL_STARTING) stop_temporary_log(k);
+        if (k->was_needed) k->needs_checkpoint = true;
     }
+    if (!k->config.logs && k->config.disk.remove(k->config.disk.self, KEEPER_LOG_TMP) != STATUS_OK) {} /* a crash may have left it, too */
     pthread_mutex_lock(&k->lock);
     k->status.saving = false;
     k->status.saves++;
@@ -571,8 +656,6 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
     if (status == STATUS_OK) {
         k->status.saved_at_ms = now_ms;
         k->status.checkpoint_bytes = bytes;
-        k->saved_resyncs = k->image_resyncs;
-        k->needs_checkpoint = false;
     }
     pthread_mutex_unlock(&k->lock);
     if (status == STATUS_OK && k->healing && journal_status(k->log) == STATUS_OK) {
@@ -582,7 +665,7 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
     k->healing = false;
 }
 
-static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
+static void begin_checkpoint(struct keeper *k, struct now now) {
     struct disk_port *disk = &k->config.disk;
     pthread_mutex_lock(&k->lock);
     k->was_wanted = k->wanted;
@@ -592,13 +675,16 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     k->healing = k->config.logs && keeper_failure(k) != STATUS_OK;
     k->image_shard = 0;
     k->image_synced = 0;
-    k->image_resyncs = k->resyncs;
+    k->was_needed = atomic_exchange(&k->needs_checkpoint, false);
+    bool logs = k->config.logs || now.mono_us < k->log_until_us;
+    if (!logs && is_logging(k)) stop_temporary_log(k);
     if (spills(k)) k->config.values->begin(k->config.values->replay.self);
     /* The images are taken after the new log has begun, so they contain everything from the old logs. If an earlier
      * attempt to recover has already begun a log, that one is used. */
     bool begun = k->healing && journal_status(k->log) == STATUS_OK;
-    enum status status = k->config.logs && !begun ? start_log(k, k->healing) : STATUS_OK, log = journal_status(k->log);
-    k->image_number = k->config.logs ? k->next_number - 1 : k->next_number++;
+    enum status status = !logs || begun ? STATUS_OK : is_logging(k) ? start_log(k, k->healing) : start_temporary_log(k);
+    enum status log = journal_status(k->log);
+    k->image_number = logs ? k->log_number : k->next_number++;
     if (status == STATUS_OK) atomic_store(&k->found_bytes, 0);
     if (status == STATUS_OK) atomic_store(&k->found_logs, 0);
     if (log != STATUS_OK) set_failure(k, log);
@@ -608,7 +694,7 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     if (status == STATUS_OK) status = journal_start(k->image, KEEPER_CHECKPOINT_TMP, false);
     k->image_level = add_header(k, k->image);
     add_members(k, k->image);
-    if (status != STATUS_OK) end_checkpoint(k, status, now_ms);
+    if (status != STATUS_OK) end_checkpoint(k, status, now.wall_ms);
 }
 
 /* Writes a slice of the next shard. An image that is too large for one record is written again, in pieces and without a pause. */
@@ -651,7 +737,9 @@ static void continue_checkpoint(struct keeper *k, int64_t now_ms) {
     if (status == STATUS_OK) status = journal_sync(k->image);
     keeper_file_name(name, KEEPER_CHECKPOINT, k->image_number);
     if (status == STATUS_OK) status = disk->rename(disk->self, KEEPER_CHECKPOINT_TMP, name);
-    if (status == STATUS_OK) remove_covered(k);
+    bool is_complete = status == STATUS_OK;
+    if (is_complete && k->wal == WAL_STARTING) status = name_temporary_log(k);
+    if (is_complete) remove_covered(k);
     end_checkpoint(k, status, now_ms);
 }
 
@@ -659,9 +747,8 @@ static uint64_t log_bytes(struct keeper *k) { return atomic_load(&k->found_bytes
 
 static bool is_log_long(struct keeper *k) {
     uint64_t percent = atomic_load(&k->rewrite_percent), bytes = log_bytes(k);
-    if (k->needs_checkpoint) return true;
     if (k->config.logs && percent && atomic_load(&k->found_logs) >= LOGS_MAX) return true;
-    if (!k->config.logs || !percent || bytes < atomic_load(&k->rewrite_bytes_min)) return false;
+    if (!is_logging(k) || !percent || bytes < atomic_load(&k->rewrite_bytes_min)) return false;
     return bytes >= k->status.checkpoint_bytes / 100 * percent;
 }
 
@@ -671,7 +758,8 @@ static bool wants_checkpoint(struct keeper *k, int64_t now_us) {
     bool failed = k->status.last_save != STATUS_OK;
     pthread_mutex_unlock(&k->lock);
     if (wanted) return true;
-    if (!failing && !is_log_long(k)) return false;
+    bool lacks_log = !is_logging(k) && now_us < k->log_until_us;
+    if (!failing && !lacks_log && !k->needs_checkpoint && !is_log_long(k)) return false;
     if ((failing || failed) && now_us < k->retry_at_us) return false;
     k->retry_at_us = now_us + RETRY_US;
     return true;
@@ -704,12 +792,13 @@ bool keeper_secure(struct keeper *k, bool anew, bool may_save) {
 }
 
 int64_t keeper_step(struct keeper *k, struct now now) {
+    if (!k->config.logs && is_logging(k) && journal_status(k->log) != STATUS_OK) stop_temporary_log(k);
     if (backlog_bytes(&k->backlog)) gather(k);
     if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
         k->hurry_at_us = now.mono_us + STEP_US;
         log_changed(k);
     }
-    if (k->config.logs && now.mono_us >= k->sync_at_us) {
+    if (is_logging(k) && now.mono_us >= k->sync_at_us) {
         k->sync_at_us = now.mono_us + SYNC_US;
         log_changed(k);
         if (keeper_failure(k) == STATUS_OK && commit(k, atomic_load(&k->sync) != SYNC_NO) != STATUS_OK)
@@ -718,7 +807,7 @@ int64_t keeper_step(struct keeper *k, struct now now) {
     if (k->image)
         continue_checkpoint(k, now.wall_ms);
     else if (wants_checkpoint(k, now.mono_us))
-        begin_checkpoint(k, now.wall_ms);
+        begin_checkpoint(k, now);
     queues_count(k->config.queues, QUEUE_DISK, &k->image_counted, k->slices.wire.body.len);
     if (k->image && spills(k) && k->image_shard == k->config.shard_count) return SECURE_US;
     return k->slices.image ? REPLAY_PAUSE_US : k->image ? 0 : STEP_US;
@@ -738,34 +827,6 @@ void keeper_status(struct keeper *k, struct keeper_status *out) {
     pthread_mutex_unlock(&k->lock);
     out->failure = keeper_failure(k);
     out->log_bytes = log_bytes(k);
-}
-
-/* ------------------------------------------------------ partial checkpoints */
-
-const struct keeper_config *keeper_config_of(const struct keeper *k) { return &k->config; }
-size_t keeper_image_bytes_max(const struct keeper *k) { return image_bytes_max(k); }
-uint64_t keeper_generation(struct keeper *k) { return k->resyncs + keeper_level(k); }
-uint64_t keeper_take_number(struct keeper *k) { return k->next_number++; }
-
-enum status keeper_await_base(struct keeper *k) {
-    pthread_mutex_lock(&k->lock);
-    bool has_base = k->status.checkpoint_bytes && k->saved_resyncs == k->resyncs;
-    enum status last = k->status.last_save;
-    if (!has_base) k->needs_checkpoint = true;
-    pthread_mutex_unlock(&k->lock);
-    return has_base ? STATUS_OK : last == STATUS_OK ? STATUS_ERR_BUSY : last;
-}
-
-void keeper_add_head(struct keeper *k, struct journal *to) {
-    add_header(k, to);
-    add_members(k, to);
-}
-
-void keeper_count_partial(struct keeper *k, uint64_t bytes) {
-    uint64_t total = k->found_bytes += bytes, files = ++k->found_logs;
-    pthread_mutex_lock(&k->lock);
-    if (files >= PARTIALS_MAX || total > k->rewrite_bytes_min + 2 * k->status.checkpoint_bytes) k->needs_checkpoint = true;
-    pthread_mutex_unlock(&k->lock);
 }
 
 /* ----------------------------------------------------------------- recovery */

@@ -51,7 +51,7 @@ struct keeper_config {
     uint32_t shard_count;
     struct replicas *replicas;
     const char *cluster; /* name of the cluster; files of another cluster are refused */
-    bool logs;           /* false: write no logs, only the checkpoints that are asked for */
+    bool logs;           /* false: write only the checkpoints and temporary logs (temporary_log.h) that are asked for */
     enum keeper_sync sync;
     uint32_t threads;    /* threads that read images at the start; 0 means 1 */
     uint64_t batch_bytes; /* of the images that they read together; 0: 32 MiB, which is also the most */
@@ -69,6 +69,7 @@ struct keeper_config {
 struct keeper;
 struct keeper *keeper_new(const struct keeper_config *config);
 void keeper_free(struct keeper *k);
+const struct keeper_config *keeper_config_of(const struct keeper *k);
 
 #define KEEPER_RECOVERY(X)                                                                                     \
     X(checkpoints, COUNTER, COUNT, "checkpoint files read when the node started")                              \

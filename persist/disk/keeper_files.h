@@ -12,6 +12,7 @@
 #define KEEPER_CHECKPOINT "anneal-checkpoint"
 #define KEEPER_DAMAGE "anneal-damage"
 #define KEEPER_CHECKPOINT_TMP KEEPER_CHECKPOINT ".tmp"
+#define KEEPER_LOG_TMP KEEPER_LOG ".tmp" /* a temporary log whose checkpoint is not complete */
 /* An empty file that exists after a write or sync has failed, until a new checkpoint has replaced the logs. */
 #define KEEPER_DOUBT "anneal-doubt"
 

@@ -99,7 +99,7 @@ static bool is_ours(const char *name, enum file_kind *kind, uint64_t *number) {
         if (*number) return true;
     }
     *kind = strcmp(name, KEEPER_DOUBT) == 0 ? FILE_DOUBT : FILE_UNFINISHED;
-    return *kind == FILE_DOUBT || strcmp(name, KEEPER_CHECKPOINT_TMP) == 0;
+    return *kind == FILE_DOUBT || strcmp(name, KEEPER_CHECKPOINT_TMP) == 0 || strcmp(name, KEEPER_LOG_TMP) == 0;
 }
 
 static int by_kind_and_number(const void *a, const void *b) {

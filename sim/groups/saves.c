@@ -1,8 +1,11 @@
 /* Nodes with `save` and no write-ahead log. A write that a group's checkpoints had must outlast any crash, wherever its key moves. */
+#include <stdio.h>
+
 #include "persist/disk/keeper.h"
 #include "sim/groups/trial.h"
 
 #define EVERY_US (8 * SECOND_US) /* on average */
+#define SESSIONS 32U
 #define PATIENCE_US (30 * SECOND_US)
 
 /* A node that has restarted has no awaited_save, so its group begins anew. */
@@ -38,15 +41,85 @@ void saves_await_all(struct trial *t) {
     }
 }
 
-void saves_crash_in_move(struct trial *t) {
-    saves_await_all(t);
-    finals_begin_move(t, trial_draw(t, t->nodes));
-    trial_run(t, trial_draw(t, INT64_C(1) << (10 + trial_draw(t, 12))));
-    t->groups[trial_draw(t, t->swarm->groups)].saving.due_us = 0; /* else all groups might go back to the same moment */
-    if (trial_draw(t, 2)) trial_run(t, trial_draw(t, 3 * SECOND_US));
-    uint32_t spared = trial_draw(t, 2 * t->swarm->groups);
+/* ----------------------------------------------------- a crash in a migration */
+
+static void crash_groups(struct trial *t, uint32_t spared) {
     for (uint32_t i = 0; i < t->nodes; i++)
         if (!trial_is_in(t, i, spared)) world_crash(t->world, i, 1 + trial_draw(t, 5 * SECOND_US));
     trial_run(t, 5 * SECOND_US);
     world_heal(t->world);
+    calm_await(t, "a crash with checkpoints alone");
+}
+
+static const struct group_id *owner_of(struct trial *t, const char *prefix, unsigned n) {
+    char key[NAME_BYTES];
+    snprintf(key, sizeof key, "%s:%u", prefix, n);
+    return &ranges_find(&host_group(&t->servers[0].host)->map.claims, slot_of(bytes_str(key)))->owner;
+}
+
+static void rename_sessions(struct trial *t, bool may_cross) {
+    bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_FAR_LINKS;
+    for (unsigned n = 0; n < SESSIONS; n++)
+        if (crosses || group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n)))
+            calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
+    calm_await(t, "some renames");
+    trial_run(t, 3 * SECOND_US); /* a power failure takes the last second or two of a log */
+}
+
+static bool is_saving(struct trial *t) {
+    struct keeper_status status = {0};
+    for (uint32_t i = 0; i < t->nodes && !status.saving; i++) keeper_status(world_node(t->world, i)->keeper, &status);
+    return status.saving;
+}
+
+static void finish_checkpoints(struct trial *t) {
+    int64_t end_us = trial_now(t) + PATIENCE_US;
+    do trial_run(t, SECOND_US / 10);
+    while (is_saving(t) && trial_now(t) < end_us && !t->has_failed);
+}
+
+/* A group that gives slots, or else any group. */
+static uint32_t giver(struct trial *t) {
+    for (uint32_t i = 0; i < t->nodes; i++) {
+        struct host *host = &t->servers[i].host;
+        RANGES_EACH (range, &host_group(host)->map.claims)
+            if (claim_moves(&range->claim) && group_is(&range->claim.owner, &host_slot_map(host)->names[GROUP_OWN]))
+                return swarm_group(t->swarm, i);
+    }
+    return trial_draw(t, t->swarm->groups);
+}
+
+/* One group saves last, or all might go back to the same moment. The worst case is that only the source has saved the migration. */
+static void crash_after_one_save(struct trial *t, bool is_worst) {
+    uint32_t group = is_worst ? giver(t) : trial_draw(t, t->swarm->groups);
+    if (is_worst)
+        calm_await(t, "a plan");
+    else
+        trial_run(t, trial_draw(t, INT64_C(1) << (10 + trial_draw(t, 12))));
+    for (uint32_t i = 0; i < t->nodes; i++)
+        if (trial_is_in(t, i, group)) keeper_save(world_node(t->world, i)->keeper, true);
+    if (is_worst || trial_draw(t, 2)) finish_checkpoints(t);
+    crash_groups(t, is_worst ? WORLD_GROUPS_MAX : trial_draw(t, 2 * t->swarm->groups));
+}
+
+/* A session that was saved has one name after the crash: its old one, or its new one. */
+static void crash_with_sessions(struct trial *t, bool crosses, bool migrates) {
+    server_send(t, 0, NULL);
+    for (unsigned n = 0; n < SESSIONS; n++) calm_expect(t, calm_ask(t, 0, "SET saved:%u v", n), "+OK", "for a session");
+    calm_await(t, "some sessions");
+    saves_await_all(t);
+    if (t->has_failed) return;
+    rename_sessions(t, crosses);
+    finish_checkpoints(t);
+    if (migrates) finals_begin_move(t, trial_draw(t, t->nodes));
+    crash_after_one_save(t, !crosses || !migrates);
+    for (unsigned n = 0; n < SESSIONS; n++)
+        calm_expect(t, calm_ask(t, 0, "DEL saved:%u renamed:%u", n, n * n), ":1", "for the names of a saved session after a crash");
+}
+
+/* Renames across groups and migrations each ask for a temporary log, so the later rounds have only one of them. A restart ends the log. */
+void saves_crash_in_move(struct trial *t) {
+    crash_with_sessions(t, true, true);
+    if (!t->has_failed) crash_with_sessions(t, false, true);
+    if (!t->has_failed) crash_with_sessions(t, true, false);
 }

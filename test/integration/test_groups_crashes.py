@@ -46,10 +46,10 @@ def test_moved_keys_and_the_map_outlast_a_crash_of_all_nodes(source, target, tmp
         a.mset(dict.fromkeys(KEYS, value))
         a.save()
         b.save()
-        checkpoints = files(cluster, 1, "anneal-checkpoint.0*")
+        saves = b.info()["rdb_saves"]
         a.delete(*KEYS[:100])
         drain(clients)
-        assert target == "ssd" or files(cluster, 1, "anneal-checkpoint.0*") == checkpoints
+        assert target == "ssd" or b.info()["rdb_saves"] <= saves + 1
         crash_all(cluster, clients)
         assert slots(a) == slots(b) == {"a": 0, "b": 16384}
         assert [b.get(key) for key in KEYS] == [None] * 100 + [value] * 200

@@ -25,6 +25,7 @@
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper.h"
 #include "persist/disk/keeper_files.h"
+#include "persist/disk/temporary_log.h"
 #include "persist/replay.h"
 #include "sim/devices/disk.h"
 #include "test/unit/exchange.h"
@@ -1278,6 +1279,49 @@ static void a_write_is_left_out_if_a_hole_has_the_reset_before_it(void **state) 
     }
 }
 
+static void open_without_log(struct world *w, uint64_t seed) {
+    open_world(w, seed, SYNC_NO);
+    w->no_logs = true;
+    restart(w);
+}
+
+/* The log begins, fails and ends at random, amid writes. */
+static void a_temporary_log_has_all_writes_once_it_is_synced(void **state) {
+    (void)state;
+    for (uint64_t seed = 1; seed <= 100; seed++) {
+        struct world w;
+        open_without_log(&w, seed);
+        for (int round = 0; round < 60 || keeper_sync_any_log(w.keeper) != STATUS_OK; round++) {
+            assert_in_range(round, 0, 500);
+            if (round >= 60 || rng_percent(&w.rng, 10)) keeper_log_until(w.keeper, w.now.mono_us + 1000000);
+            if (round < 60 && rng_percent(&w.rng, 5)) disk_sim_fail(w.sim, seed % 2, !(seed % 2));
+            some_writes(&w);
+            assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
+            assert_int_equal(keeper_failure(w.keeper), STATUS_OK);
+        }
+        uint64_t synced = digest(&w);
+        disk_sim_fail(w.sim, 0, 0);
+        restart_machine(&w);
+        assert_int_equal(digest(&w), synced);
+        close_world(&w);
+    }
+}
+
+static void a_temporary_log_does_not_count_without_its_checkpoint(void **state) {
+    (void)state;
+    struct world w;
+    open_without_log(&w, 1);
+    uint64_t empty = digest(&w);
+    assert_int_equal(keeper_log_until(w.keeper, INT64_MAX), STATUS_ERR_BUSY);
+    steps(&w, 1);
+    for (int i = 0; i < 10; i++) write_something(&w);
+    assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
+    assert_int_equal(keeper_sync_any_log(w.keeper), STATUS_ERR_BUSY);
+    restart(&w);
+    assert_int_equal(digest(&w), empty);
+    close_world(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(committed_writes_come_back),
@@ -1291,6 +1335,8 @@ int main(void) {
         cmocka_unit_test(a_failed_checkpoint_hides_no_loss),
         cmocka_unit_test(damaged_bytes_are_copied_and_the_rest_is_read),
         cmocka_unit_test(no_write_is_logged_without_the_resets_before_it),
+        cmocka_unit_test(a_temporary_log_has_all_writes_once_it_is_synced),
+        cmocka_unit_test(a_temporary_log_does_not_count_without_its_checkpoint),
         cmocka_unit_test(a_write_is_logged_with_the_value_that_it_replaced),
         cmocka_unit_test(the_same_damage_is_copied_once),
         cmocka_unit_test(files_of_another_cluster_are_refused),

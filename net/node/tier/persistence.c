@@ -1,7 +1,6 @@
 /* Keeps the SSD consistent with the write-ahead log, checkpoints and the object store. */
 #include "net/node/room_loading.h"
 #include "net/node/tier/state.h"
-#include "net/node/tier/sync.h"
 #include "persist/archive/archive.h"
 
 #define CHECKPOINT_PATIENCE_MS 30000
@@ -42,20 +41,6 @@ static enum status secure_checkpoint(void *tier) {
     if (atomic_load(&t->rescues) != t->checkpoint_rescues) return ++t->checkpoint_repeats % REPEATS ? STATUS_ERR_STALE : STATUS_ERR_IO;
     if (s.synced_bytes >= atomic_load(&t->sync_to)) return STATUS_OK;
     return tier_now_us(t) < t->checkpoint_ends_us ? STATUS_ERR_BUSY : STATUS_ERR_IO;
-}
-
-struct tier_sync tier_sync_begin(struct tier *t) {
-    return (struct tier_sync){atomic_load(&t->rescues), UINT64_MAX};
-}
-
-enum status tier_sync_poll(struct tier *t, struct tier_sync *sync) {
-    struct ssd_status s = ssd_status(t->ssd);
-    uint64_t asked = atomic_load(&t->sync_to);
-    if (sync->bytes == UINT64_MAX) sync->bytes = s.put_bytes;
-    if (asked < sync->bytes && atomic_compare_exchange_strong(&t->sync_to, &asked, sync->bytes))
-        t->config.ring(t->config.arg, TIER_MAINTENANCE);
-    if (atomic_load(&t->rescues) != sync->rescues) return STATUS_ERR_STALE;
-    return s.synced_bytes >= sync->bytes ? STATUS_OK : STATUS_ERR_BUSY;
 }
 
 static bool has_new_checkpoint(struct tier *t, struct keeper *keeper, const struct keeper_status *s) {

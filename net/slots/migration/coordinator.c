@@ -430,9 +430,21 @@ static bool advance(struct migrator *m) {
     return true;
 }
 
+/* A checkpoint has no time limit, since no shard is frozen yet. */
+static bool awaits_checkpoint(struct migrator *m) {
+    struct coordinator *c = &m->coordinator;
+    ROSTER_EACH (f, &m->nodes) {
+        if (!claim_concerns(&c->move, &f->group) || !roster_node_has(f, ANNOUNCEMENT_SAVING)) continue;
+        coordinator_set_obstacle(c, "node %016llx of group %s writes a checkpoint first", (unsigned long long)f->node, f->group.text);
+        c->progress_us = m->now_us;
+        return true;
+    }
+    return false;
+}
+
 static bool has_stalled(struct migrator *m) {
     static const char *const waits_for[] = {[FREEZING] = "a long command or script",
-                                            [MERGING] = "the last writes of a member",
+                                            [MERGING] = "the last writes of a member, or evicted values",
                                             [AWAITING] = "the last writes of a member",
                                             [COPYING] = "evicted values, or room for the keys",
                                             [DELETING] = "evicted values"};
@@ -440,6 +452,7 @@ static bool has_stalled(struct migrator *m) {
     uint64_t bytes = c->step_bytes + target_bytes_per_shard(m);
     if (m->now_us < c->progress_us + (STALL_MS + (int64_t)(bytes / STALL_BYTES)) * MS + 2 * gossip_trip_us(m->mesh)) return false;
     if (c->stage >= HOLDING && m->now_us < c->progress_us + STALL_MS * MS + durability_patience_us(m)) return false;
+    if (c->stage == TELLING && awaits_checkpoint(m)) return false;
     const char *what = c->stage <= DELETING ? waits_for[c->stage] : NULL;
     coordinator_set_obstacle(c, "it has waited too long for %s", what ? what : "a member, its disk or the object store");
     return true;

@@ -1,22 +1,21 @@
 /* Puts shards, the slot map and the members of the mesh on this node's disk.
  *
- * A write-ahead log only needs a sync. A node with checkpoints alone writes a partial one (persist/disk/partial.h), of the shards that
- * were marked. The slot map is a key in the shard node->code.shard. */
+ * A node with checkpoints alone keeps a temporary log (persist/disk/temporary_log.h) while slots migrate. The slot map is a key in the shard
+ * node->code.shard. */
 #include "core/log.h"
 #include "net/node/mesh_file.h"
-#include "net/node/tier/sync.h"
 #include "net/options.h"
 #include "net/slots/migration/state.h"
-#include "persist/disk/partial.h"
+#include "net/slots/plan.h"
+#include "persist/disk/temporary_log.h"
 
 #define RETRY_MS 1000
+#define LOG_MS 2000   /* a temporary log outlasts its last use by so much */
 #define BYTES_A_US 10 /* of a slow disk */
 
 struct durability {
-    bool *marked, *saving; /* by shard */
-    bool is_due;
-    struct partial *partial; /* of the shards in `saving` */
-    struct tier_sync ssd;
+    bool *marked; /* by shard */
+    bool is_due, awaits_log;
     uint64_t map, milestone, mesh; /* the versions that were last marked or written */
     int64_t retry_us, begun_us;
     enum status failure;
@@ -36,8 +35,9 @@ static enum disk disk_of(const struct migrator *m) {
 
 unsigned durability_flags(const struct migrator *m) {
     enum disk disk = disk_of(m);
-    if (disk == DISK_LOG || m->node->archive || config_integer(m->host->config, OPTION_SAVE)) return ANNOUNCEMENT_PERSISTS;
-    return disk == DISK_UNUSED ? ANNOUNCEMENT_VOLATILE : 0U;
+    unsigned flags = m->durability->awaits_log ? ANNOUNCEMENT_SAVING : 0U;
+    if (disk == DISK_LOG || m->node->archive || config_integer(m->host->config, OPTION_SAVE)) return flags | ANNOUNCEMENT_PERSISTS;
+    return disk == DISK_UNUSED ? ANNOUNCEMENT_VOLATILE : flags;
 }
 
 int64_t durability_patience_us(const struct migrator *m) {
@@ -60,39 +60,21 @@ void durability_mark_map(struct migrator *m) {
 
 static bool has_marks(const struct migrator *m) { return memchr(m->durability->marked, true, m->node->shard_count); }
 
+static enum status keep_log(struct migrator *m) { return keeper_log_until(m->node->keeper, m->now_us + LOG_MS * MS); }
+
 /* Writes that came by a pull are logged a moment later. */
 static enum status sync_log(struct migrator *m) {
     bool *marked = m->durability->marked;
+    enum status status = keep_log(m);
+    if (status != STATUS_OK) return status;
     for (uint32_t i = 0; i < m->node->shard_count; i++) marked[i] = marked[i] && keeper_lags(m->node->keeper, i);
-    return has_marks(m) ? STATUS_ERR_BUSY : keeper_sync(m->node->keeper);
-}
-
-static void begin_partial(struct migrator *m) {
-    struct durability *d = m->durability;
-    memcpy(d->saving, d->marked, m->node->shard_count);
-    memset(d->marked, false, m->node->shard_count);
-    d->partial = partial_new(m->node->keeper, d->saving);
-    if (m->node->tier) d->ssd = tier_sync_begin(m->node->tier);
-}
-
-static enum status save_marked(struct migrator *m) {
-    struct durability *d = m->durability;
-    if (!d->partial && !has_marks(m)) return STATUS_OK;
-    if (!d->partial) begin_partial(m);
-    enum status status = partial_write(d->partial);
-    if (status == STATUS_OK && m->node->tier) status = tier_sync_poll(m->node->tier, &d->ssd);
-    if (status == STATUS_OK) status = partial_commit(d->partial);
-    if (status == STATUS_ERR_BUSY) return status;
-    partial_free(d->partial);
-    d->partial = NULL;
-    for (uint32_t i = 0; status != STATUS_OK && i < m->node->shard_count; i++) d->marked[i] |= d->saving[i];
-    return status == STATUS_ERR_STALE || (status == STATUS_OK && has_marks(m)) ? STATUS_ERR_BUSY : status;
+    return has_marks(m) ? STATUS_ERR_BUSY : keeper_sync_any_log(m->node->keeper);
 }
 
 enum status durability_poll(struct migrator *m) {
     struct durability *d = m->durability;
     enum disk disk = disk_of(m);
-    enum status status = disk == DISK_LOG ? sync_log(m) : disk == DISK_CHECKPOINTS ? save_marked(m) : STATUS_OK;
+    enum status status = disk == DISK_UNUSED ? STATUS_OK : sync_log(m);
     if (disk == DISK_UNUSED) memset(d->marked, false, m->node->shard_count);
     if (!d->is_due) d->begun_us = m->now_us;
     d->is_due = status != STATUS_OK;
@@ -112,14 +94,24 @@ static enum status follow_mesh(struct migrator *m) {
     return status;
 }
 
+/* A map alone is not worth a temporary log. */
+static bool saves_map_by_checkpoint(struct migrator *m) {
+    return plan_is_reached(&m->map) && disk_of(m) == DISK_CHECKPOINTS && keeper_log_until(m->node->keeper, INT64_MIN) != STATUS_OK;
+}
+
 /* Participants save each step of a migration. Other nodes save only its beginning and its end. */
 int64_t durability_step(struct migrator *m) {
     struct durability *d = m->durability;
+    d->awaits_log = m->map.founded && !plan_is_reached(&m->map) && disk_of(m) == DISK_CHECKPOINTS && keep_log(m) == STATUS_ERR_BUSY;
     if (!m->map.founded || m->stored != m->copied || m->now_us < d->retry_us) return INT64_MAX;
     uint64_t milestone = view_with(m->map.founded, m->map.plan.stamp);
     RANGES_EACH (range, &m->map.claims) milestone += range->claim.epoch * (range->last - range->first + 1);
     bool is_new = milestone != d->milestone;
     d->milestone = milestone;
+    if (is_new && saves_map_by_checkpoint(m)) {
+        keeper_save_soon(m->node->keeper);
+        is_new = false;
+    }
     if (is_new) durability_mark_map(m);
     enum status status = is_new || d->is_due ? durability_poll(m) : STATUS_OK;
     if (status == STATUS_ERR_BUSY) return sooner(look_again_us(m, d->begun_us), m->now_us + 2 * MS);
@@ -134,13 +126,10 @@ int64_t durability_step(struct migrator *m) {
 void durability_init(struct migrator *m) {
     struct durability *d = m->durability = mem_zero(1, sizeof *d);
     d->marked = mem_zero(m->node->shard_count, sizeof *d->marked);
-    d->saving = mem_zero(m->node->shard_count, sizeof *d->saving);
 }
 
 void durability_fini(struct migrator *m) {
     struct durability *d = m->durability;
-    if (d->partial) partial_free(d->partial);
     mem_free(d->marked);
-    mem_free(d->saving);
     mem_free(d);
 }

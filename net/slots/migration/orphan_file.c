@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "core/log.h"
-#include "persist/disk/partial.h"
+#include "persist/disk/keeper.h"
 
 /* Without `out`, this only raises the RDB version. */
 static bool export_keys(struct rdb_export *e, const struct orphan *keys, size_t count, struct buf *out) {
