@@ -57,13 +57,27 @@ static const struct group_id *owner_of(struct trial *t, const char *prefix, unsi
     return &ranges_find(&host_group(&t->servers[0].host)->map.claims, slot_of(bytes_str(key)))->owner;
 }
 
+static void sync_log(void *keeper) {
+    enum status status = keeper_sync(keeper);
+    (void)status; /* a node with only `save` syncs nothing here */
+}
+
+/* A crash may take any part of the writes that a log has not synced, or that the store lacks. */
+static void await_logs_and_store(struct trial *t) {
+    world_flush(t->world);
+    trial_run(t, 3 * SECOND_US);
+    for (int64_t end_us = trial_now(t) + PATIENCE_US; t->swarm->stores && !world_is_flushed(t->world) && trial_now(t) < end_us;)
+        world_run(t->world, trial_now(t) + SECOND_US / 10);
+    for (uint32_t i = 0; i < t->nodes; i++) world_enter(t->world, i, sync_log, world_node(t->world, i)->keeper);
+}
+
 static void rename_sessions(struct trial *t, bool may_cross) {
     bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_FAR_LINKS;
     for (unsigned n = 0; n < SESSIONS; n++)
         if (crosses || group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n)))
             calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
     calm_await(t, "some renames");
-    trial_run(t, 3 * SECOND_US); /* a power failure takes the last second or two of a log */
+    await_logs_and_store(t);
 }
 
 static bool is_saving(struct trial *t) {
