@@ -277,11 +277,12 @@ bool eviction_spares(const struct shard *shard, const struct eviction *how, uint
 /* A third of the memory at least, since each read of the key costs a read of the disk. */
 static bool is_worth_spilling(uint64_t frees, uint64_t takes) { return 3 * (takes + SPILL_ENTRY_BYTES) <= 2 * frees; }
 
-/* Ghosts cannot tell when fields expire. A key that has expired stays until its end was told. */
+/* Ghosts cannot tell when fields expire. A key that has expired stays until its end was told.
+ * With an observer it stays for good: it would be read back at once, and expire again. */
 static bool may_spill(const struct shard *shard, const struct eviction *how, const struct key *key, uint64_t hash, int64_t now_ms) {
     if ((how->news->is_full && !spill_has_copy(shard, hash)) || !may_have_ghosts(shard, key) || key_agenda(key)) return false;
     if (key_mem_bytes(key, 2) > shard->spill->port->key_bytes_max) return false;
-    if (end_of(shard, key) <= now_ms && cache_of(shard)->expired_ms && !held_find(shard, hash)) return false;
+    if (end_of(shard, key) <= now_ms && cache_of(shard)->expired_ms && (!held_find(shard, hash) || watched_is_observed(shard))) return false;
     if (how->all_sizes || !key_is_whole(shard, hash)) return true;
     return is_worth_spilling(key_mem_bytes(key, 2), key_ghost_bytes(key)) &&
            !(now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS);

@@ -32,6 +32,7 @@ static struct key_event *event_of(const struct shard_change *change) {
     struct bytes name = change->key.name;
     event = mem_zero(1, sizeof *event + name.len);
     event->hash = change->key.hash;
+    event->shard = change->shard;
     event->existed = event->exists = !change->hidden; /* unless it turns out that it began */
     event->moves = change->hidden;
     event->was_due = EXPIRY_NEVER;
@@ -102,6 +103,12 @@ void events_drop(struct key_event *list) {
 
 /* ---------------------------------------------------------------- sending */
 
+void events_finish(struct host *host, struct key_event *list) {
+    for (const struct key_event *event = list; event; event = event->next)
+        if (!event->next || event->next->shard != event->shard) routing_note_events_sent(host, event->shard);
+    events_drop(list);
+}
+
 /* The channel is, for example, "__keyspace@0__:" and a key. */
 static void send_on(struct host *host, const char *kind, unsigned database, struct bytes about, struct bytes text) {
     struct buf name = {0};
@@ -130,7 +137,7 @@ void events_send(struct host *host, enum event_class class, const char *name, st
     struct database_order order = databases_order(&host->node->databases);
     unsigned database = database_selected(&order, database_of(key));
     if (!host->front) events_publish(host, class, bytes_str(name), database, database_shown(key));
-    routing_send_event(host, class, bytes_str(name), database, database_shown(key));
+    routing_send_event(host, class, bytes_str(name), database, key);
 }
 
 void events_send_expired(struct host *host, const struct key_event *event) {
@@ -183,7 +190,7 @@ static void on_unlocks(void *arg) {
     struct key_event *list = events_take();
     int64_t now_ms = node_now(host->node).wall_ms;
     for (const struct key_event *event = list; event; event = event->next) tell(host, event, now_ms);
-    events_drop(list);
+    events_finish(host, list);
 }
 
 /* -------------------------------------------------------------- on and off */

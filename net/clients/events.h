@@ -36,6 +36,7 @@ enum event_class {
 struct key_event {
     struct key_event *next;
     uint64_t hash;
+    uint32_t shard;
     enum key_type type; /* of the elements that changed; KEY_NONE: only the expiry did */
     bool existed, exists;
     bool moves;            /* it was created or removed in between */
@@ -65,8 +66,9 @@ extern _Thread_local struct key_event *events_collected;
 struct key_event *events_take(void);
 void events_put_back(struct key_event **list); /* the thread goes on collecting where events_take left off */
 void events_drop(struct key_event *list);
+void events_finish(struct host *host, struct key_event *list); /* events_drop for a list whose events were sent */
 
-/* Sends an event to subscribers, if its class is wanted. `key` is a stored name. Any locks may be held but that of pub/sub. */
+/* Sends an event to subscribers, if its class is wanted. `key` is a stored name, and its shard is locked. Any locks may be held but that of pub/sub. */
 void events_send(struct host *host, enum event_class class, const char *name, struct bytes key);
 /* The same for an event that another node has told of, with the names that clients know. */
 void events_publish(struct host *host, enum event_class class, struct bytes name, unsigned database, struct bytes key);

@@ -20,7 +20,8 @@ struct decider {
     struct leadership *leadership;
     uint64_t elected, first_index; /* the voter's leadership for which a first batch was submitted, and its index */
     struct forwarded_id stopped;
-    int64_t event_classes;
+    struct logged_events events;
+    struct buf batch_events;
     bool is_broken;
     int64_t summary_us;
     uint64_t published_rule;
@@ -50,7 +51,7 @@ static void fail(struct decider *d, const char *source) {
 static void apply_piece(void *arg, struct bytes piece) {
     struct decider *d = arg;
     struct batch_reader reader = replica_reader(&d->replica);
-    reader.event_classes = &d->event_classes;
+    reader.events = &d->batch_events;
     batch_stream_feed(&d->batch, &reader, piece);
 }
 
@@ -66,8 +67,11 @@ static void load_snapshot(struct decider *d) {
 /* It stops at the view's commit index, so that a steady stream of entries does not put the next snapshot off. */
 static void follow(struct decider *d, const struct voter_view *view) {
     if (d->epoch != view->epoch || d->applied < view->before) load_snapshot(d);
-    while (!d->is_broken && d->applied < view->commit && voter_read_pieces(d->config.voter, d->epoch, &d->applied, apply_piece, d))
+    while (!d->is_broken && d->applied < view->commit && voter_read_pieces(d->config.voter, d->epoch, &d->applied, apply_piece, d)) {
         if (!batch_stream_end(&d->batch)) fail(d, "the log");
+        logged_events_apply(&d->events, d->applied, buf_bytes(&d->batch_events));
+        buf_fini(&d->batch_events);
+    }
     if (!d->is_broken) replica_tidy(&d->replica);
 }
 
@@ -111,7 +115,7 @@ static bool restore(struct decider *d, bool *is_restored) {
 static void try_to_lead(struct decider *d, const struct voter_view *view) {
     struct leadership_config config = {
         d->config.host, d->config.voter, &d->replica, *view, .stopped = &d->stopped, .backup = d->config.backup, .waker = d->config.waker};
-    config.event_classes = &d->event_classes;
+    config.events = &d->events;
     if (d->elected != view->leadership) {
         struct buf batch = {0};
         pack_number(&batch, (uint64_t)d->replica.time_ms);
@@ -181,6 +185,7 @@ int64_t decider_step(struct decider *d) {
     struct voter_view view = voter_look(d->config.voter);
     int64_t now_us = node_now(d->config.host->node).mono_us, next_us = now_us + FOLLOW_MS * MS;
     if (atomic_load(&d->config.host->node->room.most)) mem_share_arena();
+    logged_events_follow(&d->events, view.lineage);
     if (!d->leadership) follow(d, &view);
     if (!d->leadership && view.leadership && !d->is_broken) try_to_lead(d, &view);
     if (!d->leadership && !view.leadership) refuse_requests(d);
@@ -204,6 +209,7 @@ uint64_t decider_digest(struct decider *d) { return gossip_digest(d->replica.nod
 struct decider *decider_new(const struct decider_config *config) {
     struct decider *d = mem_zero(1, sizeof *d);
     d->config = *config;
+    d->events.node = config->host->node;
     d->replica.front = config->host->node;
     replica_reset(&d->replica);
     mailbox_init(&d->mail, gossip_of(d), config->waker);
@@ -214,6 +220,7 @@ struct decider *decider_new(const struct decider_config *config) {
 
 void decider_free(struct decider *d) {
     if (d->leadership) end_leadership(d);
+    event_backlog_clear(&d->events.backlog, d->events.node);
     mailbox_fini(&d->mail);
     node_set_beside(d->config.host->node, 0);
     replica_fini(&d->replica);

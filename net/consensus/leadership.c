@@ -25,6 +25,7 @@ struct held {
     uint64_t index;
     int64_t since_us;
     struct buf messages; /* (line is-greeting text)* */
+    struct buf events;
 };
 
 struct leadership {
@@ -98,8 +99,9 @@ static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
         pack_number(&r->changes, ITEM_FLUSHED);
 }
 
-static void hold_event(struct host *h, struct bytes item) {
+static void hold_event(struct host *h, unsigned class, struct bytes stored_name, struct bytes item) {
     struct leadership *r = (void *)((char *)h - offsetof(struct leadership, host));
+    (void)class, (void)stored_name;
     buf_put_bytes(&r->events, item);
 }
 
@@ -110,7 +112,7 @@ static void log_outcome(struct downstreams *peers, struct downstream *peer, cons
 
 static bool logs_events(const struct leadership *r) { return gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS; }
 static bool has_new_classes(const struct leadership *r) {
-    return logs_events(r) && r->host.router->event_classes != *r->config.event_classes;
+    return logs_events(r) && r->host.router->event_classes != r->config.events->classes;
 }
 
 static void choose_events(struct leadership *r, int64_t classes) {
@@ -119,7 +121,7 @@ static void choose_events(struct leadership *r, int64_t classes) {
 
 static void log_events(struct leadership *r, struct buf *batch) {
     if (!has_new_classes(r) && !(logs_events(r) && r->host.router->event_classes)) return;
-    logged_events_put(batch, *r->config.event_classes = r->host.router->event_classes, buf_bytes(&r->events));
+    logged_events_put(batch, r->config.events->classes = r->host.router->event_classes, buf_bytes(&r->events));
 }
 
 static void follow_wants(struct downstreams *peers) {
@@ -168,8 +170,10 @@ static bool has_news(const struct leadership *r) {
 
 /* Invalidations follow the replies of their batch, since a read in it may be outdated already. */
 static void hold(struct leadership *r, struct held *held, struct downstream *peer) {
+    size_t before = peer->out.len;
     if (peer->wanted_events && peer->stage != DOWNSTREAM_GREETED) buf_put_bytes(&peer->out, buf_bytes(&r->events)); /* else by welcome */
     if (peer->wants) buf_put_bytes(&peer->out, buf_bytes(&r->changes));
+    peer->notice_bytes += peer->out.len - before;
     if (!peer->out.len && peer->stage != DOWNSTREAM_GREETED) return;
     pack_number(&peer->out, ITEM_INDEX);
     pack_number(&peer->out, held->index);
@@ -203,7 +207,8 @@ uint64_t leadership_seal(struct leadership *r) {
     *held = (struct held){.index = r->sealed, .since_us = now.mono_us};
     r->end = &held->next;
     for (struct downstream *peer = r->downstreams.first; peer; peer = peer->next) hold(r, held, peer);
-    buf_fini(&r->events);
+    held->events = r->events;
+    r->events = (struct buf){0};
     buf_fini(&r->changes);
     return r->sealed;
 }
@@ -233,6 +238,7 @@ static void welcome(struct leadership *r, struct downstream *peer, uint64_t upto
         if (peer->wanted_events) buf_put_bytes(out, logged_events_of(buf_bytes(&batch)));
     }
     buf_fini(&batch);
+    if (can_tell && index < upto && peer->wanted_events) logged_events_put_backlog(r->config.events, index, out);
     pack_number(out, ITEM_WELCOME);
     lineage_pack(out, view->lineage);
     pack_number(out, can_tell && index >= upto);
@@ -251,6 +257,8 @@ static void send_held(struct leadership *r, const struct held *held) {
         if (greeted) buf_put_bytes(&whole, message);
         gossip_line_send(gossip_of(r), line, greeted ? buf_bytes(&whole) : message);
         buf_fini(&whole);
+        downstream_limit_notices(&r->downstreams, peer);
+        if (peer->has_failed) downstream_close(&r->downstreams, peer);
     }
 }
 
@@ -258,6 +266,7 @@ static void drop_held(struct leadership *r) {
     struct held *held = r->first;
     if (!(r->first = held->next)) r->end = &r->first;
     buf_fini(&held->messages);
+    buf_fini(&held->events);
     mem_free(held);
 }
 
@@ -267,6 +276,7 @@ static void release(struct leadership *r, uint64_t commit) {
         r->rule_at = 0;
     }
     for (; r->first && r->first->index <= commit; drop_held(r)) {
+        if (logs_events(r)) logged_events_keep(r->config.events, r->first->index, buf_bytes(&r->first->events));
         send_held(r, r->first);
         r->released = r->first->index;
     }
@@ -334,7 +344,7 @@ struct leadership *leadership_begin(const struct leadership_config *config) {
     host_init_behind(&r->host, config->replica->node, config->front);
     r->host.router->hold_event = hold_event;
     r->wanted_us = r->stepped_us;
-    choose_events(r, *config->event_classes | events_chosen(config->front));
+    choose_events(r, config->events->classes | events_chosen(config->front));
     if (r->host.router->event_classes & EVENT_EXPIRED) r->expiry_us = r->stepped_us + ARRIVAL_MS * MS;
     r->coordinator = rule_coordinator_new(
         &(struct rule_coordinator_config){&r->host, config->replica, config->view.lineage, config->waker, log_rule, r});

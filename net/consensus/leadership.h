@@ -8,6 +8,7 @@
 #define ANNEAL_NET_CONSENSUS_LEADERSHIP_H
 
 #include "net/consensus/destination.h"
+#include "net/consensus/logged_events.h"
 #include "net/consensus/replica.h"
 #include "net/routing/remote_sessions.h"
 
@@ -21,7 +22,7 @@ struct leadership_config {
     struct forwarded_id *stopped; /* see struct downstreams; it outlives the leadership */
     struct backup *backup;        /* NULL without an object store */
     struct waker waker;
-    int64_t *event_classes; /* as the Raft log has them (logged_events.h); they outlive it, too */
+    struct logged_events *events; /* they outlive the leadership */
 };
 
 struct leadership *leadership_begin(const struct leadership_config *config);

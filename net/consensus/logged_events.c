@@ -23,3 +23,38 @@ struct bytes logged_events_of(struct bytes batch) {
     }
     return (struct bytes){0};
 }
+
+void logged_events_follow(struct logged_events *all, struct lineage lineage) {
+    event_backlog_expire(&all->backlog, all->node);
+    if (lineage_is_same(all->lineage, lineage)) return;
+    event_backlog_clear(&all->backlog, all->node);
+    all->lineage = lineage;
+    all->index = 0;
+}
+
+void logged_events_keep(struct logged_events *all, uint64_t index, struct bytes items) {
+    struct buf record = {0};
+    if (!items.len || index <= all->index) return;
+    pack_number(&record, all->index = index);
+    pack_text(&record, items);
+    event_backlog_add(&all->backlog, all->node, buf_bytes(&record), event_backlog_limit(all->node));
+    buf_fini(&record);
+}
+
+void logged_events_apply(struct logged_events *all, uint64_t index, struct bytes part) {
+    struct unpacker u = {part, false};
+    int64_t classes = (int64_t)unpack_at_most(&u, INT32_MAX);
+    if (u.bad) return;
+    all->classes = classes;
+    logged_events_keep(all, index, u.rest);
+}
+
+void logged_events_put_backlog(const struct logged_events *all, uint64_t after_index, struct buf *items) {
+    for (const struct event_backlog_page *page = all->backlog.first; page; page = page->next) {
+        for (struct unpacker u = {event_backlog_records(page), false}; unpack_more(&u);) {
+            bool is_missed = unpack_number(&u) > after_index;
+            struct bytes text = unpack_text(&u);
+            if (is_missed) buf_put_bytes(items, text);
+        }
+    }
+}

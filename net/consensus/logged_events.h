@@ -1,13 +1,30 @@
 /* Keyspace events of decided keys are in the Raft log, in the batch of their writes. So any leader can send a node the events that it has
  * missed. From format level 3 on. They are the OUTCOME (persist/decided/batch.h) of no process:
  *
- *   0 classes item*     items: EVENT (net/routing/protocol.h)
+ *   0 classes item*     items: EVENT and EXPIRED (net/routing/protocol.h)
  *
- * `classes` are those that any node wants. A new leader goes on with them, since keys expire before the nodes have found it. */
+ * `classes` are those that any node wants. A new leader goes on with them, since keys expire before the nodes have found it.
+ *
+ * Large values can fill the Raft log in milliseconds. So each voter also keeps the committed events in a backlog. One thread. */
 #ifndef ANNEAL_NET_CONSENSUS_LOGGED_EVENTS_H
 #define ANNEAL_NET_CONSENSUS_LOGGED_EVENTS_H
 
-#include "core/bytes.h"
+#include "net/routing/event_backlog.h"
+#include "persist/decided/raft_log.h"
+
+/* Set `node`, and the rest to zero. */
+struct logged_events {
+    struct node *node;
+    int64_t classes;
+    struct lineage lineage;       /* of the indexes */
+    uint64_t index;               /* of the last batch in the backlog */
+    struct event_backlog backlog; /* (index items)* */
+};
+
+void logged_events_follow(struct logged_events *all, struct lineage lineage);           /* at each step of the voter */
+void logged_events_keep(struct logged_events *all, uint64_t index, struct bytes items); /* of a committed batch, which may be repeated */
+void logged_events_apply(struct logged_events *all, uint64_t index, struct bytes part); /* does so for batch_reader.events */
+void logged_events_put_backlog(const struct logged_events *all, uint64_t after_index, struct buf *items);
 
 void logged_events_put(struct buf *batch, int64_t classes, struct bytes items);
 struct bytes logged_events_of(struct bytes batch); /* its items */

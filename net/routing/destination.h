@@ -60,8 +60,11 @@ struct router {
     struct slot_map *slot_map;            /* which group has a merged key; NULL: the node is in no group */
     struct consensus *consensus;          /* the destinations' own state, which routing never looks into */
     struct group_state *grouped;
-    _Atomic int64_t event_classes;                         /* keyspace events that other nodes want */
-    void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */
+    _Atomic int64_t event_classes; /* keyspace events that other nodes want */
+    /* Queues an event for those nodes. The key's shard is locked. NULL: this host serves no other node. */
+    void (*hold_event)(struct host *h, unsigned class, struct bytes stored_name, struct bytes item);
+    void (*note_events_sent)(struct host *h, uint32_t shard); /* see routing_note_events_sent; may be NULL */
+    _Atomic int64_t rule_copied_ms;                           /* when a new rule last copied keys; INT64_MAX while it does */
     struct reply_posts *posts;
     struct message_queue *messages;
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];

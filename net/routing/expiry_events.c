@@ -3,13 +3,14 @@
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/clients/events.h"
+#include "net/routing/event_backlog.h"
 #include "net/routing/route.h"
 #include "net/routing/routing.h"
 
 #define HALF_BYTES_MAX (1U << 20)
 #define HALF_BYTES_LEAST 1024U
 #define HALF_SHARE 128U /* of maxmemory */
-#define LATE_MS_MAX 60000
+#define SKEW_MS 100     /* the node that has left an expired key behind may have a faster clock */
 
 struct expiry {
     int64_t at_ms;
@@ -27,7 +28,7 @@ struct delivered {
 /* Index 0 is the newer half. */
 struct expiry_events {
     pthread_mutex_t lock;
-    struct buf backlog[2]; /* EXPIRED items */
+    struct event_backlog backlog; /* EXPIRED items */
     struct delivered delivered[2];
     int64_t forgotten_ms; /* the latest expiry time of the dropped halves of `delivered` */
 };
@@ -38,11 +39,9 @@ struct expiry_events *expiry_events_new(void) {
     return all;
 }
 
-void expiry_events_free(struct expiry_events *all) {
-    for (int half = 0; half < 2; half++) {
-        buf_fini(&all->backlog[half]);
-        mem_free(all->delivered[half].slots);
-    }
+void expiry_events_free(struct expiry_events *all, struct node *node) {
+    event_backlog_clear(&all->backlog, node);
+    for (int half = 0; half < 2; half++) mem_free(all->delivered[half].slots);
     pthread_mutex_destroy(&all->lock);
     mem_free(all);
 }
@@ -89,20 +88,17 @@ static void note_delivered(struct expiry_events *all, uint64_t hash, int64_t at_
     newer->latest_ms = max_i64(newer->latest_ms, at_ms);
 }
 
-static void deliver(struct host *h, const struct expiry *e) {
+/* Returns false for a repeat. */
+static bool deliver(struct host *h, const struct expiry *e) {
     struct expiry_events *all = h->router->expiry_events;
-    if (!(events_chosen(h) & EVENT_EXPIRED)) return;
+    if (!(events_chosen(h) & EVENT_EXPIRED)) return true;
     uint64_t hash = hash_content(e->key, (uint64_t)e->at_ms * DATABASES_MAX + e->database) | 1;
     pthread_mutex_lock(&all->lock);
     bool is_new = !has(&all->delivered[0], hash) && !has(&all->delivered[1], hash);
     if (is_new) note_delivered(all, hash, e->at_ms, half_bytes(h));
     pthread_mutex_unlock(&all->lock);
     if (is_new) events_publish(h, EVENT_EXPIRED, bytes_str("expired"), e->database, e->key);
-}
-
-void expiry_events_take(struct host *h, struct unpacker *item) {
-    struct expiry e = read_fields(item);
-    if (!item->bad) deliver(h, &e);
+    return is_new;
 }
 
 int64_t expiry_events_known_ms(struct host *h) {
@@ -110,28 +106,37 @@ int64_t expiry_events_known_ms(struct host *h) {
     pthread_mutex_lock(&all->lock);
     int64_t forgotten_ms = all->forgotten_ms;
     pthread_mutex_unlock(&all->lock);
-    return max_i64(forgotten_ms + 1, node_now(h->node).wall_ms - LATE_MS_MAX);
+    return max_i64(forgotten_ms + 1, node_now(h->node).wall_ms - EVENT_BACKLOG_MS);
 }
 
 /* ------------------------------------------------------------------ sending */
 
-static void add_to_backlog(struct expiry_events *all, struct bytes item, size_t bytes_max) {
-    if (item.len > bytes_max) return;
+static void add_to_backlog(struct host *h, struct bytes item) {
+    struct expiry_events *all = h->router->expiry_events;
     pthread_mutex_lock(&all->lock);
-    if (all->backlog[0].len + item.len > bytes_max) {
-        buf_fini(&all->backlog[1]);
-        all->backlog[1] = all->backlog[0];
-        all->backlog[0] = (struct buf){0};
-    }
-    buf_put_bytes(&all->backlog[0], item);
+    event_backlog_expire(&all->backlog, h->node);
+    event_backlog_add(&all->backlog, h->node, item, 2 * half_bytes(h));
     pthread_mutex_unlock(&all->lock);
+}
+
+static void send_on(struct host *h, const struct expiry *e) {
+    struct buf item = {0};
+    put_item(e, &item);
+    if (host_slot_map(h)) add_to_backlog(h, buf_bytes(&item));
+    if (routing_event_classes(h) & EVENT_EXPIRED) h->router->hold_event(h, EVENT_EXPIRED, (struct bytes){0}, buf_bytes(&item));
+    buf_fini(&item);
+}
+
+void expiry_events_take(struct host *h, struct unpacker *item, bool is_of_own_group) {
+    struct expiry e = read_fields(item);
+    if (!item->bad && deliver(h, &e) && is_of_own_group) send_on(h, &e);
 }
 
 void expiry_events_put_backlog(struct host *h, int64_t since_ms, struct buf *items) {
     struct expiry_events *all = h->router->expiry_events;
     pthread_mutex_lock(&all->lock);
-    for (int half = 2; half--;) {
-        for (struct unpacker u = {buf_bytes(&all->backlog[half]), false}; unpack_number(&u) == ITEM_EXPIRED;) {
+    for (const struct event_backlog_page *page = all->backlog.first; page; page = page->next) {
+        for (struct unpacker u = {event_backlog_records(page), false}; unpack_number(&u) == ITEM_EXPIRED;) {
             struct expiry e = read_fields(&u);
             if (e.at_ms >= since_ms) put_item(&e, items);
         }
@@ -139,17 +144,34 @@ void expiry_events_put_backlog(struct host *h, int64_t since_ms, struct buf *ite
     pthread_mutex_unlock(&all->lock);
 }
 
-/* The copy of a migrating key counts, too: the source may hand the key over before it notices the expiry. */
+void expiry_events_note_rule(struct host *h) {
+    const struct rule *rule = host_rule(h);
+    if (rule && rule_phase(rule) == RULE_COPYING)
+        atomic_store(&h->router->rule_copied_ms, INT64_MAX);
+    else if (atomic_load(&h->router->rule_copied_ms) == INT64_MAX)
+        atomic_store(&h->router->rule_copied_ms, node_now(h->node).wall_ms);
+}
+
+static bool counts_by_rule(const struct host *h, const struct expiry *e) {
+    const struct rule *rule = host_rule(h);
+    if (!rule || rule_stored_kind(rule, e->database, e->key) == (h->front ? KEYS_DECIDED : KEYS_MERGED)) return true;
+    return e->at_ms - SKEW_MS <= atomic_load(&h->router->rule_copied_ms);
+}
+
+static bool counts_by_slot(const struct slot_map *map, const struct expiry *e, struct bytes stored_name) {
+    if (!map) return true;
+    struct key_location spot = slot_map_locate(map, slot_of(e->key), database_of(stored_name), e->key);
+    if (spot.group == GROUP_OWN || spot.is_incoming) return true;
+    return e->at_ms - SKEW_MS <= atomic_load(&map->thawed_ms[node_shard_of(map->node, stored_name)]);
+}
+
 bool routing_send_expiry(struct host *h, unsigned database, struct bytes stored_name, int64_t at_ms) {
     struct expiry e = {at_ms, database, database_shown(stored_name)};
-    struct buf item = {0};
-    if (!host_slot_map(h) || at_ms <= 0 || at_ms == EXPIRY_NEVER || gossip_level(node_wide(h->node)) < LEVEL_FAR_LINKS) return false;
-    struct key_location spot = slot_map_locate(host_slot_map(h), slot_of(e.key), database_of(stored_name), e.key);
-    if (spot.group != GROUP_OWN && !spot.is_incoming) return true;
-    deliver(h, &e);
-    put_item(&e, &item);
-    add_to_backlog(h->router->expiry_events, buf_bytes(&item), half_bytes(h));
-    if (routing_event_classes(h) & EVENT_EXPIRED) h->router->hold_event(h, buf_bytes(&item));
-    buf_fini(&item);
+    bool may_move = host_slot_map(h) || host_rule(h) || atomic_load(&h->router->rule_copied_ms);
+    if (!may_move || gossip_level(node_wide(host_front(h)->node)) < LEVEL_FAR_LINKS) return false;
+    if (at_ms <= EXPIRY_OF_ABORTED_COPY || at_ms == EXPIRY_NEVER) return false;
+    if (!counts_by_rule(h, &e) || !counts_by_slot(host_slot_map(h), &e, stored_name)) return true;
+    if (!h->front) deliver(h, &e);
+    send_on(h, &e);
     return true;
 }

@@ -107,7 +107,7 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     f->kinds |= kind->destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED;
     f->blocks |= kind->blocks;
     f->writes |= kind->writes;
-    f->holds_messages |= caches;
+    f->holds_messages |= tracking_choice(s) != NULL; /* an invalidation must not overtake the reply that it outdates */
     pack_number(&e->bytes, c->number);
     pack_number(&e->bytes, e->number);
     pack_number(&e->bytes, atomic_load_explicit(&s->database, memory_order_relaxed));

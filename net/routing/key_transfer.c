@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "core/minmax.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/rdb/values.h"
 
@@ -105,14 +106,14 @@ void key_transfer_write_attributes(const struct call *call, const struct place *
     if (with_expiry) shard_expire(to->shard, to->ref, t->until_ms, call->now_ms);
 }
 
-static bool write_dump(struct call *call, struct place *to, const struct key_transfer *t) {
+static bool write_dump(struct call *call, struct place *to, const struct key_transfer *t, int64_t until_ms) {
     struct rdb_value value;
     size_t work;
     if (!restore_read(call, t->value, &value, &work)) return false;
     bool may = !value.fields_expire || call_may_expire_fields(call, to->shard);
     if (may) {
         if (!to->key) shard_delete(to->shard, to->ref, call->now_ms); /* it may be evicted, or not looked up */
-        restore_value(call, to, &value, t->until_ms);
+        restore_value(call, to, &value, until_ms);
     }
     rdb_value_fini(&value);
     fitting_give(call, work);
@@ -123,13 +124,14 @@ bool key_transfer_write(struct call *call, struct place *to, const struct key_tr
     if (t->kind == TRANSFER_SLICE) return key_slices_write(call, to, t);
     if (key_transfer_revokes(t)) {
         shard_revoke(to->shard, to->ref, t->until_ms, t->owner, call->now_ms);
-    } else if (t->until_ms > call->now_ms) {
+    } else if (t->until_ms > call->now_ms || t->is_hidden) { /* the source may delete its key before it sends the event `expired` */
+        int64_t until_ms = max_i64(t->until_ms, call->now_ms + 1);
         shard_repeat_lift(to->shard, to->ref.hash, call->now_ms);
         if (t->kind == TRANSFER_STRING)
-            shard_set_until(to->shard, to->ref, t->value, t->until_ms, call->now_ms);
-        else if (!write_dump(call, to, t))
+            shard_set_until(to->shard, to->ref, t->value, until_ms, call->now_ms);
+        else if (!write_dump(call, to, t, until_ms))
             return false;
-        key_transfer_write_attributes(call, to, t, false);
+        key_transfer_write_attributes(call, to, t, until_ms != t->until_ms);
     }
     return true;
 }

@@ -1,6 +1,7 @@
 #include "net/routing/key_writer.h"
 
 #include "lattice/cache/arrival.h"
+#include "net/routing/expiry_events.h"
 #include "net/routing/key_transfer.h"
 
 #define ASK_US 3000
@@ -42,7 +43,7 @@ void key_writer_fini(struct key_writer *w, struct node *node) {
         int64_t now_ms = node_now(node).wall_ms;
         const struct key *key = shard_self(shard) == w->replica ? shard_peek(shard, ref, now_ms) : NULL;
         if (key_is_thick(shard, key))
-            shard_expire(shard, ref, now_ms, now_ms);
+            shard_expire(shard, ref, EXPIRY_OF_ABORTED_COPY, now_ms);
         else if (key)
             shard_delete(shard, ref, now_ms);
         node_unlock(node, index);

@@ -27,14 +27,18 @@ void routing_report_reads(struct call *call, const struct description *d) {
 
 int64_t routing_event_classes(const struct host *h) { return atomic_load_explicit(&h->router->event_classes, memory_order_relaxed); }
 
-void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes key) {
+void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes stored_name) {
     struct buf item = {0};
-    if (!(routing_event_classes(h) & class)) return;
+    if (!h->router->hold_event) return;
     pack_number(&item, ITEM_EVENT);
     pack_number(&item, class);
     pack_text(&item, name);
     pack_number(&item, database);
-    pack_text(&item, key);
-    h->router->hold_event(h, buf_bytes(&item));
+    pack_text(&item, database_shown(stored_name));
+    h->router->hold_event(h, class, stored_name, buf_bytes(&item));
     buf_fini(&item);
+}
+
+void routing_note_events_sent(struct host *h, uint32_t shard) {
+    if (h->router->note_events_sent) h->router->note_events_sent(h, shard);
 }

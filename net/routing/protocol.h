@@ -47,13 +47,15 @@
  * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (commands/engine/report.h) follows lasts-ms in its
  * reply. `address` is the client's if MONITOR runs, else empty; `noloop` is tracking_noloop. The serving end also sends:
  *   CHANGED_BY    noloop database key  CHANGED, by a client with NOLOOP
- *   EXPIRED       time database key    a group's event `expired` (expiry_events.h)
+ *   EXPIRED       time database key    the event `expired` (expiry_events.h)
+ *   CURSOR        cursor               the writes of a group whose events were sent (event_cursor.h)
  *   BUSY          kind messages        a slow script holds the serving thread; kind: `enum busy`. Requests that follow so many messages
  *                                      are dropped until BUSY_SEEN, and the forwarding end answers them with the error BUSY
  *   KILLED        session number       the request's script was killed. The reply follows, unless the line is lost
  * The forwarding end:
  *   BUSY_SEEN                          answers each BUSY but that of BUSY_NOT
  *   WAS_KILLED    session number       precedes such a request when it is resent, so that it only gets its error
+ *   EVENTS_SINCE  cursor               asks a group for the events that the cursor does not cover
  *   EXPIRED_SINCE time                 asks for the backlog of EXPIRED */
 #ifndef ANNEAL_NET_ROUTING_PROTOCOL_H
 #define ANNEAL_NET_ROUTING_PROTOCOL_H
@@ -79,6 +81,7 @@ enum asking_item {
     ITEM_BUSY_SEEN,
     ITEM_WAS_KILLED,
     ITEM_EXPIRED_SINCE,
+    ITEM_EVENTS_SINCE,
     ASKING_ITEMS
 };
 enum serving_item {
@@ -97,6 +100,7 @@ enum serving_item {
     ITEM_BEHIND,
     ITEM_CHANGED_BY,
     ITEM_EXPIRED,
+    ITEM_CURSOR,
     ITEM_BUSY,
     ITEM_KILLED,
     SERVING_ITEMS

@@ -2,13 +2,15 @@
 
 #include <stdio.h>
 
+#include "core/minmax.h"
 #include "net/clients/scripts.h"
-#include "net/routing/expiry_events.h"
 
 #define KEPT_BYTES (256U << 10)
 #define LOOK_US 100
 #define LOOK_US_MOST 50000
 #define ROOM_LOOK_US 1000 /* polling interval: a line does not signal free room */
+#define NOTICE_BYTES_MAX (256U << 20)
+#define NOTICE_BYTES_LEAST (4U << 20)
 #define WINDOW_BYTES_LEAST (64U << 10)
 #define DOWNSTREAM_SHARE 16U /* replies in flight to one node may take 1/16 of maxmemory-clients */
 #define REMOTE_SHARE 64U     /* replies to one client, 1/64 */
@@ -67,6 +69,19 @@ static size_t waiting_bytes(const struct downstream *peer) { return peer->out.le
 
 static bool fills_window(const struct downstreams *peers, size_t bytes, unsigned share) {
     return bytes >= WINDOW_BYTES_LEAST && bytes >= reply_window(peers->worker->host, share);
+}
+
+/* Waiting notices count in used_memory beyond the budget of queues. */
+size_t downstreams_notice_limit(const struct downstreams *peers) {
+    uint64_t most = atomic_load(&front_node(peers)->room.most);
+    return most ? min_u64(NOTICE_BYTES_LEAST + most / 8, NOTICE_BYTES_MAX) : NOTICE_BYTES_MAX;
+}
+
+/* The rest of the line's backlog is replies, which have their own flow control. */
+void downstream_limit_notices(const struct downstreams *peers, struct downstream *peer) {
+    if (!peer->notice_bytes) return;
+    peer->notice_bytes = min_u64(peer->notice_bytes, peer->held_bytes + gossip_line_backlog(node_wide(front_node(peers)), peer->line));
+    peer->has_failed |= peer->notice_bytes > downstreams_notice_limit(peers);
 }
 
 static void enqueue(struct remote *v) {
@@ -674,6 +689,7 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
         take_hello(peers, peer, u);
     } else if (item == ITEM_WANT) {
         peer->wanted_events = (int64_t)unpack_at_most(u, INT32_MAX);
+        peer->events.has_cursor &= (peer->wanted_events & CURSOR_CLASSES) != 0;
         peer->wants = (unsigned)unpack_at_most(u, 2 * WANT_ALL - 1);
         peers->follow_wants(peers);
     } else if (item == ITEM_CODE) {
@@ -685,7 +701,9 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
         peer->killed_remote = unpack_number(u);
         peer->killed_number = unpack_number(u);
     } else if (item == ITEM_EXPIRED_SINCE) {
-        expiry_events_put_backlog(host_front(peers->worker->host), (int64_t)unpack_at_most(u, INT64_MAX), &peer->out);
+        peer->events.expired_since_ms = (int64_t)unpack_at_most(u, INT64_MAX);
+    } else if (item == ITEM_EVENTS_SINCE) {
+        event_cursor_join(&peer->events.cursor, u);
     } else if (item == ITEM_FORGET) {
         forget_codes(peer);
     } else if (item == ITEM_LEAVE) {
@@ -762,6 +780,7 @@ void downstream_close(struct downstreams *peers, struct downstream *peer) {
     gossip_line_close(node_wide(front_node(peers)), peer->line);
     downstream_end_sessions(peers, peer);
     if (peer->listener) session_free(peer->listener);
+    event_cursor_clear(&peer->events.cursor);
     buf_fini(&peer->stale);
     buf_fini(&peer->awaits);
     if (peer->owner_state) peers->free_state(peer->owner_state);

@@ -11,6 +11,7 @@
 
 #include "core/table.h"
 #include "net/node/mailbox.h"
+#include "net/routing/event_cursor.h"
 #include "net/routing/forward.h"
 #include "net/routing/pieces.h"
 #include "net/server/deadlines.h"
@@ -46,6 +47,11 @@ struct downstream {
     uint64_t busy_at, unseen_busy;         /* `messages` at the first BUSY that is not answered yet; how many are not */
     uint64_t killed_remote, killed_number; /* of the last WAS_KILLED */
     uint64_t writer;                       /* of the listener's next invalidation */
+    struct event_progress {                /* in a group (net/slots/event_stream.h) */
+        struct event_cursor cursor;        /* of EVENTS_SINCE, until that is answered */
+        int64_t expired_since_ms;          /* of EXPIRED_SINCE, until that is answered */
+        bool has_cursor;                   /* a whole CURSOR was sent */
+    } events;
     void *owner_state;
     struct table remotes, codes;
     struct mem_account account;
@@ -94,6 +100,8 @@ void downstreams_take_mail(struct downstreams *peers, struct mailbox *mail);
 int64_t downstreams_go_on(struct downstreams *peers, int64_t now_us);
 /* Commits the write-ahead log, as appendfsync says. On an error, each downstream with unsent replies fails. */
 void downstreams_commit(struct downstreams *peers);
+size_t downstreams_notice_limit(const struct downstreams *peers); /* of the events and invalidations that one node has not read */
+void downstream_limit_notices(const struct downstreams *peers, struct downstream *peer); /* after sending; sets has_failed beyond it */
 void downstream_leave(struct downstream *peer, int64_t now_us);
 bool downstream_is_idle(const struct downstream *peer); /* no unanswered request has changed anything */
 void downstream_end_sessions(struct downstreams *peers, struct downstream *peer);

@@ -9,6 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
+#include "net/routing/event_cursor.h"
 #include "net/routing/expiry_events.h"
 #include "net/routing/message_queue.h"
 #include "net/routing/pieces.h"
@@ -43,6 +44,7 @@ struct route {
     uint64_t messages; /* sent on this line */
     enum busy busy;
     int64_t expiries_ms; /* since when this node wants the event `expired`; 0: it does not */
+    struct event_cursor cursor;
 };
 
 static struct gossip *gossip_of(const struct route *r) { return node_wide(r->link.host->node); }
@@ -105,6 +107,7 @@ static void forget_codes(struct route *r) {
 static void put_wants(struct route *r) {
     int64_t events;
     unsigned changes = r->kind->wants(&r->link, &events);
+    if (!(events & CURSOR_CLASSES)) event_cursor_clear(&r->cursor);
     if (!(events & EVENT_EXPIRED)) r->expiries_ms = 0;
     if (events & EVENT_EXPIRED && !r->expiries_ms) r->expiries_ms = node_now(r->link.host->node).wall_ms;
     if (events == r->wanted_events && changes == r->wants) return;
@@ -271,6 +274,10 @@ void route_drop_sender(struct route *r, struct sender *c) {
 /* A new line brings the events that this node has missed without one. */
 static void put_first_wants(struct route *r) {
     put_wants(r);
+    if (r->cursor.is_whole) {
+        pack_number(&r->out, ITEM_EVENTS_SINCE);
+        event_cursor_pack(&r->cursor, &r->out);
+    }
     if (!r->expiries_ms || !r->kind->wake) return;
     pack_number(&r->out, ITEM_EXPIRED_SINCE);
     pack_number(&r->out, (uint64_t)max_i64(r->expiries_ms, expiry_events_known_ms(r->link.host)));
@@ -517,9 +524,9 @@ static void take_welcome(struct route *r, struct unpacker *u) {
 static void take_event(struct route *r, struct unpacker *u) {
     enum event_class class = (enum event_class)unpack_at_most(u, EVENT_MISS);
     struct bytes name = unpack_text(u);
-    unsigned database = (unsigned)unpack_number(u);
+    unsigned database = (unsigned)unpack_at_most(u, DATABASES_MAX - 1);
     struct bytes key = unpack_text(u);
-    if (!u->bad) events_publish(r->link.host, class, name, database, key);
+    if (!u->bad && !r->link.is_for_expiries) events_publish(r->link.host, class, name, database, key);
 }
 
 static void take_change(struct route *r, uint64_t writer, struct unpacker *u) {
@@ -571,7 +578,10 @@ static void take_item(struct route *r, struct unpacker *u) {
         take_event(r, u);
         break;
     case ITEM_EXPIRED:
-        expiry_events_take(r->link.host, u);
+        expiry_events_take(r->link.host, u, r->link.is_for_expiries);
+        break;
+    case ITEM_CURSOR:
+        event_cursor_join(&r->cursor, u);
         break;
     case ITEM_CHANGED:
     case ITEM_CHANGED_BY:
@@ -639,9 +649,16 @@ struct route *route_new(struct host *host, unsigned destination) {
     return r;
 }
 
+struct route *route_new_for_expiries(struct host *host) {
+    struct route *r = route_new(host, GROUP_OWN);
+    r->link.is_for_expiries = true;
+    return r;
+}
+
 void route_free(struct route *r) {
     gossip_lines_leave(gossip_of(r), &r->user);
     forget_codes(r);
+    event_cursor_clear(&r->cursor);
     table_fini(&r->senders, &r->account);
     buf_fini(&r->out);
     pthread_mutex_destroy(&r->lock);

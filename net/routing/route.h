@@ -79,9 +79,10 @@ struct route_counts {
 };
 
 struct route *route_new(struct host *host, unsigned destination);
-void route_free(struct route *r);                  /* free the sessions first */
-void route_set_target(void *route, uint64_t node); /* 0: the group has no node that serves, so requests fail at once */
-void route_tick(struct route *r);                  /* about every 100 ms */
+struct route *route_new_for_expiries(struct host *host); /* to a peer in the own group; it carries only the event `expired` */
+void route_free(struct route *r);                        /* free the sessions first */
+void route_set_target(void *route, uint64_t node);       /* 0: the group has no node that serves, so requests fail at once */
+void route_tick(struct route *r);                        /* about every 100 ms */
 void route_counts(struct route *r, struct route_counts *out);
 
 /* The part of a route that its destination sees. */
@@ -92,6 +93,7 @@ struct route_link {
     bool is_welcome;     /* the node takes requests on this line */
     bool has_no_target;  /* no node of the destination serves */
     bool has_tracked;    /* a request on this line has asked to track its keys */
+    bool is_for_expiries;
     int64_t heard_us, aimed_us, trip_ms;
     uint64_t preamble_at; /* for put_preamble; 0 on a new line */
 

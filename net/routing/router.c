@@ -30,7 +30,7 @@ void routing_close(struct host *h) {
     message_queue_free(h->router->messages);
     h->router->messages = NULL;
     script_kill_stop_listening(h);
-    expiry_events_free(h->router->expiry_events);
+    expiry_events_free(h->router->expiry_events, h->node);
 }
 
 void routing_follow_options(struct host *h) {

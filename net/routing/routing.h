@@ -67,8 +67,9 @@ bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes);
 bool routing_tracks_reads(const struct session *s); /* the client's node caches the reply */
 void routing_report_reads(struct call *call, const struct description *d);
 int64_t routing_event_classes(const struct host *h); /* the keyspace events that other nodes have subscribed to */
-void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes key);
-/* Sends the event `expired` to subscribers here and in other groups (expiry_events.h). False: send it like any other event. */
+void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes stored_name);
+void routing_note_events_sent(struct host *h, uint32_t shard); /* those of all writes to this locked shard */
+/* Sends the event `expired` to subscribers here and on other nodes (expiry_events.h). False: send it like any other event. */
 bool routing_send_expiry(struct host *h, unsigned database, struct bytes stored_name, int64_t at_ms);
 
 #endif

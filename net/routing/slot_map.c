@@ -13,6 +13,7 @@ struct group_id group_named(struct bytes text) {
 struct slot_map *slot_map_new(struct node *node, const char *group) {
     struct slot_map *a = mem_zero(1, sizeof *a);
     a->node = node;
+    a->thawed_ms = mem_zero(node->shard_count, sizeof *a->thawed_ms);
     a->trusted_until_us = INT64_MAX;
     a->names[GROUP_OWN] = group_named(bytes_str(group));
     atomic_store(&a->named, GROUP_OWN + 1);
@@ -23,6 +24,7 @@ struct slot_map *slot_map_new(struct node *node, const char *group) {
 
 void slot_map_free(struct slot_map *a) {
     pthread_mutex_destroy(&a->lock);
+    mem_free((void *)a->thawed_ms);
     mem_free(a);
 }
 

@@ -44,6 +44,7 @@ struct slot_map {
     atomic_bool is_whole;               /* this group has all slots, and none moves */
     _Atomic int64_t unsettled_until_us; /* until then, a migration is planned, running or just over */
     _Atomic uint64_t words[SLOTS];      /* owner:8 to:8 frozen:3 done:13 end:32; 0 until the first map is published */
+    _Atomic int64_t *thawed_ms;         /* by shard: when this group's last migration of it ended; 0: never */
     struct staleness staleness;         /* of hot copies, by slot */
     _Atomic uint64_t learned;           /* counts changes to the claims, published or not; 0: no claims yet */
     atomic_bool is_mapless;             /* the wait for the first map has timed out */

@@ -10,6 +10,7 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/routing/forward_call.h"
+#include "net/slots/event_stream.h"
 #include "net/slots/group.h"
 #include "net/slots/seen_writes.h"
 
@@ -24,12 +25,15 @@ static void open_group(struct host *h) {
     g->global = global_state_new(h->node);
     g->slot_map = slot_map_new(h->node, group_named(buf_bytes(&name)).text);
     g->roster = roster_new(h->node);
+    g->events = event_stream_new(h);
     pthread_mutex_init(&g->lock, NULL);
     buf_fini(&name);
     h->router->grouped = g;
     h->router->slot_map = g->slot_map;
-    h->router->hold_event = grouped_hold_event;
     g->seen_writes = seen_writes_new();
+    h->router->hold_event = event_stream_hold;
+    h->router->note_events_sent = event_stream_note_sent;
+    g->expiries = route_new_for_expiries(h);
     g->sent_messages = sent_messages_new(h);
     g->held_messages = held_messages_new(h);
 }
@@ -40,13 +44,14 @@ static void close_group(struct host *h) {
     global_state_free(g->global);
     for (unsigned i = 0; i < GROUP_NUMBERS; i++)
         if (g->routes[i]) route_free(g->routes[i]);
+    route_free(g->expiries);
     held_messages_free(g->held_messages);
     sent_messages_free(g->sent_messages);
     seen_writes_free(g->seen_writes);
     roster_free(g->roster);
     slot_map_free(g->slot_map);
     map_fini(&g->map);
-    buf_fini(&g->events);
+    event_stream_free(g->events);
     pthread_mutex_destroy(&g->lock);
     mem_free(g);
 }
@@ -96,6 +101,7 @@ static unsigned wants(const struct route_link *l, int64_t *event_classes) {
     const struct host *h = l->host;
     int64_t classes = l->number == GROUP_OWN ? 0 : events_chosen(h);
     *event_classes = classes && (pubsub_names(h->channels, SUBJECT_CHANNEL) || pubsub_names(h->channels, SUBJECT_PATTERN)) ? classes : 0;
+    if (l->is_for_expiries) *event_classes = EVENT_EXPIRED;
     if (l->number != GROUP_OWN && trackers_broadcasts(h->trackers)) return WANT_READ | WANT_CHANGED | WANT_ALL;
     return l->has_tracked ? WANT_READ | (trackers_clients(h->trackers) ? WANT_CHANGED : 0U) : 0;
 }

@@ -22,12 +22,13 @@ struct group_state {
     struct sent_messages *sent_messages; /* these two: message_order.h */
     struct held_messages *held_messages;
     struct seen_writes *seen_writes;
+    struct event_stream *events;
+    struct route *expiries;                      /* to a larger node of this group, which has the names of evicted keys */
     struct global_state *global;                 /* carries scripts, users and purges to other groups */
     struct route *_Atomic routes[GROUP_NUMBERS]; /* by group number */
-    pthread_mutex_t lock;                        /* guards route creation, `map`, the wakers and `events` */
+    pthread_mutex_t lock;                        /* guards route creation, `map` and the wakers */
     struct map map;
     struct waker migrator, serving;
-    struct buf events; /* for other nodes, as items of protocol.h */
     atomic_bool stops; /* the node stops serving other nodes and taking part in migrations */
 #define X(name, ...) _Atomic uint64_t name;
     GROUPED_COUNTERS(X)
@@ -40,8 +41,6 @@ void grouped_ring(struct group_state *g, const struct waker *which); /* &g->migr
 void grouped_wake_by(struct group_state *g, struct waker *which, struct waker waker);
 void grouped_stop(struct group_state *g);
 bool grouped_serves(struct group_state *g);
-void grouped_hold_event(struct host *h, struct bytes item);
-struct buf grouped_take_events(struct group_state *g);
 
 bool grouped_learn_map(struct group_state *g, const struct map *map);             /* true if g->map changed */
 bool grouped_learn_packed(struct group_state *g, struct bytes packed) MUST_CHECK; /* false: it is malformed */

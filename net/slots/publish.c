@@ -62,6 +62,17 @@ static uint64_t word_of(struct slot_map *a, const struct claim *c) {
            (uint64_t)claim_end(c, NODE_SHARDS_MAX) << SLOT_END_AT;
 }
 
+/* For expiry_events.h. The slots of a new range may have had different words. */
+static void note_thawed(struct slot_map *a, const struct slot_range *range, uint64_t word) {
+    int64_t now_ms = node_now(a->node).wall_ms;
+    for (uint64_t slot = range->first, last = word; slot <= range->last; slot++) {
+        uint64_t old = atomic_load_explicit(&a->words[slot], memory_order_relaxed);
+        if (old == word || old == last || !slot_concerns_us(old)) continue;
+        for (uint32_t s = slot_done(old); slot_freezes(old, s) && s < a->node->shard_count; s++) atomic_store(&a->thawed_ms[s], now_ms);
+        last = old;
+    }
+}
+
 /* A participant sees every step of a migration. So only the shards of one attempt become frozen, and the earlier ones were frozen before. */
 static bool publish_range(struct slot_map *a, const struct slot_range *range) {
     uint64_t word = word_of(a, &range->claim), old = atomic_load(&a->words[range->first]), frozen = word & SLOT_FROZEN ? word : old;
@@ -73,6 +84,7 @@ static bool publish_range(struct slot_map *a, const struct slot_range *range) {
         shards[count++] = s;
     for (size_t i = 0; i < count && old & SLOT_FROZEN; i++) expire_catch_up(a->node, shards[i]); /* expired keys were not copied */
     if (!node_enter_several(a->node, shards, count)) return false;
+    note_thawed(a, range, word);
     for (unsigned slot = range->first; slot <= range->last; slot++) atomic_store_explicit(&a->words[slot], word, memory_order_release);
     atomic_fetch_add(&a->changes, 1);
     while (count) node_unlock(a->node, shards[--count]);

@@ -4,6 +4,7 @@
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
+#include "net/slots/event_stream.h"
 #include "net/slots/global_facts.h"
 #include "net/slots/relayed_writes.h"
 #include "net/slots/seen_writes.h"
@@ -13,8 +14,6 @@
 #define BEHIND_MS 250   /* between two BEHIND */
 #define LEAVING_MS 1500 /* time for running requests to finish */
 #define KEPT_BYTES (256U << 10)
-#define BACKLOG_BYTES (256U << 20) /* limit of the notices that a node has not read */
-#define BACKLOG_BYTES_LEAST (4U << 20)
 
 struct serving {
     struct downstreams downstreams; /* must be first: it is cast to `struct serving` */
@@ -27,12 +26,6 @@ struct serving {
 static struct gossip *mesh_of(const struct serving *g) { return node_wide(g->host->node); }
 
 /* ------------------------------------------------------------------ notices */
-
-/* Waiting notices count in used_memory beyond the budget of queues. */
-static size_t backlog_bytes_max(const struct serving *g) {
-    uint64_t most = atomic_load(&g->host->node->room.most), share = BACKLOG_BYTES_LEAST + most / 8;
-    return most && share < BACKLOG_BYTES ? share : BACKLOG_BYTES;
-}
 
 static void tell_change(struct downstream *peer, const struct bytes *key) {
     uint64_t writer = peer->writer;
@@ -71,7 +64,7 @@ static void listen_for(struct serving *g, struct downstream *peer) {
     if (now ? peer->wants && now->bcast == wanted.bcast : !peer->wants) return;
     if (!peer->listener) {
         peer->listener = session_new_remote(&g->worker, "listener:0");
-        peer->listener->outbox = outbox_new(&g->worker.outboxes, peer, backlog_bytes_max(g));
+        peer->listener->outbox = outbox_new(&g->worker.outboxes, peer, downstreams_notice_limit(&g->downstreams));
     }
     if (now) tell_change(peer, NULL);
     tracking_off(peer->listener);
@@ -194,7 +187,7 @@ static bool tend(struct serving *g, struct downstream *peer, int64_t now_us) {
     if (peer->stage == DOWNSTREAM_GREETED && serves) welcome(g, peer, now_us);
     if (peer->stage == DOWNSTREAM_WELCOME && !serves) downstream_leave(peer, now_us);
     if (peer->stage == DOWNSTREAM_LEAVING) say_goodbye(g, peer, now_us);
-    return peer->stage == DOWNSTREAM_GREETED || peer->stage == DOWNSTREAM_LEAVING;
+    return peer->stage == DOWNSTREAM_GREETED || peer->stage == DOWNSTREAM_LEAVING || (peer->wanted_events && peer->events.cursor.is_whole);
 }
 
 static void send_out(struct serving *g, struct downstream *peer) {
@@ -202,11 +195,7 @@ static void send_out(struct serving *g, struct downstream *peer) {
     if (peer->stale.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
     if (peer->out.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));
     peer->notice_bytes += peer->stale.len;
-    if (peer->notice_bytes) { /* the rest of the backlog is replies, which have their own flow control */
-        size_t backlog = gossip_line_backlog(mesh_of(g), peer->line);
-        if (peer->notice_bytes > backlog) peer->notice_bytes = backlog;
-        peer->has_failed |= peer->notice_bytes > backlog_bytes_max(g);
-    }
+    downstream_limit_notices(&g->downstreams, peer);
     buf_empty(&peer->stale, KEPT_BYTES);
     buf_empty(&peer->out, KEPT_BYTES);
 }
@@ -221,23 +210,19 @@ int64_t serving_step(struct serving *g) {
     downstreams_commit(&g->downstreams);
     bool holds_messages = held_messages_step(host_group(g->host)->held_messages);
     for (struct downstream *peer = g->downstreams.first; peer; peer = peer->next) answer_awaits(g, peer, now_us);
-    struct buf events = grouped_take_events(host_group(g->host));
+    event_stream_take(host_group(g->host)->events, g->downstreams.first);
     outboxes_deliver(&g->worker.outboxes, &listeners); /* after events and REACHED are taken, so that none overtakes its STALE */
     bool has_others = false;
     if (holds_messages && next_us > now_us + MS) next_us = now_us + MS;
     for (struct downstream *peer = g->downstreams.first, *next; peer; peer = next) {
         next = peer->next;
-        if (peer->wanted_events && peer->stage != DOWNSTREAM_LEFT) {
-            buf_put_bytes(&peer->out, buf_bytes(&events));
-            peer->notice_bytes += events.len;
-        }
+        event_stream_put(host_group(g->host)->events, peer);
         bool is_changing = tend(g, peer, now_us), holds = relayed_writes_hold(g->host->node, peer, now_us);
         if ((is_changing || holds || peer->awaits.len) && next_us > now_us + MS) next_us = now_us + MS;
         if (!peer->has_failed) send_out(g, peer);
         has_others |= !is_own(g, peer);
         if (peer->has_failed) downstream_close(&g->downstreams, peer);
     }
-    buf_fini(&events);
     atomic_store(&g->has_others, has_others);
     atomic_fetch_add(&g->host->router->commands_served, g->downstreams.served);
     g->downstreams.served = 0;

@@ -34,7 +34,7 @@ static bool read_rule(const struct batch_reader *r, struct bytes part) {
 
 static bool read_outcome(const struct batch_reader *r, struct bytes part) {
     struct unpacker u = {part, false};
-    if (r->event_classes && unpack_number(&u) == ORIGIN_OF_EVENTS) *r->event_classes = (int64_t)unpack_at_most(&u, INT32_MAX);
+    if (r->events && unpack_number(&u) == ORIGIN_OF_EVENTS) buf_put_bytes(r->events, u.rest);
     return true;
 }
 

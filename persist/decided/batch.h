@@ -43,7 +43,7 @@ struct batch_reader {
     struct snapshot_writer **own; /* a snapshot under way, which an image ends; may be NULL */
     struct buf *rule;             /* NULL: rules are skipped */
     uint64_t *rule_number;
-    int64_t *event_classes; /* of the last batch with events; may be NULL */
+    struct buf *events; /* gets the batch's `classes item*`, if it has them; may be NULL */
 };
 /* False: the batch is invalid. Its first parts may have been applied. */
 bool batch_apply(const struct batch_reader *r, struct bytes batch);

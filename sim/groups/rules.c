@@ -7,7 +7,6 @@
 #include "net/routing/routing.h"
 #include "sim/groups/trial.h"
 
-#define DATABASE 1U
 #define CHANGE_US (150 * SECOND_US) /* a failed attempt is repeated within a minute */
 
 void rules_follow(struct trial *t, struct server *s) {
@@ -15,7 +14,7 @@ void rules_follow(struct trial *t, struct server *s) {
     struct buf why = {0};
     if (s->decides_families == t->decides_families) return;
     s->decides_families = t->decides_families;
-    snprintf(text, sizeof text, t->decides_families ? "%u %u" : "%u", DATABASES, DATABASE);
+    snprintf(text, sizeof text, t->decides_families ? "%u %u" : "%u", DATABASES, RULE_DATABASE);
     struct config_pair pair = {bytes_str("decided-databases"), bytes_str(text)};
     enum status status = config_set(s->config, &pair, 1, &(size_t){0}, &why);
     assert(status == STATUS_OK);
@@ -33,7 +32,7 @@ static bool has_settled(struct trial *t, uint32_t index) {
     const struct server *s = server_up(t, index);
     const struct rule *rule = s ? host_rule(&s->host) : NULL;
     return rule && rule_phase(rule) == RULE_SETTLED &&
-           (rule_stored_kind(rule, DATABASE, bytes_str("")) == KEYS_DECIDED) == t->decides_families;
+           (rule_stored_kind(rule, RULE_DATABASE, bytes_str("")) == KEYS_DECIDED) == t->decides_families;
 }
 
 void rules_await(struct trial *t) {

@@ -12,7 +12,7 @@
  *   large_keys.c moves large keys in slices
  *   forwarding.c those of pipelines, long values and the order of messages
  *   renames.c    RENAME and transactions across groups
- *   watchers.c   those of expiry events, NOLOOP and statistics
+ *   watchers.c   those of keyspace events, NOLOOP and statistics
  *   backups.c    takes and restores a backup, and ends revocations
  *   plans.c      previews, refuses and cancels plans
  *   rules.c      changes which keys are decided
@@ -28,7 +28,8 @@
 #include "sim/world/world.h"
 
 #define SECOND_US INT64_C(1000000)
-#define DATABASES 3U /* of families; the next one is decided */
+#define DATABASES 3U     /* of families; the next one is decided */
+#define RULE_DATABASE 1U /* is decided while trial.decides_families is set */
 #define ITEMS 16U
 #define FAMILIES_MAX 200U
 #define SERVING 2U /* clients of each node */

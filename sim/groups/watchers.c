@@ -1,6 +1,7 @@
-/* Checks that a client on a node that stays up sees the cluster as one Redis, while slots move, or while the node that serves it is cut off:
+/* Checks that a client on a node that stays up sees the cluster as one Redis, while keys move, or while the node that serves it changes:
  *
  * - It hears once of each key that expires.
+ * - It hears of each key that another client writes, and of none again that it had heard of before the change.
  * - With NOLOOP, it gets no invalidation for its own write, and one for another client's.
  * - Its commands are counted once, on its own node. */
 #include <stdio.h>
@@ -11,11 +12,11 @@
 #define TIMERS 48U
 #define TIMERS_APART_MS 40
 #define COPIES 4U
-#define LOG_BYTES_LEAST 4096 /* missed events come from the Raft log, so it must reach back over an election */
+#define WRITES 24U
 #define CUT_US (6 * SECOND_US)
 #define ARRIVAL_US (20 * SECOND_US)
 
-enum upset { UPSET_MOVE, UPSET_ROUTE, UPSET_ELECTION };
+enum upset { UPSET_MOVE, UPSET_CANCEL, UPSET_ROUTE, UPSET_LEAVE, UPSET_ELECTION, UPSET_RULE, UPSETS };
 
 static unsigned times_in(struct bytes text, const char *format, unsigned number) {
     char part[2 * NAME_BYTES];
@@ -78,6 +79,49 @@ static void cut_off_server(struct trial *t, uint32_t home, enum upset upset) {
     world_heal(t->world);
 }
 
+static void leave_servers(void *host) {
+    struct holders holders = slot_map_holders(host_slot_map(host));
+    for (size_t i = 0; i < holders.count; i++)
+        if (holders.groups[i] != GROUP_OWN) route_leave(slots_destination.route(host, holders.groups[i]));
+}
+
+static void await_writes(struct trial *t, uint32_t home, unsigned count) {
+    int64_t end_us = trial_now(t) + ARRIVAL_US;
+    for (unsigned i = 0; i < count; i++)
+        while (!times_heard(t, home, "written:%u\r", i) && !t->has_failed) {
+            if (trial_now(t) > end_us) trial_fail(t, "the subscriber on n%u has not heard of the write to written:%u", home, i);
+            trial_run(t, SECOND_US / 10);
+        }
+}
+
+/* A route leaves its node in this way when a better one is back. */
+static void write_beside_leaves(struct trial *t, uint32_t home, uint32_t writer) {
+    for (unsigned i = 0; i < WRITES; i++) {
+        if (i == WRITES / 3) await_writes(t, home, i);
+        if (i >= WRITES / 3 && !trial_draw(t, 3)) world_enter(t->world, home, leave_servers, &t->servers[home].host);
+        calm_expect(t, calm_ask(t, writer, "SADD written:%u 1", i), ":1", "for SADD");
+    }
+    await_writes(t, home, WRITES);
+    for (unsigned i = 0; i < WRITES; i++) {
+        if (i < WRITES / 3 && times_heard(t, home, "written:%u\r", i) > 1) trial_fail(t, "n%u repeats the event of written:%u", home, i);
+        calm_ask(t, writer, "DEL written:%u", i);
+    }
+}
+
+static void change_rule(struct trial *t) {
+    t->decides_families = !t->decides_families;
+    rules_await(t);
+}
+
+static void cause_upset(struct trial *t, enum upset upset, uint32_t home, uint32_t writer) {
+    if (upset == UPSET_MOVE || upset == UPSET_CANCEL) finals_begin_move(t, writer);
+    if (upset == UPSET_CANCEL) trial_run(t, trial_draw(t, SECOND_US / 2));
+    if (upset == UPSET_CANCEL) plans_cancel(t, writer);
+    if (upset == UPSET_ROUTE || upset == UPSET_ELECTION) cut_off_server(t, home, upset);
+    if (upset == UPSET_LEAVE) write_beside_leaves(t, home, writer);
+    if (upset == UPSET_RULE) change_rule(t);
+}
+
 static void judge_timers(struct trial *t, uint32_t home) {
     for (int64_t end_us = trial_now(t) + ARRIVAL_US; times_heard(t, home, "timer:", 0) < TIMERS && trial_now(t) < end_us;)
         trial_run(t, SECOND_US / 2);
@@ -104,29 +148,30 @@ static bool has_level(const struct trial *t) {
 }
 
 void watchers_check(struct trial *t) {
-    enum upset upset = t->swarm->voters && t->swarm->voter_log_bytes >= LOG_BYTES_LEAST && trial_draw(t, 2)
-                           ? UPSET_ELECTION
-                           : (enum upset)trial_draw(t, UPSET_ELECTION);
-    unsigned database = upset == UPSET_ELECTION ? DATABASES : trial_draw(t, DATABASES);
+    enum upset upset = (enum upset)trial_draw(t, t->swarm->voters ? UPSETS : UPSET_ELECTION);
+    unsigned database = upset == UPSET_ELECTION ? DATABASES : upset == UPSET_RULE ? RULE_DATABASE : trial_draw(t, DATABASES);
     uint32_t home = trial_draw(t, t->nodes), writer = (home + 1) % t->nodes;
     bool drops_values = (t->swarm->rooms || t->swarm->caps) && !t->has_lifted_limits;
     if (t->has_failed || !has_level(t) || excuse(EXCUSE_EVENTS_UNJUDGED, drops_values)) return;
     services_await_leader(t);
-    for (uint32_t i = 0; i < t->nodes; i++) server_set_events(t, i, "Ex");
+    for (uint32_t i = 0; i < t->nodes; i++) server_set_events(t, i, "Exs");
+    if (upset == UPSET_RULE && trial_draw(t, 2)) change_rule(t);
+    connect_anew(t, writer, database);
     connect_anew(t, home, database);
     calm_ask(t, home, "SUBSCRIBE __keyevent@%u__:expired", database);
+    calm_ask(t, home, "SUBSCRIBE __keyevent@%u__:sadd", database);
     write_and_cache(t, home);
     int64_t first_us = set_timers(t, home);
     judge_counts(t, home);
     calm_expect(t, calm_ask(t, home, "SCRIPT KILL"), "-NOTBUSY", "for SCRIPT KILL");
     while (trial_now(t) < first_us && !t->has_failed) trial_run(t, SECOND_US / 4);
-    if (upset == UPSET_MOVE) finals_begin_move(t, writer);
-    if (upset != UPSET_MOVE) cut_off_server(t, home, upset);
+    cause_upset(t, upset, home, writer);
     calm_await(t, "an upset beside a subscriber");
     judge_timers(t, home);
     services_await_leader(t);
     connect_anew(t, writer, database);
     judge_copies(t, home, writer);
+    if (t->decides_families) change_rule(t);
     for (uint32_t i = 0; i < t->nodes; i++) {
         server_send(t, i, NULL);
         server_set_events(t, i, "\"\"");

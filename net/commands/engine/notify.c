@@ -68,7 +68,7 @@ void command_notify(const struct call *call, const struct event_names *rule) {
             tell_begin(call, rule, event);
             tell(call, rule, event, false);
         }
-    events_drop(list);
+    events_finish(call->session->host, list);
 }
 
 void command_notify_plainly(const struct call *call) { command_notify(call, &(struct event_names){0}); }

@@ -6,6 +6,7 @@
 #include "net/clients/waiters.h"
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/members.h"
+#include "net/routing/expiry_events.h"
 
 #define LOOK_MS 50
 #define JOIN_MS 2000   /* without an answer, a member is left out */
@@ -76,6 +77,7 @@ static void serve_phase(struct rule_coordinator *c) {
     rule_free(c->served);
     atomic_store(&router->rule, c->served = rule_new(buf_bytes(&text), (struct bytes){0}));
     atomic_store(&router->rule_is_new_until_us, c->phase == RULE_COPYING ? INT64_MAX : c->now_us + FENCE_MS * MS);
+    expiry_events_note_rule(c->config.host);
     waiters_wake(c->config.host->waiters);
     buf_fini(&text);
 }

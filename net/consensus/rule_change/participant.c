@@ -8,6 +8,7 @@
 #include "net/consensus/destination.h"
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/rule_file.h"
+#include "net/routing/expiry_events.h"
 #include "net/routing/key_hold.h"
 #include "net/routing/key_repairs.h"
 #include "net/routing/protocol.h"
@@ -284,6 +285,7 @@ static void ring(void *participant) {
 }
 
 void rule_participant_note_rule(void *participant) {
+    expiry_events_note_rule(((struct rule_participant *)participant)->host);
     atomic_store(&((struct rule_participant *)participant)->has_new_rule, true);
     ring(participant);
 }

@@ -4,6 +4,7 @@
  * each node draws its own order, so the load spreads. A route keeps its node until that fails, or until there is a better one by the first
  * three measures. If the new node does not take the line, for example since it lacks earlier writes, the route returns to the old one. */
 #include "gossip/trips.h"
+#include "net/clients/events.h"
 #include "net/routing/route.h"
 #include "net/slots/migration/state.h"
 
@@ -25,6 +26,7 @@ static const struct roster_node *best_of(const struct migrator *m, const struct 
     uint64_t most = 0;
     ROSTER_EACH (f, &m->nodes) {
         if (!group_is(&f->group, group) || !may_serve(f)) continue;
+        if (group_is(group, m->group) && (f->is_self || f->announcement.flags & ANNOUNCEMENT_SMALLER)) continue; /* see aim_for_expiries */
         uint64_t steps = f->is_near ? 0 : (uint64_t)sooner(f->round_trip_us / ALIKE_US, UINT8_MAX);
         uint64_t score = (uint64_t)(f->node != failed) << 48 | (uint64_t)class_of(f) << 40 | (UINT8_MAX - steps) << 32 |
                          view_with(0, f->node ^ view_with(0, m->self)) >> 32;
@@ -61,9 +63,20 @@ static int64_t aim(struct migrator *m, struct route *route, const struct group_i
     return INT64_MAX;
 }
 
+/* Ghosts have no names, so only a node with the key can say that it has expired. */
+static int64_t aim_for_expiries(struct migrator *m) {
+    struct route *route = m->grouped->expiries;
+    bool may_lack_names = room_evicts(m->node) && gossip_company(m->node->gossip) == COMPANY_HEARD;
+    bool is_needed = may_lack_names && events_chosen(m->host) & EVENT_EXPIRED && gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
+    int64_t next_us = is_needed ? aim(m, route, m->group) : INT64_MAX;
+    if (!is_needed && route_look(route).node) route_set_target(route, 0);
+    route_tick(route);
+    return next_us;
+}
+
 int64_t aims_step(struct migrator *m) {
     struct holders holders = slot_map_holders(m->slot_map);
-    int64_t next_us = INT64_MAX;
+    int64_t next_us = aim_for_expiries(m);
     for (size_t i = 0; i < holders.count; i++)
         if (holders.groups[i] > GROUP_OWN) slots_destination.route(m->host, holders.groups[i]);
     for (unsigned group = GROUP_OWN; group < atomic_load(&m->slot_map->named); group++) {
