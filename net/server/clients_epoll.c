@@ -259,6 +259,8 @@ static void end_waiting(struct thread *t) {
 static void on_message(void *session, struct bytes message) {
     struct client *client = ((struct session *)session)->owner;
     if (connection_is_lost(client->connection)) return;
+    /* A blocking command holds no message back, and an invalidation must not overtake its reply. */
+    if (client->session->tracking) routing_collect(client->session, connection_out(client->connection));
     client->protocol->message(client->protocol_client, message, connection_out(client->connection));
     connection_check(client->connection);
 }

@@ -75,7 +75,8 @@ def test_an_expired_key_that_waits_for_a_member_has_one_event_under_memory_press
 
 @pytest.mark.parametrize("groups", ["", "ab"])
 def test_keys_that_expire_during_a_new_rule_have_one_event(connect, groups):
-    with voting(2, 1, *EXPIRIES, *["--groups", "2"] * bool(groups), rule=["--decided-keys", "lock:"], groups=groups) as (cluster, clients):
+    options = ["--shards", "8", *EXPIRIES] + ["--groups", "2"] * bool(groups)
+    with voting(2, 1, *options, rule=["--decided-keys", "lock:"], groups=groups) as (cluster, clients):
         if groups:
             serve(clients, list(groups))
         listeners = [listen(c, f"lock:{i}") for i, c in enumerate(listeners_of_groups(connect, cluster.ports))]
@@ -150,4 +151,13 @@ def test_an_invalidation_follows_the_reply_that_it_outdates(connect):
             assert c.reply() == "old"
             c.pushed.clear()
             assert c.reply() == "OK" and (mode or c.reply() is None)
+            until(lambda: key in c.invalidated())
+        c = connect(cluster.ports[1])
+        c("CLIENT", "TRACKING", "ON")
+        for key in (f"lock:stream{i}" for i in range(20)):
+            c.send(["XREAD", "BLOCK", 0, "STREAMS", key, 0])
+            clients[0].xadd(key, {"n": 1})
+            assert c.reply()[0] == key
+            c.pushed.clear()
+            clients[0].xadd(key, {"n": 2})
             until(lambda: key in c.invalidated())

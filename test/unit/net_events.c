@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "lattice/cache/state.h"
+#include "net/routing/key_transfer.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
 
@@ -93,6 +94,22 @@ static void a_key_that_expired_is_told_when_it_is_removed(void **state) {
     mono_us += 2000000;
     does("SET a 2 PX 1000", "expired a, new a, set a, expire a");
     mono_us += 2000000;
+    worker_expire(&p->worker);
+    hear("expired a");
+}
+
+static void a_moved_key_that_expired_on_its_way_is_told(void **state) {
+    (void)state;
+    struct node *node = p->worker.host->node;
+    struct call call = {.node = node, .now_ms = node_now(node).wall_ms};
+    struct key_transfer t = {.kind = TRANSFER_STRING, .value = bytes_str("1"), .until_ms = call.now_ms - 5, .is_hidden = true};
+    struct place to = {0};
+    does("CONFIG SET notify-keyspace-events Ex", "");
+    to.shard = node->shards[node_locate(node, bytes_str("a"), &to.ref)];
+    shard_lock(to.shard);
+    assert_true(key_transfer_write(&call, &to, &t));
+    shard_unlock(to.shard);
+    says(&c, "EXISTS a\r\n", ":0\r\n");
     worker_expire(&p->worker);
     hear("expired a");
 }
@@ -205,6 +222,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(commands_have_the_events_of_redis),
         TEST(a_key_that_expired_is_told_when_it_is_removed),
+        TEST(a_moved_key_that_expired_on_its_way_is_told),
         TEST(changes_of_other_nodes_are_told),
         TEST(neither_an_eviction_nor_a_value_that_comes_back_is_told),
         TEST(the_deletion_of_an_evicted_key_is_told),
