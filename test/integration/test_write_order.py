@@ -3,10 +3,10 @@ import concurrent.futures
 import os
 
 import pytest
-from groups import client
+from groups import client, plan, settle
 from servers import Cluster, agree, until
 from slow_links import linked
-from test_forwarded_order import THERE, subscribed, target_of
+from test_forwarded_order import HERE, THERE, subscribed, target_of
 
 long = pytest.mark.long
 PAGE_BYTES, SLOW_BYTES_PER_SECOND = 6_000_000, 2e6
@@ -121,3 +121,20 @@ def test_a_subscriber_reads_the_write_before_a_message_when_its_serving_node_die
             assert subscriber.get_message(timeout=60)["data"] == "page"
         cluster.nodes[serving].kill()
         assert clients[0].strlen(THERE) == PAGE_BYTES or clients[0].info()["groups_message_timeouts"]
+
+
+@long
+def test_a_client_reads_its_write_that_the_old_group_has_relayed():
+    """A command that blocks across the migration is always relayed, here to the peer of the client's own node."""
+    with concurrent.futures.ThreadPoolExecutor() as pool, linked("abb") as (cluster, clients, links):
+        serving = target_of(clients, 0, (1, 2))
+        c = clients[3 - serving]
+        moved = pool.submit(c.blmove, HERE + "jobs", HERE + "taken", 0)
+        until(lambda: clients[0].info()["blocked_clients"])
+        plan(clients[0], "DRAIN", "a")
+        settle(clients)
+        until(lambda: clients[serving].info()["blocked_clients"])
+        slow_down(cluster, links, 3 - serving)
+        clients[serving].pipeline().set(HERE + "page", os.urandom(PAGE_BYTES)).rpush(HERE + "jobs", "job").execute()
+        assert moved.result() == "job"
+        assert c.lrange(HERE + "taken", 0, -1) == ["job"]
