@@ -94,8 +94,9 @@ unsigned plan_cancel(struct map *m, uint32_t shards, uint64_t stamp, uint64_t li
     begin_plan(m, stamp, limit);
     RANGES_EACH (range, &m->claims) {
         const struct claim *c = &range->claim;
-        append_target(m, range->last, c->course == COURSE_RETURN || c->done >= shards ? &c->to : &c->owner);
-        if (claim_moves(c)) moving += range->last - range->first + 1;
+        bool is_complete = c->course == COURSE_FORWARD && c->done >= shards;
+        append_target(m, range->last, c->course == COURSE_RETURN || is_complete ? &c->to : &c->owner);
+        if (claim_moves(c) && !is_complete) moving += range->last - range->first + 1;
     }
     return moving;
 }

@@ -21,7 +21,7 @@ struct takers {
 /* Sets a plan that gives the takers slots in proportion to their weights and all others none, moving as few slots as possible. A running
  * migration counts as done, and its slots are the first to go back. */
 void plan_rebalance(struct map *m, const struct takers *takers, uint64_t stamp, uint64_t limit);
-/* Sets a plan that leaves each slot where its last complete migration has put it. Returns how many slots are still between two groups. */
+/* Sets a plan that leaves each slot where its last complete migration has put it. Returns how many slots go back. */
 unsigned plan_cancel(struct map *m, uint32_t shards, uint64_t stamp, uint64_t limit);
 /* A plan remembers the drained groups, since new ones are just as empty. Only from format level 3 on. */
 void plan_set_drained(struct map *m, const struct group_id *groups, size_t count);

@@ -355,6 +355,19 @@ static void a_move_that_has_begun_goes_to_its_end_and_back_if_the_plan_says_so(v
     map_fini(&m);
 }
 
+static void a_cancelled_plan_counts_only_what_goes_back(void **state) {
+    struct map m;
+    (void)state;
+    plan_initial(names, 1, 1, &m);
+    map_raise(&m, &(struct slot_set){{UINT64_MAX}}, &(struct claim){names[0], names[1], .epoch = 2, .done = 1, .course = COURSE_CANCELLED});
+    assert_int_equal(plan_cancel(&m, 3, 1, 0), 64);
+    assert_int_equal(plan_share(&m, &names[1]).planned, 0);
+    map_raise(&m, &(struct slot_set){{UINT64_MAX}}, &(struct claim){names[0], names[1], .epoch = 5, .done = 3});
+    assert_int_equal(plan_cancel(&m, 3, 2, 0), 0);
+    assert_int_equal(plan_share(&m, &names[1]).planned, 64);
+    map_fini(&m);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void) {
@@ -369,6 +382,7 @@ int main(void) {
         CASE(plans_give_even_shares_by_the_fewest_moves_and_drained_groups_nothing),
         CASE(a_new_map_is_even_for_any_number_of_groups),
         CASE(a_move_that_has_begun_goes_to_its_end_and_back_if_the_plan_says_so),
+        CASE(a_cancelled_plan_counts_only_what_goes_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
