@@ -19,6 +19,7 @@ EVERYTHING = {
     "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "rack", "labelSelector": {}}]}},
     "topologySpreadConstraints": [{"topologyKey": "rack", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {}}],
 }
+THIRD_SITE = {"voterOnly": True, "replicas": 1, "voters": 1, "region": "third", "join": ["eu.example.org"], "options": {"voters": 3}}
 LEAST = {"persistence": {"enabled": False}, "resources": None, "drainSeconds": 0, "networkPolicy": False, "serviceAccount": {"name": "s"}}
 
 
@@ -56,7 +57,8 @@ def options_of(objects):
     (LEAST, "Secret"),
     ({"groups": 3, "clusterClientPort": 6380}, "Job NetworkPolicy Secret ServiceAccount"),
     (EVERYTHING, "Job PodMonitor PrometheusRule Secret ServiceAccount"),
-], ids=["defaults", "least", "groups", "everything"])
+    (THIRD_SITE, "Job Secret ServiceAccount"),
+], ids=["defaults", "least", "groups", "everything", "third site"])
 def test_helm_and_the_api_server_accept_the_chart(kube, render, values, kinds):
     kube.helm("lint", "--strict", CHART, "-f", "-", input=with_image(values))
     assert set(render(values)) == {"StatefulSet", "Service", "PodDisruptionBudget", *kinds.split()}
@@ -93,6 +95,12 @@ def test_each_group_has_its_own_pods_and_budget_and_only_the_first_one_votes(ren
         [apart] = pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
         for term in apart["podAffinityTerm"], *pod["topologySpreadConstraints"]:
             assert groups_of(term["labelSelector"]["matchLabels"]) == [i]
+
+
+def test_a_third_site_only_votes(render):
+    objects = render(THIRD_SITE)
+    assert [options_of(objects).get(name) for name in ("voter", "voters", "group", "groups")] == ["only", "3", None, None]
+    assert "command" not in pod_of(objects)["containers"][0] and objects["StatefulSet"]["spec"]["volumeClaimTemplates"]
 
 
 def test_a_drain_stops_at_most_a_minority_of_the_voters(render):
@@ -157,6 +165,12 @@ def test_prometheus_gets_the_rules_and_the_password(render):
     ({"voters": 3, "persistence": {"enabled": False}}, "voters needs persistence"),
     ({"voters": 3, "replicas": 2}, "replicas is below voters"),
     ({"options": {"decided-keys": "lock:"}}, "decided keys need voters"),
+    ({**THIRD_SITE, "join": []}, "voterOnly needs join"),
+    ({**THIRD_SITE, "groups": 1}, "set groups only in the other releases"),
+    ({**THIRD_SITE, "clusterClientPort": 6380}, "set clusterClientPort only in the other releases"),
+    ({**THIRD_SITE, "replicas": 3}, "all voterOnly pods vote"),
+    ({**THIRD_SITE, "options": {}}, "voterOnly needs options.voters"),
+    ({**THIRD_SITE, "persistence": {"enabled": False}}, "voters needs persistence"),
     ({"groups": -1}, "groups must be a number"),
     ({"groups": "two"}, "groups must be a number"),
     ({"options": {"group": "a"}}, "options.group cannot be set"),

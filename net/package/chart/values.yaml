@@ -13,6 +13,9 @@ groups: 0
 # The first so many pods of the first group vote on the keys of options.decided-keys and options.decided-databases: 0, 1, 3 or 5.
 # They need persistence. After the first election, a change of this number needs ANNEAL VOTER ADD or REMOVE too.
 voters: 0
+# For a release at a third site: its pods vote, and hold no merged keys. Set it at installation, with as many replicas as voters,
+# join, region, and the number of voters of all releases in options.voters. The other releases need groups of at least 1.
+voterOnly: false
 
 # A node has one thread for each core of limits.cpu. Without that limit it has one for each core of the machine,
 # unless options.threads says otherwise.

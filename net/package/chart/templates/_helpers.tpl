@@ -117,6 +117,14 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- mulf $number $unit | int64 }}
 {{- end }}
 
+{{- define "anneal.checkVoterOnly" -}}
+{{- if not .join }}{{ fail "voterOnly needs join: the addresses of the releases that hold the merged keys" }}{{ end }}
+{{- if int .groups }}{{ fail "voterOnly pods are in no group: set groups only in the other releases" }}{{ end }}
+{{- if int .clusterClientPort }}{{ fail "voterOnly pods own no slots: set clusterClientPort only in the other releases" }}{{ end }}
+{{- if lt (int .voters) (max 1 (int .replicas)) }}{{ fail "all voterOnly pods vote: set replicas and voters to the same number, usually 1" }}{{ end }}
+{{- if not (get .options "voters") }}{{ fail "voterOnly needs options.voters: the number of voters in all releases" }}{{ end }}
+{{- end }}
+
 {{/* The arguments of a node, as a list of YAML. */}}
 {{- define "anneal.arguments" -}}
 {{- $v := .Values }}
@@ -133,6 +141,7 @@ securityContext: {{ toJson .Values.securityContext }}
     "requirepass-file" "/etc/anneal/secret/password"
     "cluster-key-file" "/etc/anneal/secret/cluster-key" }}
 {{- with int $v.groups }}{{ $_ := set $fixed "groups" . }}{{ end }}
+{{- if $v.voterOnly }}{{ include "anneal.checkVoterOnly" $v }}{{ $_ := set $fixed "voter" "only" }}{{ end }}
 {{- with int $v.clusterClientPort }}
 {{- if or (lt . 1024) (gt . 65535) (has . (list 6379 16379 8001 (int $v.service.port))) }}
 {{- fail "clusterClientPort must be a port from 1024 to 65535 that the nodes and the service do not use otherwise" }}

@@ -1,7 +1,7 @@
 {{- include "anneal.checkGroups" . }}
 {{- range $group := include "anneal.groups" . | fromJsonArray }}
 {{- with $ }}
-{{- $voters := ternary (int .Values.voters) 0 $group.isFirst }}
+{{- $voters := ternary (int .Values.voters) 0 (and $group.isFirst (not .Values.voterOnly)) }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
