@@ -16,6 +16,7 @@ void swarm_print_features(const struct swarm *s) {
         {"eviction", evicts},
         {"full-cache", s->caps},
         {"groups", s->groups > 1},
+        {"groups-of-256-shards", s->groups > 1 && s->shards == 256},
         {"voters", s->voters},
         {"upgrade", (plain || moves) && s->upgrade},
         {"regions", s->regions > 1 && s->nodes > 1},

@@ -490,8 +490,8 @@ static void pick_groups(uint64_t seed, int64_t groups, struct swarm *s) {
     s->rooms = rng_percent(&rng, 12) ? 2000 + any_size(&rng, 13) : 0;
     s->caps = !s->rooms && rng_percent(&rng, 12) ? 6000 + any_size(&rng, 13) : 0;
     s->voters = groups > 1 && rng_percent(&rng, 15) ? 3 : 0;
-    /* Small shards migrate together from 16 on. The tables of many shards alone would fill a node with a limit. */
-    if (rng_percent(&rng, 30)) s->shards = s->rooms || s->caps ? 16 : rng_percent(&rng, 25) ? 256 : 32;
+    /* Small shards migrate together from 16 on. */
+    if (rng_percent(&rng, 30)) s->shards = rng_percent(&rng, 25) ? 256 : s->rooms || s->caps ? 16 : 32;
     s->dead = s->misfits = s->copies = s->rekeys = s->founds = s->budget = s->names = s->lives = s->revokes = 0;
 }
 
@@ -672,8 +672,6 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
     if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */
-    /* Below level 3 each shard migrates alone, so the plans of one run would take minutes of CPU time. */
-    if (out->groups && out->upgrade && given->shards == SWARM_UNSET && out->shards > 32) out->shards = 32;
     if (out->rooms && !out->strands) keep_values(out);
     if (out->saves) out->disks = 1;
     if ((out->apps || (out->rooms && out->revokes)) && !out->lives && !out->groups) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
