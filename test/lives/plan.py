@@ -13,7 +13,7 @@ from apps.sessions import REVOKED_S
 from limits import DEFAULT_READS_WAIT_S, READS_WAIT_S
 
 OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
-LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they have regions
+LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they begin with groups, and some with regions
 ROOMY_SSD, SMALL_SSD = '256mb', '4mb'
 AMPLE_BYTES = 512 << 20
 
@@ -28,7 +28,8 @@ class Plan:
         self.seed, self.has_level_3 = seed, has_level_3
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
-        self.founders = self.draw('founders', '', 'aabb', 'aabb') if self.has_groups and not self.upgrade else ''
+        may_found = self.has_groups and (not self.upgrade or self.draw('upgrade of groups', False, True, True))
+        self.founders = self.draw('founders', '', 'aabb', 'aabb') if may_found else ''
         self.nodes = len(self.founders) or self.draw('nodes', *((2, 3) if self.has_groups else (2, 3, 3, 3, 4, 5)))
         self.regions = min(self.nodes, self.draw('regions', 0, 0, 2, 3))
         logs = self.draw('logs', (None,), ('everysec',), ('always', None, 'no'))
@@ -72,6 +73,8 @@ class Plan:
         if not is_old:
             self.happenings += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
         self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE
+        if self.founders:
+            self.first_release = LEVEL_2_RELEASE
         self.has_links = bool(self.regions) and has_network and not is_old
         if self.has_links:
             self.draw_links()
@@ -116,7 +119,11 @@ class Plan:
         growth, faults = grouping.draw(rng, bool(self.founders), all(self.logs))
         faults += rng.sample(self.happenings[3 if self.upgrade else 4:], 1 + bool(self.founders))
         faults = [grouping.while_slots_move(fault) if not n or rng.random() < 0.6 else fault for n, fault in enumerate(faults)]
-        self.happenings = [happenings.upgrade] * self.upgrade + growth + faults
+        upgrade = happenings.upgrade
+        if self.founders:
+            upgrade = self.draw('way up', upgrade, happenings.upgrade_after_going_back)
+            upgrade = self.draw('moves in upgrade', upgrade, *[grouping.while_slots_move(upgrade)] * 2)
+        self.happenings = [upgrade] * self.upgrade + growth + faults
 
     def draw_limits(self):
         """The maxmemory of each node, 0 for none: for no node, for all, or for all but one or two."""
@@ -135,6 +142,10 @@ class Plan:
     @property
     def begins_at_level_1(self):
         return self.upgrade and self.first_release == OLD_RELEASE
+
+    @property
+    def has_groups_at_level_2(self):
+        return not self.has_level_3 or (self.upgrade and bool(self.founders))
 
     @property
     def has_small_nodes(self):

@@ -616,6 +616,12 @@ def test_groups_and_voters_are_drawn_beside_other_features(first, others):
     assert [name for name in others.split() if not any(features[name] for features in lives)] == []
 
 
+def test_groups_with_voters_are_upgraded_from_level_2_while_slots_move():
+    plans = [plan for plan in map(Plan, range(500)) if plan.upgrade and plan.founders]
+    assert not any(plan.begins_at_level_1 for plan in plans)
+    assert {'upgrade+moves', 'upgrade_after_going_back+moves'} <= {plan.happenings[0].__name__ for plan in plans if plan.voters}
+
+
 def test_groups_crash_with_nothing_but_save_and_keep_the_default_shards():
     plans = [plan for plan in map(Plan, range(300)) if plan.has_groups]
     assert any('all_crash_after_save' in str(plan) and not any(plan.logs) and not plan.store for plan in plans)

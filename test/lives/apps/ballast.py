@@ -58,7 +58,8 @@ class Ballast(Application):
     def load(self, client, n):
         counters, pages = (300, 4) if self.has_many_counters else (10, 10)
         turn, db = divmod(n, len(DATABASES))
-        name = f'ballast:{{{turn}}}' if self.plan.has_groups and not self.plan.splits_transactions else f'ballast:{turn}'
+        splits = self.plan.splits_transactions and not self.plan.has_groups_at_level_2
+        name = f'ballast:{{{turn}}}' if self.plan.has_groups and not splits else f'ballast:{turn}'
         has_large = not all(self.plan.limits)
         counter_s, page_s = (COUNTER_S, PAGE_S) if has_large else (BEYOND_LIFE_S, BEYOND_LIFE_S)
         all_expire = has_large or self.plan.is_volatile

@@ -18,7 +18,7 @@ class Editions(Renaming):
         return client.ask('read', key, [['SCARD', key]])
 
     def publish(self, client, n):
-        name = n if self.plan.has_level_3 else f'{{{n}}}'  # earlier releases rename only within a group
+        name = f'{{{n}}}' if self.plan.has_groups_at_level_2 else n  # earlier releases rename only within a group
         key, draft = f'edition:{name}', f'edition:draft:{name}'
         if client.ask('build', draft, [['EVAL', BUILD, 1, draft, MEMBERS, self.life_s]], value=BYTES, ttl_s=self.life_s).reply != 1:
             return
