@@ -381,6 +381,8 @@ void gossip_flush(struct gossip *g) {
 }
 
 void gossip_lines_flush(struct gossip *g) {
+    struct gossip *group = g->services->lines.bridge.group;
+    if (group && atomic_load_explicit(&group->services->lines.waiting, memory_order_relaxed)) wake_sleeper(group);
     if (!atomic_load_explicit(&g->services->lines.waiting, memory_order_relaxed)) return;
     if (pthread_mutex_trylock(&g->lock) == 0) {
         g->now = look_at_clock(g);

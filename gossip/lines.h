@@ -80,4 +80,9 @@ void announcements_expire(struct announcements *all, int64_t oldest_us, bool (*k
  * and others may hold no lock that a callback takes. */
 void gossip_lines_flush(struct gossip *g);
 
+/* Lets the voters' lines and announcements in a mesh also reach the members of its group that have no mesh yet. Their callbacks then run
+ * with the lock of either gossip, and must not flush. Call it before any other function here. */
+void gossip_bridge(struct gossip *mesh, struct gossip *group);
+size_t gossip_bridged_nodes(struct gossip *g, uint64_t nodes[GOSSIP_LINKS]); /* counts those members; `nodes` may be NULL */
+
 #endif

@@ -4,18 +4,35 @@
 #include "gossip/services/services.h"
 
 void gossip_hear_announcements(struct gossip *g, enum announcement_topic topic, announcement_hearer *hear, void *arg) {
-    pthread_mutex_lock(&g->lock);
-    g->services->lines.hearers[topic] = (struct hearer){hear, arg};
-    pthread_mutex_unlock(&g->lock);
+    for (; g; g = bridge_for_topic(g, topic)) {
+        pthread_mutex_lock(&g->lock);
+        g->services->lines.hearers[topic] = (struct hearer){hear, arg};
+        pthread_mutex_unlock(&g->lock);
+    }
 }
 
-void gossip_announce(struct gossip *g, enum announcement_topic topic, struct bytes announcement) {
+static void queue(struct gossip *g, enum announcement_topic topic, struct bytes announcement) {
     struct lines *all = &g->services->lines;
     pthread_mutex_lock(&all->lock);
     all->announcements[topic].len = 0;
     buf_put_bytes(&all->announcements[topic], announcement);
     pthread_mutex_unlock(&all->lock);
     atomic_store(&all->waiting, true);
+}
+
+void gossip_announce(struct gossip *g, enum announcement_topic topic, struct bytes announcement) {
+    struct gossip *group = bridge_for_topic(g, topic);
+    queue(g, topic, announcement);
+    if (group && gossip_bridged_nodes(g, NULL)) queue(group, topic, announcement);
+}
+
+/* Each node gets announcements by one gossip only, so they stay in order. */
+static void send_to_members(struct gossip *g, struct wire_writer *w) {
+    struct member *to[MEMBERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (!g->services->lines.bridge.mesh || bridge_serves(g, g->members[i])) to[count++] = g->members[i];
+    transfer_send_some(g, to, count, w);
 }
 
 static void tell(const struct hearer *h, uint64_t node, struct bytes announcement) {
@@ -34,9 +51,9 @@ static void send_topic(struct gossip *g, enum announcement_topic topic) {
         wire_u64(&w, topic);
         wire_u64(&w, ++all->announcements_sent);
         wire_bytes(&w, buf_bytes(&announcement));
-        transfer_send_some(g, g->members, g->member_count, &w);
+        send_to_members(g, &w);
     }
-    if (announcement.len) tell(&all->hearers[topic], all->own_node, buf_bytes(&announcement));
+    if (announcement.len && !all->bridge.mesh) tell(&all->hearers[topic], all->own_node, buf_bytes(&announcement));
     buf_fini(&announcement);
 }
 

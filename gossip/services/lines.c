@@ -71,13 +71,25 @@ static struct line *find(struct line *l, uint64_t number) {
 
 /* -------------------------------------------------------------- any thread */
 
+/* Returns the lines of the gossip that carries this one (bridge.c). */
+static struct lines *lines_with(const struct gossip *g, uint64_t line) {
+    struct lines *own = lines_of(g);
+    return own->bridge.group && line % 2 ? lines_of(own->bridge.group) : own;
+}
+
+/* Raft needs a newer line to have a greater number. So a mesh and its group count together, and the group's numbers are odd. */
+static uint64_t next_number(struct lines *all) {
+    if (all->bridge.mesh) return 2 * ++lines_of(all->bridge.mesh)->numbers + 1;
+    return all->bridge.group ? 2 * ++all->numbers : ++all->numbers;
+}
+
 static uint64_t add(struct lines *all, const struct line *fresh) {
     struct line *l = mem_alloc(sizeof *l);
     *l = *fresh;
     l->pace.is_bulk = l->port == LINE_SNAPSHOT || l->port == LINE_MOVE;
     l->shown.window = LINE_WINDOW_BYTES_MAX;
     pthread_mutex_lock(&all->lock);
-    uint64_t number = l->number = ++all->numbers;
+    uint64_t number = l->number = next_number(all);
     l->next = all->first;
     all->first = l;
     pthread_mutex_unlock(&all->lock);
@@ -86,11 +98,11 @@ static uint64_t add(struct lines *all, const struct line *fresh) {
 }
 
 uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user) {
-    return add(lines_of(g), &(struct line){.peer.node = node, .port = port, .user = user});
+    return add(lines_of(bridge_choose(g, port, node)), &(struct line){.peer.node = node, .port = port, .user = user});
 }
 
 void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message) {
-    struct lines *all = lines_of(g);
+    struct lines *all = lines_with(g, line);
     pthread_mutex_lock(&all->lock);
     struct line *l = find(all->first, line);
     if (l && !l->closing) pack_text(&l->out, message);
@@ -99,7 +111,7 @@ void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message) {
 }
 
 size_t gossip_line_backlog(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_of(g);
+    struct lines *all = lines_with(g, line);
     pthread_mutex_lock(&all->lock);
     const struct line *l = find(all->first, line);
     size_t bytes = l ? l->out_offset + l->out.len - l->confirmed : 0;
@@ -108,7 +120,7 @@ size_t gossip_line_backlog(struct gossip *g, uint64_t line) {
 }
 
 bool gossip_line_has_room(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_of(g);
+    struct lines *all = lines_with(g, line);
     pthread_mutex_lock(&all->lock);
     const struct line *l = find(all->first, line);
     bool has_room = l && l->out_offset + l->out.len - l->confirmed < 2 * l->shown.window;
@@ -117,7 +129,7 @@ bool gossip_line_has_room(struct gossip *g, uint64_t line) {
 }
 
 int64_t gossip_line_trip_us(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_of(g);
+    struct lines *all = lines_with(g, line);
     pthread_mutex_lock(&all->lock);
     const struct line *l = find(all->first, line);
     int64_t trip_us = l ? l->shown.trip_us : 0;
@@ -126,7 +138,7 @@ int64_t gossip_line_trip_us(struct gossip *g, uint64_t line) {
 }
 
 struct line_progress gossip_line_progress(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_of(g);
+    struct lines *all = lines_with(g, line);
     struct line_progress p = {0};
     pthread_mutex_lock(&all->lock);
     const struct line *l = find(all->first, line);
@@ -136,7 +148,7 @@ struct line_progress gossip_line_progress(struct gossip *g, uint64_t line) {
 }
 
 void gossip_line_close(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_of(g);
+    struct lines *all = lines_with(g, line);
     pthread_mutex_lock(&all->lock);
     struct line *l = find(all->first, line);
     if (l) l->closing = true;
@@ -145,12 +157,14 @@ void gossip_line_close(struct gossip *g, uint64_t line) {
 }
 
 void gossip_listen(struct gossip *g, enum line_port port, const struct line_user *user) {
-    pthread_mutex_lock(&g->lock);
-    lines_of(g)->listeners[port] = user;
-    pthread_mutex_unlock(&g->lock);
+    for (; g; g = bridge_for_port(g, port)) {
+        pthread_mutex_lock(&g->lock);
+        lines_of(g)->listeners[port] = user;
+        pthread_mutex_unlock(&g->lock);
+    }
 }
 
-void gossip_lines_leave(struct gossip *g, const struct line_user *user) {
+static void leave(struct gossip *g, const struct line_user *user) {
     struct lines *all = lines_of(g);
     pthread_mutex_lock(&g->lock);
     for (enum line_port port = 0; port < LINE_PORTS; port++)
@@ -161,6 +175,10 @@ void gossip_lines_leave(struct gossip *g, const struct line_user *user) {
         gossip_line_close(g, l->number);
     }
     pthread_mutex_unlock(&g->lock);
+}
+
+void gossip_lines_leave(struct gossip *g, const struct line_user *user) {
+    for (; g; g = lines_of(g)->bridge.group) leave(g, user);
 }
 
 /* ---------------------------------------------------------------- receiving */
@@ -375,6 +393,7 @@ static int64_t sooner(int64_t next_us, int64_t at_us) { return at_us && at_us < 
 
 int64_t lines_tick(struct gossip *g) {
     struct lines *all = lines_of(g);
+    bridge_tick(g);
     if (g->now.mono_us >= all->next_us) atomic_store(&all->waiting, true);
     for (int round = 0; atomic_load(&all->waiting); round++) {
         if (round == ROUNDS_MOST) return g->now.mono_us;

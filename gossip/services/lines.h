@@ -5,11 +5,19 @@
 #include "gossip/lines.h"
 #include "gossip/members/state.h"
 
+/* See bridge.c. The mesh has `group`, and the group's gossip has the rest. */
+struct bridge {
+    struct gossip *group, *mesh;
+    uint64_t nodes[GOSSIP_LINKS]; /* the members without a group */
+    size_t count;
+};
+
 struct lines {
     atomic_bool waiting; /* something may have to be sent */
     pthread_mutex_t lock;
     struct line *first;
-    uint64_t numbers;                 /* the last one that a line got */
+    _Atomic uint64_t numbers; /* counts the lines, from a random start */
+    struct bridge bridge;
     struct buf announcements[TOPICS]; /* that wait to be sent */
     /* The lock of gossip guards the rest. */
     uint64_t own_node, announcements_sent;
@@ -30,5 +38,12 @@ void lines_free(struct gossip *g);
 
 void announcements_send(struct gossip *g);
 message_reader announcement_read;
+
+void bridge_tick(struct gossip *g);
+bool bridge_serves(const struct gossip *group, const struct member *m);
+/* These return the group's gossip if `g` is a mesh and voters use the topic or port, else NULL. */
+struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic);
+struct gossip *bridge_for_port(struct gossip *g, enum line_port port);
+struct gossip *bridge_choose(struct gossip *g, enum line_port port, uint64_t node); /* the gossip that carries a new line */
 
 #endif

@@ -3,6 +3,7 @@
 #include "lattice/values/hash.h"
 #include "net/consensus/destination.h"
 #include "net/options.h"
+#include "net/routing/slot_map.h"
 
 #define PIECES_A_PART (RAFT_BACKUP_PART_BYTES / VOTER_PIECE_BYTES)
 
@@ -35,10 +36,15 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
     return v;
 }
 
+/* A node with `voter only` hears no voter until another node has a group. It must not found a lineage, which would replace theirs. */
+static bool has_joined(const struct host *h) {
+    return !atomic_load(&h->loading) && (!options_voter_only(h->config) || slot_map_is_published(host_slot_map(h)));
+}
+
 int64_t voting_step(struct voting *v, enum voting_part part) {
     if (part == VOTING_WRITER) return voter_write(v->voter);
     if (part == VOTING_BACKUP) return v->backup ? backup_step(v->backup) : INT64_MAX;
-    return part == VOTING_VOTER ? voter_step(v->voter, !atomic_load(&v->host->loading)) : decider_step(v->decider);
+    return part == VOTING_VOTER ? voter_step(v->voter, has_joined(v->host)) : decider_step(v->decider);
 }
 
 void voting_close(struct voting *v) {

@@ -196,6 +196,8 @@ static bool pass_over(const struct load *l, const char *why) {
 
 /* After a load that was cut off, a node alone has served no client, so it can load the file again. */
 static bool passes_over(struct load *l, enum seen seen) {
+    if (options_voter_only(l->importer->host->config))
+        return pass_over(l, "a node with voter only cannot tell whether the cluster has data. Give the file to another node");
     if (seen == SEEN_BEGUN && !look_at_others(l).count) return false;
     if (seen == SEEN_BEGUN && has_data(l))
         return pass_over(

@@ -138,6 +138,10 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
     node_keep(d->host->node, d->keeper, *any);
     struct disk_port dir = disk_port(d->disk);
     salvage_save_to(d->host->node->salvage, &dir);
+    for (unsigned database = 0; options_voter_only(d->host->config) && database < DATABASES_MAX; database++)
+        if (node_database_counts(d->host->node, database).keys)
+            return BUF_FAIL(error, "a node with voter only holds no merged keys, and dir has some: start this node as before. "
+                                   "Start the new voter with an empty dir, and send ANNEAL VOTER REPLACE");
     if (!gossip_fits_stored(d->host->node->gossip, error)) return false;
     d->schedule.seen = node_write_count(d->host->node);
     note_saved(d);

@@ -339,6 +339,7 @@ static struct node *make_mesh(const struct node_config *of_group, struct queues 
 struct node *node_new(const struct node_config *config) {
     struct node *node = make(config);
     if (config->gossip.group && *config->gossip.group) node->mesh = make_mesh(config, &node->queues);
+    if (node->mesh) gossip_bridge(node->mesh->gossip, node->gossip);
     return node;
 }
 

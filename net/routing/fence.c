@@ -1,5 +1,6 @@
 #include "net/routing/fence.h"
 
+#include "net/options.h"
 #include "net/routing/locate.h"
 
 #define PATIENCE_US 15000000 /* longer than a migration takes to give up on an unreachable node */
@@ -71,8 +72,10 @@ static enum verdict await_map(struct call *call, int64_t look_us) {
     int64_t until_us = kept ? *kept : call->mono_us + PATIENCE_US;
     if (s->background && !s->imports) return GATE_WAIT;
     if (atomic_load(&map->is_mapless) && !slot_map_learned(map))
-        return gate_refuse(call,
-                           "CLUSTERDOWN no group has slots yet; they are given out when as many groups have met as the option groups says");
+        return gate_refuse(
+            call, options_voter_only(s->host->config)
+                      ? "CLUSTERDOWN this node has voter only, and waits for nodes that have the option group"
+                      : "CLUSTERDOWN no group has slots yet; they are given out when as many groups have met as the option groups says");
     if (atomic_load(&map->is_unconfirmed))
         return gate_refuse(call,
                            "CLUSTERDOWN slots may have moved while this node was away, and it reaches no node that knows; see its log");

@@ -46,6 +46,7 @@ void routing_broadcast(struct host *h, struct buf *news) {
 
 const char *routing_why_unready(const struct host *h) {
     if (!host_slot_map(h) || slot_map_is_published(host_slot_map(h))) return NULL;
+    if (options_voter_only(h->config)) return "slots: the node has voter only, and waits for nodes that have the option group";
     return "slots: the node does not know yet which group has which keys; see ANNEAL GROUPS";
 }
 

@@ -61,9 +61,13 @@ def test_a_node_that_starts_alone_serves_merged_keys_without_it():
         await_voters(clients)
         serve(clients, ["main"] * 2)
         clients[0].set("k", "v")
+        clients[2].script_load("return 1")  # shared state in its dir does not count as merged keys
+        clients[2].execute_command("PURGE", "tag")
         assert [node.stop() for node in cluster.nodes] == [0] * 3
         cluster.start(0)
         until(lambda: works(lambda: client(cluster, 0).append("k", "w")) == 2)
+        cluster.start(2)
+        until(lambda: works(lambda: client(cluster, 2).get("k")) == "vw")
 
 
 def test_it_waits_until_the_others_have_a_group():

@@ -353,6 +353,20 @@ static void a_full_receiver_makes_the_sender_wait_and_misses_nothing(void **stat
     assert_all_has_arrived();
 }
 
+static void lines_of_a_mesh_and_its_group_are_numbered_in_order(void **state) {
+    uint64_t last = 0;
+    (void)state;
+    gossip_bridge(a.gossip, b.gossip);
+    for (unsigned i = 0; i < 4; i++) {
+        struct gossip *carrier = i % 2 ? b.gossip : a.gossip;
+        uint64_t line = gossip_line_open(carrier, LINE_RAFT, 3, &at_a.user);
+        assert_true(line > last);
+        gossip_line_send(a.gossip, line, bytes_str("x"));
+        assert_int_equal(gossip_line_backlog(carrier, line), 2);
+        last = line;
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(messages_arrive_once_and_in_order_whatever_becomes_of_frames),
@@ -371,6 +385,7 @@ int main(void) {
         CASE(the_announcements_of_a_new_process_count_from_its_first),
         cmocka_unit_test(the_last_announcement_of_each_node_stays_until_it_expires),
         CASE(a_full_receiver_makes_the_sender_wait_and_misses_nothing),
+        CASE(lines_of_a_mesh_and_its_group_are_numbered_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -126,13 +126,18 @@ static void await_founders(struct voter *v) {
     }
 }
 
+/* The first node that gets a group is alone in the mesh, but not in its cluster. */
+static bool is_alone(struct voter *v) {
+    return gossip_members(v->config.gossip, NULL, 0) == 1 && gossip_members(v->config.group, NULL, 0) == 1;
+}
+
 static void listen_as_spare(struct voter *v, bool has_joined) {
     struct lineage known = voter_table_lineage(v->config.voter_table);
     if (v->member.is_damaged) return; /* its file stays until it is added or recovers */
     if (lineage_is_younger(known, v->raft_log.lineage)) empty_raft_log(v, RAFT_LOG_SPARE, known);
     if (v->raft_log.lineage.id || !has_joined) return;
     if (!v->member.listens_us) v->member.listens_us = v->now_us;
-    bool has_listened = v->now_us - v->member.listens_us >= LISTEN_MS * MS || gossip_members(v->config.gossip, NULL, 0) == 1;
+    bool has_listened = v->now_us - v->member.listens_us >= LISTEN_MS * MS || is_alone(v);
     if (has_listened && gossip_level(v->config.group) > LEVEL_FIRST && !joins_founders(v)) promise(v);
 }
 

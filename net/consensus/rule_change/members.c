@@ -21,7 +21,9 @@ void rule_members_connect(struct rule_members *all, bool only_self) {
     size_t room = only_self ? 1 : gossip_roll(g, NULL, 0);
     struct member_line *roll = mem_alloc(room * sizeof *roll);
     size_t count = gossip_roll(g, roll, room);
-    all->at = mem_zero(room, sizeof *all->at);
+    uint64_t bridged[GOSSIP_LINKS];
+    size_t bridged_count = only_self ? 0 : gossip_bridged_nodes(g, bridged);
+    all->at = mem_zero(room + bridged_count, sizeof *all->at);
     all->missing = 0;
     for (size_t i = 0; i < count && i < room; i++) {
         uint64_t node = roll[i].id.node;
@@ -30,6 +32,8 @@ void rule_members_connect(struct rule_members *all, bool only_self) {
         else if (roll[i].status != MEMBER_LEFT && roll[i].status != MEMBER_GONE)
             all->missing = node;
     }
+    for (size_t i = 0; i < bridged_count; i++)
+        all->at[all->count++] = (struct rule_member){bridged[i], .line = gossip_line_open(g, LINE_RULE, bridged[i], &all->mail.user)};
     mem_free(roll);
 }
 
