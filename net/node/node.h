@@ -62,6 +62,7 @@ struct node {
     struct mem_total memory; /* of all shards */
     _Atomic uint64_t beside_bytes; /* the part of it that decided keys take */
     _Atomic uint64_t idle_bytes;   /* and the part of idle times (clients/key_uses.h) */
+    _Atomic uint64_t staged_bytes; /* of keys that are arriving (routing/key_stage.h) */
     struct room room;
     struct budget budget;
     struct queues queues; /* also those of its mesh */

@@ -8,6 +8,7 @@
 #define RETRIES_US 15000000
 #define PATIENCE_MS 10U
 #define PATIENCE_DOUBLINGS 6U
+#define PATIENCE_MS_STAGED 4000U /* a retry would transfer a large key again */
 #define PAUSE_MS "10"
 #define AWAIT_MS "1000"
 
@@ -21,7 +22,7 @@ struct renaming {
     enum { IDLE, READING, WRITING, DELETING, PAUSING, ENDING } stage;
     struct side from, to;
     bool replaces, has_more;
-    enum { COPIED_NOTHING, COPIED_PART, COPIED_ALL } copied;
+    enum { COPIED_NOTHING, COPIED_TO_NEW_NAME, COPIED_OVER_VALUE } copied;
     bool has_yielded, may_restart;
     unsigned reads, retries; /* reads: in this attempt */
     int64_t until_us;        /* for retries */
@@ -58,6 +59,7 @@ static void send_step(const struct call *call, enum rename_step step, unsigned g
 
 /* Of RENAME a b and RENAME b a, one waits longer, so that they do not retry in step. */
 static unsigned patience_ms(const struct call *call, const struct renaming *r) {
+    if (r->reads > 1) return PATIENCE_MS_STAGED;
     return (bytes_compare(call->argv[1], call->argv[2]) < 0 ? 4 : 1) * PATIENCE_MS << min_u64(r->retries, PATIENCE_DOUBLINGS);
 }
 
@@ -86,6 +88,7 @@ static void read_source(const struct call *call, struct renaming *r) {
 static void write_target(const struct call *call, struct renaming *r, struct bytes records) {
     unsigned flags = (r->reads == 1 ? STEP_FIRST : 0U) | (r->replaces || r->copied ? STEP_REPLACES : 0U);
     r->has_more = records.len && records.data[--records.len];
+    if (!r->has_more && !r->copied) flags |= STEP_YIELDS;
     send_on_key(call, r, STEP_WRITE, flags, records);
     if (!r->has_more && moves(call)) send_step(call, STEP_AWAIT, r->to.group, (struct bytes[]){{0}, bytes_str("1"), bytes_str(AWAIT_MS)});
     r->stage = WRITING;
@@ -93,10 +96,6 @@ static void write_target(const struct call *call, struct renaming *r, struct byt
 
 static void release(const struct call *call, struct renaming *r, const char *pause_ms) {
     struct bytes argv[] = {{0}, bytes_str(pause_ms)};
-    if (r->copied == COPIED_PART) {
-        send_on_key(call, r, STEP_UNDO, 0, (struct bytes){0});
-        r->copied = COPIED_NOTHING;
-    }
     if (r->from.may_be_reserved) send_step(call, STEP_RELEASE, r->from.group, argv);
     if (r->to.may_be_reserved) send_step(call, STEP_RELEASE, r->to.group, argv);
     r->from.may_be_reserved = r->to.may_be_reserved = false;
@@ -124,8 +123,12 @@ static void retry(const struct call *call, struct renaming *r) {
     }
 }
 
-static void take_done(const struct call *call, struct renaming *r) {
-    if (r->stage == WRITING) r->copied = r->has_more ? COPIED_PART : COPIED_ALL;
+static void succeed(const struct call *call, struct renaming *r) {
+    finish(call, r, bytes_str(call->command->split == SPLIT_RENAME ? "+OK\r\n" : ":1\r\n"));
+}
+
+static void take_done(const struct call *call, struct renaming *r, bool has_replaced) {
+    if (!r->has_more && !r->copied) r->copied = has_replaced ? COPIED_OVER_VALUE : COPIED_TO_NEW_NAME;
     if (r->has_more) {
         read_source(call, r);
     } else if (r->stage == WRITING && moves(call)) {
@@ -133,16 +136,18 @@ static void take_done(const struct call *call, struct renaming *r) {
         r->stage = DELETING;
     } else {
         r->from.may_be_reserved = !moves(call);
-        finish(call, r, bytes_str(call->command->split == SPLIT_RENAME ? "+OK\r\n" : ":1\r\n"));
+        succeed(call, r);
     }
 }
 
 static void take_result(const struct call *call, struct renaming *r, int64_t result) {
-    if (result == STEP_DONE && r->stage != READING) {
-        take_done(call, r);
+    if ((result == STEP_DONE || result == STEP_REPLACED) && r->stage != READING) {
+        take_done(call, r, result == STEP_REPLACED);
+    } else if (result == STEP_MISSING && r->copied == COPIED_OVER_VALUE) { /* no undo brings that value back, so the delete came later */
+        succeed(call, r);
     } else if (result == STEP_MISSING) {
         r->from.may_be_reserved = r->retries > 0;
-        if (r->copied == COPIED_ALL) send_on_key(call, r, STEP_UNDO, STEP_REPLACES, (struct bytes){0});
+        if (r->copied) send_on_key(call, r, STEP_UNDO, 0, (struct bytes){0});
         finish(call, r, bytes_str(moves(call) ? "-ERR no such key\r\n" : ":0\r\n"));
     } else if (result == STEP_EXISTS || result == STEP_REVOKED) {
         finish(call, r, bytes_str(call->command->split != SPLIT_RENAME ? ":0\r\n" : call->session->resp3 ? "_\r\n" : "$-1\r\n"));

@@ -9,7 +9,7 @@
 #include "net/commands/engine/touching.h"
 #include "net/routing/forward.h"
 #include "net/routing/key_hold.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/key_stage.h"
 #include "net/routing/locate.h"
 
 #define READ_BYTES (256U << 10)
@@ -17,6 +17,7 @@
 #define PEERS_US_MOST 250000 /* a reachable but stalled peer must not stop the command */
 #define YIELD_US_MOST 1000000
 #define NUMBER_MAX 60000
+#define SIZE_SAMPLES 64U
 
 enum { ARG_KEY = 1, ARG_DATABASE, ARG_FLAGS, ARG_PATIENCE, ARG_RECORDS };
 
@@ -32,6 +33,8 @@ struct reserved {
 
 struct renamed_keys {
     struct reserved source, target;
+    struct key_stage stage;
+    bool is_cleared, replaces; /* the first record is written; the target had a value */
     struct key_cursor cursor;
     int64_t until_ms; /* of the source */
     bool has_field_expiries;
@@ -41,11 +44,12 @@ struct renamed_keys {
 
 /* The state of a step that takes several turns. */
 struct progress {
-    size_t written; /* bytes of its records */
     int64_t since_us;
     struct waiting_write awaited;
 };
 static const struct wait_reason WORKING = {.name = "key transfer", .state_bytes = sizeof(struct progress), .in_handler = true};
+static const struct wait_reason WRITING = {
+    .name = "key transfer", .state_bytes = sizeof(struct progress), .in_handler = true, .must_end = true};
 static const struct wait_reason RESERVING = {.name = "key to transfer", .state_bytes = sizeof(int64_t)};
 
 static int64_t number_at(const struct call *call, size_t at) {
@@ -55,13 +59,15 @@ static int64_t number_at(const struct call *call, size_t at) {
 
 static bool has_flag(const struct call *call, enum step_flag flag) { return number_at(call, ARG_FLAGS) & flag; }
 
+static const struct wait_reason *reason_of(const struct call *call) { return call->command->flags & COMMAND_ADDS ? &WRITING : &WORKING; }
+
 static struct progress progress_of(const struct call *call) {
-    const struct progress *kept = wait_state(call->session, &WORKING);
+    const struct progress *kept = wait_state(call->session, reason_of(call));
     return kept ? *kept : (struct progress){.since_us = call->mono_us};
 }
 
 static void park(struct call *call, struct progress p, int64_t for_us) {
-    *(struct progress *)call_park(call, &WORKING, call->mono_us + for_us) = p;
+    *(struct progress *)call_park(call, reason_of(call), call->mono_us + for_us) = p;
 }
 
 /* ------------------------------------------------------------- reservations */
@@ -111,13 +117,14 @@ static void lock_and_release(struct renamed_keys *keys, struct reserved *r) {
     shard_unlock(shard);
 }
 
-static void release_both(struct renamed_keys *keys) {
+static void release_both(struct renamed_keys *keys, struct node *node) {
+    key_stage_fini(&keys->stage, node);
     lock_and_release(keys, &keys->target);
     lock_and_release(keys, &keys->source);
 }
 
 void rename_steps_end_session(struct session *s) {
-    if (s->routing->renamed) release_both(s->routing->renamed);
+    if (s->routing->renamed) release_both(s->routing->renamed, s->host->node);
     mem_free(s->routing->renamed);
     s->routing->renamed = NULL;
 }
@@ -160,9 +167,9 @@ static bool waits_for_peers(struct call *call, const struct place *place, struct
     return true;
 }
 
-static void end_turn(struct call *call, struct reserved *r, size_t written) {
+static void end_turn(struct call *call, struct reserved *r) {
     keep_events(r);
-    park(call, (struct progress){written, .since_us = call->mono_us}, 0);
+    park(call, (struct progress){.since_us = call->mono_us}, 0);
 }
 
 /* Removes a slice of a key that is too large for one step. True: more is left, and the call is parked. */
@@ -170,7 +177,7 @@ static bool thins(struct call *call, struct reserved *r, struct place *place) {
     if (!r->is_thinning && !key_is_thick(place->shard, place->key)) return false;
     r->is_thinning = shard_thin(place->shard, r->hash, call->now_ms);
     call_place_again(call, place);
-    if (r->is_thinning) end_turn(call, r, 0);
+    if (r->is_thinning) end_turn(call, r);
     return r->is_thinning;
 }
 
@@ -245,15 +252,23 @@ static void step_read(struct call *call) {
         resp_integer(call->out, result == STEP_DONE ? STEP_AGAIN : result);
 }
 
+static struct waiting_write release_for_peer(const struct call *call, struct reserved *r) {
+    if (!is_reserved(r, call) || !has_flag(call, STEP_YIELDS)) return (struct waiting_write){0};
+    struct waiting_write write = shard_waiting_write(r->shard, r->hash);
+    if (write.counter) release(r);
+    return write;
+}
+
+static bool awaits_write(const struct call *call, const struct place *place, struct progress p) {
+    return p.awaited.counter && !is_applied(place->shard, p.awaited) && call->mono_us < p.since_us + YIELD_US_MOST;
+}
+
 /* A peer's write that waits for the reservation may be a logout, which the copy must not outlive. True: parked, or answered. */
 static bool yields(struct call *call, struct reserved *r, const struct place *place) {
     struct progress p = progress_of(call);
-    if (is_reserved(r, call) && has_flag(call, STEP_YIELDS)) {
-        p.awaited = shard_waiting_write(r->shard, r->hash);
-        if (p.awaited.counter) release(r);
-    }
+    if (!p.awaited.counter) p.awaited = release_for_peer(call, r);
     if (!p.awaited.counter) return false;
-    if (!is_applied(place->shard, p.awaited) && call->mono_us < p.since_us + YIELD_US_MOST)
+    if (awaits_write(call, place, p))
         park(call, p, LOOK_US);
     else
         resp_integer(call->out, STEP_AGAIN);
@@ -280,67 +295,94 @@ static void step_delete(struct call *call) {
 
 /* --------------------------------------------------------------- the target */
 
-static enum step_result check_target(const struct call *call, struct reserved *r, const struct place *place) {
-    if (place_is_revoked(call, place)) return STEP_REVOKED;
-    if (!has_flag(call, STEP_FIRST) || call->session->wait.begun) return is_reserved(r, call) ? STEP_DONE : STEP_AGAIN;
-    if (!has_flag(call, STEP_REPLACES) && place_exists(call, place, NULL)) return STEP_EXISTS;
-    return reserve(r, call, place) ? STEP_DONE : STEP_AGAIN;
+/* A peer's write that waits for the reservation may be another copy, which must not merge with this one. True: the call is parked. */
+static bool admits_peers(struct call *call, struct reserved *r, const struct place *place) {
+    static const struct wait_reason PEERS = {.name = "writes of peers", .state_bytes = sizeof(struct progress)};
+    const struct progress *kept = wait_state(call->session, &PEERS);
+    struct progress p = kept ? *kept : (struct progress){.since_us = call->mono_us};
+    if (!kept) p.awaited = release_for_peer(call, r);
+    if (!awaits_write(call, place, p)) return false;
+    *(struct progress *)call_park(call, &PEERS, call->mono_us + LOOK_US) = p;
+    return true;
 }
 
-/* The first slice removes the old value, so a copy that cannot fit must not begin. */
-static bool has_room(struct call *call, const struct key_transfer *t) {
-    bool makes_room = room_evicts(call->node) || call->node->tier;
-    uint64_t most = atomic_load(&call->node->room.most), kept = makes_room ? 0 : node_mem_about(call->node);
-    if (!most || t->kind != TRANSFER_SLICE || t->slice.key_bytes <= sub_or_zero(most, kept)) return true;
+static enum step_result reserve_target(const struct call *call, struct renamed_keys *keys, const struct place *place) {
+    if (place_is_revoked(call, place)) return STEP_REVOKED;
+    if (!has_flag(call, STEP_FIRST) && !keys->stage.first) return STEP_AGAIN;
+    keys->replaces = place_exists(call, place, NULL);
+    if (keys->replaces && !has_flag(call, STEP_REPLACES)) return STEP_EXISTS;
+    return reserve(&keys->target, call, place) ? STEP_DONE : STEP_AGAIN;
+}
+
+/* A copy that cannot fit beside the old value must not evict other keys first. */
+static bool has_room(struct call *call, const struct key_stage *stage, const struct key *old) {
+    uint64_t most = atomic_load(&call->node->room.most), kept = sub_or_zero(node_mem_about(call->node), stage->counted);
+    if (room_evicts(call->node) || call->node->tier) kept = old ? key_mem_bytes(old, SIZE_SAMPLES) : 0;
+    if (!most || stage->key_bytes <= sub_or_zero(most, kept)) return true;
     return call_fail(call, "OOM the key does not fit into maxmemory of the group of its new name; nothing was changed");
 }
 
-/* False: the call has an error, or is parked. */
-static bool write_record(struct call *call, struct reserved *r, struct place *place, const struct key_transfer *t, bool is_first) {
-    if (is_first && !r->is_thinning && !has_room(call, t)) return false;
-    resume_events(call, r);
-    if (is_first && thins(call, r, place)) return false;
-    if (t->until_ms <= call->now_ms) shard_delete(place->shard, place->ref, call->now_ms);
+/* True if the key is whole. If not, the call is answered or parked. */
+static bool stage_records(struct call *call, struct renamed_keys *keys, struct place *place) {
+    if (admits_peers(call, &keys->target, place) || (!keys->target.shard && gives_way(call, place))) return false;
+    enum step_result result = reserve_target(call, keys, place);
+    if (result != STEP_DONE) return resp_integer(call->out, result), false;
     call_place_again(call, place);
-    return key_transfer_write(call, place, t);
+    if (has_flag(call, STEP_FIRST)) key_stage_fini(&keys->stage, call->node);
+    bool is_taken = key_stage_add(&keys->stage, call->node, call->argv[ARG_RECORDS]) ||
+                    call_fail(call, "ERR the node that has the new name cannot read the transferred key");
+    if (!is_taken || (has_flag(call, STEP_FIRST) && !has_room(call, &keys->stage, place->key))) {
+        key_stage_fini(&keys->stage, call->node);
+        return false;
+    }
+    keys->is_cleared = false;
+    if (!keys->stage.is_whole) resp_integer(call->out, STEP_DONE);
+    return keys->stage.is_whole;
 }
 
-/* Writes one record in each turn. */
-static void step_write(struct call *call) {
-    struct reserved *r = &keys_of(call->session)->target;
-    struct place place = place_of(call);
-    struct progress p = progress_of(call);
-    struct bytes all = call->argv[ARG_RECORDS];
-    struct unpacker u = {bytes_of(all.data + p.written, all.len - p.written), false};
+/* False: the call is answered or parked. If a stall has let the earlier slices expire, the source is read again. */
+static bool write_record(struct call *call, struct renamed_keys *keys, struct place *place) {
     struct key_transfer t;
-    if (!r->shard && gives_way(call, &place)) return;
-    enum step_result result = check_target(call, r, &place);
-    if (result != STEP_DONE) {
-        resp_integer(call->out, result);
+    size_t before = call->out->len;
+    key_stage_peek(&keys->stage, &t);
+    if (t.until_ms <= call->now_ms) shard_delete(place->shard, place->ref, call->now_ms);
+    call_place_again(call, place);
+    if (!place_is_revoked(call, place) && key_transfer_write(call, place, &t)) {
+        key_stage_pop(&keys->stage, call->node);
+        return keys->is_cleared = true;
+    }
+    if (call->session->wait.parked || (!keys->is_cleared && call->out->len > before)) return false;
+    call->out->len = before;
+    resp_integer(call->out, STEP_AGAIN);
+    return false;
+}
+
+/* As within a group, only a large collection replaces a value in slices: a crash of this node between two of them leaves neither value. */
+static void step_write(struct call *call) {
+    struct renamed_keys *keys = keys_of(call->session);
+    struct reserved *r = &keys->target;
+    struct place place = place_of(call);
+    if (!wait_must_end(&call->session->wait) && !stage_records(call, keys, &place)) return;
+    bool is_one_step = call->session->wait.hurries || (keys->replaces && keys->stage.elements <= shard_step_most(place.shard));
+    if (!is_one_step && waits_for_peers(call, &place, progress_of(call))) return;
+    resume_events(call, r);
+    if (!is_one_step && !keys->is_cleared && thins(call, r, &place)) return;
+    do {
+        if (!write_record(call, keys, &place)) return;
+    } while (is_one_step && keys->stage.first);
+    if (keys->stage.first) {
+        end_turn(call, r);
         return;
     }
-    if (waits_for_peers(call, &place, p)) return;
-    if (!key_transfer_unpack(&u, &t) || key_transfer_revokes(&t)) {
-        resp_error(call->out, "ERR the node that has the new name cannot read the transferred key");
-        return;
-    }
-    call_place_again(call, &place);
-    if (!write_record(call, r, &place, &t, !p.written && has_flag(call, STEP_FIRST))) return;
-    if (u.rest.len) {
-        end_turn(call, r, all.len - u.rest.len);
-        return;
-    }
-    if (key_transfer_goes_on(&t)) keep_events(r);
     name_events(call, has_flag(call, STEP_MOVES) ? "rename_to" : "copy_to", 0);
     tell_backups(call);
-    resp_integer(call->out, STEP_DONE);
+    resp_integer(call->out, keys->replaces ? STEP_REPLACED : STEP_DONE);
 }
 
 static void step_undo(struct call *call) {
     struct reserved *r = &keys_of(call->session)->target;
     struct place place = place_of(call);
-    bool is_part = is_reserved(r, call) && (r->is_thinning || key_is_being_filled(place.key, call->now_ms));
-    if (is_part || (has_flag(call, STEP_REPLACES) && reserve(r, call, &place))) {
+    if (reserve(r, call, &place)) {
         call_place_again(call, &place);
         delete_reserved(call, r, &place);
     } else {
@@ -368,7 +410,7 @@ static void step_release(struct call *call) {
     struct progress p = progress_of(call);
     bool is_slow = (keys->source.shard && node_is_slow(call->node, keys->source.index)) ||
                    (keys->target.shard && node_is_slow(call->node, keys->target.index));
-    if (!is_slow) release_both(keys);
+    if (!is_slow) release_both(keys, call->node);
     if (is_slow || call->mono_us < p.since_us + 1000 * number_at(call, 1))
         park(call, p, LOOK_US);
     else

@@ -2,7 +2,7 @@
  * from format level 3 on. The client's node has checked the user's rights.
  *
  *   READ    key database flags patience-ms           reserves the source; replies with records (key_transfer.h) and a byte: 1 if more follow
- *   WRITE   key database flags patience-ms records   reserves and writes the target
+ *   WRITE   key database flags patience-ms records   reserves the target; writes it once it has all records (key_stage.h)
  *   AWAIT   1 timeout-ms                             WAIT, unless no peer is up
  *   DELETE  key database flags patience-ms           deletes and releases the source
  *   UNDO    key database flags patience-ms           deletes and releases the target
@@ -19,11 +19,11 @@ enum rename_step { STEP_READ, STEP_WRITE, STEP_AWAIT, STEP_DELETE, STEP_UNDO, ST
 enum step_flag {
     STEP_FIRST = 1,    /* the first READ or WRITE of the key */
     STEP_MOVES = 2,    /* RENAME rather than COPY */
-    STEP_REPLACES = 4, /* WRITE: the target may exist. UNDO: it need not be reserved */
-    STEP_YIELDS = 8,   /* DELETE: if a peer has written the source meanwhile, apply that write and reply STEP_AGAIN */
+    STEP_REPLACES = 4, /* WRITE: the target may exist */
+    STEP_YIELDS = 8,   /* DELETE: if a peer has written the key meanwhile, apply that write and reply STEP_AGAIN. WRITE: apply it first */
 };
 /* The integer replies. STEP_AGAIN: the key is busy, has changed, is in another group, or has lost its reservation. */
-enum step_result { STEP_DONE, STEP_MISSING, STEP_EXISTS, STEP_REVOKED, STEP_AGAIN };
+enum step_result { STEP_DONE, STEP_MISSING, STEP_EXISTS, STEP_REVOKED, STEP_AGAIN, STEP_REPLACED /* done, over an old value */ };
 
 static inline const struct command *rename_step_command(enum rename_step step) {
     return command_at(command_count_all() - RENAME_STEPS + step);

@@ -16,7 +16,7 @@ enum upset { UPSET_NONE, UPSET_HANG_UP, UPSET_WRITE, UPSET_LOGOUT, UPSET_PARTITI
 struct login_of_user {
     enum upset upset;
     unsigned fields;
-    bool is_renamed, has_late_write;
+    bool is_renamed, has_late_write, replaces;
 };
 
 static long number_of(struct trial *t, struct bytes reply) {
@@ -35,6 +35,8 @@ static void make_session(struct trial *t, uint32_t index, unsigned n, struct log
         fields.len = 0;
     }
     calm_ask(t, index, "PEXPIREAT guest:%u " EXPIRY, n);
+    l->replaces = l->upset == UPSET_PARTITION || (l->upset != UPSET_LOGOUT && trial_draw(t, 2));
+    if (l->replaces) calm_expect(t, calm_ask(t, index, "HSET user:%u previous 1", n), ":1", "for a session that will be replaced");
     buf_fini(&fields);
 }
 
@@ -71,7 +73,10 @@ static bool has_session(struct trial *t, uint32_t index, const char *name, unsig
 
 static void judge_login(struct trial *t, uint32_t index, unsigned n, const struct login_of_user *l) {
     long lates = 0;
-    bool has_old = has_session(t, index, "guest", n, l, &lates), has_new = has_session(t, index, "user", n, l, &lates);
+    bool has_previous = number_of(t, calm_ask(t, index, "HEXISTS user:%u previous", n));
+    bool has_old = has_session(t, index, "guest", n, l, &lates), has_new = !has_previous && has_session(t, index, "user", n, l, &lates);
+    if (has_previous) calm_expect(t, calm_ask(t, index, "HLEN user:%u", n), ":1\r\n", "for the target of a RENAME that has failed");
+    if (l->replaces && !has_previous && !has_new) trial_fail(t, "a RENAME that has failed has removed user:%u", n);
     if (!has_old && !has_new) trial_fail(t, "RENAME has lost guest:%u", n);
     if (has_old && has_new && l->upset != UPSET_PARTITION) trial_fail(t, "RENAME has left both guest:%u and user:%u", n, n);
     if (has_new ? l->upset == UPSET_LOGOUT : l->is_renamed) trial_fail(t, "user:%u is not as RENAME has answered", n);
@@ -110,4 +115,6 @@ void renames_check(struct trial *t) {
     trial_run(t, 2 * SECOND_US); /* for the commands whose clients have hung up */
     calm_await(t, "some logins");
     for (unsigned n = 0; n < SESSIONS && !t->has_failed; n++) judge_login(t, second, n, &logins[n]);
+    for (uint32_t i = 0; i < t->nodes && !t->has_failed; i++)
+        if (atomic_load(&world_node(t->world, i)->staged_bytes)) trial_fail(t, "n%u keeps records of a RENAME that has ended", i);
 }
