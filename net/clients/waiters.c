@@ -163,15 +163,28 @@ int64_t waiters_turn_us(const struct session *s, uint32_t shard, uint64_t key_ha
     return first ? key->turn_us : 0;
 }
 
+static void wake_shard(struct of_shard *of) {
+    struct awaited *key;
+    for (size_t at = 0; (key = table_next(&of->keys, &at));)
+        for (; key; key = key->next)
+            for (enum key_type type = 0; type < KEY_TYPES; type++) wake_all(key, type);
+}
+
 void waiters_wake(struct waiters *w) {
     for (uint32_t i = 0; i < w->shard_count; i++) {
-        struct awaited *key;
         shard_lock(w->shards[i].shard);
-        for (size_t at = 0; (key = table_next(&w->shards[i].keys, &at));)
-            for (; key; key = key->next)
-                for (enum key_type type = 0; type < KEY_TYPES; type++) wake_all(key, type);
+        wake_shard(&w->shards[i]);
         shard_unlock(w->shards[i].shard);
     }
+}
+
+bool waiters_try_wake(struct waiters *w) {
+    for (uint32_t i = 0; i < w->shard_count; i++) {
+        if (!node_enter(w->shards[i].node, i)) return false;
+        wake_shard(&w->shards[i]);
+        node_unlock(w->shards[i].node, i);
+    }
+    return true;
 }
 
 /* Removes a key or group that no client waits for any more. The entry of a key stays as long as there are groups. */

@@ -37,5 +37,6 @@ void waiters_join(struct session *s, uint32_t shard, struct key_ref ref, enum ke
 int64_t waiters_turn_us(const struct session *s, uint32_t shard, uint64_t key_hash, enum key_type type, uint64_t group);
 /* Wakes all sessions, since SWAPDB may have given them other keys to wait for. No shard is locked. */
 void waiters_wake(struct waiters *w);
+bool waiters_try_wake(struct waiters *w); /* for a thread that serves clients. False: a slow script has a shard */
 
 #endif

@@ -142,8 +142,8 @@ void worker_flush(struct worker *w) { node_flush(w->host->node); }
 static void follow_databases(struct host *h) {
     uint64_t changes = atomic_load(&h->node->databases.changes);
     if (changes % 2 || atomic_exchange(&h->databases_followed, changes) == changes) return;
-    waiters_wake(h->waiters);
-    tracking_tell_all(h->trackers);
+    if (waiters_try_wake(h->waiters)) tracking_tell_all(h->trackers);
+    else atomic_store(&h->databases_followed, changes - 1); /* the next tick tries again */
 }
 
 /* No node knows which keys have a tag. So after a purge, any copy that a client keeps may be wrong. */
