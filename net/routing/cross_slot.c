@@ -2,8 +2,10 @@
 
 #include "core/log.h"
 #include "net/options.h"
+#include "net/routing/cross_rename.h"
 #include "net/routing/fan_out.h"
 #include "net/routing/forward_call.h"
+#include "net/routing/split_exec.h"
 
 #define REPORTED_MAX 8U
 #define PREFIX_BYTES_MAX 16U
@@ -54,9 +56,14 @@ static bool uses_all_slots(const struct call *call, unsigned selected) {
     return !rule || fan_out_kinds(rule, selected, call) & KEYS_MERGED;
 }
 
+static bool can_split(const struct host *h, const struct command *c) {
+    return c->split && (split_is_by_key(c->split) || gossip_level_may_rise(node_wide(h->node)) || cross_rename_is_available(h));
+}
+
 static enum cross_slot_fate add_transaction(struct span *span, const struct call *exec, unsigned selected) {
     const struct transaction *t = exec->session->transaction;
     bool splits = !t->watches && !t->watches_elsewhere && config_integer(exec->session->host->config, OPTION_SPLIT_TRANSACTIONS);
+    if (t->watches_elsewhere) span->slot = exec->session->routing->watched_slot;
     for (const struct watching *w = t->watches; w; w = w->next)
         add_slot(span, 1 + slot_of(database_shown(w->ref.name)), database_shown(w->ref.name));
     for (const struct queued *q = t->first; q && (splits || span->slot != MANY_SLOTS); q = q->next) {
@@ -65,7 +72,7 @@ static enum cross_slot_fate add_transaction(struct span *span, const struct call
         add_call(&own, &call, selected);
         if (own.slot == MANY_SLOTS) *span = own;
         add_slot(span, own.slot, own.first);
-        splits &= (own.slot != MANY_SLOTS || q->command->split) && !(q->command->flags & COMMAND_SWAPS);
+        splits &= (own.slot != MANY_SLOTS || can_split(exec->session->host, q->command)) && split_exec_takes(q->command);
         if (q->command->flags & COMMAND_SELECTS) call_is_database(&call, q->argv[1], &selected);
     }
     return splits ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
@@ -79,6 +86,10 @@ static void put_prefix(struct buf *text, struct bytes key) {
     buf_put_byte(text, '*');
 }
 
+static const char *other_remedy(const struct command *c) {
+    return c->split ? ", or send ANNEAL UPGRADE" : c->flags & COMMAND_EXECUTES ? ", or see split-transactions" : "";
+}
+
 static void log_first(const struct command *c, const struct span *span, enum cross_slot_fate fate) {
     struct buf keys = {0};
     buf_put_str(&keys, " (");
@@ -90,7 +101,7 @@ static void log_first(const struct command *c, const struct span *span, enum cro
     log_line(LOG_NOTICE, "'%s' has used keys of several slots%.*s. Across groups it %s%s. INFO groups counts such calls", c->name,
              (int)keys.len, (const char *)keys.data,
              fate == CROSS_SLOT_SPLIT ? "works, but is not atomic" : "gets CROSSSLOT: give its keys one {tag}",
-             fate == CROSS_SLOT_REFUSED && c->flags & COMMAND_EXECUTES ? ", or see split-transactions" : "");
+             fate == CROSS_SLOT_SPLIT ? "" : other_remedy(c));
     buf_fini(&keys);
 }
 
@@ -103,7 +114,7 @@ static void count(const struct session *s, const struct command *c, const struct
 void cross_slot_note(const struct call *request) {
     struct session *s = request->session;
     unsigned selected = atomic_load_explicit(&s->database, memory_order_relaxed);
-    enum cross_slot_fate fate = request->command->split ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
+    enum cross_slot_fate fate = can_split(s->host, request->command) ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
     struct span span = {0};
     if (request->argc == 2 || s->host->front) return;
     if (call_is_exec(request))
@@ -112,6 +123,13 @@ void cross_slot_note(const struct call *request) {
         add_call(&span, request, selected);
     s->request_slot = (uint16_t)span.slot;
     if (span.slot == MANY_SLOTS && !session_remote(s) && !s->imports) count(s, request->command, &span, fate);
+}
+
+void cross_slot_note_forwarded_watch(const struct call *watch, bool is_first) {
+    struct session *s = watch->session;
+    struct span span = {.slot = is_first ? NO_SLOT : s->routing->watched_slot};
+    add_call(&span, watch, atomic_load_explicit(&s->database, memory_order_relaxed));
+    s->routing->watched_slot = span.slot;
 }
 
 void cross_slot_note_in_script(const struct call *call) {

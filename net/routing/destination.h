@@ -71,6 +71,7 @@ struct router {
     struct expiry_events *expiry_events;
     struct line_user kills; /* script_kill.h */
     LINE_GAP(before_counters);
+    atomic_uint swaps; /* SWAPDBs that are under way; a change of the rule waits for them */
     struct {
         atomic_bool is_known;          /* a leader has reported its keys since this node's start */
         atomic_bool in[DATABASES_MAX]; /* it has reported some in this database, or a client has used one there */

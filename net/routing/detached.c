@@ -1,6 +1,7 @@
 #include "net/routing/detached.h"
 
 #include "net/routing/cross_rename.h"
+#include "net/routing/fan_out.h"
 #include "net/routing/forward.h"
 #include "net/routing/split_exec.h"
 #include "net/server/request.h"
@@ -8,7 +9,8 @@
 #define DETACHED_MAX 1024U /* of one thread; further commands stop as if this node had failed */
 
 bool routing_detach(struct session *s) {
-    if (!routing_has_pending(s) || session_remote(s) || !(cross_rename_has_begun(s) || split_exec_has_begun(s))) return false;
+    if (!routing_has_pending(s) || session_remote(s) || !(cross_rename_has_begun(s) || split_exec_has_begun(s) || fan_out_must_end(s)))
+        return false;
     struct worker_routing *w = worker_routing(s->worker);
     if (w->detached_count == DETACHED_MAX) return false;
     w->detached_count++;

@@ -6,6 +6,7 @@
 #include "net/commands/engine/gate.h"
 #include "net/routing/fence.h"
 #include "net/routing/forward_call.h"
+#include "net/routing/locate.h"
 #include "net/routing/merge_replies.h"
 #include "net/routing/scan_cursor.h"
 #include "persist/backup/page.h"
@@ -29,7 +30,7 @@ static struct bytes pattern_of(const struct call *call) {
 static bool kinds_of_swap(const struct rule *rule, const struct call *call, enum key_kinds out[2]) {
     for (unsigned i = 0, database; i < 2; i++) {
         if (!call_is_database(call, call->argv[1 + i], &database)) return false;
-        out[i] = rule_kinds(rule, database, bytes_str("*"));
+        out[i] = rule_kinds(rule, database, bytes_str("*")) | rule_stored_kinds(rule, database, bytes_str("*"));
     }
     return true;
 }
@@ -57,6 +58,7 @@ struct fan_out_state {
     const struct rule *rule; /* that gave `kinds`; may be NULL */
     enum key_kinds kinds;
     bool has_own_part, is_second_round;
+    bool holds_rule;     /* it counts in router.swaps */
     bool leaves_decided; /* a flush has not reached decided keys that may exist */
     uint64_t epoch;      /* epoch_of() when the parts were sent to the groups; 0: none were */
     size_t replies;
@@ -67,11 +69,17 @@ struct fan_out_state {
 
 static uint64_t epoch_of(const struct session *s) { return 1 + slot_map_holders(host_slot_map(s->host)).epoch; }
 
+static void release_rule(const struct session *s, struct fan_out_state *st) {
+    if (st->holds_rule) atomic_fetch_sub(&s->host->router->swaps, 1);
+    st->holds_rule = false;
+}
+
 static void end_fan_out(struct session *s, void *state) {
-    (void)s;
+    release_rule(s, state);
     buf_fini(&((struct fan_out_state *)state)->sum);
 }
 
+static const struct wait_reason EARLIER_COUNT = {.name = "span", .state_bytes = sizeof(int64_t)};
 static const struct wait_reason FAN_OUT = {.name = "span", .state_bytes = sizeof(struct fan_out_state), .cancel = end_fan_out};
 
 static void send_whole(struct call *call, unsigned destination, bool is_part) {
@@ -262,11 +270,19 @@ static bool needs_second_round(const struct call *call, const struct fan_out_sta
     return has_met_move(s, st) || (fan_out_has_groups(s) && slot_map_is_unsettled(host_slot_map(s->host), call->mono_us));
 }
 
-/* Keys may have moved from a part that was not flushed yet to one that was. */
-static bool flush_has_met_rule(const struct call *call, const struct fan_out_state *st) {
-    const struct rule *rule = host_rule(call->session->host);
-    if (!is_flush(call) || rule == st->rule) return false;
-    return !rule || !st->rule || rule_phase(rule) == RULE_COPYING || rule_hash(rule) != rule_hash(st->rule);
+/* For flushes and UNREVOKE. Keys may have moved from a part that had not run yet to one that had. */
+static bool has_met_rule(const struct call *call, const struct fan_out_state *st) {
+    bool removes = is_flush(call) || (call->command->fan_out == FAN_OUT_SUM && call->command->flags & COMMAND_WRITE);
+    return removes && host_rule(call->session->host) != st->rule;
+}
+
+static void repeat(struct call *call, struct fan_out_state *st, size_t reply_at) {
+    take_in(call, st, reply_at);
+    struct bytes sum = buf_bytes(&st->sum);
+    int64_t count = sum.len && sum.data[0] == ':' ? reply_take_line(&sum) : 0;
+    buf_fini(&st->sum);
+    fence_restart(call);
+    *(int64_t *)wait_keep(call->session, &EARLIER_COUNT) = count;
 }
 
 static void park(struct call *call, struct fan_out_state *st) {
@@ -304,13 +320,13 @@ static void finish(struct call *call, struct fan_out_state *st) {
     enum fan_out fan_out = call->command->fan_out;
     size_t before = call->out->len;
     bool has_failed = reply_is_error(buf_bytes(&st->sum));
+    s->wait.begun |= st->holds_rule && st->replies; /* the leader has swapped, so this part must not get BUSY */
     if (st->has_own_part && !has_failed) gate_run(call);
     if (s->wait.parked) park(call, st);
     if (s->wait.parked) return;
-    if (flush_has_met_rule(call, st)) {
-        call->out->len = before;
-        buf_fini(&st->sum);
-        fence_restart(call);
+    release_rule(s, st);
+    if (has_met_rule(call, st)) {
+        repeat(call, st, before);
         return;
     }
     if (fan_out == FAN_OUT_EXPORT && !has_failed) st->sum.len = 0; /* the handler has put the other replies into the file */
@@ -349,6 +365,14 @@ static bool has_decided_part(const struct call *call) {
     return slot_map_holders(host_slot_map(s->host)).groups[0] == GROUP_OWN;
 }
 
+/* SWAPDB cannot be repeated, so no key may move between its parts. False: a change of the rule may not have seen it in time. */
+static bool hold_rule(const struct session *s, struct fan_out_state *st) {
+    atomic_fetch_add(&s->host->router->swaps, 1);
+    st->holds_rule = true;
+    if (atomic_load(&s->host->router->rule) != st->rule) release_rule(s, st);
+    return st->holds_rule;
+}
+
 void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds kinds) {
     struct fan_out_state st = {.rule = rule,
                                .kinds = has_decided_part(call) ? kinds : KEYS_MERGED,
@@ -358,6 +382,16 @@ void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds ki
         resp_error(call->out, error);
         return;
     }
+    if (call->command->fan_out == FAN_OUT_SWAP && kinds & KEYS_DECIDED && rule_phase(rule) == RULE_COPYING) {
+        locate_refuse_changing(call);
+        return;
+    }
+    if (call->command->fan_out == FAN_OUT_SWAP && !hold_rule(call->session, &st)) {
+        fence_restart(call);
+        return;
+    }
+    const int64_t *earlier = wait_state(call->session, &EARLIER_COUNT);
+    if (earlier && *earlier) resp_integer(&st.sum, *earlier);
     if (call->session->routing) call->session->routing->saw_moves = false;
     send_parts(call, &st);
     if (routing_has_pending(call->session))
@@ -367,6 +401,11 @@ void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds ki
 }
 
 bool fan_out_has_begun(const struct session *s) { return wait_state(s, &FAN_OUT); }
+
+bool fan_out_must_end(const struct session *s) {
+    const struct fan_out_state *st = wait_state(s, &FAN_OUT);
+    return st && st->holds_rule;
+}
 
 void fan_out_resume(struct call *call) {
     struct session *s = call->session;

@@ -16,6 +16,7 @@ bool fan_out_has_groups(const struct session *s);
 
 void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds kinds);
 bool fan_out_has_begun(const struct session *s);
+bool fan_out_must_end(const struct session *s);       /* also without its client: half a SWAPDB would mix two databases */
 void fan_out_resume(struct call *call);               /* call when all replies have come, or to retry the local part */
 struct bytes fan_out_others(const struct call *call); /* for the local handler: the merged replies of the other destinations */
 /* For the local handler: parks the client until the reply to this request has replaced those replies. */

@@ -34,11 +34,14 @@ void fence_restart(struct call *call) {
 }
 
 /* The call was located or admitted by an earlier rule, or has been blocked since then. */
-static enum verdict check_rule(struct call *waiter) {
+static enum verdict check_rule(struct call *waiter, const struct call *calls, size_t count) {
     const struct session *s = waiter->session;
     struct location where;
     if (!host_rule(s->host) || (s->wait.begun && !waiter->in_script && !(waiter->command->flags & COMMAND_WAITS))) return GATE_RUN;
-    (call_is_exec(waiter) ? locate_request : locate_call)(waiter, &where);
+    if (call_is_exec(waiter))
+        locate_request(waiter, &where);
+    else /* EXEC comes here again with its shards locked, and has then taken the transaction from its session */
+        locate_calls(count ? calls : waiter, count ? count : 1, &where);
     if (waiter->command->fan_out || !(where.is_changing || where.used & (s->host->front ? KEYS_MERGED : KEYS_DECIDED))) return GATE_RUN;
     if (s->host->front || waiter->in_script) return gate_refuse(waiter, "TRYAGAIN the key is moving to or from the voters");
     if (!s->background || s->imports) call_park(waiter, &RULE, waiter->mono_us);
@@ -93,7 +96,7 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
     bool writes = false, loads = session->imports && atomic_load(&session->host->loading);
     if ((waiter->in_transaction && !waiter->in_script) || wait_must_end(&session->wait) || loads)
         return GATE_RUN; /* EXEC has passed the fence; a migration waits for sliced commands */
-    enum verdict by_rule = rule_is_new(waiter) && !has_reserved_key(waiter) ? check_rule(waiter) : GATE_RUN;
+    enum verdict by_rule = rule_is_new(waiter) && !has_reserved_key(waiter) ? check_rule(waiter, calls, count) : GATE_RUN;
     if (by_rule != GATE_RUN || !s.slot_map) return by_rule;
     bool doubts = !waiter->in_script && slot_map_may_be_stale(host_slot_map(session->host), waiter->mono_us);
     if (slot_map_owns_all(host_slot_map(session->host)) && !doubts) return GATE_RUN;

@@ -44,6 +44,8 @@ struct session_routing {
     struct renamed_keys *renamed; /* of a remote session (rename_steps.h); may be NULL */
     bool has_queued_message;      /* of its present command (message_queue.h) */
     struct fifo_link detached;
+    const struct rule *watched_rule; /* at the first forwarded WATCH of the transaction; may be NULL */
+    unsigned watched_slot;           /* of the forwarded WATCHes (cross_slot.c) */
 };
 
 static inline struct session_routing *session_routing(struct session *s) {

@@ -1,6 +1,7 @@
 #include "net/routing/forward_call.h"
 
 #include "net/commands/engine/traits.h"
+#include "net/routing/cross_slot.h"
 
 static void add_needs(struct call *call, struct forward_options *kind, struct attached *attached) {
     unsigned flags = call->command->flags;
@@ -11,6 +12,14 @@ static void add_needs(struct call *call, struct forward_options *kind, struct at
 
 void forward_put_command(struct session *s, const struct command *c, const struct bytes *argv, size_t argc) {
     forward_put(s, command_number(c) < command_count() ? 0 : command_number(c) - command_count() + 1, argv, argc);
+}
+
+static void note_watch(const struct call *call, unsigned destination) {
+    struct session *s = call->session;
+    bool is_first = !s->transaction || !s->transaction->watches_elsewhere;
+    if (is_first) s->routing->watched_rule = host_rule(s->host);
+    cross_slot_note_forwarded_watch(call, is_first);
+    transaction_watch_elsewhere(s, destination, call->argc - 1);
 }
 
 void forward_add_call(struct call *call, struct forward_options kind) {
@@ -32,7 +41,7 @@ void forward_add_call(struct call *call, struct forward_options kind) {
     for (const struct queued *q = t ? t->first : NULL; q; q = q->next) forward_put_command(s, q->command, q->argv, q->argc);
     forward_put_command(s, call->command, call->argv, call->argc);
     if (t) transaction_discard(s);
-    if (call->command->watches) transaction_watch_elsewhere(s, kind.destination, call->argc - 1);
+    if (call->command->watches) note_watch(call, kind.destination);
 }
 
 void forward_call(struct call *call, struct forward_options kind) {

@@ -118,10 +118,23 @@ void locate_keep_rule(const struct host *h) {
 
 void locate_release_rule(void) { kept.is_set = false; }
 
-void locate_call(const struct call *call, struct location *out) {
-    begin(call->session, out);
-    if (call->in_script && kept.is_set) out->rule = kept.rule;
-    add_call(out, call);
+void locate_calls(const struct call *calls, size_t count, struct location *out) {
+    begin(calls->session, out);
+    if (calls->in_script && kept.is_set) out->rule = kept.rule;
+    for (size_t i = 0; i < count; i++) add_call(out, &calls[i]);
+}
+
+void locate_call(const struct call *call, struct location *out) { locate_calls(call, 1, out); }
+
+static enum key_kinds kind_of_host(const struct host *h) { return h->front ? KEYS_DECIDED : KEYS_MERGED; }
+
+bool locate_watch_has_moved(const struct host *h, const struct transaction *t) {
+    const struct rule *rule = host_rule(h);
+    for (const struct watching *w = rule && t ? t->watches : NULL; w; w = w->next) {
+        struct bytes key = database_shown(w->ref.name);
+        if (rule_changes_key(rule, w->selected, key) || rule_kind(rule, w->selected, key) != kind_of_host(h)) return true;
+    }
+    return false;
 }
 
 void locate_request(const struct call *call, struct location *out) {
@@ -133,7 +146,7 @@ void locate_request(const struct call *call, struct location *out) {
         struct call queued = call_of_queued(call, q);
         add_call(out, &queued);
     }
-    if (t->watches) use(out, KEYS_MERGED, (struct example){.key = database_shown(t->watches->ref.name)});
+    if (t->watches) use(out, kind_of_host(call->session->host), (struct example){.key = database_shown(t->watches->ref.name)});
     if (t->watches_elsewhere)
         use(out, t->watched_destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED, (struct example){.command = "watch"});
 }

@@ -3,6 +3,7 @@
 #ifndef ANNEAL_NET_ROUTING_LOCATE_H
 #define ANNEAL_NET_ROUTING_LOCATE_H
 
+#include "net/clients/transaction.h"
 #include "net/commands/engine/gate.h"
 #include "net/routing/destination.h"
 
@@ -39,6 +40,9 @@ bool locate_is_local_only(const struct command *c);
 void locate_call(const struct call *call, struct location *out);
 /* Like locate_call, but EXEC covers its transaction and the kinds of its watched keys. A command being queued uses no keys. */
 void locate_request(const struct call *call, struct location *out);
+void locate_calls(const struct call *calls, size_t count, struct location *out); /* of one transaction; at least one */
+/* True if a key that is watched on this host has gone to or from the voters, or is about to. `t` may be NULL. */
+bool locate_watch_has_moved(const struct host *h, const struct transaction *t);
 
 /* Between these two, the commands of this thread's scripts go by one rule, so a new one stops no script halfway. A shard must be locked all
  * that time, since a change of the rule waits for each shard. Calling the first again does nothing. */

@@ -4,6 +4,7 @@
 
 #include "core/minmax.h"
 #include "net/clients/scripts.h"
+#include "net/routing/locate.h"
 
 #define KEPT_BYTES (256U << 10)
 #define LOOK_US 100
@@ -388,6 +389,13 @@ static bool goes_on(struct downstreams *peers, struct remote *v, const struct ta
     return !has_failed && t->commands.len;
 }
 
+/* WATCH has run on another node, or its key has left. That is checked at MULTI too, since the leader would refuse the commands. */
+static bool has_lost_watch(const struct remote *v, const struct task *t, const struct command *next) {
+    const struct session *s = v->session;
+    bool is_exec = next && next->flags & COMMAND_EXECUTES, is_multi = t->commands.len && !transaction_is_open(s->transaction);
+    return (is_exec || is_multi) && (v->watches != t->watches || locate_watch_has_moved(s->host, s->transaction));
+}
+
 static void run_commands(struct downstreams *peers, struct remote *v, struct task *t) {
     struct session *s = v->session;
     struct buf *reply = &peers->reply;
@@ -403,7 +411,7 @@ static void run_commands(struct downstreams *peers, struct remote *v, struct tas
             return;
         }
         t->commands = u.rest;
-        if (call.command && call.command->flags & COMMAND_EXECUTES && v->watches != t->watches) { /* WATCH ran on another node */
+        if (has_lost_watch(v, t, call.command)) {
             transaction_discard(s);
             resp_null_array(reply);
             return;

@@ -64,6 +64,11 @@ static unsigned watching_group(const struct transaction *t, const struct slot_ma
     return key_groups_is_here(&keys) ? GROUP_OWN : GROUP_NONE;
 }
 
+static void fail_watch(struct call *exec) {
+    transaction_discard(exec->session);
+    resp_null_array(exec->out);
+}
+
 /* Returns false if it has replied. Keys that have moved since WATCH count as changed. */
 static bool follow_watches(struct call *call, struct location *where, unsigned changes) {
     const struct transaction *t = call->session->transaction;
@@ -77,8 +82,7 @@ static bool follow_watches(struct call *call, struct location *where, unsigned c
         locate_refuse_cross_group(call, where);
         return false;
     }
-    transaction_discard(call->session);
-    resp_null_array(call->out);
+    fail_watch(call);
     return false;
 }
 
@@ -132,6 +136,13 @@ static void run_in_group(struct call *call, struct location *where, unsigned cha
 
 /* ------------------------------------------------------------------ running */
 
+/* Keys that have gone to or from the voters count as changed. Only the node that has run a WATCH knows its keys. */
+static bool rule_breaks_watch(const struct session *s, const struct location *where) {
+    const struct transaction *t = s->transaction;
+    bool is_apart = t->watches_elsewhere && (where->used == KEYS_BOTH || t->is_watched_apart);
+    return (is_apart && s->routing->watched_rule != where->rule) || locate_watch_has_moved(s->host, t);
+}
+
 static void run_fresh(struct call *call) {
     struct session *s = call->session;
     unsigned changes = map_changes(s);
@@ -144,7 +155,9 @@ static void run_fresh(struct call *call) {
     }
     if (fence_awaits_rule(call, &where)) return;
     if (where.used == KEYS_DECIDED) router_note_decided(s->host->router, s->database);
-    if (call->command->fan_out)
+    if (call_is_exec(call) && rule_breaks_watch(s, &where))
+        fail_watch(call);
+    else if (call->command->fan_out)
         fan_out_begin(call, where.rule, where.rule ? where.used : KEYS_MERGED);
     else if (where.used == KEYS_BOTH)
         locate_refuse_mixed(call, &where);

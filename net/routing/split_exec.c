@@ -69,6 +69,8 @@ static bool depends_on_order(const struct command *c) {
     return locate_is_local_only(c) && !c->in_forwarded && (c->flags & flags || c->fan_out);
 }
 
+bool split_exec_takes(const struct command *c) { return !depends_on_order(c) && !(c->flags & COMMAND_SWAPS); }
+
 /* False: the command cannot run across groups. */
 static bool plan_keys(struct entry *e, const struct call *call, const struct key_groups *keys) {
     enum split split = call->command->split;
@@ -98,7 +100,7 @@ static bool plan(struct splitting *x, struct call *exec, const struct location *
         own.key_groups = (struct key_groups){.slot_map = where->key_groups.slot_map};
         own.local_only = c;
         if (x->is_by_group && command_specs(c)->any) key_groups_add_call(&own.key_groups, &call, call.database);
-        if (depends_on_order(c) || (x->is_by_group && c->flags & COMMAND_SWAPS)) {
+        if (x->is_by_group ? !split_exec_takes(c) : depends_on_order(c)) {
             locate_refuse_local_only(exec, &own);
             return false;
         }

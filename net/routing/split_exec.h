@@ -14,6 +14,7 @@
 
 bool split_exec_is_allowed(const struct session *s); /* by group */
 void split_exec_begin(struct call *exec, const struct location *where, unsigned destination);
+bool split_exec_takes(const struct command *c); /* in a transaction of several groups */
 bool split_exec_has_begun(const struct session *s);
 void split_exec_resume(struct call *exec);
 

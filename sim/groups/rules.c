@@ -49,8 +49,23 @@ void rules_await(struct trial *t) {
 
 static bool is_copying(struct trial *t) { return server_up(t, 0) && rule_phase(host_rule(&t->servers[0].host)) == RULE_COPYING; }
 
+static void judge_watch(struct trial *t) {
+    calm_ask(t, 0, "MULTI");
+    calm_ask(t, 0, "EXISTS watched");
+    calm_expect(t, calm_ask(t, 0, "EXEC"), "*-1", "for a watched key that has left the voters");
+    server_send(t, 0, NULL);
+}
+
+static bool begin_watch(struct trial *t) {
+    calm_ask(t, 0, "SELECT %u", DATABASE);
+    if (reply_begins(calm_ask(t, 0, "WATCH watched"), "+OK")) return true;
+    server_send(t, 0, NULL);
+    return false;
+}
+
 void rules_take_back(struct trial *t) {
     bool crashes = t->swarm->disks && trial_draw(t, 2);
+    bool watches = !crashes && begin_watch(t);
     t->decides_families = false;
     t->is_calm = crashes;
     for (int64_t end_us = trial_now(t) + 2 * SECOND_US; !is_copying(t) && trial_now(t) < end_us;) world_run(t->world, trial_now(t) + 1000);
@@ -61,4 +76,5 @@ void rules_take_back(struct trial *t) {
     world_heal(t->world);
     calm_await(t, "a change of the rule");
     rules_await(t);
+    if (watches) judge_watch(t);
 }

@@ -34,7 +34,8 @@ def test_a_node_without_groups_counts_and_logs_commands_that_span_slots():
         c.pipeline().set("a", 1).delete("b", "c").execute()
         c.pipeline().sunion("b", "c").execute()
         c.transaction(lambda p: (p.multi(), p.set("b", 1)), "a")
-        assert counted(c) == {"exec": (2, 1)}
+        c.pipeline().set("a", 1).set("b", 1).wait(0, 1).execute()
+        assert counted(c) == {"exec": (3, 1)}
 
 
 @pytest.mark.long
@@ -43,3 +44,6 @@ def test_a_forwarded_command_counts_once_and_decided_keys_do_not_count():
         far = key_in(1, 2, "x"), key_in(1, 2, "y")
         a.pipeline(transaction=False).sunion(*far).mget(far[0], key_in(0, 2)).sunion("lock:1", "lock:2").execute()
         assert (counted(a), counted(b)) == ({"sunion": (1, 0), "mget": (0, 1)}, {})
+        for used in far:
+            a.transaction(lambda p: (p.multi(), p.set(used, 1)), far[0])
+        assert (counted(a)["exec"], counted(b)) == ((1, 0), {})

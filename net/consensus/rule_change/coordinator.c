@@ -17,6 +17,7 @@
 #define MEASURE_MS 5000
 #define FIRST_RULE_MS 2000
 #define FENCE_MS 1000
+#define ORDER_MS 5000
 #define REPORT_MS 5000
 #define BATCHES_AT_ONCE 4U
 
@@ -45,6 +46,7 @@ struct rule_coordinator {
     enum stage stage;
     bool has_level, has_pulled, has_pushed;
     uint64_t pushed_keys;
+    int64_t order_asks_us, order_until_us;
     struct demand room; /* before the first copy */
     struct rule_members members;
     struct rule_member *delegate; /* whose turn it is */
@@ -201,6 +203,7 @@ static bool begin(struct rule_coordinator *c) {
     struct buf text = {0};
     c->has_pulled = c->has_pushed = false;
     c->pushed_keys = 0;
+    c->order_until_us = 0;
     c->report_us = c->now_us + REPORT_MS * MS;
     if (!sweeps(c) && bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current))) return commit(c), true;
     if (!reaches_all_groups(c)) return false;
@@ -252,6 +255,17 @@ static bool fence(struct rule_coordinator *c) {
 static void merge(struct rule_coordinator *c) {
     rule_members_ask_to_await(&c->members, false);
     enter(c, MERGING);
+}
+
+/* A node that lacks a SWAPDB would copy keys between the wrong databases. No new one begins, so the members are asked until they agree. */
+static bool end_fence(struct rule_coordinator *c) {
+    if (sweeps(c) || rule_members_have_one_order(&c->members)) return merge(c), true;
+    if (!c->order_until_us) c->order_until_us = c->now_us + ORDER_MS * MS;
+    if (c->now_us >= c->order_until_us) return false;
+    if (c->now_us < c->order_asks_us) return true;
+    c->order_asks_us = c->now_us + LOOK_MS * MS;
+    rule_members_ask_all(&c->members, RULE_AWAIT, 0, (struct bytes){0});
+    return true;
 }
 
 /* The leader has served the old rule until now, for requests that were on their way. */
@@ -348,8 +362,7 @@ static bool advance(struct rule_coordinator *c) {
     case JOINING:
         return (awaited && silence_us < JOIN_MS * MS) || fence(c);
     case FENCING:
-        if (!awaited) merge(c);
-        break;
+        return awaited || end_fence(c);
     case MERGING:
         if (!awaited) clear(c);
         break;

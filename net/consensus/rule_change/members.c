@@ -16,6 +16,16 @@ bool rule_members_are_complete(struct rule_members *all) {
     return !all->missing || rule_members_fail(all, all->missing, "is unreachable or starting; if it is lost for good, send ANNEAL FORGET");
 }
 
+bool rule_members_have_one_order(struct rule_members *all) {
+    const struct rule_member *last = NULL;
+    RULE_MEMBERS_EACH (m, all) {
+        if (!m->line) continue;
+        if (last && m->order != last->order) return rule_members_fail(all, 0, "a SWAPDB has not reached all nodes yet");
+        last = m;
+    }
+    return true;
+}
+
 void rule_members_connect(struct rule_members *all, bool only_self) {
     struct gossip *g = all->mail.gossip;
     size_t room = only_self ? 1 : gossip_roll(g, NULL, 0);
@@ -112,6 +122,7 @@ static bool take_answer(struct rule_members *all, struct rule_member *m, struct 
     m->token = token_unpack(&u);
     m->keys = unpack_number(&u);
     m->cold_bytes = unpack_at_most(&u, INT64_MAX / GOSSIP_LINKS);
+    m->order = unpack_number(&u);
     m->has_more = status == RULE_MORE;
     struct bytes text = unpack_text(&u);
     if (status == RULE_FAILED && text.len) {

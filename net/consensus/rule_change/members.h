@@ -12,6 +12,7 @@ struct rule_member {
     unsigned unanswered;
     struct gossip_token token;
     uint64_t maxmemory, warm_bytes, cold_bytes, keys; /* the last three: of the keys that leave */
+    uint64_t order;                                   /* a hash of its order of databases */
     struct slot_set slots;
     struct rule_member *delegate; /* NULL: it takes no part, or has no slots */
 };
@@ -29,6 +30,7 @@ struct rule_members {
 /* The functions that return false have set `obstacle`. */
 bool rule_members_fail(struct rule_members *all, uint64_t node, const char *what); /* node 0: `what` is the whole sentence */
 bool rule_members_are_complete(struct rule_members *all);
+bool rule_members_have_one_order(struct rule_members *all); /* of databases */
 
 void rule_members_connect(struct rule_members *all, bool only_self);
 void rule_members_disconnect(struct rule_members *all);

@@ -137,6 +137,7 @@ static enum rule_status fence(struct rule_participant *p, const struct task *t) 
     if (rule_number(p) < t->number) return RULE_WORKS;
     a->rule_number = t->number;
     if (rule_phase(a->rule) != RULE_COPYING) return RULE_DONE;
+    if (!a->is_first && atomic_load(&p->host->router->swaps)) return RULE_WORKS; /* the leader holds all requests until its first rule */
     for (; a->done < p->node->shard_count; a->done++) {
         if (!node_enter(p->node, (uint32_t)a->done)) return RULE_WORKS;
         bool is_quiet = shard_ask_quiet(p->node->shards[a->done], NULL, node_now(p->node).mono_us);
@@ -192,6 +193,11 @@ static enum rule_status run_task(struct rule_participant *p, const struct task *
 
 /* ----------------------------------------------------------------- stepping */
 
+static uint64_t hash_of_order(const struct node *node) {
+    struct database_order order = databases_order(&node->databases);
+    return hash_content(bytes_of(order.stored, sizeof order.stored), 0);
+}
+
 static void answer(struct rule_participant *p, enum rule_request kind, enum rule_status status) {
     struct attempt *a = &p->a;
     struct gossip_token token = {0};
@@ -201,6 +207,7 @@ static void answer(struct rule_participant *p, enum rule_request kind, enum rule
     token_pack(&out, &token);
     pack_number(&out, kind == RULE_JOIN ? a->pins.keys : a->keys.work == RULE_PACK ? a->keys.keys : 0);
     pack_number(&out, kind == RULE_JOIN ? a->pins.bytes : a->keys.work == RULE_PACK ? a->keys.cold_bytes : 0);
+    pack_number(&out, hash_of_order(p->node));
     pack_text(&out, status == RULE_WORKS ? (struct bytes){0} : buf_bytes(&a->text));
     gossip_line_send(node_wide(p->node), a->line, buf_bytes(&out));
     buf_fini(&out);

@@ -1,7 +1,7 @@
 /* A node's part in a change of the rule: it runs the leader's requests on its merged keys, in order. Every node has one.
  *
  *   request := kind number text                         on LINE_RULE, packed as core/pack.h says
- *   answer  := status token keys bytes text             text: the reason of a failure, or as below */
+ *   answer  := status token keys bytes order text       order: a hash of that of the databases. text: why it failed, or as below */
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H
 
