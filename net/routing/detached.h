@@ -1,5 +1,5 @@
-/* A RENAME across groups, or a transaction in several rounds, must not stop halfway because its client disconnects. So its session is
- * **detached**: it stays with its thread, without a connection, until the command has ended. routing.h declares the other functions. */
+/* A RENAME across groups, a SWAPDB, or a transaction in several rounds must not stop halfway because its client disconnects. So its session
+ * is **detached**: it stays with its thread, without a connection, until the command has ended. routing.h declares the other functions. */
 #ifndef ANNEAL_NET_ROUTING_DETACHED_H
 #define ANNEAL_NET_ROUTING_DETACHED_H
 

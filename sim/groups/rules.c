@@ -65,7 +65,7 @@ static bool begin_watch(struct trial *t) {
 
 void rules_take_back(struct trial *t) {
     bool crashes = t->swarm->disks && trial_draw(t, 2);
-    bool watches = !crashes && begin_watch(t);
+    bool watches = !crashes && !t->swarm->pods && begin_watch(t); /* with pods, the operator uses the same connection */
     t->decides_families = false;
     t->is_calm = crashes;
     for (int64_t end_us = trial_now(t) + 2 * SECOND_US; !is_copying(t) && trial_now(t) < end_us;) world_run(t->world, trial_now(t) + 1000);

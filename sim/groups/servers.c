@@ -8,6 +8,7 @@
 #include "net/consensus/rule_change/participant.h"
 #include "net/consensus/rule_change/rule_file.h"
 #include "net/consensus/voting.h"
+#include "net/server/request.h"
 #include "net/slots/serving.h"
 #include "net/slots/migration/migrator.h"
 #include "net/options.h"
@@ -209,6 +210,7 @@ struct sending {
 static void send_words(void *arg) {
     const struct sending *sending = arg;
     struct server *s = sending->server;
+    if (!sending->words && s->own.session) request_finish(s->own.session); /* as a server does when its client hangs up */
     if (!sending->words || connection_is_lost(&s->own)) connection_close(&s->own);
     if (!sending->words) return;
     connection_open(&s->own, &s->worker, 0);
