@@ -57,7 +57,7 @@ static void judge_watch(struct trial *t) {
 }
 
 static bool begin_watch(struct trial *t) {
-    calm_ask(t, 0, "SELECT %u", DATABASE);
+    calm_ask(t, 0, "SELECT %u", RULE_DATABASE);
     if (reply_begins(calm_ask(t, 0, "WATCH watched"), "+OK")) return true;
     server_send(t, 0, NULL);
     return false;
