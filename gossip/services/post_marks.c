@@ -5,7 +5,6 @@
 #include "gossip/services/post_order.h"
 
 #define HELD_BYTES_MAX (8U << 20)
-#define PATIENCE_MS 30000
 
 /* ------------------------------------------------------------------ sending */
 
@@ -115,7 +114,7 @@ static void drop_first(struct gossip *g, struct held_posts *q) {
 static void hold(struct gossip *g, struct held_posts *q, const struct member *from, const struct posted_item *item) {
     size_t split = item->channel.len, bytes = sizeof(struct held_item) + split + item->text.len;
     struct held_item *h = mem_alloc(bytes);
-    *h = (struct held_item){.from = from->id, .until_us = g->now.mono_us + PATIENCE_MS * MS, .bytes = bytes};
+    *h = (struct held_item){.from = from->id, .until_us = g->now.mono_us + POST_WAIT_US_MAX, .bytes = bytes};
     if (split) memcpy(h->data, item->channel.data, split);
     if (item->text.len) memcpy(h->data + split, item->text.data, item->text.len);
     h->item = (struct posted_item){item->kind, bytes_of(h->data, split), bytes_of(h->data + split, item->text.len)};

@@ -4,6 +4,8 @@
 
 #include "core/bytes.h"
 
+#define POST_WAIT_US_MAX 30000000 /* for writes that are still on their way */
+
 struct gossip;
 struct gossip_token;
 struct post;

@@ -36,7 +36,7 @@ struct destination_kind {
     void (*put_awaits)(const struct route_link *link, struct buf *out);                  /* the writes that a new line must show */
     void (*disconnected)(struct route_link *link);                                       /* a line that took requests has ended */
     bool (*redirect)(struct call *call, unsigned number, unsigned slot);                 /* true: the reply sends the client there */
-    void (*take_item)(const struct route_link *link, unsigned item, struct unpacker *u); /* WROTE and REACHED */
+    void (*take_item)(const struct route_link *link, unsigned item, struct unpacker *u); /* WROTE, REACHED and UNREACHABLE */
     void (*post)(struct host *h, const struct post *post);                               /* sends a message of PUBLISH */
     void (*end_command)(struct session *s);
     uint64_t (*count_keys)(const struct host *h, unsigned database); /* an estimate */

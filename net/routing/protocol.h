@@ -42,6 +42,7 @@
  *   AWAIT         ticket token         asks for REACHED. With HELLO, it delays WELCOME instead (net/slots/seen_writes.h)
  *   BEHIND                             a heartbeat of the serving end during that delay
  *   REACHED       ticket               the serving node has the token's writes, and has sent their STALE
+ *   UNREACHABLE   ticket               it reaches no node that has them
  *
  * From format level 3 on, WANT follows HELLO at once, and the leader also sends the events since `seen`. Each request has
  * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (commands/engine/report.h) follows lasts-ms in its
@@ -97,6 +98,7 @@ enum serving_item {
     ITEM_REPLY_PIECE,
     ITEM_WROTE,
     ITEM_REACHED,
+    ITEM_UNREACHABLE,
     ITEM_BEHIND,
     ITEM_CHANGED_BY,
     ITEM_EXPIRED,

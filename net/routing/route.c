@@ -607,6 +607,7 @@ static void take_item(struct route *r, struct unpacker *u) {
         break;
     case ITEM_WROTE:
     case ITEM_REACHED:
+    case ITEM_UNREACHABLE:
         if (r->kind->take_item)
             r->kind->take_item(&r->link, item, u);
         else

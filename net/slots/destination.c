@@ -123,7 +123,8 @@ static void disconnected(struct route_link *l) {
 
 static void take_item(const struct route_link *l, unsigned item, struct unpacker *u) {
     const struct group_state *g = host_group(l->host);
-    if (item == ITEM_REACHED) {
+    if (item != ITEM_WROTE) {
+        if (item == ITEM_UNREACHABLE) held_messages_note_early(g->held_messages);
         held_messages_note_reached(g->held_messages, unpack_number(u));
         return;
     }

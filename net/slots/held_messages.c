@@ -18,7 +18,7 @@ struct publisher {
         struct group_tokens tokens;
         struct buf posts;
     } first, later;
-    int64_t until_us; /* of the first round */
+    int64_t since_us; /* of the first round */
     uint64_t refresh; /* the ticket of slot_map_refresh that the first round waits for; 0: none */
 };
 
@@ -35,7 +35,11 @@ static void count(struct held_messages *m, uint64_t bytes) {
     queues_count(&m->host->node->queues, QUEUE_PUBSUB, &m->counted, m->bytes = bytes);
 }
 static void wake(const struct held_messages *m) { grouped_ring(host_group(m->host), &host_group(m->host)->serving); }
-static void drop_copies(const struct held_messages *m) { hot_invalidate(&host_slot_map(m->host)->staleness, SLOTS); }
+
+void held_messages_note_early(struct held_messages *m) {
+    hot_invalidate(&host_slot_map(m->host)->staleness, SLOTS);
+    atomic_fetch_add(&host_group(m->host)->message_timeouts, 1);
+}
 
 static void deliver(struct held_messages *m, struct buf *posts) {
     for (struct unpacker u = {buf_bytes(posts), false}; unpack_more(&u);) {
@@ -78,7 +82,7 @@ static void hold(struct held_messages *m, struct publisher *p, const struct post
     post_pack(&p->later.posts, post);
     count(m, m->bytes + p->later.posts.len - before);
     if (m->bytes <= queues_limit(&m->host->node->queues, QUEUE_PUBSUB, HELD_BYTES_MAX)) return;
-    drop_copies(m);
+    held_messages_note_early(m);
     deliver(m, &p->first.posts);
     deliver(m, &p->later.posts);
 }
@@ -129,9 +133,17 @@ static bool line_shows(const struct route_link *link, const struct group_token *
     return link->node == t->token.of.node && !link->has_tracked;
 }
 
-/* True if a read through this node sees the token's writes, or fails. */
-static bool is_visible(struct held_messages *m, struct group_token *t, struct bytes reached, int64_t until_us) {
-    if (group_is(&t->group, &host_slot_map(m->host)->names[GROUP_OWN])) return gossip_reaches(m->host->node->gossip, &t->token, until_us);
+static bool ends_local_wait(struct held_messages *m, const struct gossip_token *token, bool is_late) {
+    struct gossip *gossip = m->host->node->gossip;
+    if (gossip_reaches(gossip, token, INT64_MAX)) return true;
+    if (!is_late || gossip_may_reach(gossip, token)) return false;
+    held_messages_note_early(m);
+    return true;
+}
+
+/* True if a read through this node sees the token's writes, or fails, or if they cannot arrive. */
+static bool ends_wait(struct held_messages *m, struct group_token *t, struct bytes reached, bool is_late) {
+    if (group_is(&t->group, &host_slot_map(m->host)->names[GROUP_OWN])) return ends_local_wait(m, &t->token, is_late);
     struct route_link link = link_of(m, &t->group);
     if (!link.line || line_shows(&link, t, reached)) {
         seen_writes_note(m->host, &t->group, &t->token);
@@ -156,14 +168,14 @@ static bool first_waits(const struct publisher *p) { return p->first.tokens.coun
 /* Returns true if the first round has ended. Unlocks meanwhile. */
 static bool await_first(struct held_messages *m, struct publisher *p, struct bytes reached, int64_t now_us) {
     struct group_tokens *tokens = &p->first.tokens;
+    bool is_late = now_us >= p->since_us + message_patience_us(m->host->node);
     pthread_mutex_unlock(&m->lock);
     for (size_t i = tokens->count; i--;)
-        if (is_visible(m, &tokens->at[i], reached, p->until_us)) tokens->at[i] = tokens->at[--tokens->count];
+        if (ends_wait(m, &tokens->at[i], reached, is_late)) tokens->at[i] = tokens->at[--tokens->count];
     pthread_mutex_lock(&m->lock);
     if (atomic_load(&host_slot_map(m->host)->refreshes_done) >= p->refresh) p->refresh = 0;
-    if (first_waits(p) && now_us < p->until_us) return false;
-    if (tokens->count) drop_copies(m);
-    if (first_waits(p)) atomic_fetch_add(&host_group(m->host)->message_timeouts, 1);
+    if (tokens->count ? now_us < p->since_us + POST_WAIT_US_MAX : p->refresh && !is_late) return false;
+    if (first_waits(p)) held_messages_note_early(m);
     p->refresh = 0;
     group_tokens_expire(tokens, INT64_MAX);
     deliver(m, &p->first.posts);
@@ -175,12 +187,12 @@ static bool step_publisher(struct held_messages *m, struct publisher *p, struct 
     int64_t now_us = node_now(m->host->node).mono_us;
     if (first_waits(p) && !await_first(m, p, reached, now_us)) return true;
     if (!p->later.posts.len) {
-        group_tokens_expire(&p->later.tokens, now_us - TOKEN_KEPT_US);
+        group_tokens_expire(&p->later.tokens, now_us - POST_WAIT_US_MAX);
         return false;
     }
     p->first = p->later;
     p->later = (struct round){0};
-    p->until_us = now_us + message_patience_us(m->host->node);
+    p->since_us = now_us;
     refresh_map(m, p, now_us);
     return !await_first(m, p, reached, now_us) || p->later.posts.len;
 }

@@ -14,10 +14,9 @@
 #ifndef ANNEAL_NET_SLOTS_MESSAGE_ORDER_H
 #define ANNEAL_NET_SLOTS_MESSAGE_ORDER_H
 
+#include "gossip/services/post_order.h"
 #include "net/routing/protocol.h"
 #include "net/slots/group.h"
-
-#define TOKEN_KEPT_US 5000000 /* an older write has arrived, or will not within the time that a message waits */
 
 struct group_token {
     struct group_id group;
@@ -32,7 +31,7 @@ struct group_tokens {
 };
 void group_tokens_put(struct group_tokens *all, const struct group_token *t);
 void group_tokens_expire(struct group_tokens *all, int64_t oldest_us); /* an empty table holds no memory */
-int64_t message_patience_us(const struct node *node);                  /* the longest wait for a token */
+int64_t message_patience_us(const struct node *node);                  /* the wait for a token whose node is unreachable */
 
 struct sent_messages *sent_messages_new(struct host *host);
 void sent_messages_free(struct sent_messages *m);
@@ -46,5 +45,6 @@ struct held_messages *held_messages_new(struct host *host); /* no lock may be he
 void held_messages_free(struct held_messages *m);
 bool held_messages_step(struct held_messages *m); /* true: messages wait, so call it again soon */
 void held_messages_note_reached(struct held_messages *m, uint64_t ticket);
+void held_messages_note_early(struct held_messages *m); /* messages are about to be delivered without their writes */
 
 #endif

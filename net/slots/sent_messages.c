@@ -71,7 +71,7 @@ void sent_messages_tick(struct sent_messages *m) {
     pthread_mutex_lock(&m->lock);
     m->self = self;
     note_own_writes(m);
-    group_tokens_expire(&m->written, now_us - TOKEN_KEPT_US);
+    group_tokens_expire(&m->written, now_us - POST_WAIT_US_MAX);
     pthread_mutex_unlock(&m->lock);
 }
 

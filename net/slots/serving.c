@@ -94,25 +94,28 @@ static void take_facts(struct downstreams *peers, struct bytes facts) {
 struct await {
     uint64_t ticket;
     struct gossip_token token;
-    int64_t until_us;
+    int64_t since_us;
 };
 
 static void take_await(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
     const struct node *node = peers->worker->host->node;
-    struct await a = {.ticket = unpack_number(u), .until_us = node_now(node).mono_us + message_patience_us(node)};
+    struct await a = {.ticket = unpack_number(u), .since_us = node_now(node).mono_us};
     a.token = token_unpack(u);
     if (!u->bad && peer->awaits.len < AWAITS_MAX * sizeof a) buf_put(&peer->awaits, &a, sizeof a);
 }
 
 static void answer_awaits(struct serving *g, struct downstream *peer, int64_t now_us) {
+    const struct node *node = g->host->node;
     struct await *all = (void *)peer->awaits.data;
     size_t kept = 0;
     if (peer->stage == DOWNSTREAM_GREETED) return;
     for (size_t i = 0; i < peer->awaits.len / sizeof *all; i++) {
-        if (gossip_reaches(g->host->node->gossip, &all[i].token, all[i].until_us)) {
-            pack_number(&peer->out, ITEM_REACHED);
+        bool is_reached = gossip_reaches(node->gossip, &all[i].token, INT64_MAX);
+        bool is_late = now_us >= all[i].since_us + message_patience_us(node);
+        if (is_reached || (is_late && !gossip_may_reach(node->gossip, &all[i].token))) {
+            pack_number(&peer->out, is_reached ? ITEM_REACHED : ITEM_UNREACHABLE);
             pack_number(&peer->out, all[i].ticket);
-        } else if (now_us < all[i].until_us) {
+        } else if (now_us < all[i].since_us + POST_WAIT_US_MAX) {
             all[kept++] = all[i];
         }
     }

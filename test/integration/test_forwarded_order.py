@@ -112,7 +112,7 @@ def test_a_message_waits_for_a_replica_but_not_for_ever(four):
             for n in range(50):
                 clients[5 - serving].pipeline(transaction=False).set(THERE, n).publish("changes", n).execute()
             assert [subscriber.get_message(timeout=60)["data"] for _ in range(50)] == list(map(str, range(50)))
-            assert timeouts(clients[0]) - before in range(1, 6)
+            assert (clients[0].get(THERE), timeouts(clients[0])) == ("49", before)
         finally:
             os.kill(cluster.nodes[serving].pid(), signal.SIGCONT)
 

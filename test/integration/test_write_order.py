@@ -120,7 +120,24 @@ def test_a_subscriber_reads_the_write_before_a_message_when_its_serving_node_die
             clients[3].pipeline(transaction=False).set(THERE + "version", 1).publish("changes", "page").execute()
             assert subscriber.get_message(timeout=60)["data"] == "page"
         cluster.nodes[serving].kill()
-        assert clients[0].strlen(THERE) == PAGE_BYTES or clients[0].info()["groups_message_timeouts"]
+        assert clients[0].strlen(THERE) == PAGE_BYTES
+
+
+@long
+@pytest.mark.parametrize("writer_dies", [False, True])
+def test_a_message_waits_for_a_serving_node_on_a_slow_link_while_its_write_can_arrive(writer_dies):
+    with linked("abb") as (cluster, clients, links), subscribed(clients[0]) as subscriber:
+        c, serving = clients[0], target_of(clients, 0, (1, 2))
+        slow_down(cluster, links, serving)
+        if writer_dies:
+            links.bytes_per_second /= 20
+        clients[3 - serving].pipeline(transaction=False).set(THERE, os.urandom(2 * PAGE_BYTES)).publish("changes", "page").execute()
+        if writer_dies:
+            assert clients[3 - serving].get(HERE) is None  # a round trip behind the message
+            subscriber.connection.can_read(timeout=1)
+            cluster.nodes[3 - serving].kill()
+        assert subscriber.get_message(timeout=60)["data"] == "page"
+        assert (c.strlen(THERE), c.info()["groups_message_timeouts"]) == ((0, 1) if writer_dies else (2 * PAGE_BYTES, 0))
 
 
 @long
