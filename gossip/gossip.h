@@ -378,6 +378,7 @@ struct gossip_token {
     uint64_t point;
 };
 enum status gossip_token(struct gossip *g, int64_t since_us, struct gossip_token *out) MUST_CHECK;
+bool gossip_token_of(struct gossip *g, uint64_t node, struct gossip_token *out); /* for a member's next digest; false: it is no member */
 bool gossip_reaches(struct gossip *g, const struct gossip_token *token, int64_t until_us);
 
 /* Asks other nodes for a key that this one does not have, if they can answer within `patience_us` (asks.c). `acked` is called when the question has

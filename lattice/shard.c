@@ -36,6 +36,7 @@ static void shard_clear(struct shard *shard) {
     fields_fini(shard);
     mend_fini(shard);
     revival_fini(shard);
+    buf_fini(&cache_of(shard)->removals);
     remainders_fini(shard);
     overtaken_drop(shard);
     reclaim_fini(shard);

@@ -110,6 +110,13 @@ void gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
     pthread_mutex_unlock(&g->lock);
 }
 
+bool gossip_grace_runs(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    bool runs = grace_runs(g);
+    pthread_mutex_unlock(&g->lock);
+    return runs;
+}
+
 uint32_t gossip_count_in_grace(const struct gossip *g) { return atomic_load(&g->replication->grace.count); }
 
 /* ---------------------------------------------------------------- forgetting */

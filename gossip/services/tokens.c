@@ -49,6 +49,14 @@ enum status gossip_token(struct gossip *g, int64_t since_us, struct gossip_token
     return lost ? STATUS_ERR_STALE : STATUS_OK;
 }
 
+bool gossip_token_of(struct gossip *g, uint64_t node, struct gossip_token *out) {
+    pthread_mutex_lock(&g->lock);
+    const struct member *m = member_of_node(g, node);
+    if (m) *out = (struct gossip_token){m->id, m->present ? m->replication->told.point : 0};
+    pthread_mutex_unlock(&g->lock);
+    return m;
+}
+
 uint64_t gossip_point(const struct gossip *g) { return atomic_load(&g->replication->points.last); }
 
 static bool has_reached(const struct gossip *g, const struct gossip_token *token) {

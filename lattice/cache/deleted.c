@@ -57,17 +57,21 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *se
         if (increment_live(&e->increments[i])) look_at_dot(search, dot_make(e->increments[i].replica, e->increments[i].n));
 }
 
+bool key_dots_exceed(struct shard *shard, uint64_t key_hash, const struct vclock *vector) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    struct search s = {vector, false};
+    if (key) key_each_live(shard, key, look_at_element, &s);
+    return s.has_other_write || evicted_dots_exceed(shard, key_hash, vector);
+}
+
 static bool was_present(const struct deleted *d, uint32_t hash) {
     return d->present.len && bsearch(&hash, d->present.data, d->present.len / sizeof hash, sizeof hash, compare);
 }
 
 static bool was_deleted(const struct deleted *d, struct shard *shard, uint64_t hash) {
     struct key *key = shard_key_by_hash(shard, hash);
-    struct search s = {&d->applied, false};
     if (was_present(d, (uint32_t)hash) || (key && database_is_hidden(database_of(key_name(key))))) return false;
-    if (key) key_each_live(shard, key, look_at_element, &s);
-    if (evicted_dots_exceed(shard, hash, &d->applied)) return false;
-    return !s.has_other_write && ((key && key_live(key)) || !key_is_whole(shard, hash));
+    return !key_dots_exceed(shard, hash, &d->applied) && ((key && key_live(key)) || !key_is_whole(shard, hash));
 }
 
 void deleted_repeat(const struct deleted *d, struct shard *shard, int64_t now_ms) {

@@ -1,6 +1,7 @@
 /* Forwards changes from storage and merges (storage/hooks.h) to the features. */
 #include "lattice/cache/awaited.h"
 #include "lattice/cache/partial.h"
+#include "lattice/cache/receipts.h"
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
 
@@ -62,6 +63,10 @@ static void joined(struct shard *shard, const struct handle *handle, const int64
     mend_joined(shard, handle);
     if (cache_of(shard)->uses.sharing.hears && handle->key) uses_written(shard, handle);
     if (until_ms && handle->key && !key_has_expiry(handle->key)) mend_expiry_missed(shard, handle->key_hash, *until_ms);
+}
+
+static void copy_comes(struct shard *shard, const struct arrival *a) {
+    (database_of(a->key.name) == DATABASE_EXPIRED ? revival_comes : receipts_come)(shard, a);
 }
 
 static void arrived(struct shard *shard, const struct arrival *a) {
@@ -128,7 +133,7 @@ const struct hooks cache_hooks = {
     .joined = joined,
     .own_removed = overtaken_keep,
     .buries = overtaken_keep_buried,
-    .copy_comes = revival_comes,
+    .copy_comes = copy_comes,
     .arrived = arrived,
     .arrived_evicted = arrived_evicted,
     .flushes = flushes,

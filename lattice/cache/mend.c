@@ -1,6 +1,7 @@
 #include "lattice/cache/mend.h"
 
 #include "lattice/cache/lacked.h"
+#include "lattice/cache/receipts.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/evicted_dots.h"
@@ -508,6 +509,7 @@ static void mend(struct shard *shard, struct doubt *one, int64_t now_ms) {
 void mend_lifetimes(struct shard *shard, int64_t now_ms) {
     struct doubts *d = &cache_of(shard)->doubts;
     revival_write(shard, now_ms);
+    receipts_write_removals(shard, now_ms);
     fields_restore_ends(shard, now_ms);
     for (uint64_t hash; remainders_next(shard, &hash);) key_evict_remainder(shard, hash, now_ms);
     for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) {

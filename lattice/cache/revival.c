@@ -59,10 +59,14 @@ static bool is_planned(const struct revivals *all, struct copy_source of) {
 
 bool revival_is_due(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->revivals.any, __ATOMIC_RELAXED); }
 
-static void leave_for_later(struct shard *shard, struct revival one) {
-    *MORE(&cache_of(shard)->revivals, item) = one;
+void revival_make_due(struct shard *shard) {
     __atomic_store_n(&cache_of(shard)->revivals.any, true, __ATOMIC_RELAXED);
     if (shard->config.total) atomic_store(&shard->config.total->revives, true);
+}
+
+static void leave_for_later(struct shard *shard, struct revival one) {
+    *MORE(&cache_of(shard)->revivals, item) = one;
+    revival_make_due(shard);
 }
 
 static size_t waiting_bytes(const struct waiting_revival *w) { return sizeof *w + w->copy_len + w->plan_len; }
@@ -221,11 +225,11 @@ static void drop_items(struct revivals *all) {
 
 void revival_write(struct shard *shard, int64_t now_ms) {
     struct revivals *all = &cache_of(shard)->revivals;
-    if (!all->item_count) return;
+    if (!all->any) return;
     for (size_t i = 0; i < all->item_count; i++)
         if (all->items[i].found.needs_record) keep_for_read(shard, all->items[i].of, now_ms);
-    qsort(all->items, all->item_count, sizeof *all->items, order_u64);
-    for (struct revival *one = all->items; one < all->items + all->item_count; one++) {
+    if (all->items) qsort(all->items, all->item_count, sizeof *all->items, order_u64);
+    for (struct revival *one = all->items; one && one < all->items + all->item_count; one++) {
         if (one->asked.len) question_answer(shard, one->of, buf_bytes(&one->asked), &one->copy, &one->found.plan);
         revive(shard, one, now_ms);
         revival_undo(shard, one->of, now_ms);

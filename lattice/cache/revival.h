@@ -49,7 +49,8 @@ void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hoo
 /* Call it before the next merge from a peer, which may remove the copy as one that all members have. */
 void revival_write(struct shard *shard, int64_t now_ms);
 void revival_record_read(struct shard *shard, uint64_t key_hash, const struct bytes *record); /* NULL: it is unreadable */
-bool revival_is_due(const struct shard *shard);                                               /* any thread */
+void revival_make_due(struct shard *shard);     /* the node then locks the shard soon, to write what a merge has left */
+bool revival_is_due(const struct shard *shard); /* any thread */
 
 enum revival_state { REVIVAL_NONE, REVIVAL_POSSIBLE, REVIVAL_DONE };
 enum revival_state revival_state_of(struct shard *shard, uint64_t key_hash);

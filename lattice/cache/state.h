@@ -40,7 +40,8 @@ struct shard_cache {
     bool has_tickets; /* atomic: see shard_has_tickets */
     struct doubts doubts;
     struct revivals revivals;
-    uint64_t marks; /* of the current write: marks.h */
+    struct buf removals; /* that a merge has found, and that are not written yet (receipts.h) */
+    uint64_t marks;      /* of the current write: marks.h */
     struct {
         uint64_t key_hash, clock;
     } begun; /* the key that a client created last. All writes of that command get MARK_FIRST */
@@ -64,7 +65,7 @@ extern const struct hooks cache_hooks;
 
 static inline bool mend_is_due(const struct shard *shard) {
     return cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len | cache_of(shard)->revivals.item_count |
-           replication_of(shard)->remainders.found.count;
+           replication_of(shard)->remainders.found.count | cache_of(shard)->removals.len;
 }
 
 /* Valid until another key is held or released. */

@@ -333,7 +333,7 @@ static void answer_comes(struct shard *shard, struct answer *a) {
     struct key *key;
     for (size_t i = 0; !a->gathered && i < a->parsed.unit_count; i++) unit_comes(shard, &a->parsed, &a->parsed.units[i]);
     for (struct keys_at at = {0}; a->gathered && (key = keys_next(a->gathered, &at));)
-        if (has_evicted || database_of(key_name(key)) == DATABASE_EXPIRED) key_each(a->gathered, key, gathered_comes, shard);
+        if (has_evicted || database_is_hidden(database_of(key_name(key)))) key_each(a->gathered, key, gathered_comes, shard);
     for (size_t i = 0; has_evicted && i < a->parsed.ghost_count; i++)
         if (ghost_is_value(&a->parsed.ghosts[i])) remainders_base_comes(shard, a->parsed.ghosts[i].key_hash, a->parsed.ghosts[i].dot);
     for (size_t i = 0; i < a->record_count; i++) {

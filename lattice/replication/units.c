@@ -162,7 +162,7 @@ static void unit_arrived(struct shard *shard, const struct parsed *p, const stru
 /* Each write in the unit is a base for the others of its key, and the first of some increments is one for the rest. */
 void unit_comes(struct shard *shard, const struct parsed *p, const struct unit *u) {
     enum kind kind = kind_of(u->field_hash);
-    if (kind == KIND_FIELD && database_of(u->key) == DATABASE_EXPIRED) tell(shard, p, u, shard->hooks->copy_comes);
+    if (kind == KIND_FIELD && database_is_hidden(database_of(u->key))) tell(shard, p, u, shard->hooks->copy_comes);
     if (!replication_of(shard)->remainders.cause || kind == KIND_EXPIRY || kind_is_remark(kind)) return;
     if (u->base.v) remainders_base_comes(shard, u->key_hash, u->base);
     for (uint32_t i = 0; i < u->dots_count; i++) remainders_base_comes(shard, u->key_hash, p->payloads[u->dots_at + i].dot);

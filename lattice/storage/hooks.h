@@ -49,7 +49,7 @@ struct hooks {
     void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms);        /* the sender's expiry, or NULL */
     void (*own_removed)(struct shard *shard, const struct handle *handle, const struct sibling *own); /* before it goes */
     void (*buries)(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal);
-    void (*copy_comes)(struct shard *shard, const struct arrival *arrival); /* of DATABASE_EXPIRED, before the removals behind it */
+    void (*copy_comes)(struct shard *shard, const struct arrival *arrival); /* of a hidden hash, before the removals behind it */
     void (*arrived)(struct shard *shard, const struct arrival *arrival);
     /* `is_new` is false if the same message also has the value. */
     void (*arrived_evicted)(struct shard *shard, const struct bare_write *write, bool is_new);

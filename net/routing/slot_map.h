@@ -64,7 +64,9 @@ void slot_map_free(struct slot_map *a);
 
 static inline uint64_t slot_map_learned(const struct slot_map *a) { return atomic_load(&a->learned); }
 static inline bool slot_map_is_published(const struct slot_map *a) { return atomic_load(&a->words[SLOTS - 1]); }
-static inline bool slot_map_may_be_stale(const struct slot_map *a, int64_t now_us) { return now_us >= atomic_load(&a->trusted_until_us); }
+static inline bool slot_map_may_be_stale(const struct slot_map *a, int64_t now_us) {
+    return now_us >= atomic_load(&a->trusted_until_us) || atomic_load(&a->node->memory.missed_ballot);
+}
 /* True if no key needs to be looked up. `a` may be NULL. */
 static inline bool slot_map_owns_all(const struct slot_map *a) { return !a || atomic_load_explicit(&a->is_whole, memory_order_acquire); }
 /* Asks `nodes` (slot_map_node_bit) for their maps. The maps are published once refreshes_done reaches the returned ticket. */

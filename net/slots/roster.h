@@ -34,6 +34,7 @@ enum announcement_flag {
     ANNOUNCEMENT_ORPHANS = 1 << 15,  /* it has found keys of other groups */
     ANNOUNCEMENT_WITNESS = 1 << 16,  /* and it has seen slots leave its group (migration/orphans.c) */
     ANNOUNCEMENT_SAVING = 1 << 20,   /* it writes the checkpoint with which its temporary log begins */
+    ANNOUNCEMENT_SETTLED = 1 << 21,  /* it needs no receipts (migration/returns.c) */
 };
 
 struct announcement {

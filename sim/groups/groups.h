@@ -14,6 +14,7 @@
     X(freezes, "shards that were frozen while faults happened")                                                                            \
     X(moved, "keys that were sent to another group")                                                                                       \
     X(parts, "large keys that were seen half migrated")                                                                                    \
+    X(stale_maps, "forgotten members whose writes had to follow their slots")                                                              \
     X(cancelled, "plans that were cancelled after the faults")                                                                             \
     X(interrupted, "moves that had to pause")                                                                                              \
     X(delayed, "commands that waited for a move")

@@ -10,6 +10,7 @@
  *   finals.c     the checks after the faults
  *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
  *   large_keys.c moves large keys in slices
+ *   stale_maps.c migrates slots while a forgotten member writes
  *   forwarding.c those of pipelines, long values and the order of messages
  *   renames.c    RENAME and transactions across groups
  *   watchers.c   those of keyspace events, NOLOOP and statistics
@@ -216,6 +217,7 @@ void logouts_end(struct trial *t);   /* and checks that their keys can be writte
 void logouts_check(struct trial *t); /* they are in force */
 
 void large_keys_check(struct trial *t);
+void stale_maps_check(struct trial *t);
 
 void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
 bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */

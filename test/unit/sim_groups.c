@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "lattice/cache/receipts.h"
 #include "sim/groups/trial.h"
 #include "sim/world/world_state.h"
 #include "net/slots/group.h"
@@ -165,6 +166,91 @@ static void late_writes_of_a_forgotten_node_follow_their_slots(void **state) {
     says(3, ":0", "EXISTS {b}deleted {b}revoked {b}session");
 }
 
+static void writes_of_all_types_by_a_stale_map_merge_at_the_owner(void **state) {
+    (void)state;
+    for (uint64_t seed = 1; seed <= 12; seed++) {
+        set_swarm(2, seed % 2);
+        swarm.latency_us = seed % 3 ? 40000 : 1000;
+        t = trial_open(seed, &swarm, false, NULL);
+        t->is_calm = true;
+        trial_run(t, 5 * SECOND_US);
+        stale_maps_check(t);
+        struct group_result result = trial_close(t);
+        assert_true(!result.has_failed && result.counts.stale_maps);
+    }
+}
+
+static uint64_t receipt_bytes_of(uint32_t index) {
+    struct key_ref ref;
+    const struct node *node = world_node(t->world, index);
+    struct shard *shard = node->shards[node_locate(node, bytes_str("{b}"), &ref)];
+    shard_lock(shard);
+    uint64_t bytes = receipts_bytes(shard);
+    shard_unlock(shard);
+    return bytes;
+}
+
+static void write_behind_a_partition(void) {
+    says(1, "+OK", "MSET {b}deleted 1 {b}set 1 {b}kept 1");
+    says(1, ":10", "INCRBY {b}count 10");
+    trial_run(t, SECOND_US);
+    world_isolate(t->world, 1);
+    says(1, ":1", "DEL {b}deleted");
+    says(1, "+OK", "SET {b}set 22");
+    says(1, ":12", "INCRBY {b}count 2");
+}
+
+static void expect_these_writes(void) {
+    world_mend(t->world);
+    calm_await(t, "the return");
+    says(3, "*4\r\n$-1\r\n$2\r\n22\r\n$1\r\n1\r\n$2\r\n12\r\n", "MGET {b}deleted {b}set {b}kept {b}count");
+    trial_run(t, 15 * SECOND_US);
+    assert_int_equal(receipt_bytes_of(0) + receipt_bytes_of(1), 0);
+}
+
+/* The target is slow, so the writes arrive between the copy and the deletes. */
+static void a_write_that_returns_while_its_shard_migrates_is_kept(void **state) {
+    (void)state;
+    open_groups(2, false);
+    write_behind_a_partition();
+    t->world->nodes[2].slow_us = t->world->nodes[3].slow_us = 600000;
+    drain_without_n1();
+    for (int i = 0; i < 10000 && !receipt_bytes_of(0); i++) trial_run(t, 10000);
+    assert_true(calm_is_frozen(t, 0));
+    world_mend(t->world);
+    trial_run(t, 10 * SECOND_US);
+    t->world->nodes[2].slow_us = t->world->nodes[3].slow_us = 0;
+    expect_these_writes();
+}
+
+static void late_writes_outlast_restarts_and_a_second_migration(void **state) {
+    (void)state;
+    open_groups(3, true);
+    write_behind_a_partition();
+    trial_run(t, 3 * SECOND_US);
+    says(0, "+OK", "ANNEAL FORGET 0000000000000002");
+    world_gives_up(t->world, 1);
+    for (int i = 0; i < 2; i++) {
+        says(0, ":", "ANNEAL DRAIN %s", ranges_find(&host_group(&t->servers[0].host)->map.claims, 3300)->owner.text);
+        trial_run(t, 10 * SECOND_US);
+    }
+    for (uint32_t i = 0; i < t->nodes; i++) world_stop(t->world, i, SECOND_US);
+    trial_run(t, 20 * SECOND_US);
+    expect_these_writes();
+}
+
+static void receipts_last_as_long_as_the_grace_period(void **state) {
+    (void)state;
+    open_groups(2, true);
+    write_behind_a_partition();
+    drain_without_n1();
+    trial_run(t, 20 * SECOND_US);
+    assert_true(receipt_bytes_of(0));
+    says(0, "+OK", "ANNEAL FORGET 0000000000000002 FINAL");
+    trial_run(t, 20 * SECOND_US);
+    assert_int_equal(receipt_bytes_of(0), 0);
+}
+
 static void an_old_copy_does_not_undo_a_delete(void **state) {
     (void)state;
     open_groups(2, false);
@@ -295,6 +381,10 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_has_stood_still_serves_in_a_partition, close_groups),
         cmocka_unit_test_teardown(keys_that_have_moved_without_a_node_are_deleted_there, close_groups),
         cmocka_unit_test_teardown(late_writes_of_a_forgotten_node_follow_their_slots, close_groups),
+        cmocka_unit_test_teardown(a_write_that_returns_while_its_shard_migrates_is_kept, close_groups),
+        cmocka_unit_test_teardown(late_writes_outlast_restarts_and_a_second_migration, close_groups),
+        cmocka_unit_test_teardown(receipts_last_as_long_as_the_grace_period, close_groups),
+        cmocka_unit_test(writes_of_all_types_by_a_stale_map_merge_at_the_owner),
         cmocka_unit_test_teardown(an_old_copy_does_not_undo_a_delete, close_groups),
         cmocka_unit_test_teardown(a_node_whose_group_had_all_slots_waits_for_the_other_group, close_groups),
         cmocka_unit_test_teardown(a_flush_that_waits_for_a_frozen_shard_sends_no_invalidations, close_groups),

@@ -293,6 +293,7 @@ static void await_writes(struct migrator *m) {
     if (c->is_first_step) request_await(m, c->receiver);
     request_one(m, c->receiver, MOVE_CLEAR, 0, (struct bytes){0});
     slot_keys_begin_range(&c->keys, m->node, c->move.done, claim_span_end(&c->move), &c->slots);
+    returns_prepare(m);
     c->batch_count = 0;
     c->has_packed = false;
     enter(m, AWAITING);
@@ -329,6 +330,9 @@ static bool copy(struct migrator *m) {
 
 /* The source group confirms the deletes of the previous attempt. So a later coordinator has to sweep only the shards of one. */
 static void hold(struct migrator *m) {
+    struct gossip_token own;
+    if (m->coordinator.keys.receipts.ballot && gossip_token(m->node->gossip, m->now_us, &own) == STATUS_OK)
+        m->coordinator.self->token = own;
     request_token(m, TO_TARGET, m->coordinator.receiver);
     request_token(m, TO_SOURCE, m->coordinator.self);
     enter(m, HOLDING);

@@ -101,6 +101,9 @@ void handover_step(struct migrator *m) {
         h->due_us = m->now_us + ANSWER_MS * MS;
         if (!is_done || !--h->receiver.unanswered) disconnect(m, is_done);
     }
+    size_t backlog = h->receiver.line ? gossip_line_backlog(m->mesh, h->receiver.line) : 0;
+    if (backlog && backlog < h->backlog) h->due_us = m->now_us + ANSWER_MS * MS; /* a large key is crossing a slow link */
+    h->backlog = backlog;
     if (m->now_us < h->due_us) return;
     if (h->receiver.line)
         disconnect(m, false);

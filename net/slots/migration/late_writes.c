@@ -2,83 +2,111 @@
 
 #include "lattice/cache/key_age.h"
 #include "lattice/replication/quiet.h"
+#include "net/commands/rdb/values.h"
 #include "net/routing/key_transfer.h"
 
-static bool has_fields(uint64_t type) { return type == KEY_HASH || type == KEY_SET; }
+#define FETCHED_AT_ONCE 64U
 
-void late_writes_pack(struct node *node, struct shard *shard, struct key *key, int64_t after_ms, struct buf *out) {
-    struct key_age age = key_age_of(shard, key);
-    enum key_type type = key_type(shard, key);
+static void put_record(struct buf *out, uint64_t slot, struct buf *record) {
+    pack_number(out, slot);
+    pack_text(out, buf_bytes(record));
+    buf_fini(record);
+}
+
+bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, struct receipt_index *index, int64_t after_ms,
+                      struct buf *out) {
+    unsigned slot = slot_of(database_shown(key_name(key)));
+    uint64_t ballot = receipts_ballot(shard, slot);
     struct key_transfer t;
-    struct scratch scratch;
-    struct buf fields = {0};
-    size_t at = 0;
-    if (age.oldest_ms <= after_ms) return;
-    if (!key_transfer_read(&(struct rdb_key){shard, key, node->replicas, node_now(node).wall_ms}, &t)) return;
-    bool merges = !age.has_increments && (type == KEY_STRING || (has_fields(type) && !key_has_field_expiries(key)));
-    for (const struct field *f; merges && has_fields(type) && (f = key_field_next(key, type, &at));) {
-        pack_text(&fields, field_name(f));
-        pack_text(&fields, field_value(shard, type, f, &scratch));
+    struct buf record = {0};
+    if (!ballot && key_oldest_ms(shard, key) <= after_ms) return false;
+    key_transfer_read_attributes(&(struct rdb_key){shard, key, node->replicas, node_now(node).wall_ms}, &t);
+    bool is_late = late_changes_pack(shard, index, ballot, key, &t.dump);
+    if (is_late) {
+        t.value = buf_bytes(&t.dump);
+        pack_number(&record, 1);
+        key_transfer_pack(&t, &record);
+        pack_text(&record, buf_bytes(&t.groups));
     }
-    key_transfer_pack(&t, out);
-    pack_number(out, merges ? type : 0U);
-    pack_number(out, (uint64_t)age.oldest_ms);
-    pack_text(out, buf_bytes(&fields));
-    buf_fini(&fields);
     key_transfer_fini(&t);
+    if (is_late) put_record(out, slot, &record);
+    return is_late;
 }
 
-struct record {
-    struct key_transfer key;
-    uint64_t type;
-    int64_t written_ms;
-    struct bytes fields;
-};
-
-static bool unpack_record(struct unpacker *u, struct record *out) {
-    if (!key_transfer_unpack(u, &out->key)) return false;
-    out->type = unpack_number(u);
-    out->written_ms = (int64_t)unpack_at_most(u, INT64_MAX);
-    out->fields = unpack_text(u);
-    if (out->key.kind != TRANSFER_STRING && out->key.kind != TRANSFER_DUMP) unpack_fail(u);
-    if (out->type && out->type != KEY_STRING && !has_fields(out->type)) unpack_fail(u);
-    return !u->bad;
+bool late_writes_pack_removals(struct shard *shard, struct receipt_name *name, struct buf *out) {
+    struct buf chunk = {0}, record = {0};
+    bool has_found = receipts_next_removals(shard, name, &chunk);
+    for (struct unpacker u = {buf_bytes(&chunk), false}; unpack_more(&u);) {
+        uint64_t slot = unpack_number(&u) % SLOTS;
+        pack_number(&record, 0);
+        buf_put_bytes(&record, unpack_text(&u));
+        put_record(out, slot, &record);
+    }
+    buf_fini(&chunk);
+    return has_found;
 }
 
-static bool merge_fields(const struct place *to, const struct record *r, bool is_newer, int64_t now_ms) {
-    enum key_type type = (enum key_type)r->type;
-    for (struct unpacker u = {r->fields, false}; unpack_more(&u);) {
-        struct bytes name = unpack_text(&u), value = unpack_text(&u);
+static bool is_any(const void *arg, struct bytes name) { return (void)arg, (void)name, true; }
+
+/* The walk has each record's key in memory when its turn comes. */
+static bool list_keys(struct key_walk *walk, struct bytes records) {
+    struct key_transfer t;
+    for (struct unpacker all = {records, false}; unpack_more(&all);) {
+        struct unpacker u = {unpack_text(&all), false};
+        struct key_ref ref;
+        if (!unpack_at_most(&u, 1))
+            ref.hash = unpack_number(&u);
+        else if (!key_transfer_unpack(&u, &t) || node_locate(walk->node, t.name, &ref) != walk->shard)
+            return false;
         if (u.bad) return false;
-        const struct key *key = shard_peek(to->shard, to->ref, now_ms);
-        if (!key || (!is_newer && key_field(to->shard, key, type, name))) continue;
-        shard_write_field(to->shard, to->ref, type, name, type == KEY_HASH ? value : (struct bytes){0}, now_ms);
+        buf_put(&walk->hashes, &ref.hash, sizeof ref.hash);
     }
     return true;
 }
 
-static bool merge(struct call *call, struct place *to, const struct record *r) {
-    if (shard_revoked_until(to->shard, to->ref.hash) > r->written_ms || shard_has_ghosts(to->shard, to->ref.hash)) return true;
-    struct key *key = shard_peek_hash(to->shard, to->ref.hash, call->now_ms);
-    if (!key || key_is_purged(to->shard, key)) return key_transfer_write(call, to, &r->key);
-    if (key_type(to->shard, key) != r->type) return true;
-    struct key_age age = key_age_of(to->shard, key);
-    bool is_newer = !age.has_increments && r->written_ms > age.newest_ms;
-    return has_fields(r->type) ? merge_fields(to, r, is_newer, call->now_ms) : !is_newer || key_transfer_write(call, to, &r->key);
+static bool add(const struct call *call, struct shard *shard, struct unpacker *u) {
+    struct key_transfer t;
+    struct rdb_value value;
+    if (!key_transfer_unpack(u, &t) || (t.kind != TRANSFER_STRING && t.kind != TRANSFER_DUMP)) return false;
+    struct bytes groups = unpack_text(u);
+    struct place to = {shard, .ref = shard_ref(shard, t.name)};
+    enum late_result result = u->bad ? LATE_MALFORMED : late_changes_add(shard, to.ref, t.value, t.until_ms, call->now_ms);
+    if (result != LATE_REPLACED) return result == LATE_MERGED;
+    call_place_again(call, &to);
+    if (groups.len && to.type == KEY_STREAM && rdb_read_groups(groups, &value)) {
+        restore_groups(call, &to, &value);
+        rdb_value_fini(&value);
+    }
+    key_transfer_write_attributes(call, &to, &t, false);
+    return true;
 }
 
-enum slice_result late_writes_merge(struct node *node, uint32_t shard, struct bytes records) {
-    struct now now = node_now(node);
-    struct buf error = {0};
-    struct call call = {.node = node, .out = &error, .now_ms = now.wall_ms, .mono_us = now.mono_us};
-    struct unpacker u = {records, false};
-    if (!node_enter(node, shard)) return SLICE_WAITS;
-    bool is_quiet = shard_ask_quiet(node->shards[shard], NULL, now.mono_us);
-    for (struct record r; is_quiet && unpack_record(&u, &r);) {
-        struct place to = {.shard = node->shards[shard]};
-        if (node_locate(node, r.key.name, &to.ref) != shard || !merge(&call, &to, &r)) unpack_fail(&u);
+static enum slice_result merge_fetched(struct late_merge *m, struct shard *shard, struct bytes records) {
+    struct now now = node_now(m->walk.node);
+    struct call call = {.node = m->walk.node, .now_ms = now.wall_ms, .mono_us = now.mono_us};
+    struct walked_key k;
+    enum key_walk_step step;
+    if (!shard_ask_quiet(shard, NULL, now.mono_us)) return SLICE_WAITS;
+    while ((step = key_walk_next(&m->walk, now, &k)) == KEY_WALK_KEY) {
+        struct unpacker all = {bytes_of(records.data + m->at, records.len - m->at), false}, u = {unpack_text(&all), false};
+        m->at = records.len - all.rest.len;
+        late_changes_set_clock(shard, false, now.wall_ms);
+        if (!(unpack_number(&u) ? m->is_full || add(&call, shard, &u) : late_changes_remove(shard, u.rest, now.wall_ms)))
+            return SLICE_FAILED;
     }
+    return step == KEY_WALK_END ? SLICE_DONE : SLICE_WAITS;
+}
+
+enum slice_result late_writes_merge(struct late_merge *merge, struct node *node, uint32_t shard, struct bytes records) {
+    bool is_valid = true;
+    if (!node_enter(node, shard)) return SLICE_WAITS;
+    if (!merge->walk.node) {
+        merge->walk = (struct key_walk){node, shard, is_any, .window = FETCHED_AT_ONCE, .is_listed = true};
+        merge->at = 0;
+        is_valid = list_keys(&merge->walk, records);
+    }
+    enum slice_result result = is_valid ? merge_fetched(merge, node->shards[shard], records) : SLICE_FAILED;
     node_unlock(node, shard);
-    buf_fini(&error);
-    return u.bad ? SLICE_FAILED : is_quiet ? SLICE_DONE : SLICE_WAITS;
+    if (result != SLICE_WAITS) key_walk_fini(&merge->walk);
+    return result;
 }

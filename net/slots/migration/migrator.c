@@ -72,7 +72,7 @@ static int64_t post(struct migrator *m) {
     participant_list_quits(m, &p);
     p.has_details = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
     p.capacity.maxmemory = atomic_load(&m->node->room.most);
-    if (gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS) p.flags |= durability_flags(m) | orphans_flags(m);
+    if (gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS) p.flags |= durability_flags(m) | orphans_flags(m) | returns_flags(m);
     if (!has_news(&p, &m->posted, epoch, m->posted_epoch) && m->now_us < m->post_us + roster_every_us(m->nodes.count)) return INT64_MAX;
     beacon.ready_since_ms = (uint64_t)m->host->started.wall_ms;
     memcpy(p.beacon, &beacon, sizeof beacon);
@@ -106,6 +106,7 @@ int64_t migrator_step(struct migrator *m) {
     next_us = sooner(next_us, durability_step(m));
     if (m->looked_us == m->now_us) {
         participant_thaw(m);
+        returns_step(m);
         if (m->loaded_us) next_us = sooner(next_us, heavy_slots_step(m->heavy_slots, m->now_us));
         next_us = sooner(next_us, aims_step(m));
         next_us = sooner(next_us, post(m));
@@ -141,6 +142,7 @@ void migrator_free(struct migrator *m) {
     roster_wake_by(m->grouped->roster, (struct waker){0});
     durability_fini(m);
     orphans_fini(m);
+    buf_fini(&m->returns.tokens);
     handover_fini(m);
     refresh_fini(m);
     coordinator_fini(m);

@@ -9,7 +9,7 @@ struct orphan {
     uint64_t hash;
     struct buf name, dump; /* the name as it is stored */
     int64_t expiry;
-    struct buf late; /* its record of late_writes.h, until the slot's owner has that */
+    bool is_late; /* its owner is sent some of its writes */
 };
 
 /* Starts as {0}. */

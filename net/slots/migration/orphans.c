@@ -7,16 +7,17 @@
  *   2. All keys are saved in a file (orphan_file.h).
  *   3. Keys that have not changed meanwhile are deleted.
  *
+ * The shard's removals (lattice/cache/receipts.h) follow its keys, a chunk at a time.
+ *
  * A sweep fetches every evicted key to learn its name. So it runs only with a cause: orphan_scan.c has found an orphan, this node has
  * missed a migration, its map has lost, or its files were damaged. 
  *
- * An orphan is surely new if it was written after its slot's last migration. So is any orphan on a **witness**: a process that took part in
+ * Receipts tell exactly which writes are new. Without them, an orphan is surely new if it was written after its slot's last migration. So is any orphan on a **witness**: a process that took part in
  * the whole migration, and so has the deletes of all that was copied. Of the members that announce orphans, one sweeps at a time:
  * witnesses first, then the lowest id. */
 #include "core/log.h"
 #include "gossip/trips.h"
 #include "net/commands/rdb/values.h"
-#include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/orphan_file.h"
 #include "net/slots/migration/state.h"
 #include "persist/archive/archive.h"
@@ -25,7 +26,8 @@
 #define LAG_SHARDS 2U /* by so many shards a participant's stored map may lag */
 #define BATCH_KEYS 256U
 #define BATCH_BYTES (96U << 10)
-#define LATE_BYTES_MAX (1U << 20) /* a larger key is only saved */
+#define LATE_BYTES (1U << 20) /* a key beyond this and */
+#define LATE_PART 8U          /* this part of maxmemory is only saved */
 #define FETCHED_AT_ONCE 16U
 #define TURN_MS 500 /* for the announcements of other members */
 #define RETRY_MS 10000
@@ -41,6 +43,9 @@ struct orphans {
     struct key_walk walk;
     struct orphan *batch;
     size_t count;
+    struct buf late; /* slots and records that their owners have not confirmed */
+    struct receipt_name removals;
+    bool has_removals;     /* `late` is of that chunk, and not of the batch */
     struct group_id asked; /* the group that has been sent late writes */
     struct orphan_file file;
     uint64_t swept, sent;
@@ -59,6 +64,17 @@ bool orphans_is_foreign(const void *migrator, struct bytes stored_name) {
     const struct migrator *m = migrator;
     const struct claim *c = claim_of(m, stored_name);
     return !claim_moves(c) && !group_is(&c->owner, m->group);
+}
+
+uint64_t orphans_ballot(const struct migrator *m, uint32_t shard, struct bytes stored_name) {
+    unsigned slot = slot_of(database_shown(stored_name));
+    return group_is(claim_holder(ranges_find(&m->map.claims, slot), shard), m->group) ? 0 : receipts_ballot(m->node->shards[shard], slot);
+}
+
+/* With receipts, a sweep need not wait for the end of the slot's migration. */
+static bool is_orphan(const void *migrator, struct bytes stored_name) {
+    const struct migrator *m = migrator;
+    return orphans_is_foreign(m, stored_name) || orphans_ballot(m, m->orphans->walk.shard, stored_name);
 }
 
 /* -------------------------------------------------------------- late writes */
@@ -105,6 +121,11 @@ unsigned orphans_flags(const struct migrator *m) {
     return ANNOUNCEMENT_ORPHANS | (slot_set_count(&m->orphans->witness.ended) ? ANNOUNCEMENT_WITNESS : 0U);
 }
 
+bool orphans_are_swept(const struct migrator *m) {
+    const struct orphans *o = m->orphans;
+    return !o->shards_left && !o->is_again_due && !o->retry_us && !o->found_us;
+}
+
 void orphans_found(struct migrator *m) {
     struct orphans *o = m->orphans;
     if (!o->found_us) o->found_us = m->now_us | 1;
@@ -134,8 +155,8 @@ void orphans_compare(struct migrator *m, const struct map *before) {
     if (has_missed || before->founded != m->map.founded) m->orphans->witness = (struct witness){0};
     if (has_missed) orphans_suspect(m);
     if (has_missed && m->is_open)
-        log_line(LOG_WARNING, "groups: this node has served by a stale slot map. Its deletes and TTL changes of keys that another group "
-                              "owns are lost, so repeat them. Its other writes go to that group, or into a file in dir");
+        log_line(LOG_WARNING, "groups: this node has served by a stale slot map. Its writes go to the groups that own their keys when all "
+                              "members of its group are up or forgotten");
 }
 
 /* A witness can hand over more than the member that has found the orphans. */
@@ -182,7 +203,7 @@ static bool is_safe(const struct migrator *m) {
         if (f->is_up && (!f->is_heard || f->announcement.map_hash != m->hash)) return false;
         if (group_is(&f->group, m->group) && (!f->is_heard || f->announcement.group_view != m->group_view)) return false;
     }
-    return !slot_map_may_be_stale(m->slot_map, m->now_us);
+    return m->returns.has_caught_up && !slot_map_may_be_stale(m->slot_map, m->now_us);
 }
 
 /* The deletes of a coordinator, or of another member's sweep, may be on their way. */
@@ -218,8 +239,9 @@ static void drop_batch(struct migrator *m) {
         room_unpin(&m->node->room, k->hash);
         buf_fini(&k->name);
         buf_fini(&k->dump);
-        buf_fini(&k->late);
     }
+    buf_fini(&o->late);
+    o->has_removals = false;
     mem_free(o->batch);
     o->batch = NULL;
     o->asked = (struct group_id){0};
@@ -232,30 +254,35 @@ static void rewind_shard(struct migrator *m) {
     key_walk_fini(&m->orphans->walk);
 }
 
-static size_t add_to_batch(struct migrator *m, const struct walked_key *k, int64_t now_ms) {
+static size_t add_to_batch(struct migrator *m, const struct walked_key *k, struct receipt_index *index, int64_t now_ms) {
     struct orphans *o = m->orphans;
     struct shard *shard = m->node->shards[o->walk.shard];
     struct orphan one = {k->hash, .expiry = key_expiry(k->key)};
+    uint64_t most = atomic_load(&m->node->room.most);
     if (!dump_value(&(struct rdb_key){shard, k->key, m->node->replicas, now_ms}, &one.dump)) return 0;
     buf_put_bytes(&one.name, key_name(k->key));
-    if (shard_level(shard) >= LEVEL_FAR_LINKS && one.dump.len <= LATE_BYTES_MAX)
-        late_writes_pack(m->node, shard, k->key, copied_until_ms(m, buf_bytes(&one.name)), &one.late);
+    if (shard_level(shard) >= LEVEL_FAR_LINKS && (!most || one.dump.len <= LATE_BYTES || one.dump.len <= most / LATE_PART))
+        one.is_late = late_writes_pack(m->node, shard, k->key, index, copied_until_ms(m, buf_bytes(&one.name)), &o->late);
     room_pin(&m->node->room, k->hash);
     if (!o->batch) o->batch = mem_alloc(BATCH_KEYS * sizeof *o->batch);
     o->batch[o->count++] = one;
-    return one.name.len + one.dump.len + one.late.len;
+    return one.name.len + one.dump.len;
 }
 
 static enum key_walk_step gather(struct migrator *m) {
     struct orphans *o = m->orphans;
     struct now now = node_now(m->node);
     struct walked_key k;
-    enum key_walk_step step = KEY_WALK_KEY;
+    struct receipt_index index = {0};
+    enum key_walk_step step = slot_map_owns_all(m->slot_map) ? KEY_WALK_END : KEY_WALK_KEY;
     if (!node_enter(m->node, o->walk.shard)) return KEY_WALK_FETCHING;
-    for (size_t keys = 0, bytes = 0; step == KEY_WALK_KEY && keys < BATCH_KEYS && bytes < BATCH_BYTES; keys++) {
+    for (size_t keys = 0, bytes = 0; step == KEY_WALK_KEY && keys < BATCH_KEYS && bytes + o->late.len < BATCH_BYTES; keys++) {
         step = key_walk_next(&o->walk, now, &k);
-        if (step == KEY_WALK_KEY && k.is_wanted) bytes += add_to_batch(m, &k, now.wall_ms);
+        if (step == KEY_WALK_KEY && k.is_wanted) bytes += add_to_batch(m, &k, &index, now.wall_ms);
     }
+    receipt_index_fini(&index);
+    if (step == KEY_WALK_END && !o->count)
+        o->has_removals = late_writes_pack_removals(m->node->shards[o->walk.shard], &o->removals, &o->late);
     if (step == KEY_WALK_UNREACHABLE) {
         key_walk_skip(&o->walk);
         o->retry_us = INT64_MAX;
@@ -267,17 +294,20 @@ static enum key_walk_step gather(struct migrator *m) {
 /* Asks one group at a time. Returns true when the owners have all late writes of the batch. */
 static bool hand_over(struct migrator *m) {
     struct orphans *o = m->orphans;
-    struct buf records = {0};
+    struct buf records = {0}, left = {0};
     const struct group_id *to = NULL;
-    for (struct orphan *k = o->batch; k < o->batch + o->count; k++) {
-        const struct group_id *owner = &claim_of(m, buf_bytes(&k->name))->owner;
-        if (k->late.len && m->handover.has_sent_keys && group_is(owner, &o->asked)) {
-            k->late.len = 0;
-            o->sent++;
-        }
-        if (k->late.len && !to) to = owner;
-        if (to && group_is(owner, to)) buf_put_bytes(&records, buf_bytes(&k->late));
+    for (struct unpacker u = {buf_bytes(&o->late), false}; unpack_more(&u);) {
+        unsigned slot = (unsigned)unpack_number(&u);
+        struct bytes record = unpack_text(&u);
+        const struct group_id *owner = claim_holder(ranges_find(&m->map.claims, slot), o->walk.shard);
+        if (group_is(owner, m->group) || (m->handover.has_sent_keys && group_is(owner, &o->asked))) continue;
+        if (!to) to = owner;
+        if (group_is(owner, to)) pack_text(&records, record);
+        pack_number(&left, slot);
+        pack_text(&left, record);
     }
+    buf_fini(&o->late);
+    o->late = left;
     if (to && handover_send_keys(m, to, o->walk.shard, buf_bytes(&records))) o->asked = *to;
     buf_fini(&records);
     return !to;
@@ -292,8 +322,25 @@ static bool delete_if_unchanged(struct migrator *m, struct shard *shard, const s
                    bytes_equal(buf_bytes(&dump), buf_bytes(&k->dump));
     if (is_same) shard_delete(shard, (struct key_ref){buf_bytes(&k->name), k->hash}, now_ms);
     m->orphans->swept += is_same;
+    m->orphans->sent += is_same && k->is_late;
     buf_fini(&dump);
     return is_same || !key;
+}
+
+static uint64_t newest_ballot(const struct map *map) {
+    uint64_t newest = 0;
+    RANGES_EACH (range, &map->claims)
+        if (range->claim.ballot > newest) newest = range->claim.ballot;
+    return newest;
+}
+
+static void drop_removals(struct migrator *m) {
+    struct orphans *o = m->orphans;
+    if (!node_enter(m->node, o->walk.shard)) return;
+    receipts_drop_removals(m->node->shards[o->walk.shard], &o->removals, node_now(m->node).wall_ms);
+    node_unlock(m->node, o->walk.shard);
+    durability_mark(m, o->walk.shard);
+    drop_batch(m);
 }
 
 static void save_and_delete(struct migrator *m) {
@@ -306,7 +353,9 @@ static void save_and_delete(struct migrator *m) {
     }
     bool is_done = node_enter(m->node, o->walk.shard);
     if (is_done) {
-        for (size_t i = 0; i < o->count; i++) is_done &= delete_if_unchanged(m, m->node->shards[o->walk.shard], &o->batch[i]);
+        struct shard *shard = m->node->shards[o->walk.shard];
+        if (shard_level(shard) >= LEVEL_FAR_LINKS) receipts_note_deletes(shard, newest_ballot(&m->map), node_now(m->node).wall_ms);
+        for (size_t i = 0; i < o->count; i++) is_done &= delete_if_unchanged(m, shard, &o->batch[i]);
         node_unlock(m->node, o->walk.shard);
     }
     durability_mark(m, o->walk.shard);
@@ -329,7 +378,7 @@ static void begin_sweep(struct migrator *m) {
 static void end_shard(struct migrator *m) {
     struct orphans *o = m->orphans;
     key_walk_fini(&o->walk);
-    if (o->swept) durability_poll(m);
+    if (o->found_us) durability_poll(m);
     if (--o->shards_left ? m->now_us >= o->report_us : o->swept != 0) {
         log_line(LOG_NOTICE, "groups: %llu keys of other groups are swept, of which %llu were sent to their owners; %u shards to go",
                  (unsigned long long)o->swept, (unsigned long long)o->sent, o->shards_left);
@@ -346,16 +395,17 @@ static void end_shard(struct migrator *m) {
 
 static int64_t sweep(struct migrator *m) {
     struct orphans *o = m->orphans;
-    if (o->count) {
+    if (o->count || o->has_removals) {
         if (m->handover.receiver.line || !hand_over(m)) return INT64_MAX;
-        save_and_delete(m);
+        (o->has_removals ? drop_removals : save_and_delete)(m);
         return m->now_us;
     }
-    if (!o->walk.node) o->walk = (struct key_walk){m->node, o->shards_left - 1, orphans_is_foreign, m, .window = FETCHED_AT_ONCE};
+    if (!o->walk.node) o->walk = (struct key_walk){m->node, o->shards_left - 1, is_orphan, m, .window = FETCHED_AT_ONCE};
     o->has_skipped_moves |= has_moves(&m->map);
-    enum key_walk_step step = slot_map_owns_all(m->slot_map) ? KEY_WALK_END : gather(m);
-    if (o->count && !o->found_us) o->found_us = m->now_us | 1;
-    if (!o->count && step == KEY_WALK_END) end_shard(m);
+    enum key_walk_step step = gather(m);
+    bool has_found = o->count || o->has_removals;
+    if (has_found && !o->found_us) o->found_us = m->now_us | 1;
+    if (!has_found && step == KEY_WALK_END) end_shard(m);
     return m->now_us + (step == KEY_WALK_FETCHING ? 2 * MS : 0);
 }
 

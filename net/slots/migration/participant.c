@@ -6,7 +6,6 @@
 #include "gossip/replication/grace.h"
 #include "lattice/replication/quiet.h"
 #include "net/routing/protocol.h"
-#include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/state.h"
 
 /* ------------------------------------------------------------------- requests */
@@ -62,7 +61,7 @@ static bool save(struct migrator *m, struct task *t) {
 static bool hold(struct migrator *m, struct task *t) {
     const struct participant *p = &m->participant;
     if (p->is_saving) return save(m, t);
-    if (!reach(m, t) || lacks_copies(m) || !maps_settle(m)) return false;
+    if (!reach(m, t) || lacks_copies(m) || !maps_settle(m) || !returns_mark_receipts(m, &p->attempt)) return false;
     if (t->text.len) orphans_witness(m);
     for (uint32_t shard = 0; t->text.len && shard < m->node->shard_count; shard++) durability_mark(m, shard);
     return save(m, t);
@@ -98,6 +97,7 @@ static bool freeze(struct migrator *m, struct task *t) {
         if (c->is_frozen && c->ballot == t->number && c->coordinator == p->coordinator && claim_concerns(c, m->group)) p->attempt = *c;
     }
     if (!p->attempt.is_frozen || claim_span_end(&p->attempt) > m->node->shard_count) return fail(t, "knows that the attempt has ended");
+    if (orphans_flags(m)) return fail(t, "has keys of other groups to sweep first");
     limit_grace(m);
     bool is_quiet = true;
     for (uint32_t shard = p->attempt.done + p->shards_quiet; shard < claim_span_end(&p->attempt); shard++) {
@@ -116,6 +116,7 @@ static bool clear(struct migrator *m, struct task *t) {
     if (!p->has_begun) {
         map_slots_of_move(&m->map, &p->attempt, &slots);
         slot_keys_begin_range(&p->keys, m->node, p->attempt.done, claim_span_end(&p->attempt), &slots);
+        p->keys.is_target = true;
     }
     uint64_t steps = p->keys.steps;
     enum slice_result result = slot_keys_delete(&p->keys);
@@ -143,11 +144,14 @@ static bool adopt(struct migrator *m, struct task *t) {
     return result == SLICE_FAILED ? fail(t, "cannot read the revocations") : result == SLICE_DONE;
 }
 
-/* A full node takes none. The sender saves them in a file, and a migration can then make room. */
+/* A full node takes only removals. The sender saves its keys in a file, and a migration can then make room. */
 static bool merge(struct migrator *m, struct task *t) {
-    enum room_admits admits = room_make(m->node) ? ROOM_TAKES : room_admits(m->node);
-    if (admits != ROOM_TAKES) return admits == ROOM_REFUSES;
-    enum slice_result result = t->number < m->node->shard_count ? late_writes_merge(m->node, (uint32_t)t->number, t->text) : SLICE_FAILED;
+    struct late_merge *late = &m->participant.merge;
+    enum room_admits admits = late->walk.node || room_make(m->node) ? ROOM_TAKES : room_admits(m->node);
+    if (admits != ROOM_TAKES && admits != ROOM_REFUSES) return false;
+    if (!late->walk.node) late->is_full = admits == ROOM_REFUSES;
+    enum slice_result result =
+        t->number < m->node->shard_count ? late_writes_merge(late, m->node, (uint32_t)t->number, t->text) : SLICE_FAILED;
     durability_mark(m, (uint32_t)t->number);
     return result == SLICE_FAILED ? fail(t, "cannot read the keys") : result == SLICE_DONE;
 }
@@ -187,6 +191,7 @@ static void leave_move(struct migrator *m) {
     key_hold_fini(&p->hold);
     key_repairs_fini(&p->repairs);
     slot_keys_fini(&p->keys);
+    key_walk_fini(&p->merge.walk);
     key_writer_fini(&p->writer, m->node);
 }
 

@@ -1,5 +1,6 @@
 #include "net/slots/migration/slot_keys.h"
 
+#include "lattice/late_changes.h"
 #include "net/routing/key_transfer.h"
 
 #define SLICE_KEYS 1024U
@@ -18,11 +19,38 @@ static bool is_filling_up(const struct node *node) {
     return most && node_mem_about(node) > most - most / 4;
 }
 
+/* ----------------------------------------------------------------- receipts */
+
+static void pack_ranges(const struct slot_set *slots, struct buf *out) {
+    for (unsigned slot = 0; slot < SLOTS; slot++) {
+        if (!slot_set_has(slots, slot)) continue;
+        pack_number(out, slot);
+        while (slot + 1 < SLOTS && slot_set_has(slots, slot + 1)) slot++;
+        pack_number(out, slot);
+    }
+}
+
+/* The receipts of an earlier attempt would make the writes since then seem late. */
+static void renew_receipts(struct slot_keys *s, int64_t now_ms) {
+    receipts_drop_slots(shard_of(s), buf_bytes(&s->ranges), now_ms);
+    receipts_begin(&s->receipts, shard_of(s));
+}
+
+/* Returns the ballot of the shard's receipts, or 0. */
+static uint64_t prepare_deletes(struct slot_keys *s, int64_t now_ms) {
+    if (s->is_target) renew_receipts(s, now_ms);
+    uint64_t ballot = receipts_ballot(shard_of(s), (unsigned)unpack_number(&(struct unpacker){buf_bytes(&s->ranges), false}));
+    receipts_note_deletes(shard_of(s), ballot, now_ms);
+    return ballot;
+}
+
 /* ------------------------------------------------------------------ walking */
 
 void slot_keys_fini(struct slot_keys *s) {
     key_walk_fini(&s->walk);
     buf_fini(&s->packed);
+    buf_fini(&s->ranges);
+    receipt_writer_fini(&s->receipts);
 }
 
 static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, size_t window) {
@@ -37,6 +65,7 @@ static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, s
 void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots) {
     slot_keys_fini(s);
     *s = (struct slot_keys){.slots = *slots, .first = first, .end = end};
+    pack_ranges(slots, &s->ranges);
     open_shard(s, node, first, FETCHED_AT_ONCE);
 }
 
@@ -52,6 +81,7 @@ static void release_fetched(const struct slot_keys *s, const struct walked_key *
 
 static enum slice_result end_slice(struct slot_keys *s, enum key_walk_step step) {
     const struct key_walk *w = &s->walk;
+    receipts_flush(&s->receipts, shard_of(s), node_now(w->node).wall_ms);
     node_unlock(w->node, w->shard);
     if (step != KEY_WALK_END) return step == KEY_WALK_KEY ? SLICE_MORE : SLICE_WAITS;
     if (w->shard + 1 >= s->end) return SLICE_DONE;
@@ -65,11 +95,14 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     struct walked_key k;
     enum key_walk_step step;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
+    if (!w->is_listed) renew_receipts(s, now.wall_ms);
     if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_FAR_LINKS, batch);
     for (size_t end = w->at + SLICE_KEYS; (step = key_walk_next(w, now, &k)) == KEY_WALK_KEY;) {
+        bool needs_receipt = s->receipts.ballot && k.is_wanted && !w->cursor.type;
         enum key_walk_slice slice = key_walk_pack_slice(w, &k, now.wall_ms, batch);
         if (slice == KEY_SLICE_UNKNOWN) return end_slice(s, step), SLICE_FAILED;
         if (slice == KEY_SLICE_WAITS) return end_slice(s, step), SLICE_WAITS;
+        if (needs_receipt) receipts_add(&s->receipts, shard_of(s), k.key, slot_of(database_shown(key_name(k.key))), now.wall_ms);
         s->steps++;
         if (slice == KEY_SLICE_PART) break;
         if (k.is_wanted) buf_put(&s->packed, &(struct packed_key){w->shard, k.hash}, sizeof(struct packed_key));
@@ -77,6 +110,7 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
         release_fetched(s, &k);
         if (w->at >= end || batch->len >= SLICE_BYTES) break;
     }
+    if (step == KEY_WALK_END && s->receipts.ballot) receipts_seal(&s->receipts, shard_of(s), buf_bytes(&s->ranges), now.wall_ms);
     return end_slice(s, step);
 }
 
@@ -93,8 +127,17 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
     enum key_walk_step step = KEY_WALK_KEY;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
     if (w->is_thinning && slice_pace_waits(&s->pace, w->node, w->shard, now.mono_us)) return end_slice(s, step), SLICE_WAITS;
+    uint64_t ballot = prepare_deletes(s, now.wall_ms);
     for (size_t work = 0; work < SLICE_KEYS;) {
         step = key_walk_next(w, now, &k);
+        if (step != KEY_WALK_END && step != KEY_WALK_FETCHING && !w->is_thinning && (k.is_wanted || s->is_rewound) &&
+            receipts_may_miss(shard_of(s), ballot, k.hash)) { /* it has a late write, so the sweep takes it */
+            if (step != KEY_WALK_KEY) key_walk_skip(w);
+            step = KEY_WALK_KEY;
+            s->steps++;
+            work++;
+            continue;
+        }
         if (step == KEY_WALK_UNREACHABLE && s->is_rewound) { /* it was packed, so its slot is known without its name */
             if (shard_thin(shard_of(s), k.hash, now.wall_ms)) return s->steps++, end_slice(s, KEY_WALK_KEY);
             step = key_walk_next(w, now, &k);
@@ -119,6 +162,7 @@ enum slice_result slot_writer_write(struct key_writer *w, struct node *node, uin
     if (!node_enter(node, shard)) return SLICE_WAITS;
     if (w->has_part && slice_pace_waits(&w->pace, node, shard, now.mono_us)) return node_unlock(node, shard), SLICE_WAITS;
     w->failure = NULL;
+    late_changes_set_clock(node->shards[shard], true, now.wall_ms);
     for (struct key_transfer t; !w->failure && key_transfer_unpack(&u, &t); *keys += key_transfer_completes(&t)) {
         struct place to = {.shard = node->shards[shard]};
         w->failure = node_locate(node, t.name, &to.ref) == shard ? key_writer_write(w, &call, &to, &t) : "cannot read the keys";

@@ -5,6 +5,7 @@
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 #define ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 
+#include "lattice/cache/receipts.h"
 #include "net/routing/key_walk.h"
 #include "net/routing/key_writer.h"
 #include "net/routing/slots.h"
@@ -13,10 +14,13 @@
 struct slot_keys {
     struct key_walk walk;
     struct slot_set slots;
+    struct buf ranges;   /* of the slots, for receipts.h */
     uint32_t first, end; /* shards */
     uint64_t steps;      /* counts progress */
     struct buf packed;   /* the shard and hash of each key */
     bool is_rewound;
+    bool is_target;                 /* the slots come to this group, so deletes spare nothing */
+    struct receipt_writer receipts; /* its ballot is 0 if packing writes none */
     struct slice_pace pace;
 };
 enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or a slow script */, SLICE_FAILED };

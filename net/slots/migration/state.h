@@ -5,6 +5,7 @@
 #include "net/clients/host.h"
 #include "net/routing/key_hold.h"
 #include "net/routing/key_repairs.h"
+#include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/migrator.h"
 #include "net/slots/migration/slot_keys.h"
 
@@ -43,6 +44,7 @@ struct participant {
     struct key_hold hold;
     struct key_repairs repairs;
     struct key_writer writer;
+    struct late_merge merge;
 };
 
 /* A participant, as its coordinator sees it. */
@@ -88,6 +90,14 @@ struct orphan_scan {
     int64_t due_us;
 };
 
+struct returns {
+    struct buf tokens; /* of the other members */
+    uint64_t group_view;
+    int64_t tokens_us, missed_us, unsettled_us;
+    bool has_caught_up; /* with all members, since one was last away */
+    bool is_full;
+};
+
 struct handover {
     struct mailbox mail;
     uint64_t stored; /* a hash of the losing maps */
@@ -96,6 +106,7 @@ struct handover {
     bool is_sending_keys, has_sent_keys; /* the latter: the receiver has confirmed the last batch */
     struct participant_line receiver;
     struct buf names; /* of the revocations that were sent */
+    size_t backlog;   /* of the line, at the last step */
     uint64_t founded; /* of the map by which they were sent */
     int64_t due_us;
 };
@@ -138,6 +149,7 @@ struct migrator {
     struct durability *durability;
     struct orphans *orphans;
     struct orphan_scan orphan_scan;
+    struct returns returns;
     struct handover handover;
     struct heavy_slots *heavy_slots;
 };
@@ -178,10 +190,19 @@ void orphans_found(struct migrator *m);                             /* in the sh
 void orphans_compare(struct migrator *m, const struct map *before); /* with `map`, which replaces it */
 void orphans_witness(struct migrator *m);                           /* this node has all writes of its group's coordinator */
 unsigned orphans_flags(const struct migrator *m);                   /* for the announcement; 0: no orphan is known */
+bool orphans_are_swept(const struct migrator *m);
+uint64_t orphans_ballot(const struct migrator *m, uint32_t shard, struct bytes stored_name); /* of its receipts, if the key has moved */
+void orphan_scan_hurry(struct migrator *m);
 int64_t orphans_step(struct migrator *m);
 int64_t orphan_scan_step(struct migrator *m);
 void orphans_init(struct migrator *m);
 void orphans_fini(struct migrator *m);
+
+/* returns.c */
+void returns_prepare(struct migrator *m);                                    /* decides whether the coordinator's attempt writes receipts */
+bool returns_mark_receipts(struct migrator *m, const struct claim *attempt); /* by durability_mark; false: try later */
+unsigned returns_flags(const struct migrator *m);
+void returns_step(struct migrator *m);
 
 /* handover.c */
 bool handover_is_pending(const struct migrator *m);

@@ -1,0 +1,82 @@
+/* The formats of receipts.h. A receipt and a seal are messages of wire.h. A field's name is a ballot and a number, both big-endian.
+ *
+ *   receipt := participants applied key*                  a large key goes on in the next receipt
+ *   key     := key-hash slot end count dot* element* 0    the dots are those of its expiry
+ *   element := field-hash [name] check age [end] count write*     name: in lists and streams; end: in hashes
+ *   write   := dot 0 | dot gen total floor-n [floor]
+ *   seal    := slots applied
+ *
+ *   removals := key-hash flags old-end new-end removal*   packed as core/pack.h says
+ *   removal  := field-hash name check old-end new-end kept
+ *
+ * An end of 0 is none. A removal with two different ends changes only a field's TTL. `kept` is the part of a counter that stays. */
+#ifndef ANNEAL_LATTICE_CACHE_RECEIPT_FORMAT_H
+#define ANNEAL_LATTICE_CACHE_RECEIPT_FORMAT_H
+
+#include "core/pack.h"
+#include "lattice/cache/receipts.h"
+
+enum receipt_hash { HASH_RECEIPTS = 'r', HASH_SEALS = 's', HASH_DELETES = 'd', HASH_REMOVALS = 'x', HASH_APPLIED = 'a' };
+enum { REMOVALS_END_KEY = 1, REMOVALS_KEEP_HEAD = 2 /* of a list */ };
+
+struct receipt_hash_name {
+    uint8_t text[DATABASE_HEAD_BYTES + 8];
+};
+struct key_ref receipt_hash_ref(const struct shard *shard, enum receipt_hash which, struct receipt_hash_name *name);
+struct receipt_name receipt_name_of(uint64_t ballot, uint64_t number);
+void receipt_hash_put(struct shard *shard, enum receipt_hash which, struct receipt_name name, struct bytes value, int64_t now_ms);
+struct bytes receipt_hash_get(struct shard *shard, enum receipt_hash which, struct receipt_name name); /* empty if it is absent */
+/* A cursor over the fields. Starts as {0}. */
+struct receipt_field {
+    size_t at;
+    struct receipt_name name;
+    uint64_t ballot;
+    struct bytes value;
+};
+bool receipt_hash_next(struct shard *shard, enum receipt_hash which, struct receipt_field *f);
+bool receipts_are_overtaken(struct shard *shard, uint64_t ballot); /* see receipts_note_deletes */
+
+struct receipt {
+    struct wire_reader wire;
+    uint64_t ballot;
+    struct bytes participants;
+    struct vclock applied;
+};
+struct listed_key {
+    uint64_t hash, slot, expiry_count;
+    int64_t end_ms;
+    struct wire_reader expiries;
+};
+struct listed_element {
+    uint64_t field_hash, check, write_count;
+    struct bytes name;
+    int64_t written_ms, end_ms;
+    const uint8_t *writes;
+    const struct receipt *receipt;
+};
+bool receipt_open(struct receipt *r, const struct shard *shard, uint64_t ballot, struct bytes text);
+void receipt_close(struct receipt *r);
+/* `at` is a copy of the receipt's reader. */
+bool receipt_next_key(struct wire_reader *at, struct listed_key *out);
+bool receipt_next_element(const struct receipt *r, struct wire_reader *at, struct listed_element *out);
+bool receipt_next_write(struct listed_element *e, struct increment *out); /* `gen` is 0 for a value */
+
+static inline uint64_t receipt_check(struct bytes value) { return value.len ? (uint32_t)hash_content(value, 0) : 0; }
+static inline uint64_t end_to_number(int64_t end_ms) { return end_ms == EXPIRY_NEVER ? 0 : end_ms > 0 ? (uint64_t)end_ms : 1; }
+static inline int64_t end_of_number(uint64_t number) { return number && number < INT64_MAX ? (int64_t)number : EXPIRY_NEVER; }
+
+static inline void pack_fixed(struct buf *out, __int128 number) {
+    pack_number(out, (uint64_t)((unsigned __int128)number >> 64));
+    pack_number(out, (uint64_t)number);
+}
+
+static inline __int128 unpack_fixed(struct unpacker *u) {
+    unsigned __int128 number = (unsigned __int128)unpack_number(u) << 64;
+    number |= unpack_number(u);
+    return number == (unsigned __int128)1 << 127 ? (__int128)unpack_fail(u) : (__int128)number;
+}
+
+/* The sum of the increments between two totals. */
+static inline __int128 total_since(__int128 total, __int128 before) { return fixed_add(total, -before); }
+
+#endif

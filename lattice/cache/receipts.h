@@ -1,0 +1,59 @@
+/* A slot migration deletes the keys that it has copied. A member that was away may have deleted or changed them too, and a merge would
+ * leave no trace of that. So the migration first writes **receipts**: the dots that it has copied, without names and values.
+ *
+ *   a receipt arrives       before the deletes behind it. A node that took no part compares it with its keys, and stores the
+ *                           difference as **removals**: elements that it has removed, and TTLs that it has changed
+ *   a write has no receipt  it is **late**: no migration has copied it
+ *
+ * lattice/late_changes.h brings both to the key's new group. Each attempt to migrate a shard has a ballot, which is a timestamp. Its **seal**
+ * says that its receipts are complete, and for which slots. All of this is stored in hidden hashes of the shard, so it is replicated and
+ * persisted with the keys. It needs format level 3.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_CACHE_RECEIPTS_H
+#define ANNEAL_LATTICE_CACHE_RECEIPTS_H
+
+#include "lattice/storage/keys.h"
+#include "lattice/values/wire.h"
+
+/* The caller sets the first two fields. The others start as 0. */
+struct receipt_writer {
+    uint64_t ballot;
+    struct buf participants; /* node ids, packed as core/pack.h says */
+    struct vclock began;
+    struct wire_writer wire;
+    uint64_t count;
+};
+void receipts_begin(struct receipt_writer *w, const struct shard *shard);
+void receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, int64_t now_ms);
+void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms); /* before the shard is unlocked */
+/* `slots` has packed pairs: the first and last slot of each range. */
+void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms);
+void receipt_writer_fini(struct receipt_writer *w);
+
+uint64_t receipts_ballot(struct shard *shard, unsigned slot); /* of the newest seal for the slot; 0: it has none */
+/* True if the key, which may be evicted, has a write that arrived after this attempt began. */
+bool receipts_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash);
+/* Call it before deleting migrated keys. A node that gets these deletes first then ignores the receipts up to this ballot. */
+void receipts_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms);
+uint64_t receipts_bytes(struct shard *shard); /* about */
+/* Removes the attempts that have one of these slots, and those without a seal. */
+void receipts_drop_slots(struct shard *shard, struct bytes slots, int64_t now_ms);
+void receipts_drop_all(struct shard *shard, int64_t now_ms); /* but not the removals */
+
+/* Removals are stored in chunks.
+ *
+ *   chunk := (slot text)*      packed; each text is for late_changes_remove */
+struct receipt_name {
+    uint8_t text[16];
+};
+bool receipts_have_removals(struct shard *shard);
+bool receipts_next_removals(struct shard *shard, struct receipt_name *name, struct buf *chunk); /* false: there are none */
+void receipts_drop_removals(struct shard *shard, const struct receipt_name *name, int64_t now_ms);
+
+/* For the shard itself. */
+struct arrival;
+void receipts_come(struct shard *shard, const struct arrival *a);
+void receipts_write_removals(struct shard *shard, int64_t now_ms);
+
+#endif

@@ -1,0 +1,120 @@
+/* Promise: a member that was forgotten behind a partition loses no write to a slot migration. When it returns, its writes merge with those
+ * of the keys' new group as after any partition. It may return at any moment of the migration. */
+#include <stdio.h>
+
+#include "lattice/cache/receipts.h"
+#include "sim/groups/trial.h"
+
+#define K " {stale}"
+#define MOVE_US (300 * SECOND_US)
+
+/* Commands are separated by semicolons. All nodes have `shared`. The member runs `stale`, and the other side runs `other` after that: before
+ * the migration, or after it. */
+static const struct story {
+    const char *shared, *stale, *other, *read, *reply;
+    bool needs_clocks;
+} stories[] = {
+    {"SET" K "a 1", "DEL" K "a", "", "EXISTS" K "a", .reply = ":0"},
+    {"SET" K "b 1", "DEL" K "b", "SET" K "b 1", "EXISTS" K "b", .reply = ":1"},
+    {"SET" K "c 1", "", "DEL" K "c", "EXISTS" K "c", .reply = ":0"},
+    {"SET" K "d 1", "SET" K "d 22", "", "STRLEN" K "d", .reply = ":2"},
+    {"SET" K "e 1", "SET" K "e 22", "SET" K "e 333", "STRLEN" K "e", ":3", true},
+    {"HSET" K "f a 1 b 2;EXPIRE" K "f 90000", "RENAME" K "f" K "f2", "", "EXISTS" K "f" K "f2" K "f2", .reply = ":2"},
+    {"SET" K "g 1 EX 90000", "PERSIST" K "g", "", "TTL" K "g", .reply = ":-1"},
+    {"SADD" K "h 1", "EXPIREAT" K "h 5000000000", "", "EXPIRETIME" K "h", .reply = ":5000000000"},
+    {"SET" K "i 1 EX 90000", "EXPIREAT" K "i 5000000000", "EXPIREAT" K "i 6000000000", "EXPIRETIME" K "i", .reply = ":6000000000"},
+    {"SET" K "j 1 EX 90000", "PEXPIRE" K "j 1", "", "EXISTS" K "j", ":0", true},
+    {"HSET" K "k a 1 b 1 c 1;EXPIRE" K "k 90000", "HDEL" K "k a;HSET" K "k b 2 d 2", "HSET" K "k e 3", "HMGET" K "k a b c d e",
+     .reply = "*5 $-1 $1 2 $1 1 $1 2 $1 3"},
+    {"SADD" K "l a b c", "SREM" K "l a b;SADD" K "l c d", "SADD" K "l b", "SMISMEMBER" K "l a b c d", .reply = "*4 :0 :1 :1 :1"},
+    {"ZADD" K "m 1 a 1 b 1.5 c", "ZREM" K "m c;ZINCRBY" K "m 2 a;ZADD" K "m 7 b", "ZINCRBY" K "m 1 a", "ZMSCORE" K "m a b c",
+     .reply = "*3 $1 4 $1 7 $-1"},
+    {"INCRBY" K "n 100", "INCRBY" K "n 20", "INCRBY" K "n 3", "GET" K "n", .reply = "$3 123"},
+    {"INCRBY" K "o 100", "DEL" K "o;INCRBY" K "o 20", "INCRBY" K "o 3", "GET" K "o", .reply = "$2 23"},
+    {"INCRBY" K "p 100", "DEL" K "p", "", "EXISTS" K "p", .reply = ":0"},
+    {"RPUSH" K "q a b c a", "RPOP" K "q;LSET" K "q 1 B;LPUSH" K "q y x;RPUSH" K "q z", "", "LRANGE" K "q 0 -1",
+     .reply = "*6 $1 x $1 y $1 a $1 B $1 c $1 z"},
+    {"XADD" K "r 1 a 1;XADD" K "r 2 a 1", "XDEL" K "r 1;XADD" K "r 3 a 1;XADD" K "r 4 a 1", "XADD" K "r 5 a 1", "XLEN" K "r",
+     .reply = ":4"},
+    {"XADD" K "s 1 a 1;XGROUP CREATE" K "s g 0", "DEL" K "s", "", "EXISTS" K "s", .reply = ":0"},
+    {"SADD" K "t a", "SET" K "t 22", "", "STRLEN" K "t", .reply = ":2"},
+    {"PFADD" K "u a", "PFADD" K "u b", "PFADD" K "u c", "PFCOUNT" K "u", .reply = ":3"},
+    {"HSET" K "v a 1", "HEXPIREAT" K "v 5000000000 FIELDS 1 a", "", "HEXPIRETIME" K "v FIELDS 1 a", .reply = "*1 :5000000000"},
+    {"HINCRBY" K "w a 5;HSET" K "w b 1", "", "", "HMGET" K "w a b", .reply = "*2 $1 5 $1 1"},
+    {"", "RPUSH" K "x a b", "RPUSH" K "x c", "LLEN" K "x", .reply = ":3"},
+};
+#define STORIES_EACH for (const struct story *s = stories; s < stories + sizeof stories / sizeof *stories; s++)
+
+static void run_all(struct trial *t, uint32_t index, const char *commands) {
+    for (size_t len; (len = strcspn(commands, ";")); commands += len + (commands[len] == ';')) {
+        struct bytes reply = calm_ask(t, index, "%.*s", (int)len, commands);
+        if (reply_begins(reply, "-")) calm_expect(t, reply, "+", commands);
+    }
+}
+
+static void check(struct trial *t, uint32_t index, const struct story *s) {
+    char wanted[128];
+    size_t len = 0;
+    for (const char *c = s->reply; *c; c++) {
+        if (*c == ' ') wanted[len++] = '\r';
+        wanted[len++] = (char)(*c == ' ' ? '\n' : *c);
+    }
+    memcpy(wanted + len, "\r", 2);
+    if (!s->needs_clocks || !(t->swarm->skew_ms || t->swarm->drift)) calm_expect(t, calm_ask(t, index, "%s", s->read), wanted, s->read);
+}
+
+static const struct claim *claim_at(struct trial *t, uint32_t index) {
+    return ranges_find(&host_group(&t->servers[index].host)->map.claims, slot_of(bytes_str(K)));
+}
+
+static bool is_owner(struct trial *t, uint32_t index) {
+    return group_is(&host_slot_map(&t->servers[index].host)->names[GROUP_OWN], &claim_at(t, index)->owner);
+}
+
+static bool keeps_receipts(struct trial *t, uint32_t index) {
+    const struct node *node = world_node(t->world, index);
+    bool keeps = false;
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        shard_lock(node->shards[i]);
+        keeps |= receipts_bytes(node->shards[i]) > 0;
+        shard_unlock(node->shards[i]);
+    }
+    return keeps;
+}
+
+/* With `is_early`, it returns when the first receipts are written. */
+static void drain_without(struct trial *t, uint32_t peer, uint32_t member, bool is_early) {
+    int64_t end_us = trial_now(t) + MOVE_US;
+    unsigned long long id = world_node_id(t->world, member);
+    while (reply_begins(calm_ask(t, peer, "ANNEAL FORGET %016llx", id), "-") && trial_now(t) < end_us) trial_run(t, SECOND_US);
+    world_gives_up(t->world, member);
+    calm_expect(t, calm_ask(t, peer, "ANNEAL DRAIN %s FORCE", claim_at(t, peer)->owner.text), ":", "for a plan");
+    while (!t->has_failed && is_owner(t, peer) && !(is_early && keeps_receipts(t, peer))) {
+        trial_run(t, is_early ? 5000 : SECOND_US / 10);
+        if (trial_now(t) > end_us) trial_fail(t, "the slots of n%u do not move without n%u", peer, member);
+    }
+}
+
+void stale_maps_check(struct trial *t) {
+    uint32_t peer = 0, course = trial_draw(t, 3);
+    calm_await(t, "the other checks");
+    while (!t->has_failed && !is_owner(t, peer)) peer++;
+    uint32_t member = peer + 1;
+    if (t->has_failed || member == t->nodes || !is_owner(t, member) || gossip_level(world_node(t->world, peer)->gossip) < LEVEL_FAR_LINKS)
+        return;
+    if (trial_draw(t, 2)) member = peer++;
+    for (uint32_t i = 0; i < t->nodes; i++) server_send(t, i, NULL);
+    STORIES_EACH run_all(t, trial_draw(t, 2) ? peer : member, s->shared);
+    calm_await(t, "some writes");
+    world_isolate(t->world, member);
+    STORIES_EACH run_all(t, member, s->stale);
+    trial_run(t, 3 * SECOND_US);
+    if (course) STORIES_EACH run_all(t, peer, s->other);
+    drain_without(t, peer, member, course == 2);
+    if (!course) STORIES_EACH run_all(t, peer, s->other);
+    world_heal(t->world);
+    calm_await(t, "the return of a forgotten member");
+    trial_run(t, SECOND_US);
+    STORIES_EACH check(t, trial_draw(t, t->nodes), s);
+    t->counts.stale_maps++;
+}

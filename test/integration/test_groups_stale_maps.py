@@ -1,0 +1,72 @@
+"""A member is forgotten behind a partition, and keeps serving keys that migrate without it."""
+import pytest
+import redis
+from groups import client, grouped, key_in, plan, settle
+from servers import agree, until
+
+TAG = "{%s}" % key_in(0, 2)
+KEYS = [key_in(0, 2, f"k{n}:") for n in range(300)]
+DEBUG = ["--enable-debug-command", "yes"]
+END = 5_000_000_000
+
+
+def drain_without(member, clients):
+    node = member.info()["node_id"]
+
+    def is_forgotten():
+        try:
+            return clients[0].execute_command("ANNEAL", "FORGET", node)
+        except redis.ResponseError:  # it does not count as down yet
+            return False
+
+    member.execute_command("DEBUG", "GOSSIP", "PAUSE")
+    until(is_forgotten, 60)
+    plan(clients[0], "DRAIN", "a", "FORCE")
+    settle(clients, 180)
+
+
+@pytest.mark.long
+def test_writes_of_all_kinds_reach_the_owner():
+    members = [f"m{n}" for n in range(6000)]
+    with grouped("aab", *DEBUG) as (cluster, (a, stale, b)):
+        until(lambda: all(c.info()["format_level"] >= 3 for c in (a, stale, b)))
+        a.mset(dict.fromkeys(KEYS + [TAG + "from", TAG + "ttl", TAG + "long"], "old"))
+        a.sadd(TAG + "set", *members)
+        a.sadd(TAG + "deleted", *members)
+        a.rpush(TAG + "list", *members)
+        stale.incrby(TAG + "count", 100)
+        agree([a, stale])
+        drain_without(stale, [a, b])
+        assert stale.delete(*KEYS[:200], TAG + "deleted") == 201
+        stale.rename(TAG + "from", TAG + "to")
+        stale.expireat(TAG + "ttl", END)
+        stale.set(TAG + "long", "x" * 2_000_000)
+        stale.srem(TAG + "set", *members[::2])
+        stale.lpop(TAG + "list", 4000)
+        stale.rpush(TAG + "list", "last")
+        stale.incrby(TAG + "count", 20)
+        b.incrby(TAG + "count", 3)
+        b.mset(dict.fromkeys(KEYS[100:200], "new"))
+        stale.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: b.mget(KEYS) == [None] * 100 + ["new"] * 100 + ["old"] * 100, 60)
+        until(lambda: b.mget(TAG + "from", TAG + "to", TAG + "count") == [None, "old", "123"] and not b.exists(TAG + "deleted"))
+        until(lambda: b.smembers(TAG + "set") == set(members[1::2]) and b.lrange(TAG + "list", 0, -1) == members[4000:] + ["last"])
+        until(lambda: b.execute_command("EXPIRETIME", TAG + "ttl") == END and b.strlen(TAG + "long") == 2_000_000)
+        assert b.dbsize() == 206
+
+
+@pytest.mark.long
+def test_deletes_in_another_database_reach_keys_on_an_ssd(tmp_path):
+    ssds = {i: ["--ssd-dir", str(tmp_path / str(i)), "--ssd-max-size", "256mb", "--maxmemory", "4mb"] for i in (1, 2)}
+    with grouped("aab", *DEBUG, own=ssds) as (cluster, clients):
+        until(lambda: all(c.info()["format_level"] >= 3 for c in clients))
+        a, stale, b = (client(cluster, i, db=3) for i in range(3))
+        for key in KEYS:
+            a.set(key, "v" * 20000)
+        agree([a, stale])
+        drain_without(stale, [a, b])
+        until(lambda: b.info()["ssd_keys"] and stale.info()["ssd_keys"])
+        assert stale.delete(*KEYS[::2]) == 150
+        stale.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: not b.exists(*KEYS[::2]), 60)
+        assert b.exists(*KEYS) == 150
