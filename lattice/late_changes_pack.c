@@ -71,6 +71,15 @@ static bool lists_value(struct listed_element listed, struct dot dot) {
     return false;
 }
 
+/* A loser counts only in a HyperLogLog, which is read as the union of its values. */
+static bool has_late_value(const struct shard *shard, const struct element *e, const struct listed_element *listed) {
+    const struct sibling *newest = element_newest(e, shard->config.replicas);
+    bool unites = newest && listed->field_hash == KIND_STRING && hll_is(bytes_of(newest->data, newest->len));
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if ((unites || &e->siblings[i] == newest) && !lists_value(*listed, e->siblings[i].dot)) return true;
+    return false;
+}
+
 /* The entry of a past may have absorbed listed increments, which must not count twice. */
 static bool pack_increments(const struct shard *shard, struct increment i, struct listed_element listed, struct buf *out) {
     const struct replicas *replicas = shard->config.replicas;
@@ -102,7 +111,7 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
     const struct listed_element *found =
         p->listed.len ? bsearch(&handle->field_hash, p->listed.data, p->listed.len / sizeof *found, sizeof *found, order_u64) : NULL;
     struct listed_element listed = found ? *found : (struct listed_element){0};
-    bool has_value = e->sibling_count && !lists_value(listed, element_newest(e, shard->config.replicas)->dot);
+    bool has_value = has_late_value(shard, e, &listed);
     for (uint32_t i = 0; i < e->increment_count; i++) count += pack_increments(shard, e->increments[i], listed, &increments);
     if (!has_value && !count) return true;
     struct copied c = copied_from(shard, handle, has_value ? &values : e, &scratch);

@@ -325,8 +325,8 @@ void receipts_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms)
 }
 
 uint64_t receipts_bytes(struct shard *shard) {
-    const struct key *key = hash_of(shard, HASH_RECEIPTS);
-    return key ? key_mem_bytes(key, SIZE_SAMPLES) : 0;
+    const struct key *receipts = hash_of(shard, HASH_RECEIPTS), *seals = hash_of(shard, HASH_SEALS);
+    return (receipts ? key_mem_bytes(receipts, SIZE_SAMPLES) : 0) + (seals ? key_mem_bytes(seals, SIZE_SAMPLES) : 0);
 }
 
 /* ------------------------------------------------------------------ removals */

@@ -109,12 +109,18 @@ static int64_t new_end(struct comparing *c) {
     return loses || end_ms == EXPIRY_OF_ORPHAN ? c->listed.end_ms : end_ms;
 }
 
+/* Both sides of a partition may have forgotten each other, and migrated the same slots. */
+static bool has_migrated(const struct comparing *c) {
+    uint64_t ballot = receipts_ballot(c->shard, (unsigned)c->listed.slot);
+    return ballot && receipts_are_overtaken(c->shard, ballot);
+}
+
 static void compare_key(struct comparing *c, struct wire_reader *at, struct buf *chunk) {
     struct buf text = {0};
     for (struct listed_element e; receipt_next_element(c->receipt, at, &e);) compare_element(c, &e);
     bool exists = (c->key && key_live(c->key)) || !key_is_whole(c->shard, c->listed.hash);
     int64_t end_ms = exists && c->knows_value ? new_end(c) : c->listed.end_ms;
-    if (!at->bad && (c->removals.len || end_ms != c->listed.end_ms)) {
+    if (!at->bad && (c->removals.len || end_ms != c->listed.end_ms) && !has_migrated(c)) {
         pack_number(&text, c->listed.hash);
         pack_number(&text, (exists || c->keeps_any ? 0U : REMOVALS_END_KEY) | (c->keeps_head ? REMOVALS_KEEP_HEAD : 0U));
         pack_number(&text, end_to_number(c->listed.end_ms));

@@ -72,11 +72,13 @@ void losses_note_end(struct trial *t, uint32_t index, bool has_died) {
     lose(t, index, has_twin);
 }
 
-void losses_note_start_over(struct trial *t, uint32_t index) {
+static void give_up(struct trial *t, uint32_t index, bool keeps_writes) {
     t->has_given_up = true;
     t->groups[swarm_group(t->swarm, index)].saving = (struct saving){0};
-    lose(t, index, false);
+    lose(t, index, keeps_writes);
 }
+
+void losses_note_start_over(struct trial *t, uint32_t index) { give_up(t, index, false); }
 
 /* A list that lags may hide a part of the store from a node that starts. */
 static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
@@ -95,9 +97,12 @@ static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
     if (t->swarm->saves) saves_look(t, first, end);
 }
 
+/* In its grace period, a member loses only values that its peers need meanwhile. */
 void losses_note_given_up(struct trial *t, uint32_t index) {
     uint64_t times = world_times_given_up(t->world, index);
-    if (times != t->standings[index].times_given_up) losses_note_start_over(t, index);
+    const struct node *node = world_node(t->world, index);
+    if (times != t->standings[index].times_given_up)
+        give_up(t, index, node && gossip_level(node->gossip) >= LEVEL_FAR_LINKS && !t->swarm->rooms && !t->swarm->ssds && !t->swarm->pads);
     t->standings[index].times_given_up = times;
 }
 

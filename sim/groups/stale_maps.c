@@ -87,7 +87,6 @@ static void drain_without(struct trial *t, uint32_t peer, uint32_t member, bool 
     int64_t end_us = trial_now(t) + MOVE_US;
     unsigned long long id = world_node_id(t->world, member);
     while (reply_begins(calm_ask(t, peer, "ANNEAL FORGET %016llx", id), "-") && trial_now(t) < end_us) trial_run(t, SECOND_US);
-    world_gives_up(t->world, member);
     calm_expect(t, calm_ask(t, peer, "ANNEAL DRAIN %s FORCE", claim_at(t, peer)->owner.text), ":", "for a plan");
     while (!t->has_failed && is_owner(t, peer) && !(is_early && keeps_receipts(t, peer))) {
         trial_run(t, is_early ? 5000 : SECOND_US / 10);
@@ -97,6 +96,7 @@ static void drain_without(struct trial *t, uint32_t peer, uint32_t member, bool 
 
 void stale_maps_check(struct trial *t) {
     uint32_t peer = 0, course = trial_draw(t, 3);
+    if (t->swarm->rooms) return; /* members of these runs do not count as down, so none can be forgotten */
     calm_await(t, "the other checks");
     while (!t->has_failed && !is_owner(t, peer)) peer++;
     uint32_t member = peer + 1;
@@ -107,6 +107,7 @@ void stale_maps_check(struct trial *t) {
     STORIES_EACH run_all(t, trial_draw(t, 2) ? peer : member, s->shared);
     calm_await(t, "some writes");
     world_isolate(t->world, member);
+    world_gives_up(t->world, member);
     STORIES_EACH run_all(t, member, s->stale);
     trial_run(t, 3 * SECOND_US);
     if (course) STORIES_EACH run_all(t, peer, s->other);

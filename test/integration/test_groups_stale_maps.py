@@ -6,7 +6,6 @@ from servers import agree, until
 
 TAG = "{%s}" % key_in(0, 2)
 KEYS = [key_in(0, 2, f"k{n}:") for n in range(300)]
-DEBUG = ["--enable-debug-command", "yes"]
 END = 5_000_000_000
 
 
@@ -28,7 +27,7 @@ def drain_without(member, clients):
 @pytest.mark.long
 def test_writes_of_all_kinds_reach_the_owner():
     members = [f"m{n}" for n in range(6000)]
-    with grouped("aab", *DEBUG) as (cluster, (a, stale, b)):
+    with grouped("aab") as (cluster, (a, stale, b)):
         until(lambda: all(c.info()["format_level"] >= 3 for c in (a, stale, b)))
         a.mset(dict.fromkeys(KEYS + [TAG + "from", TAG + "ttl", TAG + "long"], "old"))
         a.sadd(TAG + "set", *members)
@@ -58,7 +57,7 @@ def test_writes_of_all_kinds_reach_the_owner():
 @pytest.mark.long
 def test_deletes_in_another_database_reach_keys_on_an_ssd(tmp_path):
     ssds = {i: ["--ssd-dir", str(tmp_path / str(i)), "--ssd-max-size", "256mb", "--maxmemory", "4mb"] for i in (1, 2)}
-    with grouped("aab", *DEBUG, own=ssds) as (cluster, clients):
+    with grouped("aab", own=ssds) as (cluster, clients):
         until(lambda: all(c.info()["format_level"] >= 3 for c in clients))
         a, stale, b = (client(cluster, i, db=3) for i in range(3))
         for key in KEYS:

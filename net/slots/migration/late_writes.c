@@ -7,6 +7,8 @@
 
 #define FETCHED_AT_ONCE 64U
 
+enum record_kind { RECORD_REMOVALS, RECORD_UNSURE, RECORD_SURE /* by receipts */ };
+
 static void put_record(struct buf *out, uint64_t slot, struct buf *record) {
     pack_number(out, slot);
     pack_text(out, buf_bytes(record));
@@ -24,7 +26,7 @@ bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, s
     bool is_late = late_changes_pack(shard, index, ballot, key, &t.dump);
     if (is_late) {
         t.value = buf_bytes(&t.dump);
-        pack_number(&record, 1);
+        pack_number(&record, ballot ? RECORD_SURE : RECORD_UNSURE);
         key_transfer_pack(&t, &record);
         pack_text(&record, buf_bytes(&t.groups));
     }
@@ -38,7 +40,7 @@ bool late_writes_pack_removals(struct shard *shard, struct receipt_name *name, s
     bool has_found = receipts_next_removals(shard, name, &chunk);
     for (struct unpacker u = {buf_bytes(&chunk), false}; unpack_more(&u);) {
         uint64_t slot = unpack_number(&u) % SLOTS;
-        pack_number(&record, 0);
+        pack_number(&record, RECORD_REMOVALS);
         buf_put_bytes(&record, unpack_text(&u));
         put_record(out, slot, &record);
     }
@@ -54,7 +56,7 @@ static bool list_keys(struct key_walk *walk, struct bytes records) {
     for (struct unpacker all = {records, false}; unpack_more(&all);) {
         struct unpacker u = {unpack_text(&all), false};
         struct key_ref ref;
-        if (!unpack_at_most(&u, 1))
+        if (unpack_at_most(&u, RECORD_SURE) == RECORD_REMOVALS)
             ref.hash = unpack_number(&u);
         else if (!key_transfer_unpack(&u, &t) || node_locate(walk->node, t.name, &ref) != walk->shard)
             return false;
@@ -91,8 +93,9 @@ static enum slice_result merge_fetched(struct late_merge *m, struct shard *shard
         struct unpacker all = {bytes_of(records.data + m->at, records.len - m->at), false}, u = {unpack_text(&all), false};
         m->at = records.len - all.rest.len;
         late_changes_set_clock(shard, false, now.wall_ms);
-        if (!(unpack_number(&u) ? m->is_full || add(&call, shard, &u) : late_changes_remove(shard, u.rest, now.wall_ms)))
-            return SLICE_FAILED;
+        uint64_t kind = unpack_number(&u);
+        if (kind == RECORD_UNSURE && m->is_full) continue;
+        if (!(kind != RECORD_REMOVALS ? add(&call, shard, &u) : late_changes_remove(shard, u.rest, now.wall_ms))) return SLICE_FAILED;
     }
     return step == KEY_WALK_END ? SLICE_DONE : SLICE_WAITS;
 }

@@ -1,7 +1,7 @@
 /* A write is **late** if a node took it by a stale slot map, and no migration has copied it. It is sent to the slot's owner, which merges it
  * as lattice/late_changes.h says.
  *
- *   record := 0 removals | 1 transfer groups      a text, packed as core/pack.h says
+ *   record := kind removals | kind transfer groups      a text, packed as core/pack.h says
  *
  * The transfer (net/routing/key_transfer.h) has the additions in place of a value. `groups` are the consumer groups of a stream. */
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_LATE_WRITES_H
@@ -20,7 +20,7 @@ bool late_writes_pack_removals(struct shard *shard, struct receipt_name *name, s
 struct late_merge {
     struct key_walk walk;
     size_t at;    /* in the records */
-    bool is_full; /* only removals are taken */
+    bool is_full; /* keys without receipts are left out */
 };
 /* DONE, FAILED if the records are malformed, or WAITS: then repeat the call. It locks the shard. */
 enum slice_result late_writes_merge(struct late_merge *merge, struct node *node, uint32_t shard, struct bytes records);

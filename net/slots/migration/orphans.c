@@ -26,8 +26,7 @@
 #define LAG_SHARDS 2U /* by so many shards a participant's stored map may lag */
 #define BATCH_KEYS 256U
 #define BATCH_BYTES (96U << 10)
-#define LATE_BYTES (1U << 20) /* a key beyond this and */
-#define LATE_PART 8U          /* this part of maxmemory is only saved */
+#define LATE_BYTES_MAX (1U << 20) /* without receipts, a larger key is only saved */
 #define FETCHED_AT_ONCE 16U
 #define TURN_MS 500 /* for the announcements of other members */
 #define RETRY_MS 10000
@@ -258,11 +257,10 @@ static size_t add_to_batch(struct migrator *m, const struct walked_key *k, struc
     struct orphans *o = m->orphans;
     struct shard *shard = m->node->shards[o->walk.shard];
     struct orphan one = {k->hash, .expiry = key_expiry(k->key)};
-    uint64_t most = atomic_load(&m->node->room.most);
     if (!dump_value(&(struct rdb_key){shard, k->key, m->node->replicas, now_ms}, &one.dump)) return 0;
     buf_put_bytes(&one.name, key_name(k->key));
-    if (shard_level(shard) >= LEVEL_FAR_LINKS && (!most || one.dump.len <= LATE_BYTES || one.dump.len <= most / LATE_PART))
-        one.is_late = late_writes_pack(m->node, shard, k->key, index, copied_until_ms(m, buf_bytes(&one.name)), &o->late);
+    int64_t after_ms = one.dump.len <= LATE_BYTES_MAX ? copied_until_ms(m, buf_bytes(&one.name)) : INT64_MAX;
+    one.is_late = shard_level(shard) >= LEVEL_FAR_LINKS && late_writes_pack(m->node, shard, k->key, index, after_ms, &o->late);
     room_pin(&m->node->room, k->hash);
     if (!o->batch) o->batch = mem_alloc(BATCH_KEYS * sizeof *o->batch);
     o->batch[o->count++] = one;

@@ -97,7 +97,7 @@ static bool freeze(struct migrator *m, struct task *t) {
         if (c->is_frozen && c->ballot == t->number && c->coordinator == p->coordinator && claim_concerns(c, m->group)) p->attempt = *c;
     }
     if (!p->attempt.is_frozen || claim_span_end(&p->attempt) > m->node->shard_count) return fail(t, "knows that the attempt has ended");
-    if (orphans_flags(m)) return fail(t, "has keys of other groups to sweep first");
+    if (orphans_flags(m) || (is_target(m) && !returns_allow_clear(m))) return fail(t, "has keys of other groups to sweep first");
     limit_grace(m);
     bool is_quiet = true;
     for (uint32_t shard = p->attempt.done + p->shards_quiet; shard < claim_span_end(&p->attempt); shard++) {
@@ -144,7 +144,7 @@ static bool adopt(struct migrator *m, struct task *t) {
     return result == SLICE_FAILED ? fail(t, "cannot read the revocations") : result == SLICE_DONE;
 }
 
-/* A full node takes only removals. The sender saves its keys in a file, and a migration can then make room. */
+/* A full node takes a returning member's writes, as it would a peer's. Other keys stay in the sender's file. */
 static bool merge(struct migrator *m, struct task *t) {
     struct late_merge *late = &m->participant.merge;
     enum room_admits admits = late->walk.node || room_make(m->node) ? ROOM_TAKES : room_admits(m->node);

@@ -16,12 +16,17 @@ static bool has_level(const struct migrator *m) { return gossip_level(m->node->g
 
 /* ------------------------------------------------------------ in a migration */
 
-static bool has_room(const struct migrator *m) {
+static uint64_t count_bytes(const struct migrator *m) {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < m->node->shard_count && node_enter(m->node, i); i++) {
         bytes += receipts_bytes(m->node->shards[i]);
         node_unlock(m->node, i);
     }
+    return bytes;
+}
+
+static bool has_room(const struct migrator *m) {
+    uint64_t bytes = count_bytes(m);
     ROSTER_EACH (f, &m->nodes) {
         uint64_t most = f->announcement.capacity.maxmemory;
         if (group_is(&f->group, m->group) && most && bytes > most / MEMORY_PART) return false;
@@ -68,6 +73,7 @@ static void await_map(struct migrator *m) {
         r->missed_us = m->now_us | 1;
         r->has_caught_up = false;
         r->tokens_us = 0;
+        orphans_suspect(m);
     }
     bool is_over = m->now_us >= r->missed_us + MAP_MS * MS;
     RANGES_EACH (range, &m->map.claims) is_over |= m->published == m->copied && range->claim.ballot >= ballot;
@@ -92,12 +98,19 @@ static void catch_up(struct migrator *m) {
             if (!f->is_self && gossip_token_of(m->node->gossip, f->node, &token)) token_pack(&r->tokens, &token);
     }
     r->has_caught_up = tokens_are_reached(m->node, buf_bytes(&r->tokens), m->now_us);
-    if (r->has_caught_up) orphan_scan_hurry(m);
+    if (!r->has_caught_up || !count_bytes(m)) return;
+    orphan_scan_hurry(m);
+    if (!gossip_grace_runs(m->node->gossip)) orphans_suspect(m); /* a scan misses evicted keys */
 }
 
+static bool is_swept(const struct migrator *m) {
+    return m->returns.has_caught_up && orphans_are_swept(m) && (!m->orphan_scan.hurried || slot_map_owns_all(m->slot_map));
+}
+
+bool returns_allow_clear(const struct migrator *m) { return is_swept(m) || !count_bytes(m); }
+
 unsigned returns_flags(const struct migrator *m) {
-    bool is_swept = orphans_are_swept(m) && (!m->orphan_scan.hurried || slot_map_owns_all(m->slot_map));
-    return m->returns.has_caught_up && is_swept && !gossip_count_in_grace(m->node->gossip) ? ANNOUNCEMENT_SETTLED : 0U;
+    return is_swept(m) && !gossip_count_in_grace(m->node->gossip) ? ANNOUNCEMENT_SETTLED : 0U;
 }
 
 static bool may_drop(const struct migrator *m) {
