@@ -110,6 +110,14 @@ void gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
     pthread_mutex_unlock(&g->lock);
 }
 
+void gossip_forget_suspect(struct gossip *g, uint64_t node) {
+    pthread_mutex_lock(&g->lock);
+    struct member *m = member_of_node(g, node);
+    if (m && member_status_of(g, m) != MEMBER_UP) members_give_up(g, m);
+    members_save(g);
+    pthread_mutex_unlock(&g->lock);
+}
+
 bool gossip_grace_runs(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
     bool runs = grace_runs(g);

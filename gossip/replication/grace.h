@@ -6,6 +6,7 @@
 
 /* Ends the grace period of a node that is gone, or of all if `node` is 0. They resync if they come back. `why` is logged. */
 void gossip_end_grace(struct gossip *g, uint64_t node, const char *why);
+void gossip_forget_suspect(struct gossip *g, uint64_t node); /* gossip_forget for a member that is not down yet */
 bool gossip_grace_runs(struct gossip *g);
 uint32_t gossip_count_in_grace(const struct gossip *g); /* as of the last grace_tick. It takes no lock */
 

@@ -1,5 +1,7 @@
 #include "net/node/mesh.h"
 
+#include "gossip/replication/grace.h"
+
 #include "gossip/members/upgrade.h"
 
 struct node *node_of_frame(struct node *node, struct bytes frame) {
@@ -28,6 +30,8 @@ enum status node_forget(struct node *node, uint64_t id) {
     enum status in_group = gossip_forget(node->gossip, id);
     if (!node->mesh || in_group == STATUS_ERR_BUSY) return in_group;
     enum status in_mesh = gossip_forget(node->mesh->gossip, id);
+    /* The mesh may find it down a heartbeat later, and migrations would then still wait for it. */
+    if (in_group == STATUS_OK && in_mesh == STATUS_ERR_BUSY) gossip_forget_suspect(node->mesh->gossip, id);
     return in_group == STATUS_OK ? STATUS_OK : in_mesh;
 }
 

@@ -21,7 +21,7 @@ def drain_without(member, clients):
     member.execute_command("DEBUG", "GOSSIP", "PAUSE")
     until(is_forgotten, 60)
     plan(clients[0], "DRAIN", "a", "FORCE")
-    settle(clients, 180)
+    settle(clients)
 
 
 @pytest.mark.long
