@@ -1,8 +1,7 @@
 #include "net/node/mesh.h"
 
-#include "gossip/replication/grace.h"
-
 #include "gossip/members/upgrade.h"
+#include "gossip/replication/grace.h"
 
 struct node *node_of_frame(struct node *node, struct bytes frame) {
     return node->mesh && gossip_is_for_mesh(node->gossip, frame) ? node->mesh : node;

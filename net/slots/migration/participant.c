@@ -61,7 +61,7 @@ static bool save(struct migrator *m, struct task *t) {
 static bool hold(struct migrator *m, struct task *t) {
     const struct participant *p = &m->participant;
     if (p->is_saving) return save(m, t);
-    if (!reach(m, t) || lacks_copies(m) || !maps_settle(m) || !returns_mark_receipts(m, &p->attempt)) return false;
+    if (!reach(m, t) || lacks_copies(m) || !maps_settle(m)) return false;
     if (t->text.len) orphans_witness(m);
     for (uint32_t shard = 0; t->text.len && shard < m->node->shard_count; shard++) durability_mark(m, shard);
     return save(m, t);

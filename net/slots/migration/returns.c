@@ -52,16 +52,6 @@ void returns_prepare(struct migrator *m) {
     if (is_needed && !is_full) c->keys.receipts.ballot = c->move.ballot;
 }
 
-bool returns_mark_receipts(struct migrator *m, const struct claim *attempt) {
-    for (uint32_t i = attempt->done; attempt->is_frozen && i < claim_span_end(attempt); i++) {
-        if (!node_enter(m->node, i)) return false;
-        bool has_any = receipts_bytes(m->node->shards[i]);
-        node_unlock(m->node, i);
-        if (has_any) durability_mark(m, i);
-    }
-    return true;
-}
-
 /* ------------------------------------------------------------------ afterwards */
 
 /* A receipt is compared only once. So writes wait from its arrival until the map shows its migration. */

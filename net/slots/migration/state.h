@@ -199,9 +199,8 @@ void orphans_init(struct migrator *m);
 void orphans_fini(struct migrator *m);
 
 /* returns.c */
-void returns_prepare(struct migrator *m);                                    /* decides whether the coordinator's attempt writes receipts */
-bool returns_mark_receipts(struct migrator *m, const struct claim *attempt); /* by durability_mark; false: try later */
-bool returns_allow_clear(const struct migrator *m);                          /* false: CLEAR might delete late writes */
+void returns_prepare(struct migrator *m);           /* decides whether the coordinator's attempt writes receipts */
+bool returns_allow_clear(const struct migrator *m); /* false: CLEAR might delete late writes */
 unsigned returns_flags(const struct migrator *m);
 void returns_step(struct migrator *m);
 
