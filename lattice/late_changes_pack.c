@@ -75,7 +75,7 @@ static bool lists_value(struct listed_element listed, struct dot dot) {
 static bool has_late_value(const struct shard *shard, const struct element *e, const struct listed_element *listed) {
     const struct sibling *newest = element_newest(e, shard->config.replicas);
     bool unites = newest && listed->field_hash == KIND_STRING && hll_is(bytes_of(newest->data, newest->len));
-    for (uint32_t i = 0; i < e->sibling_count; i++)
+    for (uint32_t i = 0; newest && i < e->sibling_count; i++)
         if ((unites || &e->siblings[i] == newest) && !lists_value(*listed, e->siblings[i].dot)) return true;
     return false;
 }

@@ -78,7 +78,7 @@ static void compare_element(struct comparing *c, const struct listed_element *li
     __int128 kept = 0;
     const struct element *e = element_here(c, listed->field_hash, listed->name, &handle);
     bool goes = is_removed(c, *listed, e, &kept);
-    int64_t end_ms = goes || !element_live(e) ? listed->end_ms : new_field_end(c, listed, &handle);
+    int64_t end_ms = goes || e == &nothing || !element_live(e) ? listed->end_ms : new_field_end(c, listed, &handle);
     c->keeps_any |= !goes;
     c->keeps_head |= !goes && !c->removals.len;
     if (!goes && end_ms == listed->end_ms) return;
