@@ -77,7 +77,7 @@ static void rename_sessions(struct trial *t, bool may_cross) {
         if (crosses || group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n)))
             calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
     calm_await(t, "some renames");
-    await_logs_and_store(t);
+    if (excuse(EXCUSE_GROUP_SYNCED_BEFORE_CRASH, true)) await_logs_and_store(t);
 }
 
 static bool is_saving(struct trial *t) {
