@@ -355,7 +355,7 @@ STORY(without_logs_only_checkpoints_are_written) {
     w.shown = "@(rename|remove) *.[0-9]";
     save();
     EXPECT("remove checkpoint.tmp; append checkpoint.tmp header members image; append checkpoint.tmp image; append checkpoint.tmp end; "
-           "sync checkpoint.tmp; rename to checkpoint.1; rename to checkpoint.2; remove checkpoint.1; saves+2, ok");
+           "sync checkpoint.tmp; rename to checkpoint.1; remove log.tmp; rename to checkpoint.2; remove checkpoint.1; saves+2, ok");
 }
 
 STORY(a_failed_log_is_replaced_once_a_second) {
