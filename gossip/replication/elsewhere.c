@@ -229,7 +229,7 @@ void room_send(struct gossip *g, struct member *m, bool asks) {
 void room_linked(struct gossip *g, struct member *m) {
     m->replication->room.being_asked = false;
     look_again(g);
-    if (m->up && has_had_limit(g)) room_send(g, m, true);
+    if (m->up && has_had_limit(g) && !gossip_paused(g)) room_send(g, m, true);
 }
 
 static void tell_room(struct gossip *g) {
