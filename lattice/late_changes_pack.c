@@ -42,6 +42,7 @@ struct packing {
     struct buf listed; /* struct listed_element, by field hash */
     struct bytes head; /* the position of the first listed item */
     int64_t listed_end_ms, listed_ms;
+    struct receipt seal;
     struct buf *out;
 };
 
@@ -101,6 +102,16 @@ static bool pack_increments(const struct shard *shard, struct increment i, struc
     return true;
 }
 
+/* The migration had this value and left it out, so it had expired. A delete in the new group has then found nothing to remove. */
+static bool had_expired(const struct shard *shard, struct packing *p, const struct element *e) {
+    const struct sibling *newest = element_newest(e, shard->config.replicas);
+    if (!newest || dot_counter(newest->dot) > vclock_get(&p->seal.applied, dot_replica(newest->dot))) return false;
+    if (p->listed.len) return true;
+    p->listed_end_ms = 0;
+    if (clock_ms(newest->clock) > p->listed_ms) p->listed_ms = clock_ms(newest->clock);
+    return true;
+}
+
 static bool pack_element(struct shard *shard, struct handle *handle, void *packing) {
     struct packing *p = packing;
     const struct element *e = handle->element, values = {.siblings = e->siblings, .sibling_count = e->sibling_count};
@@ -111,7 +122,7 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
     const struct listed_element *found =
         p->listed.len ? bsearch(&handle->field_hash, p->listed.data, p->listed.len / sizeof *found, sizeof *found, order_u64) : NULL;
     struct listed_element listed = found ? *found : (struct listed_element){0};
-    bool has_value = has_late_value(shard, e, &listed);
+    bool has_value = (found || !had_expired(shard, p, e)) && has_late_value(shard, e, &listed);
     for (uint32_t i = 0; i < e->increment_count; i++) count += pack_increments(shard, e->increments[i], listed, &increments);
     if (!has_value && !count) return true;
     struct copied c = copied_from(shard, handle, has_value ? &values : e, &scratch);
@@ -132,17 +143,22 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
 static bool begins_no_key(struct write w, void *listed_ms) { return !(w.clock & MARK_FIRST) || !write_is_after(w, listed_ms); }
 
 bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, struct buf *out) {
-    struct packing p = {type_kind(key_type(shard, key)), .listed_end_ms = EXPIRY_NEVER, .out = out};
+    struct buf additions = {0};
+    struct packing p = {type_kind(key_type(shard, key)), .listed_end_ms = EXPIRY_NEVER, .out = &additions};
     uint64_t hash = key_hash(shard, key);
     if (ballot && !index->receipts.len) build_index(shard, index);
     if (ballot) find_listed(&p, index, ballot, hash);
+    bool is_sealed = receipt_open_seal(&p.seal, shard, ballot);
+    key_each_from(shard, key, hash, &(struct element_name){0}, &(struct buf){0}, pack_element, &p);
+    if (is_sealed) receipt_close(&p.seal);
     pack_number(out, p.kind);
     bool is_part = p.kind != KIND_STRING && each_write(key, begins_no_key, &p.listed_ms);
     pack_number(out, (ballot ? ADDITIONS_ARE_SURE : 0U) | (is_part ? ADDITIONS_ARE_PART : 0U));
     pack_number(out, end_to_number(p.listed_end_ms));
     pack_number(out, (uint64_t)p.listed_ms);
-    size_t empty = out->len;
-    key_each_from(shard, key, hash, &(struct element_name){0}, &(struct buf){0}, pack_element, &p);
+    bool has_any = additions.len;
+    buf_put_bytes(out, buf_bytes(&additions));
+    buf_fini(&additions);
     buf_fini(&p.listed);
-    return out->len > empty;
+    return has_any;
 }

@@ -55,6 +55,8 @@ struct listed_element {
     const struct receipt *receipt;
 };
 bool receipt_open(struct receipt *r, const struct shard *shard, uint64_t ballot, struct bytes text);
+/* A seal begins as a receipt does, with its slots in place of the participants. */
+bool receipt_open_seal(struct receipt *seal, struct shard *shard, uint64_t ballot);
 void receipt_close(struct receipt *r);
 /* `at` is a copy of the receipt's reader. */
 bool receipt_next_key(struct wire_reader *at, struct listed_key *out);

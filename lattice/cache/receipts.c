@@ -1,12 +1,15 @@
 /* Writes, reads and drops receipts and their seals. */
 #include "core/big_endian.h"
+#include "core/minmax.h"
 #include "lattice/cache/deleted.h"
 #include "lattice/cache/receipt_format.h"
 #include "lattice/cache/revival_copy.h"
 #include "lattice/cache/writes.h"
+#include "lattice/storage/evicted_dots.h"
+#include "lattice/storage/tally.h"
 
 #define RECEIPT_BYTES (32U << 10)
-#define SIZE_SAMPLES 64U
+#define SLICE_LEAST 1024U /* elements */
 
 /* ------------------------------------------------------------- hidden hashes */
 
@@ -68,6 +71,44 @@ static void drop_field(struct shard *shard, enum receipt_hash which, const struc
     handle_settle(shard, &handle, true);
 }
 
+/* ---------------------------------------------------------- the newest dots */
+
+struct newest {
+    enum kind kind;
+    struct vclock *vector;
+};
+
+static bool raise_by_element(struct shard *shard, struct handle *handle, void *newest) {
+    const struct newest *n = newest;
+    const struct element *e = handle->element;
+    (void)shard;
+    if (kind_of(handle->field_hash) != n->kind) return false;
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        vclock_raise(n->vector, dot_replica(e->siblings[i].dot), dot_counter(e->siblings[i].dot));
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i])) vclock_raise(n->vector, e->increments[i].replica, e->increments[i].n);
+    return true;
+}
+
+/* Raises the vector to a bound of the dots of one kind, without a pass over a large collection. */
+static void raise_by_kind(struct shard *shard, struct key *key, enum kind kind, struct vclock *vector) {
+    const struct tally *tally = tally_next(key, NULL);
+    struct element_name from = {key_hash(shard, key), kind};
+    while (tally && tally->kind != kind) tally = tally_next(key, tally);
+    if (!tally) key_each_from(shard, key, from.key_hash, &from, &(struct buf){0}, raise_by_element, &(struct newest){kind, vector});
+    for (uint32_t i = 0; tally && i < tally->writer_count; i++)
+        if (tally->writers[i].writes) vclock_raise(vector, tally->writers[i].replica, tally->writers[i].newest);
+}
+
+static bool kind_exceeds(struct shard *shard, struct key *key, enum kind kind, const struct vclock *vector) {
+    struct vclock newest = {0};
+    bool exceeds = false;
+    raise_by_kind(shard, key, kind, &newest);
+    VCLOCK_EACH(e, &newest) exceeds |= e->counter > vclock_get(vector, e->replica);
+    vclock_fini(&newest);
+    return exceeds;
+}
+
 /* ------------------------------------------------------------------- writing */
 
 struct listing {
@@ -75,6 +116,7 @@ struct listing {
     struct key *key;
     enum kind kind;
     unsigned slot;
+    uint64_t left;   /* elements in this slice */
     struct buf full; /* receipts, as texts. They are stored after the walk */
 };
 
@@ -106,6 +148,7 @@ static void end_message(struct wire_writer *w, struct buf *texts) {
 static void store_texts(struct receipt_writer *w, struct shard *shard, enum receipt_hash which, struct buf *texts, int64_t now_ms) {
     for (struct unpacker u = {buf_bytes(texts), false}; unpack_more(&u);)
         receipt_hash_put(shard, which, receipt_name_of(w->ballot, which == HASH_SEALS ? 0 : w->count++), unpack_text(&u), now_ms);
+    w->bytes += texts->len;
     buf_fini(texts);
 }
 
@@ -131,7 +174,16 @@ static bool list_element(struct shard *shard, struct handle *handle, void *listi
     struct listing *l = listing;
     struct wire_writer *w = &l->writer->wire;
     struct scratch scratch;
-    if (kind_of(handle->field_hash) != l->kind || !element_live(handle->element)) return true;
+    if (kind_of(handle->field_hash) != l->kind) return false;
+    if (!element_live(handle->element)) return true;
+    if (!l->left--) {
+        struct receipt_cursor *cursor = &l->writer->cursor;
+        cursor->is_listed = false;
+        cursor->next.field_hash = handle->field_hash;
+        cursor->next_name.len = 0;
+        if (kind_has_runs(l->kind)) buf_put_bytes(&cursor->next_name, field_name(handle->field));
+        return false;
+    }
     if (w->body.len >= RECEIPT_BYTES) {
         wire_u64(w, 0);
         end_message(w, &l->full);
@@ -147,17 +199,46 @@ static bool list_element(struct shard *shard, struct handle *handle, void *listi
     return true;
 }
 
+static void end_key(struct receipt_cursor *c) {
+    vclock_fini(&c->newest);
+    buf_fini(&c->next_name);
+    *c = (struct receipt_cursor){0};
+}
+
 void receipts_begin(struct receipt_writer *w, const struct shard *shard) {
+    end_key(&w->cursor);
+    w->bytes = 0;
     vclock_fini(&w->began);
     vclock_copy(&w->began, &shard->context.applied);
 }
 
-void receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, int64_t now_ms) {
-    struct listing l = {w, key, type_kind(key_type(shard, key)), .slot = slot};
+/* A slice here is longer than one of the copy, and has the same order. So each copied element is listed. */
+static void list_slice(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
+    struct receipt_cursor *c = &w->cursor;
+    uint64_t most = is_last ? UINT64_MAX : max_u64(SLICE_LEAST, UINT64_C(2) * shard_large(shard));
+    struct listing l = {w, key, type_kind(c->type), slot, .left = most};
     begin_key(shard, &l);
-    key_each_from(shard, key, key_hash(shard, key), &(struct element_name){0}, &(struct buf){0}, list_element, &l);
+    c->is_listed = true;
+    key_each_from(shard, key, c->next.key_hash, &c->next, &c->next_name, list_element, &l);
     wire_u64(&w->wire, 0);
     store_texts(w, shard, HASH_RECEIPTS, &l.full, now_ms);
+}
+
+/* A list item that is listed but not copied would remove an equal one. In other types, such an element does no harm. */
+bool receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
+    struct receipt_cursor *c = &w->cursor;
+    if (!key) return !c->type;
+    enum key_type type = key_type(shard, key);
+    uint64_t length = type == KEY_LIST ? key_field_count(key, type) : 0;
+    if (!c->type) {
+        *c = (struct receipt_cursor){type, .length = length, .next = {key_hash(shard, key), type_kind(type)}};
+        if (!is_last) raise_by_kind(shard, key, type_kind(type), &c->newest);
+    } else if (type != c->type || length != c->length || kind_exceeds(shard, key, type_kind(type), &c->newest)) {
+        return false;
+    }
+    if (!c->is_listed) list_slice(w, shard, key, slot, is_last, now_ms);
+    if (is_last) end_key(c);
+    return true;
 }
 
 void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms) {
@@ -177,6 +258,7 @@ void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes s
 }
 
 void receipt_writer_fini(struct receipt_writer *w) {
+    end_key(&w->cursor);
     buf_fini(&w->participants);
     vclock_fini(&w->began);
 }
@@ -251,10 +333,13 @@ static bool has_range(struct bytes slots, uint64_t first, uint64_t last) {
     return false;
 }
 
-/* A seal begins as a receipt does, with its slots in place of the participants. */
+bool receipt_open_seal(struct receipt *seal, struct shard *shard, uint64_t ballot) {
+    return receipt_open(seal, shard, ballot, receipt_hash_get(shard, HASH_SEALS, receipt_name_of(ballot, 0)));
+}
+
 static struct bytes slots_of(struct shard *shard, uint64_t ballot) {
     struct receipt seal;
-    if (receipt_open(&seal, shard, ballot, receipt_hash_get(shard, HASH_SEALS, receipt_name_of(ballot, 0)))) receipt_close(&seal);
+    if (receipt_open_seal(&seal, shard, ballot)) receipt_close(&seal);
     return seal.participants;
 }
 
@@ -267,8 +352,12 @@ uint64_t receipts_ballot(struct shard *shard, unsigned slot) {
 
 bool receipts_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash) {
     struct receipt seal;
-    if (!ballot || !receipt_open(&seal, shard, ballot, receipt_hash_get(shard, HASH_SEALS, receipt_name_of(ballot, 0)))) return false;
-    bool misses = key_dots_exceed(shard, key_hash, &seal.applied);
+    if (!ballot || !receipt_open_seal(&seal, shard, ballot)) return false;
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    bool is_large = key && (tally_next(key, NULL) || key_is_unfinished(shard, key)); /* thinning writes an expiry */
+    bool misses = is_large ? evicted_dots_exceed(shard, key_hash, &seal.applied) : key_dots_exceed(shard, key_hash, &seal.applied);
+    for (enum key_type type = KEY_STRING; is_large && type < KEY_GROUP; type++)
+        misses |= kind_exceeds(shard, key, type_kind(type), &seal.applied);
     receipt_close(&seal);
     return misses;
 }
@@ -326,7 +415,7 @@ void receipts_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms)
 
 uint64_t receipts_bytes(struct shard *shard) {
     const struct key *receipts = hash_of(shard, HASH_RECEIPTS), *seals = hash_of(shard, HASH_SEALS);
-    return (receipts ? key_mem_bytes(receipts, SIZE_SAMPLES) : 0) + (seals ? key_mem_bytes(seals, SIZE_SAMPLES) : 0);
+    return (receipts ? key_mem_bytes(receipts, 0) : 0) + (seals ? key_mem_bytes(seals, 0) : 0);
 }
 
 /* ------------------------------------------------------------------ removals */

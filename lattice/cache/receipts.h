@@ -22,10 +22,20 @@ struct receipt_writer {
     struct buf participants; /* node ids, packed as core/pack.h says */
     struct vclock began;
     struct wire_writer wire;
-    uint64_t count;
+    uint64_t count, bytes; /* stored so far; the bytes only in this shard */
+    struct receipt_cursor {
+        enum key_type type;   /* of the key that is copied in slices; KEY_NONE: there is none */
+        struct vclock newest; /* of its values, at the first slice */
+        uint64_t length;
+        struct element_name next;
+        struct buf next_name;
+        bool is_listed;
+    } cursor;
 };
 void receipts_begin(struct receipt_writer *w, const struct shard *shard);
-void receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, int64_t now_ms);
+/* Call it with each slice of the key's copy. `key` is NULL if it has ended in between. False: it has changed, so the copy and the receipts
+ * may differ, and the attempt must fail. */
+bool receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) MUST_CHECK;
 void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms); /* before the shard is unlocked */
 /* `slots` has packed pairs: the first and last slot of each range. */
 void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms);

@@ -11,14 +11,8 @@ static uint64_t count_clients(struct host *h) {
     return count;
 }
 
-static uint64_t count_keys(const struct node *node) {
-    uint64_t count = 0;
-    for (uint32_t i = 0; i < node->shard_count; i++) count += shard_key_count(node->shards[i]);
-    return count;
-}
-
 struct report report_of(struct host *h) {
-    return (struct report){.http_port = atomic_load(&h->http_port), .port = atomic_load(&h->port), .keys = count_keys(h->node), .memory = node_mem_bytes(h->node, NULL),
+    return (struct report){.http_port = atomic_load(&h->http_port), .port = atomic_load(&h->port), .keys = databases_count_keys(h->node), .memory = node_mem_bytes(h->node, NULL),
                            .clients = count_clients(h), .commands = (uint64_t)host_rates(h).commands,
                            .conflicts = conflicts_count(h->node->conflicts)};
 }

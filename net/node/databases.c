@@ -1,5 +1,6 @@
 #include "net/node/databases.h"
 
+#include "core/minmax.h"
 #include "net/node/node.h"
 
 static void use(struct databases *d, const struct database_order *order) {
@@ -47,6 +48,16 @@ void databases_swap(struct node *node, unsigned a, unsigned b, int64_t now_ms) {
     order.stored[b] = stored;
     write_list(node, &order, now_ms);
     use(&node->databases, &order);
+}
+
+uint64_t databases_count_keys(const struct node *node) {
+    uint64_t keys = 0, hidden = 0;
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        const struct shard *shard = node->shards[i];
+        keys += shard_key_count(shard);
+        hidden += shard_database_counts(shard, DATABASE_SETTINGS).keys + shard_database_counts(shard, DATABASE_REVOKED).keys;
+    }
+    return sub_or_zero(keys, hidden);
 }
 
 void databases_flush(struct node *node, uint32_t index, int64_t now_ms) {

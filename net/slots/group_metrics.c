@@ -39,7 +39,7 @@ void group_metrics_take(struct group_state *g, struct group_metrics *m) {
         struct route *route = atomic_load(&g->routes[i]);
         if (route) add_route(m, route);
     }
-#define X(name, ...) m->name = atomic_load(&g->name);
+#define X(name, ...) m->name = (__typeof__(m->name))atomic_load(&g->name);
     GROUPED_COUNTERS(X)
 #undef X
 #define X(name, ...) m->name = atomic_load(&g->host->router->name);

@@ -9,17 +9,22 @@ KEYS = [key_in(0, 2, f"k{n}:") for n in range(300)]
 END = 5_000_000_000
 
 
-def drain_without(member, clients):
+def forget(member, peer):
     node = member.info()["node_id"]
 
     def is_forgotten():
         try:
-            return clients[0].execute_command("ANNEAL", "FORGET", node)
+            return peer.execute_command("ANNEAL", "FORGET", node)
         except redis.ResponseError:  # it does not count as down yet
             return False
 
     member.execute_command("DEBUG", "GOSSIP", "PAUSE")
     until(is_forgotten, 60)
+    return node
+
+
+def drain_without(member, clients):
+    forget(member, clients[0])
     plan(clients[0], "DRAIN", "a", "FORCE")
     settle(clients)
 
@@ -33,6 +38,7 @@ def test_writes_of_all_kinds_reach_the_owner():
         a.sadd(TAG + "set", *members)
         a.sadd(TAG + "deleted", *members)
         a.rpush(TAG + "list", *members)
+        a.eval("for n = 1, 10000 do redis.call('HINCRBY', KEYS[1], n, 1) end", 1, TAG + "counts")
         stale.incrby(TAG + "count", 100)
         agree([a, stale])
         drain_without(stale, [a, b])
@@ -44,6 +50,7 @@ def test_writes_of_all_kinds_reach_the_owner():
         stale.lpop(TAG + "list", 4000)
         stale.rpush(TAG + "list", "last")
         stale.incrby(TAG + "count", 20)
+        stale.eval("for n = 1, 10000 do redis.call('HINCRBY', KEYS[1], n, 2) end", 1, TAG + "counts")
         b.incrby(TAG + "count", 3)
         b.mset(dict.fromkeys(KEYS[100:200], "new"))
         stale.execute_command("DEBUG", "GOSSIP", "RESUME")
@@ -51,7 +58,8 @@ def test_writes_of_all_kinds_reach_the_owner():
         until(lambda: b.mget(TAG + "from", TAG + "to", TAG + "count") == [None, "old", "123"] and not b.exists(TAG + "deleted"))
         until(lambda: b.smembers(TAG + "set") == set(members[1::2]) and b.lrange(TAG + "list", 0, -1) == members[4000:] + ["last"])
         until(lambda: b.execute_command("EXPIRETIME", TAG + "ttl") == END and b.strlen(TAG + "long") == 2_000_000)
-        assert b.dbsize() == 206
+        until(lambda: b.hvals(TAG + "counts") == ["3"] * 10000)
+        assert b.dbsize() == 207
 
 
 @pytest.mark.long

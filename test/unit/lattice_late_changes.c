@@ -43,7 +43,7 @@ static int tear_down(void **state) {
 
 static void list_key(void) {
     struct receipt_writer writer = {.ballot = NOW_MS};
-    receipts_add(&writer, old, shard_peek(old, ref, NOW_MS), 0, NOW_MS);
+    assert_true(receipts_add(&writer, old, shard_peek(old, ref, NOW_MS), 0, true, NOW_MS));
     receipts_flush(&writer, old, NOW_MS);
     receipt_writer_fini(&writer);
 }

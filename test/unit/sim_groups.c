@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -10,6 +11,7 @@
 #include "sim/groups/trial.h"
 #include "sim/world/world_state.h"
 #include "net/slots/group.h"
+#include "net/slots/migration/slot_keys.h"
 
 #define LONG_US (1000 * SECOND_US)
 #define KEY "b" /* in slot 3300, which g0 has at first */
@@ -251,6 +253,116 @@ static void receipts_last_as_long_as_the_grace_period(void **state) {
     assert_int_equal(receipt_bytes_of(0), 0);
 }
 
+static void expiry_neither_deletes_a_refreshed_key_nor_undoes_a_logout(void **state) {
+    (void)state;
+    open_groups(2, false);
+    says(0, "+OK", "SET {b}string 1 EX 3");
+    says(0, "+OK", "SET {b}refreshed 1 EX 40");
+    for (int i = 0; i < 2; i++) {
+        says(0, ":1", "HSET {b}hash%d user 1", i);
+        says(0, ":1", "EXPIRE {b}hash%d 3", i);
+    }
+    write_behind_a_partition();
+    says(0, "+OK", "SET {b}unseen 1");
+    says(1, ":1", "EXPIRE {b}string 9000");
+    says(1, ":1", "EXPIRE {b}hash0 9000");
+    says(1, ":1", "HSET {b}hash0 seen 1");
+    drain_without_n1();
+    trial_run(t, 15 * SECOND_US);
+    says(3, ":0", "DEL {b}string {b}hash0");
+    says(3, ":1", "EXPIRE {b}refreshed 9000");
+    says(1, ":1", "HSET {b}hash1 new 1");
+    trial_run(t, 40 * SECOND_US);
+    expect_these_writes();
+    says(3, ":0", "EXISTS {b}string {b}hash0");
+    says(3, ":2", "EXISTS {b}refreshed {b}unseen");
+    says(3, "*1\r\n$3\r\nnew\r\n", "HKEYS {b}hash1");
+}
+
+/* Writes to the shard of n0, as a merge would: a client waits for a key that is being deleted. */
+static void increase_fields(int count) {
+    struct node *node = world_node(t->world, 0);
+    struct key_ref ref;
+    uint32_t shard = node_locate(node, bytes_str(KEY), &ref);
+    assert_true(node_enter(node, shard));
+    for (char name[16]; count--;) {
+        snprintf(name, sizeof name, "%d", count);
+        shard_increase_field(node->shards[shard], ref, bytes_str(name), FIXED_ONE, node_now(node).wall_ms);
+    }
+    node_unlock(node, shard);
+    node_flush(node);
+}
+
+/* Its counters make the key thick, so it is deleted in slices, too. */
+static void begin_large_key(struct slot_keys *keys) {
+    struct slot_set slots = {0};
+    struct key_ref ref;
+    open_groups(2, false);
+    struct node *node = world_node(t->world, 0);
+    uint32_t shard = node_locate(node, bytes_str(KEY), &ref);
+    increase_fields(10000);
+    says(0, ":1", "EXPIREAT " KEY " 5000000000");
+    slot_set_add(&slots, slot_of(ref.name));
+    slot_keys_begin_range(keys, node, shard, shard + 1, &slots);
+    keys->receipts.ballot = (uint64_t)node_now(node).wall_ms;
+    keys->receipt_room = UINT64_MAX;
+}
+
+static enum slice_result pack_slice(struct slot_keys *keys) {
+    struct buf batch = {0};
+    enum slice_result result = slot_keys_pack(keys, &batch, &(uint64_t){0});
+    buf_fini(&batch);
+    return result;
+}
+
+static void a_write_between_two_slices_of_a_copy_fails_the_attempt(void **state) {
+    struct slot_keys keys = {0};
+    (void)state;
+    begin_large_key(&keys);
+    assert_int_equal(pack_slice(&keys), SLICE_MORE);
+    assert_int_equal(pack_slice(&keys), SLICE_MORE);
+    assert_false(keys.receipts.cursor.is_listed);
+    increase_fields(1);
+    assert_int_equal(pack_slice(&keys), SLICE_FAILED);
+    slot_keys_fini(&keys);
+}
+
+static void a_write_between_two_slices_of_a_delete_stays_for_the_sweep(void **state) {
+    struct slot_keys keys = {0};
+    (void)state;
+    begin_large_key(&keys);
+    while (pack_slice(&keys) == SLICE_MORE) continue;
+    slot_keys_rewind(&keys);
+    assert_int_equal(slot_keys_delete(&keys), SLICE_MORE);
+    assert_true(keys.walk.is_thinning);
+    increase_fields(1);
+    while (slot_keys_delete(&keys) != SLICE_DONE) trial_run(t, 1000);
+    slot_keys_fini(&keys);
+    says(0, ":1", "HEXISTS " KEY " 0");
+    says(0, ":5000000000", "EXPIRETIME " KEY);
+}
+
+static enum member_status status_of_n1(struct gossip *g) {
+    struct member_line lines[4];
+    for (size_t i = gossip_roll(g, lines, 4); i--;)
+        if (lines[i].id.node == world_node_id(t->world, 1)) return lines[i].status;
+    return MEMBER_GONE;
+}
+
+static void a_member_that_the_mesh_only_suspects_is_forgotten_there_too(void **state) {
+    (void)state;
+    open_groups(2, false);
+    struct node *node = world_node(t->world, 0);
+    gossip_pause(world_node(t->world, 1)->gossip, true);
+    while (status_of_n1(node->gossip) != MEMBER_DOWN) trial_run(t, 10000);
+    world_isolate(t->world, 1);
+    while (status_of_n1(node->mesh->gossip) == MEMBER_UP) trial_run(t, 10000);
+    assert_int_equal(status_of_n1(node->mesh->gossip), MEMBER_SUSPECT);
+    world_gives_up(t->world, 1);
+    says(0, "+OK", "ANNEAL FORGET 0000000000000002");
+    assert_int_equal(status_of_n1(node->mesh->gossip), MEMBER_GONE);
+}
+
 static void an_old_copy_does_not_undo_a_delete(void **state) {
     (void)state;
     open_groups(2, false);
@@ -384,6 +496,10 @@ int main(void) {
         cmocka_unit_test_teardown(a_write_that_returns_while_its_shard_migrates_is_kept, close_groups),
         cmocka_unit_test_teardown(late_writes_outlast_restarts_and_a_second_migration, close_groups),
         cmocka_unit_test_teardown(receipts_last_as_long_as_the_grace_period, close_groups),
+        cmocka_unit_test_teardown(a_write_between_two_slices_of_a_copy_fails_the_attempt, close_groups),
+        cmocka_unit_test_teardown(a_write_between_two_slices_of_a_delete_stays_for_the_sweep, close_groups),
+        cmocka_unit_test_teardown(a_member_that_the_mesh_only_suspects_is_forgotten_there_too, close_groups),
+        cmocka_unit_test_teardown(expiry_neither_deletes_a_refreshed_key_nor_undoes_a_logout, close_groups),
         cmocka_unit_test(writes_of_all_types_by_a_stale_map_merge_at_the_owner),
         cmocka_unit_test_teardown(an_old_copy_does_not_undo_a_delete, close_groups),
         cmocka_unit_test_teardown(a_node_whose_group_had_all_slots_waits_for_the_other_group, close_groups),

@@ -41,7 +41,7 @@ static struct usage take_usage(struct call *call) {
     struct host *h = call->session->host;
     struct process_usage process = h->ports.usage ? h->ports.usage(h->ports.arg) : (struct process_usage){0};
     struct usage u = {.rss = process.rss_bytes, .clients = process.client_buffer_bytes};
-    for (uint32_t i = 0; i < call->node->shard_count; i++) u.keys += shard_key_count(call->node->shards[i]);
+    u.keys = databases_count_keys(call->node);
     u.data = node_mem_bytes(call->node, &u.logs);
     u.most = node_mem_most(call->node);
     u.maxmemory = (uint64_t)config_integer(h->config, OPTION_MAXMEMORY);

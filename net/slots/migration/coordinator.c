@@ -315,6 +315,7 @@ static bool copy(struct migrator *m) {
     if (c->has_packed || !may_send_batch(c)) return true;
     enum slice_result result = slot_keys_pack(&c->keys, &batch, &keys);
     c->has_packed = result == SLICE_DONE;
+    if (c->keys.is_over_budget) returns_warn(m);
     if (batch.len) request_one(m, c->receiver, MOVE_KEYS, shard - c->move.done, buf_bytes(&batch));
     if (batch.len) c->batch_bytes[c->batch_count++ % BATCHES_AT_ONCE] = batch.len;
     if (c->keys.steps != steps) c->progress_us = m->now_us;
@@ -323,7 +324,9 @@ static bool copy(struct migrator *m) {
     atomic_fetch_add(&m->grouped->moved_keys_sent, keys);
     atomic_fetch_add(&m->grouped->moved_bytes_sent, batch.len);
     buf_fini(&batch);
-    if (result == SLICE_FAILED)
+    if (c->keys.has_changed_key)
+        coordinator_set_obstacle(c, "a large key has changed while it was copied");
+    else if (result == SLICE_FAILED)
         coordinator_set_obstacle(c, "a key has a type that node %016llx does not know; upgrade it", (unsigned long long)m->self);
     return result != SLICE_FAILED;
 }
@@ -461,6 +464,8 @@ static bool has_stalled(struct migrator *m) {
     coordinator_set_obstacle(c, "it has waited too long for %s", what ? what : "a member, its disk or the object store");
     return true;
 }
+
+bool coordinator_rests(const struct migrator *m) { return m->coordinator.stage == IDLE || m->coordinator.stage == RESTING; }
 
 int64_t coordinator_step(struct migrator *m) {
     struct coordinator *c = &m->coordinator;

@@ -36,18 +36,10 @@ static void look(struct migrator *m) {
 
 /* ------------------------------------------------------------------ announcement */
 
-static uint64_t count_keys(const struct node *node) {
-    uint64_t keys = 0;
-    for (uint32_t i = 0; i < node->shard_count; i++)
-        keys += shard_key_count(node->shards[i]) - shard_database_counts(node->shards[i], DATABASE_SETTINGS).keys -
-                shard_database_counts(node->shards[i], DATABASE_REVOKED).keys;
-    return keys;
-}
-
 static unsigned flags_of(struct migrator *m) {
     struct gossip *g = m->node->gossip;
     bool serves = grouped_serves(m->grouped),
-         has_keys = m->loaded_us && *m->group->text && !m->map.founded && (m->has_ungrouped || count_keys(m->node));
+         has_keys = m->loaded_us && *m->group->text && !m->map.founded && (m->has_ungrouped || databases_count_keys(m->node));
     bool is_smaller = room_evicts(m->node) && gossip_company(g) == COMPANY_HEARD && gossip_level(g) >= LEVEL_FAR_LINKS;
     return ANNOUNCEMENT_POSTED | (m->loaded_us ? ANNOUNCEMENT_LOADED : 0U) | (serves ? ANNOUNCEMENT_SERVES : 0U) |
            (serves && !ready_why_not(m->host) ? ANNOUNCEMENT_READY : 0U) | (has_keys ? ANNOUNCEMENT_HAS_KEYS : 0U) |
@@ -77,7 +69,7 @@ static int64_t post(struct migrator *m) {
     beacon.ready_since_ms = (uint64_t)m->host->started.wall_ms;
     memcpy(p.beacon, &beacon, sizeof beacon);
     memcpy(p.obstacle, m->coordinator.obstacle, sizeof p.obstacle);
-    p.keys = count_keys(m->node);
+    p.keys = databases_count_keys(m->node);
     p.bytes = node_mem_about(m->node);
     p.capacity = capacity_of(m->node);
     heavy_slots_list(m->heavy_slots, &p.capacity);

@@ -3,36 +3,75 @@
  * A node is **settled** if no member is in its grace period, it has caught up with all of them, and has found nothing to sweep since. When
  * the whole group is settled, no late write is left, and the receipts are dropped. */
 #include "core/log.h"
+#include "core/minmax.h"
 #include "gossip/replication/grace.h"
 #include "net/routing/protocol.h"
 #include "net/slots/migration/state.h"
 
-#define MEMORY_PART 3U  /* of the smallest maxmemory in the group */
+#define MEMORY_PART 3U /* of maxmemory */
+#define FULL_PART 16U  /* the same, if no more than that is free */
+#define COUNT_MS 1000
+#define WARN_MS 60000
 #define MAP_MS 10000    /* the map of a failed attempt may be lost */
 #define TOKENS_MS 30000 /* a token is lost with its process */
 #define SETTLED_MS 5000
 
 static bool has_level(const struct migrator *m) { return gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS; }
 
-/* ------------------------------------------------------------ in a migration */
+/* ----------------------------------------------------------------- the budget */
 
 static uint64_t count_bytes(const struct migrator *m) {
     uint64_t bytes = 0;
-    for (uint32_t i = 0; i < m->node->shard_count && node_enter(m->node, i); i++) {
+    for (uint32_t i = 0; i < m->node->shard_count; i++) {
+        if (!shard_database_counts(m->node->shards[i], DATABASE_SETTINGS).keys || !node_enter(m->node, i)) continue;
         bytes += receipts_bytes(m->node->shards[i]);
         node_unlock(m->node, i);
     }
     return bytes;
 }
 
-static bool has_room(const struct migrator *m) {
-    uint64_t bytes = count_bytes(m);
+/* Receipts cannot be evicted. So beyond a small part, they get only memory that keys do not need on any member. */
+static uint64_t budget_of(const struct migrator *m, uint64_t bytes) {
+    uint64_t budget = UINT64_MAX;
     ROSTER_EACH (f, &m->nodes) {
-        uint64_t most = f->announcement.capacity.maxmemory;
-        if (group_is(&f->group, m->group) && most && bytes > most / MEMORY_PART) return false;
+        uint64_t most = f->announcement.capacity.maxmemory, used = f->is_self ? node_mem_about(m->node) : f->announcement.bytes;
+        uint64_t spare = sub_or_zero(most - most / FULL_PART, sub_or_zero(used, bytes));
+        if (group_is(&f->group, m->group) && most) budget = min_u64(budget, max_u64(most / FULL_PART, min_u64(most / MEMORY_PART, spare)));
     }
-    return true;
+    return budget == UINT64_MAX ? max_u64(BUDGET_LEAST_BYTES, node_mem_most(m->node) / MEMORY_PART) : budget;
 }
+
+void returns_warn(struct migrator *m) {
+    if (m->now_us < m->returns.warn_us) return;
+    m->returns.warn_us = m->now_us + WARN_MS * MS;
+    log_line(LOG_WARNING, "groups: receipts for forgotten members exceed their budget, so some shards keep none. If such a member returns, "
+                          "its deletes and TTL changes of the migrated keys there are lost. Raise maxmemory to keep more");
+}
+
+/* An attempt needs its receipts until its deletes are done, and a sweep until its end. */
+static bool may_trim(const struct migrator *m) {
+    ROSTER_EACH (f, &m->nodes)
+        if (group_is(&f->group, m->group) && roster_node_has(f, ANNOUNCEMENT_ORPHANS)) return false;
+    return gossip_count_in_grace(m->node->gossip) && coordinator_is_self(m) && coordinator_rests(m) && !map_frozen_for(&m->map, m->group);
+}
+
+static void keep_budget(struct migrator *m) {
+    uint64_t bytes = count_bytes(m), budget = bytes && may_trim(m) ? budget_of(m, bytes) : bytes;
+    struct buf all = {0};
+    pack_number(&all, 0);
+    pack_number(&all, SLOTS - 1);
+    for (uint32_t i = 0; bytes > budget && i < m->node->shard_count && node_enter(m->node, i); i++) {
+        bytes = sub_or_zero(bytes, receipts_bytes(m->node->shards[i]));
+        receipts_drop_slots(m->node->shards[i], buf_bytes(&all), node_now(m->node).wall_ms);
+        node_unlock(m->node, i);
+        returns_warn(m);
+    }
+    buf_fini(&all);
+    atomic_store(&m->grouped->receipt_bytes, bytes);
+    m->returns.count_us = m->now_us + COUNT_MS * MS;
+}
+
+/* ------------------------------------------------------------ in a migration */
 
 /* The grace period is read first: a member that returns in between has changed the view. */
 void returns_prepare(struct migrator *m) {
@@ -43,13 +82,10 @@ void returns_prepare(struct migrator *m) {
         pack_number(&c->keys.receipts.participants, p->node);
         view = view_with(view, p->node);
     }
-    bool is_needed = has_level(m) && (gossip_grace_runs(m->node->gossip) || migrator_look_at_group(m) != view);
-    bool is_full = is_needed && !has_room(m);
-    if (is_full && !m->returns.is_full)
-        log_line(LOG_WARNING, "groups: receipts for forgotten members take a third of maxmemory. If one of these returns, its deletes and "
-                              "TTL changes of the keys that move from here on are lost. Raise maxmemory to keep them");
-    m->returns.is_full = is_full;
-    if (is_needed && !is_full) c->keys.receipts.ballot = c->move.ballot;
+    if (!has_level(m) || (!gossip_grace_runs(m->node->gossip) && migrator_look_at_group(m) == view)) return;
+    uint64_t bytes = count_bytes(m);
+    c->keys.receipts.ballot = c->move.ballot;
+    c->keys.receipt_room = sub_or_zero(budget_of(m, bytes), bytes);
 }
 
 /* ------------------------------------------------------------------ afterwards */
@@ -105,13 +141,14 @@ unsigned returns_flags(const struct migrator *m) {
 
 static bool may_drop(const struct migrator *m) {
     RANGES_EACH (range, &m->map.claims)
-        if (claim_moves(&range->claim)) return false;
+        if (claim_moves(&range->claim) && claim_concerns(&range->claim, m->group)) return false;
     return all_announce(m, ANNOUNCEMENT_SETTLED) && coordinator_is_self(m);
 }
 
 void returns_step(struct migrator *m) {
     struct returns *r = &m->returns;
     await_map(m);
+    if (m->now_us >= r->count_us) keep_budget(m);
     if (r->group_view != m->group_view || !all_announce(m, ANNOUNCEMENT_LOADED)) {
         r->has_caught_up = false;
         r->tokens_us = 0;

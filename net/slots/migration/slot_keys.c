@@ -36,6 +36,26 @@ static void renew_receipts(struct slot_keys *s, int64_t now_ms) {
     receipts_begin(&s->receipts, shard_of(s));
 }
 
+static bool writes_receipts(const struct slot_keys *s) { return s->receipts.ballot && !s->is_over_budget; }
+
+static bool add_receipt(struct slot_keys *s, const struct walked_key *k, bool is_last, int64_t now_ms) {
+    unsigned slot = k->is_wanted ? slot_of(database_shown(key_name(k->key))) : 0;
+    s->has_changed_key = !receipts_add(&s->receipts, shard_of(s), k->is_wanted ? k->key : NULL, slot, is_last, now_ms);
+    return !s->has_changed_key;
+}
+
+/* A shard has all its receipts or none. */
+static void store_receipts(struct slot_keys *s, bool is_complete, int64_t now_ms) {
+    receipts_flush(&s->receipts, shard_of(s), now_ms);
+    s->is_over_budget = s->receipts.bytes > s->receipt_room;
+    if (s->is_over_budget) {
+        renew_receipts(s, now_ms);
+    } else if (is_complete) {
+        s->receipt_room -= s->receipts.bytes;
+        receipts_seal(&s->receipts, shard_of(s), buf_bytes(&s->ranges), now_ms);
+    }
+}
+
 /* Returns the ballot of the shard's receipts, or 0. */
 static uint64_t prepare_deletes(struct slot_keys *s, int64_t now_ms) {
     if (s->is_target) renew_receipts(s, now_ms);
@@ -98,11 +118,10 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     if (!w->is_listed) renew_receipts(s, now.wall_ms);
     if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_FAR_LINKS, batch);
     for (size_t end = w->at + SLICE_KEYS; (step = key_walk_next(w, now, &k)) == KEY_WALK_KEY;) {
-        bool needs_receipt = s->receipts.ballot && k.is_wanted && !w->cursor.type;
         enum key_walk_slice slice = key_walk_pack_slice(w, &k, now.wall_ms, batch);
         if (slice == KEY_SLICE_UNKNOWN) return end_slice(s, step), SLICE_FAILED;
         if (slice == KEY_SLICE_WAITS) return end_slice(s, step), SLICE_WAITS;
-        if (needs_receipt) receipts_add(&s->receipts, shard_of(s), k.key, slot_of(database_shown(key_name(k.key))), now.wall_ms);
+        if (writes_receipts(s) && !add_receipt(s, &k, slice == KEY_SLICE_DONE, now.wall_ms)) return end_slice(s, step), SLICE_FAILED;
         s->steps++;
         if (slice == KEY_SLICE_PART) break;
         if (k.is_wanted) buf_put(&s->packed, &(struct packed_key){w->shard, k.hash}, sizeof(struct packed_key));
@@ -110,7 +129,7 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
         release_fetched(s, &k);
         if (w->at >= end || batch->len >= SLICE_BYTES) break;
     }
-    if (step == KEY_WALK_END && s->receipts.ballot) receipts_seal(&s->receipts, shard_of(s), buf_bytes(&s->ranges), now.wall_ms);
+    if (writes_receipts(s)) store_receipts(s, step == KEY_WALK_END, now.wall_ms);
     return end_slice(s, step);
 }
 
@@ -118,6 +137,20 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
 static size_t work_of_delete(const struct shard *shard, const struct walked_key *k) {
     enum key_type type = k->is_wanted ? key_type(shard, k->key) : KEY_STRING;
     return 1 + (type == KEY_STRING || type == KEY_UNKNOWN ? 0 : key_field_count(k->key, type) / 4);
+}
+
+/* A key with a late write stays for the sweep, also if a part of it is deleted already. */
+static bool spare(struct slot_keys *s, const struct walked_key *k, uint64_t ballot, int64_t now_ms) {
+    struct buf name = {0};
+    bool is_thinning = s->walk.is_thinning;
+    if (!is_thinning && k->key) s->thinned_end_ms = key_expiry(k->key);
+    if (!(k->is_wanted || (s->is_rewound && !is_thinning)) || !receipts_may_miss(shard_of(s), ballot, k->hash)) return false;
+    if (!is_thinning) return true;
+    buf_put_bytes(&name, key_name(k->key));
+    shard_expire(shard_of(s), (struct key_ref){buf_bytes(&name), k->hash}, s->thinned_end_ms, now_ms);
+    buf_fini(&name);
+    s->walk.is_thinning = false;
+    return true;
 }
 
 enum slice_result slot_keys_delete(struct slot_keys *s) {
@@ -130,8 +163,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
     uint64_t ballot = prepare_deletes(s, now.wall_ms);
     for (size_t work = 0; work < SLICE_KEYS;) {
         step = key_walk_next(w, now, &k);
-        if (step != KEY_WALK_END && step != KEY_WALK_FETCHING && !w->is_thinning && (k.is_wanted || s->is_rewound) &&
-            receipts_may_miss(shard_of(s), ballot, k.hash)) { /* it has a late write, so the sweep takes it */
+        if (step != KEY_WALK_END && step != KEY_WALK_FETCHING && spare(s, &k, ballot, now.wall_ms)) {
             if (step != KEY_WALK_KEY) key_walk_skip(w);
             step = KEY_WALK_KEY;
             s->steps++;

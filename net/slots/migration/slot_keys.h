@@ -21,6 +21,10 @@ struct slot_keys {
     bool is_rewound;
     bool is_target;                 /* the slots come to this group, so deletes spare nothing */
     struct receipt_writer receipts; /* its ballot is 0 if packing writes none */
+    uint64_t receipt_room;          /* bytes that are left of their budget */
+    bool is_over_budget;            /* from this shard on, packing writes none */
+    bool has_changed_key;           /* between two slices */
+    int64_t thinned_end_ms;         /* the expiry that the key had before thinning hid it */
     struct slice_pace pace;
 };
 enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or a slow script */, SLICE_FAILED };
@@ -28,7 +32,8 @@ enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or
 /* These end the last walk. */
 void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots);
 void slot_keys_fini(struct slot_keys *s);
-/* Each call does a slice of the work, in the shard that walk.shard named before. FAILED: this release does not know a value's type. */
+/* Each call does a slice of the work, in the shard that walk.shard named before. FAILED: has_changed_key is set, or this release
+ * does not know a value's type. */
 enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_t *keys);
 enum slice_result slot_keys_delete(struct slot_keys *s);
 /* Lets slot_keys_delete remove the keys that were packed. It then fetches no values. */

@@ -93,9 +93,8 @@ struct orphan_scan {
 struct returns {
     struct buf tokens; /* of the other members */
     uint64_t group_view;
-    int64_t tokens_us, missed_us, unsettled_us;
+    int64_t tokens_us, missed_us, unsettled_us, count_us, warn_us;
     bool has_caught_up; /* with all members, since one was last away */
-    bool is_full;
 };
 
 struct handover {
@@ -201,6 +200,7 @@ void orphans_fini(struct migrator *m);
 /* returns.c */
 void returns_prepare(struct migrator *m);           /* decides whether the coordinator's attempt writes receipts */
 bool returns_allow_clear(const struct migrator *m); /* false: CLEAR might delete late writes */
+void returns_warn(struct migrator *m);              /* of receipts that exceed their budget */
 unsigned returns_flags(const struct migrator *m);
 void returns_step(struct migrator *m);
 
@@ -224,6 +224,7 @@ void participant_fini(struct migrator *m);
 
 /* coordinator.c */
 uint32_t coordinator_span_most(const struct migrator *m); /* shards that one attempt may freeze */
+bool coordinator_rests(const struct migrator *m);         /* no attempt runs */
 int64_t coordinator_step(struct migrator *m);
 void coordinator_init(struct migrator *m, struct waker waker);
 void coordinator_fini(struct migrator *m);
