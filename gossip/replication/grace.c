@@ -110,6 +110,39 @@ void gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
     pthread_mutex_unlock(&g->lock);
 }
 
+bool gossip_shut_out(struct gossip *g, uint64_t node, const char *why) {
+    pthread_mutex_lock(&g->lock);
+    struct member *m = member_of_node(g, node);
+    if (m && is_in_grace(g, m)) {
+        end_grace(g, m, why);
+        members_save(g);
+    }
+    bool is_done = !m || member_may_write(m) || m->stream_closed;
+    pthread_mutex_unlock(&g->lock);
+    return is_done;
+}
+
+/* A process without any write has no stream to wait for. */
+bool gossip_has_read_process(struct gossip *g, struct replica_id id) {
+    uint32_t replica = 0;
+    pthread_mutex_lock(&g->lock);
+    for (uint32_t s = 0; s < g->config.shard_count && !replica; s++) {
+        VCLOCK_EACH(e, &g->replication->shards[s].applied)
+        if (replica_id_compare(replicas_id(g->config.replicas, e->replica), id) == 0) replica = e->replica;
+    }
+    bool has_read = !replica || stable_is_finished(g, replica);
+    pthread_mutex_unlock(&g->lock);
+    return has_read;
+}
+
+struct replica_id gossip_process_of(struct gossip *g, uint64_t node) {
+    pthread_mutex_lock(&g->lock);
+    const struct member *m = member_of_node(g, node);
+    struct replica_id id = node == g->config.self.node ? g->config.self : m && member_counts(m) ? m->id : (struct replica_id){0};
+    pthread_mutex_unlock(&g->lock);
+    return id;
+}
+
 void gossip_forget_suspect(struct gossip *g, uint64_t node) {
     pthread_mutex_lock(&g->lock);
     struct member *m = member_of_node(g, node);

@@ -6,7 +6,11 @@
 
 /* Ends the grace period of a node that is gone, or of all if `node` is 0. They resync if they come back. `why` is logged. */
 void gossip_end_grace(struct gossip *g, uint64_t node, const char *why);
-void gossip_forget_suspect(struct gossip *g, uint64_t node); /* gossip_forget for a member that is not down yet */
+/* gossip_end_grace for one node. False while the object store may still bring writes of that node, if it is gone or has left. */
+bool gossip_shut_out(struct gossip *g, uint64_t node, const char *why);
+bool gossip_has_read_process(struct gossip *g, struct replica_id id); /* the same answer for an earlier process of a node */
+struct replica_id gossip_process_of(struct gossip *g, uint64_t node); /* {0}: it is no member */
+void gossip_forget_suspect(struct gossip *g, uint64_t node);          /* gossip_forget for a member that is not down yet */
 bool gossip_grace_runs(struct gossip *g);
 uint32_t gossip_count_in_grace(const struct gossip *g); /* as of the last grace_tick. It takes no lock */
 

@@ -3,6 +3,8 @@
 #include <stdio.h>
 
 #include "lattice/cache/receipts.h"
+#include "net/slots/migration/state.h"
+#include "net/slots/plan.h"
 #include "sim/groups/trial.h"
 
 #define K " {stale}"
@@ -82,11 +84,16 @@ static bool keeps_receipts(struct trial *t, uint32_t index) {
     return keeps;
 }
 
+static void forget(struct trial *t, uint32_t peer, uint32_t member) {
+    int64_t until_us = trial_now(t) + MOVE_US;
+    unsigned long long id = world_node_id(t->world, member);
+    while (reply_begins(calm_ask(t, peer, "ANNEAL FORGET %016llx", id), "-") && trial_now(t) < until_us) trial_run(t, SECOND_US);
+}
+
 /* With `is_early`, it returns when the first receipts are written. */
 static void drain_without(struct trial *t, uint32_t peer, uint32_t member, bool is_early) {
     int64_t end_us = trial_now(t) + MOVE_US;
-    unsigned long long id = world_node_id(t->world, member);
-    while (reply_begins(calm_ask(t, peer, "ANNEAL FORGET %016llx", id), "-") && trial_now(t) < end_us) trial_run(t, SECOND_US);
+    forget(t, peer, member);
     calm_expect(t, calm_ask(t, peer, "ANNEAL DRAIN %s FORCE", claim_at(t, peer)->owner.text), ":", "for a plan");
     while (!t->has_failed && is_owner(t, peer) && !(is_early && keeps_receipts(t, peer))) {
         trial_run(t, is_early ? 5000 : SECOND_US / 10);
@@ -117,5 +124,74 @@ void stale_maps_check(struct trial *t) {
     calm_await(t, "the return of a forgotten member");
     trial_run(t, SECOND_US);
     STORIES_EACH check(t, trial_draw(t, t->nodes), s);
+    t->counts.stale_maps++;
+}
+
+/* ------------------------------------------------------ a member of the target */
+
+#define MOVED_KEYS 24U
+
+enum cut { CUT_BEFORE, CUT_AT_REST, CUT_BESIDE_RECEIVER, CUT_RECEIVER, CUTS };
+
+static const struct map *map_at(struct trial *t, uint32_t index) { return &host_group(&t->servers[index].host)->map; }
+
+/* Returns a hash tag of the node's group, or 0 if it finds none. */
+static unsigned tag_of(struct trial *t, uint32_t index) {
+    for (unsigned tag = 1; tag < 100; tag++) {
+        char text[8];
+        snprintf(text, sizeof text, "%u", tag);
+        if (group_is(&ranges_find(&map_at(t, index)->claims, slot_of(bytes_str(text)))->owner, t->servers[index].migrator->group))
+            return tag;
+    }
+    return 0;
+}
+
+/* Runs until one of two nodes has written copies, or has committed them, and returns that node. */
+static uint32_t await_receiver(struct trial *t, uint32_t first, bool awaits_commit) {
+    uint64_t before[2];
+    for (uint32_t i = 0; i < 2; i++) before[i] = atomic_load(&host_group(&t->servers[first + i].host)->moved_keys_received);
+    for (int64_t end_us = trial_now(t) + MOVE_US; !t->has_failed && trial_now(t) < end_us; trial_run(t, 200)) {
+        if (awaits_commit && (map_frozen_for(map_at(t, first), t->servers[first].migrator->group) ||
+                              map_frozen_for(map_at(t, first + 1), t->servers[first].migrator->group)))
+            continue;
+        for (uint32_t i = 0; i < 2; i++)
+            if (atomic_load(&host_group(&t->servers[first + i].host)->moved_keys_received) != before[i]) return first + i;
+    }
+    trial_fail(t, "no key moves to the group of n%u", first);
+    return first;
+}
+
+/* Promise: migrated keys are there once, and deleted ones stay so, whenever a member of the target is cut off. That member keeps its writes,
+ * unless it was receiving copies. Needs two groups of two nodes. */
+void stale_maps_check_target(struct trial *t) {
+    enum cut cut = (enum cut)(t->seed % CUTS);
+    calm_await(t, "the start");
+    uint32_t first = is_owner(t, 0) ? 0 : 2, source = 2 - first, member = first + trial_draw(t, 2);
+    unsigned tag = tag_of(t, source);
+    struct group_id from = *t->servers[source].migrator->group;
+    STORIES_EACH run_all(t, first + trial_draw(t, 2), s->shared);
+    for (unsigned i = 0; i < MOVED_KEYS; i++) calm_expect(t, calm_ask(t, source, "RPUSH {%u}%u a b", tag, i), ":2", "for a push");
+    calm_await(t, "some writes");
+    if (cut != CUT_BEFORE) {
+        calm_expect(t, calm_ask(t, source, "ANNEAL DRAIN %s FORCE LIMIT 30", from.text), ":", "for a plan");
+        member = await_receiver(t, first, cut == CUT_AT_REST) ^ (cut == CUT_BESIDE_RECEIVER);
+    }
+    uint32_t peer = member ^ 1;
+    world_isolate(t->world, member);
+    world_gives_up(t->world, member);
+    STORIES_EACH run_all(t, member, s->stale);
+    trial_run(t, 3 * SECOND_US);
+    STORIES_EACH run_all(t, peer, s->other);
+    for (unsigned i = 0; i < MOVED_KEYS; i += 2) calm_expect(t, calm_ask(t, source, "DEL {%u}%u", tag, i), ":1", "for a delete");
+    forget(t, peer, member);
+    calm_expect(t, calm_ask(t, source, "ANNEAL DRAIN %s FORCE LIMIT 1mb", from.text), ":", "for a plan");
+    for (int64_t end_us = trial_now(t) + MOVE_US; !t->has_failed && !plan_is_reached(map_at(t, source)); trial_run(t, SECOND_US / 10))
+        if (trial_now(t) > end_us) trial_fail(t, "no slots move to n%u without n%u", peer, member);
+    trial_run(t, trial_draw(t, 2) * (40 * SECOND_US)); /* both sides read the object store meanwhile */
+    world_heal(t->world);
+    calm_await(t, "the return of a forgotten member");
+    for (unsigned i = 0; i < MOVED_KEYS; i++)
+        calm_expect(t, calm_ask(t, trial_draw(t, t->nodes), "LLEN {%u}%u", tag, i), i % 2 ? ":2" : ":0", "for a migrated list");
+    if (cut != CUT_RECEIVER) STORIES_EACH check(t, trial_draw(t, t->nodes), s);
     t->counts.stale_maps++;
 }

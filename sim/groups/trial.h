@@ -218,6 +218,7 @@ void logouts_check(struct trial *t); /* they are in force */
 
 void large_keys_check(struct trial *t);
 void stale_maps_check(struct trial *t);
+void stale_maps_check_target(struct trial *t);
 
 void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
 bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */

@@ -77,3 +77,28 @@ def test_deletes_in_another_database_reach_keys_on_an_ssd(tmp_path):
         stale.execute_command("DEBUG", "GOSSIP", "RESUME")
         until(lambda: not b.exists(*KEYS[::2]), 60)
         assert b.exists(*KEYS) == 150
+
+
+@pytest.mark.long
+def test_a_member_of_the_target_keeps_its_writes():
+    own = "{%s}" % key_in(1, 2)
+    with grouped("abb") as (cluster, (a, b, stale)):
+        until(lambda: all(c.info()["format_level"] >= 3 for c in (a, b, stale)))
+        a.mset(dict.fromkeys(KEYS, "old"))
+        a.rpush(TAG + "list", "x", "y")
+        b.mset({own + "deleted": 1, own + "count": 100})
+        agree([b, stale])
+        drain_without(stale, [b, a])
+        assert b.info()["members_in_grace"] == 1
+        stale.set(own + "new", "kept")
+        stale.delete(own + "deleted")
+        stale.incrby(own + "count", 20)
+        b.incrby(own + "count", 3)
+        b.delete(*KEYS[:100])
+        stale.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: b.mget(own + "new", own + "deleted", own + "count") == ["kept", None, "123"], 60)
+        agree([b, stale])
+        settle([a, b, stale])
+        for node in (a, b, stale):
+            assert node.mget(KEYS) == [None] * 100 + ["old"] * 200
+            assert node.lrange(TAG + "list", 0, -1) == ["x", "y"]

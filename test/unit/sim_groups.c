@@ -168,6 +168,22 @@ static void late_writes_of_a_forgotten_node_follow_their_slots(void **state) {
     says(3, ":0", "EXISTS {b}deleted {b}revoked {b}session");
 }
 
+static void a_forgotten_member_of_the_target_brings_back_writes_but_no_copies(void **state) {
+    (void)state;
+    for (uint64_t seed = 1; seed <= 24; seed++) {
+        set_swarm(2, seed / 4 % 2);
+        swarm.stores = seed > 8;
+        swarm.segment_ms = 100;
+        swarm.waiting_bytes = 1 << 20;
+        swarm.latency_us = 20000;
+        t = trial_open(seed, &swarm, false, NULL);
+        t->is_calm = true;
+        trial_run(t, 5 * SECOND_US);
+        stale_maps_check_target(t);
+        assert_false(trial_close(t).has_failed);
+    }
+}
+
 static void writes_of_all_types_by_a_stale_map_merge_at_the_owner(void **state) {
     (void)state;
     for (uint64_t seed = 1; seed <= 12; seed++) {
@@ -500,6 +516,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_write_between_two_slices_of_a_delete_stays_for_the_sweep, close_groups),
         cmocka_unit_test_teardown(a_member_that_the_mesh_only_suspects_is_forgotten_there_too, close_groups),
         cmocka_unit_test_teardown(expiry_neither_deletes_a_refreshed_key_nor_undoes_a_logout, close_groups),
+        cmocka_unit_test(a_forgotten_member_of_the_target_brings_back_writes_but_no_copies),
         cmocka_unit_test(writes_of_all_types_by_a_stale_map_merge_at_the_owner),
         cmocka_unit_test_teardown(an_old_copy_does_not_undo_a_delete, close_groups),
         cmocka_unit_test_teardown(a_node_whose_group_had_all_slots_waits_for_the_other_group, close_groups),

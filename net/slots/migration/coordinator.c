@@ -65,6 +65,14 @@ static void request_await(struct migrator *m, struct participant_line *who) {
     buf_fini(&tokens);
 }
 
+/* Within an attempt, CLEAR tells the receiver. */
+static void request_expect(struct migrator *m) {
+    struct coordinator *c = &m->coordinator;
+    for (struct participant_line *p = c->participants; c->sends_expect && p < c->participants + c->participant_count; p++)
+        if (!p->is_source && (p != c->receiver || c->stage == JOINING))
+            request_one(m, p, MOVE_EXPECT, c->receiver->node, (struct bytes){0});
+}
+
 static void raise_claims(struct migrator *m) {
     map_raise(&m->map, &m->coordinator.slots, &m->coordinator.move);
     maps_change(m);
@@ -153,6 +161,8 @@ static void start_move(struct migrator *m) {
     c->step_bytes = c->keys_sent = 0;
     c->step_us = m->now_us;
     request_map(m, MOVE_TELL, 0);
+    c->sends_expect = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
+    request_expect(m);
     request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0});        /* finds a failing disk or store before writes are frozen */
     if (c->move.course == COURSE_RETURN) request_await(m, c->self); /* for sweep_last_attempt */
     enter(m, TELLING);
@@ -283,6 +293,7 @@ static bool await_merges(struct migrator *m) {
     if (!participants_are_complete(m)) return false;
     for (struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++)
         if (p->is_source && p != c->self) request_await(m, p);
+    request_expect(m);
     enter(m, MERGING);
     return true;
 }

@@ -78,6 +78,7 @@ static void store(struct migrator *m) {
     uint8_t own[NAME_BYTES] = {LETTER};
     struct buf names = {0};
     if (!node_enter(m->node, m->node->code.shard)) return;
+    m->code_changes = atomic_load(&m->node->code.changes);
     read_stored(m, shard, now_ms, &names);
     put_big_endian(own + 1, m->hash, 8);
     if (m->map.founded && !bytes_equal(buf_bytes(&names), bytes_of(own, sizeof own))) {
@@ -197,9 +198,15 @@ void maps_wake_clients(struct migrator *m) {
     if (m->host->ports.wake) m->host->ports.wake(m->host->ports.arg);
 }
 
+/* Keys that have migrated here without this node seem foreign, until it reads the map that has come with them. */
+static bool is_store_due(const struct migrator *m) {
+    if (!m->stored_us || m->stored != m->copied || m->now_us >= m->stored_us + STORE_MS * MS) return true;
+    return (handover_is_pending(m) || orphans_flags(m)) && m->code_changes != atomic_load(&m->node->code.changes);
+}
+
 bool maps_settle(struct migrator *m) {
     copy(m);
-    if (m->loaded_us && (!m->stored_us || m->stored != m->copied || m->now_us >= m->stored_us + STORE_MS * MS)) store(m);
+    if (m->loaded_us && is_store_due(m)) store(m);
     if (!m->is_open && m->stored_us && m->map.founded) try_to_open(m);
     if (!m->is_open || m->stored != m->copied) return false;
     if (m->published == m->copied) return true;

@@ -77,14 +77,14 @@ static bool join(struct migrator *m, struct task *t) {
 }
 
 /* A member in its grace period may return with writes to migrated keys, and orphans.c takes care of these. But a migration cannot wait for
- * values that only this member has. And a member of the target may hold copies of a failed attempt, which CLEAR cannot reach. */
+ * values that only this member has. And without a record (failed_copies.c), any member of the target may have copies of a failed attempt. */
 static void limit_grace(struct migrator *m) {
     struct participant *p = &m->participant;
     const struct roster_node *largest = best_node_of(m, m->group, false);
     bool may_lack = room_evicts(m->node) && largest && largest->is_self && atomic_load(&m->node->memory.ghosts);
     for (uint32_t shard = p->attempt.done; !room_evicts(m->node) && shard < claim_span_end(&p->attempt); shard++)
         may_lack |= shard_lacks_values(m->node->shards[shard]);
-    if (may_lack || is_target(m)) gossip_end_grace(m->node->gossip, 0, "slots move without it");
+    if (may_lack || (is_target(m) && !p->copies.record.len)) gossip_end_grace(m->node->gossip, 0, "slots move without it");
 }
 
 /* Waits for commands that began before the freeze and work in slices. */
@@ -109,6 +109,11 @@ static bool freeze(struct migrator *m, struct task *t) {
     return is_quiet;
 }
 
+static bool expect(struct migrator *m, struct task *t) {
+    m->participant.copies.are_everywhere = false;
+    return failed_copies_begin(m, t->number);
+}
+
 static bool clear(struct migrator *m, struct task *t) {
     struct participant *p = &m->participant;
     struct slot_set slots;
@@ -117,6 +122,7 @@ static bool clear(struct migrator *m, struct task *t) {
         map_slots_of_move(&m->map, &p->attempt, &slots);
         slot_keys_begin_range(&p->keys, m->node, p->attempt.done, claim_span_end(&p->attempt), &slots);
         p->keys.is_target = true;
+        p->copies.are_everywhere = false;
     }
     uint64_t steps = p->keys.steps;
     enum slice_result result = slot_keys_delete(&p->keys);
@@ -161,6 +167,7 @@ static bool commit(struct migrator *m, struct task *t) {
     struct participant *p = &m->participant;
     if (!p->attempt.is_frozen || p->coordinator == m->self) return fail(t, "knows of no such attempt");
     if (!p->has_begun && map_end_attempt(&m->map, &p->attempt, true)) maps_change(m);
+    if (!p->has_begun) failed_copies_commit(m);
     return maps_settle(m) && save(m, t);
 }
 
@@ -187,6 +194,7 @@ static void leave_move(struct migrator *m) {
     p->line = p->coordinator = p->at = 0;
     p->has_begun = p->is_saving = p->attempt.is_frozen = false;
     p->shards_quiet = 0;
+    failed_copies_end(m);
     buf_fini(&p->requests);
     key_hold_fini(&p->hold);
     key_repairs_fini(&p->repairs);
@@ -214,8 +222,8 @@ static void take_letter(struct migrator *m, const struct letter *letter) {
 
 /* Returns false if the first request has to wait. */
 static bool run_request(struct migrator *m) {
-    static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct task * t) = {join,       take_map, freeze, catch_up, clear,
-                                                                                       write_keys, hold,     commit, adopt,    merge};
+    static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct task * t) = {join, take_map, freeze, catch_up, clear, write_keys,
+                                                                                       hold, commit,   adopt,  merge,    expect};
     struct participant *p = &m->participant;
     struct unpacker all = {bytes_of(p->requests.data + p->at, p->requests.len - p->at), false}, u = {unpack_text(&all), false};
     struct task t = {.kind = (enum move_request)unpack_at_most(&u, MOVE_KINDS - 1)};
@@ -294,6 +302,7 @@ void participant_init(struct migrator *m, struct waker waker) {
 }
 
 void participant_fini(struct migrator *m) {
+    m->participant.copies.are_everywhere = false; /* it is too late to write */
     leave_move(m);
     mailbox_fini(&m->participant.mail);
 }

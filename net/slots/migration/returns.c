@@ -159,6 +159,7 @@ void returns_step(struct migrator *m) {
     if (!may_drop(m)) r->unsettled_us = m->now_us;
     if (m->now_us < r->unsettled_us + SETTLED_MS * MS) return;
     r->unsettled_us = m->now_us;
+    failed_copies_drop(m);
     for (uint32_t i = 0; i < m->node->shard_count && node_enter(m->node, i); i++) {
         receipts_drop_all(m->node->shards[i], node_now(m->node).wall_ms);
         if (receipts_have_removals(m->node->shards[i])) orphans_suspect(m); /* a group with all slots does not scan */

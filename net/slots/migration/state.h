@@ -25,8 +25,9 @@ enum move_request {
     MOVE_KEYS,   /* text: a batch (slot_keys.h); number: its shard, from the first frozen one. The answer's token covers the copies */
     MOVE_HOLD,   /* AWAIT, and then waits for the disk and the object store */
     MOVE_COMMIT,
-    MOVE_ADOPT, /* text: a batch of revocations; number: their shard. From level 3 on */
-    MOVE_MERGE, /* text: records of late_writes.h; number: their shard. From level 3 on */
+    MOVE_ADOPT,  /* text: a batch of revocations; number: their shard. From level 3 on */
+    MOVE_MERGE,  /* text: records of late_writes.h; number: their shard. From level 3 on */
+    MOVE_EXPECT, /* copies follow; number: their receiver (failed_copies.c). From level 3 on */
     MOVE_KINDS
 };
 
@@ -45,6 +46,10 @@ struct participant {
     struct key_repairs repairs;
     struct key_writer writer;
     struct late_merge merge;
+    struct {
+        struct buf record;   /* failed_copies.c */
+        bool are_everywhere; /* an attempt has committed, and no copy has followed */
+    } copies;
 };
 
 /* A participant, as its coordinator sees it. */
@@ -65,7 +70,7 @@ struct coordinator {
     struct slot_set slots;
     struct slot_keys keys;
     size_t batch_bytes[BATCHES_AT_ONCE], batch_count; /* a ring */
-    bool is_first_step, has_packed;
+    bool is_first_step, has_packed, sends_expect;
     uint64_t step_bytes, keys_sent;
     int64_t progress_us, step_us; /* the last progress; the start of the present shard */
     int64_t frozen_us;            /* how long the last attempt took to commit */
@@ -130,6 +135,7 @@ struct migrator {
     uint64_t *served;             /* by shard: a hash of the slots in which this group has its keys */
     uint64_t holders;             /* a hash of the groups in the map that is published */
     int64_t stored_us, mapped_us; /* the latter: when it first had both its data and a map */
+    uint64_t code_changes;        /* when the stored maps were last read */
     uint64_t bootstrap_ticket;
     bool has_bootstrapped;
     bool is_open; /* the map is known to be current, and may be published */
@@ -203,6 +209,12 @@ bool returns_allow_clear(const struct migrator *m); /* false: CLEAR might delete
 void returns_warn(struct migrator *m);              /* of receipts that exceed their budget */
 unsigned returns_flags(const struct migrator *m);
 void returns_step(struct migrator *m);
+
+/* failed_copies.c */
+bool failed_copies_begin(struct migrator *m, uint64_t receiver); /* false: it has to wait */
+void failed_copies_commit(struct migrator *m);
+void failed_copies_end(struct migrator *m);
+void failed_copies_drop(struct migrator *m); /* all members have all copies of earlier attempts */
 
 /* handover.c */
 bool handover_is_pending(const struct migrator *m);
