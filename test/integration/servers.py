@@ -265,7 +265,7 @@ class Cluster:
             command = ["env", sanitizer, f"LD_PRELOAD={CLOCK} {os.environ.get('LD_PRELOAD', '')}", "WRONG_CLOCK=" + self.clock_of(i)] + command
         self.nodes[i] = Server(command, self.ports[i], directory)
         if loaded:
-            until(self.nodes[i].has_loaded)
+            until(self.nodes[i].has_loaded, 180)
         return self.nodes[i]
 
     def __enter__(self):
