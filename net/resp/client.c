@@ -83,7 +83,7 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
     struct resp_parser *parser = &c->parser;
     struct turn turn;
     struct ahead ahead;
-    enum resp_result r = RESP_MORE;
+    enum resp_result r = RESP_COMMAND; /* the turn may be over before anything is parsed */
     turn_begin(&turn, s, out);
     ahead.count = ahead.next = 0;
     while (turn_goes_on(&turn)) {

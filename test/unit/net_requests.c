@@ -80,6 +80,20 @@ TEST(browsers_and_long_requests_without_the_password_are_disconnected) {
     }
 }
 
+static bool is_over(const void *arg) { return (void)arg, true; }
+
+TEST(requests_that_wait_for_their_turn_are_not_one_long_request) {
+    struct buf pings = {0};
+    for (int i = 0; i < 2000; i++) buf_put_bytes(&pings, bytes_str("PING\n"));
+    struct bytes left = buf_bytes(&pings);
+    ask(open_home(1, "requirepass x"), "PING");
+    a->session->turn_over = is_over;
+    assert_true(resp_client_data(a->client, &left, &a->out));
+    assert_int_equal(left.len, pings.len);
+    buf_fini(&pings);
+    close_home(a);
+}
+
 TEST(exec_needs_what_its_commands_need) {
     ask(open_home(1, ""), "SETRANGE k 9999 x\nMULTI\nGET k");
     a->host.loading = true;
@@ -139,6 +153,7 @@ int main(void) {
         cmocka_unit_test(pipelines_find_their_keys_in_any_database),
         cmocka_unit_test(a_turn_takes_5_ms_and_the_clock_is_read_more_often_after_slow_commands),
         cmocka_unit_test(browsers_and_long_requests_without_the_password_are_disconnected),
+        cmocka_unit_test(requests_that_wait_for_their_turn_are_not_one_long_request),
         cmocka_unit_test(exec_needs_what_its_commands_need),
         cmocka_unit_test(a_waiting_command_ends_in_its_protocol_even_if_the_node_is_full),
         cmocka_unit_test(all_keys_of_a_long_command_count_as_used_unless_it_fails),
