@@ -293,6 +293,13 @@ void stamps_note_order(struct node *node, int64_t now_ms, struct buf *news) {
     note_in(book_open(node, BOOK_ORDER, now_ms), bytes_str(FACT_ORDER), news);
 }
 
+uint64_t stamps_order_clock(struct node *node, int64_t now_ms) {
+    struct book b = book_open(node, BOOK_ORDER, now_ms);
+    uint64_t clock = find(&b, bytes_str(FACT_ORDER)).stamp.clock;
+    book_close(&b);
+    return clock;
+}
+
 static uint64_t latest_with(struct book *b, uint8_t letter) {
     uint64_t clock = known_clock(b, bytes_of(&letter, 1));
     size_t at = 0;

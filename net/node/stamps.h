@@ -44,6 +44,7 @@ void stamps_note_field(struct node *node, struct bytes field, int64_t now_ms, st
 void stamps_note_flush(struct node *node, uint8_t letter, int64_t now_ms, struct buf *news);     /* after removing a whole family */
 uint64_t stamps_version_id(struct node *node, uint64_t random, int64_t now_ms);                  /* for a user's next version */
 void stamps_note_order(struct node *node, int64_t now_ms, struct buf *news);                     /* needs node->databases.shard instead */
+uint64_t stamps_order_clock(struct node *node, int64_t now_ms);                                  /* so does this; 0: there was no SWAPDB */
 
 /* Call these around FLUSHALL of any shard. The second gets what the first has returned. */
 uint64_t stamps_flush_begins(struct node *node, uint32_t shard, int64_t now_ms);

@@ -8,6 +8,7 @@
 #include "net/consensus/destination.h"
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/rule_file.h"
+#include "net/node/stamps.h"
 #include "net/routing/expiry_events.h"
 #include "net/routing/key_hold.h"
 #include "net/routing/key_repairs.h"
@@ -193,9 +194,13 @@ static enum rule_status run_task(struct rule_participant *p, const struct task *
 
 /* ----------------------------------------------------------------- stepping */
 
-static uint64_t hash_of_order(const struct node *node) {
+/* A node that lacks two SWAPDBs may have the right order, and get the wrong one next. So the hash covers the order's clock. */
+static uint64_t hash_of_order(struct node *node) {
+    if (!node_enter(node, node->databases.shard)) return gossip_self(node->gossip).node; /* it differs, so the leader asks again */
     struct database_order order = databases_order(&node->databases);
-    return hash_content(bytes_of(order.stored, sizeof order.stored), 0);
+    uint64_t clock = stamps_order_clock(node, node_now(node).wall_ms);
+    node_unlock(node, node->databases.shard);
+    return hash_content(bytes_of(order.stored, sizeof order.stored), clock);
 }
 
 static void answer(struct rule_participant *p, enum rule_request kind, enum rule_status status) {
@@ -207,7 +212,7 @@ static void answer(struct rule_participant *p, enum rule_request kind, enum rule
     token_pack(&out, &token);
     pack_number(&out, kind == RULE_JOIN ? a->pins.keys : a->keys.work == RULE_PACK ? a->keys.keys : 0);
     pack_number(&out, kind == RULE_JOIN ? a->pins.bytes : a->keys.work == RULE_PACK ? a->keys.cold_bytes : 0);
-    pack_number(&out, hash_of_order(p->node));
+    pack_number(&out, status == RULE_DONE ? hash_of_order(p->node) : 0);
     pack_text(&out, status == RULE_WORKS ? (struct bytes){0} : buf_bytes(&a->text));
     gossip_line_send(node_wide(p->node), a->line, buf_bytes(&out));
     buf_fini(&out);
