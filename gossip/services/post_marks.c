@@ -156,8 +156,7 @@ static bool overflows(const struct gossip *g, const struct held_posts *q) {
 }
 
 static void release(struct gossip *g, struct held_posts *q) {
-    for (; q->items.first; drop_first(g, q)) {
-        struct held_item *h = q->items.first->item;
+    for (struct held_item *h; q->items.first && (h = q->items.first->item); drop_first(g, q)) {
         const struct member *from = member_find(g, h->from);
         bool lacks = from ? must_wait(g, from, &h->item) : h->item.kind >= POSTED_MARKS;
         if (lacks && g->now.mono_us < h->until_us && !overflows(g, q) && tokens_may_arrive(g, h->from)) return;

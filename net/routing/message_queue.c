@@ -48,7 +48,7 @@ static void send_one(struct message_queue *m, struct fifo *from, struct fifo_lin
 /* A command that has published before `slow_us` counts as slow. */
 static void send_queued(struct message_queue *m, int64_t slow_us) {
     struct queues *queues = &m->host->node->queues;
-    while (m->bytes > queues_limit(queues, QUEUE_PUBSUB, QUEUED_BYTES_MAX)) {
+    while ((m->aside.first || m->queue.first) && m->bytes > queues_limit(queues, QUEUE_PUBSUB, QUEUED_BYTES_MAX)) {
         struct fifo *oldest = m->aside.first ? &m->aside : &m->queue;
         send_one(m, oldest, oldest->first);
     }
