@@ -48,7 +48,7 @@ static void measure_group(const struct overview *o, const struct group_line *l, 
         s->evicts &= c->evicts;
     }
     s->room = s->nominal_room = s->fullest && s->evicts ? largest : smallest;
-    s->bytes = s->fullest ? s->fullest->bytes : l->bytes;
+    s->bytes = larger(s->fullest ? s->fullest->bytes : l->bytes, l->keys); /* the estimate of a few keys may be 0 */
 }
 
 /* Returns the bytes of all groups that have keys. */
