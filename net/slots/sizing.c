@@ -4,21 +4,19 @@
 
 #include <stdlib.h>
 
+#include "core/minmax.h"
+
 /* The memory of an evicted or spilled string with a TTL (net/docs/memory.md, ssd.md). */
 #define GHOST_BYTES 56U
 #define INDEX_BYTES 82U
 #define DECIDED_STEPS 16U
-
-static uint64_t smaller(uint64_t a, uint64_t b) { return a < b ? a : b; }
-static uint64_t larger(uint64_t a, uint64_t b) { return a > b ? a : b; }
-static uint64_t minus(uint64_t a, uint64_t b) { return a > b ? a - b : 0; }
 
 /* --------------------------------------------------------------------- room */
 
 /* The Raft log and snapshots need room too. Rounding keeps groups equal while they have few decided keys. */
 static uint64_t memory_of(const struct capacity *c) {
     uint64_t step = c->maxmemory / DECIDED_STEPS + 1;
-    return minus(c->maxmemory, c->decided_bytes * 5 / 2 / step * step);
+    return sub_or_zero(c->maxmemory, c->decided_bytes * 5 / 2 / step * step);
 }
 
 static uint64_t room_of(const struct capacity *c) { return c->maxmemory ? memory_of(c) + c->ssd_bytes / 4 * 3 : SIZING_UNLIMITED; }
@@ -27,7 +25,7 @@ static uint64_t room_of(const struct capacity *c) { return c->maxmemory ? memory
 static uint64_t reach_of(const struct capacity *c, uint64_t bytes_a_key) {
     uint64_t keys = memory_of(c) / 4 * 3 / (c->ssd_bytes ? INDEX_BYTES : GHOST_BYTES), bytes;
     if (!c->maxmemory || !bytes_a_key || __builtin_mul_overflow(keys, bytes_a_key, &bytes)) return SIZING_UNLIMITED;
-    return larger(bytes, memory_of(c));
+    return max_u64(bytes, memory_of(c));
 }
 
 /* A node that is down counts with its last announcement. */
@@ -43,12 +41,12 @@ static void measure_group(const struct overview *o, const struct group_line *l, 
         const struct capacity *c = capacity_in(f, &l->name);
         if (!c) continue;
         if (!s->fullest || c->bytes > s->fullest->bytes) s->fullest = c;
-        if (!c->evicts) smallest = smaller(smallest, room_of(c));
-        largest = larger(largest, room_of(c));
+        if (!c->evicts) smallest = min_u64(smallest, room_of(c));
+        largest = max_u64(largest, room_of(c));
         s->evicts &= c->evicts;
     }
     s->room = s->nominal_room = s->fullest && s->evicts ? largest : smallest;
-    s->bytes = larger(s->fullest ? s->fullest->bytes : l->bytes, l->keys); /* the estimate of a few keys may be 0 */
+    s->bytes = max_u64(s->fullest ? s->fullest->bytes : l->bytes, l->keys); /* the estimate of a few keys may be 0 */
 }
 
 /* Returns the bytes of all groups that have keys. */
@@ -62,7 +60,7 @@ static uint64_t measure(const struct overview *o, struct group_size *sizes) {
     for (size_t i = 0; i < o->count && keys; i++) {
         ROSTER_EACH (f, &o->nodes) {
             const struct capacity *c = capacity_in(f, &o->lines[i].name);
-            if (c) sizes[i].room = smaller(sizes[i].room, reach_of(c, bytes / keys));
+            if (c) sizes[i].room = min_u64(sizes[i].room, reach_of(c, bytes / keys));
         }
     }
     return bytes;
@@ -92,8 +90,8 @@ static void estimate_moves(const struct overview *o, struct group_size *sizes, s
     struct heavy_slot heavy[HEAVY_SLOTS_MAX];
     uint64_t rest = sizes[from].bytes, parts[GROUPS_MAX] = {0}, all_parts = 0;
     for (size_t i = list_heavy(o, sizes, from, heavy); i--;) {
-        move_bytes(&sizes[from], &sizes[target_of(o, heavy[i].slot)], smaller(heavy[i].bytes, rest));
-        rest = minus(rest, heavy[i].bytes);
+        move_bytes(&sizes[from], &sizes[target_of(o, heavy[i].slot)], min_u64(heavy[i].bytes, rest));
+        rest = sub_or_zero(rest, heavy[i].bytes);
     }
     RANGES_EACH (range, &o->map.claims) {
         uint32_t held = claim_shards_held(&range->claim, &o->lines[from].name, shards);
@@ -121,7 +119,7 @@ static const struct group_size *find_overfull(const struct overview *o, struct g
     for (size_t i = 0; i < o->count; i++)
         if (o->lines[i].keys) estimate_moves(o, sizes, i, shards);
     for (const struct group_size *s = sizes; s < sizes + o->count; s++)
-        if (s->planned_bytes > larger(s->room, s->bytes) && !(s->evicts && allows_eviction)) return s;
+        if (s->planned_bytes > max_u64(s->room, s->bytes) && !(s->evicts && allows_eviction)) return s;
     return NULL;
 }
 
@@ -131,7 +129,7 @@ static const struct group_size *find_overfull(const struct overview *o, struct g
 static uint64_t weight_of_unlimited(const struct overview *o, const struct group_size *sizes, uint64_t all_bytes) {
     uint64_t weight = 1;
     for (const struct group_size *s = sizes; s < sizes + o->count; s++)
-        if (s->takes && s->nominal_room != SIZING_UNLIMITED) weight = larger(weight, s->nominal_room);
+        if (s->takes && s->nominal_room != SIZING_UNLIMITED) weight = max_u64(weight, s->nominal_room);
     while (weight < all_bytes && weight < UINT64_MAX / 2) weight *= 2;
     return weight;
 }
@@ -153,9 +151,9 @@ static size_t pin_heavy(const struct overview *o, const struct group_size *sizes
         size_t best = 0;
         for (size_t k = 0; k < t->count; k++) best = rooms[k] > rooms[best] ? k : best;
         for (size_t k = 0; k < t->count; k++)
-            if (group_is(&t->groups[k], owner) && rooms[k] >= larger(heavy[i].bytes, rooms[best] / 2)) best = k;
+            if (group_is(&t->groups[k], owner) && rooms[k] >= max_u64(heavy[i].bytes, rooms[best] / 2)) best = k;
         out[i] = (struct pinned_slot){heavy[i].slot, best};
-        rooms[best] = larger(minus(rooms[best], heavy[i].bytes), 1);
+        rooms[best] = max_u64(sub_or_zero(rooms[best], heavy[i].bytes), 1);
     }
     mem_free(heavy);
     return count;
@@ -168,8 +166,8 @@ const struct group_size *sizing_plan(struct overview *o, struct group_size *size
     for (size_t i = 0; i < o->count; i++) {
         if (!sizes[i].takes) continue;
         if (!sizes[i].fullest) takers.weights = NULL;
-        weights[takers.count] = larger(smaller(sizes[i].nominal_room, unlimited), 1);
-        rooms[takers.count] = larger(smaller(sizes[i].room, unlimited), 1);
+        weights[takers.count] = max_u64(min_u64(sizes[i].nominal_room, unlimited), 1);
+        rooms[takers.count] = max_u64(min_u64(sizes[i].room, unlimited), 1);
         names[takers.count++] = o->lines[i].name;
     }
     plan_rebalance(&o->map, &takers, stamp, limit);
