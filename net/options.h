@@ -207,6 +207,24 @@
       "a node counts for min-replicas-to-write until it is down, or silent for more than this many seconds; 0: turns that option off")               \
     X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \
       "seconds for which a node that stops waits until other nodes have its writes; if some are lost then, the exit code is 2")                      \
+    X("upstream", UPSTREAM, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST, "", 0, 0, "",                                                                 \
+      "makes this node a leaf: HOST:PORT of client ports of members, separated by commas; empty: it is a member")                                    \
+    X("upstream-user", UPSTREAM_USER, CONFIG_STRING, 0, "default", 0, 0, "",                                                                         \
+      "the user that a leaf logs in as; the leaf and its clients can do only what this user may")                                                    \
+    X("upstream-password-file", UPSTREAM_PASSWORD_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                              \
+      "file with the password of that user, read for each connection; empty: none is needed")                                                        \
+    X("upstream-tls", UPSTREAM_TLS, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                                  \
+      "dial with TLS; a leaf trusts tls-ca-cert-file, or else the system's authorities, and shows tls-cert-file if it has one")                      \
+    X("upstream-timeout-ms", UPSTREAM_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "2000", 100, 600000, "",                                \
+      "a leaf gives up a member that is silent for this many milliseconds; auto: longer on a far link")                                              \
+    X("leaf-name", LEAF_NAME, CONFIG_STRING, 0, "", 0, 0, "",                                                                                        \
+      "name under which members list this leaf; empty: the machine's name and the port")                                                             \
+    X("leaf-stale-ms", LEAF_STALE_MS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_FALLBACK, "", 1, 2592000000, "",                \
+      "how long a leaf serves copies without hearing its upstream: a number, then rules by prefix, such as 5000 page: 3600000 sess: 1000")           \
+    X("leaf-max-value-bytes", LEAF_MAX_VALUE_BYTES, CONFIG_BYTES, CONFIG_LIVE, "4mb", 0, 64 << 20, "",                                               \
+      "a leaf keeps no copy of a larger key, and forwards its reads")                                                                                \
+    X("leaf-max-copies", LEAF_MAX_COPIES, CONFIG_INTEGER, CONFIG_LIVE, "4000000", 1, 1000000000, "",                                                 \
+      "how many copies a member tracks for one leaf; beyond that it invalidates others")                                                             \
     X("group", GROUP, CONFIG_STRING, 0, "", 0, 0, "",                                                                                                \
       "name of the group of nodes that hold the same keys as this one; each group owns a part of the slots; empty: every node holds every key")      \
     X("groups", GROUPS, CONFIG_INTEGER, 0, "1", 1, 200, "",                                                                                          \
@@ -268,6 +286,7 @@
     X("TLS", TLS_PORT)               \
     X("Files", DIR)                  \
     X("Cluster", JOIN)               \
+    X("Leaves", UPSTREAM)            \
     X("Groups", GROUP)               \
     X("Decided keys", DECIDED_KEYS)  \
     X("Write-ahead log", APPENDONLY) \

@@ -47,6 +47,11 @@ net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/
 net/consensus/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/consensus/destination.h net/consensus/replica.h net/options.h
 net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/consensus/ net/options.h net/reply.h
 
+net/leaf/wire: core
+net/leaf/member: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h
+net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h
+net/leaf: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
+
 net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h
 net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
 net/commands/admin: core lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/signs.h

@@ -90,6 +90,8 @@ struct host {
     struct node *node;
     struct config *config;
     struct router *router; /* the way to keys that are elsewhere (net/routing/routing.h) */
+    struct upstream *upstream; /* of a leaf (net/leaf/upstream.h); NULL on a member */
+    struct leaves *leaves;     /* of a member (net/leaf/member/leaves.h); else NULL */
     struct host *front; /* only in the host of the decided keys: that of the same node's clients, whose users and slow log it shares */
     struct host_ports ports;
     struct request_limits limits;

@@ -148,6 +148,14 @@ enum in_forwarded {
     IN_FORWARDED_ALONG,   /* with the transaction, and it concerns the keys of all groups */
     IN_FORWARDED_BEFORE,  /* on the client's node, before the transaction */
 };
+/* Where a command of a leaf's client runs (net/leaf). */
+enum on_leaf {
+    ON_LEAF_BY_FLAGS,
+    ON_LEAF_HERE,     /* it concerns the connection, or the leaf itself */
+    ON_LEAF_COPY,     /* on the copies of its keys, if they can answer */
+    ON_LEAF_UPSTREAM,
+    ON_LEAF_REFUSED,  /* only a member can run it */
+};
 
 struct attached;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
@@ -170,6 +178,7 @@ struct command {
     enum fan_out fan_out;
     enum split split;
     enum in_forwarded in_forwarded;
+    enum on_leaf on_leaf;
     bool watches; /* WATCH */
     bool asks;    /* ask-peers covers it, although it is no plain read */
     bool is_idle_in_multi; /* UNWATCH: so another node may run it, too */

@@ -1,0 +1,23 @@
+/* The side of upstream.h that faces the network. The server and the simulator each have a driver. One thread. */
+#ifndef ANNEAL_NET_LEAF_DRIVER_H
+#define ANNEAL_NET_LEAF_DRIVER_H
+
+#include "net/leaf/upstream.h"
+#include "net/node/mailbox.h"
+
+/* No function blocks, or calls back. The leaf numbers its sockets, and may have two at once. */
+struct upstream_driver {
+    void (*dial)(void *arg, uint64_t socket, const char *address);   /* HOST:PORT */
+    size_t (*write)(void *arg, uint64_t socket, struct bytes bytes); /* returns how many it took. Step when it can take more */
+    void (*close)(void *arg, uint64_t socket);
+    void (*put_password)(void *arg, struct buf *out); /* may be NULL */
+    void *arg;
+    struct waker waker; /* for upstream_step */
+};
+
+void upstream_drive(struct upstream *u, const struct upstream_driver *driver); /* NULL: closes the sockets, and ends the driving */
+int64_t upstream_step(struct upstream *u);                                     /* returns when it is due again */
+void upstream_received(struct upstream *u, uint64_t socket, struct bytes bytes);
+void upstream_closed(struct upstream *u, uint64_t socket, const char *why); /* also if the dial has failed */
+
+#endif

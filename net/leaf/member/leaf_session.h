@@ -1,0 +1,33 @@
+/* An ordinary session that a service runs for a leaf. It is logged in as the leaf's user, and its commands pass the gate and routing like
+ * those of any client. Only the serving thread (leaves.h) calls these functions. */
+#ifndef ANNEAL_NET_LEAF_MEMBER_LEAF_SESSION_H
+#define ANNEAL_NET_LEAF_MEMBER_LEAF_SESSION_H
+
+#include "net/leaf/member/leaves.h"
+
+struct leaf_session;
+
+/* Called only by leaf_sessions_step. They may add requests and close sessions. */
+struct leaf_session_owner {
+    /* Once for each request, in their order, when its writes are in the write-ahead log. */
+    void (*reply)(void *arg, uint64_t ticket, struct bytes reply);
+    void (*message)(void *arg, struct bytes message); /* from its outbox; may be NULL */
+    void (*lost)(void *arg);                          /* a client's connection would close now: no more replies come */
+};
+
+struct leaf_request {
+    uint64_t ticket;
+    unsigned database;
+    const struct command *command; /* NULL: argv names it */
+    const struct bytes *argv;
+    size_t argc;
+};
+
+struct leaf_session *leaf_session_open(struct leaf *leaf, const struct leaf_session_owner *owner, void *arg);
+void leaf_session_close(struct leaf_session *s);
+struct session *leaf_session_client(struct leaf_session *s);
+/* Copies the request, and charges the leaf for it. Requests run as a pipeline, while the leaf has room. */
+void leaf_session_add(struct leaf_session *s, const struct leaf_request *request);
+struct leaf *leaf_of_session(const struct session *s); /* NULL for other sessions */
+
+#endif

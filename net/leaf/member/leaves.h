@@ -1,0 +1,49 @@
+/* The leaves of a member. A client's connection becomes a leaf's by ANNEAL LEAF, and carries frames from then on. Services, which
+ * services.c lists, answer them. Sans-I/O.
+ *
+ * Threads: the connection's client thread reads and writes frames, and answers heartbeats. One **serving thread** runs the services of all
+ * leaves. So a slow command delays neither invalidations nor heartbeats. */
+#ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_H
+#define ANNEAL_NET_LEAF_MEMBER_LEAVES_H
+
+#include "net/clients/session.h"
+#include "net/leaf/wire/frames.h"
+#include "net/node/mailbox.h"
+
+struct leaves; /* host->leaves */
+struct leaf;   /* one connection; it lives until all services have detached */
+
+/* Called in the serving thread, with no lock held. Each function may be NULL. */
+struct member_service {
+    void *(*open)(struct host *h); /* before the first leaf; returns the state that all leaves share */
+    void (*close)(void *shared);
+    void *(*attach)(void *shared, struct leaf *leaf); /* returns the state for this leaf */
+    void (*detach)(void *state);
+    void (*take)(void *state, struct unpacker *frame); /* unpack_fail ends the connection, with an error */
+    void (*has_room)(void *state);                     /* after leaf_has_room has returned false */
+    void (*heartbeat)(void *state);                    /* in the connection's thread: may send urgent frames ahead of the heartbeat */
+    int64_t (*step)(void *shared, int64_t now_us);     /* after each wake; returns when it is due again */
+};
+
+/* ------------------------------------------------------- the serving thread */
+
+void leaves_serve(struct leaves *all, struct waker waker); /* until then, ANNEAL LEAF is refused */
+int64_t leaves_step(struct leaves *all);                   /* returns when it is due again */
+void leaves_stop(struct leaves *all);                      /* after the clients' sessions are freed */
+struct worker *leaves_worker(struct leaves *all);
+
+/* ------------------------------------------- any thread, with any locks held */
+
+void leaves_wake(struct leaves *all);
+void *leaves_shared(const struct leaves *all, enum leaf_service service); /* NULL: no leaf has come yet */
+void *leaf_state(const struct leaf *leaf, enum leaf_service service);
+struct host *leaf_host(const struct leaf *leaf);
+struct account *leaf_account(const struct leaf *leaf); /* a change of its rights ends the connection */
+const char *leaf_address(const struct leaf *leaf);
+/* Copies the frame. Consecutive frames of a service may arrive as one. A leaf with too many unread ones is disconnected. */
+void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
+bool leaf_has_room(struct leaf *leaf);              /* false: begin nothing that makes more bulk frames */
+void leaf_charge(struct leaf *leaf, int64_t bytes); /* memory that a service holds for it, or releases. Too much disconnects it */
+void leaf_fail(struct leaf *leaf, const char *why); /* tells the leaf, and ends the connection soon */
+
+#endif

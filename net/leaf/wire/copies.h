@@ -1,0 +1,54 @@
+/* The service LEAF_COPIES. A frame is a sequence of items. The leaf sends:
+ *
+ *   FETCH    fetch database key flags digest bytes-max     fetch: a number of the leaf. database: as clients select it. digest: of the
+ *                                                          copy that the leaf has, or 0. A longer value than bytes-max is UNCOPIED
+ *   FORGET   id                                            the leaf has neither a copy nor an open fetch with this id
+ *   USED     database key                                  clients read this copy, so members should not evict the key
+ *
+ * The member sends, as urgent frames:
+ *
+ *   STARTED  fetch id         before it reads the key. The key's next change sends INVALID, once. Several keys may share an id
+ *   INVALID  id               also spoils each open fetch that has STARTED with this id
+ *   FLUSHED                   INVALID for all ids
+ *   SUSPECT  slots            changes of these keys may have been missed, as after a reconnect. It spoils their open fetches
+ *   SILENT   slots            until the next SILENT, heartbeats say nothing about these keys, since their group does not answer
+ *   PURGED   tag how clock    as in lattice/cache/purges.h; tag 0: all tags
+ *
+ *   slots := count (first last)*
+ *
+ * And one answer to each FETCH, after its STARTED, in either lane:
+ *
+ *   VALUE    fetch digest version record     record: net/routing/key_transfer.h, with an empty name.
+ *                                            version: memcached's cas. The digest is never 0, and covers all but the key's expiry
+ *   SAME     fetch version until-ms          the digest still holds; until-ms is the expiry, or 0
+ *   ABSENT   fetch
+ *   CHANGED  fetch                           in place of VALUE, with FETCH_CHECK
+ *   UNCOPIED fetch                           the key is decided, too long, or not wholly readable by the user: forward its reads
+ *   FAILED   fetch                           the member cannot tell now. A forwarded read gets the reason */
+#ifndef ANNEAL_NET_LEAF_WIRE_COPIES_H
+#define ANNEAL_NET_LEAF_WIRE_COPIES_H
+
+#include "net/leaf/wire/frames.h"
+
+#define FETCHES_OPEN_MAX 4096U /* of one leaf */
+
+enum fetch_flag { FETCH_CHECK = 1 }; /* no client waits: send no value, and count no use */
+
+enum copy_request { COPY_FETCH, COPY_FORGET, COPY_USED, COPY_REQUESTS };
+enum copy_notice {
+    COPY_STARTED,
+    COPY_INVALID,
+    COPY_FLUSHED,
+    COPY_SUSPECT,
+    COPY_SILENT,
+    COPY_PURGED,
+    COPY_VALUE,
+    COPY_SAME,
+    COPY_ABSENT,
+    COPY_CHANGED,
+    COPY_UNCOPIED,
+    COPY_FAILED,
+    COPY_NOTICES
+};
+
+#endif

@@ -1,0 +1,24 @@
+/* The frames between a leaf and its upstream, which share one connection. ../README.md has the protocol.
+ *
+ * A frame belongs to one **service**, whose own header describes its bytes (core/pack.h). It travels in one of two **lanes**. Each lane
+ * keeps its order. An urgent frame may overtake bulk frames, but no frame overtakes an urgent one that was sent before it. So a reply or
+ * message never arrives ahead of the invalidations that its member had made before. */
+#ifndef ANNEAL_NET_LEAF_WIRE_FRAMES_H
+#define ANNEAL_NET_LEAF_WIRE_FRAMES_H
+
+#include "core/pack.h"
+
+#define LEAF_PROTOCOL 1
+
+enum leaf_service {
+    LEAF_LINK,     /* heartbeats, flow control, and the reason for a close */
+    LEAF_COPIES,   /* fetches and invalidations */
+    LEAF_COMMANDS, /* forwarded commands */
+    LEAF_MESSAGES, /* subscriptions and their messages */
+    LEAF_ORDER,    /* the writes that a new upstream must have */
+    LEAF_SERVICES
+};
+
+enum leaf_lane { LANE_URGENT, LANE_BULK };
+
+#endif
