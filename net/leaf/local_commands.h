@@ -1,0 +1,33 @@
+/* The seam by which services answer commands on the leaf itself. destination.c names the services.
+ *
+ * A client's batch (net/routing/forward.h) has forwarded requests first, and **held reads** behind them. A held read begins its fetches at
+ * once, and runs when all earlier replies are appended. So a pipeline of misses takes one round trip, and reads keep their order. If a
+ * request follows, the held reads are forwarded ahead of it, since they must not see its write.
+ *
+ * The client's thread calls all functions, for admitted calls, with no lock held. `state` is the service's (upstream.h). */
+#ifndef ANNEAL_NET_LEAF_LOCAL_COMMANDS_H
+#define ANNEAL_NET_LEAF_LOCAL_COMMANDS_H
+
+#include "net/commands/engine/command.h"
+
+enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD };
+
+/* Each function may be NULL. */
+struct local_commands {
+    /* For a client with nothing pending. True: it has appended the reply, or parked the client (clients/wait.h), whose call then comes here
+     * again. LEAF_COPIES gets the calls with ON_LEAF_COPY, except after WATCH, and false leads to `hold`. LEAF_MESSAGES gets those with
+     * ON_LEAF_HERE, and false leads to gate_run. */
+    bool (*answer)(void *state, struct call *call);
+
+    /* Of LEAF_COPIES. `hold` begins the fetches that the call needs, if any, and returns a handle. NULL: forward the call. */
+    void *(*hold)(void *state, struct call *call);
+    /* The held read's turn has come. It must not park, so the call has in_transaction. After LOCAL_WAITS, any thread calls worker_add_ready
+     * for the session to have it resumed again. LOCAL_FORWARD gives TRYAGAIN if the leaf is offline. */
+    enum local_outcome (*resume)(void *state, void *handle, struct call *call);
+    void (*release)(void *state, void *handle); /* once, also without `resume`. The session must not be woken afterwards */
+
+    /* Before any command leaves, also one of a transaction. call->database is the selected one. */
+    void (*forwards)(void *state, struct call *call);
+};
+
+#endif
