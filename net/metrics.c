@@ -17,6 +17,8 @@
 #include "lattice/readers.h"
 #include "net/clients/import_status.h"
 #include "net/doctor/doctor.h"
+#include "net/leaf/member/roster.h"
+#include "net/leaf/status.h"
 #include "net/routing/route.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
@@ -212,6 +214,7 @@
 #define SSD_SWITCH(X) X(ssd_enabled, GAUGE, YES, "whether this node has an ssd-dir")
 #define SSD(X) X(ssd_memory_hits, COUNTER, COUNT, "the part of keyspace_hits that was found in memory")
 
+#define LEAF_SWITCH(X) X(leaf_enabled, GAUGE, YES, "this node is a leaf; the other lines of this section are left out otherwise")
 #define GROUPS_SWITCH(X) X(groups_enabled, GAUGE, YES, "whether the node has the option group; without it, the other lines that begin with `group` are left out") \
     X(cross_slot_unsplittable, COUNTER, COUNT, "commands, transactions and scripts with keys of several slots, which get CROSSSLOT if these are in different groups") \
     X(cross_slot_splittable, COUNTER, COUNT, "those with keys of several slots that work across groups, but are not atomic there")
@@ -250,6 +253,7 @@ struct snapshot {
     SSD_SWITCH(METRIC_FIELD)
     SSD(METRIC_FIELD)
     GROUPS_SWITCH(METRIC_FIELD)
+    LEAF_SWITCH(METRIC_FIELD)
     GOSSIP(METRIC_FIELD)
     CPU(METRIC_FIELD)
     REDIS_CLUSTER(METRIC_FIELD)
@@ -263,6 +267,8 @@ struct snapshot {
     struct voter_status raft_status;
     struct group_metrics groups;
     struct tier_status tier;
+    struct upstream_status upstream;
+    struct leaves_status leaves;
     struct member_info *members; /* this node first */
     size_t member_count;
     struct region_list regions;
@@ -495,6 +501,20 @@ static void take_replication(struct host *h, struct snapshot *s) {
         if (!*texts[i]) snprintf(texts[i], METRIC_TEXT_BYTES, "none");
 }
 
+static bool is_leaf(const struct snapshot *s) { return s->host->upstream; }
+static bool is_member(const struct snapshot *s) { return s->host->leaves; }
+
+static void take_leaf(struct host *h, struct snapshot *s) {
+    s->leaf_enabled = is_leaf(s);
+    if (!is_leaf(s)) return;
+    upstream_status(h->upstream, &s->upstream);
+}
+
+static void take_leaves(struct host *h, struct snapshot *s) {
+    if (!is_member(s)) return;
+    leaves_status(h->leaves, &s->leaves);
+}
+
 static void take_decided(struct host *h, struct snapshot *s) {
     const struct voter_status *raft_status = &s->raft_status;
     voter_status_read(host_consensus(h)->voter_table, &s->raft_status);
@@ -716,6 +736,13 @@ static const struct section {
         {COUNTED(groups, groups_traffic_metrics), .is_there = has_groups}},
      put_groups, "`group0`, `group1` ...: a line for each group, with what `ANNEAL GROUPS` says of it. "
                  "`cross_slot_cmd_exec`, `cross_slot_cmd_mget` ...: the two `cross_slot` counters for each command. `CONFIG RESETSTAT` sets them to 0"},
+    {"Leaf", take_leaf, .sources = {
+        {LOOKED_UP(LEAF_SWITCH)},
+        {COUNTED(upstream, upstream_metrics), .is_there = is_leaf},
+    }},
+    {"Leaves", take_leaves, .sources = {
+        {COUNTED(leaves, leaves_metrics), .is_there = is_member},
+    }},
     {"Gossip", take_gossip, .sources = {{LOOKED_UP(GOSSIP)}, {COUNTED(gossip, gossip_metrics)}}},
     {"Doctor", take_doctor, .sources = {{COUNTED(doctor, doctor_metrics)}}},
     {"CPU", take_cpu, .sources = {{LOOKED_UP(CPU)}}},

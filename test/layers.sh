@@ -36,7 +36,7 @@ net/node/tier: core lattice/ gossip/ persist/ net/node/node.h net/node/room_load
 net/node: core lattice/ gossip/ persist/ net/node/tier net/options.h
 net/users: core
 net/script: core lattice/ net/reply.h
-net/clients: core lattice/ gossip/ persist/disk net/node net/users net/script net/options.h net/reply.h net/routing/routing.h net/doctor/doctor.h
+net/clients: core net/leaf/upstream.h net/leaf/status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options.h net/reply.h net/routing/routing.h net/doctor/doctor.h
 net/commands/engine: core lattice/ gossip/ persist/disk persist/backup net/node/ net/users net/script net/clients net/options.h net/reply.h net/routing/routing.h
 net/commands/rdb: core lattice/ persist/rdb net/commands/engine net/clients/wait.h
 net/server: core lattice/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
@@ -47,21 +47,21 @@ net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/
 net/consensus/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/consensus/destination.h net/consensus/replica.h net/options.h
 net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/consensus/ net/options.h net/reply.h
 
-net/leaf/wire: core
+net/leaf/wire: core gossip/members/congestion.h
 net/leaf/member: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h
 net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/local_commands.h
-net/leaf: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
+net/leaf: core net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
 
 net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h
 net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
-net/commands/admin: core lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/signs.h
+net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/signs.h
 net/commands: net/commands/engine
 net/slots/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/server net/routing net/slots net/options.h
 
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server net/commands/engine/renames.h
 net/memcached: core net/clients net/commands/ net/server
-net/import: core lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/slots.h
+net/import: core net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/slots.h
 net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/clients/host.h gossip/replication/file_loads.h
 net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/slots.h net/import net/reply.h
 net/peers: core net/node/

@@ -70,7 +70,10 @@ static void review_connections(struct host *h, struct review *r) {
     for (struct session *s = h->sessions; s; s = s->next) {
         if (s->login.account != r->account) continue;
         atomic_store(&s->login.is_free, false);
-        if (r->user ? atomic_load(&s->monitors) && !may_monitor : s->login.is_counted) end_connection(r, s);
+        if (s->next_protocol && (r->user || atomic_load(&r->account->is_deleted)))
+            outbox_ring(s->outbox); /* that protocol reviews its user, and tells its client */
+        else if (r->user ? atomic_load(&s->monitors) && !may_monitor : s->login.is_counted)
+            end_connection(r, s);
     }
     if (r->user && h->sessions && !r->user->root.channels.all) pubsub_review(h->channels, review_subscription, r);
     pthread_mutex_unlock(&h->lock);

@@ -10,6 +10,8 @@
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
 #include "net/doctor/doctor.h"
+#include "net/leaf/member/leaves.h"
+#include "net/leaf/upstream.h"
 #include "net/node/defrag.h"
 #include "net/options.h"
 #include "net/routing/routing.h"
@@ -76,6 +78,8 @@ void host_init(struct host *h, struct node *node, struct config *config, const s
     sentinel_init(h);
     h->slowlog = slowlog_new();
     accounts_open(h);
+    if (upstream_is_wanted(config)) upstream_open(h);
+    else leaves_open(h);
     routing_open(h);
     doctor_open(h);
     host_set_room(h);
@@ -85,7 +89,9 @@ void host_init(struct host *h, struct node *node, struct config *config, const s
 
 static void fini_front(struct host *h) {
     doctor_close(h);
+    if (h->leaves) leaves_close(h);
     routing_close(h);
+    if (h->upstream) upstream_close(h);
     accounts_close(h);
     sentinel_fini(h);
     slowlog_free(h->slowlog);

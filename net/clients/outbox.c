@@ -141,6 +141,12 @@ bool outbox_send(struct outbox *o, struct message *m) {
     return true;
 }
 
+void outbox_ring(struct outbox *o) {
+    struct message *m = message_new((struct bytes){0});
+    outbox_send(o, m);
+    message_drop(m);
+}
+
 void outbox_close(struct outbox *o) {
     atomic_store(&o->closed, true);
     o->client = NULL;

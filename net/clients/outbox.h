@@ -45,6 +45,7 @@ void outbox_keep(struct outbox *o);
 void outbox_drop(struct outbox *o);
 /* Sends a message. Returns false if the client is gone, or its outbox is full. The caller keeps its reference to m. Any thread. */
 bool outbox_send(struct outbox *o, struct message *m);
+void outbox_ring(struct outbox *o); /* sends an empty message, for a session with a next_protocol */
 
 /* The client is gone: drops its messages. Must be called in the client's thread. */
 void outbox_close(struct outbox *o);

@@ -1,5 +1,6 @@
 #include "net/clients/ready.h"
 
+#include "net/leaf/status.h"
 #include "net/routing/routing.h"
 #include "persist/disk/keeper.h"
 
@@ -20,6 +21,8 @@ static const char *const unfit_texts[] = {UNFITS(X)};
 #undef X
 
 const char *ready_why_not(struct host *h) {
+    static const char SILENT[] = "silent: a thread that serves clients does not answer";
+    if (h->upstream) return ready_silent_ms(h) >= READY_SILENT_MS ? SILENT : upstream_why_unready(h->upstream);
     struct keeper *keeper = h->node->keeper;
     if (atomic_load(&h->loading) && !atomic_load(&h->joining)) return "loading: the node is reading the data that it had";
     enum unfit unfit = gossip_unfit(h->node->gossip);
@@ -29,7 +32,7 @@ const char *ready_why_not(struct host *h) {
         return "left: the node has left the cluster, so other nodes do not get its writes";
     if (keeper && keeper_failure(keeper) != STATUS_OK) return "disk: the log cannot be written, so the node refuses writes";
     if (write_guards_need_save(h)) return "disk: the last checkpoint has failed, so the node refuses writes";
-    if (ready_silent_ms(h) >= READY_SILENT_MS) return "silent: a thread that serves clients does not answer";
+    if (ready_silent_ms(h) >= READY_SILENT_MS) return SILENT;
     if (!gossip_has_joined(h->node->gossip) || atomic_load(&h->loading))
         return "behind: the node has just started, and is still getting data from the others";
     const char *unrouted = routing_why_unready(h);

@@ -13,7 +13,7 @@
     X(script_commands) X(function_commands) X(server_commands) X(slowlog_commands) X(memory_commands) X(latency_commands) \
     X(alone_commands) X(sync_commands) X(redis_cluster_commands) X(describe_commands) X(persist_commands) X(cluster_commands) X(revoke_commands) \
     X(import_commands) X(field_expiry_commands) X(cache_commands) X(acl_commands) X(sentinel_commands) X(voter_commands) \
-    X(groups_commands) X(revocation_commands) X(backup_commands) X(restore_commands) X(doctor_commands)
+    X(groups_commands) X(revocation_commands) X(backup_commands) X(restore_commands) X(doctor_commands) X(leaves_commands)
 // clang-format on
 
 #define DECLARE(table) extern const struct command_table table;

@@ -1,16 +1,12 @@
-#include "core/mem.h"
 #include "net/import/dial.h"
 
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
-#include <openssl/err.h>
-#include <openssl/ssl.h>
-#include <openssl/x509v3.h>
 #include <poll.h>
 #include <unistd.h>
 
-#include "net/options.h"
+#include "net/tls/client_openssl.h"
 
 #define PATIENCE_MS 10000 /* for each step of connecting, and for sending */
 #define READ_BYTES (256u << 10)
@@ -21,10 +17,7 @@ static bool fail(struct dial *d, const char *what, const char *why) {
 }
 
 static bool fail_tls(struct dial *d, const char *what) {
-    long verdict = d->tls ? SSL_get_verify_result(d->tls) : X509_V_OK;
-    const char *why = verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : ERR_reason_error_string(ERR_peek_last_error());
-    ERR_clear_error();
-    return fail(d, what, why ? why : "the source has closed the connection");
+    return fail(d, what, tls_client_error(d->tls, "the source has closed the connection"));
 }
 
 static bool await(struct dial *d, short events, const char *what) {
@@ -47,29 +40,6 @@ static bool connect_to(struct dial *d, const struct addrinfo *address) {
     return !error || fail(d, "cannot connect", strerror(error));
 }
 
-/* Returns NULL if the option is empty. */
-static const char *path_of(struct config *config, enum option option, struct buf *text) {
-    config_string(config, (int)option, text);
-    buf_put_byte(text, 0);
-    return text->len > 1 ? (const char *)text->data : NULL;
-}
-
-static bool load_files(SSL_CTX *context, struct config *config) {
-    struct buf texts[4] = {{0}};
-    const char *authority = path_of(config, OPTION_TLS_CA_CERT_FILE, &texts[0]),
-               *folder = path_of(config, OPTION_TLS_CA_CERT_DIR, &texts[1]);
-    const char *certificate = path_of(config, OPTION_TLS_CERT_FILE, &texts[2]), *key = path_of(config, OPTION_TLS_KEY_FILE, &texts[3]);
-    char *password = config_c_string(config, OPTION_TLS_KEY_FILE_PASS);
-    SSL_CTX_set_default_passwd_cb_userdata(context, password); /* also an empty one, or OpenSSL would ask at the terminal */
-    bool good = authority || folder ? SSL_CTX_load_verify_locations(context, authority, folder) : SSL_CTX_set_default_verify_paths(context);
-    if (good && certificate && key)
-        good = SSL_CTX_use_certificate_chain_file(context, certificate) && SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM);
-    SSL_CTX_set_default_passwd_cb_userdata(context, NULL);
-    mem_free(password);
-    for (size_t i = 0; i < 4; i++) buf_fini(&texts[i]);
-    return good;
-}
-
 /* Returns what to poll for before a call of TLS is repeated, or 0 if it has failed. */
 static short wanted(const struct dial *d, int result) {
     int error = SSL_get_error(d->tls, result);
@@ -77,15 +47,8 @@ static short wanted(const struct dial *d, int result) {
 }
 
 static bool shake_hands(struct dial *d, const char *host, struct config *config) {
-    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
-    if (context && SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) && load_files(context, config)) d->tls = SSL_new(context);
-    SSL_CTX_free(context);
+    d->tls = tls_client_new(config, host, d->fd);
     if (!d->tls) return fail_tls(d, "cannot load the files of the tls- options");
-    SSL_set_verify(d->tls, SSL_VERIFY_PEER, NULL);
-    bool is_named = X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(d->tls), host) ||
-                    (SSL_set1_host(d->tls, host) && SSL_set_tlsext_host_name(d->tls, host));
-    if (!is_named || !SSL_set_fd(d->tls, d->fd)) return fail_tls(d, "TLS");
-    ERR_clear_error();
     for (int result; (result = SSL_connect(d->tls)) != 1;) {
         short events = wanted(d, result);
         if (!events) return fail_tls(d, "TLS");

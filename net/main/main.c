@@ -33,6 +33,9 @@
 #include "net/import/files/peers_posix.h"
 #include "net/import/importer_posix.h"
 #include "net/main/jobs_posix.h"
+#include "net/leaf/driver_posix.h"
+#include "net/main/leaf_posix.h"
+#include "net/main/leaves_posix.h"
 #include "net/metrics.h"
 #include "net/options.h"
 #include "net/main/peering_posix.h"
@@ -47,6 +50,7 @@
 #include "net/slots/group.h"
 
 #define REMEMBER_US 1000000
+#define LAST_REPLIES_US 1000000
 #define SENTINEL_US 100000
 
 /* --------------------------------------------------------------- starting */
@@ -88,6 +92,7 @@ static int help(struct app *a) {
            "Usage: anneal-server [config-file] [--name value ...]\n\n"
            "  anneal-server                                             one node, for clients on this machine\n"
            "  anneal-server --port 6380 --dir b --join 127.0.0.1:16379  a second node, which joins the first\n"
+           "  anneal-server --port 6381 --upstream 127.0.0.1:6379       a leaf, which keeps copies of what its clients read\n"
            "  anneal-server --backup FILE redis://host:port             back up the cluster of that node\n"
            "  anneal-server --restore FILE redis://host:port            write a backup into a cluster\n"
            "  anneal-server --commands                                  list the commands that clients can use\n"
@@ -129,10 +134,10 @@ static void port_shutdown(void *arg) {
 }
 static struct process_usage port_usage(void *arg) {
     struct process_usage usage = os_usage();
-    struct peers_stats peers;
+    struct peers_stats peers = {0};
     usage.connections_rejected = clients_rejected(((struct app *)arg)->clients);
     usage.client_buffer_bytes = clients_buffer_bytes(((struct app *)arg)->clients);
-    replicator_stats(((struct app *)arg)->replicator, &peers);
+    if (((struct app *)arg)->replicator) replicator_stats(((struct app *)arg)->replicator, &peers);
     usage.strangers = peers.strangers;
     usage.strangers_ended = peers.strangers_ended;
     return usage;
@@ -144,7 +149,6 @@ static void port_traffic(void *arg, struct host_traffic *out) {
     out->reads = now.reads;
     out->writes = now.writes;
 }
-static void port_wake(void *arg) { clients_wake(((struct app *)arg)->clients); }
 
 static bool port_run(void *arg, struct job *job) { return jobs_run(&((struct app *)arg)->jobs, job); }
 
@@ -165,6 +169,7 @@ static enum status port_rewrite(void *arg, struct buf *error) {
 
 static enum status port_set(void *arg, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) {
     struct app *a = arg;
+    if (a->host.upstream && !leaf_allows(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
     if (!listeners_allow(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
     enum status status = a->tls ? tls_set_options(a->tls, pairs, count, failed, error) : config_set(a->config, pairs, count, failed, error);
     if (status == STATUS_OK) listeners_follow_options(a);
@@ -213,17 +218,17 @@ static void join(struct app *a, struct load_peers *peers) {
 }
 
 static bool open_clients(struct app *a) {
-    struct host_ports ports = {.kill = port_kill, .shutdown = port_shutdown, .wake = port_wake, .rewrite = port_rewrite, .set = port_set,
+    struct host_ports ports = {.kill = port_kill, .shutdown = port_shutdown, .wake = wake_sessions, .rewrite = port_rewrite, .set = port_set,
                                .import_begin = port_import_begin, .import_end = port_import_end, .import_status = port_import_status,
                                .run = port_run, .usage = port_usage, .traffic = port_traffic, .memory_bytes = os_memory_bytes, .arg = a};
     a->importer = importer_new(&a->host);
-    jobs_init(&a->jobs, port_wake, a);
-    bool is_from_redis = from_redis_adopt(a->config);
+    jobs_init(&a->jobs, wake_sessions, a);
+    bool is_from_redis = !upstream_is_wanted(a->config) && from_redis_adopt(a->config);
     host_init(&a->host, a->node, a->config, &ports);
     a->host.is_from_redis = is_from_redis;
     a->host.renames = a->renames;
     a->host.config_file = a->config_file;
-    atomic_store(&a->host.loading, true);
+    atomic_store(&a->host.loading, !a->host.upstream);
     if (!user_files_load(&a->host, NULL, &a->error)) return false;
     if (tls_is_wanted(a->config) && !(a->tls = tls_open(&a->host, &a->error))) return false;
     return listeners_open(a);
@@ -292,7 +297,7 @@ static int serve(struct app *a, int signals) {
     if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "a page about the cluster, and /metrics, on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     struct parting *parting = parting_new(a->node->gossip);
     parting_loaded(parting);
-    if (!slots_threads_open(a)) complain(a);
+    if (!slots_threads_open(a) || !leaves_thread_open(a)) complain(a);
     struct load_peers peers = {.host = &a->host, .meanwhile = gossip_briefly, .arg = &(struct joining){a, signals}};
     join(a, &peers);
     bool has_pidfile = announce(a, pidfile);
@@ -306,12 +311,14 @@ static int serve(struct app *a, int signals) {
     }
     log_line(LOG_NOTICE, "stopping: disconnecting clients, then sending the last writes to peers");
     if (a->web) web_close(a->web); /* first, so that load balancers send no more clients */
+    leaves_thread_hand_over(a);
     atomic_store(&a->host.scripts->ends, true);
     importer_stop(a->importer);
     slots_threads_hand_over(a);
     consensus_threads_hand_over(a);
     sentinel_stop(&a->host);
     listeners_close(a);
+    leaves_thread_stop(a);
     slots_threads_stop_serving(a);
     jobs_fini(&a->jobs);
     consensus_threads_close(a);
@@ -324,6 +331,66 @@ static int serve(struct app *a, int signals) {
     mem_free(pidfile);
     log_line(LOG_NOTICE, "bye");
     return (int)code;
+}
+
+static void close_host(struct app *a) {
+    if (a->tls) tls_close(a->tls);
+    importer_free(a->importer);
+    host_fini(&a->host);
+    defrag_free(a->node->defrag);
+}
+
+static int run_member(struct app *a, int signals) {
+    struct peering_names names;
+    if (!peering_open(a) || !start_node(a) || !ssd_threads_open(a) || !peering_names_open(a, &names)) return complain(a);
+    if (!listeners_fit_clients(a) || !open_clients(a) || !open_web(a) || !ssd_threads_start(a)) return complain(a);
+    struct reloader *reloader = reloader_open(a);
+    if (!reloader) return complain(a);
+    if (!load(a, signals)) return is_interrupted(&signals) ? give_up(a) : complain(a);
+    int code = serve(a, signals);
+    reloader_close(reloader);
+    peering_names_close(&names);
+    close_host(a);
+    leaves_thread_free(a);
+    replicator_count_in(a->replicator, NULL);
+    node_free(a->node);
+    ssd_threads_free(a);
+    replicator_close(a->replicator);
+    return code;
+}
+
+static void serve_as_leaf(struct app *a, struct leaf_driver *driver, int signals) {
+    char *pidfile = option_text(a, OPTION_PIDFILE);
+    log_line(LOG_NOTICE, "anneal %s: a leaf, with clients on port %u", ANNEAL_VERSION, clients_port(a->clients));
+    log_tls_ports(a);
+    bool has_pidfile = announce(a, pidfile);
+    while (leaf_driver_run(driver, signals)) {}
+    log_line(LOG_NOTICE, "stopping: waiting for the last replies, then disconnecting clients");
+    if (a->web) web_close(a->web);
+    int64_t end_us = node_now(a->node).mono_us + LAST_REPLIES_US;
+    while (upstream_is_busy(a->host.upstream) && us_until(a->node, end_us) > 0) leaf_driver_run(driver, -1);
+    upstream_drive(a->host.upstream, NULL);
+    importer_stop(a->importer);
+    listeners_close(a);
+    jobs_fini(&a->jobs);
+    if (has_pidfile) unlink(pidfile);
+    mem_free(pidfile);
+    log_line(LOG_NOTICE, "bye");
+}
+
+static int run_leaf(struct app *a, int signals) {
+    if (!leaf_start_node(a) || !listeners_fit_clients(a) || !open_clients(a) || !open_web(a)) return complain(a);
+    struct leaf_driver *driver = leaf_driver_open(&a->host, &a->error);
+    struct reloader *reloader = driver ? reloader_open(a) : NULL;
+    if (!reloader) return complain(a);
+    serve_as_leaf(a, driver, signals);
+    reloader_close(reloader);
+    clients_free(a->clients);
+    a->clients = NULL;
+    leaf_driver_close(driver);
+    close_host(a);
+    node_free(a->node);
+    return 0;
 }
 
 /* Opens the log. Its first line names the options of Redis that have no effect here. */
@@ -363,23 +430,8 @@ static int run_main(int argc, char **argv) {
     if (config_integer(a.config, OPTION_MAXMEMORY)) mem_share_arena();
     from_redis_keep_ignoring(a.config);
     int signals = take_signals();
-    struct peering_names names;
-    if (signals < 0 || !peering_open(&a) || !start_node(&a) || !ssd_threads_open(&a) || !peering_names_open(&a, &names)) return complain(&a);
-    if (!listeners_fit_clients(&a) || !open_clients(&a) || !open_web(&a) || !ssd_threads_start(&a)) return complain(&a);
-    struct reloader *reloader = reloader_open(&a);
-    if (!reloader) return complain(&a);
-    if (!load(&a, signals)) return is_interrupted(&signals) ? give_up(&a) : complain(&a);
-    int code = serve(&a, signals);
-    reloader_close(reloader);
-    peering_names_close(&names);
-    if (a.tls) tls_close(a.tls);
-    importer_free(a.importer);
-    host_fini(&a.host);
-    defrag_free(a.node->defrag);
-    replicator_count_in(a.replicator, NULL);
-    node_free(a.node);
-    ssd_threads_free(&a);
-    replicator_close(a.replicator);
+    if (signals < 0) return complain(&a);
+    int code = upstream_is_wanted(a.config) ? run_leaf(&a, signals) : run_member(&a, signals);
     renames_free(a.renames);
     config_free(a.config);
     buf_fini(&a.join);

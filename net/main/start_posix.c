@@ -7,6 +7,7 @@
 #include "core/cores_posix.h"
 #include "core/log.h"
 #include "core/os_posix.h"
+#include "net/leaf/member/leaves.h"
 #include "net/node/defrag.h"
 
 bool is_loopback(const char *host) {
@@ -31,9 +32,10 @@ static bool load_keys(struct app *a, struct keyring *keys) {
 }
 
 static void on_wake(void *arg) { replicator_wake(((struct app *)arg)->replicator); }
-static void on_acked(void *arg) {
-    struct app *a = arg;
+void wake_sessions(void *app) {
+    struct app *a = app;
     if (a->clients) clients_wake(a->clients);
+    if (a->host.leaves && leaves_count(a->host.leaves)) leaves_wake(a->host.leaves);
 }
 static void on_note(void *arg, const char *text) {
     (void)arg;
@@ -90,7 +92,7 @@ static bool read_group(struct app *a, struct node_config *config) {
 #define THREADS_WITH_ANY_LIMIT 4
 #define MAXMEMORY_A_THREAD (16 << 20)
 
-static uint32_t thread_count(const struct app *a) {
+uint32_t start_thread_count(const struct app *a) {
     int64_t wanted = config_integer(a->config, OPTION_THREADS), most = option_table[OPTION_THREADS].most;
     int64_t maxmemory = config_integer(a->config, OPTION_MAXMEMORY), fitting = THREADS_WITH_ANY_LIMIT + maxmemory / MAXMEMORY_A_THREAD;
     if (!wanted) wanted = maxmemory && fitting < os_cores() ? fitting : os_cores();
@@ -127,10 +129,10 @@ bool start_node(struct app *a) {
     config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);
     config.gossip.wake = on_wake;
     config.gossip.flushed_by_writers = true;
-    config.gossip.acked = config.gossip.fetched = on_acked;
+    config.gossip.acked = config.gossip.fetched = wake_sessions;
     config.gossip.note = on_note;
     config.gossip.arg = a;
-    config.threads = thread_count(a);
+    config.threads = start_thread_count(a);
     lanes_plan(config.threads);
     a->node = node_new(&config);
     a->node->defrag = defrag_new(a->node, a->config);

@@ -14,7 +14,7 @@ struct app {
     const char *config_file; /* NULL: none */
     struct node *node;
     struct host host;
-    struct replicator *replicator;
+    struct replicator *replicator; /* NULL on a leaf */
     struct clients *clients;
     struct jobs jobs; /* slow scripts */
     struct web *web;  /* NULL: there is no http-port */
@@ -24,7 +24,7 @@ struct app {
     struct importer *importer;
     struct slots_threads *slots;         /* NULL: this node is in no group */
     struct consensus_threads *consensus; /* NULL: this node is no voter */
-    struct stepper *rule_thread;
+    struct stepper *rule_thread, *leaves_thread;
     char address[GOSSIP_ADDRESS_MAX];
     char *cluster_name, *region, *group;
     struct buf join, error;
@@ -35,6 +35,8 @@ static inline char *option_text(const struct app *a, int option) { return config
 bool is_loopback(const char *host);
 static inline int64_t us_until(const struct node *node, int64_t due_us) { return due_us - node_now(node).mono_us; }
 static inline void gossip_for(struct app *a, int64_t us) { replicator_run(a->replicator, a->node, -1, node_now(a->node).mono_us + us); }
+uint32_t start_thread_count(const struct app *a);
+void wake_sessions(void *app); /* lets parked sessions try again, also those of leaves */
 /* Needs the replicator and the address. False: a->error says why. */
 bool start_node(struct app *a);
 

@@ -8,16 +8,19 @@
 struct resp_client {
     struct session *session;
     struct resp_parser parser;
+    void *next; /* the client of session->next_protocol, which gets all calls from then on */
 };
 
 struct resp_client *resp_client_new(struct session *s) {
     struct resp_client *c = mem_alloc(sizeof *c);
     c->session = s;
+    c->next = NULL;
     resp_init(&c->parser, &s->host->limits);
     return c;
 }
 
 void resp_client_free(struct resp_client *c) {
+    if (c->next) c->session->next_protocol->close(c->next);
     resp_fini(&c->parser);
     mem_free(c);
 }
@@ -86,12 +89,19 @@ static enum resp_result next_request(struct resp_client *c, struct ahead *a, str
     return RESP_COMMAND;
 }
 
+static void *next_client(struct resp_client *c) {
+    if (!c->next) c->next = c->session->next_protocol->open(c->session);
+    c->session->yields = false;
+    return c->next;
+}
+
 bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *out) {
     struct session *s = c->session;
     struct resp_parser *parser = &c->parser;
     struct turn turn;
     struct ahead ahead;
     enum resp_result r = RESP_COMMAND; /* the turn may be over before anything is parsed */
+    if (s->next_protocol) return s->next_protocol->data(next_client(c), query, out);
     turn_begin(&turn, s, out);
     ahead.count = ahead.next = 0;
     while (turn_goes_on(&turn)) {
@@ -115,7 +125,9 @@ static void close_client(void *client) { resp_client_free(client); }
 static bool take_data(void *client, struct bytes *query, struct buf *out) { return resp_client_data(client, query, out); }
 
 static size_t argument_bytes(const void *client) {
-    const struct resp_parser *parser = &((const struct resp_client *)client)->parser;
+    const struct resp_client *c = client;
+    const struct resp_parser *parser = &c->parser;
+    if (c->next) return c->session->next_protocol->bytes(c->next);
     return parser->cap > AHEAD_ARGS ? parser->cap * (sizeof *parser->spans + sizeof *parser->argv) : 0;
 }
 
@@ -135,7 +147,8 @@ static void put_invalidation(const struct session *s, struct bytes message, stru
  * for both. */
 static void put_message(void *client, struct bytes message, struct buf *out) {
     struct session *s = ((struct resp_client *)client)->session;
-    if (!pubsub_accepts(s, message)) return;
+    if (s->next_protocol) s->next_protocol->message(next_client(client), message, out);
+    if (s->next_protocol || !pubsub_accepts(s, message)) return;
     if (!s->resp3 && begins(message, ">")) {
         put_invalidation(s, message, out);
         return;

@@ -78,7 +78,7 @@ static void limit_replies(struct client *client) {
 static bool listens(const struct session *s) { return (s->subscriber && pubsub_is_subscribed(s)) || atomic_load_explicit(&s->monitors, memory_order_relaxed); }
 
 static void set_limit(struct client *client) {
-    connection_never_idle(client->connection, listens(client->session));
+    connection_never_idle(client->connection, listens(client->session) || client->session->next_protocol);
     limit_replies(client);
     connection_limit(client->connection, client->session->authenticated ? SIZE_MAX : REQUEST_STRANGER_BYTES_MAX);
     connection_never_evict(client->connection, atomic_load_explicit(&client->session->no_evict, memory_order_relaxed));
@@ -262,6 +262,10 @@ static void on_message(void *session, struct bytes message) {
     /* A blocking command holds no message back, and an invalidation must not overtake its reply. */
     if (client->session->tracking) routing_collect(client->session, connection_out(client->connection));
     client->protocol->message(client->protocol_client, message, connection_out(client->connection));
+    if (client->session->next_protocol) { /* its messages do the work of replies */
+        connection_keeps(client->connection, kept_bytes(client));
+        if (client->session->closing) connection_close_after_reply(client->connection);
+    }
     connection_check(client->connection);
 }
 

@@ -28,10 +28,12 @@ void connection_put(struct connection *c, const char *const *argv, size_t argc) 
 void connection_serve(struct connection *c) {
     while (!connection_is_lost(c)) {
         struct bytes left = buf_bytes(&c->query);
-        if (c->session->wait.parked ? !request_retry(c->session, &c->replies) : !left.len) return;
-        if (!left.len) continue;
+        bool has_switched = c->session->next_protocol; /* it writes without a request, and may leave input */
+        if (c->session->wait.parked ? !request_retry(c->session, &c->replies) : !left.len && !has_switched) return;
+        if (!left.len && !has_switched) continue;
         resp_client_data(c->resp, &left, &c->replies);
         buf_drop_front(&c->query, c->query.len - left.len);
+        if (has_switched) return;
     }
 }
 

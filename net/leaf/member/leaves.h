@@ -25,6 +25,12 @@ struct member_service {
     int64_t (*step)(void *shared, int64_t now_us);     /* after each wake; returns when it is due again */
 };
 
+extern const struct member_service *const member_services[LEAF_SERVICES];
+
+void leaves_open(struct host *h);
+void leaves_close(struct host *h);
+const char *leaves_accept(struct session *s, struct bytes name); /* for ANNEAL LEAF; returns NULL, or its error */
+
 /* ------------------------------------------------------- the serving thread */
 
 void leaves_serve(struct leaves *all, struct waker waker); /* until then, ANNEAL LEAF is refused */
@@ -34,13 +40,15 @@ struct worker *leaves_worker(struct leaves *all);
 
 /* ------------------------------------------- any thread, with any locks held */
 
+void leaves_say_goodbye(struct leaves *all); /* the leaves move on once they have their replies, and no new ones are accepted */
+size_t leaves_count(const struct leaves *all);
 void leaves_wake(struct leaves *all);
 void *leaves_shared(const struct leaves *all, enum leaf_service service); /* NULL: no leaf has come yet */
 void *leaf_state(const struct leaf *leaf, enum leaf_service service);
 struct host *leaf_host(const struct leaf *leaf);
 struct account *leaf_account(const struct leaf *leaf); /* a change of its rights ends the connection */
 const char *leaf_address(const struct leaf *leaf);
-/* Copies the frame. Consecutive frames of a service may arrive as one. A leaf with too many unread ones is disconnected. */
+/* Copies the frame. A leaf with too many unread ones is disconnected. */
 void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
 bool leaf_has_room(struct leaf *leaf);              /* false: begin nothing that makes more bulk frames */
 void leaf_charge(struct leaf *leaf, int64_t bytes); /* memory that a service holds for it, or releases. Too much disconnects it */

@@ -1,0 +1,14 @@
+/* The server's driver of a leaf (driver.h). It runs in its caller's thread. */
+#ifndef ANNEAL_NET_LEAF_DRIVER_POSIX_H
+#define ANNEAL_NET_LEAF_DRIVER_POSIX_H
+
+#include "net/leaf/driver.h"
+
+struct leaf_driver;
+
+struct leaf_driver *leaf_driver_open(struct host *h, struct buf *error); /* NULL: *error says why */
+/* Steps the leaf, and waits once: for the member, for 100 ms at most, or until extra_fd (-1: none) is readable. Returns false for that. */
+bool leaf_driver_run(struct leaf_driver *d, int extra_fd);
+void leaf_driver_close(struct leaf_driver *d); /* after upstream_drive(NULL), and after the clients' threads have ended */
+
+#endif

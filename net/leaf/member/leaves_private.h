@@ -1,0 +1,68 @@
+/* Shared by leaves.c (the serving thread), connection.c (a leaf's client thread) and roster.c. */
+#ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
+#define ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
+
+#include "net/leaf/member/leaves.h"
+#include "net/leaf/member/roster.h"
+#include "net/leaf/wire/channel.h"
+
+struct leaves {
+    struct host *host;
+    void *_Atomic shared[LEAF_SERVICES];
+    struct waker waker;
+    struct worker worker;
+    atomic_bool is_served, says_goodbye;
+    atomic_bool is_open; /* the worker and the services are */
+    atomic_size_t count;
+    pthread_mutex_t lock;  /* guards the rest, and is taken before a leaf's */
+    struct fifo connected; /* in the order of check_us */
+    struct fifo due;       /* leaves with work for the serving thread */
+    struct leaves_status past;
+};
+
+struct leaf {
+    struct leaves *all;
+    struct account *account;
+    struct outbox *outbox;
+    void *states[LEAF_SERVICES];
+    int64_t since_us;
+    _Atomic int64_t pinged_us;
+    atomic_bool is_attached, has_failed, is_rung;
+
+    /* Only the connection's thread uses these. */
+    struct session *session;
+    struct user *user;
+    struct channel_reader reader;
+    size_t counted; /* leaf_bytes, at the last write */
+    bool is_held, has_goodbye;
+
+    /* Guarded by the lock of `all`. */
+    struct fifo_link connected, due;
+    int64_t check_us;
+
+    pthread_mutex_t lock; /* guards the rest, and is taken last */
+    struct channel channel;
+    struct buf inbox; /* service and text of each frame for the serving thread */
+    size_t charged, arriving;
+    bool wants_room;
+    struct leaf_info info;
+};
+
+#define LEAF_INBOX_BYTES (1U << 20) /* beyond this, the leaf is told to hold its bulk frames */
+
+/* Loops over the services that have this function. */
+#define SERVICES_EACH(i, function)                                                                                                         \
+    for (size_t i = 0; (i) < LEAF_SERVICES; (i)++)                                                                                         \
+        if (member_services[i] && member_services[i]->function)
+
+void leaves_add(struct leaf *leaf);
+void leaves_remove(struct leaf *leaf); /* the serving thread then frees it */
+void leaves_make_due(struct leaf *leaf);
+void leaf_ring(struct leaf *leaf);   /* makes the connection's thread write */
+void leaf_refuse(struct leaf *leaf); /* leaf_fail, for bad input */
+void leaf_free(struct leaf *leaf);
+/* These two need the leaf's lock. */
+size_t leaf_bytes(const struct leaf *leaf);
+bool leaf_has_new_room(const struct leaf *leaf);
+
+#endif

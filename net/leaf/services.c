@@ -1,0 +1,12 @@
+/* The services of a leaf, in the order in which they are called. */
+#include "net/leaf/upstream.h"
+
+const struct upstream_service *const upstream_services[LEAF_SERVICES] = {
+    [LEAF_COPIES] = NULL,
+
+    [LEAF_COMMANDS] = NULL,
+
+    [LEAF_MESSAGES] = NULL,
+
+    [LEAF_ORDER] = NULL,
+};

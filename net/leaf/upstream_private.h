@@ -1,0 +1,59 @@
+/* Shared by upstream.c, which chooses members and keeps time, and upstream_input.c, which reads what they send. */
+#ifndef ANNEAL_NET_LEAF_UPSTREAM_PRIVATE_H
+#define ANNEAL_NET_LEAF_UPSTREAM_PRIVATE_H
+
+#include "net/leaf/driver.h"
+#include "net/leaf/status.h"
+#include "net/leaf/wire/channel.h"
+
+#define UPSTREAM_WHY_BYTES 256
+
+/* One connection, from its dial on. */
+struct dialled {
+    uint64_t socket;      /* 0: there is none */
+    unsigned replies_due; /* of the login, before frames begin */
+    bool was_online;
+    struct buf in, out;
+    struct channel_reader reader;
+    int64_t dialled_us, pinged_us, reported_us;
+    int64_t silent_us, unanswered_us; /* the first PING since the last byte, and since the last PONG; INT64_MAX: none */
+    int64_t goodbye_us;               /* INT64_MAX: the member has not said it */
+};
+
+struct upstream {
+    struct host *host;
+    void *states[LEAF_SERVICES];
+    _Atomic enum upstream_stage stage;
+    _Atomic uint64_t connection;
+    _Atomic int64_t stale_ms;
+    atomic_uint databases;
+    atomic_bool is_rung;
+
+    /* Only the driver's thread uses these. */
+    struct dialled dialled;
+    char *list, **addresses;
+    size_t address_count, next;
+    uint64_t sockets, cluster;
+    uint64_t failures; /* since the last connection that lasted */
+    int64_t dial_us, tick_us, connecting_us, logged_us;
+
+    pthread_mutex_t lock; /* guards the rest, and is taken last */
+    struct upstream_driver driver;
+    struct channel channel;
+    struct user *user;
+    struct upstream_status status;
+    int64_t heartbeat_us;
+    char leaving[UPSTREAM_WHY_BYTES]; /* why the connection shall end; empty: it stays */
+};
+
+/* Loops over the services that have this function. */
+#define SERVICES_EACH(i, function)                                                                                                         \
+    for (size_t i = 0; (i) < LEAF_SERVICES; (i)++)                                                                                         \
+        if (upstream_services[i] && upstream_services[i]->function)
+
+static inline int64_t upstream_now_us(const struct upstream *u) { return node_now(u->host->node).mono_us; }
+void upstream_ping(struct upstream *u);
+bool upstream_is_leaving(struct upstream *u);
+void upstream_hold_commands(struct upstream *u); /* ONLINE becomes CONNECTING */
+
+#endif

@@ -1,0 +1,54 @@
+/* One end of the connection between a leaf and its member: it turns frames (frames.h) into bytes and back. Bulk frames wait here, and not
+ * in sockets or routers, where urgent ones could not overtake them. Sans-I/O.
+ *
+ * Threads: the owner guards a channel. A reader belongs to the thread that reads the connection. */
+#ifndef ANNEAL_NET_LEAF_WIRE_CHANNEL_H
+#define ANNEAL_NET_LEAF_WIRE_CHANNEL_H
+
+#include "core/fifo.h"
+#include "gossip/members/congestion.h"
+#include "net/leaf/wire/frames.h"
+
+#define CHANNEL_PIECE_BYTES 4096U
+#define CHANNEL_WINDOW_MAX (8U << 20)
+
+struct channel {
+    struct buf urgent;               /* as on the wire */
+    struct fifo bulk[LEAF_SERVICES]; /* frames */
+    size_t bulk_bytes;               /* their memory */
+    unsigned turn;                   /* the service that has sent the last piece */
+    bool is_held;                    /* the other end wants no bulk pieces now */
+    bool has_queued;                 /* the link has been full, which ends the slow start */
+    struct congestion congestion;
+    struct buf probes; /* that are not confirmed */
+    uint64_t probed;   /* congestion.sent at the last one */
+};
+
+void channel_init(struct channel *c);
+void channel_clear(struct channel *c); /* drops all that waits, and frees its memory */
+void channel_send(struct channel *c, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
+void channel_write(struct channel *c, int64_t now_us, struct buf *out); /* appends what may travel now */
+static inline size_t channel_bytes(const struct channel *c) { return c->urgent.len + c->bulk_bytes; }
+/* Sends LINK_CONFIRM, and takes it behind its kind. */
+void channel_confirm(struct channel *c, uint64_t probes, int64_t now_us);
+void channel_confirmed(struct channel *c, struct unpacker *frame, int64_t now_us);
+
+/* Starts as {0}. */
+struct channel_reader {
+    struct buf parts[2][LEAF_SERVICES]; /* frames that have begun, by lane */
+    struct buf whole;
+    size_t bytes;    /* of the parts; the owner limits them */
+    uint64_t probes; /* for channel_confirm */
+    bool is_bad;
+};
+
+struct frame {
+    enum leaf_service service;
+    struct unpacker body;
+};
+
+/* Moves *input past whole pieces until a frame is complete. That is valid until the next call. */
+bool channel_read(struct channel_reader *r, struct bytes *input, struct frame *out);
+void channel_reader_fini(struct channel_reader *r);
+
+#endif

@@ -1,0 +1,11 @@
+/* The options and the node of a leaf (net/leaf), which has no peers and no files. */
+#ifndef ANNEAL_NET_MAIN_LEAF_POSIX_H
+#define ANNEAL_NET_MAIN_LEAF_POSIX_H
+
+#include "net/main/start_posix.h"
+
+bool leaf_start_node(struct app *a); /* false: a->error says why */
+/* For CONFIG SET on a leaf. False: pairs[*failed] is only for members. */
+bool leaf_allows(const struct app *a, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error);
+
+#endif
