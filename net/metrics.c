@@ -17,6 +17,8 @@
 #include "lattice/readers.h"
 #include "net/clients/import_status.h"
 #include "net/doctor/doctor.h"
+#include "net/leaf/forwarding.h"
+#include "net/leaf/member/commands.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/status.h"
 #include "net/routing/route.h"
@@ -268,7 +270,9 @@ struct snapshot {
     struct group_metrics groups;
     struct tier_status tier;
     struct upstream_status upstream;
+    struct forwarding_counts forwarding;
     struct leaves_status leaves;
+    struct served_counts served;
     struct member_info *members; /* this node first */
     size_t member_count;
     struct region_list regions;
@@ -508,11 +512,13 @@ static void take_leaf(struct host *h, struct snapshot *s) {
     s->leaf_enabled = is_leaf(s);
     if (!is_leaf(s)) return;
     upstream_status(h->upstream, &s->upstream);
+    s->forwarding = forwarding_counts(h);
 }
 
 static void take_leaves(struct host *h, struct snapshot *s) {
     if (!is_member(s)) return;
     leaves_status(h->leaves, &s->leaves);
+    s->served = served_counts(h);
 }
 
 static void take_decided(struct host *h, struct snapshot *s) {
@@ -739,9 +745,11 @@ static const struct section {
     {"Leaf", take_leaf, .sources = {
         {LOOKED_UP(LEAF_SWITCH)},
         {COUNTED(upstream, upstream_metrics), .is_there = is_leaf},
+        {COUNTED(forwarding, forwarding_metrics), .is_there = is_leaf},
     }},
     {"Leaves", take_leaves, .sources = {
         {COUNTED(leaves, leaves_metrics), .is_there = is_member},
+        {COUNTED(served, served_metrics), .is_there = is_member},
     }},
     {"Gossip", take_gossip, .sources = {{LOOKED_UP(GOSSIP)}, {COUNTED(gossip, gossip_metrics)}}},
     {"Doctor", take_doctor, .sources = {{COUNTED(doctor, doctor_metrics)}}},

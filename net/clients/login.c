@@ -3,6 +3,7 @@
 #include "net/clients/accounts.h"
 #include "net/clients/session.h"
 #include "net/options.h"
+#include "net/routing/routing.h"
 
 static struct users *users_of(const struct host *h) { return &h->accounts->users; }
 
@@ -12,7 +13,7 @@ void login_look(struct session *s) {
     user_drop(l->user);
     l->user = users_user(users_of(s->host), l->account);
     l->has_rates = user_has_rates(l->user);
-    l->has_all = rights_have_all(&l->user->root) && !l->has_rates;
+    l->has_all = rights_have_all(&l->user->root) && !l->has_rates && !routing_second_user(s);
     atomic_store(&l->is_free, l->has_all && s->authenticated);
     if (l->user != atomic_load(&l->account->user)) atomic_store(&l->is_free, false);
 }

@@ -58,7 +58,7 @@ static void unlist(struct session *s) {
 
 void session_free(struct session *s) {
     assert(!s->unsettled.listed);
-    if (!routing_is_remote_session(s, NULL)) unlist(s);
+    if (!routing_is_remote_session(s, NULL) && !s->for_leaf) unlist(s);
     if (routing_detach(s)) return;
     session_fini(s);
     mem_free(s);

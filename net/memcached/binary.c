@@ -75,7 +75,7 @@ static void hang_up(struct serving *v) {
 
 static bool fits_form(const struct packet *p) {
     unsigned traits = p->form->traits;
-    if (p->extras_bytes != p->form->extras_bytes && (p->extras_bytes || !(traits & PACKET_MAY_LACK))) return false;
+    if (!packet_fits_extras(p->form, p->extras_bytes)) return false;
     if (!(traits & PACKET_MAY_KEY) && (p->key_bytes != 0) != ((traits & PACKET_NEEDS_KEY) != 0)) return false;
     return traits & PACKET_MAY_VALUE || !value_bytes(p);
 }
@@ -110,18 +110,11 @@ static void look_ahead(struct serving *v) {
     pipeline_fetch(ahead, v->client->session->host->node);
 }
 
-/* With a cas, set and delete need the old value. */
-static enum memcached_command command_of(const struct packet *p) {
-    enum memcached_command command = p->form->command;
-    if (command == MC_BINARY_SET && packet_cas(p->header)) return MC_BINARY_CAS;
-    return command == MC_BINARY_DELETE && packet_cas(p->header) ? MC_BINARY_DELETE_READS : command;
-}
-
 static void run(struct serving *v, const struct packet *p) {
     struct bytes key = key_of(p);
     const struct bytes argv[PACKET_ARGUMENTS] = {bytes_str(p->form->name), key, bytes_of(p->header, head_bytes(p)),
                                                  bytes_of(key.data + key.len, value_bytes(p))};
-    struct call call = {.command = v->client->commands[command_of(p)], .argv = argv, .argc = PACKET_ARGUMENTS};
+    struct call call = {.command = v->client->commands[packet_command(p->form, p->header)], .argv = argv, .argc = PACKET_ARGUMENTS};
     v->client->session->request_tag = packet_tag(p->header);
     pipeline_take(&v->pipeline, &call);
     request_run(&v->turn, &call);

@@ -67,9 +67,7 @@ static const char *check_meta(struct line *l) {
     if (meta_has(&m, 'b') && !decode_key(l)) return "CLIENT_ERROR error decoding key";
     l->has_flags = m.flags != 0;
     l->quiet = meta_has(&m, 'q');
-    if (l->command == MC_MG && (meta_has(&m, 'N') || meta_has(&m, 'T'))) l->command = MC_MG_WRITES;
-    if (l->command == MC_MS && (meta_has(&m, 'C') || (m.mode && m.mode != 'S'))) l->command = MC_MS_READS;
-    if (l->command == MC_MD && (meta_has(&m, 'C') || meta_has(&m, 'I') || meta_has(&m, 'x'))) l->command = MC_MD_READS;
+    l->command = meta_command(l->command, &m);
     return NULL;
 }
 

@@ -12,9 +12,22 @@
 #include "net/routing/slot_map.h"
 
 #define DESTINATION_LEADER 0U /* the other numbers are those of groups (slot_map.h) */
+#define DESTINATION_SOLE 0U   /* see router.sole */
 
 struct call;
+struct forwarded;
 struct route_link;
+struct sender;
+
+/* Takes the requests of clients (forward.h) to a destination. The client's thread calls these functions. */
+struct carrier {
+    struct sender *(*add_sender)(struct session *s, unsigned destination);
+    void (*drop_sender)(struct sender *c); /* frees it. Its requests may be freed then */
+    void (*send)(struct sender *c);        /* the unsent requests of a sender that has no open one */
+    /* Forwards CLIENT UNBLOCK for a blocking request, and repeats it whenever the request is resent. */
+    void (*unblock)(struct forwarded *e, bool error);
+    void (*resume)(struct forwarded *paused); /* the client has read all earlier replies */
+};
 
 /* Functions that take a link are called with its route locked (route.h). */
 struct destination_kind {
@@ -42,6 +55,11 @@ struct destination_kind {
     uint64_t (*count_keys)(const struct host *h, unsigned database); /* an estimate */
     void (*broadcast)(struct host *h, struct bytes news);            /* see routing_broadcast */
     bool (*join)(struct host *h, struct bytes news);                 /* takes the news of a forwarded request; false: try again */
+
+    /* A sole destination has only these, and put_down_error. */
+    const struct carrier *carrier;          /* in place of a route */
+    void (*run)(struct call *call);         /* see routing_run */
+    bool (*joins)(const struct call *call); /* see joining.h */
 };
 extern const struct destination_kind slots_destination, consensus_destination;
 static inline const struct destination_kind *destination_kind(unsigned number) {
@@ -55,6 +73,7 @@ static inline const struct destination_kind *destination_kind(unsigned number) {
 
 /* host->router. Any thread. */
 struct router {
+    const struct destination_kind *sole;  /* it has all keys: the upstream of a leaf (net/leaf); else NULL */
     const struct rule *_Atomic rule;      /* which keys are decided; NULL: none */
     _Atomic int64_t rule_is_new_until_us; /* until then, commands wait for keys that change their kind (fence.h) */
     struct slot_map *slot_map;            /* which group has a merged key; NULL: the node is in no group */

@@ -9,6 +9,7 @@
 #include "net/routing/message_queue.h"
 #include "net/routing/reply_posts.h"
 #include "net/routing/rename_steps.h"
+#include "net/routing/restrictions.h"
 #include "persist/disk/keeper.h"
 
 #define BATCH_REQUESTS 1024U
@@ -19,15 +20,16 @@
 static const struct wait_reason REPLIES = {.name = "another node", .is_told = true, .outlasts_input = true};
 static const struct wait_reason ITEMS = {.name = "items at another node", .is_told = true, .is_elsewhere = true};
 
+static const struct carrier *carrier_of(const struct session *s) {
+    return s->host->router->sole ? s->host->router->sole->carrier : &route_carrier;
+}
+
 struct sender *forward_sender(struct session *s, unsigned destination) {
     struct session_routing *f = session_routing(s);
     if (destination >= f->sender_count) f->senders = mem_realloc(f->senders, (destination + 1) * sizeof(struct sender *));
     while (f->sender_count <= destination) f->senders[f->sender_count++] = NULL;
-    if (f->senders[destination]) return f->senders[destination];
-    struct sender *c = f->senders[destination] = mem_alloc(sizeof *c);
-    *c = (struct sender){s, s->worker, destination_kind(destination)->route(s->host, destination), .destination = destination};
-    route_add_sender(c->route, c);
-    return c;
+    if (!f->senders[destination]) f->senders[destination] = carrier_of(s)->add_sender(s, destination);
+    return f->senders[destination];
 }
 
 bool routing_has_pending(const struct session *s) { return s->routing && s->routing->first; }
@@ -48,6 +50,7 @@ static void put_user(struct session_routing *f, struct session *s, struct buf *o
         f->user = user_keep(s->login.user);
         f->rules.len = 0;
         user_put(f->user, 1U << USER_RIGHTS, &f->rules);
+        restrictions_put_rules(s, &f->rules);
     }
     pack_text(out, is_free ? (struct bytes){0} : s->login.account->name);
     pack_text(out, is_free ? (struct bytes){0} : buf_bytes(&f->rules));
@@ -89,7 +92,7 @@ static bool has_unsent_beside(const struct session_routing *f, const struct send
     return false;
 }
 
-void forward_begin(struct session *s, const struct forward_options *kind, struct attached *attached) {
+struct forwarded *forward_add(struct session *s, const struct forward_options *kind) {
     struct sender *c = forward_sender(s, kind->destination);
     struct session_routing *f = s->routing;
     struct forwarded *e = add_forwarded(s, kind->command);
@@ -102,23 +105,33 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     e->ticket = kind->ticket;
     e->is_reported = kind->is_reported;
     e->holds_posts = f->writes && !kind->is_alone && has_unsent_beside(f, c);
-    e->attached = *attached;
-    *attached = (struct attached){0};
-    *(c->unsent ? &c->last_unsent->later : &c->unsent) = e;
-    c->last_unsent = e;
     f->is_alone = kind->is_alone;
     f->count++;
     f->kinds |= kind->destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED;
     f->blocks |= kind->blocks;
     f->writes |= kind->writes;
     f->holds_messages |= tracking_choice(s) != NULL; /* an invalidation must not overtake the reply that it outdates */
-    pack_number(&e->bytes, c->number);
+    return e;
+}
+
+void forward_queue(struct forwarded *e) {
+    struct sender *c = e->sender;
+    *(c->unsent ? &c->last_unsent->later : &c->unsent) = e;
+    c->last_unsent = e;
+}
+
+void forward_begin(struct session *s, const struct forward_options *kind, struct attached *attached) {
+    struct forwarded *e = forward_add(s, kind);
+    forward_queue(e);
+    e->attached = *attached;
+    *attached = (struct attached){0};
+    pack_number(&e->bytes, e->sender->number);
     pack_number(&e->bytes, e->number);
     pack_number(&e->bytes, atomic_load_explicit(&s->database, memory_order_relaxed));
     put_flags(s, kind->command, flags_of(s, kind, e->tracks), &e->bytes);
     pack_number(&e->bytes, s->request_tag);
     pack_number(&e->bytes, s->transaction ? s->transaction->watches_elsewhere : 0);
-    put_user(f, s, &e->bytes);
+    put_user(s->routing, s, &e->bytes);
     pack_number(&e->bytes, e->attached.libraries ? e->attached.libraries->hash : 0);
     pack_number(&e->bytes, e->attached.count);
     for (size_t i = 0; i < e->attached.count; i++) pack_number(&e->bytes, e->attached.scripts[i]->hash);
@@ -170,11 +183,11 @@ void routing_hold_reply(struct session *s, struct buf *out, size_t from) {
 }
 
 /* A read that is run again must not see a later write of its own pipeline. */
-static void send_unsent(struct sender *c) {
+void forward_send_queued(struct sender *c) {
     uint64_t last_write = 0;
     for (const struct forwarded *e = c->unsent; e; e = e->later) last_write = e->writes ? e->number : last_write;
     for (struct forwarded *e = c->unsent; e; e = e->later) e->is_logged = e->number <= last_write;
-    route_send(c->route, c);
+    carrier_of(c->session)->send(c);
 }
 
 void forward_send(struct session *s) {
@@ -184,7 +197,7 @@ void forward_send(struct session *s) {
     f->holds_messages &= !f->blocks;
     if (f->holds_messages) outbox_pause(s->outbox, true);
     for (size_t destination = 0; destination < f->sender_count; destination++)
-        if (f->senders[destination] && f->senders[destination]->unsent) send_unsent(f->senders[destination]);
+        if (f->senders[destination] && f->senders[destination]->unsent) forward_send_queued(f->senders[destination]);
 }
 
 void forward_park(struct session *s, const struct bytes *argv, size_t argc) {
@@ -205,7 +218,13 @@ static bool awaits_reader(struct session *s) { return s->worker->awaits_reader &
 
 static void unblock_first(struct forwarded *e, bool error) {
     while (e && (!e->blocks || forwarded_has_ended(e))) e = e->next;
-    if (e) route_unblock(e->sender->route, e, error);
+    if (e) carrier_of(e->sender->session)->unblock(e, error);
+}
+
+static bool ends_by_resuming(struct session *s, struct forwarded *open) {
+    if (!atomic_load(&open->is_paused) || awaits_reader(s)) return false;
+    carrier_of(s)->resume(open);
+    return forwarded_has_ended(open);
 }
 
 /* True if the first request has ended, with its parts. Requests that are alone must all have ended. */
@@ -214,9 +233,8 @@ static bool has_reply(struct session *s) {
     bool error;
     if (!routing_has_pending(s) || !f->is_sent) return false;
     struct forwarded *open = f->first;
-    for (size_t parts = open->parts; open && forwarded_has_ended(open); open = open->next)
+    for (size_t parts = open->parts; open && (forwarded_has_ended(open) || ends_by_resuming(s, open)); open = open->next)
         if (!f->is_alone && !parts--) return true;
-    if (open && atomic_load(&open->is_paused) && !awaits_reader(s)) route_resume(open->sender->route, open);
     if (open && wait_take_unblock(s, &error)) unblock_first(open, error);
     return !open;
 }
@@ -258,7 +276,7 @@ static void put_own_reply(struct session *s, const struct forwarded *e, struct b
 
 static void put_reply(struct session *s, struct forwarded *e, struct buf *out) {
     buf_put_bytes(out, buf_bytes(&e->bytes));
-    atomic_store_explicit(&s->database, e->database, memory_order_relaxed);
+    if (!e->keeps_database) atomic_store_explicit(&s->database, e->database, memory_order_relaxed);
     s->closing = e->flags & REPLY_CLOSES;
     release_posts(s->host, e);
     reply_posts_run_queued(s->host);
@@ -266,6 +284,10 @@ static void put_reply(struct session *s, struct forwarded *e, struct buf *out) {
     if (!e->ticket || !e->bytes.len || e->bytes.data[0] == '-') return;
     buf_put_byte(&e->bytes, report_lookup(buf_bytes(&e->report))); /* forward_read takes it off again */
     hot_cache_fill(worker_hot_cache(s->worker), e->ticket, buf_bytes(&e->bytes), e->lasts_ms);
+}
+
+static void put_down_error(const struct host *h, unsigned destination, struct buf *out) {
+    (h->router->sole ? h->router->sole : destination_kind(destination))->put_down_error(h, destination, out);
 }
 
 static void put_outcome(struct session *s, struct forwarded *e, struct buf *out) {
@@ -278,7 +300,7 @@ static void put_outcome(struct session *s, struct forwarded *e, struct buf *out)
     else if (state == FORWARDED_UNKNOWN && !s->background)
         s->closing = true;
     else
-        destination_kind(e->sender->destination)->put_down_error(s->host, e->sender->destination, out);
+        put_down_error(s->host, e->sender->destination, out);
 }
 
 static void finish_first(struct session *s, struct buf *out) {
@@ -340,10 +362,8 @@ bool routing_is_done(const struct session *s) { return session_has_forwarded(s) 
 void routing_end_session(struct session *s) {
     struct session_routing *f = s->routing;
     if (!f) return;
-    for (size_t destination = 0; destination < f->sender_count; destination++) {
-        if (f->senders[destination]) route_drop_sender(f->senders[destination]->route, f->senders[destination]);
-        mem_free(f->senders[destination]);
-    }
+    for (size_t destination = 0; destination < f->sender_count; destination++)
+        if (f->senders[destination]) carrier_of(s)->drop_sender(f->senders[destination]);
     mem_free(f->senders);
     message_queue_release(s);
     rename_steps_end_session(s);
@@ -353,6 +373,7 @@ void routing_end_session(struct session *s) {
     buf_fini(&f->remote.report.records);
     user_drop(f->user);
     buf_fini(&f->rules);
+    restrictions_free(f->restrictions);
     mem_free(f);
     s->routing = NULL;
 }

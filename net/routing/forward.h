@@ -40,9 +40,10 @@ struct session_routing {
     bool closes;          /* close the connection after the batch's replies */
     struct user *user;    /* the user that `rules` describes */
     struct buf rules;
-    struct spool *export;         /* of a remote session: the decided keys that SYNC has yet to fetch */
-    struct renamed_keys *renamed; /* of a remote session (rename_steps.h); may be NULL */
-    bool has_queued_message;      /* of its present command (message_queue.h) */
+    struct restrictions *restrictions; /* may be NULL */
+    struct spool *export;              /* of a remote session: the decided keys that SYNC has yet to fetch */
+    struct renamed_keys *renamed;      /* of a remote session (rename_steps.h); may be NULL */
+    bool has_queued_message;           /* of its present command (message_queue.h) */
     struct fifo_link detached;
     const struct rule *watched_rule; /* at the first forwarded WATCH of the transaction; may be NULL */
     unsigned watched_slot;           /* of the forwarded WATCHes (cross_slot.c) */
@@ -83,6 +84,10 @@ struct forward_options {
 };
 void forward_begin(struct session *s, const struct forward_options *kind, struct attached *attached);
 void forward_put(struct session *s, size_t unnamed, const struct bytes *argv, size_t argc);
+/* For a carrier with a protocol of its own. forward_add adds a request without bytes, which leaves only after forward_queue. */
+struct forwarded *forward_add(struct session *s, const struct forward_options *kind);
+void forward_queue(struct forwarded *e);
+void forward_send_queued(struct sender *c); /* for requests that were queued after their batch was sent */
 /* Adds a deferred command, whose `parts` requests must be added next. `state` is copied. */
 void forward_defer(struct session *s, const struct command *command, deferred_finish *finish, struct bytes state, size_t parts);
 /* Sends the batch, and parks the client with a command to retry afterwards. argc may be 0. */

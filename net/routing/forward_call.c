@@ -5,7 +5,7 @@
 
 static void add_needs(struct call *call, struct forward_options *kind, struct attached *attached) {
     unsigned flags = call->command->flags;
-    kind->writes |= flags & (COMMAND_WRITE | COMMAND_PUBLISHES) || (flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT;
+    kind->writes |= command_has_effects(call->command);
     kind->is_alone |= flags & COMMAND_SELECTS; /* later requests need its database */
     if (call->command->brings) call->command->brings(call, attached);
 }

@@ -5,6 +5,10 @@
 #include "net/commands/engine/command.h"
 #include "net/routing/forward.h"
 
+/* Such a command must not run twice. */
+static inline bool command_has_effects(const struct command *c) {
+    return c->flags & (COMMAND_WRITE | COMMAND_PUBLISHES) || (c->flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT;
+}
 static inline bool call_is_exec(const struct call *call) {
     const struct transaction *t = call->session->transaction;
     return call->command->flags & COMMAND_EXECUTES && t && t->open && !t->refused;

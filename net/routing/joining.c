@@ -67,10 +67,12 @@ static bool joins_by_keys(const struct call *call) {
 static bool joins(const struct call *call) {
     const struct session *s = call->session;
     const struct command *c = call->command;
-    if (!c || !command_arity_fits(c, call->argc) || c->fan_out || !forward_has_room(s)) return false;
+    const struct destination_kind *sole = s->host->router->sole;
+    if (!c || !command_arity_fits(c, call->argc) || (c->fan_out && !sole) || !forward_has_room(s)) return false;
     if (tracking_choice(s) && (c->flags & COMMAND_WAITS || s->routing->blocks)) return false; /* such a batch holds no invalidation back */
     s->routing->joining.how = c->flags & COMMAND_PUBLISHES ? JOIN_DEFERRED : JOIN_HERE;
     if (transaction_is_open(s->transaction) && !call_is_exec(call)) return !(c->flags & COMMAND_AT_ONCE); /* it is only queued */
+    if (sole) return sole->joins(call);
     return c->is_independent || (c->flags & COMMAND_PUBLISHES && c->flags & COMMAND_PUBSUB) || joins_by_keys(call);
 }
 

@@ -6,6 +6,7 @@
 #include "net/clients/scripts.h"
 #include "net/commands/engine/renames.h"
 #include "net/routing/locate.h"
+#include "net/routing/restrictions.h"
 
 #define KEPT_BYTES (256U << 10)
 #define LOOK_US 100
@@ -162,7 +163,9 @@ bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes) {
 }
 
 /* Below format level 3 no renames come along, so those of this node apply. */
-struct bytes routing_remote_renames(const struct session *s) {
+struct bytes routing_renames(const struct session *s) {
+    const struct restrictions *r = s->routing->restrictions;
+    if (r && r->renames.len) return buf_bytes(&r->renames);
     return s->report ? buf_bytes(&s->routing->remote.renames) : renames_of_host(host_front(s->host));
 }
 
@@ -173,23 +176,18 @@ static void forget_user(struct remote *v) {
     buf_fini(&v->rules);
 }
 
-/* Invalid ACL rules allow nothing. */
 static void set_user(struct remote *v, const struct task *t) {
-    struct buf error = {0};
     if (v->users && bytes_equal(buf_bytes(&v->user), t->user) && bytes_equal(buf_bytes(&v->rules), t->rules)) return;
     forget_user(v);
     users_init(v->users = mem_alloc(sizeof *v->users));
     buf_put_bytes(&v->user, t->user);
     buf_put_bytes(&v->rules, t->rules);
-    struct user *user = t->user.len ? user_new(false) : users_first_default();
-    if (t->user.len && !user_apply_text(user, t->rules, (struct user_rules){.lenient = true}, &error)) {
-        user_drop(user);
-        user = user_new(false);
-    }
+    struct bytes rules = t->rules, second = restrictions_take_rules(&rules);
+    struct user *user = t->user.len ? user_of_rules(rules) : users_first_default();
     struct account *account = users_set(v->users, t->user.len ? t->user : bytes_str(USER_DEFAULT), user);
     login_borrow(v->session, account);
     account_drop(account);
-    buf_fini(&error);
+    restrictions_set(v->session, second, (struct bytes){0});
 }
 
 static struct remote *remote_of(struct downstreams *peers, struct downstream *peer, uint64_t number) {

@@ -194,7 +194,8 @@ static void reset_timeout(struct route *r) {
     r->link.has_no_target &= !is_reachable;
 }
 
-void route_send(struct route *r, struct sender *c) {
+static void send_batch(struct sender *c) {
+    struct route *r = c->route;
     struct forwarded *first = c->unsent;
     c->unsent = NULL;
     pthread_mutex_lock(&r->lock);
@@ -226,7 +227,8 @@ enum writes_there route_writes_of(struct route *r, struct sender *c, bool forget
     return writes;
 }
 
-void route_unblock(struct route *r, struct forwarded *e, bool error) {
+static void unblock(struct forwarded *e, bool error) {
+    struct route *r = e->sender->route;
     pthread_mutex_lock(&r->lock);
     e->unblock = error ? UNBLOCK_ERROR : UNBLOCK_TIMEOUT;
     if (r->link.is_welcome && !forwarded_has_ended(e) && !e->sender->queued.item) {
@@ -237,7 +239,8 @@ void route_unblock(struct route *r, struct forwarded *e, bool error) {
     gossip_lines_flush(gossip_of(r));
 }
 
-void route_resume(struct route *r, struct forwarded *paused) {
+static void resume(struct forwarded *paused) {
+    struct route *r = paused->sender->route;
     pthread_mutex_lock(&r->lock);
     atomic_store(&paused->is_paused, false);
     if (r->link.is_welcome) {
@@ -249,14 +252,19 @@ void route_resume(struct route *r, struct forwarded *paused) {
     gossip_lines_flush(gossip_of(r));
 }
 
-void route_add_sender(struct route *r, struct sender *c) {
+static struct sender *add_sender(struct session *s, unsigned destination) {
+    struct route *r = destination_kind(destination)->route(s->host, destination);
+    struct sender *c = mem_alloc(sizeof *c);
+    *c = (struct sender){s, s->worker, r, .destination = destination};
     pthread_mutex_lock(&r->lock);
     c->number = ++r->sender_numbers;
     table_insert(&r->senders, remote_hash(c->number), c, &r->account);
     pthread_mutex_unlock(&r->lock);
+    return c;
 }
 
-void route_drop_sender(struct route *r, struct sender *c) {
+static void drop_sender(struct sender *c) {
+    struct route *r = c->route;
     pthread_mutex_lock(&r->lock);
     table_remove(&r->senders, remote_hash(c->number), c, &r->account);
     r->open_count -= c->open != NULL;
@@ -267,7 +275,10 @@ void route_drop_sender(struct route *r, struct sender *c) {
         send_out(r);
     }
     pthread_mutex_unlock(&r->lock);
+    mem_free(c);
 }
+
+const struct carrier route_carrier = {add_sender, drop_sender, send_batch, unblock, resume};
 
 /* ----------------------------------------------------------------- the line */
 
@@ -298,17 +309,19 @@ static void open_line(struct route *r) {
     send_out(r);
 }
 
+void forwarded_forget_pieces(struct host *h, struct forwarded *e) {
+    atomic_fetch_sub(&h->quota.bytes, e->counted);
+    buf_fini(&e->pieces.bytes);
+    e->pieces = (struct arriving){0};
+    e->counted = 0;
+}
+
 static void forget_pieces(struct route *r) {
     size_t at = 0;
     r->pieces_end = 0;
     for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));) {
         c->uploaded = 0;
-        for (struct forwarded *e = c->open; e; e = e->later) {
-            atomic_fetch_sub(&r->link.host->quota.bytes, e->counted);
-            buf_fini(&e->pieces.bytes);
-            e->pieces = (struct arriving){0};
-            e->counted = 0;
-        }
+        for (struct forwarded *e = c->open; e; e = e->later) forwarded_forget_pieces(r->link.host, e);
     }
 }
 
@@ -409,8 +422,7 @@ static void track(struct sender *c, struct unpacker reads) {
     }
 }
 
-/* A reply may have to wait for other destinations. If memory is short, a long reply to a read becomes an error. */
-static bool admit_reply(struct host *h, struct forwarded *e, size_t len) {
+bool forwarded_admit_reply(struct host *h, struct forwarded *e, size_t len) {
     size_t most = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
     if (len > RESP_SHORT_BYTES && most && !e->writes && h->quota.bytes + len > most + QUOTA_OVERDRAFT_BYTES &&
         !e->sender->session->no_evict) {
@@ -426,7 +438,7 @@ static bool admit_reply(struct host *h, struct forwarded *e, size_t len) {
 
 static void keep_reply(struct host *h, struct forwarded *e, struct bytes reply) {
     e->bytes.len = 0;
-    if (admit_reply(h, e, reply.len))
+    if (forwarded_admit_reply(h, e, reply.len))
         buf_put_bytes(&e->bytes, reply);
     else
         resp_error(&e->bytes, QUOTA_REFUSAL);
@@ -452,7 +464,7 @@ static void take_piece(struct route *r, struct unpacker *u) {
     while (e && e->number != p.number) e = e->later;
     if (e && (p.offset != e->pieces.received || (p.offset && p.total != e->pieces.total))) unpack_fail(u);
     if (!e || u->bad) return;
-    if (!p.offset) e->pieces.is_refused = !admit_reply(r->link.host, e, e->pieces.total = p.total);
+    if (!p.offset) e->pieces.is_refused = !forwarded_admit_reply(r->link.host, e, e->pieces.total = p.total);
     if (!e->pieces.is_refused) buf_put_bytes(&e->pieces.bytes, p.bytes);
     e->pieces.received += p.bytes.len;
     join_pieces(r, c);

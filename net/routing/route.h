@@ -23,7 +23,7 @@ struct forwarded {
     const struct command *command;  /* for statistics */
     uint64_t number;
     _Atomic enum forwarded_state state; /* from FORWARDED_REPLIED on, the client owns the request again */
-    atomic_bool is_paused;              /* waits for route_resume */
+    atomic_bool is_paused;              /* waits for `resume` of its carrier */
     enum unblock unblock;               /* guarded */
     bool writes, blocks, tracks;
     bool is_logged;   /* this request or a later one of its batch writes */
@@ -48,7 +48,12 @@ struct forwarded {
     bool was_killed;  /* guarded */
     bool holds_posts; /* its messages wait in `posts` for the earlier replies of other destinations */
     struct buf posts;
+    bool keeps_database; /* its reply does not change the client's database */
+    void *held;          /* of a read that a leaf may answer itself (net/leaf/local_commands.h); else NULL */
 };
+/* Charges a reply to the quota. False: memory is short, so this long reply to a read must become an error. */
+bool forwarded_admit_reply(struct host *h, struct forwarded *e, size_t len);
+void forwarded_forget_pieces(struct host *h, struct forwarded *e);
 static inline bool forwarded_has_ended(const struct forwarded *e) {
     return atomic_load_explicit(&e->state, memory_order_acquire) >= FORWARDED_REPLIED;
 }
@@ -107,13 +112,7 @@ struct route_link route_look(struct route *r);
 uint64_t route_tell(struct route *r, struct bytes item); /* sends an item, and returns its line; 0: there is none */
 void route_leave(struct route *r);                       /* closes the line gracefully, so that no request fails */
 
-void route_add_sender(struct route *r, struct sender *c);
-void route_drop_sender(struct route *r, struct sender *c); /* its requests may be freed then */
-/* Sends the unsent requests of a sender that has no open one. Call gossip_lines_flush afterwards. */
-void route_send(struct route *r, struct sender *c);
-/* Forwards CLIENT UNBLOCK for a blocking request, and repeats it whenever the request is resent. */
-void route_unblock(struct route *r, struct forwarded *e, bool error);
-void route_resume(struct route *r, struct forwarded *paused);
+extern const struct carrier route_carrier; /* call gossip_lines_flush after `send` */
 /* Tells whether the sender has written, and whether its current node took those writes. `forgets` resets WROTE_ON_LOST_NODE. */
 enum writes_there { WROTE_NOTHING, WROTE_THERE, WROTE_ON_LOST_NODE };
 enum writes_there route_writes_of(struct route *r, struct sender *c, bool forgets);

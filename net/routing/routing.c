@@ -31,6 +31,7 @@ enum verdict routing_admit(struct call *call) {
 bool routing_stores_elsewhere(const struct call *call) {
     struct location s;
     const struct host *h = call->session->host;
+    if (h->router->sole) return true;
     if (call->in_script || routing_has_all_keys(h)) return false;
     (call_is_exec(call) ? locate_request : locate_call)(call, &s);
     if (s.used & KEYS_DECIDED) return s.used == KEYS_DECIDED && !h->front && !atomic_load(&h->loading); /* the leader checks for room */
@@ -212,4 +213,10 @@ static __attribute__((noinline)) void count_and_route(struct call *call) {
     w->is_routed = w->parked;
 }
 
-void routing_run(struct call *call) { (cross_slot_concerns(call->command) ? count_and_route : route)(call); }
+void routing_run(struct call *call) {
+    const struct destination_kind *sole = call->session->host->router->sole;
+    if (sole)
+        sole->run(call);
+    else
+        (cross_slot_concerns(call->command) ? count_and_route : route)(call);
+}

@@ -64,8 +64,10 @@ bool routing_runs_detached(struct session *s); /* for a session that is ready. F
 
 /* True for a remote session. If `waiting_bytes` is not NULL, it gets the bytes of earlier replies to that session's node. */
 bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes);
-struct bytes routing_remote_renames(const struct session *s); /* of a remote session's request: see renames_packed */
-bool routing_tracks_reads(const struct session *s);           /* the client's node caches the reply */
+struct bytes routing_renames(const struct session *s); /* renames_packed, for a session with `routing` */
+/* For the client of a leaf (restrictions.h): a user that must allow each command, too, or NULL. */
+const struct user *routing_second_user(const struct session *s);
+bool routing_tracks_reads(const struct session *s); /* the client's node caches the reply */
 void routing_report_reads(struct call *call, const struct description *d);
 int64_t routing_event_classes(const struct host *h); /* the keyspace events that other nodes have subscribed to */
 void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes stored_name);

@@ -57,7 +57,7 @@ static const struct command rows[] = {
     {"migrate", no_migration, -6, COMMAND_WRITE | COMMAND_CLIENT, USES("RW access delete 3;RW access delete incomplete KEYS+-2:-1,1,0"),
      "@keyspace @dangerous nondeterministic_output",
      "host port key destination-db timeout [COPY] [REPLACE] [AUTH password] [AUTH2 username password] [KEYS key [key ...]]", "2.6.0", "O(1)",
-     "Always an error: DUMP and RESTORE copy keys", .is_secret = secret_remote_login},
+     "Always an error: DUMP and RESTORE copy keys", .is_secret = secret_remote_login, .on_leaf = ON_LEAF_HERE},
     {"module", NULL, -2, REFUSED | COMMAND_FAMILY, NO_KEYS, "", "", "4.0.0", "Depends on subcommand.", "Modules of Redis, of which there are none"},
     {"module|list", module_list, 2, REFUSED, NO_KEYS, "-loading nondeterministic_output_order", "", "4.0.0", "O(1)",
      "List the modules: none"},

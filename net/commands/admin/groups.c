@@ -297,10 +297,11 @@ static void anneal_drain(struct call *call) {
 
 static const struct command rows[] = {
     {"anneal|groups", anneal_groups, 2, GROUPS | COMMAND_LOADING, NO_KEYS, "", "", "1.0.0", "O(N) for N nodes",
-     "List the groups with their slots, and how far these have moved"},
+     "List the groups with their slots, and how far these have moved", .on_leaf = ON_LEAF_REFUSED},
     {"anneal|rebalance", anneal_rebalance, -2, GROUPS, NO_KEYS, OF_OPERATORS, "[CANCEL] [LIMIT bytes-per-second] [FORCE] [PREVIEW]",
-     "1.0.0", "O(N) for N nodes", "Begin to spread the slots over all groups by their room, or cancel a plan; returns how many will move"},
+     "1.0.0", "O(N) for N nodes", "Begin to spread the slots over all groups by their room, or cancel a plan; returns how many will move",
+     .on_leaf = ON_LEAF_REFUSED},
     {"anneal|drain", anneal_drain, -3, GROUPS, NO_KEYS, OF_OPERATORS, "group [LIMIT bytes-per-second] [FORCE] [PREVIEW]", "1.0.0",
-     "O(N) for N nodes", "Begin to move all slots of a group to the others; returns how many will move"},
+     "O(N) for N nodes", "Begin to move all slots of a group to the others; returns how many will move", .on_leaf = ON_LEAF_REFUSED},
 };
 COMMAND_TABLE(groups_commands, "cluster", rows);

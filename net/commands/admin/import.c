@@ -55,6 +55,6 @@ static const struct command rows[] = {
      COMMAND_ADMIN | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_ANY_KEY, NO_KEYS, "",
      "(url [CLUSTER] | END)", "1.0.0", "O(1)",
      "Copy the data of a running Redis, Valkey or KeyDB, or of its whole cluster, and follow its writes, until END",
-     .is_secret = secret_arguments},
+     .is_secret = secret_arguments, .on_leaf = ON_LEAF_REFUSED},
 };
 COMMAND_TABLE(import_commands, "cluster", rows);

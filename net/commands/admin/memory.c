@@ -130,7 +130,7 @@ static const struct command rows[] = {
     {"memory|stats", memory_stats, 2, NODE, NO_KEYS, "-readonly nondeterministic_output request_policy:all_shards response_policy:special", "", "4.0.0",
      "O(1)", "Get what the memory of this node is used for"},
     {"memory|usage", memory_usage, -3, COMMAND_READ, USES("RO 2"), "", "key [SAMPLES count]", "4.0.0", "O(N) for N samples",
-     "Get how many bytes a key takes, with its value", .only_looks = true},
+     "Get how many bytes a key takes, with its value", .only_looks = true, .on_leaf = ON_LEAF_UPSTREAM},
     COMMAND_HELP("memory", "stale"),
 };
 COMMAND_TABLE(memory_commands, "server", rows);

@@ -116,11 +116,11 @@ static void cmd_waitaof(struct call *call) {
 
 static const struct command rows[] = {
     {"save", cmd_save, 1, COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT, NO_KEYS, "no_async_loading", "", "1.0.0",
-     "O(N) for N keys", "Write a checkpoint and wait for it"},
+     "O(N) for N keys", "Write a checkpoint and wait for it", .on_leaf = ON_LEAF_REFUSED},
     {"bgsave", cmd_bgsave, -1, COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_SCRIPT, NO_KEYS, "no_async_loading", "[SCHEDULE]", "1.0.0", "O(1)",
-     "Start to write a checkpoint"},
+     "Start to write a checkpoint", .on_leaf = ON_LEAF_REFUSED},
     {"bgrewriteaof", cmd_bgrewriteaof, 1, COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_SCRIPT, NO_KEYS, "no_async_loading", "", "1.0.0", "O(1)",
-     "Start to write a checkpoint, which replaces older logs"},
+     "Start to write a checkpoint, which replaces older logs", .on_leaf = ON_LEAF_REFUSED},
     {"lastsave", cmd_lastsave, 1, COMMAND_READ | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_ALONE, NO_KEYS,
      "stale fast -readonly @admin @dangerous nondeterministic_output", "", "1.0.0", "O(1)", "Get the Unix time of the last checkpoint"},
     {"waitaof", cmd_waitaof, 4, COMMAND_CLIENT | COMMAND_ALONE, NO_KEYS, "request_policy:all_shards response_policy:agg_min",

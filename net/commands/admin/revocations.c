@@ -6,6 +6,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/owners.h"
+#include "net/commands/engine/permit.h"
 #include "net/routing/destination.h"
 #include "net/routing/routing.h"
 
@@ -46,7 +47,7 @@ static bool is_wanted(const struct search *s, const struct revoked_key *r) {
     struct bytes key = database_shown(r->name);
     if (r->until_ms <= call->now_ms || database_of(r->name) != call->database || !glob_match(s->pattern, key, false)) return false;
     if (s->user.len && !owners_include(call->session, s->user, r->owner)) return false;
-    return user_may_in(login_user(call->session), call->command->name, call->session->database, key, s->ends ? MAY_WRITE : MAY_READ);
+    return permit_key(call->session, call->command->name, key, s->ends ? MAY_WRITE : MAY_READ);
 }
 
 static uint64_t end_of_cursors(const struct call *call) { return (uint64_t)call->node->shard_count * TABLE_TAGS; }

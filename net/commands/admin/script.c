@@ -19,6 +19,7 @@
 #include "net/routing/fence.h"
 #include "net/routing/locate.h"
 #include "net/routing/remote_sessions.h"
+#include "net/routing/restrictions.h"
 #include "net/routing/script_kill.h"
 #include "net/options.h"
 
@@ -87,7 +88,7 @@ static int may_call(void *arg, const struct bytes *argv, size_t argc) {
     struct call call = {.node = script->node, .session = script->session, .command = renames_find(script->session, argv, argc), .argv = argv, .argc = argc};
     if (!call.command) return -1;
     const struct user *user = login_user(call.session);
-    return command_arity_fits(call.command, argc) ? !permit_check(user, &call).denied : user_may(user, call.command->name, NULL, 0);
+    return command_arity_fits(call.command, argc) ? !permit_check_session(&call).denied : user_may(user, call.command->name, NULL, 0);
 }
 
 /* ----------------------------------------------------------------- running */
@@ -278,6 +279,7 @@ static struct script_job *job_new(const struct call *call) {
                                   .database = s->database, .has_awaited = s->has_awaited, .no_evict = s->no_evict,
                                   .last = call->command, .request_slot = s->request_slot};
     login_copy(&j->session, s);
+    restrictions_copy(&j->session, s);
     session_copy_written(&j->session, s, SINCE_MESSAGE);
     if (session_remote(s)) {
         session_routing(&j->session)->is_remote = true;
@@ -703,7 +705,8 @@ static const struct command rows[] = {
     {"script|flush", script_flush, -2, ADMINISTERS | COMMAND_WRITE, NO_KEYS,
      "-write request_policy:all_nodes response_policy:all_succeeded", "[ASYNC | SYNC]", "2.6.0", "O(N) for N scripts", "Forget all scripts, on all nodes"},
     {"script|kill", script_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS | COMMAND_NO_SCRIPT, NO_KEYS,
-     "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "2.6.0", "O(1)", "Stop a slow script that has not written yet"},
+     "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "2.6.0", "O(1)", "Stop a slow script that has not written yet",
+     .on_leaf = ON_LEAF_UPSTREAM},
     {"script|load", script_load, 3, ADMINISTERS | COMMAND_WRITE, NO_KEYS,
      "stale -write request_policy:all_nodes response_policy:all_succeeded", "script", "2.6.0", "O(N) for N bytes",
      "Let all nodes know a script, and return its SHA1", .in_forwarded = IN_FORWARDED_BEFORE},

@@ -97,8 +97,8 @@ static void anneal_voter(struct call *call) {
 static const struct command rows[] = {
     {"anneal|voter", anneal_voter, -3, VOTERS | COMMAND_NO_MULTI, NO_KEYS, "-readonly @admin @dangerous",
      "(RECOVER [FORCE] | ADD added | REMOVE removed | REPLACE old new)", "1.0.0", "O(N) for N decided keys",
-     "Change the voters of the decided keys, or go on after their majority is lost"},
+     "Change the voters of the decided keys, or go on after their majority is lost", .on_leaf = ON_LEAF_REFUSED},
     {"anneal|voters", anneal_voters, 2, VOTERS, NO_KEYS, "", "", "1.0.0", "O(N) for N voters",
-     "List the voters of the decided keys, and the nodes that can become voters"},
+     "List the voters of the decided keys, and the nodes that can become voters", .on_leaf = ON_LEAF_REFUSED},
 };
 COMMAND_TABLE(voter_commands, "cluster", rows);

@@ -6,6 +6,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/traits.h"
+#include "net/routing/routing.h"
 
 /* ---------------------------------------------------------------- checking */
 
@@ -105,11 +106,25 @@ struct permit permit_check(const struct user *user, const struct call *call) {
     return furthest;
 }
 
-bool permit_reads_all(const struct call *call) {
-    const struct user *user = call->session ? login_user(call->session) : NULL;
+struct permit permit_check_session(const struct call *call) {
+    const struct user *second = routing_second_user(call->session);
+    struct permit p = permit_check(login_user(call->session), call);
+    return p.denied || !second ? p : permit_check(second, call);
+}
+
+bool permit_key(struct session *s, const char *command, struct bytes key, unsigned need) {
+    const struct user *second = routing_second_user(s);
+    return user_may_in(login_user(s), command, s->database, key, need) && (!second || user_may_in(second, command, s->database, key, need));
+}
+
+static bool reads_all(const struct user *user, const struct call *call) {
     for (size_t i = 0; user && i <= user->selector_count; i++)
         if (rights_have_all_keys(user_rights(user, i), MAY_READ) && !check_rights(user_rights(user, i), call).denied) return true;
     return !user;
+}
+
+bool permit_reads_all(const struct call *call) {
+    return !call->session || (reads_all(login_user(call->session), call) && reads_all(routing_second_user(call->session), call));
 }
 
 /* ---------------------------------------------------------------- refusing */
@@ -164,8 +179,8 @@ static enum verdict deny(struct call *call, struct permit p, enum place_of_call 
 }
 
 static inline enum verdict check(struct call *call, const struct user *user, enum place_of_call where) {
-    if (is_plainly_allowed(&user->root, call)) return GATE_RUN;
-    struct permit p = permit_check(user, call);
+    if (is_plainly_allowed(&user->root, call) && !(call->session->routing && routing_second_user(call->session))) return GATE_RUN;
+    struct permit p = permit_check_session(call);
     return p.denied ? deny(call, p, where) : GATE_RUN;
 }
 

@@ -12,6 +12,9 @@ struct permit {
 
 /* Judges a call whose arity is right. It needs no lock, and has no effects. */
 struct permit permit_check(const struct user *user, const struct call *call);
+/* These judge by all users of the session: see routing_second_user. */
+struct permit permit_check_session(const struct call *call);
+bool permit_key(struct session *s, const char *command, struct bytes key, unsigned need); /* in the selected database */
 
 /* For clients without login.is_free (login.h). */
 enum verdict permit_admit(struct call *call, unsigned flags) MUST_CHECK;

@@ -146,7 +146,21 @@ struct bytes renames_of_host(const struct host *h) {
 
 struct bytes renames_packed(const struct session *s) {
     if (!s || s->imports) return (struct bytes){0};
-    return s->routing && routing_is_remote_session(s, NULL) ? routing_remote_renames(s) : packed_of(s->host->renames);
+    return s->routing ? routing_renames(s) : packed_of(s->host->renames);
+}
+
+static void put_rename(struct buf *out, struct bytes original, struct bytes name) {
+    pack_text(out, original);
+    pack_text(out, name);
+}
+
+void renames_combine(const struct host *h, struct bytes of_leaf, struct buf *out) {
+    struct bytes own = renames_of_host(h);
+    struct rename r;
+    for (struct unpacker u = {own, false}; take_rename(&u, &r);)
+        put_rename(out, r.original, is_same(name_of(of_leaf, r.original), r.name) ? r.name : bytes_str(""));
+    for (struct unpacker u = {of_leaf, false}; take_rename(&u, &r);)
+        if (is_same(name_of(own, r.original), r.original)) put_rename(out, r.original, r.name);
 }
 
 static const struct command *find(struct bytes packed, const struct bytes *argv, size_t argc) {

@@ -21,6 +21,8 @@ struct bytes renames_to_send(const struct renames *r, struct bytes original);
 /* The renames that apply to a session, for a forwarded request: (original name)*, packed. The name of a disabled command is empty. */
 struct bytes renames_packed(const struct session *s);
 struct bytes renames_of_host(const struct host *h);
+/* The renames for a leaf's client. A command that this node has renamed is disabled, unless the leaf gives it the same name. */
+void renames_combine(const struct host *h, struct bytes of_leaf, struct buf *out);
 /* command_find and command_named, by the names of a session. */
 const struct command *renames_find(const struct session *s, const struct bytes *argv, size_t argc);
 const struct command *renames_named(const struct session *s, struct bytes name);

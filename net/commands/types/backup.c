@@ -406,6 +406,6 @@ static void cmd_backup(struct call *call) {
 static const struct command rows[] = {
     {"anneal|backup", cmd_backup, -3, COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI, NO_KEYS,
      "nondeterministic_output", "place [cursor]", "1.0.0", "O(1) a call, O(N) for N elements of all keys",
-     "Get a part of a backup, for anneal-server --backup", .fan_out = FAN_OUT_NAMED},
+     "Get a part of a backup, for anneal-server --backup", .fan_out = FAN_OUT_NAMED, .on_leaf = ON_LEAF_REFUSED},
 };
 COMMAND_TABLE(backup_commands, "server", rows);

@@ -104,7 +104,7 @@ static void cmd_restore(struct call *call) {
 
 static const struct command rows[] = {
     {"dump", cmd_dump, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key", "2.6.0", "O(N) for N elements",
-     "Get the value at a key as bytes, for RESTORE"},
+     "Get the value at a key as bytes, for RESTORE", .on_leaf = ON_LEAF_UPSTREAM},
     {"restore", cmd_restore, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update 1"), "@dangerous",
      "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "2.6.0", "O(N) for N elements, O(N*log(N)) for a sorted set",
      "Create a key from the bytes that DUMP returned", .events = {"restore", NULL, TELL_WHOLE}, .expiry = {"absttl", .from = 4, .at = 2}},

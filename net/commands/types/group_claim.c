@@ -323,7 +323,8 @@ static void cmd_xautoclaim(struct call *call) {
 
 static const struct command rows[] = {
     {"xpending", cmd_xpending, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key group [[IDLE min-idle-time] start end count [consumer]]",
-     "5.0.0", "O(N) for N pending entries, and O(log(N)+M) for M entries returned", "Get the entries that were delivered and are not acknowledged"},
+     "5.0.0", "O(N) for N pending entries, and O(log(N)+M) for M entries returned", "Get the entries that were delivered and are not acknowledged",
+     .on_leaf = ON_LEAF_UPSTREAM},
     {"xclaim", cmd_xclaim, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast nondeterministic_output",
      "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "5.0.0",
      "O(log(N)) for each id", "Give pending entries to another consumer"},

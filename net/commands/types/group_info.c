@@ -263,7 +263,9 @@ void put_groups(struct call *call, const struct stream *s, uint64_t most) {
 
 static const struct command rows[] = {
     {"xinfo|consumers", xinfo_consumers, 4, COMMAND_READ, USES("RO access 2"), "nondeterministic_output", "key group", "5.0.0",
-     "O(N) for N pending entries of the group", "Get the consumers of a group, how much is pending for each, and when they were seen"},
-    {"xinfo|groups", xinfo_groups, 3, COMMAND_READ, USES("RO access 2"), "", "key", "5.0.0", "O(log(N)) for each group", "Get the consumer groups of a stream"},
+     "O(N) for N pending entries of the group", "Get the consumers of a group, how much is pending for each, and when they were seen",
+     .on_leaf = ON_LEAF_UPSTREAM},
+    {"xinfo|groups", xinfo_groups, 3, COMMAND_READ, USES("RO access 2"), "", "key", "5.0.0", "O(log(N)) for each group", "Get the consumer groups of a stream",
+     .on_leaf = ON_LEAF_UPSTREAM},
 };
 COMMAND_TABLE(group_info_commands, "stream", rows);

@@ -340,7 +340,7 @@ static const struct command rows[MC_COMMANDS] = {
     [MC_MD_READS] = ROW("md_read", "del", meta_delete, WRITES, EDITS),
     [MC_MA] = ROW("ma", "incrby", meta_count, ADDS, EDITS),
     [MC_MN] = ROW("mn", "ping", cmd_mn, COMMAND_NO_AUTH | COMMAND_QUICK | COMMAND_LOADING, "", .is_independent = true),
-    [MC_ME] = ROW("me", "get", meta_examine, READS, LOOKS),
+    [MC_ME] = ROW("me", "get", meta_examine, READS, LOOKS, .on_leaf = ON_LEAF_UPSTREAM),
     [MC_LOGIN] = {"memcached|login", memcached_login, -1, COMMAND_NO_AUTH | COMMAND_ALWAYS, NO_KEYS, "", "", "", "", "", .as = "auth",
                   .is_secret = secret_arguments},
     [MC_BINARY_GET] = ROW("binary_get", "get", packet_get, READS, LOOKS),

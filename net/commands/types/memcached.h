@@ -9,7 +9,7 @@
  *   meta commands           name key, and the other words. A key in base64 is decoded already
  *   the binary protocol     see memcached_binary.h
  *
- * The parser has checked keys, numbers and flags. */
+ * The parser has checked keys, numbers and flags; memcached_check.h does so for the calls of a leaf. */
 #ifndef ANNEAL_NET_COMMANDS_MEMCACHED_H
 #define ANNEAL_NET_COMMANDS_MEMCACHED_H
 
@@ -53,6 +53,12 @@ struct meta {
     uint8_t mode;                         /* M */
 };
 static inline bool meta_has(const struct meta *m, char letter) { return m->given >> (letter - 'A') & 1; }
+/* The row that runs a meta command with these flags. */
+static inline enum memcached_command meta_command(enum memcached_command which, const struct meta *m) {
+    if (which == MC_MG && (meta_has(m, 'N') || meta_has(m, 'T'))) return MC_MG_WRITES;
+    if (which == MC_MS && (meta_has(m, 'C') || (m->mode && m->mode != 'S'))) return MC_MS_READS;
+    return which == MC_MD && (meta_has(m, 'C') || meta_has(m, 'I') || meta_has(m, 'x')) ? MC_MD_READS : which;
+}
 /* Returns NULL, or the error to reply. */
 const char *meta_read(enum memcached_command which, const struct bytes *words, size_t count, struct meta *out);
 

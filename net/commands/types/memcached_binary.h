@@ -55,6 +55,16 @@ static inline uint64_t packet_cas(const uint8_t *header) { return take_big_endia
 /* The opcode and the opaque of a request, as one number that is never 0. */
 static inline uint64_t packet_tag(const uint8_t *header) { return take_big_endian(header, 2) << 32 | take_big_endian(header + 12, 4); }
 
+static inline bool packet_fits_extras(const struct packet_form *form, size_t bytes) {
+    return bytes == form->extras_bytes || (!bytes && form->traits & PACKET_MAY_LACK);
+}
+
+/* With a cas, set and delete need the old value. */
+static inline enum memcached_command packet_command(const struct packet_form *form, const uint8_t *header) {
+    if (form->command == MC_BINARY_SET && packet_cas(header)) return MC_BINARY_CAS;
+    return form->command == MC_BINARY_DELETE && packet_cas(header) ? MC_BINARY_DELETE_READS : form->command;
+}
+
 struct packet_reply {
     enum packet_status status;
     uint64_t cas;

@@ -10,6 +10,7 @@
 #include "lattice/storage/level.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/idle.h"
+#include "net/commands/engine/permit.h"
 #include "net/commands/types/memcached.h"
 
 #define OPAQUE_BYTES_MAX 32u
@@ -180,8 +181,7 @@ static void read_written(const struct request *r, struct cached *item) {
 
 /* A lease tells all other clients not to refresh the value, so only a user who may store one gets it. */
 static bool may_store(const struct call *call) {
-    const struct user *user = call->session ? login_user(call->session) : NULL;
-    return !user || user_may_in(user, "set", 0, call->argv[1], MAY_WRITE);
+    return !call->session || permit_key(call->session, "set", call->argv[1], MAY_WRITE);
 }
 
 /* True if this client has got the lease. */

@@ -48,6 +48,6 @@ static const struct command rows[] = {
     {"anneal|restore", cmd_restore_entry, 4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_SEES_REVOKED | COMMAND_ADMIN, USES("OW update blind 2"),
      "", "key entry", "1.0.0", "O(N) for N elements",
      "Write a key or a revocation of a backup, for anneal-server --restore; 0 if it has expired or is revoked",
-     .events = {"restore", NULL, TELL_WHOLE}},
+     .events = {"restore", NULL, TELL_WHOLE}, .on_leaf = ON_LEAF_REFUSED},
 };
 COMMAND_TABLE(restore_commands, "server", rows);

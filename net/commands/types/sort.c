@@ -344,6 +344,7 @@ static const struct command rows[] = {
      "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort,
      .events = {"sortstore", NULL, TELL_AS_LIST}},
     {"sort_ro", cmd_sort, -2, COMMAND_READ, USES("RO access 1;RO access ?"), "@set @sortedset @list @dangerous -@keyspace", "key " SORT_OPTIONS, "7.0.0",
-     SORT_COST, "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort},
+     SORT_COST, "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort,
+     .on_leaf = ON_LEAF_UPSTREAM},
 };
 COMMAND_TABLE(sort_commands, "generic", rows);

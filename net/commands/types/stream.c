@@ -742,7 +742,7 @@ static const struct command rows[] = {
      "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "5.0.0", "O(1)", "Set the last id of a stream", TELLS("xsetid")},
     {"xinfo", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "", "", "5.0.0", "Depends on subcommand.", "Ask about a stream"},
     {"xinfo|stream", xinfo_stream, -3, COMMAND_READ, USES("RO access 2"), "", "key [FULL [COUNT count]]", "5.0.0", "O(1), and O(N) for N entries with FULL",
-     "Get the length of a stream, its last id, and its first and last entry"},
+     "Get the length of a stream, its last id, and its first and last entry", .on_leaf = ON_LEAF_UPSTREAM},
     COMMAND_HELP("xinfo", "stale"),
 };
 COMMAND_TABLE(stream_commands, "stream", rows);

@@ -5,7 +5,9 @@
 
 #include "net/leaf/member/leaves.h"
 
+struct call;
 struct leaf_session;
+struct leaf_sessions;
 
 /* Called only by leaf_sessions_step. They may add requests and close sessions. */
 struct leaf_session_owner {
@@ -13,6 +15,8 @@ struct leaf_session_owner {
     void (*reply)(void *arg, uint64_t ticket, struct bytes reply);
     void (*message)(void *arg, struct bytes message); /* from its outbox; may be NULL */
     void (*lost)(void *arg);                          /* a client's connection would close now: no more replies come */
+    /* Just before a request runs; may be NULL. False: it is skipped, and its reply is what this has appended to call->out. */
+    bool (*admit)(void *arg, uint64_t ticket, struct call *call);
 };
 
 struct leaf_request {
@@ -21,6 +25,7 @@ struct leaf_request {
     const struct command *command; /* NULL: argv names it */
     const struct bytes *argv;
     size_t argc;
+    uint64_t request_tag; /* see struct session */
 };
 
 struct leaf_session *leaf_session_open(struct leaf *leaf, const struct leaf_session_owner *owner, void *arg);
@@ -28,6 +33,15 @@ void leaf_session_close(struct leaf_session *s);
 struct session *leaf_session_client(struct leaf_session *s);
 /* Copies the request, and charges the leaf for it. Requests run as a pipeline, while the leaf has room. */
 void leaf_session_add(struct leaf_session *s, const struct leaf_request *request);
-struct leaf *leaf_of_session(const struct session *s); /* NULL for other sessions */
+struct leaf *leaf_of_session(const struct session *s);                               /* NULL for other sessions */
+void leaf_session_pause(struct leaf_session *s, bool is_paused);                     /* no request begins meanwhile */
+void leaf_session_unblock(struct leaf_session *s, uint64_t ticket, bool with_error); /* CLIENT UNBLOCK, once that request blocks */
+
+/* The service LEAF_COMMANDS runs the sessions of all services. */
+struct leaf_sessions *leaf_sessions_new(struct host *h);
+void leaf_sessions_free(struct leaf_sessions *all); /* all are closed */
+struct leaf_sessions *leaf_sessions_of(const struct host *h);
+void leaf_sessions_have_room(struct leaf_sessions *all, const struct leaf *leaf);
+int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us); /* returns when it is due again */
 
 #endif

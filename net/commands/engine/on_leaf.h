@@ -1,0 +1,21 @@
+/* Where a command of a leaf's client runs, if its row does not say so. */
+#ifndef ANNEAL_NET_COMMANDS_ON_LEAF_H
+#define ANNEAL_NET_COMMANDS_ON_LEAF_H
+
+#include "net/commands/engine/command.h"
+
+static inline enum on_leaf command_on_leaf(const struct command *c) {
+    if (c->on_leaf) return c->on_leaf;
+    bool only_reads = (c->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_WAITS)) == COMMAND_READ;
+    if (command_specs(c)->any) return only_reads ? ON_LEAF_COPY : ON_LEAF_UPSTREAM;
+    return c->fan_out || c->flags & (COMMAND_WRITE | COMMAND_PUBLISHES | COMMAND_EVERY_SHARD) ? ON_LEAF_UPSTREAM : ON_LEAF_HERE;
+}
+
+static inline bool command_may_go_upstream(const struct command *c) {
+    return command_on_leaf(c) == ON_LEAF_COPY || command_on_leaf(c) == ON_LEAF_UPSTREAM;
+}
+
+/* In a transaction, SELECT runs at both ends. */
+static inline bool command_is_queued_upstream(const struct command *c) { return command_may_go_upstream(c) || c->flags & COMMAND_SELECTS; }
+
+#endif

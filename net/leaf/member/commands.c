@@ -1,0 +1,373 @@
+/* A transaction becomes MULTI, its commands and EXEC, which pass the gate one by one. Only the last reply goes back.
+ *
+ * A long reply waits in its client's **backlog**, and leaves in pieces while the connection has room, so that short replies pass it. */
+#include "net/leaf/member/commands.h"
+
+#include "core/minmax.h"
+#include "net/commands/engine/on_leaf.h"
+#include "net/commands/engine/renames.h"
+#include "net/commands/types/memcached_check.h"
+#include "net/leaf/member/leaf_session.h"
+#include "net/leaf/wire/commands.h"
+#include "net/routing/forward.h"
+#include "net/routing/restrictions.h"
+
+#define PIECE_BYTES (64U << 10)
+#define BACKLOGS_BYTES (32U << 20) /* beyond this in several backlogs of a leaf, none of its commands begins */
+#define BYTES_PER_RULES_BYTE 8
+
+#define X(...) METRIC_ROW(struct served_counts, __VA_ARGS__)
+const struct metric_table served_metrics = METRIC_TABLE("", SERVED_COUNTS(X));
+#undef X
+
+/* A ticket is the request's number, and below it these flags. */
+enum ticket_flag {
+    TICKET_MULTI = 1,
+    TICKET_QUEUED = 2,
+    TICKET_EXEC = 4,
+    TICKET_WATCHES = 8,
+    TICKET_UNWATCHES = 16,  /* the client has no watches any more */
+    TICKET_LOST_WATCH = 32, /* it has some that this session lacks */
+    TICKET_FLAGS = 256,
+};
+
+struct service {
+    struct leaf_sessions *sessions;
+    struct fifo sending; /* leaves with backlogs and room */
+    struct buf item;
+    _Atomic uint64_t commands;
+    _Atomic int64_t clients;
+};
+
+struct served_leaf {
+    struct service *service;
+    struct leaf *leaf;
+    struct table clients;
+    struct mem_account account;
+    struct fifo backlogs; /* clients */
+    size_t backlog_bytes;
+    bool is_congested;
+    struct fifo_link sending;
+};
+
+struct client {
+    struct served_leaf *of;
+    uint64_t number;
+    struct leaf_session *session;
+    uint64_t open, watches; /* requests without a reply; WATCH commands in force */
+    uint64_t last_ticket;
+    uint64_t window, unread_bytes;
+    bool awaits_resume;
+    struct buf failure; /* the reply for EXEC, if the transaction has failed before */
+    struct buf backlog; /* items, each as a text */
+    size_t backlog_sent;
+    struct fifo_link turn;
+    int64_t charged;
+};
+
+static bool has_number(void *client, const void *number) { return ((struct client *)client)->number == *(const uint64_t *)number; }
+
+/* ------------------------------------------------------------------ sending */
+
+static void follow_flow(struct client *c) { leaf_session_pause(c->session, c->awaits_resume || c->backlog.len || c->of->is_congested); }
+
+static void count_backlog(struct served_leaf *l, size_t added, size_t freed) {
+    size_t at = 0;
+    l->backlog_bytes += added - freed;
+    atomic_fetch_add(&leaf_host(l->leaf)->quota.bytes, added - freed);
+    bool is_congested = l->backlog_bytes > BACKLOGS_BYTES && l->backlogs.first != l->backlogs.last;
+    if (is_congested == l->is_congested) return;
+    l->is_congested = is_congested;
+    for (struct client *c; (c = table_next(&l->clients, &at));) follow_flow(c);
+}
+
+static void drop_backlog(struct client *c) {
+    fifo_remove(&c->of->backlogs, &c->turn);
+    count_backlog(c->of, 0, c->backlog.len);
+    buf_fini(&c->backlog);
+    c->backlog_sent = 0;
+}
+
+static struct buf *begin_item(const struct client *c, enum reply_item kind) {
+    struct buf *item = &c->of->service->item;
+    item->len = 0;
+    commands_pack_item(item, kind, c->number);
+    return item;
+}
+
+static void add_to_backlog(struct client *c, const struct buf *item) {
+    size_t before = c->backlog.len;
+    pack_text(&c->backlog, buf_bytes(item));
+    fifo_add(&c->of->backlogs, &c->turn, c);
+    fifo_add(&c->of->service->sending, &c->of->sending, c->of);
+    count_backlog(c->of, c->backlog.len - before, 0);
+}
+
+static void send_item(struct client *c, const struct buf *item) {
+    if (c->backlog.len)
+        add_to_backlog(c, item);
+    else
+        leaf_send(c->of->leaf, LEAF_COMMANDS, LANE_BULK, buf_bytes(item));
+}
+
+static void send_reply(struct client *c, struct bytes reply) {
+    size_t at = 0;
+    do {
+        size_t len = min_u64(reply.len - at, PIECE_BYTES);
+        struct buf *item = begin_item(c, COMMANDS_REPLY);
+        pack_number(item, reply.len - at - len);
+        pack_text(item, bytes_of(reply.data + at, len));
+        (len < reply.len ? add_to_backlog : send_item)(c, item);
+        at += len;
+    } while (at < reply.len);
+    c->unread_bytes += reply.len;
+    bool is_full = --c->open && c->unread_bytes >= c->window;
+    if (is_full && !c->awaits_resume) send_item(c, begin_item(c, COMMANDS_PAUSED));
+    c->awaits_resume = is_full;
+    follow_flow(c);
+}
+
+static void send_backlogs(struct served_leaf *l) {
+    while (l->backlogs.first && leaf_has_room(l->leaf)) {
+        struct client *c = fifo_remove(&l->backlogs, l->backlogs.first);
+        struct unpacker u = {bytes_of(c->backlog.data + c->backlog_sent, c->backlog.len - c->backlog_sent), false};
+        leaf_send(l->leaf, LEAF_COMMANDS, LANE_BULK, unpack_text(&u));
+        c->backlog_sent = c->backlog.len - u.rest.len;
+        if (u.rest.len)
+            fifo_add(&l->backlogs, &c->turn, c);
+        else
+            drop_backlog(c);
+        follow_flow(c);
+    }
+}
+
+/* ----------------------------------------------------- a session's requests */
+
+/* The leaf has already replied QUEUED, so only EXEC can report the reason. */
+static void note_failure(struct client *c, uint64_t ticket, struct bytes reply) {
+    if (c->failure.len) return;
+    if (reply_is_error(reply)) {
+        buf_put_str(&c->failure, "-EXECABORT Transaction discarded because of: ");
+        buf_put(&c->failure, reply.data + 1, reply.len - 1);
+    } else if (ticket & TICKET_LOST_WATCH) {
+        buf_put_bytes(&c->failure, reply);
+    }
+}
+
+static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
+    struct client *c = client;
+    if (ticket & (TICKET_UNWATCHES | TICKET_EXEC)) c->watches = 0;
+    c->watches += ticket & TICKET_WATCHES && !reply_is_error(reply);
+    if (ticket & (TICKET_MULTI | TICKET_QUEUED)) {
+        note_failure(c, ticket, reply);
+        return;
+    }
+    atomic_fetch_add_explicit(&c->of->service->commands, 1, memory_order_relaxed);
+    send_reply(c, c->failure.len ? buf_bytes(&c->failure) : reply);
+    buf_fini(&c->failure);
+}
+
+static void on_lost(void *client) { send_item(client, begin_item(client, COMMANDS_LOST)); }
+
+/* Returns NULL if the gate may have the call. */
+static const char *refusal(const struct call *call, uint64_t ticket) {
+    const struct command *c = call->command;
+    if (!c) return "ERR the upstream does not know this command; upgrade it";
+    bool is_memcached = command_number(c) >= command_count();
+    bool is_allowed = ticket & TICKET_QUEUED ? command_is_queued_upstream(c) && !(c->flags & COMMAND_AT_ONCE) && !is_memcached
+                                             : command_may_go_upstream(c) || ticket & (TICKET_MULTI | TICKET_EXEC);
+    if (!is_allowed) return "ERR a leaf cannot forward this command; send it to a member";
+    if (is_memcached && !memcached_is_well_formed(call)) return "ERR the leaf has sent a malformed memcached command";
+    if (renames_disable(call->session, c)) return "ERR the upstream has renamed or disabled this command; give the leaf its rename-command";
+    for (size_t i = 0; i < call->argc; i++)
+        if (call->argv[i].len > call->session->host->limits.bulk_bytes_max)
+            return "ERR an argument exceeds the upstream's proto-max-bulk-len";
+    return NULL;
+}
+
+/* Copies of any group's keys may have answered the client, and its token must cover them. */
+static void use_all_groups(struct session *s) {
+    struct holders holders = host_slot_map(s->host) ? slot_map_holders(host_slot_map(s->host)) : (struct holders){0};
+    for (size_t i = 0; i < holders.count; i++) forward_sender(s, holders.groups[i]);
+}
+
+/* If MULTI was refused, the commands behind it must not run on their own. */
+static bool admit(void *client, uint64_t ticket, struct call *call) {
+    struct session *s = call->session;
+    (void)client;
+    if (ticket & (TICKET_QUEUED | TICKET_EXEC) && !transaction_is_open(s->transaction)) return false;
+    const char *error = refusal(call, ticket);
+    if (ticket & (TICKET_UNWATCHES | TICKET_LOST_WATCH) || (error && transaction_is_open(s->transaction))) transaction_discard(s);
+    if (error) return call_fail(call, error);
+    if (call->command->fan_out == FAN_OUT_TOKEN) use_all_groups(s);
+    if (ticket & TICKET_LOST_WATCH) resp_null_array(call->out);
+    return !(ticket & TICKET_LOST_WATCH);
+}
+
+static const struct leaf_session_owner OWNER = {.reply = on_reply, .lost = on_lost, .admit = admit};
+
+/* ------------------------------------------------------------------ clients */
+
+static void restrict_client(struct client *c, struct bytes rules, struct bytes leaf_renames) {
+    struct session *s = leaf_session_client(c->session);
+    struct buf renames = {0};
+    renames_combine(s->host, leaf_renames, &renames);
+    restrictions_set(s, rules, buf_bytes(&renames));
+    const struct user *user = routing_second_user(s);
+    size_t bytes = sizeof *c + renames.len + BYTES_PER_RULES_BYTE * rules.len + (user ? (user->selector_count + 1) * sizeof *user : 0);
+    leaf_charge(c->of->leaf, (int64_t)bytes - c->charged);
+    c->charged = (int64_t)bytes;
+    buf_fini(&renames);
+}
+
+static struct client *client_new(struct served_leaf *l, uint64_t number) {
+    struct client *c = mem_alloc(sizeof *c);
+    *c = (struct client){l, number, .session = leaf_session_open(l->leaf, &OWNER, c)};
+    table_insert(&l->clients, remote_hash(number), c, &l->account);
+    atomic_fetch_add(&l->service->clients, 1);
+    restrict_client(c, bytes_str(""), bytes_str(""));
+    follow_flow(c);
+    return c;
+}
+
+static void client_free(struct client *c) {
+    atomic_fetch_sub(&c->of->service->clients, 1);
+    leaf_session_close(c->session);
+    leaf_charge(c->of->leaf, -c->charged);
+    buf_fini(&c->failure);
+    mem_free(c);
+}
+
+/* -------------------------------------------------------------------- items */
+
+static void add_command(struct client *c, const struct request_head *head, unsigned flags, const struct packed_command *p) {
+    const struct command *command = p->name.len ? memcached_named(p->name) : command_find(p->argv, p->argc);
+    uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
+    c->last_ticket = ticket;
+    leaf_session_add(c->session, &(struct leaf_request){ticket, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
+}
+
+static void add_word(struct client *c, const struct request_head *head, unsigned flags, struct bytes word) {
+    add_command(c, head, flags, &(struct packed_command){.argv = &word, .argc = 1});
+}
+
+/* An EXEC with watches is in no batch with a WATCH, so their count is final. */
+static void take_request(struct client *c, struct unpacker *u, struct packed_command *p) {
+    struct request_head head = commands_unpack_head(u);
+    bool is_transaction = head.flags & REQUEST_TRANSACTION;
+    unsigned flags = !head.watches ? TICKET_UNWATCHES : is_transaction && head.watches != c->watches ? TICKET_LOST_WATCH : 0U;
+    c->open++;
+    if (is_transaction) add_word(c, &head, flags | TICKET_MULTI, bytes_str("multi"));
+    for (size_t i = 0; i < head.count && commands_unpack_command(u, REQUEST_ARGS_MAX, p); i++)
+        add_command(c, &head, is_transaction ? TICKET_QUEUED : flags, p);
+    if (is_transaction && !u->bad) add_word(c, &head, TICKET_EXEC, bytes_str("exec"));
+}
+
+static void take_batch(struct client *c, struct unpacker *u) {
+    struct session *s = leaf_session_client(c->session);
+    struct packed_command command = {0};
+    uint64_t flags = unpack_number(u);
+    s->resp3 = flags & BATCH_RESP3;
+    s->no_touch = flags & BATCH_NO_TOUCH;
+    c->window = max_u64(unpack_number(u), PIECE_BYTES);
+    c->unread_bytes = 0;
+    for (size_t left = unpack_count(u); left && !u->bad; left--) take_request(c, u, &command);
+    mem_free(command.argv);
+}
+
+static void take_limits(struct client *c, struct unpacker *u) {
+    struct bytes rules = unpack_text(u), renames = unpack_text(u);
+    if (rules.len > LEAF_RULES_BYTES_MAX || renames.len > LEAF_RENAMES_BYTES_MAX) unpack_fail(u);
+    if (!u->bad) restrict_client(c, rules, renames);
+}
+
+/* A command that blocks is the last one of its batch. */
+static void take_unblock(struct client *c, struct unpacker *u) {
+    uint64_t number = unpack_number(u);
+    bool with_error = unpack_number(u);
+    if (c->open && number == c->last_ticket / TICKET_FLAGS) leaf_session_unblock(c->session, c->last_ticket, with_error);
+}
+
+static void take_item(struct served_leaf *l, struct unpacker *u) {
+    enum command_item item = (enum command_item)unpack_at_most(u, COMMAND_ITEMS - 1);
+    uint64_t number = unpack_number(u);
+    struct client *c = table_find(&l->clients, remote_hash(number), has_number, &number);
+    bool begins = item == COMMANDS_LIMITS || item == COMMANDS_BATCH;
+    if (!c && begins && l->clients.count < LEAF_CLIENTS_MAX) c = client_new(l, number);
+    if (!c || u->bad || (begins && c->open)) {
+        unpack_fail(u);
+    } else if (begins) {
+        (item == COMMANDS_BATCH ? take_batch : take_limits)(c, u);
+    } else if (item == COMMANDS_UNBLOCK) {
+        take_unblock(c, u);
+    } else if (item == COMMANDS_RESUME) {
+        c->unread_bytes = 0;
+        c->awaits_resume = false;
+        follow_flow(c);
+    } else {
+        drop_backlog(c);
+        table_remove(&l->clients, remote_hash(number), c, &l->account);
+        client_free(c);
+    }
+}
+
+/* -------------------------------------------------------------- the service */
+
+static void take(void *leaf, struct unpacker *frame) {
+    while (unpack_more(frame)) take_item(leaf, frame);
+}
+
+static void *attach(void *service, struct leaf *leaf) {
+    struct served_leaf *l = mem_alloc(sizeof *l);
+    *l = (struct served_leaf){.service = service, .leaf = leaf};
+    return l;
+}
+
+static void detach(void *leaf) {
+    struct served_leaf *l = leaf;
+    size_t at = 0;
+    while (l->backlogs.first) drop_backlog(l->backlogs.first->item);
+    for (struct client *c; (c = table_next(&l->clients, &at));) client_free(c);
+    fifo_remove(&l->service->sending, &l->sending);
+    table_fini(&l->clients, &l->account);
+    mem_free(l);
+}
+
+static void has_room(void *leaf) {
+    struct served_leaf *l = leaf;
+    leaf_sessions_have_room(l->service->sessions, l->leaf);
+    fifo_add(&l->service->sending, &l->sending, l);
+}
+
+/* Sessions come first, or the pieces would always take the room. */
+static int64_t step(void *service, int64_t now_us) {
+    struct service *v = service;
+    int64_t due_us = leaf_sessions_step(v->sessions, now_us);
+    while (v->sending.first) send_backlogs(fifo_remove(&v->sending, v->sending.first));
+    return due_us;
+}
+
+static void *open_service(struct host *h) {
+    struct service *v = mem_zero(1, sizeof *v);
+    v->sessions = leaf_sessions_new(h);
+    return v;
+}
+
+static void close_service(void *service) {
+    struct service *v = service;
+    leaf_sessions_free(v->sessions);
+    buf_fini(&v->item);
+    mem_free(v);
+}
+
+const struct member_service commands_member_service = {
+    .open = open_service, .close = close_service, .attach = attach, .detach = detach, .take = take, .has_room = has_room, .step = step};
+
+struct leaf_sessions *leaf_sessions_of(const struct host *h) {
+    return ((struct service *)leaves_shared(h->leaves, LEAF_COMMANDS))->sessions;
+}
+
+struct served_counts served_counts(const struct host *h) {
+    const struct service *v = h->leaves ? leaves_shared(h->leaves, LEAF_COMMANDS) : NULL;
+    return v ? (struct served_counts){v->commands, v->clients} : (struct served_counts){0};
+}

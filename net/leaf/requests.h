@@ -1,0 +1,17 @@
+/* Adds the calls of a leaf's client to its batch, as forwarded requests or as held reads (local_commands.h). For the client's thread. */
+#ifndef ANNEAL_NET_LEAF_REQUESTS_H
+#define ANNEAL_NET_LEAF_REQUESTS_H
+
+#include "net/leaf/forwarding.h"
+#include "net/leaf/local_commands.h"
+
+extern const struct local_commands *const local_commands[LEAF_SERVICES]; /* NULL for a service that has none */
+extern const struct carrier leaf_carrier;
+
+/* For EXEC, it forwards the queued commands that belong upstream, and leaves the transaction with the session.
+ * False: it has appended an error instead. */
+bool requests_forward(struct call *call, bool is_alone);
+bool requests_hold(struct call *call); /* false: the call must be forwarded */
+bool requests_have_watch(struct session *s);
+
+#endif

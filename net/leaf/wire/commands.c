@@ -1,0 +1,43 @@
+#include "net/leaf/wire/commands.h"
+
+#include "core/mem.h"
+
+void commands_pack_item(struct buf *out, unsigned kind, uint64_t session) {
+    pack_number(out, kind);
+    pack_number(out, session);
+}
+
+void commands_pack_head(struct buf *out, const struct request_head *head) {
+    pack_number(out, head->number);
+    pack_number(out, head->flags);
+    pack_number(out, head->database);
+    pack_number(out, head->request_tag);
+    pack_number(out, head->watches);
+    pack_number(out, head->count);
+}
+
+struct request_head commands_unpack_head(struct unpacker *u) {
+    struct request_head head = {.number = unpack_number(u)};
+    head.flags = unpack_number(u);
+    head.database = unpack_at_most(u, UINT16_MAX);
+    head.request_tag = unpack_number(u);
+    head.watches = unpack_number(u);
+    head.count = unpack_count(u);
+    if (head.count != 1 && !(head.flags & REQUEST_TRANSACTION)) unpack_fail(u);
+    return head;
+}
+
+void commands_pack_command(struct buf *out, struct bytes name, const struct bytes *argv, size_t argc) {
+    pack_text(out, name);
+    pack_number(out, argc);
+    for (size_t i = 0; i < argc; i++) pack_text(out, argv[i]);
+}
+
+bool commands_unpack_command(struct unpacker *u, size_t argc_max, struct packed_command *out) {
+    out->name = unpack_text(u);
+    size_t argc = unpack_count(u);
+    if (!argc || argc > argc_max) return unpack_fail(u);
+    if (argc > out->cap) out->argv = mem_realloc(out->argv, (out->cap = argc) * sizeof *out->argv);
+    for (out->argc = 0; out->argc < argc; out->argc++) out->argv[out->argc] = unpack_text(u);
+    return !u->bad;
+}

@@ -1,0 +1,50 @@
+/* The service LEAF_COMMANDS. A frame is a sequence of items. Each begins with its kind and the number of a session, which stands for one
+ * client of the leaf. The leaf sends:
+ *
+ *   LIMITS   rules renames                 for all later requests: the ACL rules of the client's own user, or nothing if it may do all,
+ *                                          and the leaf's rename-command (net/commands/engine/renames.h)
+ *   BATCH    flags window count request*   opens the session if it is new. All earlier requests of the session have their replies
+ *   RESUME                                 answers PAUSED, once the client has read its replies
+ *   UNBLOCK  number with-error             CLIENT UNBLOCK
+ *   END                                    the number is never used again
+ *
+ *   request := number flags database request-tag watches count command*
+ *   command := name argc argument*
+ *
+ * A request has one command, or those between MULTI and EXEC. `name` is that of a memcached command, else empty. `watches` counts the
+ * client's active WATCH commands, so that EXEC fails if this session has not run them all. The member sends:
+ *
+ *   REPLY    rest bytes                    a piece of the next reply, which has `rest` more bytes
+ *   PAUSED                                 the replies since BATCH or RESUME fill the window
+ *   LOST                                   a client's connection would close now. The leaf answers with END */
+#ifndef ANNEAL_NET_LEAF_WIRE_COMMANDS_H
+#define ANNEAL_NET_LEAF_WIRE_COMMANDS_H
+
+#include "net/leaf/wire/frames.h"
+
+#define LEAF_CLIENTS_MAX 10000U /* open sessions of one leaf */
+#define LEAF_RULES_BYTES_MAX (64U << 10)
+#define LEAF_RENAMES_BYTES_MAX (16U << 10)
+
+enum command_item { COMMANDS_LIMITS, COMMANDS_BATCH, COMMANDS_RESUME, COMMANDS_UNBLOCK, COMMANDS_END, COMMAND_ITEMS };
+enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, REPLY_ITEMS };
+enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2 };
+enum request_flag { REQUEST_TRANSACTION = 1 };
+
+struct request_head {
+    uint64_t number, flags, database, request_tag, watches, count;
+};
+
+/* The arguments point into the frame. Starts as {0}, and may be reused; the owner frees `argv`. */
+struct packed_command {
+    struct bytes name, *argv;
+    size_t argc, cap;
+};
+
+void commands_pack_item(struct buf *out, unsigned kind, uint64_t session);
+void commands_pack_head(struct buf *out, const struct request_head *head);
+struct request_head commands_unpack_head(struct unpacker *u);
+void commands_pack_command(struct buf *out, struct bytes name, const struct bytes *argv, size_t argc);
+bool commands_unpack_command(struct unpacker *u, size_t argc_max, struct packed_command *out);
+
+#endif
