@@ -304,13 +304,14 @@ lives: deps ## applications on real clusters that are restarted, cut and upgrade
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/lives/run.py $(if $(SEED),--first $(SEED),--seeds $(if $(filter file,$(origin SEEDS)),4,$(SEEDS)) $(if $(FIRST),--first $(FIRST))) \
 	    $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS)) $(if $(RELEASE),--release $(RELEASE)) $(if $(BINARY),--binary $(BINARY)) $(LIVES_ARGS)
 
-differential: all ## random commands to Redis 7.0, 7.4, a current Redis and Valkey, to a node, to a node that evicts all keys, to one with all values on its SSD, through one whose keys are decided, and through one that passes them to other groups; also as random users, and to servers that are imported; N=1000000 NEWER=300000 EVICTED=100000 SSD=100000 DECIDED=100000 GROUPS=100000 USERS=10000 IMPORT=40000 SEED=...
+differential: all ## random commands to Redis 7.0, 7.4, a current Redis and Valkey, to a node, to a node that evicts all keys, to one with all values on its SSD, through one whose keys are decided, through one that passes them to other groups, and through a leaf; also as random users, and to servers that are imported; N=1000000 NEWER=300000 EVICTED=100000 SSD=100000 DECIDED=100000 GROUPS=100000 LEAF=100000 USERS=10000 IMPORT=40000 SEED=...
 	@BUILD=$(BUILD) $(PYTHON) test/integration/differential.py $(or $(N),1000000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_newer.py $(or $(NEWER),300000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_evicted.py $(or $(EVICTED),100000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_ssd.py $(or $(SSD),100000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_decided.py $(or $(DECIDED),100000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_groups.py $(or $(GROUPS),100000) $(SEED)
+	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_leaf.py $(or $(LEAF),100000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_users.py $(or $(USERS),10000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_import.py $(or $(IMPORT),40000) $(SEED)
 

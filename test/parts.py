@@ -72,6 +72,7 @@ GATE = [
             differential("SSD", 4000),
             differential("decided", 20000),
             differential("groups", 20000),
+            differential("leaf", 10000),
             differential("import", 6000, " 7.0"),
             ("manual, links and options", f"{PYTEST} test/manual -k 'not commands_print and not page_that_is_wrong'"),
             ("earlier releases", f"{MAKE} releases"),

@@ -26,7 +26,7 @@ struct forwarding {
     struct mem_account account;
     uint64_t numbers;
     struct fifo waiting, sent, idle, idle_with_state; /* clients */
-    size_t flight_bytes;
+    size_t flight_bytes, ended_bytes;
     struct buf frame;
     struct forwarding_counts counts;
 };
@@ -39,11 +39,12 @@ struct client {
     struct user *user;
     struct buf rules; /* of `user` */
     unsigned flags, sends;
-    size_t bytes; /* of the batch */
+    enum leaf_lane lane; /* of its last batch, which later items must not overtake */
+    size_t bytes;        /* of the batch */
     int64_t idle_us, vouched_us;
     bool has_told_rules, has_state;
     bool has_written, has_lost_writes; /* in this session; in an earlier one */
-    bool awaits_wait;                  /* it has written since its last WAIT */
+    bool awaits_wait;                  /* no WAIT has confirmed its last writes, or told of their loss */
 };
 
 static struct forwarding *forwarding_of(const struct host *h) { return upstream_state(h->upstream, LEAF_COMMANDS); }
@@ -68,12 +69,15 @@ static bool send_frame(struct forwarding *f, enum leaf_lane lane) {
 
 /* ----------------------------------------------------------------- sessions */
 
+/* The batch of a client that has left may still wait in the connection, so it counts until ENDED. */
 static void end_session(struct client *c) {
     struct forwarding *f = c->all;
+    size_t unanswered = c->in == &f->sent ? c->bytes : 0;
     move(c, NULL);
     if (!c->sender.number) return;
     commands_pack_item(&f->frame, COMMANDS_END, c->sender.number);
-    send_frame(f, LANE_BULK);
+    pack_number(&f->frame, unanswered);
+    if (send_frame(f, c->lane)) f->ended_bytes += unanswered;
     table_remove(&f->sessions, remote_hash(c->sender.number), c, &f->account);
     c->sender.number = 0;
     c->has_lost_writes |= c->has_written;
@@ -102,6 +106,7 @@ static void end_request(struct client *c, enum forwarded_state state) {
     c->all->counts.leaf_commands_unknown += state == FORWARDED_UNKNOWN;
     atomic_store_explicit(&e->state, state, memory_order_release);
     if (c->sender.open) return;
+    c->lane = LANE_URGENT;
     c->idle_us = node_now(c->all->host->node).mono_us;
     move(c, !c->sender.number ? NULL : c->has_state || c->has_written ? &c->all->idle_with_state : &c->all->idle);
     wake(c);
@@ -128,7 +133,7 @@ static size_t put_batch(const struct client *c, struct buf *out) {
         pack_text(out, renames_of_host(c->all->host));
     }
     commands_pack_item(out, COMMANDS_BATCH, c->sender.number);
-    pack_number(out, c->flags);
+    pack_number(out, c->flags | (c->has_lost_writes && c->awaits_wait ? BATCH_LOST_WRITES : 0U));
     pack_number(out, reply_window(c->all->host, WINDOW_SHARE));
     for (const struct forwarded *e = c->sender.open; e; e = e->later) count++;
     pack_number(out, count);
@@ -140,21 +145,23 @@ static void send_unblock(const struct client *c, const struct forwarded *e) {
     commands_pack_item(&c->all->frame, COMMANDS_UNBLOCK, c->sender.number);
     pack_number(&c->all->frame, e->number);
     pack_number(&c->all->frame, e->unblock == UNBLOCK_ERROR);
-    send_frame(c->all, LANE_BULK);
+    send_frame(c->all, c->lane);
 }
 
 /* A short batch overtakes long ones. Near the limit of sessions, it must not overtake the END that has made room for it. */
 static bool try_send(struct client *c) {
     struct forwarding *f = c->all;
     bool is_short = c->bytes <= SHORT_BYTES;
-    if (!f->connection || upstream_stage(f->host->upstream) != UPSTREAM_ONLINE || (!is_short && f->flight_bytes > FLIGHT_BYTES))
+    if (!f->connection || upstream_stage(f->host->upstream) != UPSTREAM_ONLINE ||
+        (!is_short && f->flight_bytes + f->ended_bytes > FLIGHT_BYTES))
         return false;
     if (!c->sender.number && !open_session(c)) {
         refuse(c, "TRYAGAIN too many clients of this leaf wait for the upstream");
         return true;
     }
     size_t count = put_batch(c, &f->frame);
-    if (!send_frame(f, is_short && f->sessions.count < LEAF_CLIENTS_MAX / 2 ? LANE_URGENT : LANE_BULK)) return false;
+    c->lane = is_short && f->sessions.count < LEAF_CLIENTS_MAX / 2 ? LANE_URGENT : LANE_BULK;
+    if (!send_frame(f, c->lane)) return false;
     f->counts.leaf_commands_forwarded += count;
     c->has_told_rules = true;
     c->sends++;
@@ -221,12 +228,13 @@ void forwarding_resume(struct forwarded *paused) {
 
 /* A new session knows nothing of the client's earlier writes, and a new member may lack what the client has seen. */
 static void mind_lost_session(struct client *c, struct forwarded *e) {
-    if (reply_is_error(buf_bytes(&e->bytes)) && !e->writes) return;
+    bool is_memcached = command_number(e->command) >= command_count(); /* which has no WAIT */
+    if (is_memcached || (reply_is_error(buf_bytes(&e->bytes)) && !e->writes)) return;
     if (e->writes) {
         c->has_lost_writes &= c->awaits_wait;
         c->has_written = c->awaits_wait = true;
     } else if (e->command->fan_out == FAN_OUT_WRITES) {
-        c->awaits_wait = false;
+        c->awaits_wait &= !c->has_lost_writes && bytes_equal(buf_bytes(&e->bytes), bytes_str(e->command->lost_reply));
         if (c->has_lost_writes) buf_set(&e->bytes, bytes_str(e->command->lost_reply));
     } else if (e->command->fan_out == FAN_OUT_TOKEN && c->vouched_us < c->all->lost_us) {
         c->vouched_us = c->all->lost_us;
@@ -266,6 +274,7 @@ static void take_item(struct forwarding *f, struct unpacker *u) {
     uint64_t number = unpack_number(u), rest = item == COMMANDS_REPLY ? unpack_at_most(u, UINT32_MAX) : 0;
     struct bytes piece = item == COMMANDS_REPLY ? unpack_text(u) : (struct bytes){0};
     struct client *c = table_find(&f->sessions, remote_hash(number), has_number, &number);
+    if (item == COMMANDS_ENDED) f->ended_bytes -= unpack_at_most(u, f->ended_bytes);
     if (!c || u->bad) return; /* its client has left */
     if (item == COMMANDS_LOST) {
         end_session(c);
@@ -318,7 +327,7 @@ static void offline(void *state) {
     struct forwarding *f = state;
     pthread_mutex_lock(&f->lock);
     if (f->connection) f->lost_us = node_now(f->host->node).mono_us + 1;
-    f->connection = 0;
+    f->connection = f->ended_bytes = 0;
     while (f->sessions.count) lose_session(table_next(&f->sessions, &(size_t){0}));
     send_waiting(f);
     pthread_mutex_unlock(&f->lock);

@@ -42,6 +42,15 @@ bool forward_has_room(const struct session *s) {
     return !f->is_sent && f->count < BATCH_REQUESTS && f->bytes < BATCH_BYTES;
 }
 
+/* Below format level 3, a node may refuse a second user. So it is sent only where the gate of this node cannot check all keys. */
+static struct bytes rules_to_send(const struct session *s, const struct command *c) {
+    struct bytes rules = buf_bytes(&s->routing->rules);
+    bool finds_keys =
+        !c || c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES | COMMAND_ADMIN) || !(command_specs(c)->only || c->split || c->fan_out);
+    if (s->routing->restrictions && !finds_keys && !forward_gets_reports(s)) restrictions_take_rules(&rules);
+    return rules;
+}
+
 /* A script's commands need the user's rights, and the leader may not know the user. Revocations need its name. */
 static void put_user(struct session_routing *f, struct session *s, struct buf *out) {
     bool is_free = login_is_free(&s->login) && bytes_equal(s->login.account->name, bytes_str(USER_DEFAULT));
@@ -53,7 +62,7 @@ static void put_user(struct session_routing *f, struct session *s, struct buf *o
         restrictions_put_rules(s, &f->rules);
     }
     pack_text(out, is_free ? (struct bytes){0} : s->login.account->name);
-    pack_text(out, is_free ? (struct bytes){0} : buf_bytes(&f->rules));
+    pack_text(out, is_free ? (struct bytes){0} : rules_to_send(s, f->last->command));
 }
 
 static struct forwarded *add_forwarded(struct session *s, const struct command *command) {
@@ -364,6 +373,7 @@ void routing_end_session(struct session *s) {
     if (!f) return;
     for (size_t destination = 0; destination < f->sender_count; destination++)
         if (f->senders[destination]) carrier_of(s)->drop_sender(f->senders[destination]);
+    if (f->sender_count) worker_drop_ready(s->worker, s); /* a carrier may wake a client that has taken its last reply already */
     mem_free(f->senders);
     message_queue_release(s);
     rename_steps_end_session(s);

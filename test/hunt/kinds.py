@@ -10,7 +10,7 @@ PYTHON = f"{sys.executable} -B"
 IN_BUILD = f"BUILD={BUILD} SAN={SAN} " * (BUILD != "build")
 SERVER = f"{BUILD}/anneal-server"
 SEEDS_AT_ONCE, STRESS_S, FUZZ_S = 20, 20, 10
-DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_users": 500}
+DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_leaf": 20000, "_users": 500}
 
 # runs: how many seeds the command tries.
 Trial = collections.namedtuple("Trial", "command runs", defaults=(1,))

@@ -58,8 +58,9 @@ struct client {
     uint64_t last_ticket;
     uint64_t window, unread_bytes;
     bool awaits_resume;
-    struct buf failure; /* the reply for EXEC, if the transaction has failed before */
-    struct buf backlog; /* items, each as a text */
+    bool has_lost_writes; /* an earlier session has taken them, so WAIT cannot count them */
+    struct buf failure;   /* the reply for EXEC, if the transaction has failed before */
+    struct buf backlog;   /* items, each as a text */
     size_t backlog_sent;
     struct fifo_link turn;
     int64_t charged;
@@ -170,7 +171,7 @@ static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
 static void on_lost(void *client) { send_item(client, begin_item(client, COMMANDS_LOST)); }
 
 /* Returns NULL if the gate may have the call. */
-static const char *refusal(const struct call *call, uint64_t ticket) {
+static const char *refusal(const struct client *client, const struct call *call, uint64_t ticket) {
     const struct command *c = call->command;
     if (!c) return "ERR the upstream does not know this command; upgrade it";
     bool is_memcached = command_number(c) >= command_count();
@@ -178,6 +179,8 @@ static const char *refusal(const struct call *call, uint64_t ticket) {
                                              : command_may_go_upstream(c) || ticket & (TICKET_MULTI | TICKET_EXEC);
     if (!is_allowed) return "ERR a leaf cannot forward this command; send it to a member";
     if (is_memcached && !memcached_is_well_formed(call)) return "ERR the leaf has sent a malformed memcached command";
+    if (client->has_lost_writes && ticket & TICKET_QUEUED && c->fan_out == FAN_OUT_WRITES)
+        return "ERR the leaf has lost the upstream that took earlier writes of this connection; send WAIT outside a transaction";
     if (renames_disable(call->session, c)) return "ERR the upstream has renamed or disabled this command; give the leaf its rename-command";
     for (size_t i = 0; i < call->argc; i++)
         if (call->argv[i].len > call->session->host->limits.bulk_bytes_max)
@@ -194,9 +197,8 @@ static void use_all_groups(struct session *s) {
 /* If MULTI was refused, the commands behind it must not run on their own. */
 static bool admit(void *client, uint64_t ticket, struct call *call) {
     struct session *s = call->session;
-    (void)client;
     if (ticket & (TICKET_QUEUED | TICKET_EXEC) && !transaction_is_open(s->transaction)) return false;
-    const char *error = refusal(call, ticket);
+    const char *error = refusal(client, call, ticket);
     if (ticket & (TICKET_UNWATCHES | TICKET_LOST_WATCH) || (error && transaction_is_open(s->transaction))) transaction_discard(s);
     if (error) return call_fail(call, error);
     if (call->command->fan_out == FAN_OUT_TOKEN) use_all_groups(s);
@@ -240,6 +242,12 @@ static void client_free(struct client *c) {
 
 /* -------------------------------------------------------------------- items */
 
+/* A few bytes of a frame can become a whole request, so the rest is dropped once the leaf holds too much. */
+static bool is_within_limits(const struct served_leaf *l, struct unpacker *u) {
+    if (leaf_has_failed(l->leaf)) unpack_fail(u);
+    return !u->bad;
+}
+
 static void add_command(struct client *c, const struct request_head *head, unsigned flags, const struct packed_command *p) {
     const struct command *command = p->name.len ? memcached_named(p->name) : command_find(p->argv, p->argc);
     uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
@@ -258,7 +266,7 @@ static void take_request(struct client *c, struct unpacker *u, struct packed_com
     unsigned flags = !head.watches ? TICKET_UNWATCHES : is_transaction && head.watches != c->watches ? TICKET_LOST_WATCH : 0U;
     c->open++;
     if (is_transaction) add_word(c, &head, flags | TICKET_MULTI, bytes_str("multi"));
-    for (size_t i = 0; i < head.count && commands_unpack_command(u, REQUEST_ARGS_MAX, p); i++)
+    for (size_t i = 0; i < head.count && is_within_limits(c->of, u) && commands_unpack_command(u, REQUEST_ARGS_MAX, p); i++)
         add_command(c, &head, is_transaction ? TICKET_QUEUED : flags, p);
     if (is_transaction && !u->bad) add_word(c, &head, TICKET_EXEC, bytes_str("exec"));
 }
@@ -269,9 +277,10 @@ static void take_batch(struct client *c, struct unpacker *u) {
     uint64_t flags = unpack_number(u);
     s->resp3 = flags & BATCH_RESP3;
     s->no_touch = flags & BATCH_NO_TOUCH;
+    c->has_lost_writes = flags & BATCH_LOST_WRITES;
     c->window = max_u64(unpack_number(u), PIECE_BYTES);
     c->unread_bytes = 0;
-    for (size_t left = unpack_count(u); left && !u->bad; left--) take_request(c, u, &command);
+    for (size_t left = unpack_count(u); left && is_within_limits(c->of, u); left--) take_request(c, u, &command);
     mem_free(command.argv);
 }
 
@@ -281,11 +290,20 @@ static void take_limits(struct client *c, struct unpacker *u) {
     if (!u->bad) restrict_client(c, rules, renames);
 }
 
-/* A command that blocks is the last one of its batch. */
+/* A command that blocks is the last one of its batch. `c` is NULL if END has overtaken the item. */
 static void take_unblock(struct client *c, struct unpacker *u) {
     uint64_t number = unpack_number(u);
     bool with_error = unpack_number(u);
-    if (c->open && number == c->last_ticket / TICKET_FLAGS) leaf_session_unblock(c->session, c->last_ticket, with_error);
+    if (c && c->open && number == c->last_ticket / TICKET_FLAGS) leaf_session_unblock(c->session, c->last_ticket, with_error);
+}
+
+static void take_end(struct client *c, uint64_t unanswered) {
+    struct buf *item = begin_item(c, COMMANDS_ENDED);
+    pack_number(item, unanswered);
+    drop_backlog(c);
+    if (unanswered) send_item(c, item);
+    table_remove(&c->of->clients, remote_hash(c->number), c, &c->of->account);
+    client_free(c);
 }
 
 static void take_item(struct served_leaf *l, struct unpacker *u) {
@@ -294,27 +312,25 @@ static void take_item(struct served_leaf *l, struct unpacker *u) {
     struct client *c = table_find(&l->clients, remote_hash(number), has_number, &number);
     bool begins = item == COMMANDS_LIMITS || item == COMMANDS_BATCH;
     if (!c && begins && l->clients.count < LEAF_CLIENTS_MAX) c = client_new(l, number);
-    if (!c || u->bad || (begins && c->open)) {
+    if (item == COMMANDS_UNBLOCK) {
+        take_unblock(c, u);
+    } else if (!c || u->bad || (begins && c->open)) {
         unpack_fail(u);
     } else if (begins) {
         (item == COMMANDS_BATCH ? take_batch : take_limits)(c, u);
-    } else if (item == COMMANDS_UNBLOCK) {
-        take_unblock(c, u);
     } else if (item == COMMANDS_RESUME) {
         c->unread_bytes = 0;
         c->awaits_resume = false;
         follow_flow(c);
     } else {
-        drop_backlog(c);
-        table_remove(&l->clients, remote_hash(number), c, &l->account);
-        client_free(c);
+        take_end(c, unpack_number(u));
     }
 }
 
 /* -------------------------------------------------------------- the service */
 
 static void take(void *leaf, struct unpacker *frame) {
-    while (unpack_more(frame)) take_item(leaf, frame);
+    while (unpack_more(frame) && is_within_limits(leaf, frame)) take_item(leaf, frame);
 }
 
 static void *attach(void *service, struct leaf *leaf) {

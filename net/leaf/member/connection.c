@@ -45,6 +45,7 @@ static void end_with(struct leaf *leaf, enum link_item item, const char *why) {
     leaf_ring(leaf);
 }
 
+bool leaf_has_failed(const struct leaf *leaf) { return leaf->has_failed; }
 void leaf_fail(struct leaf *leaf, const char *why) { end_with(leaf, LINK_ERROR, why); }
 
 void leaf_refuse(struct leaf *leaf) {

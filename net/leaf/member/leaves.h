@@ -52,6 +52,7 @@ const char *leaf_address(const struct leaf *leaf);
 void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
 bool leaf_has_room(struct leaf *leaf);              /* false: begin nothing that makes more bulk frames */
 void leaf_charge(struct leaf *leaf, int64_t bytes); /* memory that a service holds for it, or releases. Too much disconnects it */
+bool leaf_has_failed(const struct leaf *leaf);
 void leaf_fail(struct leaf *leaf, const char *why); /* tells the leaf, and ends the connection soon */
 
 #endif

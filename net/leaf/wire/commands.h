@@ -6,7 +6,7 @@
  *   BATCH    flags window count request*   opens the session if it is new. All earlier requests of the session have their replies
  *   RESUME                                 answers PAUSED, once the client has read its replies
  *   UNBLOCK  number with-error             CLIENT UNBLOCK
- *   END                                    the number is never used again
+ *   END      unanswered                    the number is never used again. unanswered: the bytes of a batch that may be on its way
  *
  *   request := number flags database request-tag watches count command*
  *   command := name argc argument*
@@ -16,7 +16,8 @@
  *
  *   REPLY    rest bytes                    a piece of the next reply, which has `rest` more bytes
  *   PAUSED                                 the replies since BATCH or RESUME fill the window
- *   LOST                                   a client's connection would close now. The leaf answers with END */
+ *   LOST                                   a client's connection would close now. The leaf answers with END
+ *   ENDED    unanswered                    answers an END whose `unanswered` is not 0 */
 #ifndef ANNEAL_NET_LEAF_WIRE_COMMANDS_H
 #define ANNEAL_NET_LEAF_WIRE_COMMANDS_H
 
@@ -27,8 +28,8 @@
 #define LEAF_RENAMES_BYTES_MAX (16U << 10)
 
 enum command_item { COMMANDS_LIMITS, COMMANDS_BATCH, COMMANDS_RESUME, COMMANDS_UNBLOCK, COMMANDS_END, COMMAND_ITEMS };
-enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, REPLY_ITEMS };
-enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2 };
+enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, COMMANDS_ENDED, REPLY_ITEMS };
+enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2, BATCH_LOST_WRITES = 4 };
 enum request_flag { REQUEST_TRANSACTION = 1 };
 
 struct request_head {

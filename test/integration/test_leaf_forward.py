@@ -1,0 +1,261 @@
+"""Commands that a leaf forwards to its upstream."""
+import os
+import types
+
+import pytest
+
+import connection
+import test_memcached
+import test_memcached_binary
+from groups import grouped, key_in
+from leaves import Leaf, Wire, members, wired
+from servers import until
+from test_memcached_binary import real  # noqa: F401
+from voters import voting
+
+pytestmark = pytest.mark.long
+OK, QUEUED = b"+OK", b"+QUEUED"
+LASTING = "--leaf-stale-ms", "600000"
+SLOW = "for i = 1, 3000000 do end "
+
+
+class Client(connection.Connection):
+    """A command is a line of words, or a list."""
+
+    def write(self, *commands):
+        self.send([[str(word).encode() for word in (c.split() if isinstance(c, str) else c)] for c in commands])
+
+    def all(self, *commands):
+        self.write(*commands)
+        return [self.reply() for _ in commands]
+
+    def last(self, *commands):
+        return self.all(*commands)[-1]
+
+    def close(self):
+        self.file.close()
+        self.socket.close()
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with wired(*LASTING, "--maxmemory", "16mb", member=("--busy-reply-threshold", "20"), memcached=True) as (member, leaf, wire):
+        yield types.SimpleNamespace(member=member, leaf=leaf, wire=wire, memcached=[leaf.memcached])
+
+
+@pytest.fixture
+def site(shared):
+    shared.wire.heal()
+    shared.leaf.await_state("online")
+    shared.leaf.client.flushall()
+    shared.c = Client(shared.leaf.port)
+    yield shared
+    shared.c.close()
+
+
+def forwarded(leaf):
+    return leaf.info()["leaf_commands_forwarded"]
+
+
+def reconnect(leaf, wire):
+    wire.cut()
+    leaf.await_state("offline")
+    wire.heal()
+    leaf.await_state("online")
+
+
+def test_a_pipeline_leaves_before_any_reply_and_keeps_its_order(site):
+    site.wire.stall("down")
+    story = {"GET a": None, "SET a 1": OK, "MGET a b": [b"1", None], "PING": b"+PONG", "MULTI": OK, "INCR a": QUEUED, "EXEC": [b":2"],
+             "DBSIZE": b":1", "SELECT 1": OK, "EXISTS a": b":0", "SELECT 0": OK, "PUBLISH c m": b":0", "SET end 1": OK, "GET b": None}
+    site.c.write(*story)
+    until(lambda: site.member.get("end"))
+    site.wire.heal()
+    assert [site.c.reply() for _ in story] == list(story.values())
+    site.c.write("CLIENT REPLY OFF", "INCR a", "GET other", "CLIENT REPLY ON", "CLIENT REPLY SKIP", "INCR a", "GET a")
+    assert [site.c.reply(), site.c.reply()] == [OK, b"4"]
+
+
+def test_a_transaction_may_have_commands_for_the_leaf(site):
+    c = site.c
+    assert c.last("MULTI", "CLIENT SETNAME n", "SELECT 3", "SET a 1", "CLIENT GETNAME", "GET a", "EXEC") == [OK, OK, OK, b"n", b"1"]
+    assert c.all("GET a", "SWAPDB 3 0", "GET a") == [b"1", OK, None] and site.member.get("a") == b"1"
+    for wrong in "BGSAVE", "HELLO 3":
+        assert c.last("MULTI", "SET b 1", wrong, "EXEC").startswith(b"EXECABORT") and c.last("GET b") is None
+
+
+def test_watch_sees_changes_and_lost_connections(site):
+    c, transaction = site.c, ("MULTI", "INCR n", "EXEC")
+    assert c.last("GET a") is None
+    before = forwarded(site.leaf)
+    assert c.last("WATCH a") == OK and c.last("GET a") is None and forwarded(site.leaf) == before + 2
+    assert site.member.set("a", 1) and c.last(*transaction) is None
+    assert c.last("WATCH a", "WATCH b", *transaction) == [b":1"]
+    assert c.last("WATCH a", "UNWATCH") == OK and site.member.set("a", 2) and c.last(*transaction) == [b":2"]
+    assert c.last("WATCH a") == OK
+    reconnect(site.leaf, site.wire)
+    assert c.last("WATCH b", *transaction) is None and c.last(*transaction) == [b":3"]
+
+
+def test_blocked_clients_are_served_unblocked_and_forgotten(site):
+    def block():
+        site.c.write("BLPOP q 0")
+        until(lambda: site.member.info()["blocked_clients"] == 1)
+
+    number = int(site.c.last("CLIENT ID")[1:])
+    block()
+    assert site.leaf.client.rpush("q", "x") and site.c.reply() == [b"q", b"x"]
+    block()
+    assert site.leaf.client.client_unblock(number) and site.c.reply() is None
+    block()
+    assert site.leaf.client.client_unblock(number, error=True) and site.c.reply().startswith(b"UNBLOCKED")
+    block()
+    site.c.close()
+    until(lambda: site.member.info()["blocked_clients"] == 0)
+    assert site.leaf.client.rpush("q", "y") and site.leaf.client.lpop("q") == b"y"
+
+
+def test_scripts_and_functions_run_upstream_and_can_be_killed(site):
+    client, other = site.leaf.client, Client(site.leaf.port)
+    sha = client.script_load("return redis.call('incr', 'n')")
+    assert [client.evalsha(sha, 0), site.member.evalsha(sha, 0), client.script_exists(sha)] == [1, 2, [True]]
+    assert client.function_load("#!lua name=l\nredis.register_function('f', function() return 7 end)") and client.fcall("f", 0) == 7
+    site.c.write(["EVAL", "while true do end", 0])
+    until(lambda: other.last("SCRIPT KILL") == OK)
+    assert b"killed" in site.c.reply()
+
+
+def test_a_lost_write_closes_its_client_and_a_lost_read_is_resent():
+    with members(1) as cluster, Wire(cluster.ports[0]) as wire, Leaf([wire.port, cluster.ports[0]]) as leaf:
+        writer, reader = Client(leaf.port), Client(leaf.port)
+        wire.stall("down")
+        writer.write("INCR n")
+        until(lambda: cluster.clients[0].get("n"))
+        reader.write("DBSIZE")
+        until(lambda: forwarded(leaf) == 2)
+        wire.cut()
+        with pytest.raises(EOFError):
+            writer.reply()
+        assert reader.reply() == b":1" and reader.last("GET n") == b"1" and leaf.info()["leaf_commands_unknown"] == 1
+
+
+def test_an_offline_leaf_refuses_writes_between_its_hits(site):
+    assert site.c.last("SET a 1") == OK and site.c.last("GET a") == b"1"
+    site.wire.cut()
+    site.leaf.await_state("offline")
+    replies = site.c.all("SET a 2", "GET miss", "GET a", "MULTI", "INCR a", "EXEC", "WATCH a", "GET a")
+    assert [r.split()[0] for r in replies] == b"TRYAGAIN TRYAGAIN 1 +OK +QUEUED TRYAGAIN TRYAGAIN 1".split()
+
+
+def test_wait_and_tokens_do_not_vouch_for_a_lost_session():
+    with members(2) as cluster, Wire(cluster.ports[0]) as wire, Leaf([wire.port]) as leaf:
+        c, settled = Client(leaf.port), Client(leaf.port)
+        assert settled.last("SET a 1", "WAIT 1 0") == b":1" and cluster.clients[1].get("a") == b"1"
+        token = c.last("SET b 1", "ANNEAL TOKEN").decode()
+        assert c.last(f"ANNEAL AWAIT {token} 0") == Client(cluster.ports[1]).last(f"ANNEAL AWAIT {token} 0") == b":1"
+        reconnect(leaf, wire)
+        assert c.last("MULTI", "WAIT 1 0", "EXEC").startswith(b"EXECABORT")
+        assert c.last("SET c 1", "WAIT 1 0") == b":0" and c.last("SET d 1", "WAIT 1 0") == settled.last("SET e 1", "WAIT 1 0") == b":1"
+        assert [connection.is_error(r) for r in c.all("ANNEAL TOKEN", "ANNEAL TOKEN")] == [True, False]
+
+
+def test_a_client_that_does_not_read_holds_up_no_other(site):
+    value = b"x" * 5_000_000  # too long for a copy
+    assert site.leaf.client.mset({f"big{i}": value for i in range(4)})  # beyond the leaf's maxmemory
+    before = site.member.info()["leaves_commands"]
+    site.c.write(*["GET big0"] * 20, "SET end 1")
+    until(lambda: site.member.info()["leaves_commands"] > before)
+    assert [site.leaf.client.incr("n") for _ in range(200)][-1] == 200 and not site.member.get("end")
+    assert all(site.c.reply() == value for _ in range(20)) and site.c.reply() == OK
+
+
+def test_the_leaf_counts_and_shows_forwarded_commands(site):
+    monitor = Client(site.leaf.port)
+    assert monitor.last("CONFIG RESETSTAT", "MONITOR") == OK
+    site.c.all("SET a x", "MULTI", "APPEND a y", "EXEC", "INCR a", "STRLEN b")
+    assert [monitor.reply().split(b'"')[1] for _ in range(6)] == b"SET MULTI APPEND EXEC INCR STRLEN".split()
+    stats = site.leaf.client.info("commandstats")
+    assert {stats[f"cmdstat_{name}"]["calls"] for name in ("set", "append", "exec", "incr", "strlen")} == {1}
+    assert stats["cmdstat_incr"]["failed_calls"] == 1
+
+
+def test_commands_about_the_node_concern_the_leaf_or_are_refused(site):
+    before = forwarded(site.leaf)
+    for reply in site.c.all("SAVE", "BGSAVE", "BGREWRITEAOF", "SYNC", *(f"ANNEAL {word}" for word in ("NODES", "LEAVE", "UPGRADE", "GROUPS"))):
+        assert b"send it to a member" in reply
+    assert site.c.last("ROLE")[0] == b"master" and {b"standalone", b"master"} < set(site.c.last("HELLO 2")[:-1])
+    assert site.leaf.client.info()["role"] == "master" and b"disabled" in site.c.last("CLUSTER SLOTS")
+    assert forwarded(site.leaf) == before
+
+
+def check_both_users(leaf, tag):
+    """The upstream user has the keys that end with 1 or 2."""
+    c = Client(leaf.port)
+    assert c.last("ACL SETUSER app on nopass ~*2 ~*3 +@all", "AUTH app x") == OK
+    for script in "", "", SLOW:
+        replies = c.all(*(["EVAL", script + "return redis.call('set', ARGV[1], 1)", 1, f"{tag}2", f"{tag}{i}"] for i in (1, 2, 3)))
+        assert [b"No permissions" in r for r in replies] == [True, False, True] and replies[1] == OK
+    assert c.last("AUTH default x", ["EVAL", "return redis.call('set', ARGV[1], 1)", 1, f"{tag}2", f"{tag}1"]) == OK
+
+
+def test_a_leaf_works_in_front_of_groups():
+    with grouped("ab") as (cluster, clients):
+        clients[0].execute_command("ACL SETUSER edge on >p ~*1 ~*2 +@all")
+        tags = [f"{{{key_in(i, 2)}}}" for i in (0, 1)]
+        with Leaf(cluster.ports[:1], user="edge", password="p") as leaf:
+            c, (near, far) = Client(leaf.port), (tag + "1" for tag in tags)
+            assert c.all(*[f"INCR {far}", f"INCR {near}"] * 500) == [b":%d" % (i // 2 + 1) for i in range(1000)]
+            assert c.all(f"INCR {far}", "SELECT 1", "DBSIZE", f"INCR {far}", "SELECT 0", "DBSIZE") == [b":501", OK, b":0", b":1", OK, b":2"]
+            assert c.last(f"WATCH {far}", "MULTI", f"INCR {far}", "EXEC") == [b":502"]
+            assert c.last(f"RENAME {far} {near}", f"MGET {far} {near}") == [None, b"502"]
+            assert Client(leaf.port).last("ANNEAL TOKEN").count(b":") == 2
+            for tag in tags:
+                check_both_users(leaf, tag)
+
+
+def test_a_leaf_works_in_front_of_decided_keys():
+    with voting(1, 1) as (cluster, clients):
+        clients[0].execute_command("ACL SETUSER edge on >p ~*1 ~*2 +@all")
+        with Leaf(cluster.ports, user="edge", password="p") as leaf:
+            c = Client(leaf.port)
+            assert c.all("SET lock:1 a NX", "SET k1 v", "SET lock:1 b NX", "GET lock:1", "GET k1") == [OK, OK, None, b"a", b"v"]
+            number = int(c.last("CLIENT ID")[1:])
+            c.write("BLPOP q:1 0")
+            until(lambda: leaf.client.client_unblock(number))
+            assert c.reply() is None
+            check_both_users(leaf, "lock:")
+
+
+@pytest.mark.parametrize("rule, reason", [("-multi", b"NOPERM"), ("-exec", b"NOPERM"), ("-decr", b"NOPERM"), ("max-requests=5", b"LIMIT")])
+def test_a_transaction_that_the_upstream_refuses_runs_no_part(site, rule, reason):
+    site.member.execute_command(f"ACL SETUSER edge reset on >p ~* +@all -select {rule}")
+    with Leaf([site.wire.target], user="edge", password="p") as leaf:
+        c = Client(leaf.port)
+        reply = c.last("MULTI", *["INCR n"] * 500, "DECR n", "EXEC")
+        assert reply.startswith(b"EXECABORT") and reason in reply and not site.member.exists("n")
+        assert c.last("SELECT 1", "SET a 1").startswith(b"NOPERM")
+
+
+def test_renames_of_both_ends_hold():
+    def renames(**names):
+        return [word for pair in names.items() for word in ("--rename-command", *pair)]
+
+    with wired(*renames(incr="both", decr="mine"), member=renames(incr="both", append="theirs"), memcached=True) as (_, leaf, _):
+        c = Client(leaf.port)
+        for command in "both n", "mine n", "incr n", "decr n", "append n 1", "theirs n 1":
+            replies = c.all(command, ["EVAL", "return redis.call(unpack(ARGV))", 0, *command.split()])
+            assert (connection.none_is_error if command in ("both n", "mine n") else connection.is_error)(*replies), command
+        assert "rename-command" in test_memcached.Connection(leaf.memcached).ask("append n 0 0 1\r\n1")
+
+
+def test_memcached_clients_get_the_replies_of_memcached(site, real, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("REQUESTS", os.environ.get("REQUESTS", "1000"))
+    text = test_memcached.Connection(real)
+    for check, other in ((test_memcached.test_replies_are_those_of_memcached, text),
+                         (test_memcached.test_leases_and_limits_are_those_of_memcached, text),
+                         (test_memcached_binary.test_replies_are_those_of_memcached, real),
+                         (test_memcached_binary.test_wrong_packets_and_limits_are_treated_as_by_memcached, real)):
+        assert site.leaf.client.flushall() and text.ask("flush_all") == "OK"
+        check(site, other)
+    test_memcached.test_memccapable_passes(site)
+    test_memcached_binary.test_memccapable_passes(site)
