@@ -181,7 +181,7 @@ def test_the_leaf_counts_and_shows_forwarded_commands(site):
 
 def test_commands_about_the_node_concern_the_leaf_or_are_refused(site):
     before = forwarded(site.leaf)
-    for reply in site.c.all("SAVE", "BGSAVE", "BGREWRITEAOF", "SYNC", *(f"ANNEAL {word}" for word in ("NODES", "LEAVE", "UPGRADE", "GROUPS"))):
+    for reply in site.c.all("SAVE", "BGSAVE", "BGREWRITEAOF", "SYNC", "ANNEAL NODES", "ANNEAL LEAVE", "ANNEAL UPGRADE", "ANNEAL GROUPS"):
         assert b"send it to a member" in reply
     assert site.c.last("ROLE")[0] == b"master" and {b"standalone", b"master"} < set(site.c.last("HELLO 2")[:-1])
     assert site.leaf.client.info()["role"] == "master" and b"disabled" in site.c.last("CLUSTER SLOTS")
@@ -246,6 +246,34 @@ def test_renames_of_both_ends_hold():
             replies = c.all(command, ["EVAL", "return redis.call(unpack(ARGV))", 0, *command.split()])
             assert (connection.none_is_error if command in ("both n", "mine n") else connection.is_error)(*replies), command
         assert "rename-command" in test_memcached.Connection(leaf.memcached).ask("append n 0 0 1\r\n1")
+
+
+def test_a_member_checks_the_commands_of_a_leaf(site):
+    def text(word):
+        return bytes([len(word)]) + word
+
+    def ask(name, *argv):
+        """A batch of one request: see net/leaf/wire/commands.h."""
+        batch, request = bytes([1, 1, 0, 0, 1]), bytes([1, 0, 0, 0, 0, 1])
+        c.socket.sendall(b"\2" + text(batch + request + text(name) + bytes([len(argv)]) + b"".join(map(text, argv))))
+        while True:
+            head, size = c.file.read(2)
+            body = c.file.read(size)
+            if head & 7 == 2:
+                return body[4:]
+
+    c = Client(site.wire.target)
+    assert c.last("ANNEAL LEAF 1 raw") == OK and ask(b"memcached|set", *b"set k v 0 0 1".split()) == b"STORED\r\n"
+    gat = test_memcached_binary.packet(test_memcached_binary.GAT, extras=bytes(4))
+    for name, *argv in ([b"get"], [b"gets", b"k", b"-1"], [b"cas", b"k", b"v"], [b"mg", b"k", b"T-1"], [b"mg", b"k", b""], [b"ms", b"k"],
+                        [b"ms_read", b"k", b"v", b"1", b"MX"], [b"binary_get", b"k", b"", b""], [b"binary_get", b"k", gat, b""],
+                        [b"binary_gat", b"k", gat[:-1], b""]):
+        assert b"malformed" in ask(b"memcached|" + name, name, *argv)
+    for command in b"MULTI", b"MONITOR", b"AUTH default x", b"SUBSCRIBE c", b"ANNEAL LEAF 1 again", b"ACL LIST", b"SYNC":
+        assert b"cannot forward" in ask(b"", *command.split())
+    assert b"cannot forward" in ask(b"memcached|login", b"set")
+    assert b"does not know" in ask(b"transfer_delete", b"del", b"k") and b"does not know" in ask(b"", b"transfer_delete", b"k")
+    assert site.member.get("k") == b"v"
 
 
 def test_memcached_clients_get_the_replies_of_memcached(site, real, monkeypatch):  # noqa: F811
