@@ -173,6 +173,7 @@ static void put_events(int64_t events, struct buf *out) {
 }
 
 static struct matcher *new_matcher(const struct config_option *o, struct bytes text, struct buf *error) {
+    if (o->flags & CONFIG_FALLBACK) return matcher_new_fallback(text, o->least, o->most, error);
     return (o->flags & CONFIG_AUTO ? matcher_new_auto : matcher_new)(text, o->least, o->most, error);
 }
 

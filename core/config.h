@@ -57,7 +57,7 @@ enum config_flag {
     CONFIG_PERCENT_OF_LIMIT = 256,
     CONFIG_HOST = 512, /* a CONFIG_STRING of at most `most` bytes that config_is_host accepts */
     CONFIG_CLAMPED = 1024, /* at the start, a number above `most` or a size below `least` becomes that limit, with a doubt */
-    CONFIG_FALLBACK = 2048, /* a CONFIG_KEYS may begin with a number, for keys without a rule; else its default is that number */
+    CONFIG_FALLBACK = 2048, /* a CONFIG_KEYS may begin with a number, for keys without a rule (matcher_new_fallback) */
 };
 
 /* The classes of clients that have limits of their own. */

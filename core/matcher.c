@@ -18,6 +18,8 @@ struct matcher {
     struct buf text; /* the terms point into it */
     struct term *terms;
     size_t term_count, rule_count;
+    bool has_fallback;
+    int64_t fallback;
 };
 
 /* ----------------------------------------------------------------- reading */
@@ -93,6 +95,12 @@ static bool read_auto_term(struct bytes first, struct bytes *rest, struct term *
     return true;
 }
 
+static bool is_within(int64_t number, int64_t least, int64_t most, struct buf *error) {
+    if (number >= least && number <= most) return true;
+    buf_printf(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
+    return false;
+}
+
 typedef bool term_reader(struct bytes first, struct bytes *rest, struct term *out, struct buf *error);
 
 static bool read_terms(struct matcher *m, term_reader *read, int64_t least, int64_t most, struct buf *error) {
@@ -105,10 +113,7 @@ static bool read_terms(struct matcher *m, term_reader *read, int64_t least, int6
             buf_put_str(error, most ? "sess: 86400 except *_LOCK" : "lock: except lock:local:*");
             return false;
         }
-        if (most && term->kind != EXCEPTION && !term->is_auto && (term->number < least || term->number > most)) {
-            buf_printf(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
-            return false;
-        }
+        if (most && term->kind != EXCEPTION && !term->is_auto && !is_within(term->number, least, most, error)) return false;
         m->rule_count += term->kind != EXCEPTION;
     }
     return true;
@@ -136,6 +141,17 @@ struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, stru
 
 struct matcher *matcher_new_auto(struct bytes text, int64_t least, int64_t most, struct buf *error) {
     return build(text, read_auto_term, least, most, error);
+}
+
+struct matcher *matcher_new_fallback(struct bytes text, int64_t least, int64_t most, struct buf *error) {
+    struct bytes rest = text, first = bytes_take_word(&rest), ahead = rest;
+    int64_t fallback, second;
+    if (!bytes_to_i64(first, &fallback) || bytes_to_i64(bytes_take_word(&ahead), &second)) return matcher_new(text, least, most, error);
+    struct matcher *m = is_within(fallback, least, most, error) ? matcher_new(rest, least, most, error) : NULL;
+    if (!m) return NULL;
+    m->has_fallback = true;
+    m->fallback = fallback;
+    return m;
 }
 
 struct matcher *matcher_keep(struct matcher *m) {
@@ -180,6 +196,18 @@ static const struct term *rule_for(const struct matcher *m, struct bytes key) {
 int64_t matcher_number(const struct matcher *m, struct bytes key) {
     const struct term *term = rule_for(m, key);
     return !term ? 0 : term->is_auto ? MATCHER_AUTO : term->number;
+}
+
+int64_t matcher_number_or(const struct matcher *m, struct bytes key, int64_t fallback) {
+    const struct term *term = rule_for(m, key);
+    return term ? term->number : m->has_fallback ? m->fallback : fallback;
+}
+
+int64_t matcher_least_positive(const struct matcher *m, int64_t fallback) {
+    int64_t least = m->fallback > 0 ? m->fallback : fallback;
+    for (size_t i = 0; i < m->term_count; i++)
+        if (m->terms[i].number > 0 && m->terms[i].number < least) least = m->terms[i].number;
+    return least;
 }
 
 struct bytes matcher_rule(const struct matcher *m, struct bytes key) {

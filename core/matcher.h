@@ -30,12 +30,16 @@ struct matcher;
 struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error);
 /* Like matcher_new, but a rule may lack its number, and has MATCHER_AUTO then: "sess: cart: 50". */
 struct matcher *matcher_new_auto(struct bytes text, int64_t least, int64_t most, struct buf *error);
+/* Like matcher_new, but a number for all other keys may come first: "5000 sess: 1000". `least` may be 0. */
+struct matcher *matcher_new_fallback(struct bytes text, int64_t least, int64_t most, struct buf *error);
 struct matcher *matcher_keep(struct matcher *matcher); /* adds a reference */
 void matcher_drop(struct matcher *matcher);            /* drops one; NULL is allowed */
 
 size_t matcher_rule_count(const struct matcher *matcher);
 /* The number of the rule that counts for this key; 0 if no rule fits. */
 int64_t matcher_number(const struct matcher *matcher, struct bytes key);
+int64_t matcher_number_or(const struct matcher *matcher, struct bytes key, int64_t fallback); /* unless the text has its own fallback */
+int64_t matcher_least_positive(const struct matcher *matcher, int64_t fallback);              /* of the results of matcher_number_or */
 struct bytes matcher_rule(const struct matcher *matcher, struct bytes key); /* its prefix or pattern; empty if no rule fits */
 struct bytes matcher_next_rule(const struct matcher *matcher, size_t *at);  /* start with 0; empty behind the last one */
 /* How many of the keys that fit a pattern (glob.h) have a rule. If in doubt, MATCHES_SOME. */

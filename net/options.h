@@ -219,7 +219,7 @@
       "a leaf gives up a member that is silent for this many milliseconds; auto: longer on a far link")                                              \
     X("leaf-name", LEAF_NAME, CONFIG_STRING, 0, "", 0, 0, "",                                                                                        \
       "name under which members list this leaf; empty: the machine's name and the port")                                                             \
-    X("leaf-stale-ms", LEAF_STALE_MS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_FALLBACK, "", 1, 2592000000, "",                \
+    X("leaf-stale-ms", LEAF_STALE_MS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_FALLBACK, "5000", 0, 2592000000, "",            \
       "how long a leaf serves copies without hearing its upstream: a number, then rules by prefix, such as 5000 page: 3600000 sess: 1000")           \
     X("leaf-max-value-bytes", LEAF_MAX_VALUE_BYTES, CONFIG_BYTES, CONFIG_LIVE, "4mb", 0, 64 << 20, "",                                               \
       "a leaf keeps no copy of a larger key, and forwards its reads")                                                                                \

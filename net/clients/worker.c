@@ -162,7 +162,8 @@ static void flush_if_due(struct host *h) {
     }
 }
 
-/* Removes nothing while the node loads its data: a key may seem expired until a later record, which extends its life, is read. */
+/* Removes nothing while the node loads its data: a key may seem expired until a later record, which extends its life, is read. A leaf keeps
+ * expired copies for the same reason. */
 size_t worker_expire(struct worker *w) {
     if (w->number == 0) host_sample(w->host);
     if (atomic_load(&w->host->loading)) return 0;
@@ -171,7 +172,7 @@ size_t worker_expire(struct worker *w) {
     if (w->number == 0) room_follow(w->host->node);
     if (w->number == 0) gossip_too_small(w->host->node->gossip, room_is_short(w->host->node));
     int64_t began_us = node_now(w->host->node).mono_us;
-    w->expiry.only_hides = atomic_load(&w->host->paused_until_us) > began_us;
+    w->expiry.only_hides = w->host->upstream || atomic_load(&w->host->paused_until_us) > began_us;
     size_t removed = expire_slice(w->host->node, w->number, atomic_load(&w->host->workers), &w->expiry);
     latency_took(w->host, LATENCY_EXPIRE_CYCLE, node_now(w->host->node).mono_us - began_us);
     follow_databases(w->host);

@@ -60,7 +60,7 @@ struct node {
     atomic_bool slow_growing; /* a slow script has `growing` */
     _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
-    _Atomic uint64_t beside_bytes; /* the part of it that decided keys take */
+    _Atomic uint64_t beside_bytes; /* the part of it that decided keys take, or a leaf's tables */
     _Atomic uint64_t idle_bytes;   /* and the part of idle times (clients/key_uses.h) */
     _Atomic uint64_t staged_bytes; /* of keys that are arriving (routing/key_stage.h) */
     struct room room;
@@ -97,6 +97,11 @@ struct node {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */
         void *arg;
     } report; /* set it before the first step of gossip */
+    struct node_prefetch { /* for a table beside the shards in which each read looks its key up; as shard_expect and shard_guess */
+        void (*expect)(const void *arg, uint32_t shard, uint64_t key_hash);
+        const void *(*guess)(const void *arg, uint32_t shard, uint64_t key_hash);
+        const void *arg; /* NULL: there is none */
+    } prefetch;
     struct databases databases;
     struct purges purges;
     LINE_GAP(before_polls);
@@ -139,7 +144,7 @@ struct database_counts node_database_counts(const struct node *node, unsigned da
 struct database_ttls node_database_ttls(const struct node *node, unsigned database); /* no shard may be locked */
 /* The memory of all shards, which are locked one after the other. *logs is the part of it that remembers writes for peers; may be NULL. */
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs);
-void node_set_beside(struct node *node, uint64_t bytes); /* the decided keys of this voter take so many. One thread calls it */
+void node_set_beside(struct node *node, uint64_t bytes); /* sets beside_bytes. One thread calls it */
 /* The same, but at once and less exact (struct mem_total); and the most that it ever was. */
 static inline uint64_t node_mem_about(const struct node *node) { return atomic_load_explicit(&node->memory.bytes, memory_order_relaxed); }
 static inline uint64_t node_mem_most(const struct node *node) { return atomic_load_explicit(&node->memory.most, memory_order_relaxed); }

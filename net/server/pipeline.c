@@ -38,17 +38,20 @@ static void want_values(const struct pipeline *p, struct node *node) {
 /* A prefetch waits until the processor has found the page, which takes as long as the memory itself. Several wait together, unless a lock is
  * taken between them. So the addresses are collected first. */
 void pipeline_fetch(const struct pipeline *p, struct node *node) {
-    const void *keys[PIPELINE_AHEAD];
+    const void *keys[2 * PIPELINE_AHEAD];
+    const struct node_prefetch beside = node->prefetch;
     size_t found = 0;
     if (p->needs_values && p->count > 1) want_values(p, node);
     if (!p->count || shard_key_count(node->shards[p->shards[0]]) * node->shard_count < NEAR_KEYS) return;
     for (size_t i = 0; i < p->count; i++)
         if (is_new(p, i)) shard_expect(node->shards[p->shards[i]], p->refs[i].hash, p->writes);
+    for (size_t i = 0; beside.arg && i < p->count; i++) beside.expect(beside.arg, p->shards[i], p->refs[i].hash);
     if (p->count == 1 && !p->writes) return; /* nothing else would be fetched together with its key */
     for (size_t i = 0; i < p->count; i++) {
         struct shard *shard = node->shards[p->shards[i]];
         if (!is_new(p, i) || !shard_try_lock_closed(shard)) continue;
         if ((keys[found] = shard_guess(shard, p->refs[i], p->writes))) found++;
+        if (beside.arg && (keys[found] = beside.guess(beside.arg, p->shards[i], p->refs[i].hash))) found++;
         shard_unlock(shard);
     }
     for (size_t i = 0; i < found; i++) table_fetch(keys[i]);

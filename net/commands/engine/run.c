@@ -4,9 +4,12 @@
 
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/copied.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/steps.h"
 #include "persist/disk/keeper.h"
+
+_Thread_local struct copied_key copied_key;
 
 /* ------------------------------------------------------------------ locking */
 

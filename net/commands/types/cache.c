@@ -4,6 +4,7 @@
 #include "gossip/express.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
+#include "net/commands/engine/copied.h"
 #include "net/routing/reply_posts.h"
 #include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
@@ -86,7 +87,8 @@ void cached_read(const struct call *call, const struct place *place, struct cach
     if (!place->key) return;
     bool noted = shard_read_note(place->shard, place->key, &out->note);
     out->stale = noted && (out->note.stale || note_purges(place->shard, &out->note).clock[PURGE_SOFT]);
-    out->version = shard_version(place->shard, place->key, noted ? &out->note : NULL);
+    if (copied_key.is_stale) copy_leaves_to_member();
+    out->version = copied_key.is_copy ? copied_key.version : shard_version(place->shard, place->key, noted ? &out->note : NULL);
     out->leased = out->leased && out->lease.version == out->version;
 }
 
@@ -98,6 +100,7 @@ bool cached_needs_refresh(const struct call *call, const struct cached *c, int64
 }
 
 void cached_lease(const struct call *call, struct cached *c, int64_t until_ms) {
+    if (copy_leaves_to_member()) return;
     if (!c->leased) {
         uint64_t token = shard_new_version(c->place.shard, call->now_ms);
         if (!c->place.key) c->version = token;
@@ -147,7 +150,7 @@ static void cmd_getlease(struct call *call) {
     cached_read(call, &place, &c);
     bool wins = cached_needs_refresh(call, &c, early_ms);
     if (wins) cached_lease(call, &c, call->now_ms + lasts_ms);
-    reply_leased(call, &c, wins);
+    reply_leased(call, &c, wins && c.leased);
 }
 
 static void cmd_stale(struct call *call) {
@@ -166,7 +169,8 @@ static const struct command rows[] = {
     {"purge", cmd_purge, -2, COMMAND_WRITE | COMMAND_EVERY_SHARD | COMMAND_ANY_KEY, NO_KEYS, "", "tag [tag ...] [SOFT]", "1.0.0", "O(N) for N tags",
      "Remove all values with these tags on all nodes, or with SOFT mark them as stale", .in_forwarded = IN_FORWARDED_ALONG},
     {"getlease", cmd_getlease, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_LOOKS | COMMAND_SEES_REVOKED, USES("RW access update 1"), "-denyoom",
-     "key milliseconds [EARLY milliseconds]", "1.0.0", "O(1)", "Get a string, whether it is stale, and a lease if this client is to compute a new one"},
+     "key milliseconds [EARLY milliseconds]", "1.0.0", "O(1)", "Get a string, whether it is stale, and a lease if this client is to compute a new one",
+     .on_leaf = ON_LEAF_COPY},
     {"stale", cmd_stale, 2, COMMAND_WRITE, USES("RW access update 1"), "", "key", "1.0.0", "O(1)",
      "Mark a string as stale, so that GETLEASE lets one client refresh it"},
 };

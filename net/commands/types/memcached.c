@@ -333,7 +333,7 @@ static const struct command rows[MC_COMMANDS] = {
     [MC_VERSION] = ROW("version", "ping", cmd_version, COMMAND_NO_AUTH | COMMAND_QUICK | COMMAND_LOADING, "", .is_independent = true),
     [MC_VERBOSITY] = ROW("verbosity", "ping", memcached_verbosity, COMMAND_ALONE | COMMAND_LOADING, ""),
     [MC_MG] = ROW("mg", "get", meta_get, READS, LOOKS),
-    [MC_MG_WRITES] = ROW("mg_write", "getex", meta_get, ADDS | COMMAND_LOOKS, EDITS),
+    [MC_MG_WRITES] = ROW("mg_write", "getex", meta_get, ADDS | COMMAND_LOOKS, EDITS, .on_leaf = ON_LEAF_COPY),
     [MC_MS] = ROW("ms", "set", meta_set, ADDS, "OW update blind 1"),
     [MC_MS_READS] = ROW("ms_read", "set", meta_set, ADDS, EDITS),
     [MC_MD] = ROW("md", "del", meta_delete, WRITES, "RM delete blind 1"),

@@ -9,6 +9,7 @@
 
 #include "lattice/storage/level.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/copied.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/types/memcached.h"
@@ -196,6 +197,7 @@ static bool win(const struct request *r, struct cached *item) {
 void meta_get(struct call *call) {
     struct request r = request_of(call, 2);
     struct cached item;
+    if ((has(&r, 'T') || has(&r, 'E') || has(&r, 'h') || has(&r, 'l')) && copy_leaves_to_member()) return;
     if ((has(&r, 'N') && !may_choose_cas(&r)) || !may_touch(&r, ENDS_ANYWAY)) return;
     call->no_touch = has(&r, 'u');
     item_find(call, &item);
