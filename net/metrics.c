@@ -19,6 +19,7 @@
 #include "net/doctor/doctor.h"
 #include "net/leaf/forwarding.h"
 #include "net/leaf/member/commands.h"
+#include "net/leaf/copies/copies.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/status.h"
 #include "net/routing/route.h"
@@ -271,6 +272,7 @@ struct snapshot {
     struct tier_status tier;
     struct upstream_status upstream;
     struct forwarding_counts forwarding;
+    struct copies_stats copies;
     struct leaves_status leaves;
     struct served_counts served;
     struct member_info *members; /* this node first */
@@ -513,6 +515,7 @@ static void take_leaf(struct host *h, struct snapshot *s) {
     if (!is_leaf(s)) return;
     upstream_status(h->upstream, &s->upstream);
     s->forwarding = forwarding_counts(h);
+    copies_stats(host_copies(h), &s->copies);
 }
 
 static void take_leaves(struct host *h, struct snapshot *s) {
@@ -746,6 +749,7 @@ static const struct section {
         {LOOKED_UP(LEAF_SWITCH)},
         {COUNTED(upstream, upstream_metrics), .is_there = is_leaf},
         {COUNTED(forwarding, forwarding_metrics), .is_there = is_leaf},
+        {COUNTED(copies, copies_metrics), .is_there = is_leaf},
     }},
     {"Leaves", take_leaves, .sources = {
         {COUNTED(leaves, leaves_metrics), .is_there = is_member},

@@ -1,9 +1,10 @@
 /* The services of a leaf, in the order in which they are called. */
 #include "net/leaf/forwarding.h"
+#include "net/leaf/copies/copies.h"
 #include "net/leaf/upstream.h"
 
 const struct upstream_service *const upstream_services[LEAF_SERVICES] = {
-    [LEAF_COPIES] = NULL,
+    [LEAF_COPIES] = &copies_upstream_service,
 
     [LEAF_COMMANDS] = &commands_upstream_service,
 

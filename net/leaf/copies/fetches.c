@@ -1,0 +1,134 @@
+/* Open fetches, and the reads that wait for them. */
+#include "net/clients/session.h"
+#include "net/leaf/copies/state.h"
+#include "net/options.h"
+
+#define FETCHES_SHARE 8U /* of the memory */
+#define VALUE_SHARE 16U
+
+static uint64_t bytes_held(const struct copy_fetch *f) { return sizeof *f + copy_size(f->copy); }
+
+bool fetches_have_room(const struct copies *all) {
+    return copies_are_online(all) && atomic_load(&all->fetches.bytes) < copies_memory_limit(all) / FETCHES_SHARE;
+}
+
+static void pack_fetch(const struct copies *all, const struct copy_fetch *f, struct buf *out) {
+    uint64_t bytes_max = (uint64_t)config_integer(all->host->config, OPTION_LEAF_MAX_VALUE_BYTES);
+    pack_number(out, COPY_FETCH);
+    pack_number(out, f->number);
+    copy_pack_key(f->copy, out);
+    pack_number(out, f->is_check ? FETCH_CHECK : 0);
+    pack_number(out, f->digest);
+    pack_number(out, min_u64(bytes_max, copies_memory_limit(all) / VALUE_SHARE));
+}
+
+/* If the connection has just ended, the driver's thread fails the fetches. */
+static void send_unsent(struct copies *all) {
+    while (all->connection && all->fetches.unsent.first && all->fetches.sent.count < FETCHES_OPEN_MAX) {
+        struct copy_fetch *f = fifo_remove(&all->fetches.unsent, all->fetches.unsent.first);
+        f->number = ++all->fetches.numbers;
+        all->fetches.unstarted++;
+        table_insert(&all->fetches.sent, hash_of_number(f->number), f, &all->fetches.account);
+        all->fetches.frame.len = 0;
+        pack_fetch(all, f, &all->fetches.frame);
+        upstream_send(all->host->upstream, all->connection, LEAF_COPIES, LANE_URGENT, buf_bytes(&all->fetches.frame));
+    }
+}
+
+static void ask(struct copies *all, struct copy_fetch *f, bool is_check) {
+    *f = (struct copy_fetch){f->copy, .digest = f->copy->digest, .asked_us = age_now_us(all), .is_check = is_check, .waiters = f->waiters};
+    atomic_fetch_add(is_check ? &all->counts.checks : &all->counts.fetches, 1);
+    fifo_add(&all->fetches.unsent, &f->unsent, f);
+}
+
+void fetches_begin(struct copies *all, struct copy *c, bool is_check) {
+    assert(!c->fetch);
+    pthread_mutex_lock(&all->fetches.lock);
+    if (all->connection) {
+        c->fetch = mem_take(&all->tables[c->shard].account, sizeof *c->fetch);
+        *c->fetch = (struct copy_fetch){.copy = c};
+        all->fetches.bytes += bytes_held(c->fetch);
+        all->fetches.count++;
+        ask(all, c->fetch, is_check);
+        send_unsent(all);
+    }
+    pthread_mutex_unlock(&all->fetches.lock);
+}
+
+/* The tags of the value are not known yet, so any purge may concern it. */
+static bool may_join(const struct copies *all, const struct copy_fetch *f, int64_t began_us) {
+    if (f->outcome != STATE_VALID || (f->has_started && f->purges != atomic_load(&all->tags.heard))) return false;
+    return began_us - age_with_heartbeat(all, f->copy, f->asked_us) < f->copy->stale_ms * MS;
+}
+
+void fetch_await(struct copies *all, struct copy_fetch *f, struct held_read *read) {
+    pthread_mutex_lock(&all->fetches.lock);
+    struct fetch_waiter *w = &read->waiters[read->count++];
+    *w = (struct fetch_waiter){.read = read, .fetch = f, .needs_next = !may_join(all, f, read->began_us)};
+    fifo_add(&f->waiters, &w->link, w);
+    read->open++;
+    pthread_mutex_unlock(&all->fetches.lock);
+}
+
+void fetches_leave(struct copies *all, struct held_read *read) {
+    pthread_mutex_lock(&all->fetches.lock);
+    for (struct fetch_waiter *w = read->waiters; w < read->waiters + read->count; w++)
+        if (w->link.item) fifo_remove(&w->fetch->waiters, &w->link);
+    pthread_mutex_unlock(&all->fetches.lock);
+}
+
+static bool has_number(void *fetch, const void *number) { return ((struct copy_fetch *)fetch)->number == *(const uint64_t *)number; }
+
+struct copy_fetch *fetch_find(struct copies *all, uint64_t number) {
+    pthread_mutex_lock(&all->fetches.lock);
+    struct copy_fetch *f = table_find(&all->fetches.sent, hash_of_number(number), has_number, &number);
+    pthread_mutex_unlock(&all->fetches.lock);
+    return f;
+}
+
+void fetch_note_start(struct copies *all, struct copy_fetch *f) {
+    f->has_started = true;
+    f->purges = all->tags.heard;
+    pthread_mutex_lock(&all->fetches.lock);
+    all->fetches.unstarted--;
+    pthread_mutex_unlock(&all->fetches.lock);
+}
+
+static void wake_waiters(struct copy_fetch *f, enum fetch_end how) {
+    for (struct fifo_link *link = f->waiters.first, *next; link; link = next) {
+        struct fetch_waiter *w = link->item;
+        bool stays = how == END_NEEDS_VALUE || (how == END_ANSWERED && w->needs_next);
+        next = link->behind;
+        w->needs_next = false;
+        if (stays) continue;
+        fifo_remove(&f->waiters, link);
+        w->read->has_failed |= how == END_FAILED;
+        if (!--w->read->open) worker_add_ready(w->read->session->worker, w->read->session);
+    }
+}
+
+void fetch_end(struct copies *all, struct copy_fetch *f, enum fetch_end how) {
+    struct copy *c = f->copy;
+    pthread_mutex_lock(&all->fetches.lock);
+    if (!fifo_remove(&all->fetches.unsent, &f->unsent))
+        table_remove(&all->fetches.sent, hash_of_number(f->number), f, &all->fetches.account);
+    wake_waiters(f, how);
+    if (f->waiters.first) {
+        ask(all, f, false);
+    } else {
+        all->fetches.bytes -= bytes_held(f);
+        all->fetches.count--;
+        mem_give(&all->tables[c->shard].account, f, sizeof *f);
+        c->fetch = NULL;
+    }
+    send_unsent(all);
+    pthread_mutex_unlock(&all->fetches.lock);
+    (c->content == CONTENT_NONE && !c->fetch ? copy_remove : eviction_enqueue)(all, c);
+}
+
+void fetches_set_connection(struct copies *all, uint64_t connection) {
+    pthread_mutex_lock(&all->fetches.lock);
+    all->connection = connection;
+    if (!connection) all->fetches.unstarted = 0;
+    pthread_mutex_unlock(&all->fetches.lock);
+}

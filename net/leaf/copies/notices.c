@@ -1,0 +1,172 @@
+/* Takes the member's items: invalidations, and the answers to fetches. */
+#include "net/leaf/copies/state.h"
+
+#define UNCOPIED_MS 10000 /* the reason may end without a change of the key, as when it is no longer decided */
+#define COPY_SHARE 4U     /* of the memory. A collection takes much more than its dump */
+
+/* ------------------------------------------------------------ invalidations */
+
+static void spoil(struct copy_fetch *f, enum copy_state outcome) {
+    if (f && f->has_started && f->outcome < outcome) f->outcome = outcome;
+}
+
+static void invalidate(struct copies *all, struct copy *c, const void *arg) {
+    (void)arg;
+    copy_invalidate(all, c);
+    spoil(c->fetch, STATE_INVALID);
+    if (c->refetches && !c->fetch && fetches_have_room(all)) fetches_begin(all, c, false);
+    c->refetches = false;
+}
+
+static void invalidate_suspect(struct copies *all, struct copy *c, const void *arg) {
+    (void)arg;
+    if (c->state == STATE_SUSPECT) copy_invalidate(all, c);
+    if (c->fetch && c->fetch->outcome == STATE_SUSPECT) spoil(c->fetch, STATE_INVALID);
+}
+
+void copies_invalidate(struct copies *all, uint64_t id) { ids_visit(all, id, invalidate); }
+void copies_invalidate_suspect(struct copies *all, uint64_t id) { ids_visit(all, id, invalidate_suspect); }
+void copies_invalidate_all(struct copies *all) { copies_visit_all(all, invalidate, NULL); }
+
+static void suspect(struct copies *all, struct copy *c, const void *slots) {
+    if (slots && !slot_set_has(slots, c->slot)) return;
+    spoil(c->fetch, STATE_SUSPECT);
+    if (c->state != STATE_VALID) return;
+    c->vouched_us = copy_vouched_us(all, c);
+    c->last_epoch = all->epoch;
+    copy_set_state(all, c, copy_has_content(c) ? STATE_SUSPECT : STATE_INVALID);
+}
+
+void copies_suspect(struct copies *all, const struct slot_set *slots) {
+    copies_visit_all(all, suspect, slots);
+    all->epoch++;
+    sweep_restart_checks(all);
+}
+
+static void take_slots(struct copies *all, enum copy_notice notice, struct unpacker *u) {
+    struct slot_set slots = {0};
+    uint64_t lag_ms = notice == COPY_SILENT ? unpack_number(u) : 0;
+    for (uint64_t left = unpack_at_most(u, SLOTS); left; left--) {
+        unsigned slot = (unsigned)unpack_at_most(u, SLOTS - 1), last = (unsigned)unpack_at_most(u, SLOTS - 1);
+        while (slot <= last) slot_set_add(&slots, slot++);
+    }
+    if (u->bad) return;
+    if (notice == COPY_SUSPECT)
+        copies_suspect(all, &slots);
+    else
+        age_take_lag(all, &slots, (uint32_t)min_u64(lag_ms, UINT32_MAX));
+}
+
+static void take_purge(struct copies *all, struct unpacker *u) {
+    struct heard_purge purge = {.tag = unpack_number(u)};
+    purge.how = (enum purge_how)unpack_at_most(u, PURGE_HOWS - 1);
+    purge.clock = unpack_number(u);
+    if (!u->bad) tags_take_purge(all, purge);
+}
+
+/* ------------------------------------------------------------------ answers */
+
+static void take_start(struct copies *all, struct copy_fetch *f, struct unpacker *u) {
+    uint64_t id = unpack_number(u);
+    fetch_note_start(all, f);
+    if (!ids_take_start(all, f, id)) spoil(f, STATE_INVALID);
+}
+
+static void mark_uncopied(struct copies *all, struct copy *c) {
+    copy_drop_value(all, c, CONTENT_UNCOPIED);
+    c->until_ms = node_now(all->node).wall_ms + UNCOPIED_MS;
+}
+
+/* A newer member may send a type that this release cannot read. */
+static void take_value(struct copies *all, struct copy *c, struct unpacker *u) {
+    uint64_t digest = unpack_number(u), version = unpack_number(u);
+    struct key_transfer t;
+    if (!key_transfer_unpack(u, &t) || (t.kind != TRANSFER_STRING && t.kind != TRANSFER_DUMP)) {
+        unpack_fail(u);
+    } else if (copy_set_value(all, c, &t) && c->value_bytes <= copies_memory_limit(all) / COPY_SHARE) {
+        c->digest = digest;
+        c->version = version;
+    } else {
+        mark_uncopied(all, c);
+    }
+}
+
+static void take_same(struct copies *all, struct copy *c, struct unpacker *u) {
+    uint64_t version = unpack_number(u);
+    int64_t until_ms = (int64_t)unpack_at_most(u, INT64_MAX);
+    if (u->bad) return;
+    if (version) c->version = version;
+    atomic_fetch_add(&all->counts.unchanged, 1);
+    if (!copy_set_expiry(all, c, until_ms ? until_ms : EXPIRY_NEVER)) mark_uncopied(all, c);
+}
+
+static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum copy_notice notice, struct unpacker *u) {
+    struct copy *c = f->copy;
+    switch (notice) {
+    case COPY_VALUE:
+        take_value(all, c, u);
+        break;
+    case COPY_SAME:
+        take_same(all, c, u);
+        break;
+    case COPY_UNCOPIED:
+        mark_uncopied(all, c);
+        break;
+    case COPY_ABSENT:
+        if (c->content != CONTENT_ABSENT) copy_drop_value(all, c, CONTENT_ABSENT);
+        break;
+    case COPY_CHANGED:
+        copy_invalidate(all, c);
+        copy_drop_value(all, c, CONTENT_NONE);
+        return f->is_check ? END_NEEDS_VALUE : END_FAILED;
+    default:
+        return END_FAILED;
+    }
+    if (u->bad) return END_FAILED;
+    if (c->state == STATE_INVALID) c->first_epoch = all->epoch;
+    c->vouched_us = f->asked_us;
+    copy_set_state(all, c, f->outcome);
+    tags_apply_recent(all, c, f->purges);
+    return END_ANSWERED;
+}
+
+static void take_about_fetch(struct copies *all, enum copy_notice notice, struct unpacker *u) {
+    struct copy_fetch *f = fetch_find(all, unpack_number(u));
+    if (!f || f->has_started == (notice == COPY_STARTED)) {
+        unpack_fail(u);
+        return;
+    }
+    uint32_t shard = f->copy->shard;
+    copies_lock(all, shard);
+    if (notice == COPY_STARTED)
+        take_start(all, f, u);
+    else
+        fetch_end(all, f, take_answer(all, f, notice, u));
+    copies_unlock(all, shard);
+    eviction_make_room(all);
+}
+
+void notices_take(void *state, struct unpacker *frame) {
+    struct copies *all = state;
+    while (unpack_more(frame)) {
+        enum copy_notice notice = (enum copy_notice)unpack_at_most(frame, COPY_NOTICES - 1);
+        switch (notice) {
+        case COPY_INVALID:
+            copies_invalidate(all, unpack_number(frame));
+            break;
+        case COPY_FLUSHED:
+            copies_invalidate_all(all);
+            break;
+        case COPY_SUSPECT:
+        case COPY_SILENT:
+            take_slots(all, notice, frame);
+            break;
+        case COPY_PURGED:
+            take_purge(all, frame);
+            break;
+        default:
+            take_about_fetch(all, notice, frame);
+        }
+    }
+    if (all->counts.suspect_copies) sweep_checks(all, node_now(all->node).mono_us);
+}

@@ -1,0 +1,256 @@
+/* Shared by the sources of this folder. README.md has the design.
+ *
+ * Threads: a shard's lock guards its table, copies and their fetches. Clients add copies, begin fetches and make copies invalid. Only the
+ * driver's thread writes values and removes copies, so it may keep pointers to them, and its indexes need no lock. */
+#ifndef ANNEAL_NET_LEAF_COPIES_STATE_H
+#define ANNEAL_NET_LEAF_COPIES_STATE_H
+
+#include "core/fifo.h"
+#include "core/minmax.h"
+#include "net/leaf/copies/copies.h"
+#include "net/leaf/wire/copies.h"
+#include "net/routing/key_transfer.h"
+#include "net/routing/slots.h"
+
+#define COPY_USES_MAX 7U
+#define SILENT_US SECOND_US
+#define RECENT_PURGES 1024U
+#define RECENT_EVICTIONS 32768U
+
+enum copy_content { CONTENT_NONE, CONTENT_UNCOPIED, CONTENT_ABSENT, CONTENT_VALUE };
+enum copy_state { STATE_VALID, STATE_SUSPECT, STATE_INVALID };
+
+struct copy {
+    /* A hit reads only these. */
+    uint64_t hash;
+    int64_t until_ms;   /* the first expiry of the key or of a field */
+    int64_t vouched_us; /* it was current at this time (age_now_us), heartbeats aside */
+    uint64_t version;
+    uint32_t stale_ms; /* by leaf-stale-ms */
+    uint16_t slot;
+    enum copy_content content : 8;
+    enum copy_state state : 8;
+    uint8_t uses;
+    bool needed_member : 1;   /* the last read that may also write, such as GETLEASE, was forwarded */
+    bool is_marked_stale : 1; /* by STALE or a soft purge */
+    bool is_read : 1;         /* since this leaf last wrote the key */
+    bool is_used : 1;         /* since the last USED */
+    bool refetches : 1;       /* at the next INVALID */
+    bool has_id : 1;
+    bool is_in_main : 1;
+
+    uint32_t first_epoch, last_epoch; /* the content held at the ends of these epochs; last_epoch counts only if it is suspect */
+    uint64_t id, digest;
+    struct copy_fetch *fetch; /* at most one, so that answers never go back in time; may be NULL */
+    struct copy_tags *tags;   /* may be NULL */
+    struct fifo_link queued;
+    uint32_t value_bytes, name_len;
+    uint16_t shard;
+    uint8_t name[]; /* as it is stored */
+};
+
+struct copy_table {
+    struct table copies;
+    uint64_t *_Atomic slots; /* these two repeat the table's, for a prefetch without the lock */
+    _Atomic uint32_t homes;
+    struct user *user; /* the upstream user; NULL before the first login */
+    struct matcher *stale_rules;
+    struct mem_account account;
+    uint64_t told_bytes;
+};
+
+struct copy_fetch {
+    struct copy *copy;
+    uint64_t number, digest;
+    uint64_t purges; /* tags.heard at its STARTED */
+    int64_t asked_us;
+    enum copy_state outcome; /* of the copy that it brings. A fetch is **spoiled** unless that is STATE_VALID */
+    bool is_check, has_started;
+    struct fifo_link unsent; /* fetches.lock guards these two */
+    struct fifo waiters;
+};
+
+/* A read that waits for its turn. fetches.lock guards it. */
+struct held_read {
+    struct session *session;
+    int64_t began_us;
+    atomic_size_t open; /* waiters that still have a fetch */
+    bool has_failed;
+    size_t count;
+    struct fetch_waiter {
+        struct fifo_link link;
+        struct held_read *read;
+        struct copy_fetch *fetch;
+        bool needs_next; /* it came too late for the open request */
+    } waiters[];
+};
+
+/* A member hears of changes in other groups late, so its heartbeats vouch for less there. */
+struct slot_ages {
+    _Atomic int64_t heartbeat_us[SLOTS];
+    uint32_t next_lag_ms[SLOTS];
+};
+
+struct copy_cursor {
+    uint32_t shard, tag;
+};
+
+struct copies {
+    struct host *host;
+    struct node *node;
+    struct copy_table *tables;   /* by shard */
+    _Atomic uint64_t connection; /* as upstream_connection. Changed with fetches.lock */
+    struct {
+        _Atomic int64_t heartbeat_us, slept_us, wall_offset_us;
+        int64_t woke_us;
+        struct slot_ages *_Atomic slots; /* NULL until the first SILENT */
+    } age;
+    struct lanes hits, stale_hits;
+    LINE_GAP(before_counts);
+    struct {
+#define X(name, ...) _Atomic uint64_t name;
+        COPIES_METRICS(X)
+#undef X
+    } counts;
+    _Atomic uint64_t table_bytes;
+    struct {
+        pthread_mutex_t lock; /* taken after a shard's */
+        struct table sent;    /* by number */
+        struct mem_account account;
+        struct fifo unsent;
+        struct buf frame;
+        uint64_t numbers, unstarted;
+        _Atomic uint64_t bytes, count;
+    } fetches;
+
+    /* The driver's thread owns the rest. */
+    struct mem_account account;
+    uint32_t epoch; /* ends whenever copies become suspect */
+    struct {
+        struct table copies;
+        struct buf unused;       /* ids for the next FORGET */
+        struct sorted forgotten; /* by the last one */
+        uint64_t last_crossing;  /* fetches up to this number were sent before it */
+        uint64_t crossing;       /* how many of them have not started */
+    } ids;
+    struct {
+        struct table by_hash;
+        _Atomic uint64_t heard; /* purges so far */
+        struct heard_purge {
+            uint64_t tag, clock;
+            enum purge_how how;
+        } recent[RECENT_PURGES];
+    } tags;
+    struct {
+        struct fifo queues[2]; /* by is_in_main */
+        uint64_t bytes[2];
+        uint16_t recent[RECENT_EVICTIONS];
+    } eviction;
+    struct {
+        struct copy_cursor at;
+        unsigned pass;
+        int64_t due_us;
+    } checks, uses;
+};
+
+static inline bool copies_are_online(const struct copies *all) { return upstream_stage(all->host->upstream) == UPSTREAM_ONLINE; }
+static inline struct key_ref copy_ref(const struct copy *c) { return (struct key_ref){bytes_of(c->name, c->name_len), c->hash}; }
+static inline struct bytes copy_shown_name(const struct copy *c) { return database_shown(copy_ref(c).name); }
+static inline size_t copy_size(const struct copy *c) { return offsetof(struct copy, name) + max_u64(c->name_len, 8); }
+static inline bool copy_has_content(const struct copy *c) { return c->content >= CONTENT_ABSENT; }
+static inline bool copy_has_hash(void *copy, const void *hash) { return ((struct copy *)copy)->hash == *(const uint64_t *)hash; }
+static inline struct copy *copy_find(const struct copies *all, uint32_t shard, uint64_t hash) {
+    return table_find(&all->tables[shard].copies, hash, copy_has_hash, &hash);
+}
+static inline void copy_pack_key(const struct copy *c, struct buf *out) {
+    pack_number(out, database_of(copy_ref(c).name));
+    pack_text(out, copy_shown_name(c));
+}
+static inline uint64_t hash_of_number(uint64_t number) { return rng_mix(&number); }
+
+/* Unless a comment says otherwise, a function that takes a copy or a fetch needs its shard locked, and the others need none locked. */
+
+/* ------------------------------------------------------------------ store.c */
+
+typedef void copy_visit(struct copies *all, struct copy *c, const void *arg); /* it may remove the copy */
+void copies_lock(struct copies *all, uint32_t shard);
+void copies_unlock(struct copies *all, uint32_t shard);
+size_t copies_visit_some(struct copies *all, struct copy_cursor *at, copy_visit *visit, const void *arg); /* returns how many */
+void copies_visit_all(struct copies *all, copy_visit *visit, const void *arg);
+void copies_expect(const void *copies, uint32_t shard, uint64_t hash); /* for node.prefetch */
+const void *copies_guess(const void *copies, uint32_t shard, uint64_t hash);
+struct copy *copy_add(struct copies *all, uint32_t shard, struct key_ref ref); /* the shard is locked */
+void copy_set_state(struct copies *all, struct copy *c, enum copy_state state);
+void copy_invalidate(struct copies *all, struct copy *c);
+void copy_drop_value(struct copies *all, struct copy *c, enum copy_content content); /* it is invalid then */
+bool copy_set_value(struct copies *all, struct copy *c, struct key_transfer *t) MUST_CHECK;
+bool copy_set_expiry(struct copies *all, struct copy *c, int64_t until_ms) MUST_CHECK;
+void copy_remove(struct copies *all, struct copy *c); /* it has no fetch */
+
+/* -------------------------------------------------------------------- age.c */
+
+int64_t age_now_us(const struct copies *all); /* a monotonic clock that also runs while the machine is suspended */
+int64_t age_follow_clock(struct copies *all); /* returns for how long the machine was suspended since the last call */
+void age_tick(struct copies *all);
+void age_take_lag(struct copies *all, const struct slot_set *lagging, uint32_t lag_ms); /* for the next heartbeat */
+void age_take_heartbeat(void *state, int64_t asked_us);
+uint32_t age_limit_ms(const struct matcher *rules, struct bytes key);
+static inline int64_t age_with_heartbeat(const struct copies *all, const struct copy *c, int64_t vouched_us) {
+    const struct slot_ages *slots = all->age.slots;
+    return max_i64(vouched_us, slots ? slots->heartbeat_us[c->slot] : all->age.heartbeat_us);
+}
+/* True if the member has not heard the key's group lately. */
+static inline bool copy_is_silent(const struct copies *all, const struct copy *c) {
+    const struct slot_ages *slots = all->age.slots;
+    return slots && all->age.heartbeat_us - slots->heartbeat_us[c->slot] > SILENT_US;
+}
+static inline int64_t copy_vouched_us(const struct copies *all, const struct copy *c) {
+    return c->state == STATE_VALID ? age_with_heartbeat(all, c, c->vouched_us) : c->vouched_us;
+}
+
+/* ---------------------------------------------------------------- fetches.c */
+
+bool fetches_have_room(const struct copies *all); /* any locks */
+/* For a copy without a fetch. It still has none if the connection has just ended. */
+void fetches_begin(struct copies *all, struct copy *c, bool is_check);
+void fetch_await(struct copies *all, struct copy_fetch *f, struct held_read *read);
+void fetches_leave(struct copies *all, struct held_read *read);
+struct copy_fetch *fetch_find(struct copies *all, uint64_t number);
+void fetch_note_start(struct copies *all, struct copy_fetch *f);
+enum fetch_end { END_ANSWERED, END_NEEDS_VALUE, END_FAILED };
+void fetch_end(struct copies *all, struct copy_fetch *f, enum fetch_end how); /* may remove the copy */
+void fetches_set_connection(struct copies *all, uint64_t connection);
+
+/* -------------------------------------------------------------------- ids.c */
+
+bool ids_take_start(struct copies *all, struct copy_fetch *f, uint64_t id); /* false: the member has forgotten the id since */
+void ids_remove(struct copies *all, struct copy *c);
+void ids_visit(struct copies *all, uint64_t id, copy_visit *visit); /* which must not remove the copy */
+void ids_send_unused(struct copies *all);
+void ids_end_connection(struct copies *all);
+
+/* ------------------------------------------------------------------- tags.c */
+
+void tags_add(struct copies *all, struct copy *c, const struct note *note);
+void tags_remove(struct copies *all, struct copy *c);
+void tags_take_purge(struct copies *all, struct heard_purge purge);
+void tags_apply_recent(struct copies *all, struct copy *c, uint64_t heard); /* the purges since tags.heard had this value */
+
+/* ------------------------------------------------------------------ evict.c */
+
+uint64_t copies_memory_limit(const struct copies *all); /* any locks */
+void eviction_enqueue(struct copies *all, struct copy *c);
+void eviction_dequeue(struct copies *all, struct copy *c);
+void eviction_make_room(struct copies *all);
+
+/* --------------------------------------------- notices.c, sweeps.c, writes.c */
+
+void notices_take(void *state, struct unpacker *frame);
+void copies_suspect(struct copies *all, const struct slot_set *slots); /* NULL: all */
+void sweep_restart_checks(struct copies *all);
+void sweep_checks(struct copies *all, int64_t now_us);
+void sweep_uses(struct copies *all, int64_t now_us);
+bool copies_user_may(const struct copies *all, const struct call *call);
+void copies_note_forwarded(void *state, struct call *call);
+
+#endif
