@@ -5,11 +5,12 @@
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/timed.h"
+#include "net/leaf/copies/copies.h"
 #include "net/leaf/requests.h"
 #include "net/routing/forward_call.h"
 #include "net/routing/merge_replies.h"
 
-const struct local_commands *const local_commands[LEAF_SERVICES] = {NULL};
+const struct local_commands *const local_commands[LEAF_SERVICES] = {[LEAF_COPIES] = &copies_commands};
 
 static inline bool answers(enum leaf_service service, struct call *call) {
     const struct local_commands *local = local_commands[service];
@@ -116,5 +117,7 @@ static bool joins(const struct call *call) {
     return !plan_of(s->transaction).has_local && !(s->transaction->watches_elsewhere && requests_have_watch(s));
 }
 
+static void follow_options(struct host *h) { copies_follow_options(host_copies(h)); }
+
 const struct destination_kind leaf_destination = {
-    .carrier = &leaf_carrier, .put_down_error = forwarding_put_down_error, .run = run, .joins = joins};
+    .carrier = &leaf_carrier, .put_down_error = forwarding_put_down_error, .follow_options = follow_options, .run = run, .joins = joins};

@@ -25,7 +25,7 @@ struct forwarding_counts forwarding_counts(const struct host *h);
 struct leaf_batch {
     struct forwarded *held, *last_held; /* linked by `later` */
     uint64_t written[16];               /* a bit for the hash of each key that the batch writes */
-    bool has_watch;
+    bool has_watch, has_forwarded;
 };
 struct leaf_batch *forwarding_batch(struct sender *sender);
 

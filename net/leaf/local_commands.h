@@ -19,8 +19,9 @@ struct local_commands {
      * ON_LEAF_HERE, and false leads to gate_run. */
     bool (*answer)(void *state, struct call *call);
 
-    /* Of LEAF_COPIES. `hold` begins the fetches that the call needs, if any, and returns a handle. NULL: forward the call. */
-    void *(*hold)(void *state, struct call *call);
+    /* Of LEAF_COPIES. `hold` begins the fetches that the call needs, if any, and returns a handle. NULL: forward the call.
+     * is_behind: the batch has forwarded requests. */
+    void *(*hold)(void *state, struct call *call, bool is_behind);
     /* The held read's turn has come. It must not park, so the call has in_transaction. After LOCAL_WAITS, any thread calls worker_add_ready
      * for the session to have it resumed again. LOCAL_FORWARD gives TRYAGAIN if the leaf is offline. */
     enum local_outcome (*resume)(void *state, void *handle, struct call *call);

@@ -126,8 +126,8 @@ static void forward_held(struct leaf_batch *b) {
 bool requests_hold(struct call *call) {
     struct session *s = call->session;
     struct leaf_batch *b = batch_of(s);
-    if (!local_commands[LEAF_COPIES] || (s->routing->writes && look_up_keys(b, call, false))) return false;
-    void *handle = local_commands[LEAF_COPIES]->hold(state_of(s, LEAF_COPIES), call);
+    if (s->routing->writes && look_up_keys(b, call, false)) return false;
+    void *handle = local_commands[LEAF_COPIES]->hold(state_of(s, LEAF_COPIES), call, b->has_forwarded);
     if (!handle) return false;
     struct forwarded *e = add_request(call, (struct forward_options){0});
     e->held = handle;
@@ -223,6 +223,7 @@ bool requests_forward(struct call *call, bool is_alone) {
     bool blocks = c->flags & COMMAND_WAITS || c->fan_out == FAN_OUT_WRITES || c->fan_out == FAN_OUT_AWAIT;
     forward_queue(add_request(call, (struct forward_options){.writes = writes, .blocks = blocks, .is_alone = is_alone}));
     if (c->watches) transaction_watch_elsewhere(s, DESTINATION_SOLE, call->argc - 1);
+    b->has_forwarded = true;
     b->has_watch |= c->watches;
     return true;
 }

@@ -1,6 +1,6 @@
 /* The services of a leaf, in the order in which they are called. */
-#include "net/leaf/forwarding.h"
 #include "net/leaf/copies/copies.h"
+#include "net/leaf/forwarding.h"
 #include "net/leaf/upstream.h"
 
 const struct upstream_service *const upstream_services[LEAF_SERVICES] = {

@@ -36,6 +36,7 @@ void routing_close(struct host *h) {
 void routing_follow_options(struct host *h) {
     for (size_t i = 0; i < KIND_COUNT; i++)
         if (KINDS[i]->follow_options) KINDS[i]->follow_options(h);
+    if (h->router->sole) h->router->sole->follow_options(h);
 }
 
 void routing_broadcast(struct host *h, struct buf *news) {

@@ -98,6 +98,6 @@ static const struct command rows[] = {
     {"smove", cmd_smove, 4, COMMAND_WRITE, USES("RW access delete takes_one 1;RW insert 2"), "fast", "source destination member", "1.0.0", "O(1)",
      "Move a member to another set", .events = {"srem", "sadd", TELL_TAKES | TELL_PAIR}},
     {"sscan", cmd_sscan, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key cursor [MATCH pattern] [COUNT count]", "2.8.0",
-     "O(1) a call, O(N) for all N members", "Get the members, some at a time"},
+     "O(1) a call, O(N) for all N members", "Get the members, some at a time", .on_leaf = ON_LEAF_UPSTREAM},
 };
 COMMAND_TABLE(set_commands, "set", rows);

@@ -594,7 +594,7 @@ static const struct command rows[] = {
     {"zrevrank", cmd_zrevrank, -3, COMMAND_READ, USES("RO access 1"), "fast", "key member [WITHSCORE]", "2.0.0", "O(log(N)) for N members",
      "Get the rank of a member, the highest score first"},
     {"zscan", cmd_zscan, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "2.8.0",
-     "O(1) a call, O(N) for all N members", "Get members and scores, some at a time"},
+     "O(1) a call, O(N) for all N members", "Get members and scores, some at a time", .on_leaf = ON_LEAF_UPSTREAM},
     {"zcount", cmd_zcount, 4, COMMAND_READ, USES("RO access 1"), "fast", "key min max", "2.0.0", "O(log(N)) for N members",
      "Count the members with scores in a range"},
     {"zlexcount", cmd_zlexcount, 4, COMMAND_READ, USES("RO access 1"), "fast", "key min max", "2.8.9", "O(log(N)) for N members",

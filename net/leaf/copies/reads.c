@@ -1,10 +1,10 @@
 /* Runs the reads of clients on copies, at once or after their fetches. */
 #include "lattice/readers.h"
+#include "net/clients/session.h"
 #include "net/commands/engine/copied.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/permit.h"
 #include "net/leaf/copies/state.h"
-#include "net/routing/forward.h"
 
 #define KEY_BYTES_MAX 8192U /* reads of longer names are forwarded */
 
@@ -104,7 +104,7 @@ static struct copy *copy_of(const struct copies *all, const struct call *call, c
 
 /* A held read may use a value that was current when the read began, unless the member has since shown its client a later state. */
 static bool may_use_outdated(const struct held_read *held, const struct description *d) {
-    return held && !held->has_failed && d->keys == 1 && !held->session->routing->count;
+    return held && !held->has_failed && d->keys == 1 && !held->is_behind;
 }
 
 /* Several copies must have held at one moment. Valid ones do, since all invalidations of a write precede its values. */
@@ -186,23 +186,22 @@ static void count_miss(struct copies *all) {
     if (upstream_stage(all->host->upstream) == UPSTREAM_OFFLINE) atomic_fetch_add(&all->counts.refusals, 1);
 }
 
-/* A miss behind a write is forwarded, since its fetch may overtake that write, and it would then need a second round trip. */
 static struct held_read *hold_keys(struct copies *all, const struct call *call, const struct description *d) {
     struct held_read *held = mem_alloc(sizeof *held + d->keys * sizeof *held->waiters);
-    const struct session_routing *batch = call->session->routing;
     bool will_have = true;
     *held = (struct held_read){.session = call->session, .began_us = time_of(all, call)};
     for (size_t i = 0; i < d->keys; i++) will_have &= want_key(all, call, &d->at[i], held);
     if (held->count || !will_have) count_miss(all);
-    if (will_have && !(held->count && batch && batch->writes)) return held;
+    if (will_have) return held;
     release(all, held);
     return NULL;
 }
 
-static void *hold(void *state, struct call *call) {
+static void *hold(void *state, struct call *call, bool is_behind) {
     struct description d = {.made = false};
     description_make(call, &d);
     struct held_read *held = d.keys && d.count == d.keys && copies_user_may(state, call) ? hold_keys(state, call, &d) : NULL;
+    if (held) held->is_behind = is_behind;
     description_fini(&d);
     return held;
 }

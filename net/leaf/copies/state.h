@@ -75,7 +75,7 @@ struct held_read {
     struct session *session;
     int64_t began_us;
     atomic_size_t open; /* waiters that still have a fetch */
-    bool has_failed;
+    bool has_failed, is_behind;
     size_t count;
     struct fetch_waiter {
         struct fifo_link link;
