@@ -365,7 +365,7 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->used_memory_peak = (int64_t)(most > bytes ? most : bytes);
     s->used_memory_rss = (int64_t)s->usage.rss_bytes;
     s->mem_idle_times = (int64_t)atomic_load(&h->node->idle_bytes);
-    s->used_memory_overhead = (int64_t)logs + s->mem_idle_times;
+    s->used_memory_overhead = (int64_t)(logs + atomic_load(&h->node->copy_index_bytes)) + s->mem_idle_times;
     s->used_memory_dataset = s->used_memory - s->used_memory_overhead;
     s->mem_replication_backlog = (int64_t)logs;
     s->mem_fragmentation_bytes = s->used_memory_rss - s->used_memory;

@@ -97,6 +97,7 @@ static void learned(struct shard *shard, const struct bare_write *write) {
 }
 
 static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind) {
+    if (cache_of(shard)->watched) watched_outdates_copies(shard, hash);
     if ((shard->spill || shard->tells_all) && cache_of(shard)->watched && kind != KIND_KEY) watched_ghosts_go(shard, hash, kind);
     if (shard->spill) spill_review(shard, hash);
     mend_may_be_whole(shard, hash);
@@ -105,6 +106,7 @@ static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind) 
 
 static void arrived_evicted(struct shard *shard, const struct bare_write *write, bool is_new) {
     uint64_t hash = write->key.hash;
+    if (cache_of(shard)->watched) watched_outdates_copies(shard, hash);
     if (is_new) learned(shard, write);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }

@@ -285,6 +285,8 @@ static struct note_name name_of_lease(const struct shard *shard) {
     return name;
 }
 
+bool note_is_lease(struct bytes name) { return name.len == WRITER_BYTES; }
+
 static bool is_lease(const struct sibling *s, struct lease *out) {
     struct bytes text = bytes_of(s->data, s->len), field;
     unsigned number;

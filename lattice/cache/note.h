@@ -77,6 +77,7 @@ struct lease {
     uint64_t heard;   /* purges_heard, when it began */
     bool of_value;    /* the key had a value then. The lease ends with that value, also if the node that deletes it has not seen the lease */
 };
+bool note_is_lease(struct bytes name);
 /* False if this node has no lease on the key, or it has ended. */
 bool shard_read_lease(struct shard *shard, struct key_ref ref, int64_t now_ms, struct lease *out);
 void shard_write_lease(struct shard *shard, struct key_ref ref, const struct lease *lease, int64_t now_ms);

@@ -13,6 +13,13 @@ void purges_init(struct purges *p, uint32_t shard) {
     lanes_init_lock(&p->lock);
 }
 
+void purges_listen(struct purges *p, purge_visit *listener, void *arg) {
+    lanes_lock_all(&p->lock);
+    p->listener = listener;
+    p->listener_arg = arg;
+    lanes_unlock_all(&p->lock);
+}
+
 #define PURGE_BYTES 90u /* in the table and in the hidden hash */
 #define PURGES_LEAST 64u
 
@@ -102,6 +109,7 @@ static void raise_clock(struct purges *p, struct purge *one, enum purge_how how,
     if (sum) *sum += sum_of(p, one);
     one->heard = atomic_fetch_add(&p->heard, 1) + 1;
     saw_clock(p, clock);
+    if (p->listener) p->listener(p->listener_arg, one->tag, how, clock);
 }
 
 /* ----------------------------------------------------------------------- views */

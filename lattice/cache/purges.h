@@ -41,6 +41,8 @@ struct purge {
     uint64_t heard;             /* purges_heard, when the last one became known here */
 };
 
+typedef void purge_visit(void *arg, uint64_t tag, enum purge_how how, uint64_t clock);
+
 struct purges {
     uint32_t shard; /* that has PURGES_KEY */
     _Atomic size_t most; /* fields of PURGES_KEY */
@@ -53,10 +55,14 @@ struct purges {
     struct mem_account account;
     struct purge floor;
     uint64_t *sums; /* of PURGES_BUCKETS; NULL: they are not shared */
+    purge_visit *listener;
+    void *listener_arg;
 };
 
 void purges_init(struct purges *p, uint32_t shard);
 void purges_fini(struct purges *p);
+/* The listener hears each new purge, with the table's lock held. The floor has the tag 0. NULL ends that. */
+void purges_listen(struct purges *p, purge_visit *listener, void *arg);
 void purges_limit(struct purges *p, uint64_t bytes); /* of memory for them; 0: only PURGES_MOST counts */
 /* How many purges this process has heard of. While it is 0, no value is purged. */
 static inline uint64_t purges_heard(const struct purges *p) { return atomic_load_explicit(&p->heard, memory_order_relaxed); }
@@ -76,7 +82,6 @@ static inline void purges_view_fini(struct purges_view *view) {
 struct purge shard_purges_of(const struct shard *shard, uint64_t tag); /* purges_of, through the shard's view */
 
 /* For nodes whose purges other groups share. Each bucket of tags has a sum of its purges that are later than the floor. */
-typedef void purge_visit(void *arg, uint64_t tag, enum purge_how how, uint64_t clock);
 void purges_share(struct purges *p);
 void purges_sums(struct purges *p, uint64_t sums[PURGES_BUCKETS]);
 void purges_each(struct purges *p, size_t bucket, purge_visit *visit, void *arg); /* with the table's lock held */

@@ -127,6 +127,7 @@ void watched_evicts(struct shard *shard, uint64_t key_hash);          /* an evic
 void watched_ends(struct shard *shard, struct key_ref ref);           /* an evicted key is about to be deleted */
 void watched_unnamed(struct shard *shard, uint64_t key_hash);         /* a write has come without its name and value */
 uint64_t watched_state(const struct shard *shard, uint64_t key_hash); /* of a key that is watched */
+void watched_outdates_copies(const struct shard *shard, uint64_t key_hash); /* tells the follower (copied.h) */
 void watched_unlocks(struct shard *shard);
 void watched_reset(struct shard *shard); /* all keys have changed */
 void watched_free(struct shard *shard);

@@ -1,6 +1,7 @@
 #include "lattice/cache/uses.h"
 
 #include "lattice/cache/arrival.h"
+#include "lattice/cache/copied.h"
 #include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 
@@ -57,6 +58,12 @@ void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
     bool repeats = cache->uses.sharing.repeats && heat_age(&cache->heat, *note) > cache->heat.tick % EPOCH_TICKS;
     if (cache->uses.sharing.tells && count > 1 && (doubles || repeats)) tell(&cache->uses, hash, count);
     heat_use(&cache->heat, shard, note);
+}
+
+void shard_copy_used(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    if (shard_find(shard, ref, now_ms) || key_is_whole(shard, ref.hash)) return;
+    ghosts_set_wanted(shard, ref.hash, true);
+    if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, ref.hash, USES_OF_BACK);
 }
 
 void shard_key_arrived(struct shard *shard, struct key_ref ref, unsigned uses) {

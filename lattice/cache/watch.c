@@ -8,10 +8,11 @@
  *   - Every write of this node that adds something also adds 1. So SET k and DEL k are noticed, although k is gone again.
  *
  * An expiry changes no element when its time comes, so watchers also compare whether the key is visible. While nobody watches a key of the
- * shard, and there is no tracker and no observer, `watched` is NULL. */
+ * shard, and there is no tracker, observer or follower (copied.h), `watched` is NULL. */
 #include <assert.h>
 
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/copied.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/state.h"
 
@@ -29,6 +30,7 @@ struct watched {
     bool paused, hushed;
     const struct shard_tracker *tracker;   /* NULL: there is none */
     const struct shard_observer *observer; /* NULL: there is none */
+    const struct shard_follower *follower; /* NULL: there is none */
     bool flushes;  /* the tracker was told that all keys change */
 };
 
@@ -70,7 +72,8 @@ uint64_t watched_state(const struct shard *shard, uint64_t key_hash) {
 }
 
 static void free_if_unused(struct shard *shard) {
-    if (!cache_of(shard)->watched->keys.count && !cache_of(shard)->watched->tracker && !cache_of(shard)->watched->observer) watched_free(shard);
+    const struct watched *w = cache_of(shard)->watched;
+    if (!w->keys.count && !w->tracker && !w->observer && !w->follower) watched_free(shard);
 }
 
 void shard_unwatch(struct shard *shard, struct key_ref ref) {
@@ -90,13 +93,30 @@ void shard_track(struct shard *shard, const struct shard_tracker *tracker) {
     free_if_unused(shard);
 }
 
+void shard_follow(struct shard *shard, const struct shard_follower *follower) {
+    shard_assert_held(shard);
+    begin_watching(shard);
+    cache_of(shard)->watched->follower = follower;
+    free_if_unused(shard);
+}
+
+void watched_outdates_copies(const struct shard *shard, uint64_t key_hash) {
+    const struct watched *w = cache_of(shard)->watched;
+    if (w->follower && !w->hushed) w->follower->changed(w->follower->arg, key_hash, w->flushes);
+}
+
 #define TOLD_OF_NO_KEY 1 /* no key has this hash, but shard_unlock sees it */
 
-static void tell(struct shard *shard, struct key_ref key) {
+static void tell_tracker(struct shard *shard, struct key_ref key) {
     struct watched *w = cache_of(shard)->watched;
     if (!w->tracker || w->flushes || (key.hash && key.hash == cache_of(shard)->told)) return;
     cache_of(shard)->told = key.hash ? key.hash : TOLD_OF_NO_KEY;
     w->tracker->changed(w->tracker->arg, shard->index, key);
+}
+
+static void tell(struct shard *shard, struct key_ref key) {
+    if (key.hash) watched_outdates_copies(shard, key.hash);
+    tell_tracker(shard, key);
 }
 
 void shard_observe_changes(struct shard *shard, const struct shard_observer *observer) {
@@ -120,12 +140,13 @@ static void show(struct shard *shard, struct shard_change change) {
 }
 
 void watched_changed(struct shard *shard, const struct handle *handle, uint64_t by) {
+    if (kind_of(handle->field_hash) != KIND_GROUP) watched_outdates_copies(shard, handle->key_hash);
     if (cache_of(shard)->watched->paused || handle->is_unseen || kind_of(handle->field_hash) == KIND_NOTE) return;
     bool is_group = kind_of(handle->field_hash) == KIND_GROUP; /* as in Redis, groups are no part of the value */
     struct watched_key *key = is_group ? NULL : find(shard, handle->key_hash);
     struct key_ref ref = {handle->key ? key_name(handle->key) : handle->key_name, handle->key_hash};
     if (key) key->state += by;
-    if (!is_group && !held_is_hidden(shard, ref.hash)) tell(shard, ref);
+    if (!is_group && !held_is_hidden(shard, ref.hash)) tell_tracker(shard, ref);
     if (handle->field_hash == KIND_EXPIRY)
         show(shard, (struct shard_change){.key = ref, .kind = CHANGE_EXPIRY, .was_due = handle->was_due, .by = by,
                                           .lives = expiry_latest(handle->element) != EXPIRY_NEVER});
@@ -274,6 +295,8 @@ void watched_reset(struct shard *shard) {
     if (!cache_of(shard)->watched) return;
     while ((key = table_next(&cache_of(shard)->watched->keys, &at))) key->state++;
     awaited_fini(&cache_of(shard)->watched->awaited);
+    const struct shard_follower *follower = cache_of(shard)->watched->follower;
+    if (follower) follower->reset(follower->arg);
     tell(shard, (struct key_ref){0});
 }
 

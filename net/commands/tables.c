@@ -21,7 +21,8 @@
 TABLES(DECLARE)
 DECLARE(memcached_commands)
 DECLARE(rename_step_commands)
+DECLARE(fetch_commands)
 
 const struct command_table *const command_tables[] = {TABLES(ADDRESS) NULL};
 /* Forwarded requests name these commands by their position. */
-const struct command_table *const command_tables_unnamed[] = {&memcached_commands, &rename_step_commands, NULL};
+const struct command_table *const command_tables_unnamed[] = {&memcached_commands, &rename_step_commands, &fetch_commands, NULL};

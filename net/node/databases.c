@@ -6,9 +6,11 @@
 static void use(struct databases *d, const struct database_order *order) {
     struct database_order before = databases_order(d);
     if (memcmp(&before, order, sizeof before) == 0) return;
+    if (d->swaps) d->swaps(d->arg);
     atomic_fetch_add(&d->changes, 1);
     for (unsigned i = 0; i < DATABASES_MAX; i++) atomic_store(&d->stored[i], order->stored[i]);
     atomic_fetch_add(&d->changes, 1);
+    if (d->swaps) d->swaps(d->arg);
 }
 
 struct database_order databases_order(const struct databases *d) {

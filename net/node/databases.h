@@ -14,6 +14,8 @@ struct databases {
     struct key_ref key;
     _Atomic uint8_t stored[DATABASES_MAX]; /* and this is a copy, for every command to read */
     _Atomic uint64_t changes; /* odd while the copy is being changed */
+    void (*_Atomic swaps)(void *arg); /* called before and after each change; may be NULL */
+    void *arg;
 };
 
 void databases_init(struct node *node);

@@ -419,7 +419,7 @@ void node_set_beside(struct node *node, uint64_t bytes) {
 
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
     uint64_t bytes = atomic_load(&node->beside_bytes) + atomic_load(&node->idle_bytes) + atomic_load(&node->queues.excess);
-    bytes += atomic_load(&node->staged_bytes);
+    bytes += atomic_load(&node->staged_bytes) + atomic_load(&node->copy_index_bytes);
     if (logs) *logs = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (!lock_unless_slow(node, i)) {

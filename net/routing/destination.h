@@ -88,7 +88,9 @@ struct router {
     struct message_queue *messages;
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     struct expiry_events *expiry_events;
-    struct line_user kills; /* script_kill.h */
+    struct copy_index *copy_index;
+    struct copy_lines *copy_lines; /* NULL: the node is in no group */
+    struct line_user kills;        /* script_kill.h */
     LINE_GAP(before_counters);
     atomic_uint swaps; /* SWAPDBs that are under way; a change of the rule waits for them */
     struct {

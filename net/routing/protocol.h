@@ -83,6 +83,8 @@ enum asking_item {
     ITEM_WAS_KILLED,
     ITEM_EXPIRED_SINCE,
     ITEM_EVENTS_SINCE,
+    ITEM_COPIES_PING, /* these two: copy_lines.h */
+    ITEM_COPY_FORGET,
     ASKING_ITEMS
 };
 enum serving_item {
@@ -105,6 +107,9 @@ enum serving_item {
     ITEM_CURSOR,
     ITEM_BUSY,
     ITEM_KILLED,
+    ITEM_COPY_INVALID, /* these three: copy_lines.h */
+    ITEM_COPIES_SUSPECT,
+    ITEM_COPIES_PONG,
     SERVING_ITEMS
 };
 enum busy { BUSY_NOT, BUSY_SCRIPT, BUSY_FUNCTION };

@@ -5,6 +5,7 @@
 #include "core/minmax.h"
 #include "net/clients/scripts.h"
 #include "net/commands/engine/renames.h"
+#include "net/routing/copy_lines.h"
 #include "net/routing/locate.h"
 #include "net/routing/restrictions.h"
 
@@ -155,6 +156,10 @@ struct session *session_new_remote(struct worker *worker, const char *peer) {
     session_routing(s)->is_remote = true;
     login_init(s);
     return s;
+}
+
+struct downstream *remote_downstream(const struct session *s) {
+    return ((const struct remote *)s->owner)->downstream;
 }
 
 bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes) {
@@ -720,6 +725,8 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
         peer->events.expired_since_ms = (int64_t)unpack_at_most(u, INT64_MAX);
     } else if (item == ITEM_EVENTS_SINCE) {
         event_cursor_join(&peer->events.cursor, u);
+    } else if (item == ITEM_COPIES_PING || item == ITEM_COPY_FORGET) {
+        downstream_copies_take(peers, peer, item, u);
     } else if (item == ITEM_FORGET) {
         forget_codes(peer);
     } else if (item == ITEM_LEAVE) {
@@ -795,6 +802,7 @@ void downstream_close(struct downstreams *peers, struct downstream *peer) {
     *at = peer->next;
     gossip_line_close(node_wide(front_node(peers)), peer->line);
     downstream_end_sessions(peers, peer);
+    downstream_copies_end(peer);
     if (peer->listener) session_free(peer->listener);
     event_cursor_clear(&peer->events.cursor);
     buf_fini(&peer->stale);

@@ -52,6 +52,7 @@ struct downstream {
         int64_t expired_since_ms;          /* of EXPIRED_SINCE, until that is answered */
         bool has_cursor;                   /* a whole CURSOR was sent */
     } events;
+    struct downstream_copies *copies; /* of its leaves (copy_lines.h); may be NULL */
     void *owner_state;
     struct table remotes, codes;
     struct mem_account account;
@@ -88,6 +89,7 @@ struct downstreams {
 
 /* The session is in no list, and gets no messages. The caller sets its login. */
 struct session *session_new_remote(struct worker *worker, const char *peer);
+struct downstream *remote_downstream(const struct session *s); /* of a session that runs a request */
 
 /* For a slow script. If it holds the thread that serves other nodes, these tell their clients BUSY. Shards may be locked. */
 void remote_script_is_busy(const struct session *s, bool is_function);

@@ -25,9 +25,8 @@ enum step_flag {
 /* The integer replies. STEP_AGAIN: the key is busy, has changed, is in another group, or has lost its reservation. */
 enum step_result { STEP_DONE, STEP_MISSING, STEP_EXISTS, STEP_REVOKED, STEP_AGAIN, STEP_REPLACED /* done, over an old value */ };
 
-static inline const struct command *rename_step_command(enum rename_step step) {
-    return command_at(command_count_all() - RENAME_STEPS + step);
-}
+extern const struct command_table rename_step_commands;
+static inline const struct command *rename_step_command(enum rename_step step) { return command_unnamed(&rename_step_commands, step); }
 void rename_step_run(struct call *call); /* in place of gate_run */
 void rename_steps_end_session(struct session *s);
 

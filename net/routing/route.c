@@ -9,6 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
+#include "net/routing/copy_lines.h"
 #include "net/routing/event_cursor.h"
 #include "net/routing/expiry_events.h"
 #include "net/routing/message_queue.h"
@@ -328,8 +329,8 @@ static void forget_pieces(struct route *r) {
 /* Invalidations stop with the line, so cached replies are dropped. */
 static void close_line(struct route *r) {
     if (r->link.line) gossip_line_close(gossip_of(r), r->link.line);
-    if (r->link.is_welcome && r->wants & WANT_CHANGED) tracking_elsewhere_flushed(r->link.host->trackers);
     if (r->link.is_welcome && r->kind->disconnected) r->kind->disconnected(&r->link);
+    if (r->link.is_welcome && r->wants & WANT_CHANGED) tracking_elsewhere_flushed(r->link.host->trackers);
     r->link.line = r->link.preamble_at = r->wants = 0;
     r->link.is_welcome = r->link.has_tracked = false;
     r->wanted_events = 0;
@@ -610,6 +611,11 @@ static void take_item(struct route *r, struct unpacker *u) {
         break;
     case ITEM_STALE:
         hot_invalidate(&host_slot_map(r->link.host)->staleness, (unsigned)unpack_at_most(u, SLOTS));
+        break;
+    case ITEM_COPY_INVALID:
+    case ITEM_COPIES_SUSPECT:
+    case ITEM_COPIES_PONG:
+        copy_lines_take(&r->link, item, u);
         break;
     case ITEM_GOODBYE:
         take_goodbye(r, u);

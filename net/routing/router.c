@@ -1,5 +1,6 @@
 /* The functions of routing.h that concern a whole node or thread. */
 #include "net/options.h"
+#include "net/routing/copy_index.h"
 #include "net/routing/cross_slot.h"
 #include "net/routing/detached.h"
 #include "net/routing/expiry_events.h"
@@ -19,12 +20,14 @@ void routing_open(struct host *h) {
     h->router->posts = reply_posts_new();
     h->router->messages = message_queue_new(h);
     h->router->expiry_events = expiry_events_new();
+    h->router->copy_index = copy_index_new(h);
     script_kill_listen(h);
     for (size_t i = 0; i < KIND_COUNT; i++) KINDS[i]->open(h);
 }
 
 void routing_close(struct host *h) {
     for (size_t i = KIND_COUNT; i--;) KINDS[i]->close(h);
+    copy_index_free(host_copy_index(h));
     reply_posts_free(h->router->posts);
     h->router->posts = NULL;
     message_queue_free(h->router->messages);
@@ -34,6 +37,7 @@ void routing_close(struct host *h) {
 }
 
 void routing_follow_options(struct host *h) {
+    if (host_copy_index(h)) copy_index_follow_options(host_copy_index(h));
     for (size_t i = 0; i < KIND_COUNT; i++)
         if (KINDS[i]->follow_options) KINDS[i]->follow_options(h);
     if (h->router->sole) h->router->sole->follow_options(h);
@@ -91,6 +95,7 @@ struct hot_cache *worker_hot_cache(struct worker *w) {
 void routing_tick(struct worker *w) {
     reply_posts_run_queued(w->host);
     message_queue_tick(w->host->router->messages);
+    if (w->number == 0 && host_copy_index(w->host)) copy_index_tick(host_copy_index(w->host));
     if (w->routing && w->routing->hot_cache) tick_hot_cache(w, w->alive_us);
     for (size_t i = 0; w->number == 0 && i < KIND_COUNT; i++)
         if (KINDS[i]->tick) KINDS[i]->tick(w->host);

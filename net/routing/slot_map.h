@@ -46,6 +46,7 @@ struct slot_map {
     _Atomic uint64_t words[SLOTS];      /* owner:8 to:8 frozen:3 done:13 end:32; 0 until the first map is published */
     _Atomic int64_t *thawed_ms;         /* by shard: when this group's last migration of it ended; 0: never */
     struct staleness staleness;         /* of hot copies, by slot */
+    struct copy_index *copies;          /* of leaves; may be NULL */
     _Atomic uint64_t learned;           /* counts changes to the claims, published or not; 0: no claims yet */
     atomic_bool is_mapless;             /* the wait for the first map has timed out */
     atomic_bool is_unconfirmed;         /* the map may be stale, and no node has confirmed it in time */

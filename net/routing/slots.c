@@ -28,3 +28,28 @@ unsigned slot_set_count(const struct slot_set *s) {
     for (size_t i = 0; i < SLOTS / 64; i++) count += (unsigned)__builtin_popcountll(s->bits[i]);
     return count;
 }
+
+void slot_set_pack(const struct slot_set *s, struct buf *out) {
+    struct buf ranges = {0};
+    unsigned count = 0;
+    for (unsigned slot = 0; slot < SLOTS; slot++) {
+        if (!slot_set_has(s, slot)) continue;
+        pack_number(&ranges, slot);
+        while (slot + 1 < SLOTS && slot_set_has(s, slot + 1)) slot++;
+        pack_number(&ranges, slot);
+        count++;
+    }
+    pack_number(out, count);
+    buf_put_bytes(out, buf_bytes(&ranges));
+    buf_fini(&ranges);
+}
+
+void slot_set_unpack(struct unpacker *u, struct slot_set *out) {
+    unsigned slot = 0;
+    *out = (struct slot_set){0};
+    for (size_t left = unpack_count(u); left && !u->bad; left--) {
+        unsigned first = (unsigned)unpack_at_most(u, SLOTS - 1), last = (unsigned)unpack_at_most(u, SLOTS - 1);
+        if (first < slot || last < first) unpack_fail(u);
+        for (slot = first; slot <= last && !u->bad; slot++) slot_set_add(out, slot);
+    }
+}

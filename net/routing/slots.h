@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_ROUTING_SLOTS_H
 #define ANNEAL_NET_ROUTING_SLOTS_H
 
-#include "core/bytes.h"
+#include "core/pack.h"
 
 #define SLOTS 16384U
 
@@ -18,5 +18,9 @@ struct slot_set {
 static inline bool slot_set_has(const struct slot_set *s, unsigned slot) { return s->bits[slot / 64] >> (slot % 64) & 1; }
 static inline void slot_set_add(struct slot_set *s, unsigned slot) { s->bits[slot / 64] |= UINT64_C(1) << (slot % 64); }
 unsigned slot_set_count(const struct slot_set *s);
+static inline void slot_set_fill(struct slot_set *s) { memset(s, 0xff, sizeof *s); }
+/* slots := count (first last)*, in ascending order */
+void slot_set_pack(const struct slot_set *s, struct buf *out);
+void slot_set_unpack(struct unpacker *u, struct slot_set *out);
 
 #endif

@@ -9,6 +9,7 @@
 #include "net/clients/sentinel.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
+#include "net/routing/copy_lines.h"
 #include "net/routing/forward_call.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/group.h"
@@ -25,11 +26,13 @@ static void open_group(struct host *h) {
     g->global = global_state_new(h->node);
     g->slot_map = slot_map_new(h->node, group_named(buf_bytes(&name)).text);
     g->roster = roster_new(h->node);
+    g->slot_map->copies = h->router->copy_index;
     g->events = event_stream_new(h);
     pthread_mutex_init(&g->lock, NULL);
     buf_fini(&name);
     h->router->grouped = g;
     h->router->slot_map = g->slot_map;
+    h->router->copy_lines = copy_lines_new(h);
     g->seen_writes = seen_writes_new();
     h->router->hold_event = event_stream_hold;
     h->router->note_events_sent = event_stream_note_sent;
@@ -45,6 +48,7 @@ static void close_group(struct host *h) {
     for (unsigned i = 0; i < GROUP_NUMBERS; i++)
         if (g->routes[i]) route_free(g->routes[i]);
     route_free(g->expiries);
+    copy_lines_free(h->router->copy_lines);
     held_messages_free(g->held_messages);
     sent_messages_free(g->sent_messages);
     seen_writes_free(g->seen_writes);
@@ -118,6 +122,7 @@ static void put_facts(struct route_link *l, struct buf *out) {
 
 static void disconnected(struct route_link *l) {
     hot_invalidate(&host_slot_map(l->host)->staleness, SLOTS);
+    copy_lines_lost(l);
     l->heard_us = node_now(l->host->node).mono_us;
 }
 

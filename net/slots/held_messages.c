@@ -6,6 +6,7 @@
  * `lock` is taken after those of gossip and of routes. The thread that holds `stepping` owns first.tokens and `refresh`, and alone removes publishers. */
 #include "gossip/services/post_order.h"
 #include "net/clients/pubsub.h"
+#include "net/routing/copy_index.h"
 #include "net/routing/route.h"
 #include "net/slots/seen_writes.h"
 
@@ -126,11 +127,11 @@ static struct route_link link_of(const struct held_messages *m, const struct gro
     return route ? route_look(route) : (struct route_link){0};
 }
 
-/* The node that took the writes need not be asked, except for hot copies. */
+/* The node that took the writes need not be asked, except for hot copies and those of leaves. */
 static bool line_shows(const struct route_link *link, const struct group_token *t, struct bytes reached) {
     for (struct unpacker u = {reached, false}; link->line == t->line && unpack_more(&u);)
         if (unpack_number(&u) == t->ticket) return true;
-    return link->node == t->token.of.node && !link->has_tracked;
+    return link->node == t->token.of.node && !link->has_tracked && !copy_index_has_leaves(host_copy_index(link->host));
 }
 
 static bool ends_local_wait(struct held_messages *m, const struct gossip_token *token, bool is_late) {

@@ -1,5 +1,6 @@
 /* Any thread may **learn** of newer claims (claims.h). The migration thread **publishes** them in the slot map, which routing reads. */
 #include "core/log.h"
+#include "net/routing/copy_index.h"
 #include "net/slots/group.h"
 #include "net/slots/plan.h"
 
@@ -73,6 +74,43 @@ static void note_thawed(struct slot_map *a, const struct slot_range *range, uint
     }
 }
 
+/* The slots of which some keys get another group, and those among them that this group loses keys of. */
+struct moved_slots {
+    struct slot_set all, own;
+};
+
+static void find_moved(const struct slot_map *a, const struct slot_range *range, uint64_t word, struct moved_slots *out) {
+    bool moves = false, leaves = false;
+    uint64_t last = word;
+    for (unsigned slot = range->first; slot <= range->last; slot++) {
+        uint64_t old = slot_map_word(a, slot);
+        if (old != last) moves = leaves = false;
+        for (uint32_t s = 0; old != last && s < a->node->shard_count; s++) {
+            moves |= slot_holder(old, s) != slot_holder(word, s);
+            leaves |= slot_holder(old, s) == GROUP_OWN && slot_holder(word, s) != GROUP_OWN;
+        }
+        last = old;
+        if (moves) slot_set_add(&out->all, slot);
+        if (leaves) slot_set_add(&out->own, slot);
+    }
+}
+
+static void suspect_copies(const struct slot_map *a, const struct moved_slots *moved) {
+    if (!a->copies) return;
+    copy_index_suspect(a->copies, COPIES_OF_LEAVES, &moved->all);
+    copy_index_suspect(a->copies, COPIES_OF_NODES, &moved->own);
+}
+
+/* The new group does not know who has copies. They become suspect before it can reply, and again for the fetches in between. */
+static void store_words(struct slot_map *a, const struct slot_range *range, uint64_t word) {
+    struct moved_slots moved = {0};
+    find_moved(a, range, word, &moved);
+    suspect_copies(a, &moved);
+    for (unsigned slot = range->first; slot <= range->last; slot++) atomic_store_explicit(&a->words[slot], word, memory_order_release);
+    atomic_fetch_add(&a->changes, 1);
+    suspect_copies(a, &moved);
+}
+
 /* A participant sees every step of a migration. So only the shards of one attempt become frozen, and the earlier ones were frozen before. */
 static bool publish_range(struct slot_map *a, const struct slot_range *range) {
     uint64_t word = word_of(a, &range->claim), old = atomic_load(&a->words[range->first]), frozen = word & SLOT_FROZEN ? word : old;
@@ -85,8 +123,7 @@ static bool publish_range(struct slot_map *a, const struct slot_range *range) {
     for (size_t i = 0; i < count && old & SLOT_FROZEN; i++) expire_catch_up(a->node, shards[i]); /* expired keys were not copied */
     if (!node_enter_several(a->node, shards, count)) return false;
     note_thawed(a, range, word);
-    for (unsigned slot = range->first; slot <= range->last; slot++) atomic_store_explicit(&a->words[slot], word, memory_order_release);
-    atomic_fetch_add(&a->changes, 1);
+    store_words(a, range, word);
     while (count) node_unlock(a->node, shards[--count]);
     return true;
 }

@@ -4,6 +4,7 @@
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
+#include "net/routing/copy_lines.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/global_facts.h"
 #include "net/slots/relayed_writes.h"
@@ -194,6 +195,7 @@ static bool tend(struct serving *g, struct downstream *peer, int64_t now_us) {
 }
 
 static void send_out(struct serving *g, struct downstream *peer) {
+    downstream_copies_put(peer);
     tell_token(g, peer);
     if (peer->stale.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
     if (peer->out.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));

@@ -123,6 +123,11 @@ const struct command *command_at(size_t index) {
     return &all[index].command;
 }
 
+const struct command *command_unnamed(const struct command_table *table, size_t row) {
+    for (const struct command_table *const *t = command_tables_unnamed; *t != table; t++) row += (*t)->count;
+    return command_at(command_count() + row);
+}
+
 const char *command_group(const struct command *c) { return groups[command_number(c)]; }
 
 bool command_is_subcommand(const struct command *c) { return strchr(c->name, '|') != NULL; }

@@ -227,6 +227,7 @@ size_t command_count(void);
 /* The commands of memcached, and those between nodes, come behind those. They are counted and timed like the others, but no name finds them. */
 size_t command_count_all(void);
 const struct command *command_at(size_t index);
+const struct command *command_unnamed(const struct command_table *table, size_t row); /* of command_tables_unnamed */
 const char *command_group(const struct command *c);
 /* The index of a command for command_at. counts.h knows commands by it. All commands that the functions above return are `command` in here. */
 struct numbered_command {

@@ -9,6 +9,7 @@
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/rule_file.h"
 #include "net/node/stamps.h"
+#include "net/routing/copy_index.h"
 #include "net/routing/expiry_events.h"
 #include "net/routing/key_hold.h"
 #include "net/routing/key_repairs.h"
@@ -297,6 +298,7 @@ static void ring(void *participant) {
 }
 
 void rule_participant_note_rule(void *participant) {
+    copy_index_suspect_all(host_copy_index(((struct rule_participant *)participant)->host));
     expiry_events_note_rule(((struct rule_participant *)participant)->host);
     atomic_store(&((struct rule_participant *)participant)->has_new_rule, true);
     ring(participant);

@@ -1,0 +1,29 @@
+/* For keys of which other processes keep whole copies (net/leaf). Keys are named by their hashes, since ghosts have no names.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_CACHE_COPIED_H
+#define ANNEAL_LATTICE_CACHE_COPIED_H
+
+#include "lattice/storage/keys.h"
+
+/* Hears of each change that a read could show, before a tracker or an observer does. Consumer groups are left out, and so are values that
+ * are only evicted or refilled. The shard is locked, so the functions must not wait. */
+struct shard_follower {
+    void (*changed)(void *arg, uint64_t key_hash, bool by_flush);
+    void (*reset)(void *arg); /* shard_reset */
+    void *arg;
+};
+void shard_follow(struct shard *shard, const struct shard_follower *follower); /* NULL ends that */
+
+/* Describes a key by its elements and ghosts, so no evicted value is needed. */
+struct key_summary {
+    uint64_t digest; /* equal on nodes that have the same writes. Without the key's expiry, leases and consumer groups */
+    unsigned types;  /* a bit for each enum key_type that it has elements of */
+    bool has_notes;
+};
+struct key_summary shard_summarise_key(struct shard *shard, uint64_t key_hash);
+
+/* Counts a read of a copy as a use of the key, which may be evicted. */
+void shard_copy_used(struct shard *shard, struct key_ref ref, int64_t now_ms);
+
+#endif
