@@ -22,6 +22,7 @@
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/status.h"
+#include "net/routing/copy_index.h"
 #include "net/routing/route.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
@@ -274,6 +275,7 @@ struct snapshot {
     struct forwarding_counts forwarding;
     struct copies_stats copies;
     struct leaves_status leaves;
+    struct copy_index_counts copy_index;
     struct served_counts served;
     struct member_info *members; /* this node first */
     size_t member_count;
@@ -521,6 +523,7 @@ static void take_leaf(struct host *h, struct snapshot *s) {
 static void take_leaves(struct host *h, struct snapshot *s) {
     if (!is_member(s)) return;
     leaves_status(h->leaves, &s->leaves);
+    s->copy_index = copy_index_counts(host_copy_index(h));
     s->served = served_counts(h);
 }
 
@@ -753,6 +756,7 @@ static const struct section {
     }},
     {"Leaves", take_leaves, .sources = {
         {COUNTED(leaves, leaves_metrics), .is_there = is_member},
+        {COUNTED(copy_index, copy_index_metrics), .is_there = is_member},
         {COUNTED(served, served_metrics), .is_there = is_member},
     }},
     {"Gossip", take_gossip, .sources = {{LOOKED_UP(GOSSIP)}, {COUNTED(gossip, gossip_metrics)}}},

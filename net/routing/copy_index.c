@@ -19,6 +19,10 @@
 #define SHRINK_ENTRIES 32U  /* displaced with the lock held */
 #define TICK_SLICES 64U
 
+#define X(...) METRIC_ROW(struct copy_index_counts, __VA_ARGS__)
+const struct metric_table copy_index_metrics = METRIC_TABLE("", COPY_INDEX_COUNTS(X));
+#undef X
+
 struct numbered {
     struct copy_holder *holder; /* NULL: the entries are dead */
     uint64_t entries;

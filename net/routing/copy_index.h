@@ -59,6 +59,7 @@ void copy_index_suspect_all(struct copy_index *x);
 struct copy_index_counts {
     COPY_INDEX_COUNTS(METRIC_FIELD)
 };
+extern const struct metric_table copy_index_metrics;
 struct copy_index_counts copy_index_counts(struct copy_index *x);
 
 #endif

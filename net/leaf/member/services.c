@@ -1,9 +1,10 @@
 /* The services of a member, in the order in which they are called. */
 #include "net/leaf/member/commands.h"
+#include "net/leaf/member/fetches.h"
 #include "net/leaf/member/leaves.h"
 
 const struct member_service *const member_services[LEAF_SERVICES] = {
-    [LEAF_COPIES] = NULL,
+    [LEAF_COPIES] = &copies_member_service,
 
     [LEAF_COMMANDS] = &commands_member_service,
 

@@ -1,0 +1,310 @@
+/* A fetch is answered in this order: STARTED, the entry in the index, the read (fetch_commands.h). So each change after the read sends an
+ * INVALID that follows STARTED.
+ *
+ * The reads run in leaf sessions, which answer in order. So that a fetch that waits holds up few others, each group has its own sessions,
+ * evicted values have further ones, and a session that is parked gets no more work while another may be opened. An idle leaf has none. */
+#include "net/leaf/member/fetches.h"
+
+#include "core/minmax.h"
+#include "net/clients/accounts.h"
+#include "net/commands/engine/renames.h"
+#include "net/leaf/member/fetch_commands.h"
+#include "net/leaf/member/invalidations.h"
+#include "net/leaf/member/leaf_session.h"
+#include "net/options.h"
+#include "net/routing/copy_lines.h"
+
+#define VALUE_BYTES_MAX (64U << 20)
+#define USES_OPEN_MAX 4096U /* further ones are dropped */
+
+static const size_t SESSIONS_MAX[FETCH_COMMANDS] = {[COMMAND_OF_FETCH] = 16, [COMMAND_OF_LOAD] = 32, [COMMAND_OF_USED] = 1}; /* a group */
+
+/* The state of one leaf. */
+struct fetches {
+    struct invalidations invalidations;
+    struct leaf *leaf;
+    struct host *host;
+    struct user *user;
+    struct fifo queues;
+    size_t open, open_uses;
+};
+
+/* A FETCH or USED. If it is queued, its key follows it in the same allocation. */
+struct fetch {
+    struct fifo_link link;
+    uint64_t number;
+    unsigned database;
+    struct bytes key;
+    struct fetch_question question;
+};
+
+/* A session, with its unanswered requests. */
+struct fetch_queue {
+    struct fifo_link link;
+    struct fetches *of;
+    struct leaf_session *session;
+    enum fetch_command command;
+    unsigned group;
+    struct fifo fetches;
+    size_t count;
+};
+
+/* ----------------------------------------------------------------- the user */
+
+static const struct user *user_of(struct fetches *all) {
+    const struct account *account = leaf_account(all->leaf);
+    if (all->user == atomic_load(&account->user)) return all->user;
+    user_drop(all->user);
+    return all->user = users_user(&all->host->accounts->users, account);
+}
+
+static bool may_run(struct fetches *all, const char *command, const struct fetch *f) {
+    const struct command *c = command_named(bytes_str(command));
+    const struct user *user = user_of(all);
+    if (all->host->renames && renames_concern(all->host->renames, c)) return false;
+    for (size_t i = 0; i <= user->selector_count; i++) {
+        const struct rights *r = user_rights(user, i);
+        bool has_key = !command_specs(c)->any || patterns_allow(&r->keys, f->key, MAY_READ);
+        if (has_key && rights_have_command(r, command_right(c)) && rights_have_database(r, f->database)) return true;
+    }
+    return false;
+}
+
+/* The types with which the user could read all of the key by an ordinary command. */
+static unsigned readable_types(struct fetches *all, const struct fetch *f) {
+    static const struct {
+        enum key_type type;
+        const char *command;
+    } readers[] = {{KEY_STRING, "get"},  {KEY_STRING, "mget"}, {KEY_HASH, "hgetall"}, {KEY_SET, "smembers"},
+                   {KEY_LIST, "lrange"}, {KEY_ZSET, "zrange"}, {KEY_STREAM, "xrange"}};
+    unsigned types = 0;
+    if (f->database >= config_integer(all->host->config, OPTION_DATABASES) || (f->database && !may_run(all, "select", f))) return 0;
+    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++)
+        if (may_run(all, readers[i].command, f)) types |= 1U << readers[i].type;
+    return types;
+}
+
+/* Checks are free, or those after a reconnect would lock the leaf's clients out. */
+static bool is_within_limits(struct fetches *all, const struct fetch *f) {
+    enum user_limit limit;
+    if (f->question.flags & FETCH_CHECK || !user_has_rates(user_of(all))) return true;
+    return !account_admit(leaf_account(all->leaf), all->user, f->key.len, node_now(all->host->node).mono_us, &limit);
+}
+
+static void charge_value(struct fetches *all, size_t bytes) {
+    int64_t rate = user_of(all)->limits[LIMIT_BYTES];
+    if (rate) token_bucket_charge(&leaf_account(all->leaf)->bytes, rate, bytes, node_now(all->host->node).mono_us);
+}
+
+/* ------------------------------------------------------------------ the key */
+
+static uint64_t id_of(const struct host *h, const struct fetch *f) {
+    struct names names = {0};
+    struct call call = {.node = h->node, .names = &names, .database = (uint8_t)databases_stored(&h->node->databases, f->database)};
+    struct key_ref ref;
+    call_shard_of(&call, f->key, &ref);
+    names_forget(&names, NULL);
+    return copy_id(ref.hash);
+}
+
+static unsigned group_of(const struct host *h, const struct fetch *f) {
+    if (slot_map_owns_all(host_slot_map(h))) return GROUP_OWN;
+    return slot_map_locate(host_slot_map(h), slot_of(f->key), databases_stored(&h->node->databases, f->database), f->key).group;
+}
+
+static bool may_be_copied(const struct host *h, const struct fetch *f) {
+    const struct rule *rule = host_rule(h);
+    if (rule && (rule_kind(rule, f->database, f->key) == KEYS_DECIDED || rule_changes_key(rule, f->database, f->key))) return false;
+    return gossip_level(node_wide(h->node)) >= LEVEL_FAR_LINKS || group_of(h, f) == GROUP_OWN;
+}
+
+/* ------------------------------------------------------------------ answers */
+
+static void tell(struct fetches *all, enum copy_notice notice, const struct fetch *f, struct bytes rest) {
+    struct buf item = {0};
+    pack_number(&item, notice);
+    pack_number(&item, f->number);
+    if (notice == COPY_STARTED) pack_number(&item, f->question.id);
+    buf_put_bytes(&item, rest);
+    leaf_send(all->leaf, LEAF_COPIES, notice == COPY_VALUE ? LANE_BULK : LANE_URGENT, buf_bytes(&item));
+    buf_fini(&item);
+}
+
+static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f);
+
+static void answer(struct fetches *all, enum fetch_command command, const struct fetch *f, struct bytes reply) {
+    struct unpacker u = {reply.len && reply.data[0] == '$' ? reply_take_text(&reply) : bytes_str(""), false};
+    uint64_t notice = unpack_number(&u);
+    bool is_stale = unpack_number(&u);
+    for (size_t left = unpack_count(&u); left; left--) {
+        struct tag tag = {.hash = unpack_number(&u)};
+        tag.clock = unpack_number(&u);
+        invalidations_note_tag(&all->invalidations, tag, is_stale);
+    }
+    if (notice == COPY_VALUE) charge_value(all, u.rest.len);
+    if (notice == ANSWER_COLD && command == COMMAND_OF_FETCH)
+        enqueue(all, COMMAND_OF_LOAD, f);
+    else if (u.bad || notice < COPY_VALUE || notice > COPY_FAILED)
+        tell(all, COPY_FAILED, f, bytes_str(""));
+    else
+        tell(all, (enum copy_notice)notice, f, u.rest);
+}
+
+/* ------------------------------------------------------------------- queues */
+
+static size_t *open_count(const struct fetch_queue *q) { return q->command == COMMAND_OF_USED ? &q->of->open_uses : &q->of->open; }
+
+/* The last one closes the queue. */
+static void drop_first(struct fetch_queue *q) {
+    struct fetch *f = fifo_remove(&q->fetches, q->fetches.first);
+    leaf_charge(q->of->leaf, -(int64_t)(sizeof *f + f->key.len));
+    mem_free(f);
+    --*open_count(q);
+    if (--q->count) return;
+    leaf_session_close(q->session);
+    fifo_remove(&q->of->queues, &q->link);
+    mem_free(q);
+}
+
+static void on_reply(void *queue, uint64_t ticket, struct bytes reply) {
+    struct fetch_queue *q = queue;
+    (void)ticket;
+    if (q->command != COMMAND_OF_USED) answer(q->of, q->command, q->fetches.first->item, reply);
+    drop_first(q);
+}
+
+static void on_lost(void *queue) {
+    for (size_t left = ((struct fetch_queue *)queue)->count; left; left--) on_reply(queue, 0, bytes_str(""));
+}
+
+static struct fetch_queue *open_queue(struct fetches *all, enum fetch_command command, unsigned group) {
+    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost};
+    struct fetch_queue *q = mem_alloc(sizeof *q);
+    *q = (struct fetch_queue){.of = all, .session = leaf_session_open(all->leaf, &owner, q), .command = command, .group = group};
+    leaf_session_client(q->session)->login.has_rates = false; /* see is_within_limits */
+    fifo_add(&all->queues, &q->link, q);
+    return q;
+}
+
+static struct fetch_queue *choose_queue(struct fetches *all, enum fetch_command command, unsigned group) {
+    struct fetch_queue *shortest = NULL;
+    size_t count = 0;
+    for (const struct fifo_link *link = all->queues.first; link; link = link->behind) {
+        struct fetch_queue *q = link->item;
+        if (q->command != command || q->group != group) continue;
+        if (command != COMMAND_OF_LOAD && !leaf_session_client(q->session)->wait.parked) return q;
+        if (!shortest || q->count < shortest->count) shortest = q;
+        count++;
+    }
+    return shortest && count >= SESSIONS_MAX[command] ? shortest : open_queue(all, command, group);
+}
+
+static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f) {
+    struct fetch_queue *q = choose_queue(all, command, group_of(all->host, f));
+    struct fetch *kept = mem_alloc(sizeof *f + f->key.len);
+    *kept = (struct fetch){{0}, f->number, f->database, bytes_of(kept + 1, f->key.len), f->question};
+    if (f->key.len) memcpy(kept + 1, f->key.data, f->key.len);
+    fifo_add(&q->fetches, &kept->link, kept);
+    q->count++;
+    ++*open_count(q);
+    leaf_charge(all->leaf, (int64_t)(sizeof *f + f->key.len));
+
+    const struct command *c = fetch_command(command);
+    struct buf question = {0};
+    fetch_question_pack(&f->question, &question);
+    const struct bytes argv[] = {bytes_str(c->name), f->key, buf_bytes(&question)};
+    leaf_session_add(q->session, &(struct leaf_request){.database = f->database, .command = c, .argv = argv, .argc = (size_t)c->arity});
+    buf_fini(&question);
+}
+
+/* -------------------------------------------------------------------- items */
+
+static void unpack_key(struct unpacker *u, struct fetch *f) {
+    f->database = (unsigned)unpack_at_most(u, DATABASES_MAX - 1);
+    f->key = unpack_text(u);
+}
+
+/* A key that the user may not read gets no entry, or the leaf would learn when it changes. */
+static void begin(struct fetches *all, struct fetch *f) {
+    const struct host *h = all->host;
+    uint64_t most = (uint64_t)config_integer(h->config, OPTION_LEAF_MAX_COPIES);
+    f->question.id = id_of(h, f);
+    f->question.types = readable_types(all, f);
+    tell(all, COPY_STARTED, f, bytes_str(""));
+    bool is_tracked = f->question.types && copy_index_add(host_copy_index(h), &all->invalidations.holder, f->question.id, most);
+    if (!is_tracked || !may_be_copied(h, f))
+        tell(all, COPY_UNCOPIED, f, bytes_str(""));
+    else if (!is_within_limits(all, f))
+        tell(all, COPY_FAILED, f, bytes_str(""));
+    else
+        enqueue(all, COMMAND_OF_FETCH, f);
+}
+
+static void take_fetch(struct fetches *all, struct unpacker *u) {
+    struct fetch f = {.number = unpack_number(u)};
+    unpack_key(u, &f);
+    f.question.flags = unpack_at_most(u, FETCH_CHECK);
+    f.question.digest = unpack_number(u);
+    f.question.bytes_max = min_u64(unpack_number(u), VALUE_BYTES_MAX);
+    if (all->open >= FETCHES_OPEN_MAX) unpack_fail(u);
+    if (!u->bad) begin(all, &f);
+}
+
+static void take_used(struct fetches *all, struct unpacker *u) {
+    struct fetch f = {0};
+    unpack_key(u, &f);
+    if (u->bad || all->open_uses >= USES_OPEN_MAX) return;
+    if (readable_types(all, &f) && may_be_copied(all->host, &f)) enqueue(all, COMMAND_OF_USED, &f);
+}
+
+static void take_forget(struct fetches *all, struct unpacker *u, struct buf *unheld) {
+    uint64_t id = unpack_at_most(u, COPY_ID_MAX);
+    if (!u->bad && copy_index_forget(host_copy_index(all->host), &all->invalidations.holder, id)) buf_put(unheld, &id, sizeof id);
+}
+
+static void take(void *state, struct unpacker *frame) {
+    struct fetches *all = state;
+    struct copy_lines *lines = all->host->router->copy_lines;
+    struct buf unheld = {0}; /* ids that no leaf has any more */
+    while (unpack_more(frame)) {
+        enum copy_request request = (enum copy_request)unpack_at_most(frame, COPY_REQUESTS - 1);
+        if (request == COPY_FETCH)
+            take_fetch(all, frame);
+        else if (request == COPY_USED)
+            take_used(all, frame);
+        else
+            take_forget(all, frame, &unheld);
+    }
+    if (lines) copy_lines_forget(lines, (const void *)unheld.data, unheld.len / sizeof(uint64_t));
+    buf_fini(&unheld);
+}
+
+/* -------------------------------------------------------------- the service */
+
+static void *open_service(struct host *h) { return h; }
+
+static void *attach(void *host, struct leaf *leaf) {
+    struct fetches *all = mem_zero(1, sizeof *all);
+    all->leaf = leaf;
+    all->host = host;
+    invalidations_init(&all->invalidations, leaf);
+    return all;
+}
+
+static void detach(void *state) {
+    struct fetches *all = state;
+    while (all->queues.first) drop_first(all->queues.first->item);
+    invalidations_fini(&all->invalidations);
+    user_drop(all->user);
+    mem_free(all);
+}
+
+static void heartbeat(void *state) { invalidations_tell_ages(&((struct fetches *)state)->invalidations); }
+
+static int64_t step(void *host, int64_t now_us) {
+    struct copy_lines *lines = ((struct host *)host)->router->copy_lines;
+    return lines ? copy_lines_step(lines, now_us) : INT64_MAX;
+}
+
+const struct member_service copies_member_service = {
+    .open = open_service, .attach = attach, .detach = detach, .take = take, .heartbeat = heartbeat, .step = step};
