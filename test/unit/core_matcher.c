@@ -212,12 +212,27 @@ static void a_share_of_all_or_none_holds_for_each_key(void **state) {
     for (size_t i = 0; i <= MATCHES_ALL; i++) assert_true(seen[i] > 500);
 }
 
+static void a_leading_number_counts_for_keys_without_a_rule(void **state) {
+    static const struct {
+        const char *text;
+        int64_t of_key, least;
+    } cases[] = {{"", 50, 50}, {"70", 70, 70}, {"70 a 9", 70, 9}, {"70 match 1* 0", 0, 70}, {"12 80", 80, 50}, {"0 a 9", 0, 9}};
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct matcher *m = matcher_new_fallback(bytes_str(cases[i].text), 0, 100, &(struct buf){0});
+        assert_int_equal(matcher_number_or(m, bytes_str("123"), 50), cases[i].of_key);
+        assert_int_equal(matcher_least_positive(m, 50), cases[i].least);
+        matcher_drop(m);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_word_before_a_number_is_a_plain_prefix),
         cmocka_unit_test(a_pattern_is_about_the_whole_name),
         cmocka_unit_test(exceptions_belong_to_the_rule_before_them),
         cmocka_unit_test(the_longest_rule_counts_and_then_the_first),
+        cmocka_unit_test(a_leading_number_counts_for_keys_without_a_rule),
         cmocka_unit_test(errors_say_what_is_wrong),
         cmocka_unit_test(prefixes_that_look_like_patterns_are_found),
         cmocka_unit_test(many_stars_and_a_long_key_come_to_an_end),
