@@ -39,7 +39,7 @@ class Guest:
         host = self.network.host(self.i)
         own = ['--port', port, '--http-port', self.http_port, '--memcached-port', 0, '--dir', data, '--gossip-bind', host,
                '--gossip-port', gossip_port, '--gossip-advertise', f'{host}:{gossip_port}', '--join', beside.address(), *options]
-        own += ['--ssd-dir', os.path.join(data, FOLDER)] * like.has_ssd
+        own += ['--ssd-dir', os.path.join(data, FOLDER)] * like.has_ssd + ['--tls-port', 0] * like.has_tls
         with self.network.inside(self.i):
             self.server = servers.Server(like.command() + [str(word) for word in own], port, folder)
 

@@ -247,6 +247,8 @@ def upgrade(life, rng):
         life.set_limits()
         life.use_level_2()
     life.use_level_3()
+    if life.edge:
+        life.edge.begin_faults()
     life.go_on(2)  # so the next happening meets keys that have the new promises
 
 

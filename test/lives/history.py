@@ -9,7 +9,7 @@ import itertools
 import math
 
 import excuses
-from limits import Limits
+from limits import RECOVERY_S, Limits
 from shared import Error, Tally, by, sees
 
 FOR_EVER = math.inf
@@ -37,11 +37,14 @@ def has_all_of(start, sync):
 class Op:
     """One request to the process `start`. `ttl_s`: the time to live that it asks for, if any. `last`: asked when all was over.
 
-    `lag_s` is how far the cluster's time was behind on that node. Nodes tell their clocks by messages, which are late on a slow machine."""
+    `lag_s` is how far the cluster's time was behind on that node. Nodes tell their clocks by messages, which are late on a slow machine.
+    `leaf` is the process of a leaf that has got the request, whose upstream `start` was. If a copy may have answered, `upstreams` has all
+    those within its leaf-stale-ms."""
 
-    def __init__(self, start, kind, key, value=None, ttl_s=None, sent=None, done=None, reply=None, last=False, lag_s=0):
+    def __init__(self, start, kind, key, value=None, ttl_s=None, sent=None, done=None, reply=None, last=False, lag_s=0, leaf=None):
         self.start, self.kind, self.key, self.value, self.ttl_s = start, kind, key, value, ttl_s
         self.sent, self.done, self.reply, self.last, self.lag_s = sent, done, reply, last, lag_s
+        self.leaf, self.upstreams = leaf, {start}
         self.broke = FOR_EVER  # when its connection ended without a reply
 
     @property
@@ -63,13 +66,14 @@ class Op:
     @property
     def ran_by(self):
         """The latest moment at which it may have run. A request that was passed on to another group outlives its process."""
-        return next(t for t in (self.done, None if is_grouped(self.start) else self.start.ended, FOR_EVER) if t is not None)
+        return next(t for t in (self.done, None if is_grouped(self.start) or self.leaf else self.start.ended, FOR_EVER) if t is not None)
 
     def __repr__(self):
         asked = ' '.join(str(word) for word in (self.kind, self.key, self.value) if word is not None)
         ttl = '' if self.ttl_s is None else f' for {self.ttl_s} s'
         end = '?' if self.done is None else f'{self.done:.2f}'
-        return f'[{self.sent:.2f}..{end} {self.start}: {asked}{ttl} -> {self.reply!r}]'
+        where = f'{self.leaf} at {self.start}' if self.leaf else self.start
+        return f'[{self.sent:.2f}..{end} {where}: {asked}{ttl} -> {self.reply!r}]'
 
 
 class History:
@@ -83,6 +87,7 @@ class History:
         self.syncs_sent, self.rule_changes = [sync.sent for sync in syncs], rule_changes
         decided = [op for op in ops if op.answered and op.key.startswith(('jobs:', 'lock:'))]
         self.decided_served = {start: sorted(op.sent for op in served) for start, served in by(lambda op: op.start, decided)}
+        self.trips = dict(by(lambda op: op.leaf, [op for op in ops if op.leaf and op.answered and op.kind != 'view']))
         self.builds = [op for op in ops if op.kind == 'build']
         articles = [(op.sent, ARTICLE_BYTES) for op in ops if op.key.startswith('article:') and op.kind == 'set']
         bulk = sorted([(op.sent, op.value) for op in ops if op.key.startswith(BULK) and op.value] + articles)
@@ -132,6 +137,15 @@ class History:
             return False
         is_changing = any(began <= op.done and op.sent <= ended for began, ended in self.rule_changes)
         return is_changing and self.limits.was_delayed(op.sent, op.done)
+
+    def troubles_leaf(self, leaf, since, until):
+        """Whether a leaf, its link or a member had a fault, or there was a delay."""
+        has_own = any(began <= until and since <= ended + RECOVERY_S for began, ended in leaf.troubles)
+        return has_own or self.limits.was_delayed(since, until) or any(outage.overlaps(since, until) for outage in self.limits.outages)
+
+    def lacked_upstream(self, op):
+        """Whether TRYAGAIN or a closed connection is the due answer of a leaf."""
+        return bool(op.leaf) and (not op.refused or 'TRYAGAIN' in op.reply) and self.troubles_leaf(op.leaf, op.sent, op.over)
 
     def synced_after(self, moment):
         """When all nodes had all that any had at that moment."""

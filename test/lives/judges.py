@@ -25,7 +25,9 @@ def judge_key(history, key, ops, verdict):
 def is_due(history, op):
     """Whether a request has ended as promised. A connection ends with its process."""
     is_cut_short = op.done is None and op.start.ended is not None and op.start.ending <= op.broke
-    return op.answered or is_cut_short or op.is_after_leave or APPLICATIONS[op.key.split(':')[0]].may_fail(history, op)
+    if op.answered or is_cut_short or op.is_after_leave or history.lacked_upstream(op):
+        return True
+    return APPLICATIONS[op.key.split(':')[0]].may_fail(history, op)
 
 
 def excuse_for(history, op):
@@ -76,7 +78,7 @@ def untried(history, verdict):
     later = apps.WITH_SSDS + apps.WITH_LEVEL_2 + apps.WITH_GROUPS + apps.WITH_SPLITS + (() if limits else apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
     working = apps.ALWAYS + apps.WITH_LIMITS * bool(limits) + begun + apps.WITH_VOTERS * bool(history.voters)
-    working += apps.WITH_LINKS * ('article' in prefixes)
+    working += apps.WITH_LINKS * ('article' in prefixes) + apps.WITH_LEAVES * ('price' in prefixes)
     due = [promise for app in working for promise in app.promised(limits)]
     missing = [promise for promise in due if not verdict.tried[promise]]
     freed_bytes = uploaded_bytes(history) + photo_bytes(history) // 2 + sum(op.value for op in history.ops if op.kind == 'load')

@@ -20,6 +20,7 @@ from apps.ballast import DATABASES
 from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
+from edge import Edge
 from guests import is_ready
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
@@ -31,6 +32,7 @@ from stalls import StallWatch
 from users import Agenda, Client, Worker
 from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
+from certificates import Authority
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
 MORE_ROUNDS = 12  # of work, while a promise has not been tried
@@ -49,6 +51,7 @@ class Machine(Node):
         self.config_file = None
         self.memcached_port = 11211 if cluster.network.apart else servers.free_port()
         self.http_port = 8080 if cluster.network.apart else servers.free_port()
+        self.tls_port = plan.leaves_use_tls and (6380 if cluster.network.apart else servers.free_port())
 
     def command(self):
         words = super().command()[1:]
@@ -65,6 +68,8 @@ class Machine(Node):
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
         words += ['--save', self.plan.save] * self.saves
         words += ['--split-transactions', 'yes'] * (self.plan.splits_transactions and self.program == self.cluster.program)
+        if self.has_tls:
+            words += ['--tls-port', str(self.tls_port), *self.cluster.authority.server_options()]
         if not self.joins_by_name:
             return words
         words[words.index('--join') + 1] = SERVICE
@@ -77,6 +82,10 @@ class Machine(Node):
     @property
     def saves(self):
         return bool(self.plan.save) and not self.policy and servers.knows_levels(self.program)
+
+    @property
+    def has_tls(self):
+        return bool(self.tls_port) and self.program == self.cluster.program
 
     @property
     def has_ssd(self):
@@ -165,6 +174,8 @@ class Life:
         self.applications, self.seats, self.decided_agenda = {}, None, Agenda()
         self.banners, self.moves, self.rule_changes = Banners(self), [], []
         self.operator, self.move = None, None
+        self.cluster.authority = Authority(directory) if plan.leaves_use_tls else None
+        self.edge = Edge(self) if plan.has_leaves else None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
         self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
         self.newest_since = math.inf if plan.upgrade else -math.inf
@@ -367,6 +378,8 @@ class Life:
         for worker in self.workers:
             if worker.failure:
                 raise RuntimeError(f'the client of {worker.node.name} failed: {worker.failure}')
+        if self.edge:
+            self.edge.check()
 
     def history(self):
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
@@ -444,6 +457,10 @@ class Life:
             self.use_links()
         if not self.plan.begins_at_level_1:
             self.share_users()
+        if self.edge:
+            self.edge.begin()
+            if not self.plan.upgrade:
+                self.edge.begin_faults()
         self.go_on(2)
         self.sync()
         if self.operator:  # no token stands for the users in other groups
@@ -507,6 +524,8 @@ class Life:
         self.stop_users()
         over = time.monotonic() + TTL_S + 2 * SLACK_S
         self.sync()
+        if self.edge:
+            self.edge.judge_end()
         if self.plan.has_links:
             with contextlib.closing(Client(self.nodes[0], self.ops)) as client:
                 self.applications['article'].delete_all(client)
@@ -533,6 +552,8 @@ class Life:
             self.note(happening.__name__ + ' is over')
             self.heal()
         backups.judge()
+        if self.edge:
+            self.edge.end_faults()
         self.work_until_all_is_tried()
         if self.move:
             self.move.judge_end()
@@ -564,6 +585,8 @@ class Life:
             watch.stopping.set()
             for worker in self.workers:
                 worker.stopping.set()
+            if self.edge:
+                self.edge.end()
             self.cluster.end()
             for worker in self.workers:
                 worker.join(5)

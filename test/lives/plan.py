@@ -22,8 +22,8 @@ class Plan:
     decided_keys = ' '.join(app.prefix + ':' for app in WITH_VOTERS)
 
     def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None, has_network=True,
-                 has_level_3=True):
-        """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`: whether the life has some; None draws it.
+                 has_level_3=True, leaves=None):
+        """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`, `leaves`: whether the life has some; None draws it.
         `has_network`: nodes have networks of their own, and are not on loopback. `has_level_3`: the program knows that format level."""
         self.seed, self.has_level_3 = seed, has_level_3
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
@@ -81,6 +81,8 @@ class Plan:
         self.save, self.splits_transactions = None, False
         self.from_redis = self.draw('from Redis', False, False, True) and has_level_3 and not self.upgrade
         self.imports = self.from_redis and self.draw('live import', False, True)
+        self.has_leaves = has_level_3 and (self.draw('leaves', False, False, True) if leaves is None else leaves)
+        self.leaves_use_tls = self.has_leaves and self.draw('TLS of leaves', False, True)
         if has_level_3:
             self.draw_for_level_3()
 
@@ -179,7 +181,7 @@ class Plan:
                 'member-forgotten': 'member_forgotten' in names, 'save': bool(self.save),
                 '256-shards': self.shards == 256 or '--shards' in self.left_at_default(), 'split-transactions': self.splits_transactions,
                 'plan-cancelled': 'plan_cancelled' in names, 'rule-change': 'rule_changes' in names,
-                'voters-restart': 'voters_restart_in_turn' in names, 'from-redis': self.from_redis,
+                'voters-restart': 'voters_restart_in_turn' in names, 'from-redis': self.from_redis, 'leaves': self.has_leaves,
                 'upgrade-from-level-2': self.upgrade and not self.begins_at_level_1}
 
     def excuses(self):
@@ -220,6 +222,7 @@ class Plan:
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
                  'defaults' if self.has_defaults else f'{self.shards} shards', self.save and f'save {self.save}',
                  self.splits_transactions and 'split transactions', self.from_redis and 'from Redis', self.imports and 'live import',
+                 self.has_leaves and 'leaves' + ' with TLS' * self.leaves_use_tls,
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
         return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)

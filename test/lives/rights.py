@@ -1,4 +1,5 @@
 """An operator changes the users of the cluster on both sides of each cut. What either side took away must stay away."""
+from edge import USER
 from nodes import until
 
 ALL_RIGHTS = ('on', '>secret', 'allkeys', '+@all')
@@ -7,6 +8,8 @@ ALL_RIGHTS = ('on', '>secret', 'allkeys', '+@all')
 class Operator:
     def __init__(self, life):
         self.life, self.cuts = life, 0
+        if life.edge:
+            life.order(life.nodes[0], 'ACL', 'SETUSER', *USER)
 
     def make_users(self):
         """The users that the next cut will be about."""
@@ -27,6 +30,7 @@ class Operator:
     def faults_of(self, node):
         names = node.ask('ACL', 'USERS')
         expected = ['default', f'deleted{self.cuts}', *(f'narrowed{n}' for n in range(self.cuts + 1))]
+        expected += [USER[0]] * bool(self.life.edge)
         if sorted(names) != sorted(expected):
             return [f'{node.name} has the users {names}, not {expected}']
         probes = ((('GET', 'own:1'), True), (('GET', 'other:1'), False), (('SET', 'own:1', 'x'), False))

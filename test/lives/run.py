@@ -33,6 +33,7 @@ def parse():
     other.add_argument('--binary', metavar='PATH', help='run all nodes with this program; no upgrades')
     p.add_argument('--groups', choices=('yes', 'no'), help='all lives have groups, or none; one in three if not given')
     p.add_argument('--ssd', choices=('yes', 'no'), help='all lives have nodes with an SSD, or none; one in three if not given')
+    p.add_argument('--leaves', choices=('yes', 'no'), help='all lives have leaves, or none; one in three if not given')
     p.add_argument('--loopback', action='store_true', help='all nodes in one network, even where they could have their own')
     p.add_argument('--keep', action='store_true', help='keep the folders of lives that pass, and tell what they have tried')
     p.add_argument('--tally', action='store_true', help='print the features of each life, and how often it has used each excuse')
@@ -54,7 +55,7 @@ def release(commit):
 
 def again(seed, args):
     more = ' '.join(['--loopback'] * args.loopback + [f'--groups {args.groups}'] * bool(args.groups) +
-                    [f'--ssd {args.ssd}'] * bool(args.ssd))
+                    [f'--ssd {args.ssd}'] * bool(args.ssd) + [f'--leaves {args.leaves}'] * bool(args.leaves))
     words = [f'make lives SEED={seed}', args.release and f'RELEASE={args.release}', args.binary and f'BINARY={args.binary}',
              os.environ.get('SAN') and f'SAN={os.environ["SAN"]}', more and f'LIVES_ARGS="{more}"']
     return ' '.join(filter(None, words))
@@ -67,7 +68,7 @@ def drawn(features):
 def print_draws(args):
     print('\n'.join(Tally(excuses.NAMES).lines(with_unused=True)))
     for seed in range(args.first, args.first + args.seeds):
-        print(drawn(Plan(seed, groups=CHOICES.get(args.groups), ssd=CHOICES.get(args.ssd)).features()))
+        print(drawn(Plan(seed, groups=CHOICES.get(args.groups), ssd=CHOICES.get(args.ssd), leaves=CHOICES.get(args.leaves)).features()))
 
 
 def one_life(plan, args, program, old, slot):
@@ -126,11 +127,13 @@ def main():
     options = subprocess.run([other or servers.SERVER, '--help'], capture_output=True, timeout=60).stdout
     groups = CHOICES.get(args.groups) if b'hot-copies-bytes' in options else False
     ssd = CHOICES.get(args.ssd) if b'ssd-dir' in options else False
+    leaves = CHOICES.get(args.leaves) if b'leaf-stale-ms' in options else False
     network = make_network(1, 0)[0]
     network.close()
     is_old = args.release in (OLD_RELEASE, '0.1.0')
     plans = [Plan(seed, may_upgrade=not other, may_limit=not is_old, is_old=is_old, has_level_3=b'split-transactions' in options,
-                  may_decide=b'decided-keys' in options, groups=groups, ssd=ssd, has_network=network.apart and not args.loopback)
+                  may_decide=b'decided-keys' in options, groups=groups, ssd=ssd, has_network=network.apart and not args.loopback,
+                  leaves=leaves)
              for seed in range(args.first, args.first + args.seeds)]
     old = {commit: release(commit) for commit in {plan.first_release for plan in plans if plan.upgrade}}
     print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)

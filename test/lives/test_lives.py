@@ -902,3 +902,42 @@ def test_a_full_node_may_lack_values_only_while_articles_overload_its_link(tale,
 def test_a_finding_needs_a_cause_and_shows_no_key(text, store, faults):
     plan = types.SimpleNamespace(store=store, logs=[None], voters=0, limits=[0])
     assert [fault[0] for fault in findings.judge(plan, f'12:00 # doctor: {text}\n', {'page:7'}, Verdict()).faults] == faults
+
+
+def leaf_tale(key, steps, troubles=()):
+    """A step is (when, where, kind, value). `where` is a node, or 'leaf at' one."""
+    tale, leaf = Tale(), Start('leaf', 0, False, 0)
+    leaf.troubles = troubles
+    tale.ask(0, 'a', 'set', key, 'OK', '1', 8)
+    tale.sync(0.5)
+    for at, where, kind, value in steps:
+        op = tale.ask(at, where[-1], kind, key, value) if kind != 'set' else tale.ask(at, where[-1], kind, key, 'OK', value, 8)
+        op.leaf = leaf if where.startswith('leaf') else None
+    return tale
+
+
+@pytest.mark.parametrize('name, steps, fault', [
+    ('session', [(2, 'a', 'set', '2'), (2.9, 'leaf at a', 'view', '1')], None),
+    ('session', [(2, 'a', 'set', '2'), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
+    ('session', [(2, 'b', 'set', '2'), (3.1, 'leaf at a', 'view', '1')], None),
+    ('session', [(2, 'a', 'revoke', 1), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
+    ('session', [(2, 'a', 'purge', 1), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
+    ('session', [(2, 'leaf at a', 'view', None)], 'copy too stale'),
+    ('page', [(2, 'a', 'set', '2'), (7, 'leaf at a', 'view', '1')], None),
+    ('page', [(11, 'leaf at a', 'view', '1')], 'copy outlives its time'),
+    ('page', [(2, 'leaf at a', 'view', '7')], 'price invented'),
+    ('page', [(2, 'a', 'set', '2'), (3, 'leaf at a', 'read', None), (4, 'leaf at a', 'view', '1')], 'invalidation late'),
+    ('page', [(2, 'leaf at a', 'set', '2'), (3, 'leaf at b', 'view', '1')], 'own write not shown'),
+    ('page', [(2, 'leaf at a', 'del', 1), (3, 'leaf at b', 'view', '1')], 'own write not shown'),
+    ('page', [(2, 'a', 'set', '2'), (3, 'leaf at a', 'view', '2'), (4, 'leaf at b', 'view', '1')], 'leaf goes back'),
+    ('page', [(1, 'leaf at a', 'view', '1'), (2, 'a', 'del', 1), (3, 'leaf at a', 'view', None), (4, 'leaf at b', 'view', '1')],
+     'leaf goes back'),
+])
+def test_a_leaf_shows_no_outdated_price(name, steps, fault):
+    assert leaf_tale(f'price:{name}:1', steps).faults() == {fault} - {None}
+
+
+@pytest.mark.parametrize('error, troubles, is_due', [('TRYAGAIN', [[4, 6]], True), ('TRYAGAIN', [[0, 1]], False), ('OOM', [[4, 6]], False)])
+def test_a_leaf_refuses_requests_only_during_a_fault(error, troubles, is_due):
+    faults = leaf_tale('price:other:1', [(5, 'leaf at a', 'view', Error(error))], troubles).faults()
+    assert faults == (set() if is_due else {'request not taken'})

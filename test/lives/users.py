@@ -1,7 +1,7 @@
 """The users of a cluster. Applications put jobs on one agenda, and the client of any node takes those that are due.
 
 So the load is the same however many nodes have clients, and the requests for one key go to all of them, as behind a balancer."""
-import heapq
+import bisect
 import itertools
 import random
 import re
@@ -25,22 +25,26 @@ class Agenda:
     def after(self, seconds, job, *args):
         """Some client will call job(client, *args)."""
         with self.lock:
-            heapq.heappush(self.jobs, (time.monotonic() + seconds, next(self.numbers), job, args))
+            bisect.insort(self.jobs, (time.monotonic() + seconds, next(self.numbers), job, args))
 
     def every(self, seconds, job):
         """Some client will call job(client, n), for n = 0, 1, 2 and so on."""
         def turn(client, n):
             self.after(seconds, turn, n + 1)
             job(client, n)
+        turn.__self__ = getattr(job, '__self__', None)  # its application
         self.after(0, turn, 0)
 
     def on_each_node(self, seconds, job):
         """The client of each node will call job(client) again and again, also while the balancer sends no users there."""
         self.habits.append((seconds, job))
 
-    def take(self):
+    def take(self, fits):
+        """The first job that is due, and for which fits(job) holds."""
         with self.lock:
-            return heapq.heappop(self.jobs)[2:] if self.jobs and self.jobs[0][0] <= time.monotonic() else None
+            due = itertools.takewhile(lambda entry: entry[0] <= time.monotonic(), self.jobs)
+            at = next((at for at, entry in enumerate(due) if fits(entry[2])), None)
+            return None if at is None else self.jobs.pop(at)[2:]
 
 
 def seen(value, pttl):
@@ -94,11 +98,20 @@ class Client:
             turns = int(re.search(r'^groups_node_changes:(\d+)', said, re.M)[1])
             self.start.looks += [(self.looked, turns), (time.monotonic(), turns)]
 
-    def begin(self, kind, key, value, ttl_s):
+    def takes(self, job):
+        return True
+
+    def new_op(self, kind, key, value, ttl_s):
         if time.monotonic() > self.looked + LOOK_EVERY_S:
             self.look()
         lag_s = max(node.lag_s for node in (self.node.cluster.nodes if is_grouped(self.start) else [self.node]))
-        op = Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=lag_s)
+        return Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=lag_s)
+
+    def finish(self, op, reply):
+        op.reply, op.done = reply, time.monotonic()
+
+    def begin(self, kind, key, value, ttl_s):
+        op = self.new_op(kind, key, value, ttl_s)
         self.ops.append(op)
         self.open_ops = [earlier for earlier in self.open_ops if earlier.done is None] + [op]
         return op
@@ -117,8 +130,7 @@ class Client:
         self.connection.send(itertools.chain(*wires))
         for op, wire, (_, _, commands, meaning, *_) in zip(ops, wires, requests):
             replies = [self.connection.reply() for _ in wire]
-            op.reply = first_error(replies) or meaning(*(replies[-1] if len(commands) > 1 else replies[-1:]))
-            op.done = time.monotonic()
+            self.finish(op, first_error(replies) or meaning(*(replies[-1] if len(commands) > 1 else replies[-1:])))
         return ops
 
     def read(self, key, command='GET', *args):
@@ -135,13 +147,13 @@ class Client:
             raise Broken(str(e))
         if not reply.endswith('\r\n'):
             raise Broken('closed')
-        op.reply = meanings.get(reply.strip(), Error(reply.strip().removeprefix('SERVER_ERROR ')))
-        op.done = time.monotonic()
+        self.finish(op, meanings.get(reply.strip(), Error(reply.strip().removeprefix('SERVER_ERROR '))))
         return op
 
 
 class Worker(threading.Thread):
     """Does jobs on one node, while the balancer sends users there."""
+    client_type = Client
 
     def __init__(self, node, agenda, ops, seed):
         super().__init__(daemon=True)
@@ -154,7 +166,7 @@ class Worker(threading.Thread):
         try:
             while not self.stopping.wait(0.05):
                 try:
-                    self.work(Client(self.node, self.ops))
+                    self.work(self.client_type(self.node, self.ops))
                 except Broken:
                     pass
         except Exception as e:  # a mistake of the test, or a reply of a wrong form: the life must not pass
@@ -166,7 +178,7 @@ class Worker(threading.Thread):
             while not self.stopping.wait(self.rng.random() * PAUSE_S) and client.start is self.node.start_:
                 if client.is_healthy():
                     self.keep_habits(client)
-                    while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take()):
+                    while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take(client.takes)):
                         due[0](client, *due[1])
                         self.jobs_done += 1
                         self.keep_habits(client)
@@ -174,8 +186,11 @@ class Worker(threading.Thread):
         finally:
             client.close()
 
+    def habits(self):
+        return self.agenda.habits
+
     def keep_habits(self, client):
-        for seconds, job in self.agenda.habits:
+        for seconds, job in self.habits():
             if time.monotonic() >= self.habits_due.get(job, 0):
                 self.habits_due[job] = time.monotonic() + seconds
                 job(client)

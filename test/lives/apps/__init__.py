@@ -14,6 +14,7 @@ from apps.locks import Locks
 from apps.logins import Logins
 from apps.pages import Pages
 from apps.photos import Photos
+from apps.prices import Prices
 from apps.records import Records
 from apps.sessions import Sessions
 from apps.settings import Settings
@@ -29,4 +30,6 @@ WITH_ROOMY_SSDS = (Photos, Records)  # they take the place of WITH_LIMITS where 
 WITH_LINKS = (Articles,)  # it has clients of its own, since its reads may wait for a far region
 WITH_GROUPS = (Logins,)  # it begins with format level 3
 WITH_SPLITS = (Feeds,)  # it begins with that level too, if nodes have split-transactions
-ALL = ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS
+WITH_LEAVES = (Prices,)
+ALL = (ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS +
+       WITH_LEAVES)

@@ -9,6 +9,7 @@ class Application:
     prefix = ''  # of its keys, up to the first colon
     promises = ()  # a life goes on until the judge has tried each of them
     unless_evicted = ()  # further promises, for lives in which some node keeps all keys
+    runs_on_leaves = False  # the clients of leaves take its jobs too. Its reads are transactions, which the upstream runs
 
     def __init__(self, plan, agenda):
         self.plan, self.agenda = plan, agenda

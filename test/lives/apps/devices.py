@@ -11,7 +11,7 @@ DEVICES = 4  # of one user
 
 
 class Devices(Application):
-    prefix = 'devices'
+    prefix, runs_on_leaves = 'devices', True
     promises = ('a field ends',)
     unless_evicted = ('a prolonged field is there',)
 

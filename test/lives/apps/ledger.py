@@ -5,7 +5,7 @@ ORDER_EVERY_S, BOOKS, NEW_BOOK_EVERY = 0.2, 3, 50
 
 
 class Ledger(Application):
-    prefix = 'ledger'
+    prefix, runs_on_leaves = 'ledger', True
     unless_evicted = ('an order is counted', 'an order is listed')
 
     def begin(self):

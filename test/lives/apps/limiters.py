@@ -8,7 +8,7 @@ COUNT = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE
 
 
 class Limiters(Application):
-    prefix = 'rate'
+    prefix, runs_on_leaves = 'rate', True
     promises = ('a limiter begins anew',)
 
     def begin(self):

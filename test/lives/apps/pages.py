@@ -7,7 +7,7 @@ VIEW_EVERY_S, VIEWS_OF_ARTICLE, ARTICLES_HOT, PAGES_OF_ARTICLE = 0.06, 30, 4, 2
 
 
 class Pages(Application):
-    prefix = 'page'
+    prefix, runs_on_leaves = 'page', True
     promises = ('a purged page is gone',)
     unless_evicted = ('a hot page hits',)
 

@@ -28,7 +28,7 @@ def type_of(key):
 
 
 class Sessions(Application):
-    prefix = 'sess'
+    prefix, runs_on_leaves = 'sess', True
     promises = ('a session is whole', 'a session ends', 'a logout stays')
     unless_evicted = ('a prolonged session is there',)
 

@@ -7,7 +7,7 @@ KEY_EVERY_S, GAPS_S = 0.4, (0, 0.05, 1.5, 1.5)
 
 
 class Settings(Application):
-    prefix = 'setting'
+    prefix, runs_on_leaves = 'setting', True
     unless_evicted = ('a setting stays',)
 
     def begin(self):

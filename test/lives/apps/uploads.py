@@ -6,7 +6,7 @@ TTL_S, BYTES, UPLOAD_EVERY_S = 1, 100_000, 0.4
 
 
 class Uploads(Application):
-    prefix = 'upload'
+    prefix, runs_on_leaves = 'upload', True
 
     def begin(self):
         self.content = self.rng.randbytes(BYTES)

@@ -1,0 +1,109 @@
+"""Prices change a few times, on any node or leaf, and then end. Each leaf *views* them by plain reads, which its copies answer."""
+import bisect
+from typing import Any
+
+from apps.application import Application
+from history import Op, is_grouped, lives_until, outlives
+from shared import by
+
+STALE_S = {'session': 1, 'other': 5, 'page': 3600}  # leaf-stale-ms, by the second word of the key
+NEW_EVERY_S, CHANGE_EVERY_S, CHANGES, TTL_S, VIEWED = 1.5, 1.5, 3, 8, 11
+ENDS = ('del', 'revoke', 'purge', 'expiry')
+
+
+def class_of(key: str) -> str:
+    return key.split(':')[1]
+
+
+class Prices(Application):
+    prefix, runs_on_leaves = 'price', True
+    promises: Any = ('a leaf does not go back', 'a leaf shows its own writes', 'a copy is fresh enough')
+
+    def begin(self) -> None:
+        self.keys: list[str] = []
+        self.agenda.every(NEW_EVERY_S, self.offer)
+
+    def offer(self, _: Any, n: int) -> None:
+        """The key is viewed while it is still absent."""
+        self.keys.append(f'price:{list(STALE_S)[n % len(STALE_S)]}:{n}')
+        self.agenda.after(0.5, self.change, self.keys[-1], 1, ENDS[n % len(ENDS)])
+
+    def change(self, client: Any, key: str, number: int, end: str) -> None:
+        if number <= CHANGES:
+            self.agenda.after(CHANGE_EVERY_S, self.change, key, number + 1, end)
+            op = client.ask('set', key, [['SET', key, number, 'EX', TTL_S, 'TAG', key]], value=str(number), ttl_s=TTL_S)
+        elif end == 'expiry':
+            return
+        else:
+            op = client.ask(end, key, [[end, key] + ['EX', 3600] * (end == 'revoke')])
+        if op.leaf:
+            client.ask('view', key, [['GET', key]])
+
+    def view(self, client: Any) -> None:
+        client.pipeline([('view', key, [['GET', key]], lambda reply: reply, None, None, 0) for key in self.keys[-VIEWED:]])
+
+    @staticmethod
+    def judge(history: Any, ops: list[Any], verdict: Any) -> None:
+        changes = [op for op in ops if op.kind not in ('view', 'read')]
+        sets = {op.value: op for op in changes if op.kind == 'set'}
+        outdated = {change: {value for value, write in sets.items() if outdates(history, change, write)} for change in changes}
+        for _, views in by(lambda op: op.leaf, [op for op in ops if op.kind == 'view' and op.answered]):
+            judge_order(history, views, {value: outdated[write] for value, write in sets.items()}, verdict)
+            for view in views:
+                verdict.check('a price was stored', view.reply in (None, *sets), 'price invented', view)
+                if history.promises_expiry(ops) and outlives(history, view, sets.values()):
+                    verdict.check('a copy expires', not view.reply, 'copy outlives its time', view)
+                for change in changes:
+                    for promise, fault in reasons_to_show(history, view, change):
+                        is_old = view.reply in outdated[change] if view.reply else must_be_there(history, view, change, changes)
+                        verdict.check(promise, not is_old, fault, view, 'after', change)
+
+
+def outdates(history: Any, change: Any, write: Any) -> bool:
+    """Whether a node that has the change shows the write no more. DEL removes only what its node has, and clocks order two SETs."""
+    if change.kind == 'revoke' or history.knows(change, write):
+        return True
+    return change.kind != 'del' and write.ran_by + write.lag_s + change.lag_s + history.slack_s < change.sent
+
+
+def judge_order(history: Any, views: list[Any], outdated: dict[str, set[str]], verdict: Any) -> None:
+    """`views` are those of one process. A miss ends the values before it, unless a full member may have missed an evicted value."""
+    shown: set[str] = set()
+    gone: set[str] = set()
+    for view in views:
+        if gone:
+            verdict.check('a leaf does not go back', view.reply not in gone, 'leaf goes back', view, 'was past', sorted(gone))
+        if view.reply:
+            shown.add(view.reply)
+            gone |= outdated.get(view.reply, set())
+        elif not history.limits.hold_for(view):
+            gone |= shown
+
+
+def reasons_to_show(history: Any, view: Any, change: Any) -> list[tuple[str, str]]:
+    """The promises by which a view must show a change, each with its fault."""
+    if not change.answered or change.done > view.sent:
+        return []
+    reasons = [('a leaf shows its own writes', 'own write not shown')] * (change.leaf is view.leaf)
+    limit = view.sent - STALE_S[class_of(view.key)]
+    if all(history.knows(Op(start, 'read', view.key, sent=limit, done=view.done), change) for start in view.upstreams):
+        reasons.append(('a copy is fresh enough', 'copy too stale'))
+    trip = last_trip(history, view)
+    if trip and not is_grouped(trip.start) and history.knows(trip, change) and not history.troubles_leaf(view.leaf, trip.sent, view.done):
+        reasons.append(('a change takes one trip', 'invalidation late'))
+    return reasons
+
+
+def last_trip(history: Any, view: Any) -> Any:
+    """The last request that the leaf had forwarded. Its reply has come behind the changes that the member had by then."""
+    trips = history.trips.get(view.leaf, [])
+    at = bisect.bisect_right(trips, view.sent, key=lambda op: op.done)
+    return trips[at - 1] if at and trips[at - 1].start is view.start else None
+
+
+def must_be_there(history: Any, view: Any, write: Any, changes: list[Any]) -> bool:
+    """A leaf misses rather than going back, if a value that it has shown is lost with a member."""
+    sets = [op for op in changes if op.sent <= view.done]
+    if history.limits.hold_for(view) or not history.promises_expiry(sets) or any(op.kind != 'set' for op in sets):
+        return False
+    return view.done < lives_until(history, write, sets, sets) and all(op.answered and history.spread_by(op) is not None for op in sets)

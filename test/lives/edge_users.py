@@ -1,0 +1,47 @@
+"""The users of a leaf. A forwarded request counts as one of the member that has run it, so the applications' judges apply unchanged."""
+import time
+from typing import Any
+
+from apps.prices import STALE_S, class_of
+from history import Op
+from nodes import Broken, Connection
+from users import TIMEOUT_S, Client, Worker
+
+
+class LeafClient(Client):
+    """Its `node` is the leaf, and its `start` the leaf's process."""
+
+    def connect(self, port: int) -> Connection:
+        connection = Connection(port, TIMEOUT_S)
+        if self.start is None or self.start is not self.node.start_:
+            connection.close()
+            raise Broken('another process')
+        return connection
+
+    def is_healthy(self) -> bool:
+        return bool(self.node.uplink.dials)
+
+    def takes(self, job: Any) -> bool:
+        return getattr(getattr(job, '__self__', None), 'runs_on_leaves', False)
+
+    def new_op(self, kind: str, key: str, value: Any, ttl_s: float | None) -> Op:
+        now, uplink = time.monotonic(), self.node.uplink
+        dial = (uplink.dials_since(now) or uplink.dials[-1:])[0]
+        return Op(dial.start, kind, key, value, ttl_s, now, lag_s=max(node.lag_s for node in self.node.cluster.nodes), leaf=self.start)
+
+    def finish(self, op: Op, reply: Any) -> None:
+        """A request that either of two members may have run counts as one without a reply."""
+        super().finish(op, reply)
+        if op.kind == 'view':
+            op.upstreams = {op.start} | {dial.start for dial in self.node.uplink.dials_since(op.sent - STALE_S[class_of(op.key)])}
+        elif op.answered and {dial.start for dial in self.node.uplink.dials_since(op.sent)} != {op.start}:
+            self.start.troubles.append([op.sent, op.done])
+            op.reply = op.done = None
+            raise Broken('another upstream')
+
+
+class LeafWorker(Worker):
+    client_type = LeafClient
+
+    def habits(self) -> list[Any]:
+        return list(self.node.habits)
