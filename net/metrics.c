@@ -21,6 +21,7 @@
 #include "net/leaf/member/commands.h"
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/member/roster.h"
+#include "net/leaf/messages.h"
 #include "net/leaf/status.h"
 #include "net/routing/copy_index.h"
 #include "net/routing/route.h"
@@ -273,6 +274,7 @@ struct snapshot {
     struct tier_status tier;
     struct upstream_status upstream;
     struct forwarding_counts forwarding;
+    struct messages_counts leaf_messages;
     struct copies_stats copies;
     struct leaves_status leaves;
     struct copy_index_counts copy_index;
@@ -517,6 +519,7 @@ static void take_leaf(struct host *h, struct snapshot *s) {
     if (!is_leaf(s)) return;
     upstream_status(h->upstream, &s->upstream);
     s->forwarding = forwarding_counts(h);
+    s->leaf_messages = messages_counts(h);
     copies_stats(host_copies(h), &s->copies);
 }
 
@@ -752,6 +755,7 @@ static const struct section {
         {LOOKED_UP(LEAF_SWITCH)},
         {COUNTED(upstream, upstream_metrics), .is_there = is_leaf},
         {COUNTED(forwarding, forwarding_metrics), .is_there = is_leaf},
+        {COUNTED(leaf_messages, messages_metrics), .is_there = is_leaf},
         {COUNTED(copies, copies_metrics), .is_there = is_leaf},
     }},
     {"Leaves", take_leaves, .sources = {

@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "net/clients/host.h"
-#include "net/clients/pubsub.h"
+#include "net/clients/pubsub_leaves.h"
 #include "net/options.h"
 #include "net/routing/routing.h"
 
@@ -12,6 +12,7 @@ struct events {
     struct shard_observer observer;
     pthread_mutex_t switching; /* held while the shards begin or end to tell of changes; taken before their locks */
     bool on;
+    _Atomic int64_t of_leaves;
 };
 
 /* ------------------------------------------------------------- collecting */
@@ -111,27 +112,34 @@ void events_finish(struct host *host, struct key_event *list) {
     events_drop(list);
 }
 
-/* The channel is, for example, "__keyspace@0__:" and a key. */
-static void send_on(struct host *host, const char *kind, unsigned database, struct bytes about, struct bytes text) {
-    struct buf name = {0};
-    buf_printf(&name, "__%s@%u__:", kind, database);
-    buf_put_bytes(&name, about);
-    pubsub_tell(host->channels, &(struct post){.channel = buf_bytes(&name), .text = text});
-    buf_fini(&name);
-}
-
 static int64_t if_sent(int64_t classes) {
     return classes & (EVENT_TO_KEY | EVENT_TO_NAME) && classes & ~(EVENT_TO_KEY | EVENT_TO_NAME) ? classes : 0;
 }
 
-int64_t events_chosen(const struct host *host) { return if_sent(config_integer(host->config, OPTION_NOTIFY_KEYSPACE_EVENTS)); }
+int64_t events_chosen(const struct host *host) {
+    int64_t of_leaves = atomic_load_explicit(&host->events->of_leaves, memory_order_relaxed);
+    int64_t classes = if_sent(config_integer(host->config, OPTION_NOTIFY_KEYSPACE_EVENTS) | of_leaves);
+    return classes && !host->upstream ? classes : 0; /* a leaf gets its events from its member */
+}
+
 static int64_t wanted(const struct host *host) { return (host->front ? 0 : events_chosen(host)) | routing_event_classes(host); }
 bool events_want(const struct host *host, enum event_class class) { return wanted(host) & class; }
 
+/* The channel is, for example, "__keyspace@0__:" and a key. */
+static void send_on(struct host *host, int64_t classes, struct bytes name, unsigned database, struct bytes key) {
+    if (classes & ~events_chosen(host)) return;
+    struct keyspace_event event = {classes, !(classes & ~config_integer(host->config, OPTION_NOTIFY_KEYSPACE_EVENTS)), database, key};
+    bool is_to_key = classes & EVENT_TO_KEY;
+    struct buf channel = {0};
+    buf_printf(&channel, "__%s@%u__:", is_to_key ? "keyspace" : "keyevent", database);
+    buf_put_bytes(&channel, is_to_key ? key : name);
+    pubsub_tell_event(host->channels, &(struct post){.channel = buf_bytes(&channel), .text = is_to_key ? name : key}, &event);
+    buf_fini(&channel);
+}
+
 void events_publish(struct host *host, enum event_class class, struct bytes name, unsigned database, struct bytes key) {
-    int64_t classes = events_chosen(host);
-    if (classes & class && classes & EVENT_TO_KEY) send_on(host, "keyspace", database, key, name);
-    if (classes & class && classes & EVENT_TO_NAME) send_on(host, "keyevent", database, name, key);
+    send_on(host, class | EVENT_TO_KEY, name, database, key);
+    send_on(host, class | EVENT_TO_NAME, name, database, key);
 }
 
 void events_send(struct host *host, enum event_class class, const char *name, struct bytes key) {
@@ -213,9 +221,14 @@ void events_choose(struct events *e) {
     pthread_mutex_unlock(&e->switching);
 }
 
+void events_choose_for_leaves(struct events *e, int64_t classes) {
+    if (atomic_exchange(&e->of_leaves, classes) != classes) events_choose(e);
+}
+
 struct events *events_new(struct host *host) {
     struct events *e = mem_zero(1, sizeof *e);
     e->host = host;
+    host->events = e; /* events_chosen reads it */
     e->observer = (struct shard_observer){on_changed, on_unlocks, e, wants_evictions};
     pthread_mutex_init(&e->switching, NULL);
     events_choose(e);

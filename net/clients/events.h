@@ -58,6 +58,7 @@ struct events *events_new(struct host *host);
 void events_free(struct events *e);
 /* Call it when the option may have changed. No shard may be locked. */
 void events_choose(struct events *e);
+void events_choose_for_leaves(struct events *e, int64_t classes); /* the union of their options. No shard may be locked */
 /* The stored name: see lattice/values/database.h. */
 static inline struct bytes event_key(const struct key_event *event) { return bytes_of(event->name, event->name_len); }
 
@@ -73,7 +74,7 @@ void events_finish(struct host *host, struct key_event *list); /* events_drop fo
 void events_send(struct host *host, enum event_class class, const char *name, struct bytes key);
 /* The same for an event that another node has told of, with the names that clients know. */
 void events_publish(struct host *host, enum event_class class, struct bytes name, unsigned database, struct bytes key);
-int64_t events_chosen(const struct host *host); /* the classes for this node's clients; 0 if they get no event */
+int64_t events_chosen(const struct host *host); /* the classes for this node's clients and leaves; 0 if they get no event */
 bool events_want(const struct host *host, enum event_class class);
 /* The class of events about elements of a type, and the names above. NULL: there is no event. */
 enum event_class event_class_of(enum key_type type);

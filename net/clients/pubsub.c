@@ -13,6 +13,7 @@
 #include <assert.h>
 
 #include "core/table.h"
+#include "net/clients/pubsub_leaves.h"
 #include "net/clients/session.h"
 #include "core/glob.h"
 #include "net/reply.h"
@@ -29,6 +30,7 @@ struct topic {
 struct subscription {
     struct topic *topic;
     struct session *session;
+    uint64_t count;                           /* of the clients that it stands for */
     struct subscription *next, *prev;         /* of the topic */
     struct subscription *next_own, *prev_own; /* of the client; the latest is first */
 };
@@ -41,12 +43,15 @@ struct subscriber {
     struct mem_account account;
     size_t bytes; /* of its subscriptions and their topics */
     uint64_t marks; /* that are on their way to the client */
+    struct event_filter filter;
+    bool is_cut; /* it is being disconnected; guarded by the lock */
 };
 
 struct channels {
     struct host *host;
     pthread_mutex_t lock;
     struct table topics[SUBJECTS];
+    struct pubsub_observer observer;
     struct mem_account account;
 };
 
@@ -78,25 +83,43 @@ static struct message *message_of(const char *kind, const struct bytes *parts, s
     return m;
 }
 
-static uint64_t send_all(const struct topic *topic, const char *kind, const struct bytes *parts, size_t count) {
-    struct message *m = message_of(kind, parts, count);
+static bool hears(const struct subscriber *of, const struct keyspace_event *event) {
+    return !of->is_cut && (!event || (of->filter.wants ? of->filter.wants(of->filter.arg, event) : event->is_chosen));
+}
+
+/* `event` is NULL for a message of PUBLISH. */
+static uint64_t send_all(const struct topic *topic, enum subject subject, const struct post *post, const struct keyspace_event *event) {
+    const struct bytes parts[] = {name_of(topic), post->channel, post->text};
+    struct message *m =
+        subject == SUBJECT_PATTERN ? message_of("pmessage", parts, 3) : message_of(post->sharded ? "smessage" : "message", parts + 1, 2);
     message_count(m, &topic->first->session->host->quota.bytes);
-    for (const struct subscription *one = topic->first; one; one = one->next) outbox_send(one->session->outbox, m);
+    for (const struct subscription *one = topic->first; one; one = one->next)
+        if (hears(one->session->subscriber, event)) outbox_send(one->session->outbox, m);
     message_drop(m);
     return topic->count;
 }
 
-uint64_t pubsub_tell(struct channels *c, const struct post *post) {
+static uint64_t tell(struct channels *c, const struct post *post, const struct keyspace_event *event) {
     size_t at = 0;
     uint64_t count = 0;
+    enum subject subject = post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
     pthread_mutex_lock(&c->lock);
-    struct topic *topic = find_topic(c, post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, post->channel);
-    if (topic) count += send_all(topic, post->sharded ? "smessage" : "message", (struct bytes[]){post->channel, post->text}, 2);
+    struct topic *topic = find_topic(c, subject, post->channel);
+    if (topic) count += send_all(topic, subject, post, event);
     while (!post->sharded && (topic = table_next(&c->topics[SUBJECT_PATTERN], &at)))
-        if (glob_match(name_of(topic), post->channel, false))
-            count += send_all(topic, "pmessage", (struct bytes[]){name_of(topic), post->channel, post->text}, 3);
+        if (glob_match(name_of(topic), post->channel, false)) count += send_all(topic, SUBJECT_PATTERN, post, event);
     pthread_mutex_unlock(&c->lock);
     return count;
+}
+
+uint64_t pubsub_tell(struct channels *c, const struct post *post) { return tell(c, post, NULL); }
+void pubsub_tell_event(struct channels *c, const struct post *post, const struct keyspace_event *event) { tell(c, post, event); }
+
+void pubsub_tell_topic(struct channels *c, enum subject subject, struct bytes name, const struct post *post) {
+    pthread_mutex_lock(&c->lock);
+    const struct topic *topic = find_topic(c, subject, name);
+    if (topic) send_all(topic, subject, post, NULL);
+    pthread_mutex_unlock(&c->lock);
 }
 
 static void on_posted(void *channels, const struct post *post) { pubsub_tell(channels, post); }
@@ -126,6 +149,17 @@ static struct topic *find_or_add(struct channels *c, enum subject subject, struc
 static size_t bytes_for(const struct topic *topic) { return mem_held(sizeof(struct subscription)) + mem_held(sizeof *topic + topic->len); }
 size_t pubsub_bytes(const struct session *s) { return s->subscriber->bytes + 2 * s->subscriber->account.held; }
 
+static bool tell_observer(const struct channels *c, enum subject subject, const struct topic *topic) {
+    return !c->observer.counted || c->observer.counted(c->observer.arg, subject, name_of(topic), topic->count);
+}
+
+static bool cut(struct session *s) {
+    if (s->subscriber->is_cut) return false;
+    s->subscriber->is_cut = true;
+    if (s->host->ports.kill) s->host->ports.kill(s->host->ports.arg, s->id);
+    return true;
+}
+
 bool pubsub_subscribe(struct session *s, enum subject subject, struct bytes name) {
     struct channels *c = s->host->channels;
     if (find_own(s, subject, name)) return false;
@@ -133,10 +167,11 @@ bool pubsub_subscribe(struct session *s, enum subject subject, struct bytes name
     struct subscription *one = mem_alloc(sizeof *one), **latest = &s->subscriber->of[subject].latest;
     pthread_mutex_lock(&c->lock);
     struct topic *topic = find_or_add(c, subject, name);
-    *one = (struct subscription){.topic = topic, .session = s, .prev = topic->last, .next_own = *latest};
+    *one = (struct subscription){.topic = topic, .session = s, .count = 1, .prev = topic->last, .next_own = *latest};
     *(topic->last ? &topic->last->next : &topic->first) = one;
     topic->last = one;
     topic->count++;
+    if (!tell_observer(c, subject, topic)) cut(s);
     pthread_mutex_unlock(&c->lock);
     if (*latest) (*latest)->prev_own = one;
     *latest = one;
@@ -152,7 +187,9 @@ static void leave_topic(struct channels *c, enum subject subject, struct subscri
     pthread_mutex_lock(&c->lock);
     *(one->prev ? &one->prev->next : &topic->first) = one->next;
     *(one->next ? &one->next->prev : &topic->last) = one->prev;
-    if (!--topic->count) {
+    topic->count -= one->count;
+    tell_observer(c, subject, topic);
+    if (!topic->count) {
         table_remove(&c->topics[subject], topic->hash, topic, &c->account);
         mem_free(topic);
     }
@@ -235,6 +272,55 @@ bool pubsub_accepts(struct session *s, struct bytes message) {
     uint8_t kind = message.data[strlen("*3\r\n$7\r\n")]; /* of "message", "pmessage" or "smessage" */
     enum subject subject = kind == 'p' ? SUBJECT_PATTERN : kind == 's' ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
     return find_own(s, subject, name_in(message)) != NULL;
+}
+
+/* ------------------------------------------------------------------ leaves */
+
+void pubsub_observe(struct channels *c, struct pubsub_observer observer) {
+    pthread_mutex_lock(&c->lock);
+    c->observer = observer;
+    pthread_mutex_unlock(&c->lock);
+}
+
+static uint64_t cut_topic(const struct topic *topic) {
+    uint64_t count = 0;
+    for (const struct subscription *one = topic ? topic->first : NULL; one; one = one->next) count += cut(one->session);
+    return count;
+}
+
+uint64_t pubsub_cut(struct channels *c, enum subject subject, struct bytes name) {
+    pthread_mutex_lock(&c->lock);
+    uint64_t count = cut_topic(find_topic(c, subject, name));
+    pthread_mutex_unlock(&c->lock);
+    return count;
+}
+
+uint64_t pubsub_cut_all(struct channels *c, bool (*is_spared)(enum subject subject, struct bytes name)) {
+    uint64_t count = 0;
+    pthread_mutex_lock(&c->lock);
+    for (enum subject subject = 0; subject < SUBJECTS; subject++) {
+        size_t at = 0;
+        for (const struct topic *topic; (topic = table_next(&c->topics[subject], &at));)
+            if (!is_spared(subject, name_of(topic))) count += cut_topic(topic);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return count;
+}
+
+void pubsub_subscribe_for(struct session *s, enum subject subject, struct bytes name, uint64_t count) {
+    (count ? pubsub_subscribe : pubsub_unsubscribe)(s, subject, name);
+    struct subscription *one = find_own(s, subject, name);
+    if (!one) return;
+    pthread_mutex_lock(&s->host->channels->lock);
+    one->topic->count += count - one->count;
+    one->count = count;
+    pthread_mutex_unlock(&s->host->channels->lock);
+}
+
+void pubsub_filter_events(struct session *s, struct event_filter filter) {
+    assert(!s->subscriber);
+    s->subscriber = mem_zero(1, sizeof *s->subscriber);
+    s->subscriber->filter = filter;
 }
 
 /* --------------------------------------------------------------- questions */

@@ -15,6 +15,7 @@ struct tracking {
     bool on, broken;
     bool is_listener; /* for a node of another group. It hears only of keys here, or two nodes would tell each other for ever */
     uint64_t number;  /* see tracking_noloop */
+    uint64_t session_id;
     struct tracking_choice choice;
     struct outbox *own, *to; /* to: NULL if there is no redirection */
     struct bytes *prefixes;
@@ -39,7 +40,7 @@ struct trackers {
     struct tracking *list;
     _Atomic uint64_t clients, broadcasts, keys;
     _Atomic uint64_t own_clients, own_broadcasts; /* without listeners */
-    _Atomic uint64_t numbers;
+    _Atomic uint64_t numbers, prefix_changes;
     atomic_size_t bytes;             /* of the keys, as the quota counts them */
     uint64_t keys_max; /* of each shard */
     const struct session *_Atomic flushes; /* runs FLUSHALL; if several do, one of them */
@@ -97,7 +98,7 @@ static void send(struct tracking *t, struct message *m) {
 }
 
 static void send_change(struct tracking *t, struct message *m, uint64_t writer) {
-    if (writer && t->is_listener) {
+    if (writer && (t->is_listener || t->choice.hears_writers)) {
         struct message *by = message_new(bytes_of(&writer, sizeof writer));
         send(t, by);
         message_drop(by);
@@ -116,12 +117,16 @@ static bool wants(const struct tracking *t, struct bytes name) {
 
 /* ------------------------------------------------------------------- tables */
 
+static void drop_prefixes(struct tracking *t) {
+    while (t->prefix_count) mem_free((void *)(uintptr_t)t->prefixes[--t->prefix_count].data);
+}
+
 static void drop(struct tracking *t) {
     if (--t->refs) return;
     assert(!t->on);
     if (t->to) outbox_drop(t->to);
     outbox_drop(t->own);
-    for (size_t i = 0; i < t->prefix_count; i++) mem_free((void *)(uintptr_t)t->prefixes[i].data);
+    drop_prefixes(t);
     mem_free(t->prefixes);
     mem_free(t);
 }
@@ -156,7 +161,7 @@ static void forget_all(struct trackers *t, struct shard_keys *keys) {
 }
 
 static void tell_all(struct trackers *t, bool of_elsewhere) {
-    struct message *m = message_new(bytes_str(">2\r\n$10\r\ninvalidate\r\n_\r\n"));
+    struct message *m = message_new(bytes_str(TRACKING_ALL_CHANGED));
     for (struct tracking *one = t->list; one; one = one->next)
         if (!of_elsewhere || !one->is_listener) send(one, m);
     message_drop(m);
@@ -257,16 +262,19 @@ static bool is_full(const struct trackers *t, const struct shard_keys *keys) {
     return keys->table.count / (keys == &t->elsewhere ? t->host->node->shard_count : 1) >= t->keys_max;
 }
 
-/* A random key makes room. Its clients are told that it has changed. */
-static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed) {
-    struct rng rng;
-    rng_seed(&rng, seed);
-    struct read_key *key = table_random(&keys->table, &rng);
+static void invalidate(struct trackers *t, struct shard_keys *keys, struct read_key *key) {
     struct message *m = key_message(buf_bytes(&key->name));
     pthread_mutex_lock(&t->lock);
     forget(t, keys, key, m, 0);
     pthread_mutex_unlock(&t->lock);
     message_drop(m);
+}
+
+/* A random key makes room. Its clients are told that it has changed. */
+static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed) {
+    struct rng rng;
+    rng_seed(&rng, seed);
+    invalidate(t, keys, table_random(&keys->table, &rng));
 }
 
 static void note_read(struct trackers *t, struct shard_keys *keys, struct tracking *by, uint64_t hash, struct bytes name) {
@@ -341,7 +349,7 @@ static void listen(struct trackers *t, bool on) {
     if (!t->shards) t->shards = mem_zero(node->shard_count, sizeof *t->shards);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         shard_lock(node->shards[i]);
-        shard_track(node->shards[i], on ? &t->tracker : NULL);
+        shard_track(node->shards[i], on && !t->host->upstream ? &t->tracker : NULL);
         pthread_mutex_lock(&t->lock);
         if (!on) forget_all(t, &t->shards[i]);
         pthread_mutex_unlock(&t->lock);
@@ -389,6 +397,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
         s->tracking->refs = 1;
         s->tracking->number = (s->host->run_id[0] >> 1) + atomic_fetch_add(&t->numbers, 1) + 1;
         s->tracking->is_listener = routing_is_remote_session(s, NULL);
+        s->tracking->session_id = s->id;
         s->tracking->own = s->outbox;
         outbox_keep(s->outbox);
     }
@@ -396,6 +405,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
     if (!atomic_load(&t->clients)) listen(t, true);
     pthread_mutex_lock(&t->lock);
     choose(s->tracking, choice, to, prefixes, count);
+    atomic_fetch_add(&t->prefix_changes, choice->bcast);
     atomic_store(&s->shown.redirect, (int64_t)choice->redirect);
     if (!s->tracking->on) {
         atomic_fetch_add(&t->clients, 1);
@@ -418,8 +428,8 @@ void tracking_off(struct session *s) {
     atomic_fetch_sub(&t->own_clients, !one->is_listener);
     atomic_fetch_sub(&t->broadcasts, one->choice.bcast);
     atomic_fetch_sub(&t->own_broadcasts, one->choice.bcast && !one->is_listener);
-    for (size_t i = 0; i < one->prefix_count; i++) mem_free((void *)(uintptr_t)one->prefixes[i].data);
-    one->prefix_count = 0;
+    atomic_fetch_add(&t->prefix_changes, one->choice.bcast);
+    drop_prefixes(one);
     one->except = one->broken = false;
     atomic_store(&s->shown.redirect, -1);
     pthread_mutex_unlock(&t->lock);
@@ -435,6 +445,55 @@ void tracking_free(struct session *s) {
     drop(s->tracking);
     pthread_mutex_unlock(&t->lock);
     s->tracking = NULL;
+}
+
+/* ------------------------------------------------------------------- leaves */
+
+void tracking_copy_ended(struct trackers *t, uint32_t shard, uint64_t key_hash) {
+    struct read_key *key = atomic_load(&t->clients) ? find(&t->shards[shard], key_hash) : NULL;
+    if (key) invalidate(t, &t->shards[shard], key);
+}
+
+void tracking_broadcast(struct trackers *t, struct bytes key, uint32_t writer) {
+    struct message *m = key_message(key);
+    pthread_mutex_lock(&t->lock);
+    for (struct tracking *one = t->list; one; one = one->next)
+        if (wants(one, key) && (!writer || writer != (uint32_t)one->number)) send(one, m);
+    pthread_mutex_unlock(&t->lock);
+    message_drop(m);
+}
+
+void tracking_pass_on(struct session *s, struct bytes message) {
+    struct trackers *t = s->host->trackers;
+    struct message *m = message_new(message);
+    pthread_mutex_lock(&t->lock);
+    if (s->tracking && s->tracking->on && !s->tracking->choice.bcast) send(s->tracking, m);
+    pthread_mutex_unlock(&t->lock);
+    message_drop(m);
+}
+
+uint64_t trackers_prefix_changes(const struct trackers *t) { return atomic_load(&t->prefix_changes); }
+
+void trackers_each_prefix(struct trackers *t, void (*visit)(void *arg, uint64_t session_id, struct bytes prefix), void *arg) {
+    pthread_mutex_lock(&t->lock);
+    for (const struct tracking *one = t->list; one; one = one->next)
+        for (size_t i = 0; i < one->prefix_count; i++) visit(arg, one->session_id, one->prefixes[i]);
+    pthread_mutex_unlock(&t->lock);
+}
+
+void tracking_set_prefixes(struct session *s, const struct bytes *prefixes, size_t count) {
+    pthread_mutex_lock(&s->host->trackers->lock);
+    drop_prefixes(s->tracking);
+    for (size_t i = 0; i < count; i++) add_prefix(s->tracking, prefixes[i]);
+    pthread_mutex_unlock(&s->host->trackers->lock);
+}
+
+void tracking_set_noloop(struct session *s, uint64_t number) {
+    s->noloop = number;
+    if (!number || !s->tracking || s->tracking->number == number) return;
+    pthread_mutex_lock(&s->host->trackers->lock);
+    s->tracking->number = number;
+    pthread_mutex_unlock(&s->host->trackers->lock);
 }
 
 /* ------------------------------------------------------------------ questions */

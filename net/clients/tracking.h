@@ -13,6 +13,8 @@
 #include "core/bytes.h"
 #include "lattice/shard.h"
 
+#define TRACKING_ALL_CHANGED ">2\r\n$10\r\ninvalidate\r\n_\r\n"
+
 struct host;
 struct session;
 struct outbox;
@@ -21,6 +23,7 @@ struct trackers; /* all of a host */
 
 struct tracking_choice {
     bool bcast, optin, optout, noloop;
+    bool hears_writers; /* like the listener of another node: see tracking_noloop */
     uint64_t redirect; /* the client that gets the messages; 0: the client itself */
 };
 
@@ -63,5 +66,18 @@ void tracking_tell_all(struct trackers *t); /* all keys may have changed */
 /* The session runs FLUSHALL: one message is sent at its end, not one for each shard. An attempt that has only waited sends none. */
 void tracking_flush_begins(const struct session *s);
 void tracking_flush_ends(const struct session *s, bool has_flushed);
+
+/* ------------------------------------------------------------------- leaves */
+
+/* A leaf's shards tell of no changes, since a fetch is none. It calls these functions instead, from any thread. */
+void tracking_copy_ended(struct trackers *t, uint32_t shard, uint64_t key_hash); /* the shard is locked */
+void tracking_broadcast(struct trackers *t, struct bytes key, uint32_t writer);  /* writer: the low bits of tracking_noloop */
+void tracking_pass_on(struct session *s, struct bytes message);                  /* of the client's session on the member */
+uint64_t trackers_prefix_changes(const struct trackers *t);                      /* counts up when the prefixes may have changed */
+void trackers_each_prefix(struct trackers *t, void (*visit)(void *arg, uint64_t session_id, struct bytes prefix), void *arg);
+/* On a member: replaces the prefixes of a session with BCAST, and misses no change meanwhile. */
+void tracking_set_prefixes(struct session *s, const struct bytes *prefixes, size_t count);
+/* On a member: the session stands for a client whose tracking_noloop is `number`. */
+void tracking_set_noloop(struct session *s, uint64_t number);
 
 #endif

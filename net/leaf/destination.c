@@ -6,11 +6,13 @@
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/timed.h"
 #include "net/leaf/copies/copies.h"
+#include "net/leaf/messages.h"
 #include "net/leaf/requests.h"
+#include "net/leaf/subscribing.h"
 #include "net/routing/forward_call.h"
 #include "net/routing/merge_replies.h"
 
-const struct local_commands *const local_commands[LEAF_SERVICES] = {[LEAF_COPIES] = &copies_commands};
+const struct local_commands *const local_commands[LEAF_SERVICES] = {[LEAF_COPIES] = &copies_commands, [LEAF_MESSAGES] = &messages_commands};
 
 static inline bool answers(enum leaf_service service, struct call *call) {
     const struct local_commands *local = local_commands[service];
@@ -93,7 +95,7 @@ static __attribute__((noinline)) void dispatch(struct call *call, enum on_leaf w
         refuse(call, "ERR", call->command);
     else if (where != ON_LEAF_HERE && !transaction_is_open(s->transaction))
         requests_forward(call, false);
-    else if (routing_has_pending(s) || !answers(LEAF_MESSAGES, call))
+    else if (!answers(LEAF_MESSAGES, call))
         gate_run(call);
 }
 
@@ -113,6 +115,7 @@ static bool joins(const struct call *call) {
     struct session *s = call->session;
     const struct command *c = call->command;
     if (s->routing->blocks) return false;
+    if (subscribing_has_batch(s)) return subscribing_joins(call);
     if (!call_is_exec(call)) return command_is_queued_upstream(c) || c->is_independent || c->is_idle_in_multi;
     return !plan_of(s->transaction).has_local && !(s->transaction->watches_elsewhere && requests_have_watch(s));
 }

@@ -39,10 +39,11 @@ struct client {
     struct user *user;
     struct buf rules; /* of `user` */
     unsigned flags, sends;
+    uint32_t writer;
     enum leaf_lane lane; /* of its last batch, which later items must not overtake */
     size_t bytes;        /* of the batch */
     int64_t idle_us, vouched_us;
-    bool has_told_rules, has_state;
+    bool has_told_rules, has_tracked, has_state;
     bool has_written, has_lost_writes; /* in this session; in an earlier one */
     bool awaits_wait;                  /* no WAIT has confirmed its last writes, or told of their loss */
 };
@@ -81,7 +82,8 @@ static void end_session(struct client *c) {
     table_remove(&f->sessions, remote_hash(c->sender.number), c, &f->account);
     c->sender.number = 0;
     c->has_lost_writes |= c->has_written;
-    c->has_written = c->has_told_rules = false;
+    if (c->has_tracked) tracking_pass_on(c->sender.session, bytes_str(TRACKING_ALL_CHANGED));
+    c->has_written = c->has_told_rules = c->has_tracked = false;
 }
 
 static bool open_session(struct client *c) {
@@ -102,6 +104,7 @@ static bool open_session(struct client *c) {
 static void end_request(struct client *c, enum forwarded_state state) {
     struct forwarded *e = c->sender.open;
     c->sender.open = e->later;
+    c->has_tracked |= e->tracks && state == FORWARDED_REPLIED;
     if (e->later && e->is_paused) e->later->is_paused = true;
     c->all->counts.leaf_commands_unknown += state == FORWARDED_UNKNOWN;
     atomic_store_explicit(&e->state, state, memory_order_release);
@@ -134,6 +137,7 @@ static size_t put_batch(const struct client *c, struct buf *out) {
     }
     commands_pack_item(out, COMMANDS_BATCH, c->sender.number);
     pack_number(out, c->flags | (c->has_lost_writes && c->awaits_wait ? BATCH_LOST_WRITES : 0U));
+    if (c->writer) pack_number(out, c->writer);
     pack_number(out, reply_window(c->all->host, WINDOW_SHARE));
     for (const struct forwarded *e = c->sender.open; e; e = e->later) count++;
     pack_number(out, count);
@@ -179,6 +183,8 @@ static void send_waiting(struct forwarding *f) {
 static void look_at_session(struct client *c) {
     struct session *s = c->sender.session;
     c->flags = (s->resp3 ? BATCH_RESP3 : 0U) | (s->no_touch ? BATCH_NO_TOUCH : 0U);
+    c->writer = (uint32_t)tracking_noloop(s);
+    c->flags |= c->writer ? BATCH_NOLOOP : 0U;
     c->has_state = s->transaction || tracking_choice(s);
     if (c->user == s->login.user) return;
     user_drop(c->user);
@@ -272,14 +278,16 @@ static void take_piece(struct client *c, uint64_t rest, struct bytes piece) {
 static void take_item(struct forwarding *f, struct unpacker *u) {
     enum reply_item item = (enum reply_item)unpack_at_most(u, REPLY_ITEMS - 1);
     uint64_t number = unpack_number(u), rest = item == COMMANDS_REPLY ? unpack_at_most(u, UINT32_MAX) : 0;
-    struct bytes piece = item == COMMANDS_REPLY ? unpack_text(u) : (struct bytes){0};
+    struct bytes piece = item == COMMANDS_REPLY || item == COMMANDS_PUSH ? unpack_text(u) : (struct bytes){0};
     struct client *c = table_find(&f->sessions, remote_hash(number), has_number, &number);
     if (item == COMMANDS_ENDED) f->ended_bytes -= unpack_at_most(u, f->ended_bytes);
     if (!c || u->bad) return; /* its client has left */
     if (item == COMMANDS_LOST) {
         end_session(c);
         give_up(c, FORWARDED_UNKNOWN);
-    } else if (c->in != &f->sent) {
+    } else if (item == COMMANDS_PUSH && piece.len && piece.data[0] == '>') {
+        tracking_pass_on(c->sender.session, piece);
+    } else if (item == COMMANDS_PUSH || c->in != &f->sent) {
         unpack_fail(u);
     } else if (item == COMMANDS_REPLY) {
         take_piece(c, rest, piece);
@@ -363,6 +371,7 @@ struct sender *forwarding_add_sender(struct session *s, unsigned destination) {
 void forwarding_drop_sender(struct sender *sender) {
     struct client *c = client_of(sender);
     pthread_mutex_lock(&c->all->lock);
+    c->has_tracked = false;
     end_session(c);
     pthread_mutex_unlock(&c->all->lock);
     user_drop(c->user);

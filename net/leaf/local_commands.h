@@ -16,7 +16,7 @@ enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD };
 struct local_commands {
     /* For a client with nothing pending. True: it has appended the reply, or parked the client (clients/wait.h), whose call then comes here
      * again. LEAF_COPIES gets the calls with ON_LEAF_COPY, except after WATCH, and false leads to `hold`. LEAF_MESSAGES gets those with
-     * ON_LEAF_HERE, and false leads to gate_run. */
+     * ON_LEAF_HERE, also those that join a batch, and false leads to gate_run. */
     bool (*answer)(void *state, struct call *call);
 
     /* Of LEAF_COPIES. `hold` begins the fetches that the call needs, if any, and returns a handle. NULL: forward the call.

@@ -51,6 +51,7 @@ static struct forwarded *add_request(const struct call *call, struct forward_opt
     kind.command = call->command;
     struct forwarded *e = forward_add(s, &kind);
     struct request_head head = {e->number, t ? REQUEST_TRANSACTION : 0, s->database, s->request_tag, .count = !t};
+    head.flags |= e->tracks ? REQUEST_TRACKS : 0U;
     head.watches = s->transaction ? s->transaction->watches_elsewhere : 0;
     for (const struct queued *q = t ? t->first : NULL; q; q = q->next) head.count += command_is_queued_upstream(q->command);
     commands_pack_head(&e->bytes, &head);
@@ -210,13 +211,9 @@ static bool note_queued(struct leaf_batch *b, const struct call *exec) {
     return writes;
 }
 
-bool requests_forward(struct call *call, bool is_alone) {
+void requests_add(struct call *call, bool is_alone) {
     struct session *s = call->session;
     const struct command *c = call->command;
-    if (is_offline(s)) {
-        forwarding_put_down_error(s->host, DESTINATION_SOLE, call->out);
-        return false;
-    }
     struct leaf_batch *b = batch_of(s);
     forward_held(b);
     bool writes = call_is_exec(call) ? note_queued(b, call) : note_call(b, call);
@@ -225,5 +222,13 @@ bool requests_forward(struct call *call, bool is_alone) {
     if (c->watches) transaction_watch_elsewhere(s, DESTINATION_SOLE, call->argc - 1);
     b->has_forwarded = true;
     b->has_watch |= c->watches;
+}
+
+bool requests_forward(struct call *call, bool is_alone) {
+    if (is_offline(call->session)) {
+        forwarding_put_down_error(call->session->host, DESTINATION_SOLE, call->out);
+        return false;
+    }
+    requests_add(call, is_alone);
     return true;
 }

@@ -11,7 +11,8 @@ extern const struct carrier leaf_carrier;
 /* For EXEC, it forwards the queued commands that belong upstream, and leaves the transaction with the session.
  * False: it has appended an error instead. */
 bool requests_forward(struct call *call, bool is_alone);
-bool requests_hold(struct call *call); /* false: the call must be forwarded */
+void requests_add(struct call *call, bool is_alone); /* like requests_forward, but an offline leaf refuses it later */
+bool requests_hold(struct call *call);               /* false: the call must be forwarded */
 bool requests_have_watch(struct session *s);
 
 #endif

@@ -2,13 +2,14 @@
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/forwarding.h"
 #include "net/leaf/upstream.h"
+#include "net/leaf/messages.h"
 
 const struct upstream_service *const upstream_services[LEAF_SERVICES] = {
     [LEAF_COPIES] = &copies_upstream_service,
 
     [LEAF_COMMANDS] = &commands_upstream_service,
 
-    [LEAF_MESSAGES] = NULL,
+    [LEAF_MESSAGES] = &messages_upstream_service,
 
     [LEAF_ORDER] = NULL,
 };

@@ -208,8 +208,32 @@ static void on_close(void *session, enum connection_end why) {
     if (why == CONNECTION_EVICTED) atomic_fetch_add(&h->evicted_clients, 1);
 }
 
+static void on_message(void *session, struct bytes message) {
+    struct client *client = ((struct session *)session)->owner;
+    if (connection_is_lost(client->connection)) return;
+    /* A blocking command holds no message back, and an invalidation must not overtake its reply. */
+    if (client->session->tracking) routing_collect(client->session, connection_out(client->connection));
+    client->protocol->message(client->protocol_client, message, connection_out(client->connection));
+    if (client->session->next_protocol) { /* its messages do the work of replies */
+        connection_keeps(client->connection, kept_bytes(client));
+        if (client->session->closing) connection_close_after_reply(client->connection);
+    }
+    connection_check(client->connection);
+}
+
+static void on_full(void *session) { connection_cut(((struct client *)((struct session *)session)->owner)->connection); }
+
+static const struct outbox_receiver RECEIVER = {.message = on_message, .full = on_full};
+
+/* A batch holds its client's messages back. They must pass before the next one begins, or a client that never pauses would get none. */
+static void deliver_behind_batch(const struct client *client) {
+    struct session *s = client->session;
+    if (routing_has_pending(s) && routing_collect(s, connection_out(client->connection))) outboxes_deliver(&s->worker->outboxes, &RECEIVER);
+}
+
 /* Returns false if other clients were served meanwhile, and may be gone. */
 static bool retry(struct client *client) {
+    if (client->session->tracking || client->session->subscriber) deliver_behind_batch(client);
     bool replied = request_retry(client->session, connection_out(client->connection)), was_aside = client->aside;
     if (was_aside) come_back(client);
     connection_keeps(client->connection, kept_bytes(client));
@@ -256,25 +280,9 @@ static void end_waiting(struct thread *t) {
     if (first) tick_when_due((struct client *)first);
 }
 
-static void on_message(void *session, struct bytes message) {
-    struct client *client = ((struct session *)session)->owner;
-    if (connection_is_lost(client->connection)) return;
-    /* A blocking command holds no message back, and an invalidation must not overtake its reply. */
-    if (client->session->tracking) routing_collect(client->session, connection_out(client->connection));
-    client->protocol->message(client->protocol_client, message, connection_out(client->connection));
-    if (client->session->next_protocol) { /* its messages do the work of replies */
-        connection_keeps(client->connection, kept_bytes(client));
-        if (client->session->closing) connection_close_after_reply(client->connection);
-    }
-    connection_check(client->connection);
-}
-
-static void on_full(void *session) { connection_cut(((struct client *)((struct session *)session)->owner)->connection); }
-
 static void on_woken(void *app, int thread) {
-    static const struct outbox_receiver receiver = {.message = on_message, .full = on_full};
     struct thread *t = &((struct clients *)app)->threads[thread];
-    outboxes_deliver(&t->worker.outboxes, &receiver);
+    outboxes_deliver(&t->worker.outboxes, &RECEIVER);
     retry_ready(t);
     retry_parked(t);
 }

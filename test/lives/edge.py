@@ -138,7 +138,7 @@ def pages_outlast_a_cut(life: Any, leaf: Leaf) -> None:
     on(leaf, [['GET', 'price:session:kept']])
     with leaf.trouble('offline with pages'):
         leaf.uplink.is_up.clear()
-        until(life.patience_s, lambda: info(leaf)['upstream_up'] == '0', lambda: f'{leaf.name} does not notice the cut')
+        until(life.patience_s, lambda: info(leaf)['upstream_online'] == '0', lambda: f'{leaf.name} does not notice the cut')
         time.sleep(STALE_S['session'])
         refusals = on(leaf, [['GET', 'price:session:kept'], ['SET', keys[1], 'offline']])
         lacks = [(key, str(copy)[:100]) for key, copy, page in zip(keys, shown(leaf), shown(member)) if page and copy != page]

@@ -29,6 +29,10 @@ static void subscribe(struct call *call, enum subject subject) {
         resp_error(call->out, "ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
         return;
     }
+    if (call->session->for_leaf) { /* the leaf asks only whether the gate admits it */
+        resp_status(call->out, "OK");
+        return;
+    }
     for (size_t i = 1; i < call->argc; i++) {
         pubsub_subscribe(call->session, subject, call->argv[i]);
         /* The user may have changed since the gate, too early to see this subscription. */

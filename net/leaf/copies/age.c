@@ -73,7 +73,8 @@ void copies_follow_options(struct copies *all) {
     for (uint32_t i = 0; i < all->node->shard_count; i++) {
         copies_lock(all, i);
         follow_rules(&all->tables[i], all->host->config);
-        if (!i) upstream_beat_within(all->host->upstream, matcher_least_positive(all->tables[i].stale_rules, STALE_MS_DEFAULT));
+        if (!i) all->age.least_stale_ms = matcher_least_positive(all->tables[i].stale_rules, STALE_MS_DEFAULT);
         copies_unlock(all, i);
     }
+    upstream_beat_within(all->host->upstream, all->age.least_stale_ms);
 }

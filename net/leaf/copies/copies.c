@@ -74,6 +74,7 @@ static void drop_all(void *state) { copies_visit_all(state, drop, NULL); }
 
 static void tick(void *state, int64_t now_us) {
     age_tick(state);
+    client_caches_tick(state);
     eviction_make_room(state);
     sweep_checks(state, now_us);
     sweep_uses(state, now_us);

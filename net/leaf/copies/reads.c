@@ -53,7 +53,10 @@ static inline bool run_handler(struct call *call, const struct copy *c) {
     size_t before = call->out->len;
     copied_key = (struct copied_key){.version = c->version, .is_copy = true, .is_stale = c->is_marked_stale};
     fitting_begin(call);
-    (call->session->tracking ? gate_run_locked : call->command->handler)(call);
+    if (call->session->tracking)
+        client_caches_read(call, c);
+    else
+        call->command->handler(call);
     fitting_end(call);
     copied_key.is_copy = false;
     if (copied_key.needs_member) call->out->len = before;

@@ -101,10 +101,14 @@ struct copies {
     struct copy_table *tables;   /* by shard */
     _Atomic uint64_t connection; /* as upstream_connection. Changed with fetches.lock */
     struct {
-        _Atomic int64_t heartbeat_us, slept_us, wall_offset_us;
+        _Atomic int64_t heartbeat_us, slept_us, wall_offset_us, least_stale_ms;
         int64_t woke_us;
         struct slot_ages *_Atomic slots; /* NULL until the first SILENT */
     } age;
+    struct {
+        atomic_bool has_grown;
+        bool is_unsure;
+    } client_caches;
     struct lanes hits, stale_hits;
     LINE_GAP(before_counts);
     struct {
@@ -207,6 +211,11 @@ static inline bool copy_is_silent(const struct copies *all, const struct copy *c
 static inline int64_t copy_vouched_us(const struct copies *all, const struct copy *c) {
     return c->state == STATE_VALID ? age_with_heartbeat(all, c, c->vouched_us) : c->vouched_us;
 }
+
+/* ---------------------------------------------------------- client_caches.c */
+
+void client_caches_read(struct call *call, const struct copy *c); /* runs a locked read of a client with CLIENT TRACKING */
+void client_caches_tick(struct copies *all);
 
 /* ---------------------------------------------------------------- fetches.c */
 

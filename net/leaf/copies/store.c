@@ -1,4 +1,5 @@
 /* The tables of copies, and their values in the shards. */
+#include "net/clients/tracking.h"
 #include "net/leaf/copies/state.h"
 
 /* Values are written as if no expiry had passed. An expired copy thus keeps its bytes, in case its key was extended. */
@@ -72,6 +73,7 @@ static void count_copy(struct copies *all, const struct copy *c, int64_t by) {
 void copy_set_state(struct copies *all, struct copy *c, enum copy_state state) {
     if (c->state == state) return;
     count_copy(all, c, -1);
+    if (state != STATE_VALID) tracking_copy_ended(all->host->trackers, c->shard, c->hash);
     c->state = state;
     count_copy(all, c, 1);
 }

@@ -8,6 +8,7 @@
 #include "net/commands/engine/renames.h"
 #include "net/commands/types/memcached_check.h"
 #include "net/leaf/member/leaf_session.h"
+#include "net/leaf/member/messages.h"
 #include "net/leaf/wire/commands.h"
 #include "net/routing/forward.h"
 #include "net/routing/restrictions.h"
@@ -28,6 +29,7 @@ enum ticket_flag {
     TICKET_WATCHES = 8,
     TICKET_UNWATCHES = 16,  /* the client has no watches any more */
     TICKET_LOST_WATCH = 32, /* it has some that this session lacks */
+    TICKET_TRACKS = 64,
     TICKET_FLAGS = 256,
 };
 
@@ -57,6 +59,7 @@ struct client {
     uint64_t open, watches; /* requests without a reply; WATCH commands in force */
     uint64_t last_ticket;
     uint64_t window, unread_bytes;
+    uint32_t writer;
     bool awaits_resume;
     bool has_lost_writes; /* an earlier session has taken them, so WAIT cannot count them */
     struct buf failure;   /* the reply for EXEC, if the transaction has failed before */
@@ -168,6 +171,12 @@ static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
     buf_fini(&c->failure);
 }
 
+static void on_invalidation(void *client, struct bytes message) {
+    struct buf *item = begin_item(client, COMMANDS_PUSH);
+    pack_text(item, message);
+    send_item(client, item);
+}
+
 static void on_lost(void *client) { send_item(client, begin_item(client, COMMANDS_LOST)); }
 
 /* Returns NULL if the gate may have the call. */
@@ -176,7 +185,7 @@ static const char *refusal(const struct client *client, const struct call *call,
     if (!c) return "ERR the upstream does not know this command; upgrade it";
     bool is_memcached = command_number(c) >= command_count();
     bool is_allowed = ticket & TICKET_QUEUED ? command_is_queued_upstream(c) && !(c->flags & COMMAND_AT_ONCE) && !is_memcached
-                                             : command_may_go_upstream(c) || ticket & (TICKET_MULTI | TICKET_EXEC);
+                                             : command_may_go_upstream(c) || command_subscribes(c) || ticket & (TICKET_MULTI | TICKET_EXEC);
     if (!is_allowed) return "ERR a leaf cannot forward this command; send it to a member";
     if (is_memcached && !memcached_is_well_formed(call)) return "ERR the leaf has sent a malformed memcached command";
     if (client->has_lost_writes && ticket & TICKET_QUEUED && c->fan_out == FAN_OUT_WRITES)
@@ -197,6 +206,7 @@ static void use_all_groups(struct session *s) {
 /* If MULTI was refused, the commands behind it must not run on their own. */
 static bool admit(void *client, uint64_t ticket, struct call *call) {
     struct session *s = call->session;
+    messages_prepare_tracking(s, ticket & TICKET_TRACKS, ((struct client *)client)->writer);
     if (ticket & (TICKET_QUEUED | TICKET_EXEC) && !transaction_is_open(s->transaction)) return false;
     const char *error = refusal(client, call, ticket);
     if (ticket & (TICKET_UNWATCHES | TICKET_LOST_WATCH) || (error && transaction_is_open(s->transaction))) transaction_discard(s);
@@ -206,7 +216,7 @@ static bool admit(void *client, uint64_t ticket, struct call *call) {
     return !(ticket & TICKET_LOST_WATCH);
 }
 
-static const struct leaf_session_owner OWNER = {.reply = on_reply, .lost = on_lost, .admit = admit};
+static const struct leaf_session_owner OWNER = {.reply = on_reply, .message = on_invalidation, .lost = on_lost, .admit = admit};
 
 /* ------------------------------------------------------------------ clients */
 
@@ -251,6 +261,7 @@ static bool is_within_limits(const struct served_leaf *l, struct unpacker *u) {
 static void add_command(struct client *c, const struct request_head *head, unsigned flags, const struct packed_command *p) {
     const struct command *command = p->name.len ? memcached_named(p->name) : command_find(p->argv, p->argc);
     uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
+    ticket |= head->flags & REQUEST_TRACKS ? TICKET_TRACKS : 0U;
     c->last_ticket = ticket;
     leaf_session_add(c->session, &(struct leaf_request){ticket, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
 }
@@ -278,6 +289,7 @@ static void take_batch(struct client *c, struct unpacker *u) {
     s->resp3 = flags & BATCH_RESP3;
     s->no_touch = flags & BATCH_NO_TOUCH;
     c->has_lost_writes = flags & BATCH_LOST_WRITES;
+    c->writer = flags & BATCH_NOLOOP ? (uint32_t)unpack_number(u) : 0;
     c->window = max_u64(unpack_number(u), PIECE_BYTES);
     c->unread_bytes = 0;
     for (size_t left = unpack_count(u); left && is_within_limits(c->of, u); left--) take_request(c, u, &command);

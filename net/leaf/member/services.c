@@ -2,13 +2,14 @@
 #include "net/leaf/member/commands.h"
 #include "net/leaf/member/fetches.h"
 #include "net/leaf/member/leaves.h"
+#include "net/leaf/member/messages.h"
 
 const struct member_service *const member_services[LEAF_SERVICES] = {
     [LEAF_COPIES] = &copies_member_service,
 
     [LEAF_COMMANDS] = &commands_member_service,
 
-    [LEAF_MESSAGES] = NULL,
+    [LEAF_MESSAGES] = &messages_member_service,
 
     [LEAF_ORDER] = NULL,
 };

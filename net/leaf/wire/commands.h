@@ -3,7 +3,8 @@
  *
  *   LIMITS   rules renames                 for all later requests: the ACL rules of the client's own user, or nothing if it may do all,
  *                                          and the leaf's rename-command (net/commands/engine/renames.h)
- *   BATCH    flags window count request*   opens the session if it is new. All earlier requests of the session have their replies
+ *   BATCH    flags window count request*   opens the session if it is new. All earlier requests of the session have their replies.
+ *                                          With BATCH_NOLOOP, the client's number as a writer (messages.h) follows the flags
  *   RESUME                                 answers PAUSED, once the client has read its replies
  *   UNBLOCK  number with-error             CLIENT UNBLOCK
  *   END      unanswered                    the number is never used again. unanswered: the bytes of a batch that may be on its way
@@ -17,7 +18,8 @@
  *   REPLY    rest bytes                    a piece of the next reply, which has `rest` more bytes
  *   PAUSED                                 the replies since BATCH or RESUME fill the window
  *   LOST                                   a client's connection would close now. The leaf answers with END
- *   ENDED    unanswered                    answers an END whose `unanswered` is not 0 */
+ *   ENDED    unanswered                    answers an END whose `unanswered` is not 0
+ *   PUSH     bytes                         the invalidation, in RESP3, of a key that a request with REQUEST_TRACKS has read */
 #ifndef ANNEAL_NET_LEAF_WIRE_COMMANDS_H
 #define ANNEAL_NET_LEAF_WIRE_COMMANDS_H
 
@@ -28,9 +30,9 @@
 #define LEAF_RENAMES_BYTES_MAX (16U << 10)
 
 enum command_item { COMMANDS_LIMITS, COMMANDS_BATCH, COMMANDS_RESUME, COMMANDS_UNBLOCK, COMMANDS_END, COMMAND_ITEMS };
-enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, COMMANDS_ENDED, REPLY_ITEMS };
-enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2, BATCH_LOST_WRITES = 4 };
-enum request_flag { REQUEST_TRANSACTION = 1 };
+enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, COMMANDS_ENDED, COMMANDS_PUSH, REPLY_ITEMS };
+enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2, BATCH_LOST_WRITES = 4, BATCH_NOLOOP = 8 };
+enum request_flag { REQUEST_TRANSACTION = 1, REQUEST_TRACKS = 2 };
 
 struct request_head {
     uint64_t number, flags, database, request_tag, watches, count;

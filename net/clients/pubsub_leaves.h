@@ -1,0 +1,40 @@
+/* The parts of pub/sub (pubsub.h) that carry subscriptions and messages between a leaf and its member. */
+#ifndef ANNEAL_NET_CLIENTS_PUBSUB_LEAVES_H
+#define ANNEAL_NET_CLIENTS_PUBSUB_LEAVES_H
+
+#include "net/clients/pubsub.h"
+
+/* ---------------------------------------------------------------- on a leaf */
+
+struct pubsub_observer {
+    /* The subscribers of a name have changed. The lock of pub/sub is held. False disconnects the client that has just subscribed. */
+    bool (*counted)(void *arg, enum subject subject, struct bytes name, uint64_t count);
+    void *arg;
+};
+void pubsub_observe(struct channels *c, struct pubsub_observer observer);
+/* Sends a message to the subscribers of one name only. The member has matched the patterns. */
+void pubsub_tell_topic(struct channels *c, enum subject subject, struct bytes name, const struct post *post);
+/* These disconnect clients that may have missed a message, and return their number. The clients get no later message. */
+uint64_t pubsub_cut(struct channels *c, enum subject subject, struct bytes name);
+uint64_t pubsub_cut_all(struct channels *c, bool (*is_spared)(enum subject subject, struct bytes name));
+
+/* -------------------------------------------------------------- on a member */
+
+/* Subscribes in place of `count` clients, which PUBLISH and PUBSUB then count. 0 unsubscribes. */
+void pubsub_subscribe_for(struct session *s, enum subject subject, struct bytes name, uint64_t count);
+
+struct keyspace_event {
+    int64_t classes; /* its class, and EVENT_TO_KEY or EVENT_TO_NAME */
+    bool is_chosen;  /* by this node's notify-keyspace-events */
+    unsigned database;
+    struct bytes key;
+};
+struct event_filter {
+    bool (*wants)(void *arg, const struct keyspace_event *event); /* any thread, with the lock of pub/sub held */
+    void *arg;
+};
+void pubsub_filter_events(struct session *s, struct event_filter filter); /* before its first subscription */
+/* pubsub_tell for an event. A subscriber without a filter gets it if it is chosen. */
+void pubsub_tell_event(struct channels *c, const struct post *post, const struct keyspace_event *event);
+
+#endif
