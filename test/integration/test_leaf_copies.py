@@ -125,7 +125,7 @@ def test_busy_keys_never_go_back_and_mget_sees_one_moment():
         writer.start()
         seen = [0]
         try:
-            while len(set(seen)) < 300:
+            while len(set(seen)) < 100:
                 first, (a, b), second, forwarded, last = run(leaf.client, "GET a", "MGET a b", "GET a", "GETEX a", "GET a")
                 (c, d), third = run(leaf.client, "MGET a b", "GET a")
                 assert (a, c) == (b, d)

@@ -12,7 +12,10 @@ void ids_remove(struct copies *all, struct copy *c) {
     if (!c->has_id) return;
     table_remove(&all->ids.copies, hash_of_number(c->id), c, &all->account);
     c->has_id = false;
-    if (all->connection) pack_number(&all->ids.unused, c->id);
+    if (!all->connection) return;
+    pack_number(&all->ids.unused, c->id);
+    pack_number(&all->ids.unused, c->shard);
+    pack_number(&all->ids.unused, c->hash);
 }
 
 bool ids_take_start(struct copies *all, struct copy_fetch *f, uint64_t id) {
@@ -47,11 +50,21 @@ void ids_visit(struct copies *all, uint64_t id, copy_visit *visit) {
     table_find(&all->ids.copies, hash_of_number(id), visit_match, &(struct id_visit){all, id, visit});
 }
 
+/* A key that is being fetched again will get its old id. */
+static bool is_fetched_again(struct copies *all, struct unpacker *unused) {
+    uint32_t shard = (uint32_t)unpack_number(unused);
+    copies_lock(all, shard);
+    const struct copy *c = copy_find(all, shard, unpack_number(unused));
+    bool is_fetched = c && !c->has_id;
+    copies_unlock(all, shard);
+    return is_fetched;
+}
+
 static void send_forgets(struct copies *all, struct unpacker *unused) {
     struct buf frame = {0};
     while (unpack_more(unused) && frame.len < FORGETS_A_FRAME_BYTES) {
         uint64_t id = unpack_number(unused), hash = hash_of_number(id);
-        if (table_find(&all->ids.copies, hash, has_id, &id)) continue;
+        if (is_fetched_again(all, unused) || table_find(&all->ids.copies, hash, has_id, &id)) continue;
         sorted_add(&all->ids.forgotten, &hash, &all->account);
         pack_number(&frame, COPY_FORGET);
         pack_number(&frame, id);

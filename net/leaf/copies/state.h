@@ -132,7 +132,7 @@ struct copies {
     uint32_t epoch; /* ends whenever copies become suspect */
     struct {
         struct table copies;
-        struct buf unused;       /* ids for the next FORGET */
+        struct buf unused;       /* for the next FORGET: (id shard key-hash)* */
         struct sorted forgotten; /* by the last one */
         uint64_t last_crossing;  /* fetches up to this number were sent before it */
         uint64_t crossing;       /* how many of them have not started */
