@@ -8,6 +8,7 @@ import random
 import sys
 
 import differential
+from connection import Connection
 from leaves import Leaf, members
 
 
@@ -18,17 +19,17 @@ class Repeating(differential.Generator):
         return [command for command in super().commands(count) for _ in range(1 + (command[0].lower() in self.reads))]
 
 
-class Stepping(differential.Connection):
+class Stepping(Connection):
     """In a pipeline, a leaf forwards the reads that stand between writes."""
 
-    unsent = ()
+    def __init__(self, port):
+        self.inner, self.unsent = Connection(port), []
 
     def send(self, commands):
-        self.unsent = [*self.unsent, *commands]
+        self.unsent += commands
 
     def reply(self):
-        super().send([self.unsent.pop(0)])
-        return super().reply()
+        return self.inner.ask(*self.unsent.pop(0))
 
 
 def run(count, seed):

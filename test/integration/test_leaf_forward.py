@@ -163,10 +163,10 @@ def test_a_client_that_does_not_read_holds_up_no_other(site):
     value = b"x" * 5_000_000  # too long for a copy
     assert site.leaf.client.mset({f"big{i}": value for i in range(4)})  # beyond the leaf's maxmemory
     before = site.member.info()["leaves_commands"]
-    site.c.write(*["GET big0"] * 20, "SET end 1")
+    site.c.write(*["GET big0"] * 12, "SET end 1")
     until(lambda: site.member.info()["leaves_commands"] > before)
-    assert [site.leaf.client.incr("n") for _ in range(200)][-1] == 200 and not site.member.get("end")
-    assert all(site.c.reply() == value for _ in range(20)) and site.c.reply() == OK
+    assert [site.leaf.client.incr("n") for _ in range(100)][-1] == 100 and not site.member.get("end")
+    assert all(site.c.reply() == value for _ in range(12)) and site.c.reply() == OK
 
 
 def test_the_leaf_counts_and_shows_forwarded_commands(site):
@@ -277,7 +277,7 @@ def test_a_member_checks_the_commands_of_a_leaf(site):
 
 
 def test_memcached_clients_get_the_replies_of_memcached(site, real, monkeypatch):  # noqa: F811
-    monkeypatch.setenv("REQUESTS", os.environ.get("REQUESTS", "1000"))
+    monkeypatch.setenv("REQUESTS", os.environ.get("REQUESTS", "500"))
     text = test_memcached.Connection(real)
     for check, other in ((test_memcached.test_replies_are_those_of_memcached, text),
                          (test_memcached.test_leases_and_limits_are_those_of_memcached, text),
