@@ -9,8 +9,8 @@
 #define WIDTH 7U /* bytes of a stored number */
 #define LOW_BITS (8 * WIDTH)
 #define LOW_MASK (UINT64_MAX >> 8)
-#define PAGE_MOST UINT64_C(128) /* numbers in a page, on average */
-#define PAGE_LEAST UINT64_C(24)
+#define PAGE_MOST UINT64_C(1024) /* numbers in a page, on average. Smaller pages fragment the heap as they grow */
+#define PAGE_LEAST UINT64_C(256)
 
 struct page {
     uint8_t *at;

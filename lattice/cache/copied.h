@@ -23,7 +23,7 @@ struct key_summary {
 };
 struct key_summary shard_summarise_key(struct shard *shard, uint64_t key_hash);
 
-/* Counts a read of a copy as a use of the key, which may be evicted. */
+/* Clients have read a copy of the key, which may be evicted. That is seldom reported, so it counts as several uses. */
 void shard_copy_used(struct shard *shard, struct key_ref ref, int64_t now_ms);
 
 #endif

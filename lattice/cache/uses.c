@@ -3,6 +3,7 @@
 #include "lattice/cache/arrival.h"
 #include "lattice/cache/copied.h"
 #include "lattice/cache/state.h"
+#include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
 
 #define EPOCH_TICKS 16U
@@ -61,9 +62,11 @@ void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
 }
 
 void shard_copy_used(struct shard *shard, struct key_ref ref, int64_t now_ms) {
-    if (shard_find(shard, ref, now_ms) || key_is_whole(shard, ref.hash)) return;
+    const struct key *key = shard_peek(shard, ref, now_ms);
+    for (unsigned i = 0; key && i < OFTEN; i++) key_used(shard, key, ref.hash);
+    if (key || key_is_whole(shard, ref.hash)) return;
     ghosts_set_wanted(shard, ref.hash, true);
-    if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, ref.hash, USES_OF_BACK);
+    if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, ref.hash, OFTEN);
 }
 
 void shard_key_arrived(struct shard *shard, struct key_ref ref, unsigned uses) {

@@ -26,11 +26,13 @@ static void slots_of(const struct slot_map *map, unsigned group, struct slot_set
 
 /* ------------------------------------------------------------------ sending */
 
+static struct route *route_to(const struct copy_lines *c, unsigned group) { return destination_kind(group)->route(c->host, group); }
+
 static void tell_groups(const struct copy_lines *c, struct buf *items) {
     struct holders holders = slot_map_holders(host_slot_map(c->host));
     struct gossip *mesh = node_wide(c->host->node);
     for (size_t i = 0; i < holders.count && gossip_level(mesh) >= LEVEL_FAR_LINKS; i++)
-        if (holders.groups[i] > GROUP_OWN) route_tell(slots_destination.route(c->host, holders.groups[i]), buf_bytes(items));
+        if (holders.groups[i] > GROUP_OWN) route_tell(route_to(c, holders.groups[i]), buf_bytes(items));
     gossip_lines_flush(mesh);
     buf_fini(items);
 }
@@ -40,11 +42,19 @@ static uint64_t most_entries(const struct host *h) {
     return (uint64_t)(2 * copy_index_counts(host_copy_index(h)).leaves_tracked_copies + config_integer(h->config, OPTION_LEAF_MAX_COPIES));
 }
 
+/* No copy is older than the first leaf, so its first heartbeat need not wait for the groups that have a line. */
+static void begin_pings(struct copy_lines *c, int64_t now_us) {
+    struct holders holders = slot_map_holders(host_slot_map(c->host));
+    for (const uint8_t *group = holders.groups; group < holders.groups + holders.count; group++)
+        if (*group > GROUP_OWN && route_look(route_to(c, *group)).is_welcome) atomic_store(&c->told_us[*group], now_us);
+}
+
 int64_t copy_lines_step(struct copy_lines *c, int64_t now_us) {
     bool has_leaves = copy_index_has_leaves(host_copy_index(c->host));
     struct buf ping = {0};
     if (!has_leaves && !c->ping_us) return INT64_MAX;
     if (now_us < c->ping_us) return c->ping_us;
+    if (!c->ping_us) begin_pings(c, now_us);
     pack_number(&ping, ITEM_COPIES_PING);
     pack_number(&ping, (uint64_t)now_us);
     pack_number(&ping, has_leaves ? most_entries(c->host) : 0);

@@ -9,7 +9,7 @@
 #include "core/hash_set.h"
 #include "core/rng.h"
 
-enum { BITS = 12, MOST = 1 << BITS };
+enum { BITS = 14, MOST = 1 << BITS };
 
 /* The numbers lie in the last four parts, so that their pages double and halve. */
 static uint64_t number_of(size_t i) { return UINT64_MAX - ((uint64_t)(MOST - 1 - i) << (58 - BITS)); }
@@ -42,7 +42,7 @@ static void it_has_the_numbers_of_its_model(void **state) {
     struct hash_set s = {0};
     (void)state;
     rng_seed(&m.rng, 1);
-    for (int step = 1; step <= 100000; step++) {
+    for (int step = 1; step <= 400000; step++) {
         size_t first = rng_below(&m.rng, MOST), last = first + rng_below(&m.rng, MOST - first);
         uint64_t found = 0;
         assert_int_equal(hash_set_find(&s, number_of(first), number_of(last), &found), next_of(&m, first) <= last);
@@ -50,7 +50,7 @@ static void it_has_the_numbers_of_its_model(void **state) {
         assert_int_equal(hash_set_add(&s, number_of(first)), !m.has[first]);
         m.count += !m.has[first];
         m.has[first] = true;
-        if (step % 1000) continue;
+        if (step % 8000) continue;
         m.at = first;
         hash_set_remove_if(&s, number_of(first), number_of(last), mostly_goes, &m);
         assert_true(m.at <= last + 1 && next_of(&m, m.at) > last);

@@ -283,11 +283,17 @@ static void take(void *state, struct unpacker *frame) {
 
 static void *open_service(struct host *h) { return h; }
 
+static int64_t step(void *host, int64_t now_us) {
+    struct copy_lines *lines = ((struct host *)host)->router->copy_lines;
+    return lines ? copy_lines_step(lines, now_us) : INT64_MAX;
+}
+
 static void *attach(void *host, struct leaf *leaf) {
     struct fetches *all = mem_zero(1, sizeof *all);
     all->leaf = leaf;
     all->host = host;
     invalidations_init(&all->invalidations, leaf);
+    step(host, node_now(all->host->node).mono_us); /* ahead of the first heartbeat */
     return all;
 }
 
@@ -300,11 +306,6 @@ static void detach(void *state) {
 }
 
 static void heartbeat(void *state) { invalidations_tell_ages(&((struct fetches *)state)->invalidations); }
-
-static int64_t step(void *host, int64_t now_us) {
-    struct copy_lines *lines = ((struct host *)host)->router->copy_lines;
-    return lines ? copy_lines_step(lines, now_us) : INT64_MAX;
-}
 
 const struct member_service copies_member_service = {
     .open = open_service, .attach = attach, .detach = detach, .take = take, .heartbeat = heartbeat, .step = step};

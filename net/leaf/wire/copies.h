@@ -11,7 +11,7 @@
  *   INVALID  id               also spoils each open fetch that has STARTED with this id
  *   FLUSHED                   INVALID for all ids
  *   SUSPECT  slots            changes of these keys may have been missed, as after a reconnect. It spoils their open fetches
- *   SILENT   slots            until the next SILENT, heartbeats say nothing about these keys, since their group does not answer
+ *   SILENT   age-ms slots     for the keys of another group, the next heartbeat counts as so much older
  *   PURGED   tag how clock    as in lattice/cache/purges.h; tag 0: all tags
  *
  *   slots := count (first last)*
@@ -20,7 +20,7 @@
  *
  *   VALUE    fetch digest version record     record: net/routing/key_transfer.h, with an empty name.
  *                                            version: memcached's cas. The digest is never 0, and covers all but the key's expiry
- *   SAME     fetch version until-ms          the digest still holds; until-ms is the expiry, or 0
+ *   SAME     fetch version until-ms          the digest still holds; until-ms is the expiry, or 0. Version 0: unchanged
  *   ABSENT   fetch
  *   CHANGED  fetch                           in place of VALUE, with FETCH_CHECK
  *   UNCOPIED fetch                           the key is decided, too long, or not wholly readable by the user: forward its reads
