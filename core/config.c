@@ -445,6 +445,11 @@ enum status config_set(struct config *c, const struct config_pair *pairs, size_t
     return status;
 }
 
+void config_follow(struct config *c, int option, int64_t number) {
+    assert(c->table[option].kind == CONFIG_INTEGER);
+    atomic_store(&c->values[option].number, number);
+}
+
 void config_put(struct config *c, int option, struct bytes text) {
     assert(c->table[option].kind == CONFIG_STRING);
     pthread_mutex_lock(&c->setting);

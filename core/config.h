@@ -149,6 +149,7 @@ enum status config_set(struct config *config, const struct config_pair *pairs, s
                        struct buf *error) MUST_CHECK;
 /* Sets a CONFIG_STRING as a client would, also if it is not CONFIG_LIVE. */
 void config_put(struct config *config, int option, struct bytes text);
+void config_follow(struct config *config, int option, int64_t number); /* sets a CONFIG_INTEGER that another node dictates */
 /* True if the text has only the characters of host names and IP addresses. */
 bool config_is_host(struct bytes text);
 /* Reads a size such as 512, 100mb or 1.5Gi. A fraction needs a unit, and is rounded down to whole bytes. */

@@ -38,6 +38,13 @@ static bool has_caught_up(struct gossip *g) {
     return hears_any || g->now.mono_us - g->replication->resync.since_us >= g->config.down_ms * MS;
 }
 
+bool resync_is_running(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    bool is_running = g->replication->resync.then;
+    pthread_mutex_unlock(&g->lock);
+    return is_running;
+}
+
 void resync_tick(struct gossip *g) {
     struct resync *r = &g->replication->resync;
     if (r->then && has_caught_up(g) && r->then(r->arg)) r->then = NULL;

@@ -17,4 +17,6 @@ void resync_begin(struct gossip *g, bool (*then)(void *arg), void *arg);
 void resync_note_stable(struct gossip *g, uint32_t shard, const struct vclock *stable);
 void resync_tick(struct gossip *g);
 
+bool resync_is_running(struct gossip *g); /* the node has dropped its data, and has not caught up yet. Takes the lock of gossip */
+
 #endif

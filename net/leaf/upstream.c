@@ -17,8 +17,9 @@
 #define PAUSE_DOUBLINGS 5U
 #define ROUNDS_BEFORE_OFFLINE 3U
 #define LASTING_US (3 * SECOND_US)
-#define LOG_US (60 * SECOND_US)
 #define KEPT_BYTES (64U << 10)
+
+static const char STOPS[] = "the leaf stops";
 
 #define X(...) METRIC_ROW(struct upstream_status, __VA_ARGS__)
 const struct metric_table upstream_metrics = METRIC_TABLE("upstream_", UPSTREAM_METRICS(X));
@@ -38,6 +39,7 @@ void upstream_open(struct host *h) {
     u->list = config_c_string(h->config, OPTION_UPSTREAM);
     u->addresses = mem_zero(strlen(u->list), sizeof *u->addresses);
     for (char *one = strtok_r(u->list, ", ", &rest); one; one = strtok_r(NULL, ", ", &rest)) u->addresses[u->address_count++] = one;
+    u->logged = mem_zero(u->address_count, sizeof *u->logged);
     u->heartbeat_us = h->started.mono_us;
     u->stale_ms = INT32_MAX;
     u->status = (struct upstream_status){.address = "none", .last_error = "none"};
@@ -63,6 +65,7 @@ void upstream_close(struct host *h) {
     pthread_mutex_destroy(&u->lock);
     mem_free(u->addresses);
     mem_free(u->list);
+    mem_free(u->logged);
     mem_free(u);
     h->upstream = NULL;
 }
@@ -72,7 +75,6 @@ void upstream_close(struct host *h) {
 void *upstream_state(const struct upstream *u, enum leaf_service service) { return u->states[service]; }
 enum upstream_stage upstream_stage(const struct upstream *u) { return u->stage; }
 uint64_t upstream_connection(const struct upstream *u) { return u->connection; }
-unsigned upstream_databases(const struct upstream *u) { return u->databases; }
 void upstream_beat_within(struct upstream *u, int64_t stale_ms) { u->stale_ms = min_i64(stale_ms, INT32_MAX); }
 
 static void unlock_and_ring(struct upstream *u) {
@@ -200,6 +202,13 @@ static void note_error(struct upstream *u, const char *why) {
         if (*c < ' ' || *c > '~') *c = '?';
 }
 
+/* A lasting failure is logged once for each address. */
+static void log_error(struct upstream *u) {
+    uint64_t hash = hash_content(bytes_str(u->status.last_error), 0);
+    if (u->dialled.was_online || hash != u->logged[u->next]) log_line(LOG_WARNING, "upstream %s", u->status.last_error);
+    u->logged[u->next] = hash;
+}
+
 void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
     if (socket != u->dialled.socket) return;
     int64_t now_us = upstream_now_us(u);
@@ -209,10 +218,7 @@ void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
     note_error(u, *u->leaving ? u->leaving : why);
     channel_clear(&u->channel);
     pthread_mutex_unlock(&u->lock);
-    if (u->dialled.was_online || !failed_rounds(u) || now_us - u->logged_us >= LOG_US) {
-        log_line(LOG_WARNING, "upstream %s", u->status.last_error);
-        u->logged_us = now_us;
-    }
+    if (why != STOPS) log_error(u);
     plan_dial(u, now_us);
     forget_dialled(u);
     if (was_greeted) tell_offline(u);
@@ -224,7 +230,7 @@ static void hang_up(struct upstream *u, const char *why) {
 }
 
 void upstream_drive(struct upstream *u, const struct upstream_driver *driver) {
-    if (u->dialled.socket) hang_up(u, "the leaf stops");
+    if (u->dialled.socket) hang_up(u, STOPS);
     pthread_mutex_lock(&u->lock);
     u->driver = driver ? *driver : (struct upstream_driver){0};
     pthread_mutex_unlock(&u->lock);

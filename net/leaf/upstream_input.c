@@ -3,7 +3,9 @@
 
 #include "core/minmax.h"
 #include "core/text.h"
+#include "net/commands/engine/permit.h"
 #include "net/leaf/upstream_private.h"
+#include "net/options.h"
 #include "net/users/user.h"
 
 #define REPLY_BYTES_MAX 4096U
@@ -36,6 +38,7 @@ static const struct refusal {
     const char *reply, *why;
     bool revokes;
 } REFUSALS[] = {
+    {"-" LOGIN_WRONG_WHILE_LOADING, "LOADING the member is loading its users", false},
     {"-WRONGPASS", "wrong password, or the user is missing or disabled; check upstream-user and upstream-password-file", true},
     {"-NOAUTH", "it needs a password; set upstream-user and upstream-password-file", true},
     {"-NOPERM", "upstream-user may not run ANNEAL LEAF; add +anneal|leaf to its rules on the members", true},
@@ -93,7 +96,8 @@ static void take_greeting(struct upstream *u, struct unpacker *frame) {
     int64_t cluster_ms = link_number(frame);
     struct user *user = take_rights(frame);
     if (!user) return;
-    u->databases = (unsigned)databases;
+    config_follow(u->host->config, OPTION_DATABASES,
+                  (int64_t)min_u64(max_u64(databases, 1), (uint64_t)option_table[OPTION_DATABASES].most));
     set_rights(u, user, cluster);
     pthread_mutex_lock(&u->lock);
     u->status.round_trip = (upstream_now_us(u) - u->dialled.dialled_us) / 2; /* TCP's handshake, and the login */

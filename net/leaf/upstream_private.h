@@ -26,7 +26,6 @@ struct upstream {
     _Atomic enum upstream_stage stage;
     _Atomic uint64_t connection;
     _Atomic int64_t stale_ms;
-    atomic_uint databases;
     atomic_bool is_rung;
 
     /* Only the driver's thread uses these. */
@@ -35,7 +34,8 @@ struct upstream {
     size_t address_count, next;
     uint64_t sockets, cluster;
     uint64_t failures; /* since the last connection that lasted */
-    int64_t dial_us, tick_us, connecting_us, logged_us;
+    int64_t dial_us, tick_us, connecting_us;
+    uint64_t *logged; /* for each address: the hash of its last error */
 
     pthread_mutex_t lock; /* guards the rest, and is taken last */
     struct upstream_driver driver;

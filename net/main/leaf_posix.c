@@ -1,5 +1,7 @@
 #include "net/main/leaf_posix.h"
 
+#include <unistd.h>
+
 #include "core/os_posix.h"
 #include "net/leaf/wire/link.h"
 #include "net/node/defrag.h"
@@ -48,7 +50,8 @@ static bool allows(size_t option, struct bytes value, struct buf *error) {
     bool is_default = bytes_equal(value, buf_bytes(&usual));
     buf_fini(&usual);
     config_free(defaults);
-    return is_default || BUF_FAIL(error, "%s does not go with upstream: a leaf %s. Set it only on members", option_table[option].name, why);
+    return is_default || BUF_FAIL(error, "%s does not go with upstream: a leaf %s. %s", option_table[option].name, why,
+                                  option == OPTION_APPENDONLY ? "Set appendonly no" : "Set it only on members");
 }
 
 bool leaf_allows(const struct app *a, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) {
@@ -91,8 +94,24 @@ static bool check_addresses(struct app *a) {
     return good;
 }
 
+/* The member's last writes may be nowhere else, and its peers would wait for it. */
+static bool check_dir(struct app *a) {
+    char *dir = option_text(a, OPTION_DIR);
+    struct buf path = {0};
+    buf_printf(&path, "%s/node-id%c", dir, 0);
+    bool good = !config_is_set(a->config, OPTION_DIR) || access((const char *)path.data, F_OK) != 0;
+    if (!good)
+        buf_printf(&a->error,
+                   "dir %s has the data of a member, which a leaf would not serve. A leaf needs no dir: remove that option. "
+                   "To retire the member, start it without upstream and send it ANNEAL LEAVE",
+                   dir);
+    buf_fini(&path);
+    mem_free(dir);
+    return good;
+}
+
 bool leaf_start_node(struct app *a) {
-    if (!check_options(a) || !check_addresses(a)) return false;
+    if (!check_options(a) || !check_addresses(a) || !check_dir(a)) return false;
     if (config_bool(a->config, OPTION_UPSTREAM_TLS) && !tls_client_check(a->config, &a->error)) return false;
     a->cluster_name = option_text(a, OPTION_CLUSTER_NAME);
     struct node_config config = {.clock = os_clock(),

@@ -19,7 +19,7 @@ fi
 share_of() { # target
     case $1 in
     liar | settle | keeper | objects | gossip) echo 7 ;;
-    session | commands | wire | maelstrom) echo 4 ;;
+    session | commands | wire | leaf | maelstrom) echo 4 ;;
     *) echo 2 ;;
     esac
 }

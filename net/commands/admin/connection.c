@@ -78,8 +78,9 @@ static void cmd_select(struct call *call) {
 
 /* False: the call is parked, or has its error. */
 static bool authenticate(struct call *call, struct bytes user, struct bytes password) {
+    bool is_early = atomic_load(&call->session->host->loading) && config_bool(call->session->host->config, OPTION_ACL_REPLICATE);
     enum log_in result = call_log_in(call, &(struct attempt){.name = user, .password = password});
-    if (result == LOG_IN_WRONG) resp_error(call->out, "WRONGPASS invalid username-password pair or user is disabled.");
+    if (result == LOG_IN_WRONG) resp_error(call->out, is_early ? LOGIN_WRONG_WHILE_LOADING : LOGIN_WRONG);
     return result == LOG_IN_DONE;
 }
 

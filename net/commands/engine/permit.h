@@ -24,6 +24,9 @@ enum verdict permit_queued(struct call *call) MUST_CHECK;
 bool permit_reads_all(const struct call *call);
 
 /* For commands like AUTH. LOG_IN_LATER: the call is parked, or its error was appended. */
+#define LOGIN_WRONG "WRONGPASS invalid username-password pair or user is disabled."
+/* A leaf must not take this for the deletion of its user, so it knows these words. */
+#define LOGIN_WRONG_WHILE_LOADING LOGIN_WRONG " This node is still loading its users."
 enum log_in { LOG_IN_DONE, LOG_IN_WRONG, LOG_IN_LATER };
 struct attempt;
 enum log_in call_log_in(struct call *call, struct attempt *attempt) MUST_CHECK;

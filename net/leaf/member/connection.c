@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "core/log.h"
-#include "net/clients/accounts.h"
+#include "gossip/replication/resync.h"
 #include "net/leaf/member/leaves_private.h"
 #include "net/options.h"
 #include "net/server/protocol.h"
@@ -56,9 +56,12 @@ void leaf_refuse(struct leaf *leaf) {
 /* A leaf may hold as much as one client, beside what flow control lets through. */
 static void unlock_within_limits(struct leaf *leaf) {
     const struct host *h = leaf_host(leaf);
+    size_t together = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
+    bool is_too_large = together && leaf_bytes(leaf) > together; /* the server would notice only when this connection writes */
     bool is_unread = channel_bytes(&leaf->channel) > h->out_bytes_max + ROOM_BYTES;
     bool is_greedy = input_bytes(leaf) > h->limits.query_bytes_max + LEAF_INBOX_BYTES + CHANNEL_WINDOW_MAX;
     pthread_mutex_unlock(&leaf->lock);
+    if (is_too_large) leaf_fail(leaf, "the leaf exceeds the member's maxmemory-clients");
     if (is_unread) leaf_fail(leaf, "the frames for the leaf exceed the member's client-output-buffer-limit");
     if (is_greedy) leaf_fail(leaf, "the requests of the leaf exceed the member's client-query-buffer-limit");
 }
@@ -99,7 +102,9 @@ static const char *why_unfit(struct host *h) {
     if (atomic_load(&h->loading)) return "LOADING the member is loading its data";
     if (atomic_load(&h->node->refused)) return "TRYAGAIN the member does not fit its cluster; see its log";
     if (atomic_load(&h->node->leaves) || gossip_has_left(h->node->gossip)) return "TRYAGAIN the member has left its cluster";
-    return gossip_has_joined(h->node->gossip) ? NULL : "LOADING the member is getting its data from the others";
+    return gossip_has_joined(h->node->gossip) && !resync_is_running(h->node->gossip)
+               ? NULL
+               : "LOADING the member is getting its data from the others";
 }
 
 /* ----------------------------------------------------------------- writing */

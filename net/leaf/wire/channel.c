@@ -12,6 +12,7 @@
 enum head { HEAD_SERVICE = 31, HEAD_BULK = 32, HEAD_MORE = 64, HEAD_PROBE = 128 };
 
 #define QUEUE_US 10000
+#define BURST_US 100000 /* a longer queue shrinks the window at once, also if it does not last for a round trip */
 #define WINDOW_FIRST (128U << 10)
 #define WINDOW_LEAST (UINT64_C(2) * CHANNEL_PIECE_BYTES)
 #define KEPT_BYTES 1024U
@@ -82,8 +83,7 @@ static void write_bulk_piece(struct channel *c, int64_t now_us, struct buf *out)
 void channel_write(struct channel *c, int64_t now_us, struct buf *out) {
     buf_put_bytes(out, buf_bytes(&c->urgent));
     buf_empty(&c->urgent, KEPT_BYTES);
-    while (c->bulk_bytes && !c->is_held && congestion_room(&c->congestion) && congestion_in_flight(&c->congestion) < CHANNEL_WINDOW_MAX)
-        write_bulk_piece(c, now_us, out);
+    while (c->bulk_bytes && !c->is_held && congestion_in_flight(&c->congestion) < c->congestion.window) write_bulk_piece(c, now_us, out);
 }
 
 /* -------------------------------------------------------------- the window */
@@ -92,15 +92,24 @@ void channel_confirm(struct channel *c, uint64_t probes, int64_t now_us) {
     if (probes) link_send(c, LINK_CONFIRM, (uint64_t[]){probes, (uint64_t)now_us & LINK_NUMBER_MAX}, 2);
 }
 
-/* Delays while the window is mostly unused are not of this sender's making, so they do not shrink it. */
+static uint64_t next_window(struct channel *c, uint64_t before, uint64_t in_flight, uint64_t arrived) {
+    const struct congestion *g = &c->congestion;
+    int64_t base_us = congestion_least(g).round_trip_us, queue_us = g->forth_us - base_us;
+    if (!c->bulk_bytes && in_flight < before / 2) return max_u64(g->window, before); /* such delays are not of this sender's making */
+    if (queue_us > (c->bulk_bytes ? QUEUE_US : BURST_US)) c->has_queued = true;
+    if (c->bulk_bytes && !c->has_queued) return max_u64(g->window, before + arrived);
+    if (queue_us <= BURST_US) return g->window;
+    uint64_t fitting = in_flight * (uint64_t)(base_us + QUEUE_US) / (uint64_t)g->forth_us;
+    return min_u64(g->window, max_u64(fitting, WINDOW_LEAST));
+}
+
+/* The base delay does not age while much is in flight. Else a lasting queue would become part of it, and grow without end. */
 static void follow_delays(struct channel *c, struct congestion_mark mark, struct delays delays, int64_t now_us) {
     struct congestion *g = &c->congestion;
     uint64_t before = g->window, arrived = mark.sent - g->confirmed;
+    if (g->least_us && min_u64(mark.in_flight, before) > 2 * WINDOW_LEAST) congestion_assume(g, congestion_least(g), now_us);
     congestion_confirm(g, mark, delays, now_us);
-    if (!c->bulk_bytes && mark.in_flight < before / 2) g->window = max_u64(g->window, before);
-    if (c->bulk_bytes && g->forth_us > congestion_least(g).round_trip_us + QUEUE_US) c->has_queued = true;
-    if (c->bulk_bytes && !c->has_queued) g->window = max_u64(g->window, before + arrived);
-    g->window = min_u64(g->window, CHANNEL_WINDOW_MAX);
+    g->window = min_u64(next_window(c, before, mark.in_flight, arrived), CHANNEL_WINDOW_MAX);
 }
 
 void channel_confirmed(struct channel *c, struct unpacker *frame, int64_t now_us) {
