@@ -67,13 +67,13 @@ static bool take_option(struct command_line *line, int c, const char *text) {
     case OPT_PROGRESS: return line->progress = true;
     case OPT_VERBOSE: return line->verbose = true;
     default:
-        if (c < 0 || c >= swarm_count || !read_number(text, swarm_table[c].least, swarm_table[c].most, &number)) return false;
+        if (!text || c < 0 || c >= swarm_count || !read_number(text, swarm_table[c].least, swarm_table[c].most, &number)) return false;
         *swarm_at(&line->given, c) = number;
         return true;
     }
 }
 
-#define OPTIONS_MAX 160
+#define OPTIONS_MAX 192
 
 bool command_line_read(int argc, char **argv, struct command_line *line, bool *help) {
     *line = (struct command_line){.seed = 1, .seeds = 1};

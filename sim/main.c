@@ -19,11 +19,12 @@
 #include "sim/judges/returns.h"
 #include "sim/judges/run.h"
 #include "sim/judges/stopping.h"
+#include "sim/leaves/leaves.h"
 
 /* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240
 #define SEED_OPS 2000
-#define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, one with groups and SSDs, and one with pages */
+#define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, one with groups and SSDs, one with pages, and two with leaves */
 #define SSD_BYTES 200000
 
 struct total {
@@ -33,6 +34,7 @@ struct total {
     struct app_counts apps;
     struct group_counts groups;
     struct far_counts far;
+    struct edge_counts edge;
     struct shard_facts facts;
     struct shard_paths paths;
     struct gossip_stats gossip;
@@ -247,8 +249,21 @@ static bool run_with_pages(const struct command_line *line, uint64_t seed, struc
     return !result.has_failed;
 }
 
+static bool run_with_leaves(const struct command_line *line, uint64_t seed, struct total *total) {
+    struct swarm swarm;
+    begin_run(line, seed, &swarm);
+    limit_time(swarm.ops + swarm.leaf_nodes);
+    struct edge_result result = edge_run(seed, &swarm, line->verbose);
+    print_tally();
+    total->failed += result.has_failed;
+    total->trace ^= result.trace;
+    add_all(&total->edge, &result.counts, sizeof result.counts);
+    return !result.has_failed;
+}
+
 static bool run_one(const struct command_line *line, uint64_t seed, struct total *total) {
     if (line->given.load > 0) return run_with_pages(line, seed, total);
+    if (line->given.leaf_nodes > 0) return run_with_leaves(line, seed, total);
     return line->given.groups > 0 ? run_with_groups(line, seed, total) : run_without_groups(line, seed, total);
 }
 
@@ -257,6 +272,11 @@ static bool give_second_run(uint64_t seed, struct swarm *given) {
     static const int64_t loads[] = {50, 200, 50, 120, 65};
     bool has_ssds = seed % GROUPS_EVERY == GROUPS_EVERY / 2;
     if (given->groups != SWARM_UNSET || given->nodes != SWARM_UNSET || given->load != SWARM_UNSET) return false;
+    if (given->leaf_nodes != SWARM_UNSET) return false;
+    if (seed % (GROUPS_EVERY / 2) == 3) {
+        given->leaf_nodes = 2 + (int64_t)(seed % 3);
+        return true;
+    }
     if (seed % GROUPS_EVERY == GROUPS_EVERY / 4) {
         swarm_unset(given); /* the judge of pages expects no other faults than its own */
         given->load = loads[seed / GROUPS_EVERY % (sizeof loads / sizeof *loads)];
@@ -285,7 +305,14 @@ static void print_also(uint64_t count, const char *what) {
     if (count) printf("%14llu also: %s\n", (unsigned long long)count, what);
 }
 
+static void print_leaves(const struct total *t) {
+#define X(name, help) print_taken(t->edge.name, help);
+    EDGE_COUNTS(X)
+#undef X
+}
+
 static void print_total(const struct total *t) {
+    print_leaves(t);
 #define X(name, help) print_taken(t->counts.name, help);
     RUN_COUNTS(X)
 #undef X
@@ -375,7 +402,8 @@ int main(int argc, char **argv) {
         if (line.progress) fputc('.', stderr);
         if (!right && line.stop) break;
     }
-    if (line.given.load <= 0) print_total(&total);
+    if (line.given.leaf_nodes > 0) print_leaves(&total);
+    else if (line.given.load <= 0) print_total(&total);
     print_summary(&total, (double)(clock() - start) / CLOCKS_PER_SEC);
     return total.failed != 0;
 }

@@ -32,8 +32,9 @@ void connection_serve(struct connection *c) {
         if (c->session->wait.parked ? !request_retry(c->session, &c->replies) : !left.len && !has_switched) return;
         if (!left.len && !has_switched) continue;
         resp_client_data(c->resp, &left, &c->replies);
+        bool lacks_bytes = left.len == c->query.len && !c->session->wait.parked && !c->session->yields;
         buf_drop_front(&c->query, c->query.len - left.len);
-        if (has_switched) return;
+        if (has_switched || lacks_bytes) return;
     }
 }
 

@@ -181,6 +181,13 @@ void memory_arm(struct memory *m, uint64_t allocations) { m->left = allocations;
 void memory_spare(struct memory *m, bool spared) { m->spared = spared; }
 uint64_t memory_pieces(const struct memory *m) { return m->pieces; }
 
+uint64_t memory_bytes(const struct memory *m) {
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < table.cap; i++)
+        if (table.places[i].owner == m) bytes += malloc_usable_size(table.places[i].at);
+    return bytes;
+}
+
 void memory_give_back(struct memory *m) {
     assert(!current);
     if (m->pieces) rebuild(table.cap, m);

@@ -30,6 +30,7 @@ void memory_spare(struct memory *m, bool spared); /* while spared, allocations a
 /* Ends the process whose code is running, as if an allocation were refused. */
 _Noreturn void memory_end(void);
 uint64_t memory_pieces(const struct memory *m); /* how many allocations the process has not freed */
+uint64_t memory_bytes(const struct memory *m);  /* their sizes, as libc rounds them. Slow */
 /* A function for struct relocator that moves every piece, and overwrites its old place. It is never refused, and the owner stays. */
 void *memory_move(void *unused, void *piece);
 /* Frees all that the process has. */

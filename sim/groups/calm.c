@@ -54,25 +54,30 @@ static bool hears_all(const struct trial *t, const struct server *s) {
     return hears;
 }
 
+static const char *lack_of_map(struct trial *t, const struct server *s) {
+    const struct map *map = &host_group(&s->host)->map;
+    if (!hears_all(t, s)) return "does not find all nodes ready";
+    if (hash_of(map) != hash_of(&host_group(&t->servers[0].host)->map)) return "has another map than n0";
+    return plan_is_reached(map) ? NULL : "has a plan that is not reached";
+}
+
 /* Returns NULL if all is well with the node. */
 static const char *lack_of(struct trial *t, uint32_t index) {
     struct server *s = server_up(t, index);
     if (!s || !server_up(t, 0)) return "or n0 is not up";
-    const struct map *map = &host_group(&s->host)->map;
     if (ready_why_not(&s->host)) return ready_why_not(&s->host);
-    if (!hears_all(t, s)) return "does not find all nodes ready";
-    if (hash_of(map) != hash_of(&host_group(&t->servers[0].host)->map)) return "has another map than n0";
-    if (!plan_is_reached(map)) return "has a plan that is not reached";
+    const char *lack = t->swarm->ungrouped ? NULL : lack_of_map(t, s);
+    if (lack) return lack;
     if (t->is_calm && t->groups[swarm_group(t->swarm, index)].agreed_us != trial_now(t)) return "is in a group whose nodes differ";
     for (const struct visit_of_client *v = s->visits; t->is_calm && v < s->visits + SERVING; v++)
         if (v->answered < v->count) return "has a client that waits";
     if (t->has_lifted_limits && atomic_load(&s->host.node->memory.ghosts)) return "has no limit, and lacks values";
-    return holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
+    return !t->swarm->ungrouped && holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
 }
 
 static void explain(struct trial *t, uint32_t index) {
     struct overview o;
-    if (!server_up(t, index)) return;
+    if (!server_up(t, index) || t->swarm->ungrouped) return;
     overview_take(host_group(&t->servers[index].host), &o);
     for (const struct group_line *l = o.lines; l < o.lines + o.count; l++)
         if (*l->obstacle)
@@ -84,7 +89,7 @@ static void explain(struct trial *t, uint32_t index) {
 static bool migrates_steadily(struct trial *t, uint64_t *weight) {
     const struct server *s = server_up(t, 0);
     uint64_t before = *weight;
-    if (s && gossip_level(node_wide(s->host.node)) < LEVEL_FAR_LINKS) *weight = map_weight(&host_group(&s->host)->map);
+    if (s && s->migrator && gossip_level(node_wide(s->host.node)) < LEVEL_FAR_LINKS) *weight = map_weight(&host_group(&s->host)->map);
     return *weight > before;
 }
 

@@ -274,13 +274,17 @@ static void lift_limits(struct trial *t) {
     t->has_lifted_limits = true;
 }
 
-void finals_check(struct trial *t) {
+void finals_settle(struct trial *t) {
     if (t->swarm->caps) lift_limits(t); /* a group may have no room for the keys of a plan */
     if (t->swarm->stores) trial_run(t, 1000 * t->swarm->list_lag_ms + STORE_US);
     if (t->swarm->slows) trial_run(t, LATE_US);
     calm_await(t, "the faults");
     lift_limits(t);
     trial_run(t, INT64_C(1000) * COPY_MS);
+}
+
+void finals_check(struct trial *t) {
+    finals_settle(t);
     FAMILIES_EACH(f, t)
     for (unsigned i = 0; i < f->count; i++) t->counts.kept += f->items[i].add.state == WRITE_DONE && !t->has_two_maps;
     if (t->decides_families) {

@@ -19,6 +19,7 @@ static void doubt_between(struct trial *t, int64_t since_us, int64_t until_us, e
     if (t->is_verbose)
         printf("%10lld writes from %lld to %lld may be lost\n", (long long)trial_now(t), (long long)since_us, (long long)until_us);
     t->losses++;
+    if (t->clients.arg) t->clients.doubt(t->clients.arg, since_us, why);
     for (struct family *f = t->families; f < t->families + t->family_count; f++) {
         for (struct item *item = f->items; item < f->items + f->count; item++) {
             doubt(&item->add, since_us, until_us, why);
@@ -85,7 +86,8 @@ static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
     uint32_t group = swarm_group(t->swarm, first);
     bool is_stored = t->swarm->stores && !t->swarm->list_lag_ms;
     for (uint32_t i = first; i < end; i++) {
-        if (!server_up(t, i) || !slot_map_is_published(host_slot_map(&t->servers[i].host)) || !agree(t, first, i)) return;
+        if (!server_up(t, i) || !agree(t, first, i)) return;
+        if (!t->swarm->ungrouped && !slot_map_is_published(host_slot_map(&t->servers[i].host))) return;
         is_stored = is_stored && world_has_stored(t->world, i);
     }
     t->groups[group].agreed_us = trial_now(t);

@@ -1,6 +1,7 @@
 /* Operators, who send their commands to any node, on any side of a cut, and do not wait for each other. */
 #include <stdio.h>
 
+#include "net/leaf/member/leaves.h"
 #include "net/node/mesh.h"
 #include "net/slots/serving.h"
 #include "sim/groups/trial.h"
@@ -27,6 +28,8 @@ static void plan(struct trial *t) {
         snprintf(words, sizeof words, "ANNEAL DRAIN g%u%s%s", trial_draw(t, t->swarm->groups), limit, force);
     tell(t, trial_draw(t, t->nodes), words);
 }
+
+void operators_upgrade(struct trial *t) { tell(t, trial_draw(t, t->nodes), "ANNEAL UPGRADE"); }
 
 static void forget(struct trial *t, uint32_t index, uint64_t id) {
     char words[48];
@@ -64,7 +67,12 @@ void operators_end_grace(struct trial *t, uint32_t index) {
 
 /* -------------------------------------------------------------------- stops */
 
-static void hand_over(void *server) { grouped_stop(host_group(&((struct server *)server)->host)); }
+static void hand_over(void *server) {
+    struct host *h = &((struct server *)server)->host;
+    leaves_say_goodbye(h->leaves);
+    if (host_group(h)) grouped_stop(host_group(h));
+}
+
 static void leave(void *server) { node_leave(((struct server *)server)->host.node); }
 
 /* As after SIGTERM: the node ends its part in the groups, and leaves if it has no disk. */
@@ -74,7 +82,7 @@ static void stop(struct trial *t, uint32_t index) {
     s->stop_us = trial_now(t) + HAND_OVER_US;
     if (!world_enter(t->world, index, hand_over, s)) return;
     do trial_run(t, PARTING_US);
-    while (s->stop_us && trial_now(t) < s->stop_us && server_up(t, index) && !serving_is_drained(s->serving));
+    while (s->stop_us && trial_now(t) < s->stop_us && server_up(t, index) && s->serving && !serving_is_drained(s->serving));
     if (!s->stop_us || !server_up(t, index)) return;
     if (!t->swarm->disks) world_gives_up(t->world, index);
     if (!t->swarm->disks && !world_enter(t->world, index, leave, s)) return;
@@ -101,7 +109,7 @@ void operators_act(struct trial *t) {
     if (is_due(t, &t->plan_us, s->plans)) {
         do plan(t);
         while (!trial_draw(t, 4));
-        if (s->upgrade && !trial_draw(t, 4)) tell(t, trial_draw(t, t->nodes), "ANNEAL UPGRADE");
+        if (s->upgrade && !trial_draw(t, 4)) operators_upgrade(t);
         if (!trial_draw(t, 3)) world_mend(t->world);
         operators_forget_replaced(t);
     }

@@ -22,7 +22,7 @@
 #define WORDS_MAX 40U
 
 enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_RULE_CHANGE, PART_VOTING };
-_Static_assert(PART_VOTING + VOTING_PARTS <= WORLD_PARTS, "each thread is a part");
+_Static_assert(PART_VOTING + VOTING_PARTS <= TRIAL_CLIENTS_PART, "each thread is a part");
 
 void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
 
@@ -101,7 +101,8 @@ static void open_server(struct trial *t, uint32_t index) {
     snprintf(text, sizeof text, "group g%u\ngroups %u\nshutdown-timeout 0\n", swarm_group(t->swarm, index),
              1 + swarm_group(t->swarm, (uint32_t)(t->nodes - t->swarm->late - 1)));
     s->config = config_new(option_table, OPTION_COUNT);
-    configure(s, text);
+    s->trial = t;
+    configure(s, t->swarm->ungrouped ? "shutdown-timeout 0\n" : text);
     if (swarm_only_saves(t->swarm, index)) configure(s, "save 3600 1\n");
     if (t->swarm->users) configure(s, "acl-replicate yes\n");
     if (t->swarm->voters) configure_voters(t, index);
@@ -112,25 +113,30 @@ static void open_server(struct trial *t, uint32_t index) {
     worker_init(&s->worker, &s->host);
     s->worker.outboxes.wake = wakers->ring;
     s->worker.outboxes.arg = wakers->arg;
-    s->migrator = migrator_new(&s->host, wakers[PART_MIGRATOR]);
-    s->serving = serving_new(&s->host, wakers[PART_SERVING]);
+    if (host_group(&s->host)) {
+        s->migrator = migrator_new(&s->host, wakers[PART_MIGRATOR]);
+        s->serving = serving_new(&s->host, wakers[PART_SERVING]);
+    }
     rule_file_read(&s->host);
     rule_participant_wake_by(host_consensus(&s->host)->rule_participant, wakers[PART_RULE_CHANGE]);
-    waker_ring(&wakers[PART_MIGRATOR]);
-    waker_ring(&wakers[PART_SERVING]);
+    if (s->migrator) waker_ring(&wakers[PART_MIGRATOR]);
+    if (s->serving) waker_ring(&wakers[PART_SERVING]);
     if (is_voter(t, index)) open_voter(t, index);
     if (!t->swarm->caps || t->has_lifted_limits) return;
     s->is_limited = true;
     server_limit(s, t->swarm->caps);
 }
 
+static void share_global_state(struct server *s, struct waker courier) {
+    global_state_wake_by(host_global_state(&s->host), courier);
+    waker_ring(&courier);
+}
+
 static void join(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
-    struct waker courier = world_waker(t->world, index, PART_COMMON);
     if (!s->has_joined && gossip_has_joined(s->host.node->gossip)) {
         s->has_joined = true;
-        global_state_wake_by(host_global_state(&s->host), courier);
-        waker_ring(&courier);
+        if (host_group(&s->host)) share_global_state(s, world_waker(t->world, index, PART_COMMON));
     }
     if (!s->has_joined || !global_state_is_current(host_global_state(&s->host))) return;
     accounts_follow_cluster(&s->host, true);
@@ -138,20 +144,24 @@ static void join(struct trial *t, uint32_t index) {
     atomic_store(&s->host.joining, false);
 }
 
+static void count_group(struct trial *t, const struct group_state *g) {
+    t->counts.moved += g->moved_keys_sent;
+    t->counts.interrupted += g->moves_interrupted;
+    t->counts.copy_hits += g->slot_map->staleness.hits;
+}
+
 void server_lost(struct trial *t, uint32_t index, bool has_died) {
     struct server *s = &t->servers[index];
     visits_end(t, s, has_died);
+    if (t->clients.arg) t->clients.end(t->clients.arg, index, has_died);
     if (s->config && !has_died) {
-        struct group_state *g = host_group(&s->host);
-        t->counts.moved += g->moved_keys_sent;
-        t->counts.interrupted += g->moves_interrupted;
+        if (host_group(&s->host)) count_group(t, host_group(&s->host));
         t->counts.delayed += s->host.router->commands_delayed;
-        t->counts.copy_hits += g->slot_map->staleness.hits;
         connection_close(&s->own);
         buf_fini(&s->pushed);
         if (s->voting) voting_close(s->voting);
-        serving_free(s->serving);
-        migrator_free(s->migrator);
+        if (s->serving) serving_free(s->serving);
+        if (s->migrator) migrator_free(s->migrator);
         worker_fini(&s->worker);
         host_fini(&s->host);
         config_free(s->config);
@@ -177,8 +187,11 @@ static void limit_soon(struct trial *t, uint32_t index) {
 }
 
 static void on_message(void *session, struct bytes message) {
-    struct server *s = ((struct session *)session)->owner;
-    buf_put_bytes(&s->pushed, message);
+    struct server *s = (void *)((char *)((struct session *)session)->host - offsetof(struct server, host));
+    if (session == s->own.session)
+        buf_put_bytes(&s->pushed, message);
+    else
+        s->trial->clients.message(session, message);
 }
 
 static int64_t serve_clients(struct trial *t, uint32_t index) {
@@ -197,7 +210,7 @@ static int64_t serve_clients(struct trial *t, uint32_t index) {
     outboxes_deliver(&s->worker.outboxes, &(struct outbox_receiver){.message = on_message});
     losses_note_lacks(t);
     connection_serve(&s->own);
-    int64_t next_us = visits_step(t, s);
+    int64_t next_us = t->clients.arg ? t->clients.serve(t->clients.arg, index) : visits_step(t, s);
     worker_flush(&s->worker);
     return next_us < s->tick_us ? next_us : s->tick_us;
 }
@@ -214,7 +227,6 @@ static void send_words(void *arg) {
     if (!sending->words || connection_is_lost(&s->own)) connection_close(&s->own);
     if (!sending->words) return;
     connection_open(&s->own, &s->worker, 0);
-    s->own.session->owner = s;
     words_put(&s->own, sending->words);
     connection_serve(&s->own);
     worker_commit(&s->worker);
@@ -340,6 +352,7 @@ int64_t server_step(void *trial, uint32_t index, unsigned part) {
     struct trial *t = trial;
     t->running = index;
     if (part == PART_CLIENTS) return serve_clients(t, index);
+    if (part == TRIAL_CLIENTS_PART) return t->clients.step(t->clients.arg, index);
     if (part == PART_MIGRATOR) return move(t, index);
     if (part == PART_RULE_CHANGE) return rule_participant_step(host_consensus(&t->servers[index].host)->rule_participant);
     if (part >= PART_VOTING) return step_voting(t, index, part);

@@ -1,4 +1,4 @@
-/* The state of a run with groups. Only the files of this folder, and tests in test/unit, include this header.
+/* The state of a run with groups. Only the files of this folder and of sim/leaves, and tests in test/unit, include this header.
  *
  *   servers.c    runs the shipped threads of a node
  *   families.c   the commands of clients, and what their replies may be
@@ -80,6 +80,7 @@ struct visit_of_client {
 
 /* The process of a node. Its pointers lead into that node's memory. */
 struct server {
+    struct trial *trial;
     struct config *config; /* NULL: its threads have not begun */
     struct host host;
     struct worker worker;
@@ -98,7 +99,19 @@ struct server {
     uint64_t aims, incarnation;
 };
 
+/* Clients that take the place of those of visits.c. Functions that return a time say when they are due again. */
+struct trial_clients {
+    int64_t (*serve)(void *arg, uint32_t index); /* in the node's client thread */
+    int64_t (*step)(void *arg, uint32_t index);  /* in the part TRIAL_CLIENTS_PART */
+    void (*message)(void *session, struct bytes message);
+    void (*end)(void *arg, uint32_t index, bool has_died);
+    void (*doubt)(void *arg, int64_t since_us, enum excuse why); /* later writes may be lost */
+    void *arg;                                                   /* NULL: there are none */
+};
+#define TRIAL_CLIENTS_PART (WORLD_PARTS - 1U)
+
 struct trial {
+    struct trial_clients clients;
     uint64_t seed;
     const struct swarm *swarm;
     struct world *world;
@@ -185,6 +198,7 @@ void saves_crash_in_move(struct trial *t); /* or soon after it */
 
 /* operators.c */
 void operators_act(struct trial *t);
+void operators_upgrade(struct trial *t);
 void operators_forget_replaced(struct trial *t);
 void operators_end_grace(struct trial *t, uint32_t index); /* of replaced members, if the node still waits for values */
 
@@ -227,6 +241,7 @@ void forwarding_check(struct trial *t);
 void services_check(struct trial *t);
 void watchers_check(struct trial *t);
 void finals_begin_move(struct trial *t, uint32_t index);
+void finals_settle(struct trial *t); /* waits until all is well after the faults, and lifts the memory limits */
 void finals_scan(struct trial *t);
 void finals_check(struct trial *t);
 

@@ -3,7 +3,7 @@
 #include "sim/world/swarm.h"
 
 void swarm_print_features(const struct swarm *s) {
-    bool plain = !s->groups, moves = s->groups > 1 && !s->measures;
+    bool plain = !s->groups, leaves = s->leaf_nodes, moves = s->groups > 1 && !s->measures && !leaves;
     bool evicts = s->rooms && s->nodes > (plain ? s->larges : s->groups);
     const struct {
         const char *name;
@@ -17,12 +17,13 @@ void swarm_print_features(const struct swarm *s) {
         {"full-cache", s->caps},
         {"groups", s->groups > 1},
         {"groups-of-256-shards", s->groups > 1 && s->shards == 256},
+        {"leaves", leaves},
         {"voters", s->voters},
-        {"upgrade", (plain || moves) && s->upgrade},
+        {"upgrade", (plain || moves || leaves) && s->upgrade},
         {"regions", s->regions > 1 && s->nodes > 1},
         {"slow-links", s->link_kbit && s->nodes > 1},
-        {"users", (plain || moves) && s->users},
-        {"tags", plain ? s->tags : moves},
+        {"users", (plain || moves || leaves) && s->users},
+        {"tags", plain ? s->tags : moves || leaves},
         {"revocations", !plain || s->revokes},
         {"expiry-apps", (plain || moves) && s->apps},
         {"transactions", !plain || s->transactions || s->voters || s->apps},
@@ -30,7 +31,7 @@ void swarm_print_features(const struct swarm *s) {
         {"tokens", (plain || moves) && s->travels},
         {"pubsub", (plain || moves) && s->posts},
         {"tracking", (plain || moves) && s->caches},
-        {"flushall", plain ? s->flushes : moves},
+        {"flushall", plain ? s->flushes : moves || leaves},
         {"crashes", s->crashes || s->crashes_all || s->ooms || s->blackouts},
         {"lost-disks", s->disks_lost},
         {"wrong-clocks", s->skew_ms || s->drift},

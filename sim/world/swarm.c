@@ -594,12 +594,8 @@ static void pick_load(uint64_t seed, const struct swarm *given, struct swarm *s)
     s->groups = s->voters = s->stores = s->ooms = s->blackouts = 0;
 }
 
-void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
+static void pick_members(uint64_t seed, const struct swarm *given, struct swarm *out) {
     struct rng rng;
-    if (given->load > 0) {
-        pick_load(seed, given, out);
-        return;
-    }
     *out = (struct swarm){0};
     rng_seed(&rng, seed ^ 0x5eed);
     pick_cluster(&rng, out);
@@ -687,6 +683,48 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->copies) expect_copies(out);
     if (out->copies || out->misfits) out->corrupts = 0; /* a damaged frame looks like one under another key */
     if (out->late >= out->nodes) out->late = out->nodes - 1;
+}
+
+/* The members are those of a run with groups. Most keep each write and have right clocks, so that most reads can be judged. */
+static void pick_leaves(uint64_t seed, const struct swarm *given, struct swarm *out) {
+    struct swarm s;
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x1eaf);
+    swarm_unset(&s);
+    s.groups = 1 + maybe(&rng, 40, 2);
+    s.ungrouped = rng_percent(&rng, 85);
+    s.leaf_us = 200 + upto(&rng, rng_percent(&rng, 50) ? 60000 : 3000);
+    s.leaf_kbit = 1000 + any_size(&rng, 20);
+    s.leaf_cuts = maybe(&rng, 90, 120);
+    s.leaf_crashes = maybe(&rng, 50, 20);
+    s.leaf_skew_ms = rng_percent(&rng, 50) ? any_size(&rng, 25) : 0;
+    s.leaf_room = rng_percent(&rng, 40) ? 20000 + any_size(&rng, 16) : 0;
+    s.leaf_pads = maybe(&rng, 70, 50);
+    s.ssds = rng_percent(&rng, 15) ? 2000000 : 0;
+    if (rng_percent(&rng, 15)) s.voters = 3;
+    if (rng_percent(&rng, 75)) s.skew_ms = s.drift = 0;
+    if (rng_percent(&rng, 70)) {
+        s.disks = 1, s.sync = 2, s.gone_ms = INT64_C(86400000);
+        s.rots = s.ssd_rots = s.disks_lost = s.leaves = s.forgets = 0;
+    }
+    if (given->measures > 0) {
+        s.groups = s.ungrouped = 1, s.nodes = 3, s.shards = 16, s.leaf_us = 50000, s.leaf_kbit = 10000;
+        s.leaf_room = s.leaf_pads = s.leaf_skew_ms = s.ssds = s.voters = s.disks = s.saves = 0;
+    }
+    take_given(given, &s);
+    if (!s.groups) s.groups = s.ungrouped = 1;
+    if (s.groups > 1) s.ungrouped = 0;
+    else s.plans = 0;
+    pick_members(seed, &s, out);
+    if (out->rooms || out->caps) out->pad_bytes = 300;
+    out->pads = out->regions ? out->leaf_pads : 0;
+}
+
+void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
+    if (given->load > 0) pick_load(seed, given, out);
+    else if (given->leaf_nodes > 0) pick_leaves(seed, given, out);
+    else pick_members(seed, given, out);
+    if (!out->leaf_nodes) out->ungrouped = 0;
 }
 
 bool swarm_only_saves(const struct swarm *s, uint32_t index) { return s->saves && swarm_group(s, index) % s->saves == 0; }

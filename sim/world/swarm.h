@@ -160,7 +160,16 @@
     X(patience, 0, 100, "percent of the time that clients may spend waiting for evicted values and for room")                       \
     X(fresh, 0, 100, "percent of the counters of a full cache that have a new name")                                                \
     X(defaults, 0, 1, "1: nodes have the default options of the server")                                                            \
-    X(measures, 0, 1, "1: a run with groups or --load has the server's settings and only the given faults, and prints figures")
+    X(leaf_nodes, 0, 10000, "leaves in front of the cluster; such a run has its own clients and judges. 0: none")                   \
+    X(ungrouped, 0, 1, "with leaves and one group, 1: the members do not have the option group")                                    \
+    X(leaf_us, 1, 200000, "time that bytes take between a leaf and a member")                                                       \
+    X(leaf_kbit, 500, 10000000, "kbit/s of a leaf's connection, in each direction")                                                 \
+    X(leaf_cuts, 0, 1000, "times a minute that a leaf's link stalls, goes silent or is reset")                                      \
+    X(leaf_crashes, 0, 1000, "leaves a minute that restart or stand still")                                                         \
+    X(leaf_skew_ms, 0, 100000000, "most that the clock of a leaf is ahead or behind")                                               \
+    X(leaf_room, 0, 1 << 30, "maxmemory of every second leaf; 0: that of the others")                                               \
+    X(leaf_pads, 0, 100, "with leaves, percent of the keys whose values have pad_bytes more")                                       \
+    X(measures, 0, 1, "1: a run with groups, leaves or --load has the server's settings and only the given faults, and prints figures")
 
 struct swarm {
 #define X(name, least, most, help) int64_t name;

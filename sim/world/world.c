@@ -43,6 +43,13 @@ static struct event event_pop(struct world *w) {
     return top;
 }
 
+void world_set_timer(struct world *w, struct world_timer *timer, int64_t at_us) {
+    if (at_us <= w->now_us) at_us = w->now_us + 1;
+    if (timer->at_us && timer->at_us <= at_us) return;
+    timer->at_us = at_us;
+    event_push(w, (struct event){.at_us = at_us, .kind = EVENT_TIMER, .timer = timer});
+}
+
 int64_t world_between(struct world *w, int64_t least, int64_t most) {
     return least + (int64_t)rng_below(&w->rng, (uint64_t)(most - least) + 1);
 }
@@ -415,6 +422,11 @@ static void run_event(struct world *w, const struct event *e) {
     case EVENT_SSD:
         if (same_life) ssd_is_due(n, e);
         break;
+    case EVENT_TIMER:
+        if (e->timer->at_us != e->at_us) break;
+        e->timer->at_us = 0;
+        e->timer->fire(e->timer->arg);
+        break;
     case EVENT_STORE_BACK: store_is_back(w); break;
     }
 }
@@ -470,12 +482,12 @@ static void node_init(struct world *w, uint32_t i, bool ring) {
     uint32_t nodes = w->node_count, late = (uint32_t)w->swarm->late;
     n->world = w;
     n->index = i;
-    n->memory = w->swarm->ooms || w->swarm->blackouts ? memory_new() : NULL;
+    n->memory = w->swarm->ooms || w->swarm->blackouts || w->swarm->leaf_nodes ? memory_new() : NULL;
     n->id = i + 1;
     n->port = 1;
     snprintf(n->address, sizeof n->address, "n%u:1", i);
     if (w->swarm->regions) snprintf(n->region, sizeof n->region, "r%u", (unsigned)(i % w->swarm->regions));
-    if (w->swarm->groups) snprintf(n->group, sizeof n->group, "g%u", swarm_group(w->swarm, i));
+    if (w->swarm->groups && !w->swarm->ungrouped) snprintf(n->group, sizeof n->group, "g%u", swarm_group(w->swarm, i));
     if (swarm_is_voter_only(w->swarm, swarm_group(w->swarm, i))) snprintf(n->group, sizeof n->group, GOSSIP_VOTER_ONLY);
     /* Each node joins through its neighbour (a ring), or all join through the first two nodes. Both must become one cluster. */
     snprintf(n->join, sizeof n->join, "n%u:1,n%u:1", ring ? (i + 1) % nodes : 0, ring ? i : 1 % nodes);
@@ -523,6 +535,7 @@ void world_free(struct world *w) {
 struct node *world_node(struct world *w, uint32_t index) { return w->nodes[index].dead || w->nodes[index].loading ? NULL : w->nodes[index].node; }
 
 const struct node *world_process(const struct world *w, uint32_t index) { return w->nodes[index].node; }
+uint64_t world_heap_bytes(const struct world *w, uint32_t index) { return memory_bytes(w->nodes[index].memory); }
 uint64_t world_deaths(const struct world *w) { return w->deaths; }
 
 size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max) {

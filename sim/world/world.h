@@ -120,7 +120,15 @@ struct world_ports {
     bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
-#define WORLD_PARTS 9
+#define WORLD_PARTS 10
+
+/* Runs a process that is no member, such as a leaf, between the events of the world. It must not move, and must outlive the last world_run. */
+struct world_timer {
+    void (*fire)(void *arg);
+    void *arg;
+    int64_t at_us; /* 0: it is not set */
+};
+void world_set_timer(struct world *w, struct world_timer *timer, int64_t at_us); /* unless it fires sooner */
 
 /* The nodes start at the addresses n0:1, n1:1 and so on. `swarm` is not copied and must outlive the world. Faults begin later, with
  * world_faults_begin. */
@@ -130,6 +138,7 @@ void world_free(struct world *w);
 /* NULL while the node is down, or still reads the object store. */
 struct node *world_node(struct world *w, uint32_t index);
 const struct node *world_process(const struct world *w, uint32_t index); /* also while it loads, or has just died */
+uint64_t world_heap_bytes(const struct world *w, uint32_t index); /* in runs with leaves: all that its process has allocated */
 uint64_t world_deaths(const struct world *w); /* processes that have ended inside their code */
 /* Calls gossip_members for a node. Memory that the call allocates belongs to that node, so it is freed if the node runs out of memory. */
 size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max);

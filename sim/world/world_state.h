@@ -11,7 +11,7 @@
 #define MINUTE_US INT64_C(60000000)
 
 enum event_kind { EVENT_TICK, EVENT_CONNECT, EVENT_DISCONNECT, EVENT_ARRIVE, EVENT_SENT, EVENT_START, EVENT_FAULT, EVENT_KEEPER, EVENT_ROOM,
-                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH, EVENT_LOOKUP, EVENT_PART, EVENT_SSD };
+                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH, EVENT_LOOKUP, EVENT_PART, EVENT_SSD, EVENT_TIMER };
 
 struct event {
     int64_t at_us;
@@ -22,6 +22,7 @@ struct event {
     uint64_t life, generation; /* the event is dropped if the node has restarted since, or the link was lost */
     int link;
     struct buf *frame;
+    struct world_timer *timer;
 };
 
 struct link {
