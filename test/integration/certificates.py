@@ -19,9 +19,9 @@ class Authority:
     def openssl(self, *arguments):
         subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True, timeout=60)
 
-    def sign(self, name, by="ca", days=90, is_authority=False):
+    def sign(self, name, by="ca", days=90, is_authority=False, names="IP:127.0.0.1"):
         self.openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
-                     "-days", str(days), "-keyout", f"{name}.key", "-out", f"{name}.crt", "-addext", "subjectAltName=IP:127.0.0.1",
+                     "-days", str(days), "-keyout", f"{name}.key", "-out", f"{name}.crt", "-addext", "subjectAltName=" + names,
                      "-addext", f"basicConstraints=critical,CA:{is_authority}".replace("True", "TRUE").replace("False", "FALSE"),
                      *(["-addext", "keyUsage=keyCertSign"] if is_authority else []),
                      *(["-CA", f"{by}.crt", "-CAkey", f"{by}.key"] if by else []))

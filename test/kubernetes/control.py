@@ -1,4 +1,4 @@
-"""A real control plane of Kubernetes: etcd, the API server, and the controllers that a StatefulSet needs."""
+"""A real control plane of Kubernetes: etcd, the API server, and the controllers that the chart needs."""
 import contextlib
 import itertools
 import json
@@ -16,7 +16,7 @@ TOOLS = ROOT / "build/conda/kubernetes"
 CHART = ROOT / "net/package/chart"
 BOUNDED = ["timeout", "-k", "60", "1800"]  # whatever happens to the test
 API = "https://127.0.0.1:6443"
-CONTROLLERS = "statefulset,job,endpointslice,disruption,serviceaccount,garbagecollector,pvc-protection"
+CONTROLLERS = "statefulset,deployment,replicaset,job,endpointslice,disruption,serviceaccount,garbagecollector,pvc-protection"
 
 
 def run(*command, **more):

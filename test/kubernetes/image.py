@@ -26,7 +26,7 @@ class Image:
             with tarfile.open(blob(layer)) as files:
                 self.unpacked_bytes += sum(file.size for file in files)
         self.resolver = folder / "resolv.conf"
-        self.resolver.write_text(f"nameserver {GATEWAY}\n")
+        self.resolver.write_text(f"nameserver {GATEWAY}\nsearch cluster.local\n")
 
     def _mount(self, source, path, mode):
         target = self.root / path.lstrip("/")

@@ -20,6 +20,7 @@ EVERYTHING = {
     "topologySpreadConstraints": [{"topologyKey": "rack", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {}}],
 }
 THIRD_SITE = {"voterOnly": True, "replicas": 1, "voters": 1, "region": "third", "join": ["eu.example.org"], "options": {"voters": 3}}
+EDGE = {"replicas": 0, "leaves": {"replicas": 2, "upstream": ["a.example.org:1", "b.example.org:1"], "passwordSecret": "hub"}}
 LEAST = {"persistence": {"enabled": False}, "resources": None, "drainSeconds": 0, "networkPolicy": False, "serviceAccount": {"name": "s"}}
 
 
@@ -44,12 +45,12 @@ def render(kube):
     return objects
 
 
-def pod_of(objects):
-    return objects["StatefulSet"]["spec"]["template"]["spec"]
+def pod_of(objects, kind="StatefulSet"):
+    return objects[kind]["spec"]["template"]["spec"]
 
 
-def options_of(objects):
-    return dict(word[2:].split("=", 1) for word in pod_of(objects)["containers"][0]["args"])
+def options_of(objects, kind="StatefulSet"):
+    return dict(word[2:].split("=", 1) for word in pod_of(objects, kind)["containers"][0]["args"])
 
 
 @pytest.mark.parametrize("values, kinds", [
@@ -171,6 +172,30 @@ def test_cold_values_go_to_the_volume_unless_another_directory_is_named(render):
     assert [options_of(render({"options": options})).get("ssd-dir") for options in given] == [None, "/data/ssd", "/nvme"]
 
 
+def test_leaves_leave_the_nodes_alone_and_get_none_of_their_keys(render):
+    values = {**EVERYTHING, "leaves": {"replicas": 2, "resources": {"limits": {"memory": "100Mi"}}}}
+    objects = render(values)
+    assert objects["StatefulSet"]["spec"] == render(EVERYTHING)["StatefulSet"]["spec"]
+    pod, options = pod_of(objects, "Deployment"), options_of(objects, "Deployment")
+    assert {item["key"] for volume in pod["volumes"] if "secret" in volume for item in volume["secret"]["items"]} == {"password"}
+    assert "serviceAccountName" not in pod and not {"env", "envFrom"} & pod["containers"][0].keys()
+    assert options["upstream"].endswith(".svc.cluster.local:6379") and 1.25 * int(options["maxmemory"]) < (100 - 32) << 20
+    labels = objects["Deployment"]["spec"]["template"]["metadata"]["labels"]
+    services = [item["metadata"]["name"] for item in render(values, kind="Service") if item["spec"]["selector"].items() <= labels.items()]
+    assert services == ["anneal-leaves"]
+    scraped = objects["PodMonitor"]["spec"]["selector"]
+    assert scraped["matchLabels"].items() <= labels.items() and scraped["matchExpressions"][0]["values"] == ["node", "leaf"]
+
+
+def test_a_release_of_only_leaves_has_no_nodes(kube, render):
+    kube.helm("lint", "--strict", CHART, "-f", "-", input=with_image(EDGE))
+    objects = render({**EDGE, "tls": {"secret": "s", "only": True}}, "r" * 53)
+    assert set(objects) == {"Deployment", "Service", "PodDisruptionBudget", "NetworkPolicy", "Secret"}
+    assert options_of(objects, "Deployment")["upstream"] == "a.example.org:1,b.example.org:1"
+    assert [port["port"] for port in objects["Service"]["spec"]["ports"]] == [6380]
+    assert {port["port"] for port in objects["NetworkPolicy"]["spec"]["ingress"][0]["ports"]} == {6380, 8443}
+
+
 def test_a_pod_has_time_to_stop(render):
     objects = render({"shutdownTimeoutSeconds": 100, "drainSeconds": 7})
     assert options_of(objects)["shutdown-timeout"] == "100"
@@ -201,6 +226,12 @@ def test_prometheus_gets_the_rules_and_the_password(render):
     ({**THIRD_SITE, "replicas": 3}, "all voterOnly pods vote"),
     ({**THIRD_SITE, "options": {}}, "voterOnly needs options.voters"),
     ({**THIRD_SITE, "persistence": {"enabled": False}}, "voters needs persistence"),
+    ({**EDGE, "replicas": 3}, "leaves.upstream is for a release of only leaves"),
+    ({**EDGE, "options": {"maxclients": 5}}, "takes its options from leaves.options"),
+    ({"leaves": {"replicas": "two"}}, "leaves.replicas must be a number"),
+    ({"leaves": {"replicas": 1, "user": "edge"}}, "set leaves.passwordSecret"),
+    ({"leaves": {"replicas": 1, "tls": True}}, "leaves.tls needs tls.secret"),
+    ({"leaves": {"replicas": 1, "options": {"upstream": "a:1"}}}, "leaves.options.upstream cannot be set"),
     ({"groups": -1}, "groups must be a number"),
     ({"groups": "two"}, "groups must be a number"),
     ({"options": {"group": "a"}}, "options.group cannot be set"),

@@ -69,6 +69,24 @@ gossip:
   # CIDRs from which nodes connect, as pods and load balancers see them. With a domain, include this release's own.
   sourceRanges: []
 
+# Leaves keep only the keys that their clients read. They have the service NAME-leaves, and share the release's password,
+# tls, service.port, metrics, networkPolicy, and the pods' labels, placement and security contexts.
+leaves:
+  replicas: 0
+  # HOST:PORT of members elsewhere, for a release of only leaves; set the `replicas` above to 0. Empty: the nodes of this release.
+  upstream: []
+  user: default  # on the upstream
+  passwordSecret: ""  # a secret with that user's `password`. Empty: the password of this release's nodes
+  tls: false  # dial with TLS. The nodes of this release are dialled so with tls.only, too
+  caSecret: ""  # a secret with the `ca.crt` of the upstream. Empty: public authorities, or tls.secret for the nodes of this release
+  resources: {}  # empty: as for the nodes
+  service: {type: ClusterIP, annotations: {}}
+  # Leaves get these in place of the nodes' values.
+  options: {}  # such as leaf-stale-ms: "5000 page: 3600000"
+  env: []
+  volumes: []
+  volumeMounts: []
+
 tls:
   # A secret with tls.crt, tls.key and, unless the issuer is public, ca.crt, as cert-manager writes it. Empty: no TLS.
   # Nodes load a renewed secret without a restart.

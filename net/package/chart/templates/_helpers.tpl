@@ -12,6 +12,7 @@
 {{- define "anneal.addDefaults" -}}
 {{- $_ := set .Values "tls" (merge (.Values.tls | default dict) (dict "port" 6380 "authClients" "no")) }}
 {{- $_ := set .Values "gossip" (.Values.gossip | default dict) }}
+{{- $_ := set .Values "leaves" (merge (.Values.leaves | default dict) (dict "options" dict)) }}
 {{- end }}
 
 {{- define "anneal.secret" -}}
@@ -123,6 +124,50 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- mulf $number $unit | int64 }}
 {{- end }}
 
+{{/* Adds the limits of memory to options. Takes a list: the options, the resources and maxmemoryPercent. */}}
+{{- define "anneal.setMemory" -}}
+{{- $options := first . }}
+{{- $share := last . }}
+{{- with (index . 1 | default dict | dig "limits" "memory" "") }}
+{{- $limit := include "anneal.bytes" . | int64 }}
+{{- $percent := int $share }}
+{{- if or (lt $percent 0) (gt $percent 90) }}{{ fail "maxmemoryPercent must be auto, or from 0 to 90" }}{{ end }}
+{{- $most := div (mul $limit $percent) 100 }}
+{{- if eq (toString $share) "auto" }}
+{{- if lt $limit 67108864 }}{{ fail "resources.limits.memory must be at least 64Mi" }}{{ end }}
+{{- $most = div (mul (sub (div (mul $limit 85) 100) 33554432) 4) 5 }}
+{{- end }}
+{{- $_ := set $options "maxmemory" $most }}
+{{- $_ := set $options "maxmemory-clients" (div $limit 10) }}
+{{- end }}
+{{- end }}
+
+{{/* The probes of a container, and its wait before it stops. Takes a list: the ports and drainSeconds. */}}
+{{- define "anneal.probes" -}}
+{{- $probed := ternary "port: http" "port: https, scheme: HTTPS" (hasKey (first .) "http") -}}
+# /healthz also answers while the node loads its data, so a long start is not taken for a failure.
+startupProbe:
+  httpGet: {path: /healthz, {{ $probed }}}
+  periodSeconds: 1
+  timeoutSeconds: 3
+  failureThreshold: 120
+livenessProbe:
+  httpGet: {path: /healthz, {{ $probed }}}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: {path: /readyz, {{ $probed }}}
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 2
+{{- with int (last .) }}
+lifecycle:
+  preStop:
+    exec: {command: [sleep, {{ quote . }}]}
+{{- end }}
+{{- end }}
+
 {{- define "anneal.checkVoterOnly" -}}
 {{- if not .join }}{{ fail "voterOnly needs join: the addresses of the releases that hold the merged keys" }}{{ end }}
 {{- if int .groups }}{{ fail "voterOnly pods are in no group: set groups only in the other releases" }}{{ end }}
@@ -178,18 +223,7 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- end }}
 
 {{- $options := dict "bind" "0.0.0.0 -::" "gossip-bind" "$(POD_IP)" "http-bind" (ternary "::" "0.0.0.0" $v.ipv6) }}
-{{- with ($v.resources | default dict | dig "limits" "memory" "") }}
-{{- $limit := include "anneal.bytes" . | int64 }}
-{{- $percent := int $v.maxmemoryPercent }}
-{{- if or (lt $percent 0) (gt $percent 90) }}{{ fail "maxmemoryPercent must be auto, or from 0 to 90" }}{{ end }}
-{{- $most := div (mul $limit $percent) 100 }}
-{{- if eq (toString $v.maxmemoryPercent) "auto" }}
-{{- if lt $limit 67108864 }}{{ fail "resources.limits.memory must be at least 64Mi" }}{{ end }}
-{{- $most = div (mul (sub (div (mul $limit 85) 100) 33554432) 4) 5 }}
-{{- end }}
-{{- $_ := set $options "maxmemory" $most }}
-{{- $_ := set $options "maxmemory-clients" (div $limit 10) }}
-{{- end }}
+{{- include "anneal.setMemory" (list $options $v.resources $v.maxmemoryPercent) }}
 {{- if get $v.options "ssd-max-size" }}{{ $_ := set $options "ssd-dir" "/data/ssd" }}{{ end }}
 {{- if $v.gossip.domain }}{{ $_ := set $options "replica-announce-ip" "$(POD_IP)" }}{{ end }}
 {{- with $voters }}{{ $_ := set $options "voters" . }}{{ end }}

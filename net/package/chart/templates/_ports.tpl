@@ -32,8 +32,12 @@
 {{- toJson $options }}
 {{- end }}
 
-{{/* The ports of a pod by their names, as JSON. They are read from its arguments, so those of `options` count, too. */}}
 {{- define "anneal.ports" -}}
+{{ include "anneal.arguments" . | include "anneal.portsOf" }}
+{{- end }}
+
+{{/* The ports of a pod by their names, as JSON. Takes its arguments, so those of `options` count, too. */}}
+{{- define "anneal.portsOf" -}}
 {{- $names := dict
     "port" "redis" "tls-port" "redis-tls"
     "cluster-client-port" "cluster" "cluster-client-tls-port" "cluster-tls"
@@ -42,7 +46,7 @@
     "http-port" "http" "http-tls-port" "https"
     "gossip-port" "gossip" }}
 {{- $ports := dict }}
-{{- range include "anneal.arguments" . | fromYamlArray }}
+{{- range fromYamlArray . }}
 {{- $option := trimPrefix "--" . | splitn "=" 2 }}
 {{- $port := atoi $option._1 }}
 {{- if and (hasKey $names $option._0) $port }}

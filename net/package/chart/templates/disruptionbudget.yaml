@@ -1,3 +1,5 @@
+{{- include "anneal.addDefaults" . }}
+{{- if not .Values.leaves.upstream }}
 {{- range $group := include "anneal.groups" . | fromJsonArray }}
 ---
 apiVersion: policy/v1
@@ -10,4 +12,5 @@ spec:
   maxUnavailable: {{ if and $group.isFirst (int $.Values.voters) }}{{ include "anneal.votersUnavailable" $ }}{{ else }}{{ $.Values.maxUnavailable }}{{ end }}
   selector:
     matchLabels: {{ toJson $group.pods }}
+{{- end }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- include "anneal.addDefaults" . }}
-{{- if and .Values.persistence.enabled .Values.persistence.forgetRemoved }}
+{{- if and .Values.persistence.enabled .Values.persistence.forgetRemoved (not .Values.leaves.upstream) }}
 apiVersion: batch/v1
 kind: Job
 metadata:

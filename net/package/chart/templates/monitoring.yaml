@@ -19,7 +19,12 @@ metadata:
     {{- with .Values.metrics.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   selector:
+    {{- if include "anneal.hasLeaves" . }}
+    matchLabels: {{ omit (include "anneal.selector" . | fromYaml) "app.kubernetes.io/component" | toJson }}
+    matchExpressions: [{key: app.kubernetes.io/component, operator: In, values: [node, leaf]}]
+    {{- else }}
     matchLabels: {{- include "anneal.selector" . | nindent 6 }}
+    {{- end }}
   podMetricsEndpoints:
     - path: /metrics
       {{- if .Values.tls.only }}
@@ -27,7 +32,7 @@ spec:
       scheme: https
       tlsConfig:
         {{- with .Values.metrics.tlsConfig }}{{ toYaml . | nindent 8 }}{{ else }}
-        serverName: {{ include "anneal.name" . }}.{{ .Release.Namespace }}.svc
+        serverName: {{ include "anneal.name" . }}{{ if .Values.leaves.upstream }}-leaves{{ end }}.{{ .Release.Namespace }}.svc
         ca: {secret: {name: {{ quote .Values.tls.secret }}, key: ca.crt}}
         {{- if eq (include "anneal.text" .Values.tls.authClients) "yes" }}
         cert: {secret: {name: {{ quote .Values.tls.secret }}, key: tls.crt}}

@@ -1,5 +1,5 @@
 {{- include "anneal.addDefaults" . }}
-{{- if and .Values.networkPolicy (or .Values.gossip.sourceRanges (not (or .Values.join .Values.gossip.domain))) }}
+{{- if and .Values.networkPolicy (not .Values.leaves.upstream) (or .Values.gossip.sourceRanges (not (or .Values.join .Values.gossip.domain))) }}
 {{- $ports := include "anneal.ports" . | fromJson }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,4 +1,5 @@
-{{- if not .Values.serviceAccount.name }}
+{{- include "anneal.addDefaults" . }}
+{{- if not (or .Values.serviceAccount.name .Values.leaves.upstream) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

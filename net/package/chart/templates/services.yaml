@@ -1,4 +1,5 @@
 {{- include "anneal.addDefaults" . }}
+{{- if not .Values.leaves.upstream }}
 {{- $ports := include "anneal.ports" . | fromJson -}}
 # For clients: the nodes that are ready.
 apiVersion: v1
@@ -39,3 +40,4 @@ spec:
     {{- range $name, $port := $ports }}
     - {name: {{ $name }}, port: {{ $port }}}
     {{- end }}
+{{- end }}

@@ -1,7 +1,7 @@
 {{- include "anneal.addDefaults" . }}
+{{- if not .Values.leaves.upstream }}
 {{- include "anneal.checkGroups" . }}
 {{- $ports := include "anneal.ports" . | fromJson }}
-{{- $probed := ternary "port: http" "port: https, scheme: HTTPS" (hasKey $ports "http") }}
 {{- range $group := include "anneal.groups" . | fromJsonArray }}
 {{- with $ }}
 {{- $voters := ternary (int .Values.voters) 0 (and $group.isFirst (not .Values.voterOnly)) }}
@@ -87,27 +87,7 @@ spec:
             {{- range $name, $port := $ports }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
-          # /healthz also answers while the node loads its data, so a long start is not taken for a failure.
-          startupProbe:
-            httpGet: {path: /healthz, {{ $probed }}}
-            periodSeconds: 1
-            timeoutSeconds: 3
-            failureThreshold: 120
-          livenessProbe:
-            httpGet: {path: /healthz, {{ $probed }}}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /readyz, {{ $probed }}}
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 2
-          {{- with int .Values.drainSeconds }}
-          lifecycle:
-            preStop:
-              exec: {command: [sleep, {{ quote . }}]}
-          {{- end }}
+          {{- include "anneal.probes" (list $ports .Values.drainSeconds) | nindent 10 }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{ toJson .Values.resources }}
           volumeMounts:
@@ -149,5 +129,6 @@ spec:
         {{- end }}
         resources: {requests: {storage: {{ include "anneal.text" .Values.persistence.size | quote }}}}
   {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
