@@ -2,7 +2,7 @@
 
 Each server runs twice, with few and with many commands in pipelines of 16 on 1,000 keys. The difference is what the commands cost.
 Only the parsing and running of requests is counted, since the work of timers grows with the time that a run takes.
-Loads that end in -PEER count the merging of deltas on a second node instead.
+Loads that end in -PEER count the merging of deltas on a second node instead. GET-LEAF counts hits on a leaf.
 A server that has format levels runs at its highest one. ONLY=GET,GET-USER in the environment chooses among the loads."""
 import os
 import re
@@ -34,7 +34,7 @@ LOADS = {"GET": [SET, GET], "SET": [SET, SET], "INCR": [SET, INCR],
          "SET-NEW": [SET_NEW], "HSET": [HSET, HSET], "HSET-NEW-5": [HSET_NEW], "LPUSH": [LPUSH], "RPUSH-10": [RPUSH_10], "ZADD": [ZADD], "XADD": [XADD],
          "SET-NX": [ADD], "LOCK": [LOCK], "DEL": [SET_NEW, DEL], "RPOP": [LPUSH, RPOP], "SCRIPT": [SCRIPT, SCRIPT],
          "SET-PEER": [SET, SET], "SET-EX-PEER": [SET_EX, SET_EX], "DEL-PEER": [SET_NEW, DEL],
-         "GET-USER": [SET, GET], "SET-USER": [SET, SET]}
+         "GET-USER": [SET, GET], "SET-USER": [SET, SET], "GET-LEAF": [SET, GET, GET]}
 # The rules for loads that end in -USER. The keys fit the last pattern.
 USER = ["on", ">secret", "+@read", "+@write", "~session:*", "%R~shared:*", "~key:*"]
 
@@ -92,16 +92,24 @@ def run_load(s, name, count):
     send(s, LOADS[name][-1], count, then)
 
 
+def commands_of(binary, name, ports, folder):
+    """The first server is counted."""
+    if name.endswith("-LEAF"):
+        leaf = [binary, "--port", str(ports[0]), "--threads", "1", "--maxmemory", "256mb", "--upstream", f"127.0.0.1:{ports[1]}"]
+        return [leaf, servers.anneal(binary)(ports[1], folder, [])]
+    return [servers.anneal(binary)(port, tempfile.mkdtemp(dir=folder), [p for p in ports if p != port]) for port in ports]
+
+
 def instructions(binary, name, count):
-    ports = [servers.free_port() for _ in range(1 + name.endswith("-PEER"))]
-    counted = "shard_offer_delta" if ports[1:] else "resp_client_data"
+    ports = [servers.free_port() for _ in range(1 + name.endswith(("-PEER", "-LEAF")))]
+    counted = "shard_offer_delta" if name.endswith("-PEER") else "resp_client_data"
     with tempfile.TemporaryDirectory() as folder:
-        commands = [servers.anneal(binary)(port, tempfile.mkdtemp(dir=folder), [p for p in ports if p != port]) for port in ports]
+        commands = commands_of(binary, name, ports, folder)
         commands[0][:0] = ["valgrind", "--tool=callgrind", "--toggle-collect=" + counted, "--callgrind-out-file=build/callgrind." + name]
         processes = [subprocess.Popen(command, stderr=subprocess.PIPE, text=True) for command in commands]
         try:
-            with connect(ports[0]), connect(ports[-1]) as s:
-                run_load(s, name, count)
+            with connect(ports[0]) as first, connect(ports[-1]) as last:
+                run_load(first if name.endswith("-LEAF") else last, name, count)
         finally:
             for process in processes:
                 process.terminate()
@@ -112,5 +120,6 @@ def instructions(binary, name, count):
 for server in sys.argv[1:]:
     names = [name for name in os.environ.get("ONLY", "").split(",") if name] or LOADS
     names = [name for name in names if not name.endswith("-USER") or has_option(server, b"aclfile")]
+    names = [name for name in names if not name.endswith("-LEAF") or has_option(server, b"upstream")]
     costs = {name: (-instructions(server, name, FEW) + instructions(server, name, MANY)) / (MANY - FEW) for name in names}
     print(server, *("%s %.0f" % cost for cost in costs.items()), sep="   ", flush=True)

@@ -1,11 +1,11 @@
-"""Small writes, catch-up and joins between three regions that are 150 ms apart, beside a Redis replica. README.md has the method."""
+"""Small writes, catch-up and joins between three regions that are 150 ms apart, beside a Redis replica. README.md has the method.
+The rows about leaves are in wan_leaves.py."""
 import argparse
 import concurrent.futures
 import ctypes
 import functools
 import math
 import os
-import shutil
 import statistics
 import subprocess
 import sys
@@ -13,15 +13,15 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'stress'))
 import far  # noqa: E402
+import wan_leaves  # noqa: E402
 from network import make_network  # noqa: E402
-from nodes import Broken, servers, until  # noqa: E402
+from nodes import Broken, until  # noqa: E402
 
 PAGE_BYTES, DISTINCT_PAGES = 100_000, 600
 CHANGES_PER_S, POLL_S = 97, 0.001  # a prime, so that the writes keep no step with a server's timers
 WARM_UP_S, REWRITTEN_AFTER_S = 3, 5
 CAUGHT_UP_S = 0.5  # the pages of this time may be on their way
 JOIN_MAX_S = 45
-REDIS = shutil.which(servers.NEWER['redis']) or shutil.which('redis-server')
 
 
 @functools.cache
@@ -52,12 +52,7 @@ class Redis(far.Regions):
     def __init__(self, mbit):
         super().__init__('ac', mbit)
 
-    def start(self, i):
-        """Its buffers are so large that it never needs a second full sync."""
-        return self.launch(i, [REDIS, '--bind', '127.0.0.1', self.network.host(i), '--protected-mode', 'no', '--save', '',
-                               '--repl-diskless-sync-delay', 0, '--repl-backlog-size', '256mb',
-                               '--client-output-buffer-limit', 'replica', 0, 0, 0,
-                               *['--replicaof', self.network.host(0), self.network.port] * i])
+    start = far.Regions.start_redis
 
     def is_ready(self, i):
         return not i or self.clients[i].info('replication')['master_link_status'] == 'up'
@@ -97,12 +92,6 @@ def time_changes(system, keys, max_s):
     return {key: took.get(key, math.inf) for key, _ in keys}
 
 
-def percentiles(name, times):
-    p50, p99, most = (1000 * sorted(times)[math.ceil(part * len(times)) - 1] for part in (0.5, 0.99, 1))
-    unseen = f', of which {times.count(math.inf)} never showed' * (math.inf in times)
-    return f'{name:6} p50 {p50:5.0f}  p99 {p99:5.0f}  max {most:5.0f} ms; {len(times)} samples{unseen}'
-
-
 def small_writes(system, args, load):
     near, distant = start(system, system.last + 1)
     keys = [(f'session:{n}', system.changes[n % len(system.changes)]) for n in range(args.seconds * CHANGES_PER_S)]
@@ -117,7 +106,7 @@ def small_writes(system, args, load):
     if writer:
         use += f'; {writer.per_s:.0f} pages a second were due, and those written were '
         use += f'{(writer.count - written) * system.page_bytes / room:.0%} of the link'
-    return [percentiles(name, [took[key] for key, change in keys if change == name]) for name in system.changes] + [use]
+    return [far.percentiles(name, [took[key] for key, change in keys if change == name]) for name in system.changes] + [use]
 
 
 def catch_up(system, args):
@@ -185,33 +174,28 @@ def parse():
         return [positive(word) for word in text.split(',')]
 
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    p.add_argument('--only', default=','.join(ROWS), help='the rows')
+    p.add_argument('--only', default=','.join([*ROWS, 'leaves']), help=f'the rows; leaves stands for {", ".join(wan_leaves.ROWS)}')
+    p.add_argument('--quick', action='store_true', help='a tenth of the sizes for leaves, whose rows take no other option')
     p.add_argument('--systems', default=','.join(SYSTEMS), help='they run at the same time')
     p.add_argument('--mbit', type=rates, default='5,50', help='the rates of the links')
     p.add_argument('--seconds', type=positive, default=20, help='of small writes')
     p.add_argument('--partition', type=positive, default=6, help='its length in seconds')
     p.add_argument('--pages', type=positive, default=DISTINCT_PAGES, help='of the join')
     args = p.parse_args()
-    args.only, args.systems = args.only.split(','), args.systems.split(',')
-    for names, known in (args.only, ROWS), (args.systems, SYSTEMS):
+    args.only, args.systems = args.only.replace('leaves', ','.join(wan_leaves.ROWS)).split(','), args.systems.split(',')
+    for names, known in (args.only, ROWS | wan_leaves.ROWS), (args.systems, SYSTEMS):
         if not set(names) <= set(known):
             p.error(f'{",".join(names)}: choose from {",".join(known)}')
-    if 'redis' in args.systems and not REDIS:
+    if 'redis' in args.systems and not far.REDIS:
         p.error('redis-server is missing: run make bench-deps')
     return args
 
 
-def main():
-    args, has_failed = parse(), False
-    network, why_not = make_network(1, 0)
-    network.close()
-    if why_not:
-        sys.exit(f'bench-wan needs root, ip and /dev/net/tun: {why_not}')
-    if 'redis' in args.systems:
-        print(subprocess.check_output([REDIS, '--version'], text=True).split(' sha=')[0])
+def run_regions(rows, args):
+    has_failed = False
     print(f'One way takes {far.ONE_WAY_S * 1000:.0f} ms. A page counts as what it takes on the link: '
           f'{compressed_bytes() / 1000:.1f} kB for anneal, {PAGE_BYTES // 1000} kB for Redis.')
-    runs = [(mbit, row) for mbit in args.mbit for row in args.only]
+    runs = [(mbit, row) for mbit in args.mbit for row in rows]
     for number, (mbit, row) in enumerate(runs, 1):
         print(f'\n[{number}/{len(runs)}] {mbit} Mbit/s: {ROWS[row][1].format(**vars(args))} (load average {os.getloadavg()[0]:.1f})')
         with concurrent.futures.ProcessPoolExecutor(len(args.systems)) as pool:
@@ -222,6 +206,33 @@ def main():
                     lines, has_failed = [f'FAILED: {e}'], True
                 print('\n'.join(f'  {name:7}{line}' for line in lines))
     return has_failed
+
+
+def run_leaves(rows, args):
+    has_failed = False
+    print(f'\nLeaves: one way takes {wan_leaves.ONE_WAY_S * 1000:.0f} ms.')
+    for number, row in enumerate(rows, 1):
+        lines, title = wan_leaves.ROWS[row]
+        print(f'\n[{number}/{len(rows)}] {row}: {title} (load average {os.getloadavg()[0]:.1f})')
+        try:
+            for line in lines(lambda size: size // 10 if args.quick else size):
+                print('  ' + line)
+        except (RuntimeError, Broken) as e:
+            print(f'  FAILED: {e}')
+            has_failed = True
+    return has_failed
+
+
+def main():
+    args = parse()
+    network, why_not = make_network(1, 0)
+    network.close()
+    if why_not:
+        sys.exit(f'bench-wan needs root, ip and /dev/net/tun: {why_not}')
+    if 'redis' in args.systems:
+        print(subprocess.check_output([far.REDIS, '--version'], text=True).split(' sha=')[0])
+    parts = [(run, [row for row in args.only if row in known]) for run, known in ((run_regions, ROWS), (run_leaves, wan_leaves.ROWS))]
+    return any([run(rows, args) for run, rows in parts if rows])
 
 
 if __name__ == '__main__':

@@ -1,8 +1,10 @@
 """Servers in regions that are far apart, and pages to fill their links with. For benchmarks and integration tests."""
 import contextlib
 import itertools
+import math
 import os
 import random
+import shutil
 import tempfile
 import threading
 import time
@@ -11,6 +13,7 @@ from network import Link, Namespaces, Rule
 from nodes import Broken, Connection, Error, servers, until
 
 ONE_WAY_S, QUEUE_S = 0.075, 2
+REDIS = shutil.which(servers.NEWER['redis']) or shutil.which('redis-server')
 HTTP_PORT = 8080
 PATIENCE_S = 20 * servers.PATIENCE
 
@@ -46,6 +49,12 @@ def html_pages(count, size):
     return [b''.join(rng.sample(items, size // 300))[:size] for _ in range(count)]
 
 
+def percentiles(name, times):
+    p50, p99, most = (1000 * sorted(times)[math.ceil(part * len(times)) - 1] for part in (0.5, 0.99, 1))
+    unseen = f', of which {times.count(math.inf)} never showed' * (math.inf in times)
+    return f'{name:6} p50 {p50:5.0f}  p99 {p99:5.0f}  max {most:5.0f} ms; {len(times)} samples{unseen}'
+
+
 class Client(Connection):
     def ask_all(self, commands):
         """Raises the first error."""
@@ -62,6 +71,7 @@ class Client(Connection):
 
 class Regions(contextlib.ExitStack):
     """`regions` has a letter for each node: 'abb' is one node in a, and two in b. All traffic into a region shares one link."""
+    one_way_s = ONE_WAY_S
 
     def __init__(self, regions, mbit):
         super().__init__()
@@ -76,32 +86,40 @@ class Regions(contextlib.ExitStack):
 
     def set_links(self, cut_off=None, among=None):
         """`cut_off`: a region that loses all packets. `among`: regions between which packets pass at once."""
-        self.network.set_rules({(i, j): Rule(blocked=cut_off in (a, b), delay_s=ONE_WAY_S, link=Link(b, self.bytes_per_s, QUEUE_S))
+        self.network.set_rules({(i, j): Rule(blocked=cut_off in (a, b), delay_s=self.one_way_s, link=Link(b, self.bytes_per_s, QUEUE_S))
                                 for (i, a), (j, b) in itertools.permutations(enumerate(self.regions), 2)
                                 if a != b and not {a, b} <= set(among or ())})
 
     def carried_to(self, i):
         return self.network.carried()[self.regions[i]]
 
-    def connect(self, i, port=Namespaces.port):
+    def connect(self, i, port=Namespaces.port, host='127.0.0.1'):
         with self.network.inside(i):
-            return Client(port, PATIENCE_S)
+            return Client(port, PATIENCE_S, host)
 
-    def launch(self, i, command):
-        folder = os.path.join(self.dir, f'n{i}')
+    def launch(self, i, command, n=0):
+        """The last machine may run several servers. Server i + n listens n ports higher."""
+        folder, port = os.path.join(self.dir, f'n{i + n}'), Namespaces.port + n
         os.mkdir(folder)
         with self.network.inside(i):
-            server = self.servers[i] = servers.Server([*map(str, command), '--dir', folder], Namespaces.port, folder)
+            server = self.servers[i + n] = servers.Server([*map(str, command), '--dir', folder], port, folder)
         self.callback(server.log.close)
         self.callback(lambda: server.process.poll() is None and server.kill())
-        self.clients[i] = self.enter_context(contextlib.closing(self.connect(i)))
-        return self.clients[i]
+        self.clients[i + n] = self.enter_context(contextlib.closing(self.connect(i, port)))
+        return self.clients[i + n]
 
     def start(self, i, *options):
         """Node 0 founds the cluster. Returns a client."""
         join = ['--join', f'{self.network.host(0)}:{Namespaces.gossip_port}'] if i else ['--new-cluster-ms', 0]
         return self.launch(i, [servers.SERVER, '--gossip-bind', self.network.host(i), '--region', self.regions[i], '--threads', 1,
                                '--http-port', HTTP_PORT, '--cluster-key-file', os.path.join(self.dir, 'key'), *join, *options])
+
+    def start_redis(self, i):
+        """Node 0 is the primary. Its buffers are so large that a replica never needs a second full sync."""
+        return self.launch(i, [REDIS, '--bind', '127.0.0.1', self.network.host(i), '--protected-mode', 'no', '--save', '',
+                               '--repl-diskless-sync-delay', 0, '--repl-backlog-size', '256mb',
+                               '--client-output-buffer-limit', 'replica', 0, 0, 0,
+                               *['--replicaof', self.network.host(0), self.network.port] * i])
 
     def is_ready(self, i):
         with contextlib.suppress(Broken), contextlib.closing(self.connect(i, HTTP_PORT)) as connection:

@@ -21,9 +21,9 @@ class Broken(Exception):
 
 
 class Connection:
-    def __init__(self, port, timeout_s):
+    def __init__(self, port, timeout_s, host='127.0.0.1'):
         try:
-            self.socket = socket.create_connection(('127.0.0.1', port), timeout_s)
+            self.socket = socket.create_connection((host, port), timeout_s)
         except OSError as e:
             raise Broken(str(e))
         self.file = self.socket.makefile('rb')
