@@ -12,7 +12,7 @@ SERVER_PACKAGES := gcc make pkgconf,pkg-config libc6-dev libsodium-dev libxxhash
 TEST_PACKAGES := git netbase libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
             memcached libmemcached-tools python3-pymemcache
 # And for the other tests, some of which build copies of the tree.
-PACKAGES := $(TEST_PACKAGES) curl libmsgpack-c-dev,libmsgpack-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
+PACKAGES := $(TEST_PACKAGES) curl nginx-light libmsgpack-c-dev,libmsgpack-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
 # test/deps/reference.sh says what lies here.
 REFERENCE := $(CURDIR)/build/reference
 PYTHON  = $(if $(shell ls build/reference/done 2>/dev/null),env PATH="$(REFERENCE)/bin:$$PATH" PYTHONPATH="$(REFERENCE)/python") /usr/bin/python3
@@ -186,7 +186,7 @@ run: program-deps ## a cluster of three nodes on this machine, until Ctrl-C; wha
 	@$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server
 	@SERVER=$(BUILD)/anneal-server sh test/demo/run.sh
 
-demo: program-deps ## concurrent writes on three nodes that cannot hear each other, agreement, kill -9 of all, the loss of all disks
+demo: program-deps ## concurrent writes on three nodes that cannot hear each other, agreement, a leaf, kill -9 of all, the loss of all disks
 	@sh test/deps/packages.sh python3
 	@$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server
 	@$(PYTHON) test/demo/cluster.py demo
@@ -421,7 +421,7 @@ bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle
 	@$(PYTHON) -B test/bench/gossip.py
 	@$(PYTHON) -B test/bench/regions.py
 
-bench-wan: $(if $(BINARY),,$(BUILD)/anneal-server) ## logouts, catch-up and joins over far and full links, beside Redis; needs root; ONLY=idle,full,catch-up,join MBIT=5,50 TIME=20 BINARY=... WAN_ARGS=--help
+bench-wan: $(if $(BINARY),,$(BUILD)/anneal-server) ## logouts, catch-up, joins and leaves over far and full links, beside Redis; needs root; ONLY=idle,full,catch-up,join,leaves MBIT=5,50 TIME=20 BINARY=... WAN_ARGS=--help
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/wan.py $(if $(ONLY),--only $(ONLY)) $(if $(MBIT),--mbit $(MBIT)) $(if $(TIME),--seconds $(TIME)) $(WAN_ARGS)
 
 bench-maelstrom: $(BUILD)/anneal-maelstrom ## messages for each request of Maelstrom's broadcast, with 25 nodes that are 100 ms apart

@@ -14,6 +14,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 SERVER = os.path.join(ROOT, "build", "anneal-server")
 A = int(os.environ.get("FIRST_PORT", 7001))
 PORTS = A, B, C = A, A + 1, A + 2
+LEAF = A + 3
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
@@ -94,7 +95,7 @@ def everywhere(*args):
     return len({tuple(sorted(reply.splitlines())) for reply in replies}) == 1
 
 
-def lose(base, nodes, title, disks):
+def lose(base, nodes, title, disks, meanwhile=lambda: True):
     """Whether all that was there is there again."""
     before = cli(PORTS[0], "anneal", "digest")
     print("\n" + title)
@@ -105,9 +106,10 @@ def lose(base, nodes, title, disks):
         node.wait()
     for port in disks:
         shutil.rmtree(os.path.join(base, str(port)))
+    is_well = meanwhile()
     start(base, nodes)
     agreed()
-    return everywhere("GET", "visits") and everywhere("HGETALL", "user") and cli(PORTS[1], "anneal", "digest") == before
+    return is_well and everywhere("GET", "visits") and everywhere("HGETALL", "user") and cli(PORTS[1], "anneal", "digest") == before
 
 
 def agreed():
@@ -126,8 +128,43 @@ def look(at, seconds=20):
         sys.stdin.readline()
 
 
+def soon(what):
+    deadline = time.monotonic() + 20
+    while not what() and time.monotonic() < deadline:
+        time.sleep(0.02)
+
+
+def start_leaf(base):
+    if info(LEAF):
+        sys.exit(f"something answers on port {LEAF} already: end it, or set FIRST_PORT")
+    return subprocess.Popen([SERVER, "--port", str(LEAF), "--http-port", str(http_port(LEAF)), "--logfile", os.path.join(base, "leaf.log"),
+                             "--upstream", ",".join(f"127.0.0.1:{port}" for port in PORTS), "--maxmemory", "64mb",
+                             "--leaf-stale-ms", "5000 page: 3600000"], start_new_session=True)
+
+
+def leaf_follows():
+    soon(lambda: info(LEAF).get("upstream_up") == "1")
+    print("\n4. A leaf dials one node, and keeps only the keys that its clients read. A change on any node invalidates its copy.")
+    show(LEAF, "SET", "page:/", "old")
+    first = show(LEAF, "GET", "page:/")
+    agreed()
+    show(C, "SET", "page:/", "new")
+    soon(lambda: cli(LEAF, "get", "page:/") == "new")
+    second = show(LEAF, "GET", "page:/")
+    look(f"one node has a leaf. The leaf's own page is {page(LEAF)}")
+    return (first, second) == ("old", "new")
+
+
+def leaf_serves_offline():
+    soon(lambda: info(LEAF).get("upstream_up") == "0")
+    print("   The leaf still serves its copy, and refuses writes:")
+    serves = show(LEAF, "GET", "page:/") == "new" and show(LEAF, "SET", "page:/", "newer").startswith("TRYAGAIN")
+    print("   The nodes are back:")
+    return serves
+
+
 def demo():
-    base, nodes = tempfile.mkdtemp(prefix="anneal-demo-"), []
+    base, nodes, leaves = tempfile.mkdtemp(prefix="anneal-demo-"), [], []
     try:
         ours = not info(PORTS[0])
         if ours:
@@ -168,13 +205,16 @@ def demo():
                  everywhere("GET", "greeting"), everywhere("ANNEAL", "DIGEST")]
         look("the nodes are together again. \"Writes that met\" has both greetings, and which one is read now.")
         right = cli(A, "get", "visits") == "331" and cli(B, "hget", "user", "logins") == "3"
+        leaves.append(start_leaf(base))
+        agree.append(leaf_follows())
+        agreed()
         if ours:
-            agree += [lose(base, nodes, "4. All nodes are killed (kill -9), and started again.", []),
-                      lose(base, nodes, "5. All nodes are stopped, and their disks are lost. The object store is left.", PORTS)]
+            agree += [lose(base, nodes, "5. All nodes are killed (kill -9), and started again.", [], leaf_serves_offline),
+                      lose(base, nodes, "6. All nodes are stopped, and their disks are lost. The object store is left.", PORTS)]
         print("\nAll three agree, and nothing is lost." if all(agree) and right else "\nTHEY DO NOT AGREE, or something is lost: this is a bug.")
         return 0 if all(agree) and right else 1
     finally:
-        stop(nodes)
+        stop(leaves + nodes)
         shutil.rmtree(base, ignore_errors=True)
 
 

@@ -321,7 +321,7 @@ plain_build = pytest.mark.skipif(os.environ.get("BUILD", "build") != "build", re
 @pytest.fixture
 def ports(monkeypatch):
     """For `make run` and `make demo`: there may be a cluster on the usual ones. Gossip ports are 10000 and 11000 higher, and still below servers.PORTS."""
-    first = next(p for p in iter(lambda: PORT_DICE.randrange(2000, 8990), None) if all(is_free(p + n + up) for n in range(3) for up in (0, 10000, 11000)))
+    first = next(p for p in iter(lambda: PORT_DICE.randrange(2000, 8990), None) if all(is_free(p + n + up) for n in range(4) for up in (0, 10000, 11000)))
     monkeypatch.setenv("FIRST_PORT", str(first))
     return first, first + 1, first + 2
 

@@ -177,8 +177,8 @@ def test_the_configuration_of_a_recipe_passes(promtool, tmp_path, recipe):
     promtool("check", "config", "--lint-fatal", tmp_path / "prometheus.yml")
 
 
-HEALTHY = {"used_memory_bytes": "70x30", "maxmemory_bytes": "100x30", "maxmemory_short": "0x30", "keyspace_hits_total": "0+900x30",
-           "keyspace_misses_total": "0+100x30", "evicted_keys_everywhere_total": "5x30", "command_failed_total": "5x30",
+HEALTHY = {"used_memory_bytes": "70x30", "maxmemory_bytes": "100x30", "leaf_hits_total": "0+900x30",
+           "leaf_misses_total": "0+100x30", "command_failed_total": "5x30",
            "command_rejected_total": "5x30", **{f"acl_access_denied_{what}_total": "5x30" for what in ("auth", "cmd", "key")}}
 ONE_MORE = "5x17 6x12"
 
@@ -190,10 +190,8 @@ ONE_MORE = "5x17 6x12"
     ("sessions", {"command_rejected_total": ONE_MORE}, "SessionsLogoutsFail"),
     ("sessions", {"acl_access_denied_key_total": ONE_MORE}, "SessionsAccessDenied"),
     ("edge-cache", {"used_memory_bytes": "100x30"}, None),
-    ("edge-cache", {"keyspace_hits_total": "0x30", "keyspace_misses_total": "0+5x30"}, None),
-    ("edge-cache", {"keyspace_misses_total": "0+1000x30"}, "EdgeHitRateLow"),
-    ("edge-cache", {"evicted_keys_everywhere_total": ONE_MORE}, "EdgeTooSmall"),
-    ("edge-cache", {"maxmemory_short": "1x30"}, "EdgeTooSmall"),
+    ("edge-cache", {"leaf_hits_total": "0x30", "leaf_misses_total": "0+5x30"}, None),
+    ("edge-cache", {"leaf_misses_total": "0+1000x30"}, "EdgeHitRateLow"),
     ("edge-cache", {"acl_access_denied_auth_total": ONE_MORE}, "EdgeAccessDenied"),
 ])
 def test_the_alerts_of_a_recipe_fire(promtool, tmp_path, recipe, changed, alert):
