@@ -52,7 +52,7 @@ net/leaf/member: core lattice/ gossip/ net/node/ net/users net/clients net/comma
 net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/local_commands.h
 net/leaf: core net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
 
-net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h
+net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h net/leaf/copies/copies.h
 net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
 net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/signs.h
 net/commands: net/commands/engine
@@ -65,7 +65,7 @@ net/import: core net/tls/client_openssl.h lattice/ persist/disk net/clients net/
 net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/clients/host.h gossip/replication/file_loads.h
 net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/slots.h net/import net/reply.h
 net/peers: core net/node/
-net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h
+net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/
 net/package: net/options.h

@@ -24,7 +24,8 @@ struct beacon {
     uint64_t cluster_port, cluster_tls_port;
 };
 #define SENTINEL_REPORT_AT 7                                                                /* index of the beacon in a report */
-#define SENTINEL_PROFILE_AT (SENTINEL_REPORT_AT + sizeof(struct beacon) / sizeof(uint64_t)) /* 8 bytes of it in each number */
+#define SENTINEL_BEACON_END (SENTINEL_REPORT_AT + sizeof(struct beacon) / sizeof(uint64_t)) /* the number of leaves stands here */
+#define SENTINEL_PROFILE_AT (SENTINEL_BEACON_END + 1)                                       /* 8 bytes of it in each number */
 
 struct sentinel_node {
     uint64_t id, since_ms;

@@ -113,6 +113,7 @@ static void examine(struct host *h, bool is_tick, struct buf *notes) {
         atomic_store_explicit(&h->doctor_samples[i], SAMPLES_A_TICK, memory_order_relaxed);
     facts_gather(&d->facts, h, is_tick);
     read_accepted(&d->facts, notes);
+    if (notes && h->upstream) buf_put_str(notes, "Note: a leaf checks only its memory. Ask its upstream about keys.\n");
     for (; fresh.kind < FINDING_KINDS; fresh.kind++)
         if (!d->facts.accepts[fresh.kind]) KINDS[fresh.kind].check(&d->facts, &fresh);
     for (const struct finding *f = fresh.first; f; f = f->next) log_once(d, f);

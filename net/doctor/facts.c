@@ -6,6 +6,7 @@
 #include "net/clients/import_status.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"
+#include "net/leaf/copies/copies.h"
 #include "net/options.h"
 
 #define CLUE_US (INT64_C(25) * 3600 * 1000000) /* a nightly job keeps its finding */
@@ -180,12 +181,23 @@ static void gather_clues(struct facts *f, const struct host *h) {
     matcher_drop(r.final_deletes);
 }
 
+/* The members judge the keys and their use. */
+static void gather_leaf(struct facts *f, const struct host *h) {
+    struct copies_stats copies;
+    copies_stats(host_copies(h), &copies);
+    f->leaf_limit = (uint64_t)copies.memory_limit;
+}
+
 void facts_gather(struct facts *f, struct host *h, bool is_tick) {
     f->level = gossip_level(h->node->gossip);
     f->used_bytes = node_mem_about(h->node);
     if (h->ports.memory_bytes && (!is_tick || f->ticks % SLOW_TICKS == 0)) f->memory_bytes = h->ports.memory_bytes();
-    gather_members(f, h, is_tick);
-    gather_data(f, h, is_tick);
-    gather_clues(f, h);
+    if (h->upstream) {
+        gather_leaf(f, h);
+    } else {
+        gather_members(f, h, is_tick);
+        gather_data(f, h, is_tick);
+        gather_clues(f, h);
+    }
     f->ticks += is_tick;
 }

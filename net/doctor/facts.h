@@ -28,6 +28,7 @@ struct facts {
     char voters_region[GOSSIP_REGION_MAX];
 
     uint64_t memory_bytes, used_bytes; /* the first is the limit of the process; 0: unknown */
+    uint64_t leaf_limit;               /* of a leaf's copies, also without maxmemory; 0 on a member */
     uint64_t keys, expiring_keys;
     bool is_saved; /* on a disk of this group, or in the object store */
     bool has_imported, has_sessions;

@@ -130,7 +130,7 @@ void check_voters_in_one_region(const struct facts *facts, struct findings *out)
 static unsigned long long in_mb(uint64_t bytes) { return bytes >> 20; }
 
 void check_memory_limit(const struct facts *facts, struct findings *out) {
-    uint64_t limit = facts->memory_bytes, most = (uint64_t)config_integer(facts->config, OPTION_MAXMEMORY),
+    uint64_t limit = facts->memory_bytes, most = max_u64(facts->leaf_limit, (uint64_t)config_integer(facts->config, OPTION_MAXMEMORY)),
              peak = most + most / 4 + PROCESS_BYTES;
     uint64_t fitting = max_u64(1U << 20, sub_or_zero(limit / 100 * (100 - CLIENTS_PERCENT), PROCESS_BYTES) / 5 * 4);
     if (!limit || (most ? peak <= limit || most <= fitting : facts->used_bytes < fitting / 2)) return;

@@ -56,6 +56,28 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} values left to fetch"
           description: Reads of these keys wait or miss. The link to another region is too slow for the large values, or their holder is down.
+      # A leaf that keeps losing its connection is online for moments.
+      - alert: AnnealLeafOffline
+        expr: avg_over_time(anneal_upstream_online[2m]) < 0.5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leaf {{ $labels.instance }} has no upstream, so it refuses writes and misses"
+          description: It serves its copies as long as leaf-stale-ms allows. INFO leaf shows the last error.
+      - alert: AnnealLeafStale
+        expr: (anneal_upstream_silent_seconds > 5 and anneal_upstream_online == 1) or anneal_leaves_stale_max_seconds > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A connected leaf is {{ $value | humanize }} s behind, says {{ $labels.instance }}"
+          description: ANNEAL LEAVES on the member names it. Look for a link that is full, or a member that is partitioned.
+      - alert: AnnealLeavesDropped
+        expr: increase(anneal_leaves_dropped_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps disconnecting leaves"
+          description: Its log names them, with the reason.
       - alert: AnnealContentDiffers
         expr: increase(anneal_gossip_audit_mismatches_total[15m]) > 0
         labels: {severity: critical}

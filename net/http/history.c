@@ -2,6 +2,8 @@
 
 #include "net/clients/host.h"
 #include "net/commands/engine/command.h"
+#include "net/leaf/copies/copies.h"
+#include "net/leaf/status.h"
 #include "net/node/tier/tier.h"
 
 struct history {
@@ -62,6 +64,19 @@ static void take_ssd(struct node *node, struct history_sample *out) {
     out->ssd_p99_us = tier.read_p99_seconds;
 }
 
+static void take_leaf(struct host *h, struct history_sample *out) {
+    struct upstream_status upstream;
+    struct copies_stats copies;
+    upstream_status(h->upstream, &upstream);
+    copies_stats(host_copies(h), &copies);
+    out->hits = (int64_t)copies.hits;
+    out->misses = (int64_t)copies.misses;
+    out->upstream_received = (int64_t)upstream.received_bytes;
+    out->upstream_sent = (int64_t)upstream.sent_bytes;
+    out->stale_ms = upstream.silent_ms;
+    out->copies = copies.copies;
+}
+
 static struct history_sample take(struct history *history, int64_t now_us) {
     struct host *h = history->host;
     struct host_traffic traffic = host_traffic(h);
@@ -72,6 +87,7 @@ static struct history_sample take(struct history *history, int64_t now_us) {
                                .memory = (int64_t)node_mem_bytes(h->node, NULL)};
     take_latencies(history, &s);
     if (h->node->tier) take_ssd(h->node, &s);
+    if (h->upstream) take_leaf(h, &s);
     return s;
 }
 
@@ -84,11 +100,12 @@ int64_t history_tick(struct history *history, int64_t now_us) {
 void history_put(const struct history *history, int64_t since_ms, struct buf *out) {
     uint64_t at = history->count > HISTORY_SAMPLES ? history->count - HISTORY_SAMPLES : 0;
     const char *comma = "";
-    bool has_ssd = history->host->node->tier;
+    bool has_ssd = history->host->node->tier, is_leaf = history->host->upstream;
 #define X(name) ",\"" #name "\""
     buf_put_str(out, "{\"fields\":[");
     buf_put_str(out, &(HISTORY_FIELDS(X))[1]);
     if (has_ssd) buf_put_str(out, HISTORY_SSD_FIELDS(X));
+    if (is_leaf) buf_put_str(out, HISTORY_LEAF_FIELDS(X));
 #undef X
     buf_put_str(out, "],\"samples\":[");
     for (; at < history->count; at++) {
@@ -100,6 +117,9 @@ void history_put(const struct history *history, int64_t since_ms, struct buf *ou
         HISTORY_FIELDS(X)
         if (has_ssd) {
             HISTORY_SSD_FIELDS(X)
+        }
+        if (is_leaf) {
+            HISTORY_LEAF_FIELDS(X)
         }
 #undef X
         buf_put_byte(out, ']');

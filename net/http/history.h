@@ -34,10 +34,13 @@
     X(ssd_used_bytes)                                     \
     X(ssd_live_bytes)                                     \
     X(ssd_p99_us) /* of the last 10 to 20 s */
+/* These follow on a leaf, whose hits and misses are those of its copies. */
+#define HISTORY_LEAF_FIELDS(X) X(upstream_received) X(upstream_sent) X(stale_ms) X(copies)
 struct history_sample {
 #define X(name) int64_t name;
     HISTORY_FIELDS(X)
     HISTORY_SSD_FIELDS(X)
+    HISTORY_LEAF_FIELDS(X)
 #undef X
 };
 

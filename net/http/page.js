@@ -12,6 +12,7 @@ const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }), compact
 const count = (n) => whole.format(n);
 const short = (n) => (n < 1000 ? whole : compact).format(n);
 const several = (n, one, many = one + "s") => `${count(n)} ${n === 1 ? one : many}`;
+const percent = (n) => `${n.toFixed(n < 99.95 && n ? 1 : 0)} %`;
 function bytes(n) {
   const units = ["bytes", "kB", "MB", "GB", "TB"];
   let at = 0;
@@ -115,7 +116,8 @@ function condition(node) {
 
 function put_node(item, node) {
   const button = item.firstElementChild;
-  const figures = node.keys === undefined || !node.heard ? "" : `${short(node.keys)} keys · ${short(node.commands)} requests/s · ${bytes(node.memory)}`;
+  const figures = node.keys === undefined || !node.heard ? "" : `${short(node.keys)} keys · ${short(node.commands)} requests/s · ${bytes(node.memory)}`
+    + (node.leaves ? ` · ${count_leaves(node.leaves)}` : "");
   const className = `node ${node.kind}${unheard_by_chosen(node) ? " deaf" : ""}`;
   if (button.className !== className) button.className = className;
   put(button.children[0], node.name);
@@ -185,6 +187,7 @@ function show_chosen() {
   if (node.clock_offset_ms !== undefined) facts.push(["Its clock", node.clock_offset_ms ? `${time(Math.abs(node.clock_offset_ms))} ${node.clock_offset_ms > 0 ? "ahead" : "behind"}` : "right"]);
   if (node.keys !== undefined)
     facts.push(["Keys", count(node.keys)], ["Memory", bytes(node.memory)], ["Clients", count(node.clients)], ["Requests a second", count(node.commands)], ["Writes that met", count(node.conflicts)]);
+  if (node.leaves) facts.push(["Leaves", count(node.leaves)]);
   if (node.told && node.age_ms > 5000) facts.push(["It said so", `${time(node.age_ms)} ago`]);
   put_facts($("about"), facts);
   let link = $("about").querySelector("a");
@@ -211,18 +214,19 @@ const fellows = () => (state.groups ? state.groups.all.flatMap((group) => group.
 function describe_fellows() {
   const views = new Map(state.groups.views.map((view) => [view.id, view])), all = fellows();
   const hosts = new Set(all.map((node) => host(node.address)));
-  views.set(state.nodes[0].id, { port: state.nodes[0].port });
+  views.set(state.nodes[0].id, { port: state.nodes[0].port, leaves: state.nodes[0].leaves });
   for (const node of all) {
     const view = views.get(node.id) || {};
     node.name = node_name({ ...node, port: view.port }, hosts.size, all.length);
     node.kind = !node.heard ? "lost" : node.loaded ? "well" : "late";
+    node.leaves = node.heard && view.leaves;
     node.page = node.heard && view.http_port ? page_of(node.address, view.http_port) : "";
     if (state.byId.has(node.id)) state.byId.get(node.id).name = node.name;
   }
 }
 
 function put_fellow(item, node) {
-  put(item.firstElementChild, node.name + { well: "", late: " (loads)", lost: " (not heard)" }[node.kind]);
+  put(item.firstElementChild, node.name + { well: node.leaves ? ` (${count_leaves(node.leaves)})` : "", late: " (loads)", lost: " (not heard)" }[node.kind]);
   item.firstElementChild.className = node.kind;
 }
 
@@ -418,7 +422,7 @@ const ms = (us) => time(us / 1000);
 const LINES = ["one", "two", "three"];
 const CHARTS = [
   { title: "Requests a second", lines: [rate("commands")], show: short },
-  { title: "Hit ratio", lines: [hit_ratio], show: (n) => `${n.toFixed(n < 99.95 && n ? 1 : 0)} %`, top: 100 },
+  { title: "Hit ratio", lines: [hit_ratio], show: percent, top: 100 },
   { title: "Time for a command", names: ["for half", "for 99 %"], lines: [(now) => now.p50_us || null, (now) => now.p99_us || null], show: ms },
   { title: "Memory for data", lines: [(now) => now.memory], show: bytes },
 ];
@@ -491,6 +495,64 @@ function show_ssd() {
   ]);
 }
 
+/* ------------------------------------------------------------------ leaves */
+
+const LEAF_ROWS = 20;
+const count_leaves = (n) => several(n, "leaf", "leaves");
+const is_stale = (leaf) => leaf.stale_ms >= LATE_MS;
+const leaf_ratio = (leaf) => (leaf.hits + leaf.misses ? percent((100 * leaf.hits) / (leaf.hits + leaf.misses)) : "–");
+const make_leaf = () => make("tr", {}, make("td", {}, make("bdi"), " ", make("small")), ...Array.from({ length: 6 }, () => make("td")));
+
+function put_leaf(row, leaf) {
+  const [name, ...cells] = row.children;
+  put(name.children[0], leaf.name);
+  put(name.children[1], `${leaf.user} at ${leaf.address}`);
+  [time(leaf.stale_ms || 1), short(leaf.hits), leaf_ratio(leaf), short(leaf.copies), bytes(leaf.sent_bytes), bytes(leaf.received_bytes)]
+    .forEach((text, i) => put(cells[i], text));
+  cells[0].className = is_stale(leaf) ? "down" : "";
+}
+
+// On a member. Stale leaves come first, and the others keep their places.
+function show_leaves() {
+  const all = state.leaves || [], wanted = $("leaf-filter").value.trim().toLowerCase(), stale = all.filter(is_stale).length;
+  const found = all.filter((leaf) => `${leaf.name} ${leaf.address} ${leaf.user}`.toLowerCase().includes(wanted));
+  const shown = found.sort((a, b) => is_stale(b) - is_stale(a) || in_order(a.name, b.name)).slice(0, LEAF_ROWS);
+  $("leaves").hidden = !all.length;
+  $("leaf-filter").hidden = all.length <= LEAF_ROWS && !wanted;
+  put($("leaf-count"), `${count(all.length)} on this node${stale ? `, ${count(stale)} stale` : ""} · ${short(total(all, "hits"))} hits · `
+    + `${bytes(total(all, "sent_bytes"))} sent`);
+  each($("leaf-rows"), shown, (leaf) => shown.indexOf(leaf), make_leaf, put_leaf);
+  put($("leaf-more"), !found.length ? "No leaf matches." : found.length > shown.length ? `${count(found.length - shown.length)} more. Search to see them.` : "");
+}
+
+const LEAF_CHARTS = [
+  { title: "Reads a second", names: ["hits", "misses"], lines: [rate("hits"), rate("misses")], show: short },
+  { title: "Staleness", lines: [(now) => now.stale_ms], show: time },
+  { title: "Traffic a second", names: ["received", "sent"], lines: [rate("upstream_received"), rate("upstream_sent")], show: bytes },
+  { title: "Copies", lines: [(now) => now.copies], show: short },
+];
+
+function judge_leaf() {
+  const leaf = state.leaf, limited = "It serves its copies as long as leaf-stale-ms allows.", why = leaf.error ? ` Last error: ${leaf.error}` : "";
+  if (!leaf.online) return ["lost", "This leaf is offline", `${limited} Other reads, and writes, get an error.${why}`];
+  if (is_stale(leaf)) return ["late", `This leaf is ${time(leaf.stale_ms)} behind its upstream`, limited];
+  if (leaf.suspect_copies) return ["late", `This leaf is revalidating ${several(leaf.suspect_copies, "copy", "copies")}`, "It keeps those that have not changed."];
+  return ["well", `This leaf is connected to ${leaf.upstream}`, "It answers reads from its copies, and forwards writes."];
+}
+
+// On a leaf, which knows no members and has no conflicts.
+function show_leaf() {
+  const leaf = state.leaf;
+  $("leaf").hidden = !leaf;
+  $("nodes").hidden = $("conflicts").hidden = document.querySelector(".skip").hidden = Boolean(leaf);
+  if (!leaf) return;
+  if (samples.length) each($("leaf-charts"), LEAF_CHARTS, (chart) => chart.title, make_chart, put_chart);
+  put_facts($("leaf-list"), [
+    ["Round trip", leaf.online ? ms(leaf.round_trip_us) : "–"], ["Hits", count(leaf.hits)], ["Of these, stale", count(leaf.stale_hits)],
+    ["Misses", count(leaf.misses)], ["Of these, refused", count(leaf.refusals)], ["Invalidations", count(leaf.invalidations)],
+    ["Evictions", count(leaf.evictions)]]);
+}
+
 /* ---------------------------------------------------- keys, conflicts, storage */
 
 function show_hot() {
@@ -542,6 +604,7 @@ function show_findings() {
 
 function show_storage() {
   const facts = [["Data", bytes(state.nodes[0].memory)], ["Clients' requests and replies", bytes(state.buffers)], ["Whole process", bytes(state.rss)]];
+  if (state.leaf) return put_facts($("store-list"), [...facts, ["Limit for copies", bytes(state.leaf.memory_limit)]]);
   facts.push(["Log on the disk", !state.log ? "off" : state.log_well ? bytes(state.log_bytes) : "cannot be written"]);
   facts.push(["Object store", state.store ? `${state.store}, ${state.store_behind_ms ? `${time(state.store_behind_ms)} behind` : "has everything"}` : "off"]);
   if (state.store_error) facts.push(["Last failure of the store", state.store_error]);
@@ -565,11 +628,13 @@ function add_samples(history) {
 
 function show() {
   describe();
-  const verdict = judge();
+  const verdict = state.leaf ? judge_leaf() : judge();
   show_verdict(state.groups && verdict[0] === "well" ? judge_groups(verdict) : verdict);
   show_findings();
   show_groups();
   show_nodes();
+  show_leaves();
+  show_leaf();
   show_regions();
   show_voters();
   show_curves();
@@ -577,7 +642,7 @@ function show() {
   show_hot();
   show_conflicts();
   show_storage();
-  put($("who"), `as ${state.nodes[0].name} sees it`);
+  put($("who"), state.leaf ? `leaf on port ${state.nodes[0].port}` : `as ${state.nodes[0].name} sees it`);
   put($("clock"), `up for ${time(state.uptime_ms)}`);
 }
 
@@ -603,5 +668,6 @@ async function watch() {
   }
 }
 
+$("leaf-filter").addEventListener("input", show_leaves);
 document.addEventListener("visibilitychange", () => document.hidden || tick());
 watch();

@@ -20,6 +20,7 @@ struct report {
 #define X(name) uint64_t name;
     REPORT(X)
 #undef X
+    uint64_t leaves; /* travels behind the beacon */
 };
 _Static_assert(sizeof(struct report) <= GOSSIP_REPORT_MAX * sizeof(uint64_t), "a message has room for all");
 

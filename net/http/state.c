@@ -11,6 +11,9 @@
 #include "net/slots/group_metrics.h"
 #include "net/http/json.h"
 #include "net/http/report.h"
+#include "net/leaf/copies/copies.h"
+#include "net/leaf/member/roster.h"
+#include "net/leaf/status.h"
 #include "net/options.h"
 #include "net/node/tier/tier.h"
 #include "net/users/user.h"
@@ -42,6 +45,7 @@ static void put_report(const struct report *report, struct buf *out) {
 #define X(name) put_number(#name, (int64_t)report->name, out);
     REPORT(X)
 #undef X
+    if (report->leaves) put_number("leaves", (int64_t)report->leaves, out);
 }
 
 /* Members that have left or are gone are no longer part of the cluster. */
@@ -192,6 +196,44 @@ static void put_regions(struct gossip *gossip, struct buf *out) {
         buf_put_byte(out, '}');
     }
     buf_put_byte(out, ']');
+}
+
+/* ------------------------------------------------------------------ leaves */
+
+static void put_leaves(struct host *h, struct buf *out) {
+    struct leaf_info *leaves;
+    size_t count = leaves_list(h->leaves, &leaves);
+    if (count) buf_put_str(out, ",\"leaves\":[");
+    for (size_t i = 0; i < count; i++) {
+        begin_item("name", leaves[i].name, out);
+        put_text("address", leaves[i].address, out);
+        put_text("user", leaves[i].user, out);
+        put_number("sent_bytes", (int64_t)leaves[i].sent_bytes, out);
+        put_number("received_bytes", (int64_t)leaves[i].received_bytes, out);
+#define X(name) put_number(#name, (int64_t)leaves[i].report.name, out);
+        LEAF_REPORT(X)
+#undef X
+        buf_put_byte(out, '}');
+    }
+    if (count) buf_put_byte(out, ']');
+    mem_free(leaves);
+}
+
+static void put_own_leaf(struct host *h, struct buf *out) {
+    struct upstream_status upstream;
+    struct copies_stats copies;
+    upstream_status(h->upstream, &upstream);
+    copies_stats(host_copies(h), &copies);
+    buf_put_str(out, ",\"leaf\":{\"upstream\":");
+    json_put_text(bytes_str(upstream.address), out);
+    put_yes("online", upstream.online, out);
+    if (upstream.failures) put_text("error", upstream.last_error, out);
+    put_number("round_trip_us", upstream.round_trip, out);
+    put_number("stale_ms", upstream.silent_ms, out);
+#define X(name, ...) put_number(#name, (int64_t)copies.name, out);
+    COPIES_METRICS(X)
+#undef X
+    buf_put_byte(out, '}');
 }
 
 /* ------------------------------------------------------------------ voters */
@@ -370,6 +412,8 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     put_members(h, out);
     put_views(h->node->gossip, out);
     if (host_group(h)) put_groups(h, out);
+    if (h->upstream) put_own_leaf(h, out);
+    if (user_may(user, "anneal|leaves", NULL, 0)) put_leaves(h, out);
     put_decided(h, out);
     put_findings(h, user, out);
     put_hot_keys(h, user, out);

@@ -143,7 +143,7 @@ def start_leaf(base):
 
 
 def leaf_follows():
-    soon(lambda: info(LEAF).get("upstream_up") == "1")
+    soon(lambda: info(LEAF).get("upstream_online") == "1")
     print("\n4. A leaf dials one node, and keeps only the keys that its clients read. A change on any node invalidates its copy.")
     show(LEAF, "SET", "page:/", "old")
     first = show(LEAF, "GET", "page:/")
@@ -156,7 +156,7 @@ def leaf_follows():
 
 
 def leaf_serves_offline():
-    soon(lambda: info(LEAF).get("upstream_up") == "0")
+    soon(lambda: info(LEAF).get("upstream_online") == "0")
     print("   The leaf still serves its copy, and refuses writes:")
     serves = show(LEAF, "GET", "page:/") == "new" and show(LEAF, "SET", "page:/", "newer").startswith("TRYAGAIN")
     print("   The nodes are back:")

@@ -13,6 +13,7 @@ import pytest
 import redis
 
 import stores
+from leaves import Leaf
 from servers import PATIENCE, ROOT, Cluster, agree, connected, free_port, until
 
 ONE_GROUP = ("--group", "a", "--groups", "1")
@@ -52,6 +53,13 @@ class Web(Cluster):
         server = super().start(i, "--http-port", str(self.http[i]), *options, **more)
         until(lambda: "on HTTP port" in server.output())  # it opens after the port for clients
         return server
+
+
+class WebLeaf(Leaf):
+    def __init__(self, upstreams, *options, **more):
+        self.http = free_port()
+        super().__init__(upstreams, "--http-port", self.http, *options, **more)
+        until(lambda: "on HTTP port" in self.output())
 
 
 @pytest.fixture(scope="module")
@@ -231,6 +239,8 @@ def test_metrics_are_those_of_info_and_those_that_dashboard_and_alerts_use(tmp_p
         clients[0].set("k", "v")
         clients[0].get("k")
         types, values = metrics(cluster.http[0])
+        with WebLeaf(cluster.ports) as leaf:
+            types.update(metrics(leaf.http)[0])
         for name, kind in listed():
             if kind == "text" and re.search("^instantaneous_|_human$|_ratio$|_names$", name):
                 assert f"anneal_{name}_info" not in types  # each new value would be a new series

@@ -11,7 +11,7 @@ import redis
 
 import stores
 from servers import ROOT, connected
-from test_http import ONE_GROUP, Web, get, with_ssd
+from test_http import ONE_GROUP, Web, WebLeaf, get, metrics, with_ssd
 
 pytestmark = pytest.mark.long
 ALERTS = os.path.join(ROOT, "net", "http", "alerts.yml")
@@ -48,6 +48,15 @@ def test_metrics_pass(promtool, tmp_path):
     for series in "anneal_peer_up{", "anneal_errors_total{", "anneal_command_seconds_bucket{", "anneal_object_store_behind_seconds ":
         assert "\n" + series in text
     promtool("check", "metrics", text=text)
+
+
+def test_the_metrics_of_a_leaf_pass_and_fire_no_alert(promtool, tmp_path):
+    with Web(1) as cluster, WebLeaf(cluster.ports) as node:
+        assert node.client.set("session:1", "anna", ex=600) and node.client.get("session:1")
+        promtool("check", "metrics", text=get(node.http, "/metrics?names=plain")[2])
+        values = {**metrics(node.http)[1], ("anneal_upstream_silent_seconds", ""): 0}  # a busy machine raises that one
+    series = {name + '{job="anneal", instance="a"}': f"{value:f}x30" for (name, labels), value in values.items() if not labels}
+    check_firing(promtool, tmp_path, ALERTS, series, {})
 
 
 def test_rules_pass(promtool):
@@ -92,6 +101,12 @@ def groups(**changed):
     return {**WELL, **{f'anneal_groups_{name}{{job="anneal", instance="a"}}': value for name, value in values.items()}}
 
 
+def leaf(**changed):
+    """The metrics of a leaf that is well, and those of its member."""
+    values = {"upstream_online": "1x30", "upstream_silent_seconds": "1x30", "leaves_stale_max_seconds": "1x30", **changed}
+    return {**WELL, **{f'anneal_{name}{{job="anneal", instance="a"}}': value for name, value in values.items()}}
+
+
 def ssd(**changed):
     """The metrics of an SSD that is well, and had two damaged records long ago."""
     values = {"failed": "0x30", "full": "0x30", "damaged_total": "2x30", **changed}
@@ -107,6 +122,12 @@ def ssd(**changed):
     (node("anneal", "1x5 stale", "7x5 stale"), {"AnnealNoNodes": ""}),
     ({**WELL, "anneal_peer_heard" + PEER: "0x30", "anneal_peer_up" + PEER: "1x30"}, {"AnnealCutOff": "a"}),
     ({**WELL, "anneal_peer_heard" + PEER: "0x30", "anneal_peer_up" + PEER: "0x30"}, {"AnnealNodeSilent": "a"}),
+    (leaf(), {}),
+    (leaf(upstream_online="1x18 0 1x10", leaves_dropped_total="3x17 90x12"), {}),
+    (leaf(upstream_online="0x30", upstream_silent_seconds="0+60x30"), {"AnnealLeafOffline": "a"}),
+    (leaf(upstream_silent_seconds="9x30"), {"AnnealLeafStale": "a"}),
+    (leaf(leaves_stale_max_seconds="9x30"), {"AnnealLeafStale": "a"}),
+    (leaf(leaves_dropped_total="0+1x30"), {"AnnealLeavesDropped": "a"}),
     (voters(), {}),
     (voters(available="1x19 0 1x10", voters_up="3x17 2x3 3x8", lag="0x17 5000x3 0x8", options_differ="0x10 1x12 0x6"), {}),
     (voters(available="0x30", voters_up="1x30"), {"AnnealNoLeader": "a", "AnnealVoterDown": "a"}),

@@ -48,5 +48,5 @@ def test_leaves_serve_beside_the_nodes_and_at_a_site_that_goes_offline(kubelet, 
         with pytest.raises(redis.exceptions.NoPermissionError):
             leaf.get("other")
         hub.apply(replicas=0)
-        until(lambda: not leaf.info("leaf")["upstream_up"], 60)
+        until(lambda: not leaf.info("leaf")["upstream_online"], 60)
         assert http_get(address, 8001, "/readyz")[0] == 200 and leaf.get("page:/") == b"home"

@@ -36,6 +36,11 @@ def ssd(state="ok"):
             "live_bytes": int(64e9), "limit_bytes": int(100e9), "moved_bytes": int(410e9), "written_bytes": int(620e9), "write_errors": 0}
 
 
+def leaves(count):
+    return [{"name": f"shop-{n}", "address": f"192.0.2.{n % 250}:{40000 + n}", "user": "edge", "stale_ms": 100 + n * 37 % 900, "hits": 91000 * n,
+             "misses": 700 * (n % 9), "copies": 130 * n, "sent_bytes": 2100000 * n, "received_bytes": 40000 * n} for n in range(count)]
+
+
 def decided(**third):
     """The first three nodes vote, and the first leads. The arguments change what is said of the third."""
     voters = [{"id": f"{i + 1:016x}", "role": "follower" if i else "leader", "votes": True, "up": True, "lag": i} for i in range(3)]

@@ -10,8 +10,9 @@ import redis
 import made_up
 from browser import ENTER, TAB, Browser, is_there
 from groups import grouped, key_in, plan
+from leaves import Wire
 from servers import ROOT, agree, connected, free_port, until
-from test_http import Web, with_ssd
+from test_http import Web, WebLeaf, with_ssd
 
 PICTURES = os.path.join(ROOT, "build", "page")
 
@@ -308,3 +309,38 @@ def test_texts_can_be_read(answers, dark):
         browser.open(answers(nodes=5, regions=2, down=[2], late={1: 100000000}, decided=made_up.decided(up=False)))
         is_shown(browser)
         assert browser.run(CONTRAST) == []
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_a_thousand_leaves_show_the_stale_ones_first_and_can_be_searched(answers, width):
+    leaves = made_up.leaves(1000)
+    leaves[700].update(name="<img src=x onerror=document.title=1>", stale_ms=12000)
+    with Browser(width, phone=width < 500) as browser:
+        def names():
+            return browser.run("return [...document.querySelectorAll('#leaf-rows bdi')].map((name) => name.textContent)")
+
+        browser.open(answers(nodes=3, regions=1, leaves=leaves))
+        is_shown(browser)
+        assert names() == [leaves[700]["name"]] + [f"shop-{n}" for n in range(19)]
+        assert "1,000 on this node, 1 stale" in browser.text("#leaf-count") and "980 more" in browser.text("#leaf-more")
+        picture(browser, f"leaves-{width}")
+        browser.run("document.getElementById('leaf-filter').focus()")
+        browser.press(*"p-987")
+        assert names() == ["shop-987"]
+
+
+def test_a_leaf_shows_on_its_member_and_has_a_page_of_its_own():
+    with Web(1) as cluster, Wire(cluster.ports[0]) as wire, WebLeaf([wire.port], "--leaf-name", "lisbon") as leaf, Browser() as browser:
+        leaf.client.set("k", "v")
+        browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
+        browser.until("return document.getElementById('leaf-rows').innerText.includes('lisbon')")
+        assert "1 leaf" in browser.text("#nodes")
+        for i in range(500):
+            leaf.client.mget("k", i % 20)
+        browser.open(f"http://127.0.0.1:{leaf.http}/")
+        browser.until("return document.getElementById('headline').innerText.includes('This leaf is connected')")
+        is_shown(browser)
+        assert not any(text in browser.text("main") for text in ("Nodes", "Writes that met", "Object store", "NaN", "undefined"))
+        wire.cut()
+        browser.until("return document.getElementById('headline').innerText == 'This leaf is offline'")
+        picture(browser, "leaf-offline")
