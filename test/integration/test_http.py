@@ -59,7 +59,6 @@ class WebLeaf(Leaf):
     def __init__(self, upstreams, *options, **more):
         self.http = free_port()
         super().__init__(upstreams, "--http-port", self.http, *options, **more)
-        until(lambda: "on HTTP port" in self.output())
 
 
 @pytest.fixture(scope="module")

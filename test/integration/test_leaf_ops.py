@@ -24,7 +24,7 @@ def test_a_member_lists_its_leaves_and_its_peers_count_them(site):
     until(lambda: [view.get("leaves") for view in state(cluster.http[1])["views"]] == [1])
     own = state(leaf.http)["leaf"]
     assert own["online"] and own["hits"] and own["upstream"] == f"127.0.0.1:{cluster.ports[0]}"
-    assert metrics(leaf.http)[1]["anneal_leaf_hits_total", ""] >= own["hits"]
+    assert metrics(leaf.http)[1]["anneal_leaf_hits_total", None] >= own["hits"]
 
 
 def test_risks_of_a_leafs_clients_are_findings_of_its_member(site):

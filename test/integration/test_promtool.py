@@ -54,7 +54,7 @@ def test_the_metrics_of_a_leaf_pass_and_fire_no_alert(promtool, tmp_path):
     with Web(1) as cluster, WebLeaf(cluster.ports) as node:
         assert node.client.set("session:1", "anna", ex=600) and node.client.get("session:1")
         promtool("check", "metrics", text=get(node.http, "/metrics?names=plain")[2])
-        values = {**metrics(node.http)[1], ("anneal_upstream_silent_seconds", ""): 0}  # a busy machine raises that one
+        values = {**metrics(node.http)[1], ("anneal_upstream_silent_seconds", None): 0}  # a busy machine raises that one
     series = {name + '{job="anneal", instance="a"}': f"{value:f}x30" for (name, labels), value in values.items() if not labels}
     check_firing(promtool, tmp_path, ALERTS, series, {})
 
@@ -122,12 +122,6 @@ def ssd(**changed):
     (node("anneal", "1x5 stale", "7x5 stale"), {"AnnealNoNodes": ""}),
     ({**WELL, "anneal_peer_heard" + PEER: "0x30", "anneal_peer_up" + PEER: "1x30"}, {"AnnealCutOff": "a"}),
     ({**WELL, "anneal_peer_heard" + PEER: "0x30", "anneal_peer_up" + PEER: "0x30"}, {"AnnealNodeSilent": "a"}),
-    (leaf(), {}),
-    (leaf(upstream_online="1x18 0 1x10", leaves_dropped_total="3x17 90x12"), {}),
-    (leaf(upstream_online="0x30", upstream_silent_seconds="0+60x30"), {"AnnealLeafOffline": "a"}),
-    (leaf(upstream_silent_seconds="9x30"), {"AnnealLeafStale": "a"}),
-    (leaf(leaves_stale_max_seconds="9x30"), {"AnnealLeafStale": "a"}),
-    (leaf(leaves_dropped_total="0+1x30"), {"AnnealLeavesDropped": "a"}),
     (voters(), {}),
     (voters(available="1x19 0 1x10", voters_up="3x17 2x3 3x8", lag="0x17 5000x3 0x8", options_differ="0x10 1x12 0x6"), {}),
     (voters(available="0x30", voters_up="1x30"), {"AnnealNoLeader": "a", "AnnealVoterDown": "a"}),
@@ -149,11 +143,18 @@ def ssd(**changed):
     ({**WELL, "anneal_region_behind_seconds" + REGION: "0x19 50 0x10", 'anneal_missing_values{instance="a"}': "0x10 900x19"}, {}),
     ({**WELL, 'anneal_missing_values{instance="a"}': "900x30"}, {"AnnealValuesMissing": "a"}),
     ({**WELL, 'anneal_doctor_findings{instance="a"}': "0x10 2x20", 'anneal_doctor_findings{instance="b"}': "0x30"}, {"AnnealDoctor": "a"}),
+    (leaf(), {}),
+    (leaf(upstream_online="1x18 0 1x10", leaves_dropped_total="3x17 90x12"), {}),
+    (leaf(upstream_online="0x30", upstream_silent_seconds="0+60x30"), {"AnnealLeafOffline": "a"}),
+    (leaf(upstream_silent_seconds="9x30"), {"AnnealLeafStale": "a"}),
+    (leaf(leaves_stale_max_seconds="9x30"), {"AnnealLeafStale": "a"}),
+    (leaf(leaves_dropped_total="0+1x30"), {"AnnealLeavesDropped": "a"}),
 ], ids=["well", "never scraped", "another job", "restart", "another program", "no targets", "cut off", "silent",
         "voters", "voters restart", "no leader", "voter recovers", "voter slow and full", "voter down", "voter lags", "options of voters",
         "groups restart", "group down", "no slots", "ssd recovers", "ssd fails",
         "store needs checkpoint", "store catches up", "ssd full", "ssd damaged",
-        "region behind", "region catches up", "values missing", "findings"])
+        "region behind", "region catches up", "values missing", "findings",
+        "leaf well", "leaf reconnects", "leaf offline", "leaf stale", "leaf stale, says its member", "leaves dropped"])
 def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
     check_firing(promtool, tmp_path, ALERTS, series, firing)
 
