@@ -101,9 +101,15 @@ def link_slow(leaf: Leaf, rng: random.Random) -> None:
     leaf.uplink.delay_s = 0
 
 
+def cut_off_nodes(life: Any) -> set[str]:
+    return {name for outage in life.outages if outage.how == 'cut' and outage.ended == math.inf for name in outage.away}
+
+
 def upstream_changes(leaf: Leaf, _: random.Random) -> None:
+    """In a partition, the leaf goes to the other side, which lacks writes that it has shown."""
     for dial in leaf.uplink.dials_since(time.monotonic()):
-        leaf.uplink.barred.append(dial.node)
+        away = cut_off_nodes(leaf.life) or {dial.node.name}
+        leaf.uplink.barred += [node for node in leaf.life.nodes if (node.name in away) == (dial.node.name in away)]
         dial.hang_up()
     time.sleep(1.5)
     leaf.uplink.barred.clear()
@@ -135,15 +141,15 @@ def pages_outlast_a_cut(life: Any, leaf: Leaf) -> None:
     on(member, [['SET', key, page, 'EX', 600] for key, page in zip(keys, pages)])
     life.sync()
     await_equal('does not get the pages')
-    on(leaf, [['GET', 'price:session:kept']])
+    on(leaf, [['GET', 'price:live:kept']])
     with leaf.trouble('offline with pages'):
         leaf.uplink.is_up.clear()
         until(life.patience_s, lambda: info(leaf)['upstream_online'] == '0', lambda: f'{leaf.name} does not notice the cut')
-        time.sleep(STALE_S['session'])
-        refusals = on(leaf, [['GET', 'price:session:kept'], ['SET', keys[1], 'offline']])
+        time.sleep(STALE_S['live'])
+        refusals = on(leaf, [['GET', 'price:live:kept'], ['SET', keys[1], 'offline']])
         lacks = [(key, str(copy)[:100]) for key, copy, page in zip(keys, shown(leaf), shown(member)) if page and copy != page]
         if lacks or not all(str(reply).startswith('TRYAGAIN') for reply in refusals):
-            raise RuntimeError(f'offline, {leaf.name} lacks {lacks}, and answers a session and a write with {refusals}')
+            raise RuntimeError(f'offline, {leaf.name} lacks {lacks}, and answers a live price and a write with {refusals}')
         on(member, [['SET', keys[0], 'changed', 'EX', 600]])
         before = leaf.uplink.bytes
         leaf.uplink.is_up.set()
@@ -181,7 +187,8 @@ class Edge(threading.Thread):
         rng = random.Random(f'{self.life.plan.seed} faults of leaves')
         try:
             while not self.stopping.wait(rng.uniform(1, 4)):
-                leaf, fault = rng.choice(self.leaves), rng.choice((link_cut, link_cut, link_slow, restart, *[upstream_changes] * 3))
+                faults = [link_cut, link_cut, link_slow, restart] + [upstream_changes] * (20 if cut_off_nodes(self.life) else 3)
+                leaf, fault = rng.choice(self.leaves), rng.choice(faults)
                 with leaf.trouble(fault.__name__):
                     fault(leaf, rng)
         except Exception as e:

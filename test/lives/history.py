@@ -139,13 +139,15 @@ class History:
         return is_changing and self.limits.was_delayed(op.sent, op.done)
 
     def troubles_leaf(self, leaf, since, until):
-        """Whether a leaf, its link or a member had a fault, or there was a delay."""
+        """Whether a leaf, its link or a member had a fault."""
         has_own = any(began <= until and since <= ended + RECOVERY_S for began, ended in leaf.troubles)
-        return has_own or self.limits.was_delayed(since, until) or any(outage.overlaps(since, until) for outage in self.limits.outages)
+        return has_own or any(outage.overlaps(since, until) for outage in self.limits.outages)
 
     def lacked_upstream(self, op):
         """Whether TRYAGAIN or a closed connection is the due answer of a leaf."""
-        return bool(op.leaf) and (not op.refused or 'TRYAGAIN' in op.reply) and self.troubles_leaf(op.leaf, op.sent, op.over)
+        if not op.leaf or (op.refused and 'TRYAGAIN' not in op.reply):
+            return False
+        return self.troubles_leaf(op.leaf, op.sent, op.over) or self.limits.was_delayed(op.sent, op.over)
 
     def synced_after(self, moment):
         """When all nodes had all that any had at that moment."""

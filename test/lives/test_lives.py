@@ -917,12 +917,12 @@ def leaf_tale(key, steps, troubles=()):
 
 
 @pytest.mark.parametrize('name, steps, fault', [
-    ('session', [(2, 'a', 'set', '2'), (2.9, 'leaf at a', 'view', '1')], None),
-    ('session', [(2, 'a', 'set', '2'), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
-    ('session', [(2, 'b', 'set', '2'), (3.1, 'leaf at a', 'view', '1')], None),
-    ('session', [(2, 'a', 'revoke', 1), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
-    ('session', [(2, 'a', 'purge', 1), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
-    ('session', [(2, 'leaf at a', 'view', None)], 'copy too stale'),
+    ('live', [(2, 'a', 'set', '2'), (2.9, 'leaf at a', 'view', '1')], None),
+    ('live', [(2, 'a', 'set', '2'), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
+    ('live', [(2, 'b', 'set', '2'), (3.1, 'leaf at a', 'view', '1')], None),
+    ('live', [(2, 'a', 'revoke', 1), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
+    ('live', [(2, 'a', 'purge', 1), (3.1, 'leaf at a', 'view', '1')], 'copy too stale'),
+    ('live', [(2, 'leaf at a', 'view', None)], 'copy too stale'),
     ('page', [(2, 'a', 'set', '2'), (7, 'leaf at a', 'view', '1')], None),
     ('page', [(11, 'leaf at a', 'view', '1')], 'copy outlives its time'),
     ('page', [(2, 'leaf at a', 'view', '7')], 'price invented'),

@@ -6,7 +6,7 @@ from apps.application import Application
 from history import Op, is_grouped, lives_until, outlives
 from shared import by
 
-STALE_S = {'session': 1, 'other': 5, 'page': 3600}  # leaf-stale-ms, by the second word of the key
+STALE_S = {'live': 1, 'other': 5, 'page': 3600}  # leaf-stale-ms, by the second word of the key
 NEW_EVERY_S, CHANGE_EVERY_S, CHANGES, TTL_S, VIEWED = 1.5, 1.5, 3, 8, 11
 ENDS = ('del', 'revoke', 'purge', 'expiry')
 
