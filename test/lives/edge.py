@@ -16,7 +16,7 @@ from nodes import TAINTS, Connection, info, servers, until
 from shared import Start
 from uplinks import Uplink
 
-USER = ('edge', 'on', '>secret', '+@all', '-@admin', '+anneal|leaf', '+purge', 'allkeys', '&probe')
+USER = ('edge', 'on', '>secret', '+@all', 'allkeys', '&probe')
 MAXMEMORY = ('32mb', '1mb')
 PAGES, PAGE_BYTES, PAGES_DATABASE = 20, 10_000, 9
 
