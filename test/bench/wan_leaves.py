@@ -235,14 +235,15 @@ def invalidation(size):
 
 # -------------------------------------------------------------------------- bytes
 
-def count_bytes(site, count, size):
+def count_bytes(site, count, size, together):
     """Until the edge has its keys, and then while each key of the cluster is written once."""
     near, keys = site.start_member(), names(count)
     values, wanted = fill(near, keys, size), keys[::100]
     distant = site.start_edge()
     expect(distant, {key: values[key] for key in wanted})
     first, began = site.received(), time.monotonic()
-    with far.Paced(site.connect(EDGE), 10, lambda client, _: read(client, wanted)):
+    reads = [['MGET' if together > 1 else 'GET', *some] for some in batches(wanted, together)]
+    with far.Paced(site.connect(EDGE), 10, lambda client, _: client.ask_all(reads)):
         for n, some in enumerate(batches(random.Random(1).sample(keys, count), max(1, count // 500))):
             time.sleep(max(0, began + n / 100 - time.monotonic()))
             values.update((key, value(size)) for key in some)
@@ -252,9 +253,10 @@ def count_bytes(site, count, size):
 
 
 def traffic(size):
-    for count, value_bytes in (size(50_000), 100), (size(3000), 10_000):
-        for phase, leaf, replica in zip(('first copy', 'each key rewritten'), *on_both(count_bytes, count, value_bytes)):
-            yield f'{count:,} keys of {value_bytes:,} bytes, {phase}: leaf {leaf:,} bytes, replica {replica:,}; {leaf / replica:.2%}'
+    for count, value_bytes, together in (size(50_000), 100, 1), (size(50_000), 100, 50), (size(3000), 10_000, 1):
+        yield f'{count:,} keys of {value_bytes:,} bytes, {together} in a read:'
+        for phase, leaf, replica in zip(('first copy', 'each key rewritten'), *on_both(count_bytes, count, value_bytes, together)):
+            yield f'  {phase}: leaf {leaf:,} bytes, replica {replica:,}; {leaf / replica:.2%}'
 
 
 def count_after_outage(site, count, seconds):
@@ -330,10 +332,15 @@ def idle_cpu(site):
     return 1 / timed(time.sleep, 2) * (spent() - before)
 
 
+def poll(leaf, values):
+    """Unlike `expect`, it tries again after an error."""
+    until(far.PATIENCE_S, lambda: leaf.ask('MGET', *values) == list(values.values()), lambda: 'a leaf does not show a write')
+
+
 def many(size):
     def show_everywhere():
         values = fill(members[1], names(10), 100)
-        list(pool.map(lambda leaf: expect(leaf, values), leaves))
+        list(pool.map(lambda leaf: poll(leaf, values), leaves))
 
     with Anneal(members=3) as site, concurrent.futures.ThreadPoolExecutor(size(100)) as pool:
         members = [site.start_member(i) for i in range(3)]
@@ -348,9 +355,7 @@ def many(size):
         yield f'an idle member takes {busy:.2%} of a core, and {alone:.2%} without leaves'
         yield far.percentiles('a write until all leaves have read it:', [timed(show_everywhere) for _ in range(10)])
         site.servers[0].kill()
-        took = timed(lambda: list(pool.map(await_writes, leaves)))
-        show_everywhere()
-        yield f'after kill -9 of a member, all leaves write again within {took:.1f} s'
+        yield f'after kill -9 of a member, all leaves have read a new write within {timed(show_everywhere):.1f} s'
 
 
 # Each function takes one that scales sizes, and yields lines.
