@@ -364,7 +364,7 @@ static void serve_as_leaf(struct app *a, struct leaf_driver *driver, int signals
     log_line(LOG_NOTICE, "anneal %s: a leaf, with clients on port %u", ANNEAL_VERSION, clients_port(a->clients));
     log_tls_ports(a);
     bool has_pidfile = announce(a, pidfile);
-    while (leaf_driver_run(driver, signals)) {}
+    while (leaf_driver_run(driver, signals)) doctor_tick(&a->host);
     log_line(LOG_NOTICE, "stopping: waiting for the last replies, then disconnecting clients");
     if (a->web) web_close(a->web);
     int64_t end_us = node_now(a->node).mono_us + LAST_REPLIES_US;

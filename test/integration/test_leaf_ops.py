@@ -44,3 +44,8 @@ def test_the_list_of_leaves_needs_its_permission(site):
     member.execute_command("ACL", "SETUSER", "any", "on", ">secret", "+info", "+anneal|nodes")
     said = json.loads(get(cluster.http[0], "/state.json", "secret")[2])
     assert "leaves" not in said and said["nodes"][0]["leaves"] == 1
+
+
+def test_a_leaf_finds_unasked_that_its_memory_does_not_fit(site):
+    with WebLeaf(site[0].ports[1:], "--maxmemory", "100000gb") as leaf:
+        until(lambda: leaf.client.info("doctor")["doctor_memory_limit"] == 1)
