@@ -278,7 +278,7 @@ static void take_piece(struct client *c, uint64_t rest, struct bytes piece) {
 static void take_item(struct forwarding *f, struct unpacker *u) {
     enum reply_item item = (enum reply_item)unpack_at_most(u, REPLY_ITEMS - 1);
     uint64_t number = unpack_number(u), rest = item == COMMANDS_REPLY ? unpack_at_most(u, UINT32_MAX) : 0;
-    struct bytes piece = item == COMMANDS_REPLY || item == COMMANDS_PUSH ? unpack_text(u) : (struct bytes){0};
+    struct bytes piece = item == COMMANDS_REPLY || item == COMMANDS_PUSH || item == COMMANDS_SLOW ? unpack_text(u) : (struct bytes){0};
     struct client *c = table_find(&f->sessions, remote_hash(number), has_number, &number);
     if (item == COMMANDS_ENDED) f->ended_bytes -= unpack_at_most(u, f->ended_bytes);
     if (!c || u->bad) return; /* its client has left */
@@ -291,6 +291,8 @@ static void take_item(struct forwarding *f, struct unpacker *u) {
         unpack_fail(u);
     } else if (item == COMMANDS_REPLY) {
         take_piece(c, rest, piece);
+    } else if (item == COMMANDS_SLOW) {
+        report_show_slow(c->sender.session, c->sender.open->command, piece);
     } else {
         c->sender.open->is_paused = true;
         wake(c);

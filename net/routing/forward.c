@@ -34,6 +34,9 @@ struct sender *forward_sender(struct session *s, unsigned destination) {
 
 bool routing_has_pending(const struct session *s) { return s->routing && s->routing->first; }
 size_t routing_pending_bytes(const struct session *s) { return s->routing ? s->routing->bytes : 0; }
+struct buf *routing_slow_commands(const struct session *s) {
+    return s->routing ? s->routing->slow_commands : NULL;
+}
 
 uint32_t routing_batch_bytes(const struct host *h) { return (uint32_t)min_u64(BATCH_BYTES, reply_window(h, INPUT_SHARE)); }
 

@@ -41,6 +41,7 @@ struct session_routing {
     struct user *user;    /* the user that `rules` describes */
     struct buf rules;
     struct restrictions *restrictions; /* may be NULL */
+    struct buf *slow_commands;         /* see routing_slow_commands */
     struct spool *export;              /* of a remote session: the decided keys that SYNC has yet to fetch */
     struct renamed_keys *renamed;      /* of a remote session (rename_steps.h); may be NULL */
     bool has_queued_message;           /* of its present command (message_queue.h) */

@@ -67,7 +67,8 @@ bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes);
 struct bytes routing_renames(const struct session *s); /* renames_packed, for a session with `routing` */
 /* For the client of a leaf (restrictions.h): a user that must allow each command, too, or NULL. */
 const struct user *routing_second_user(const struct session *s);
-bool routing_tracks_reads(const struct session *s); /* the client's node caches the reply */
+struct buf *routing_slow_commands(const struct session *s); /* collects SLOWLOG entries for the client's leaf; else NULL */
+bool routing_tracks_reads(const struct session *s);         /* the client's node caches the reply */
 void routing_report_reads(struct call *call, const struct description *d);
 int64_t routing_event_classes(const struct host *h); /* the keyspace events that other nodes have subscribed to */
 void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes stored_name);

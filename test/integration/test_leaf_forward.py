@@ -1,5 +1,6 @@
 """Commands that a leaf forwards to its upstream."""
 import os
+import resource
 import types
 
 import pytest
@@ -177,6 +178,18 @@ def test_the_leaf_counts_and_shows_forwarded_commands(site):
     stats = site.leaf.client.info("commandstats")
     assert {stats[f"cmdstat_{name}"]["calls"] for name in ("set", "append", "exec", "incr", "strlen")} == {1}
     assert stats["cmdstat_incr"]["failed_calls"] == 1
+    assert site.leaf.client.slowlog_reset()
+    site.c.last("CLIENT SETNAME slow", ["EVAL", SLOW * 10, 0])
+    (there, *_), here = Client(site.wire.target).last("SLOWLOG GET"), site.c.last("SLOWLOG GET")
+    assert [entry[5] for entry in here if entry[2:4] == there[2:4]] == [b"slow"]
+
+
+def test_a_write_that_the_log_of_the_member_lacks_gets_an_error():
+    with members(1, "--appendonly", "yes", "--appendfsync", "always", "--logfile", "/dev/null") as cluster, Leaf(cluster.ports) as leaf:
+        resource.prlimit(cluster.nodes[0].pid(), resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
+        replies = Client(leaf.port).all("SET a 1", "STRLEN b", "INCR c")
+        resource.prlimit(cluster.nodes[0].pid(), resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+        assert [r.split()[0] for r in replies] == [b"MISCONF", b":0", b"MISCONF"]
 
 
 def test_commands_about_the_node_concern_the_leaf_or_are_refused(site):
@@ -185,6 +198,7 @@ def test_commands_about_the_node_concern_the_leaf_or_are_refused(site):
         assert b"send it to a member" in reply
     assert site.c.last("ROLE")[0] == b"master" and {b"standalone", b"master"} < set(site.c.last("HELLO 2")[:-1])
     assert site.leaf.client.info()["role"] == "master" and b"disabled" in site.c.last("CLUSTER SLOTS")
+    assert site.c.last("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == [b"127.0.0.1", b"%d" % site.leaf.port]
     assert forwarded(site.leaf) == before
 
 
@@ -269,7 +283,7 @@ def test_a_member_checks_the_commands_of_a_leaf(site):
                         [b"ms_read", b"k", b"v", b"1", b"MX"], [b"binary_get", b"k", b"", b""], [b"binary_get", b"k", gat, b""],
                         [b"binary_gat", b"k", gat[:-1], b""]):
         assert b"malformed" in ask(b"memcached|" + name, name, *argv)
-    for command in b"MULTI", b"MONITOR", b"AUTH default x", b"SUBSCRIBE c", b"ANNEAL LEAF 1 again", b"ACL LIST", b"SYNC":
+    for command in b"MULTI", b"MONITOR", b"AUTH default x", b"CLIENT REPLY OFF", b"ANNEAL LEAF 1 again", b"ACL LIST", b"SYNC":
         assert b"cannot forward" in ask(b"", *command.split())
     assert b"cannot forward" in ask(b"memcached|login", b"set")
     assert b"does not know" in ask(b"transfer_delete", b"del", b"k") and b"does not know" in ask(b"", b"transfer_delete", b"k")

@@ -10,6 +10,12 @@
 
 static const struct wait_reason REPORTS = {.name = "sentinel"};
 
+/* A leaf has no gossip address, so it names the one by which the client has come. */
+static void name_own_host(const struct session *client, struct sentinel_node *node) {
+    const char *host = client->at + (*client->at == '[');
+    snprintf(node->host, sizeof node->host, "%.*s", (int)strcspn(host, *client->at == '[' ? "]" : ":"), host);
+}
+
 bool survey(struct call *call, struct survey *s) {
     struct session *client = call->session;
     int64_t deadline_us =
@@ -23,6 +29,7 @@ bool survey(struct call *call, struct survey *s) {
     }
     s->nodes = (struct sentinel_node *)(void *)s->list.data;
     s->count = s->list.len / sizeof *s->nodes;
+    if (s->count && !*s->nodes->host) name_own_host(client, s->nodes);
     return true;
 }
 

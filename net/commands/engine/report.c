@@ -7,23 +7,33 @@
 
 #define KEPT_BYTES 256U
 #define DENIALS_BYTES_MAX (1U << 20) /* a script may be denied in a loop */
-#define ERROR_BYTES_MAX 64U          /* only the code is counted */
+#define SLOW_BYTES_MAX (64U << 10)
+#define ERROR_BYTES_MAX 64U /* only the code is counted */
 
 enum record_kind { RECORD_RAN, RECORD_FAILED, RECORD_DENIED };
 enum lookup { LOOKED_IN_VAIN = 1, LOOKED_AND_FOUND = 2, QUICK_MISS = 4 };
 
 /* --------------------------------------------------------------- collecting */
 
+static void pack_arguments(struct buf *out, const struct slow_command *slow) {
+    pack_number(out, slow ? slow->arg_count : 0);
+    for (size_t i = 0; slow && i < slow->arg_count; i++) pack_text(out, buf_bytes(&slow->args[i]));
+}
+
+void report_pack_slow(const struct command_record *record, struct buf *out) {
+    if (out->len > SLOW_BYTES_MAX) return;
+    pack_number(out, (uint64_t)record->took_us);
+    pack_arguments(out, record->slow);
+}
+
 void report_ran(struct command_report *r, const struct command_record *record) {
-    size_t count = record->slow ? record->slow->arg_count : 0;
     pack_number(&r->records, RECORD_RAN);
     pack_text(&r->records, bytes_str(record->is_queued ? record->command->name : ""));
     pack_number(&r->records, record->is_quick);
     pack_number(&r->records, (uint64_t)record->took_us);
     pack_number(&r->records, record->missed + r->missed);
     pack_text(&r->records, record->lines);
-    pack_number(&r->records, count);
-    for (size_t i = 0; i < count; i++) pack_text(&r->records, buf_bytes(&record->slow->args[i]));
+    pack_arguments(&r->records, record->slow);
     slow_command_free(record->slow);
     r->missed = 0;
 }
@@ -67,6 +77,25 @@ void report_pack(const struct command_report *r, struct buf *out) {
 
 /* ------------------------------------------------------------------ showing */
 
+static struct slow_command *read_arguments(struct unpacker *u) {
+    size_t count = unpack_at_most(u, SLOWLOG_ARGS_MAX);
+    struct slow_command *slow = count ? slow_command_new(NULL, 0) : NULL;
+    while (count--) buf_put_bytes(&slow->args[slow->arg_count++], unpack_text(u));
+    return slow;
+}
+
+void report_show_slow(struct session *s, const struct command *command, struct bytes entries) {
+    int64_t slower_us = command_slower_us(s);
+    for (struct unpacker u = {entries, false}; unpack_more(&u);) {
+        struct command_record record = {command, .took_us = (int64_t)unpack_at_most(&u, INT64_MAX)};
+        record.slow = read_arguments(&u);
+        if (!u.bad && slower_us >= 0 && record.took_us >= slower_us)
+            command_show_slow(s, &record);
+        else
+            slow_command_free(record.slow);
+    }
+}
+
 static struct command_record read_ran(struct unpacker *u, const struct command *outer) {
     struct bytes name = unpack_text(u);
     struct command_record record = {name.len ? command_named(name) : outer, .is_queued = name.len};
@@ -74,9 +103,7 @@ static struct command_record read_ran(struct unpacker *u, const struct command *
     record.took_us = (int64_t)unpack_at_most(u, INT64_MAX);
     record.missed = unpack_number(u) != 0;
     record.lines = unpack_text(u);
-    size_t count = unpack_at_most(u, SLOWLOG_ARGS_MAX);
-    if (count) record.slow = slow_command_new(NULL, 0);
-    while (count--) buf_put_bytes(&record.slow->args[record.slow->arg_count++], unpack_text(u));
+    record.slow = read_arguments(u);
     return record;
 }
 

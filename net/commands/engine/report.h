@@ -51,6 +51,11 @@ enum report_of {
 /* Shows the report of a request that the client's `command` has caused. A client of another node passes it on. */
 void report_show(struct session *s, const struct command *command, enum report_of of, struct bytes report);
 
+/* A leaf gets no reports, since its member must log what it does. It gets copies of the SLOWLOG entries, and shows them in any thread while
+ * the client waits for `command`. */
+void report_pack_slow(const struct command_record *record, struct buf *out);
+void report_show_slow(struct session *s, const struct command *command, struct bytes entries);
+
 /* A hot copy repeats the lookup of the read that it was made of. The byte says whether that has found its key. */
 uint8_t report_lookup(struct bytes report);
 void report_repeat_lookup(const struct call *call, uint8_t lookup);

@@ -86,6 +86,7 @@ static void put_lines(const struct call *call, struct buf *lines) {
 }
 
 void command_show_slow(struct session *s, const struct command_record *r) {
+    if (r->slow && routing_slow_commands(s)) report_pack_slow(r, routing_slow_commands(s));
     if (r->slow) add(s, r->slow, r->took_us);
     if (r->took_us >= 1000 && !(r->command->flags & COMMAND_EXECUTES)) latency_took(s->host, r->is_quick ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, r->took_us);
 }

@@ -65,6 +65,7 @@ struct client {
     struct buf failure;   /* the reply for EXEC, if the transaction has failed before */
     struct buf backlog;   /* items, each as a text */
     size_t backlog_sent;
+    struct buf slow_commands;
     struct fifo_link turn;
     int64_t charged;
 };
@@ -112,6 +113,12 @@ static void send_item(struct client *c, const struct buf *item) {
         add_to_backlog(c, item);
     else
         leaf_send(c->of->leaf, LEAF_COMMANDS, LANE_BULK, buf_bytes(item));
+}
+
+static void send_text(struct client *c, enum reply_item kind, struct bytes text) {
+    struct buf *item = begin_item(c, kind);
+    pack_text(item, text);
+    send_item(c, item);
 }
 
 static void send_reply(struct client *c, struct bytes reply) {
@@ -167,15 +174,13 @@ static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
         return;
     }
     atomic_fetch_add_explicit(&c->of->service->commands, 1, memory_order_relaxed);
+    if (c->slow_commands.len) send_text(c, COMMANDS_SLOW, buf_bytes(&c->slow_commands));
+    buf_fini(&c->slow_commands);
     send_reply(c, c->failure.len ? buf_bytes(&c->failure) : reply);
     buf_fini(&c->failure);
 }
 
-static void on_invalidation(void *client, struct bytes message) {
-    struct buf *item = begin_item(client, COMMANDS_PUSH);
-    pack_text(item, message);
-    send_item(client, item);
-}
+static void on_invalidation(void *client, struct bytes message) { send_text(client, COMMANDS_PUSH, message); }
 
 static void on_lost(void *client) { send_item(client, begin_item(client, COMMANDS_LOST)); }
 
@@ -237,6 +242,7 @@ static struct client *client_new(struct served_leaf *l, uint64_t number) {
     *c = (struct client){l, number, .session = leaf_session_open(l->leaf, &OWNER, c)};
     table_insert(&l->clients, remote_hash(number), c, &l->account);
     atomic_fetch_add(&l->service->clients, 1);
+    session_routing(leaf_session_client(c->session))->slow_commands = &c->slow_commands;
     restrict_client(c, bytes_str(""), bytes_str(""));
     follow_flow(c);
     return c;
@@ -244,6 +250,8 @@ static struct client *client_new(struct served_leaf *l, uint64_t number) {
 
 static void client_free(struct client *c) {
     atomic_fetch_sub(&c->of->service->clients, 1);
+    leaf_session_client(c->session)->routing->slow_commands = NULL;
+    buf_fini(&c->slow_commands);
     leaf_session_close(c->session);
     leaf_charge(c->of->leaf, -c->charged);
     buf_fini(&c->failure);

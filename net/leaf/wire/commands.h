@@ -16,6 +16,7 @@
  * client's active WATCH commands, so that EXEC fails if this session has not run them all. The member sends:
  *
  *   REPLY    rest bytes                    a piece of the next reply, which has `rest` more bytes
+ *   SLOW     bytes                         ahead of a REPLY: (microseconds count argument*)*, the session's new entries of SLOWLOG
  *   PAUSED                                 the replies since BATCH or RESUME fill the window
  *   LOST                                   a client's connection would close now. The leaf answers with END
  *   ENDED    unanswered                    answers an END whose `unanswered` is not 0
@@ -30,7 +31,7 @@
 #define LEAF_RENAMES_BYTES_MAX (16U << 10)
 
 enum command_item { COMMANDS_LIMITS, COMMANDS_BATCH, COMMANDS_RESUME, COMMANDS_UNBLOCK, COMMANDS_END, COMMAND_ITEMS };
-enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, COMMANDS_ENDED, COMMANDS_PUSH, REPLY_ITEMS };
+enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, COMMANDS_ENDED, COMMANDS_PUSH, COMMANDS_SLOW, REPLY_ITEMS };
 enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2, BATCH_LOST_WRITES = 4, BATCH_NOLOOP = 8 };
 enum request_flag { REQUEST_TRANSACTION = 1, REQUEST_TRACKS = 2 };
 
