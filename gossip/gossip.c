@@ -6,6 +6,7 @@
 
 #include "gossip/services/far_values.h"
 #include "gossip/replication/holdings.h"
+#include "gossip/services/lost_writes.h"
 #include "gossip/services/post_marks.h"
 #include "gossip/services/services.h"
 
@@ -65,6 +66,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     pthread_mutex_init(&g->services->asks.sent.lock, NULL);
     express_init(g);
     touched_init(g);
+    lost_writes_init(g);
     pthread_mutex_init(&g->services->key_names.polls.lock, NULL);
     receipts_init(g);
     struct clock_port *clock = &g->config.clock;
@@ -104,6 +106,7 @@ void gossip_free(struct gossip *g) {
     pthread_mutex_destroy(&g->services->asks.sent.lock);
     express_free(g);
     touched_free(g);
+    lost_writes_free(g);
     pthread_mutex_destroy(&g->services->key_names.polls.lock);
     retire_start_over(g);
     vclock_fini(&g->replication->grace.others);
@@ -211,6 +214,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     joining_is_over(g);
     next = earlier(next, retire_tick(g));
     trips_tick(g);
+    lost_writes_tick(g);
     asks_send(g);
     next = earlier(next, flows_tick(g));
     if (atomic_load(&g->pace.any_dirty)) next = earlier(next, g->pace.not_before_us);

@@ -19,11 +19,12 @@ enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, st
     return good ? STATUS_OK : STATUS_ERR_MALFORMED;
 }
 
+/* Without a reader, the shard stays empty. */
 struct shard *shard_shown(struct shard *shard, struct wire_reader *reader) {
     shard_assert_held(shard);
     struct parsed p = {0};
     struct shard *shown = NULL;
-    if (read_wholes(shard, reader, &p, false)) {
+    if (!reader || read_wholes(shard, reader, &p, false)) {
         struct shard_config config = shard->config;
         config.shared = false;
         config.conflicts = NULL;

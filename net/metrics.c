@@ -22,6 +22,7 @@
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/messages.h"
+#include "net/leaf/order.h"
 #include "net/leaf/status.h"
 #include "net/routing/copy_index.h"
 #include "net/routing/route.h"
@@ -276,6 +277,7 @@ struct snapshot {
     struct forwarding_counts forwarding;
     struct messages_counts leaf_messages;
     struct copies_stats copies;
+    struct order_stats order;
     struct leaves_status leaves;
     struct copy_index_counts copy_index;
     struct served_counts served;
@@ -521,6 +523,7 @@ static void take_leaf(struct host *h, struct snapshot *s) {
     s->forwarding = forwarding_counts(h);
     s->leaf_messages = messages_counts(h);
     copies_stats(host_copies(h), &s->copies);
+    order_stats(h->upstream, &s->order);
 }
 
 static void take_leaves(struct host *h, struct snapshot *s) {
@@ -757,6 +760,7 @@ static const struct section {
         {COUNTED(forwarding, forwarding_metrics), .is_there = is_leaf},
         {COUNTED(leaf_messages, messages_metrics), .is_there = is_leaf},
         {COUNTED(copies, copies_metrics), .is_there = is_leaf},
+        {COUNTED(order, order_metrics), .is_there = is_leaf},
     }},
     {"Leaves", take_leaves, .sources = {
         {COUNTED(leaves, leaves_metrics), .is_there = is_member},

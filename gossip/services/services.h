@@ -149,6 +149,7 @@ struct services {
     } trips;
     struct express express;
     struct touched *touched;
+    struct lost_writes *lost_writes;
     struct key_names { /* key_names.c */
         struct requests polls;
         atomic_bool has_polls;

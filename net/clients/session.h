@@ -94,6 +94,7 @@ struct session {
     const struct import_hints *imports; /* belongs to an import (net/import/writer.h), which also writes while the node loads; else NULL */
     const struct protocol *next_protocol; /* a command has switched the connection to it, from the next byte on; else NULL */
     struct leaf_session *for_leaf; /* it runs commands for a leaf (net/leaf/member/leaf_session.h); else NULL */
+    struct dependencies *dependencies; /* the writes that its leaf has seen (commands/engine/dependencies.h); else NULL */
     struct transaction *transaction; /* after MULTI or WATCH; else NULL */
     struct tracking *tracking; /* after CLIENT TRACKING; else NULL */
     uint64_t noloop; /* for a client of another node: tracking_noloop there */

@@ -5,7 +5,7 @@
 #include "net/leaf/upstream.h"
 #include "net/node/mailbox.h"
 
-/* No function blocks, or calls back. The leaf numbers its sockets, and has one at a time. */
+/* No function blocks, or calls back. The leaf numbers its sockets, and has at most two at a time. */
 struct upstream_driver {
     void (*dial)(void *arg, uint64_t socket, const char *address);   /* HOST:PORT */
     size_t (*write)(void *arg, uint64_t socket, struct bytes bytes); /* returns how many it took. Step when it can take more */

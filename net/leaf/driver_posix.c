@@ -12,11 +12,14 @@
 #include "net/options.h"
 
 #define READ_BYTES (64U << 10)
+#define SOCKETS 2U
 
 struct leaf_driver {
     struct host *host;
-    struct leaf_socket *socket; /* NULL: none */
-    uint64_t number;
+    struct numbered {
+        struct leaf_socket *socket;
+        uint64_t number; /* 0: the place is free */
+    } sockets[SOCKETS];
     int wake_fd;
     struct buf password;
     bool has_warned;
@@ -54,22 +57,21 @@ static void put_password(void *driver, struct buf *out) {
     buf_fini(&error);
 }
 
+static struct numbered *find(struct leaf_driver *d, uint64_t number) { return &d->sockets[d->sockets[0].number != number]; }
+
 static void dial(void *driver, uint64_t number, const char *address) {
     struct leaf_driver *d = driver;
-    d->number = number;
-    d->socket = leaf_socket_open(address, d->host->config);
+    *find(d, 0) = (struct numbered){leaf_socket_open(address, d->host->config), number};
 }
 
 static size_t write_socket(void *driver, uint64_t number, struct bytes bytes) {
-    (void)number;
-    return leaf_socket_write(((struct leaf_driver *)driver)->socket, bytes);
+    return leaf_socket_write(find(driver, number)->socket, bytes);
 }
 
 static void close_socket(void *driver, uint64_t number) {
-    struct leaf_driver *d = driver;
-    (void)number;
-    leaf_socket_close(d->socket);
-    d->socket = NULL;
+    struct numbered *s = find(driver, number);
+    leaf_socket_close(s->socket);
+    *s = (struct numbered){0};
 }
 
 static void ring(void *driver) { eventfd_write(((struct leaf_driver *)driver)->wake_fd, 1); }
@@ -96,20 +98,25 @@ void leaf_driver_close(struct leaf_driver *d) {
     mem_free(d);
 }
 
-static void read_socket(struct leaf_driver *d) {
-    size_t len = leaf_socket_read(d->socket, d->input, sizeof d->input);
-    upstream_received(d->host->upstream, d->number, bytes_of(d->input, len));
-    if (!leaf_socket_error(d->socket)) return;
-    upstream_closed(d->host->upstream, d->number, leaf_socket_error(d->socket));
-    close_socket(d, d->number);
+static void read_socket(struct leaf_driver *d, const struct numbered *s) {
+    size_t len = leaf_socket_read(s->socket, d->input, sizeof d->input);
+    upstream_received(d->host->upstream, s->number, bytes_of(d->input, len));
+    if (!leaf_socket_error(s->socket)) return;
+    upstream_closed(d->host->upstream, s->number, leaf_socket_error(s->socket));
+    close_socket(d, s->number);
 }
 
 bool leaf_driver_run(struct leaf_driver *d, int extra_fd) {
     int64_t due_us = upstream_step(d->host->upstream), wait_us = max_i64(due_us - node_now(d->host->node).mono_us, 0);
-    struct pollfd fds[] = {{d->wake_fd, POLLIN, 0}, {extra_fd, POLLIN, 0}, {.fd = -1}};
-    if (d->socket) fds[2] = leaf_socket_awaits(d->socket);
-    poll(fds, 3, d->socket && leaf_socket_error(d->socket) ? 0 : (int)((wait_us + MS - 1) / MS));
+    struct pollfd fds[] = {{d->wake_fd, POLLIN, 0}, {extra_fd, POLLIN, 0}, {.fd = -1}, {.fd = -1}};
+    for (size_t i = 0; i < SOCKETS; i++) {
+        if (!d->sockets[i].number) continue;
+        fds[2 + i] = leaf_socket_awaits(d->sockets[i].socket);
+        if (leaf_socket_error(d->sockets[i].socket)) wait_us = 0;
+    }
+    poll(fds, 2 + SOCKETS, (int)((wait_us + MS - 1) / MS));
     if (fds[0].revents) eventfd_read(d->wake_fd, &(eventfd_t){0});
-    if (d->socket) read_socket(d);
+    for (size_t i = 0; i < SOCKETS; i++)
+        if (d->sockets[i].number) read_socket(d, &d->sockets[i]);
     return !fds[1].revents;
 }

@@ -48,18 +48,19 @@ void upstream_open(struct host *h) {
     SERVICES_EACH (i, open) u->states[i] = upstream_services[i]->open(h);
 }
 
-static void forget_dialled(struct upstream *u) {
-    buf_fini(&u->dialled.in);
-    buf_fini(&u->dialled.out);
-    channel_reader_fini(&u->dialled.reader);
-    u->dialled = (struct dialled){0};
+void dialled_fini(struct dialled *d) {
+    buf_fini(&d->in);
+    buf_fini(&d->out);
+    channel_reader_fini(&d->reader);
+    *d = (struct dialled){0};
 }
 
 void upstream_close(struct host *h) {
     struct upstream *u = h->upstream;
     for (size_t i = LEAF_SERVICES; i--;)
         if (upstream_services[i]) upstream_services[i]->close(u->states[i]);
-    forget_dialled(u);
+    dialled_fini(&u->dialled);
+    dialled_fini(&u->probe.dialled);
     channel_clear(&u->channel);
     user_drop(u->user);
     pthread_mutex_destroy(&u->lock);
@@ -146,7 +147,7 @@ static void put_command(struct dialled *d, const struct bytes *argv, size_t argc
     d->replies_due++;
 }
 
-static void put_login(struct upstream *u) {
+void upstream_put_login(struct upstream *u, struct dialled *d) {
     struct buf password = {0};
     char *user = config_c_string(u->host->config, OPTION_UPSTREAM_USER), *name = config_c_string(u->host->config, OPTION_LEAF_NAME);
     char digits[24];
@@ -154,8 +155,8 @@ static void put_login(struct upstream *u) {
     const char *told = *name ? name : u->driver.name ? u->driver.name : "leaf";
     if (u->driver.put_password) u->driver.put_password(u->driver.arg, &password);
     if (password.len || strcmp(user, "default") != 0)
-        put_command(&u->dialled, (struct bytes[]){bytes_str("AUTH"), bytes_str(user), buf_bytes(&password)}, 3);
-    put_command(&u->dialled, (struct bytes[]){bytes_str("ANNEAL"), bytes_str("LEAF"), version, bytes_str(told)}, 4);
+        put_command(d, (struct bytes[]){bytes_str("AUTH"), bytes_str(user), buf_bytes(&password)}, 3);
+    put_command(d, (struct bytes[]){bytes_str("ANNEAL"), bytes_str("LEAF"), version, bytes_str(told)}, 4);
     buf_fini(&password);
     mem_free(user);
     mem_free(name);
@@ -168,7 +169,7 @@ static void dial(struct upstream *u, int64_t now_us) {
     *u->leaving = 0;
     snprintf(u->status.address, sizeof u->status.address, "%s", u->addresses[u->next]);
     pthread_mutex_unlock(&u->lock);
-    put_login(u);
+    upstream_put_login(u, &u->dialled);
     u->driver.dial(u->driver.arg, u->dialled.socket, u->addresses[u->next]);
 }
 
@@ -178,6 +179,7 @@ static void plan_dial(struct upstream *u, int64_t now_us) {
     bool has_lasted = u->dialled.was_online && now_us - u->dialled.dialled_us >= LASTING_US;
     u->failures = has_lasted ? 0 : u->dialled.was_online ? 1 : u->failures + 1;
     u->next = has_lasted && u->next ? 0 : (u->next + 1) % u->address_count;
+    if (u->dialled.moves) u->next = u->probe.address;
     u->dial_us = now_us;
     if (has_lasted || (u->failures % u->address_count && !u->dialled.was_online)) return;
     uint64_t pause_us = (uint64_t)PAUSE_US_FIRST << min_u64(sub_or_zero(failed_rounds(u), 1), PAUSE_DOUBLINGS);
@@ -210,6 +212,7 @@ static void log_error(struct upstream *u) {
 }
 
 void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
+    if (socket == u->probe.dialled.socket) upstream_probe_closed(u);
     if (socket != u->dialled.socket) return;
     int64_t now_us = upstream_now_us(u);
     upstream_hold_commands(u);
@@ -220,7 +223,7 @@ void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
     pthread_mutex_unlock(&u->lock);
     if (why != STOPS) log_error(u);
     plan_dial(u, now_us);
-    forget_dialled(u);
+    dialled_fini(&u->dialled);
     if (was_greeted) tell_offline(u);
 }
 
@@ -230,6 +233,7 @@ static void hang_up(struct upstream *u, const char *why) {
 }
 
 void upstream_drive(struct upstream *u, const struct upstream_driver *driver) {
+    upstream_probe_end(u);
     if (u->dialled.socket) hang_up(u, STOPS);
     pthread_mutex_lock(&u->lock);
     u->driver = driver ? *driver : (struct upstream_driver){0};
@@ -292,7 +296,8 @@ static const char *why_hang_up(struct upstream *u, int64_t now_us) {
     if (!u->connection)
         return now_us - d->dialled_us > patience_us * (int64_t)min_u64(failed_rounds(u) + 1, 4) ? "it does not answer" : NULL;
     if (d->silent_us < now_us - patience_us || d->unanswered_us < now_us - 8 * patience_us) return "it has stopped answering";
-    if (d->goodbye_us <= now_us && (d->goodbye_us < now_us - patience_us / 2 || !upstream_is_busy(u))) return "the member stops";
+    if (d->goodbye_us <= now_us && (d->goodbye_us < now_us - patience_us / 2 || !upstream_is_busy(u)))
+        return d->moves ? "it reaches no majority of the members" : "the member stops";
     return NULL;
 }
 
@@ -331,6 +336,7 @@ static void write_out(struct upstream *u) {
 int64_t upstream_step(struct upstream *u) {
     int64_t now_us = upstream_now_us(u);
     u->is_rung = false;
+    upstream_probe_step(u, now_us);
     const char *why = u->dialled.socket ? why_hang_up(u, now_us) : NULL;
     if (why) hang_up(u, why);
     if (!u->dialled.socket && now_us >= u->dial_us) dial(u, now_us);

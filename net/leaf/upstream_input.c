@@ -164,6 +164,7 @@ static bool take_frame(struct upstream *u, struct bytes *input) {
 
 void upstream_received(struct upstream *u, uint64_t socket, struct bytes bytes) {
     struct dialled *d = &u->dialled;
+    if (socket == u->probe.dialled.socket && bytes.len) upstream_probe_received(u, bytes);
     if (socket != d->socket || !bytes.len) return;
     int64_t now_us = upstream_now_us(u);
     d->silent_us = INT64_MAX;

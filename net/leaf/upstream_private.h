@@ -13,11 +13,20 @@ struct dialled {
     uint64_t socket;      /* 0: there is none */
     unsigned replies_due; /* of the login, before frames begin */
     bool was_online;
+    bool moves; /* the leaf leaves it for the address of the last probe */
     struct buf in, out;
     struct channel_reader reader;
     int64_t dialled_us, pinged_us, reported_us;
     int64_t silent_us, unanswered_us; /* the first PING since the last byte, and since the last PONG; INT64_MAX: none */
     int64_t goodbye_us;               /* INT64_MAX: the member has not said it */
+};
+
+/* upstream_probe.c */
+struct probe {
+    struct dialled dialled;
+    size_t address, count;
+    int64_t due_us;
+    int64_t reached; /* as its member has told; -1: not yet */
 };
 
 struct upstream {
@@ -30,6 +39,7 @@ struct upstream {
 
     /* Only the driver's thread uses these. */
     struct dialled dialled;
+    struct probe probe;
     char *list, **addresses;
     size_t address_count, next;
     uint64_t sockets, cluster;
@@ -55,5 +65,12 @@ static inline int64_t upstream_now_us(const struct upstream *u) { return node_no
 void upstream_ping(struct upstream *u);
 bool upstream_is_leaving(struct upstream *u);
 void upstream_hold_commands(struct upstream *u); /* ONLINE becomes CONNECTING */
+void upstream_put_login(struct upstream *u, struct dialled *d);
+void dialled_fini(struct dialled *d);
+
+void upstream_probe_step(struct upstream *u, int64_t now_us);
+void upstream_probe_received(struct upstream *u, struct bytes bytes);
+void upstream_probe_closed(struct upstream *u); /* by the driver */
+void upstream_probe_end(struct upstream *u);
 
 #endif

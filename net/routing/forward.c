@@ -4,6 +4,7 @@
 #include "net/clients/scripts.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/renames.h"
 #include "net/reply.h"
 #include "net/routing/message_queue.h"
@@ -373,6 +374,8 @@ bool routing_is_done(const struct session *s) { return session_has_forwarded(s) 
 
 void routing_end_session(struct session *s) {
     struct session_routing *f = s->routing;
+    dependencies_drop(s->dependencies);
+    s->dependencies = NULL;
     if (!f) return;
     for (size_t destination = 0; destination < f->sender_count; destination++)
         if (f->senders[destination]) carrier_of(s)->drop_sender(f->senders[destination]);

@@ -1,5 +1,6 @@
 #include "net/routing/forward_call.h"
 
+#include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/traits.h"
 #include "net/routing/cross_slot.h"
 
@@ -10,7 +11,22 @@ static void add_needs(struct call *call, struct forward_options *kind, struct at
     if (call->command->brings) call->command->brings(call, attached);
 }
 
+static void put_dependencies(struct session *s, const struct command *c, const struct bytes *argv, size_t argc) {
+    struct call call = {s->host->node, c, argv, argc, .session = s, .database = (uint8_t)session_database(s)};
+    struct session_routing *f = s->routing;
+    struct buf items = {0};
+    unsigned group = 0;
+    while (f->senders[group] != f->last->sender) group++;
+    if (group == DESTINATION_LEADER || !forward_gets_reports(s)) return;
+    monotonic_pack(&call, dependency_group(host_slot_map(s->host)->names[group].text), &items);
+    forward_put(s, 0, NULL, 0);
+    pack_text(&f->last->bytes, buf_bytes(&items));
+    f->bytes += items.len;
+    buf_fini(&items);
+}
+
 void forward_put_command(struct session *s, const struct command *c, const struct bytes *argv, size_t argc) {
+    if (s->dependencies) put_dependencies(s, c, argv, argc);
     forward_put(s, command_number(c) < command_count() ? 0 : command_number(c) - command_count() + 1, argv, argc);
 }
 

@@ -67,7 +67,7 @@ static void send_part(struct call *call, const uint8_t *groups, unsigned group) 
     struct bytes *argv = multi_key_part(call, groups, group, &argc);
     struct forward_options kind = {call->command, group, call->command->flags & COMMAND_WRITE, .is_alone = call->session->background};
     forward_begin(call->session, &kind, &(struct attached){0});
-    forward_put(call->session, 0, argv, argc);
+    forward_put_command(call->session, call->command, argv, argc);
     mem_free(argv);
 }
 

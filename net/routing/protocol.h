@@ -17,7 +17,8 @@
  *
  * A request carries all client state that it needs, so it can be resent to another leader. It is one command, or a whole transaction.
  * `unnamed` is 0, or 1 + the number of a memcached command. `watches` counts the client's active WATCH commands, so that EXEC fails if the
- * serving end has not run them all.
+ * serving end has not run them all. From format level 3 on, `0 0 text` precedes each command of a leaf: its dependencies
+ * (commands/engine/dependencies.h).
  *
  * The serving end (remote_sessions.h) is the Raft leader, or a node of another group. It sends:
  *   REPLY    reply                     reply := session number database flags bytes posts reads lasts-ms

@@ -4,6 +4,7 @@
 
 #include "core/minmax.h"
 #include "net/clients/scripts.h"
+#include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/renames.h"
 #include "net/routing/copy_lines.h"
 #include "net/routing/locate.h"
@@ -314,6 +315,7 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
     pack_text(packed, buf_bytes(&v->request->reads));
     pack_number(packed, v->request->lasts_ms);
+    if (s->dependencies) report_dependencies(&v->request->report, s->dependencies);
     if (s->report) report_pack(s->report, packed);
     pack_number(&v->downstream->out, ITEM_REPLY);
     pack_text(&v->downstream->out, bytes_of(packed->data + at, packed->len - at));
@@ -362,6 +364,18 @@ static void prepare(struct remote *v, struct task *t) {
     if (t->watches) return;
     if (s->transaction) transaction_discard(s);
     v->watches = 0;
+}
+
+static void read_dependencies(struct session *s, struct unpacker *u) {
+    struct unpacker rest = *u;
+    const struct host *h = s->host;
+    if (unpack_number(&rest) != 0 || unpack_count(&rest) != 0 || !host_slot_map(h)) return;
+    if (!s->dependencies)
+        s->dependencies = dependencies_new(&(struct dependencies_config){.seed = h->run_id[0],
+                                                                         .group = dependency_group(host_slot_map(h)->names[GROUP_OWN].text),
+                                                                         .source = dependency_source(gossip_self(node_wide(h->node)))});
+    dependencies_unpack(s->dependencies, unpack_text(&rest), dependencies_add);
+    *u = rest;
 }
 
 /* False: the request is malformed. */
@@ -417,6 +431,7 @@ static void run_commands(struct downstreams *peers, struct remote *v, struct tas
         struct unpacker u = {t->commands, false};
         reply->len = 0;
         report_clear(&v->request->report); /* the client's node has shown MULTI itself */
+        read_dependencies(s, &u);
         if (!read_call(peers, &u, &call)) {
             resp_error(reply, "ERR the node that has the keys cannot read this command");
             return;

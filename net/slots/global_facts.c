@@ -6,7 +6,7 @@ enum { PURGE_LETTER = 'p' };
 
 /* ------------------------------------------------------------------- purges */
 
-static void pack_purge(void *out, uint64_t tag, enum purge_how how, uint64_t clock) {
+void facts_pack_purge(void *out, uint64_t tag, enum purge_how how, uint64_t clock) {
     uint8_t name[1 + PURGE_NAME_BYTES] = {PURGE_LETTER, (uint8_t)how};
     put_big_endian(name + 2, tag, 8);
     fact_pack(out, &(struct fact){.name = bytes_of(name, sizeof name), .clock = clock});
@@ -15,7 +15,7 @@ static void pack_purge(void *out, uint64_t tag, enum purge_how how, uint64_t clo
 void facts_note_purge(struct node *node, struct bytes tag, enum purge_how how, struct buf *news) {
     if (!node->mesh) return;
     struct purge last = purges_of(&node->purges, shard_ref(node->shards[node->purges.shard], tag).hash);
-    pack_purge(news, last.tag, how, last.clock[how]);
+    facts_pack_purge(news, last.tag, how, last.clock[how]);
 }
 
 void facts_pack_floor(struct node *node, struct buf *out) {
@@ -134,7 +134,7 @@ bool facts_pack_buckets(struct node *node, const struct sums *sums, const bool w
     for (enum book_kind kind = 0; kind < BOOKS; kind++)
         if (!pack_book(node, kind, sums, &c)) return false;
     for (; c.end >= FACTS_BOOK_BUCKETS && c.end < FACTS_BUCKETS && out->len < FACTS_BATCH_BYTES; c.end++)
-        if (wanted[c.end]) purges_each(&node->purges, c.end - FACTS_BOOK_BUCKETS, pack_purge, out);
+        if (wanted[c.end]) purges_each(&node->purges, c.end - FACTS_BOOK_BUCKETS, facts_pack_purge, out);
     *next = c.end;
     return true;
 }

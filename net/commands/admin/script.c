@@ -9,6 +9,7 @@
 #include "net/clients/session.h"
 #include "net/commands/admin/dry_run.h"
 #include "net/commands/engine/code.h"
+#include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/gate.h"
 #include "net/commands/engine/holding.h"
@@ -280,6 +281,7 @@ static struct script_job *job_new(const struct call *call) {
                                   .last = call->command, .request_slot = s->request_slot};
     login_copy(&j->session, s);
     restrictions_copy(&j->session, s);
+    j->session.dependencies = dependencies_keep(s->dependencies);
     session_copy_written(&j->session, s, SINCE_MESSAGE);
     if (session_remote(s)) {
         session_routing(&j->session)->is_remote = true;

@@ -47,7 +47,10 @@ struct missed_key {
 };
 
 struct asking {
+    struct sorted hidden; /* hashes of keys that the handler finds in `empty` */
+    struct shard *empty;
     int64_t since_us;
+    bool is_of_call;   /* ask_hide has made it, so no wait frees it */
     struct table keys; /* struct missed_key */
     struct mem_account account;
 };
@@ -188,7 +191,28 @@ static void show(struct call *call, const struct description *d, struct asking *
     }
 }
 
+void ask_hide(struct call *call, uint32_t shard, uint64_t key_hash) {
+    if (!call->shown) {
+        call->shown = mem_zero(1, sizeof *call->shown);
+        call->shown->is_of_call = true;
+    }
+    struct asking *a = call->shown;
+    if (!a->empty) {
+        a->empty = shard_shown(call->node->shards[shard], NULL);
+        a->hidden = (struct sorted){.width = sizeof key_hash};
+    }
+    if (!sorted_has(&a->hidden, key_hash)) sorted_add(&a->hidden, &key_hash, &a->account);
+}
+
+static void end_hiding(struct asking *a) {
+    sorted_fini(&a->hidden, &a->account);
+    shard_free(a->empty);
+    a->empty = NULL;
+    if (a->is_of_call) mem_free(a);
+}
+
 struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash) {
+    if (call->shown->empty && sorted_has(&call->shown->hidden, key_hash)) return call->shown->empty;
     const struct missed_key *key = find(call->shown, key_hash);
     return key && key->shown ? key->shown : call->node->shards[shard];
 }
@@ -198,6 +222,7 @@ void ask_finish(struct call *call, const struct description *d) {
     (void)d;
     for (size_t at = 0; (key = table_next(&call->shown->keys, &at)); key->shown = NULL)
         if (key->shown) shard_free(key->shown);
+    if (call->shown->empty) end_hiding(call->shown);
     call->shown = NULL;
 }
 

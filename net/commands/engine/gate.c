@@ -11,6 +11,7 @@
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/idle.h"
+#include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
 #include "net/commands/engine/sharing.h"
@@ -256,6 +257,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     X(has_busy, busy_prepare, false)                                                                                                       \
     X(evicts, evicted_prepare, true)                                                                                                       \
     X(asks, ask_prepare, true)                                                                                                             \
+    X(monotonic_applies, monotonic_prepare, false)                                                                                         \
     X(has_revoked, revoked_prepare, true)                                                                                                  \
     X(has_purges, purged_prepare, true)                                                                                                    \
     X(deletes_finally, final_prepare, false)                                                                                               \
@@ -276,7 +278,8 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
     if (touching_matters(waiter) && touching_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (has_busy(waiter) && busy_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (asks(waiter) && ask_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
-    return evicts(waiter) ? evicted_gather(waiter, calls, count) : GATE_RUN;
+    if (evicts(waiter)) verdict = evicted_gather(waiter, calls, count);
+    return verdict == GATE_RUN && monotonic_applies(waiter) ? monotonic_gather(waiter, calls, count) : verdict;
 }
 
 /* -------------------------------------------------------- after the handler */
@@ -312,6 +315,7 @@ static void track_reads(struct call *call, const struct description *d) {
     X(is_tracked, track_reads)                                                                                                             \
     X(is_tracked_elsewhere, routing_report_reads)                                                                                          \
     X(is_noted, idle_finish)                                                                                                               \
+    X(monotonic_applies, monotonic_finish)                                                                                                 \
     X(was_shown, ask_finish)
 
 /* ------------------------------------------------------------------ running */

@@ -3,6 +3,7 @@
 #include "core/pack.h"
 #include "net/clients/session.h"
 #include "net/clients/slowlog.h"
+#include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/permit.h"
 
 #define KEPT_BYTES 256U
@@ -10,7 +11,7 @@
 #define SLOW_BYTES_MAX (64U << 10)
 #define ERROR_BYTES_MAX 64U /* only the code is counted */
 
-enum record_kind { RECORD_RAN, RECORD_FAILED, RECORD_DENIED };
+enum record_kind { RECORD_RAN, RECORD_FAILED, RECORD_DENIED, RECORD_DEPENDENCIES };
 enum lookup { LOOKED_IN_VAIN = 1, LOOKED_AND_FOUND = 2, QUICK_MISS = 4 };
 
 /* --------------------------------------------------------------- collecting */
@@ -51,6 +52,14 @@ void report_denied(struct command_report *r, enum denied reason, bool in_script,
     pack_number(&r->records, reason);
     pack_number(&r->records, in_script);
     pack_text(&r->records, object);
+}
+
+void report_dependencies(struct command_report *r, struct dependencies *all) {
+    struct buf items = {0};
+    dependencies_end_request(all, &items);
+    pack_number(&r->records, RECORD_DEPENDENCIES);
+    pack_text(&r->records, buf_bytes(&items));
+    buf_fini(&items);
 }
 
 void report_add(struct command_report *to, const struct command_report *from) {
@@ -154,6 +163,10 @@ static void show_denied(struct session *s, const struct command *outer, struct u
     if (!u->bad && reason != DENIED_NOT) permit_log(s, reason, in_script, outer->flags & COMMAND_EXECUTES, object);
 }
 
+static void pass_dependencies(struct session *s, struct bytes items) {
+    if (s->dependencies) dependencies_unpack(s->dependencies, items, dependencies_tell);
+}
+
 /* The request was refused, or its reply was lost. */
 static void count_untimed(struct session *s, const struct command *command) {
     struct command_count *count = &s->counts->of[command_number(command)];
@@ -170,10 +183,11 @@ void report_show(struct session *s, const struct command *command, enum report_o
         if (reads && !s->report) count_up(&s->counts->looked[found], keys);
     }
     while (unpack_more(&u)) {
-        enum record_kind kind = (enum record_kind)unpack_at_most(&u, RECORD_DENIED);
+        enum record_kind kind = (enum record_kind)unpack_at_most(&u, RECORD_DEPENDENCIES);
         if (kind == RECORD_RAN) is_counted |= show_ran(s, command, of, &u);
         if (kind == RECORD_FAILED) show_failed(s, command, &u);
         if (kind == RECORD_DENIED) show_denied(s, command, &u);
+        if (kind == RECORD_DEPENDENCIES) pass_dependencies(s, unpack_text(&u));
     }
     if (is_whole && !is_counted && !s->report) count_untimed(s, command);
 }

@@ -5,6 +5,7 @@
  *   record := RAN name is-quick microseconds missed lines count argument*     name: of a command in a transaction, else empty
  *           | FAILED name has-run error                              a command in a transaction
  *           | DENIED reason in-script object
+ *           | DEPENDENCIES items                                     for a leaf (dependencies.h)
  *
  * Only the session's thread calls these functions. */
 #ifndef ANNEAL_NET_COMMANDS_REPORT_H
@@ -39,6 +40,8 @@ void command_choose_timing(struct session *s);                                  
 void report_ran(struct command_report *r, const struct command_record *record);
 void report_failed(struct command_report *r, const struct command *queued, struct bytes error, bool has_run);
 void report_denied(struct command_report *r, enum denied reason, bool in_script, struct bytes object);
+struct dependencies;
+void report_dependencies(struct command_report *r, struct dependencies *all); /* ends their request */
 void report_add(struct command_report *to, const struct command_report *from);
 void report_clear(struct command_report *r);
 void report_pack(const struct command_report *r, struct buf *out); /* as one text */

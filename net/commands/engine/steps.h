@@ -8,6 +8,7 @@ enum verdict evicted_prepare(struct call *call, const struct description *d);
 /* Sets call->shown if another node has one of the keys. The handler and ask_finish must follow then. */
 enum verdict ask_prepare(struct call *call, const struct description *d);
 struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash); /* the shard in which such a call finds a key */
+void ask_hide(struct call *call, uint32_t shard, uint64_t key_hash);                 /* sets call->shown, so that a read misses the key */
 void ask_finish(struct call *call, const struct description *d);
 enum verdict revoked_prepare(struct call *call, const struct description *d);
 /* Sets call->finals if keys of the call match final-deletes. The handler and final_finish must follow then. */

@@ -5,6 +5,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/copied.h"
+#include "net/commands/engine/monotonic.h"
 #include "net/routing/reply_posts.h"
 #include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
@@ -56,6 +57,7 @@ static bool purge(struct call *call, uint32_t index, void *arg) {
         shard_purge(call->node->shards[index], call->argv[i], how, latest_ms > widest_ms ? latest_ms : widest_ms, call->now_ms);
         facts_note_purge(call->node, call->argv[i], how, &news);
         send_ahead(call->node, call->argv[i], how);
+        monotonic_note_purge(call, call->argv[i], how);
     }
     if (is_forwarded(call)) reply_posts_add(call->session, POST_FACTS, (struct bytes){0}, buf_bytes(&news));
     call_tell_groups(call, &news);

@@ -3,6 +3,7 @@
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/code.h"
+#include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/slices.h"
 #include "net/routing/destination.h"
 
@@ -58,6 +59,7 @@ static bool flush_shard(struct call *call, uint32_t index, void *arg) {
         code_flush_shard(call, index);
     else
         shard_flush_database(shard, call->database, call->now_ms);
+    monotonic_note_flush(call, index, f->all);
     f->next_shard++;
     return true;
 }

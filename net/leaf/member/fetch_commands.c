@@ -197,7 +197,7 @@ static void cmd_used(struct call *call) {
 static const struct command rows[FETCH_COMMANDS] = {
     [COMMAND_OF_FETCH] = ROW("leaf_fetch", cmd_fetch, 3, "RO access blind 1"),
     [COMMAND_OF_LOAD] = ROW("leaf_load", cmd_fetch, 3, "RO access 1"),
-    [COMMAND_OF_USED] = ROW("leaf_used", cmd_used, 2, "RO access blind 1"),
+    [COMMAND_OF_USED] = ROW("leaf_used", cmd_used, 2, "RO blind 1"),
 };
 COMMAND_TABLE(fetch_commands, "generic", rows);
 

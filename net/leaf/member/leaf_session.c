@@ -8,6 +8,7 @@
 
 #include "core/minmax.h"
 #include "net/commands/engine/permit.h"
+#include "net/leaf/member/order.h"
 #include "net/options.h"
 #include "net/routing/forward.h"
 #include "net/server/deadlines.h"
@@ -312,6 +313,7 @@ static struct session *client_new(struct leaf_session *s) {
     client->outbox = outbox_new(&w->outboxes, client, w->host->out_bytes_max);
     client->active_us = client->since_us = client->vouched_us = node_now(w->host->node).mono_us;
     snprintf(client->peer, sizeof client->peer, "%s", leaf_address(s->leaf));
+    client->dependencies = dependencies_keep(leaf_dependencies(s->leaf));
     login_borrow(client, leaf_account(s->leaf));
     return client;
 }

@@ -3,6 +3,7 @@
 #include "net/leaf/member/fetches.h"
 #include "net/leaf/member/leaves.h"
 #include "net/leaf/member/messages.h"
+#include "net/leaf/member/order.h"
 
 const struct member_service *const member_services[LEAF_SERVICES] = {
     [LEAF_COPIES] = &copies_member_service,
@@ -11,5 +12,5 @@ const struct member_service *const member_services[LEAF_SERVICES] = {
 
     [LEAF_MESSAGES] = &messages_member_service,
 
-    [LEAF_ORDER] = NULL,
+    [LEAF_ORDER] = &order_member_service,
 };

@@ -1,0 +1,124 @@
+#include "gossip/services/lost_writes.h"
+
+#include "gossip/services/services.h"
+
+#define ASKED_MAX 64U
+#define CHECK_MS 100
+
+struct lost_writes {
+    pthread_mutex_t lock; /* of `asked` and `count`; taken last */
+    struct asked {
+        struct replica_id process;
+        bool has_all;
+    } asked[ASKED_MAX]; /* a ring */
+    size_t count;
+    atomic_bool is_wanted, has_new;
+    int64_t next_us;
+};
+
+void lost_writes_init(struct gossip *g) {
+    g->services->lost_writes = mem_zero(1, sizeof *g->services->lost_writes);
+    pthread_mutex_init(&g->services->lost_writes->lock, NULL);
+}
+
+void lost_writes_free(struct gossip *g) {
+    pthread_mutex_destroy(&g->services->lost_writes->lock);
+    mem_free(g->services->lost_writes);
+}
+
+static bool is_peer(const struct gossip *g, const struct member *m) {
+    return member_counts(m) && !m->unidentified && !member_is_replaced(g, m);
+}
+
+static bool has_digests_of_all(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        if (member_counts(m) && !(m->present && member_is_reached(g, m) && m->replication->told.joined)) return false;
+    }
+    return true;
+}
+
+/* An unknown process is mostly of an earlier cluster, or was retired long ago. But a node that has just started may not have met it yet. */
+static bool has_all_of(struct gossip *g, struct replica_id process) {
+    const struct member *m = member_known(g, process);
+    if (!g->own.joined || (m && member_may_write(m)) || tokens_may_arrive(g, process)) return false;
+    if (process.node == g->config.self.node || member_of_node(g, process.node)) return has_digests_of_all(g);
+    return members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
+}
+
+static void check(struct gossip *g) {
+    struct lost_writes *l = g->services->lost_writes;
+    atomic_store(&l->is_wanted, false);
+    atomic_store(&l->has_new, false);
+    l->next_us = g->now.mono_us + CHECK_MS * MS;
+    pthread_mutex_lock(&l->lock);
+    for (size_t i = 0; i < l->count && i < ASKED_MAX; i++) {
+        struct asked one = l->asked[i];
+        pthread_mutex_unlock(&l->lock);
+        const struct member *m = member_known(g, one.process);
+        one.has_all = one.has_all ? !(m && member_may_write(m)) : has_all_of(g, one.process);
+        pthread_mutex_lock(&l->lock);
+        if (replica_id_compare(l->asked[i].process, one.process) == 0) l->asked[i] = one;
+    }
+    pthread_mutex_unlock(&l->lock);
+}
+
+void lost_writes_tick(struct gossip *g) {
+    const struct lost_writes *l = g->services->lost_writes;
+    if (atomic_load_explicit(&l->is_wanted, memory_order_relaxed) && g->now.mono_us >= l->next_us) check(g);
+}
+
+void gossip_check_ended(struct gossip *g) {
+    if (!atomic_load(&g->services->lost_writes->has_new)) return;
+    gossip_enter(g);
+    check(g);
+    pthread_mutex_unlock(&g->lock);
+}
+
+bool gossip_has_all_of(struct gossip *g, struct replica_id process) {
+    struct lost_writes *l = g->services->lost_writes;
+    const struct asked *found = NULL;
+    pthread_mutex_lock(&l->lock);
+    for (size_t i = 0; i < l->count && i < ASKED_MAX && !found; i++)
+        if (replica_id_compare(l->asked[i].process, process) == 0) found = &l->asked[i];
+    bool has_all = found && found->has_all;
+    if (!found) l->asked[l->count++ % ASKED_MAX] = (struct asked){process, false};
+    pthread_mutex_unlock(&l->lock);
+    if (!found) atomic_store(&l->has_new, true);
+    if (!atomic_exchange(&l->is_wanted, true)) wake_sleeper(g);
+    return has_all;
+}
+
+struct gossip_reach gossip_reach(struct gossip *g) {
+    struct gossip_reach reach = {1, 1};
+    gossip_enter(g);
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        if (!is_peer(g, g->known[i])) continue;
+        reach.members++;
+        reach.reached += member_status_of(g, g->known[i]) == MEMBER_UP;
+    }
+    pthread_mutex_unlock(&g->lock);
+    return reach;
+}
+
+void gossip_copy_applied(struct gossip *g, struct vclock *applied) {
+    gossip_enter(g);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        shard_view_look(g, s);
+        vclock_fini(&applied[s]);
+        vclock_copy(&applied[s], &g->replication->shards[s].applied);
+    }
+    pthread_mutex_unlock(&g->lock);
+}
+
+bool gossip_members_have(struct gossip *g, const struct vclock *applied) {
+    gossip_enter(g);
+    bool all = members_have_majority(g);
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (!is_peer(g, m) || member_status_of(g, m) == MEMBER_DOWN) continue;
+        for (uint32_t s = 0; s < g->config.shard_count && all; s++) all = vclock_covers(&m->replication->digests.latest[s], &applied[s]);
+    }
+    pthread_mutex_unlock(&g->lock);
+    return all;
+}

@@ -1,0 +1,103 @@
+/* The **dependencies** of a leaf: for each key that it has used, the writes that a node needs before it may show that key to the leaf
+ * again. monotonic.h makes and checks them, and net/leaf/README.md has the design.
+ *
+ * A table of them is kept by the leaf, by its member, and for one request by a node of another group. It is bounded: old dependencies are
+ * **folded** into one vector for all other keys of their shard. That loses precision, but no safety.
+ *
+ *   item    := kind group shard id clock digest until-ms is-fetch count (process counter)*
+ *   process := index [node incarnation]       the next unused index defines a process, for the rest of the connection
+ *
+ * Threads: any, with any locks held. */
+#ifndef ANNEAL_NET_COMMANDS_DEPENDENCIES_H
+#define ANNEAL_NET_COMMANDS_DEPENDENCIES_H
+
+#include "core/pack.h"
+#include "lattice/values/dot.h"
+
+#define DEPENDENCY_DOTS_MAX 1024U
+#define DEPENDENCIES_FRAME_BYTES (32U << 10) /* the leaf ends a frame after the item that reaches this size */
+
+/* These numbers are on the wire. */
+enum dependency_kind {
+    /* The state of the key whose hash is `id`. */
+    DEPENDS_STRING, /* no counter. The dots and the clock are those of its value */
+    DEPENDS_VALUE,  /* of any other type */
+    DEPENDS_ABSENT,
+    DEPENDS_REVOKED,
+    DEPENDS_FLUSH, /* id: 1 + the stored database, or 0 for all */
+    DEPENDS_PURGE, /* id: the tag */
+    DEPENDS_SOFT_PURGE,
+    DEPENDS_FOLDED,
+    /* News from the node that serves the shard. */
+    DEPENDS_APPLIED, /* its vector, ahead of each state. digest: its dependency_source. clock: orders the states of one source */
+    DEPENDS_ENDED,   /* these processes have no further writes, so FOLDED is lowered */
+    DEPENDS_REFUSED, /* a command got TRYAGAIN for lack of these writes */
+    DEPENDS_LOST,    /* a command has run without them, since they will never come */
+    /* News of the connection. */
+    DEPENDS_STABLE,   /* all members have the states from before the last STABLE, if their source is one of these processes */
+    DEPENDS_COMPLETE, /* the leaf has sent its table; the member has taken it */
+    DEPENDS_REACH,    /* the member reaches `id` of `clock` members. It is its first item */
+    DEPENDENCY_KINDS
+};
+static inline bool depends_on_key(enum dependency_kind kind) { return kind <= DEPENDS_REVOKED; }
+
+struct named_dot {
+    struct replica_id process;
+    uint64_t counter;
+};
+
+struct dependency {
+    enum dependency_kind kind;
+    uint32_t group, shard; /* group: dependency_group */
+    uint32_t digest;       /* lattice/replication/key_history.h */
+    uint64_t id, clock;
+    int64_t until_ms; /* the end of the value or revocation; 0: none */
+    bool is_fetch;    /* the leaf gets this state as a copy */
+    uint32_t count;
+    struct named_dot *dots; /* owned */
+};
+void dependency_fini(struct dependency *d);
+uint64_t dependency_counter(const struct dependency *d, struct replica_id process);
+void dependency_raise(struct dependency *d, struct named_dot dot); /* a full vector drops its oldest entry */
+uint32_t dependency_group(const char *name);                       /* 0 for "" */
+uint32_t dependency_source(struct replica_id process);
+
+/* `processes` holds the indexes of one direction of a connection, and starts empty. */
+void dependency_pack(struct buf *out, struct buf *processes, const struct dependency *d);
+bool dependency_unpack(struct unpacker *u, struct buf *processes, struct dependency *out); /* false: the end, or `u` is bad */
+
+/* ------------------------------------------------------------------ a table */
+
+struct dependencies_config {
+    uint64_t seed;          /* of its hash table, since a leaf chooses the ids */
+    uint32_t group, source; /* of this node */
+    uint32_t self;          /* its replica, if the table lacks what that has met; else 0 */
+    /* Gets the items of dependencies_tell, with the table locked. NULL: they wait for dependencies_end_request. */
+    void (*send)(void *arg, struct bytes items);
+    void *arg;
+};
+struct dependencies *dependencies_new(const struct dependencies_config *config);
+struct dependencies *dependencies_keep(struct dependencies *all); /* another reference. These two take NULL */
+void dependencies_drop(struct dependencies *all);
+void dependencies_close(struct dependencies *all); /* ends the calls of `send`, and drops the reference */
+const struct dependencies_config *dependencies_config(const struct dependencies *all);
+
+void dependencies_add(struct dependencies *all, const struct dependency *d);
+/* Passes an item on to the leaf. It is also added, unless this node's own data make that needless. */
+void dependencies_tell(struct dependencies *all, const struct dependency *d);
+typedef void dependency_taker(struct dependencies *all, const struct dependency *d);
+void dependencies_unpack(struct dependencies *all, struct bytes items, dependency_taker *take); /* items with indexes of their own */
+void dependencies_end_request(struct dependencies *all, struct buf *told);                      /* empties the table */
+
+/* Fills in the dependency with the kind, group, shard and id of *d. All states of a key count as one kind. */
+bool dependencies_find(struct dependencies *all, struct dependency *d);
+void dependencies_remove(struct dependencies *all, const struct dependency *d);
+/* Visits what a new member must know, FOLDED first. It forgets APPLIED, which the new member may lack. */
+void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, const struct dependency *d), void *arg);
+
+struct dependencies_size {
+    uint64_t keys, bytes, told; /* told: states so far */
+};
+struct dependencies_size dependencies_size(struct dependencies *all);
+
+#endif

@@ -1,0 +1,369 @@
+/* A node that has applied the dots of a dependency has **met** it. Otherwise the key is compared with the state that the leaf has seen:
+ *
+ *   the leaf has seen       the key here          while the writes may come      when they are lost
+ *   any state               the same, or newer    the command runs               it runs
+ *   an absence, a flush     was removed there     the key counts as absent       the same, and a logout is repeated
+ *   a string                may be older          TRYAGAIN                       the key counts as absent
+ *   another value, FOLDED   may be older          TRYAGAIN                       the command runs, and the leaf logs that
+ *
+ * A write that replaces the key always runs. A plain DEL does not, since the missing write would bring the key back. */
+#include "net/commands/engine/monotonic.h"
+
+#include "core/minmax.h"
+#include "gossip/services/lost_writes.h"
+#include "lattice/cache/dots.h"
+#include "lattice/replication/key_history.h"
+#include "net/clients/events.h"
+#include "net/commands/engine/final.h"
+#include "net/commands/engine/permit.h"
+#include "net/commands/engine/steps.h"
+
+#define REVOKED_MS_MAX (INT64_C(3650) * 86400 * 1000)
+
+/* ------------------------------------------------------------------ vectors */
+
+/* RETIRED: no vector tells any more how many writes of the process have arrived. */
+enum arrival { ARRIVED, RETIRED, LOST, AWAITED };
+
+static uint64_t applied_of(struct node *node, uint32_t shard, struct replica_id process) {
+    uint32_t replica = replicas_find(node->replicas, process);
+    return replica ? vclock_get(shard_applied(node->shards[shard]), replica) : 0;
+}
+
+static enum arrival arrival_of_dot(struct node *node, uint32_t shard, struct named_dot dot) {
+    uint64_t applied = applied_of(node, shard, dot.process);
+    if (applied >= dot.counter) return applied == DOT_COUNTER_MAX ? RETIRED : ARRIVED;
+    return gossip_has_all_of(node->gossip, dot.process) ? LOST : AWAITED;
+}
+
+static enum arrival arrival_of(struct node *node, const struct dependency *d, struct named_dot *missing) {
+    enum arrival worst = ARRIVED;
+    for (uint32_t i = 0; i < d->count; i++) {
+        enum arrival one = arrival_of_dot(node, d->shard, d->dots[i]);
+        if (one <= worst) continue;
+        worst = one;
+        *missing = d->dots[i];
+    }
+    return worst;
+}
+
+bool monotonic_is_met(struct node *node, const struct dependency *d) { return arrival_of(node, d, &(struct named_dot){0}) == ARRIVED; }
+
+static struct dependency in_shard(const struct dependencies *all, enum dependency_kind kind, uint32_t shard, uint64_t id) {
+    return (struct dependency){kind, dependencies_config(all)->group, shard, .id = id};
+}
+
+static void tell_with(struct dependencies *all, const struct node *node, struct dependency *d, const struct vclock *dots) {
+    VCLOCK_EACH(e, dots) dependency_raise(d, (struct named_dot){replicas_id(node->replicas, e->replica), e->counter});
+    dependencies_tell(all, d);
+    dependency_fini(d);
+}
+
+static void tell_dot(struct dependencies *all, enum dependency_kind kind, uint32_t shard, struct named_dot dot) {
+    dependencies_tell(all, &(struct dependency){kind, dependencies_config(all)->group, shard, .count = 1, .dots = &dot});
+}
+
+void monotonic_tell_applied(struct dependencies *all, struct node *node, uint32_t shard) {
+    struct dependency d = in_shard(all, DEPENDS_APPLIED, shard, 0);
+    d.digest = dependencies_config(all)->source;
+    if (d.digest) d.clock = (uint64_t)node_now(node).mono_us;
+    tell_with(all, node, &d, shard_applied(node->shards[shard]));
+}
+
+bool monotonic_review(struct dependencies *all, struct node *node, uint32_t shard) {
+    struct dependency folded = in_shard(all, DEPENDS_FOLDED, shard, 0);
+    bool is_met = true;
+    if (!dependencies_find(all, &folded)) return true;
+    for (uint32_t i = 0; i < folded.count; i++) {
+        struct named_dot dot = folded.dots[i];
+        enum arrival arrival = arrival_of_dot(node, shard, dot);
+        if (arrival == LOST) tell_dot(all, DEPENDS_LOST, shard, dot);
+        dot.counter = arrival == LOST ? applied_of(node, shard, dot.process) : 0;
+        if (arrival == LOST || arrival == RETIRED) tell_dot(all, DEPENDS_ENDED, shard, dot);
+        is_met &= arrival != AWAITED;
+    }
+    if (is_met) dependencies_remove(all, &folded);
+    dependency_fini(&folded);
+    return is_met;
+}
+
+/* ------------------------------------------------------------ judging a key */
+
+/* From the mildest to the strictest. */
+enum finding { CURRENT, SET_BACK, OUTDATED, LOGGED_OUT, UNREVOKED, IN_DOUBT };
+
+#define DEPENDENCIES_OF_KEY 3
+
+/* Finds the key's state or else FOLDED, and the flushes. Returns their count. */
+static size_t find_all(struct dependencies *all, uint32_t group, uint32_t shard, struct key_ref ref, struct dependency *out) {
+    const struct dependency wanted[] = {{DEPENDS_VALUE, group, shard, .id = ref.hash},
+                                        {DEPENDS_FOLDED, group, shard, .id = 0},
+                                        {DEPENDS_FLUSH, group, shard, .id = 0},
+                                        {DEPENDS_FLUSH, group, shard, .id = 1 + database_of(ref.name)}};
+    size_t count = 0;
+    for (size_t i = 0; i < sizeof wanted / sizeof *wanted; i++) {
+        if (wanted[i].kind == DEPENDS_FOLDED && count) continue;
+        out[count] = wanted[i];
+        count += dependencies_find(all, &out[count]);
+    }
+    return count;
+}
+
+/* One key of a call. */
+struct look {
+    const struct call *call;
+    const struct key_use *use;
+    uint32_t shard;
+    struct place place;
+    const struct dependency *seen; /* during `compare` */
+    enum finding finding;
+    struct named_dot missing;
+    uint64_t clock;   /* a write must be later to replace the state that was seen */
+    int64_t until_ms; /* of UNREVOKED */
+};
+
+static bool was_applied(struct dot dot, const void *look) {
+    const struct look *l = look;
+    const struct replicas *replicas = l->call->node->replicas;
+    struct dot heir = replicas_heir(replicas, dot_replica(dot));
+    return dependency_counter(l->seen, replicas_id(replicas, dot_replica(dot))) >= dot_counter(dot) ||
+           (heir.v && dependency_counter(l->seen, replicas_id(replicas, dot_replica(heir))) >= dot_counter(heir));
+}
+
+static bool is_evicted(const struct look *l) { return shard_is_evicted(l->place.shard, l->place.ref, l->call->now_ms, &(int64_t){0}); }
+static bool is_string(const struct place *p) { return p->key && key_type(p->shard, p->key) == KEY_STRING && !key_is_counter(p->key); }
+
+static enum finding compare_absence(const struct look *l, enum arrival arrival) {
+    const struct place *p = &l->place;
+    if (l->seen->until_ms > l->call->now_ms && shard_revoked_until(p->shard, p->ref.hash) == INT64_MIN) return UNREVOKED;
+    if (is_evicted(l)) return arrival == RETIRED ? CURRENT : IN_DOUBT;
+    if (!p->key || !key_has_write(p->key, was_applied, l)) return CURRENT;
+    return arrival == AWAITED || l->seen->kind == DEPENDS_FLUSH ? OUTDATED : LOGGED_OUT;
+}
+
+static enum finding compare_value(const struct look *l, enum arrival arrival) {
+    const struct place *p = &l->place;
+    const struct dependency *seen = l->seen;
+    bool is_whole = !is_evicted(l), has_expired = seen->until_ms && seen->until_ms <= l->call->now_ms;
+    struct key_writes here = p->key ? key_writes(p->shard, p->key, NULL) : (struct key_writes){0};
+    if (is_whole && here.digest && here.digest == seen->digest) return CURRENT;
+    if (is_whole && is_string(p) && here.clock > seen->clock) return CURRENT;
+    if (p->key && seen->kind == DEPENDS_STRING && here.clock <= seen->clock && (has_expired || arrival != AWAITED)) return OUTDATED;
+    if (is_whole && has_expired && !(p->key && key_has_write(p->key, was_applied, l))) return CURRENT;
+    return arrival == AWAITED ? IN_DOUBT : arrival == LOST ? SET_BACK : CURRENT;
+}
+
+static void compare(struct look *l, const struct dependency *seen) {
+    struct named_dot missing = {0};
+    enum arrival arrival = arrival_of(l->call->node, seen, &missing);
+    if (arrival == ARRIVED || place_is_revoked(l->call, &l->place)) return;
+    if (seen->kind == DEPENDS_FOLDED && monotonic_review(l->call->session->dependencies, l->call->node, l->shard)) return;
+    l->seen = seen;
+    bool was_absent = seen->kind >= DEPENDS_ABSENT && seen->kind <= DEPENDS_FLUSH;
+    enum finding finding = was_absent ? compare_absence(l, arrival) : compare_value(l, arrival);
+    l->seen = NULL;
+    if (finding <= l->finding) return;
+    l->finding = finding;
+    l->missing = missing;
+    l->clock = seen->clock;
+    l->until_ms = seen->until_ms;
+}
+
+static struct look look_at(const struct call *call, const struct key_use *use) {
+    struct look l = {call, use, .place = use_locate(call, use)};
+    l.shard = use_shard(call, use, &l.place.ref);
+    l.place.key = shard_peek(l.place.shard, l.place.ref, call->now_ms);
+    return l;
+}
+
+/* Such a command only counts a use of its key. */
+static bool shows_nothing(const struct key_use *use) { return use->flags == (USE_RO | USE_BLIND); }
+
+/* A resync has dropped writes whose dependencies the member has not kept. */
+static bool has_resynced(const struct look *l) {
+    uint32_t self = dependencies_config(l->call->session->dependencies)->self;
+    return self && self != shard_self(l->call->node->shards[l->shard]);
+}
+
+static void judge(struct look *l) {
+    struct dependencies *all = l->call->session->dependencies;
+    struct dependency seen[DEPENDENCIES_OF_KEY];
+    if (shows_nothing(l->use)) return;
+    if (has_resynced(l)) l->finding = IN_DOUBT;
+    for (size_t left = find_all(all, dependencies_config(all)->group, l->shard, l->place.ref, seen); left--; dependency_fini(&seen[left]))
+        compare(l, &seen[left]);
+}
+
+/* ------------------------------------------------------- before the handler */
+
+static struct bytes name_of(const struct look *l) { return l->call->argv[l->use->at]; }
+static bool only_reads(const struct call *call) { return !(call->command->flags & (COMMAND_WRITE | COMMAND_WAITS)); }
+
+/* True for a write whose result wins over the missing ones. */
+static bool replaces(const struct look *l) {
+    const struct call *call = l->call;
+    if (use_need(l->use) != NEEDS_NOTHING || only_reads(call)) return false;
+    if (l->use->flags & USE_DELETE) return call_final_ms(call, name_of(l));
+    if (!(l->use->flags & USE_UPDATE) || l->use->flags & USE_RESULT || l->finding == UNREVOKED) return false;
+    return l->finding != IN_DOUBT || call->now_ms > clock_ms(l->clock) || shard_clock(l->place.shard) >= l->clock;
+}
+
+/* A leaf can make up its dependencies, so they cause only writes that its user could send. */
+static bool may_send(const struct look *l, const char *command, size_t argc) {
+    struct bytes argv[] = {bytes_str(command), name_of(l), bytes_str("ex"), bytes_str("1")};
+    struct call call = {l->call->node, command_named(argv[0]), argv, argc, .session = l->call->session, .database = l->call->database};
+    return !l->call->shown && !(l->use->flags & USE_ELSEWHERE) && permit_check(login_user(call.session), &call).denied == DENIED_NOT;
+}
+
+static int64_t revocable_ms(const struct look *l) {
+    int64_t left_ms = min_i64(l->until_ms - l->call->now_ms, REVOKED_MS_MAX);
+    if (place_revocable(l->call, &l->place, &(uint64_t){0}) != REVOCABLE) return 0;
+    return may_send(l, "revoke", 4) ? left_ms : may_send(l, "del", 2) ? min_i64(left_ms, call_final_ms(l->call, name_of(l))) : 0;
+}
+
+enum remedy { RUN, HIDE, DELETE, REVOKE, REFUSE };
+
+static enum remedy remedy_of(const struct look *l) {
+    if (l->finding <= SET_BACK || replaces(l)) return RUN;
+    if (l->finding == IN_DOUBT) return REFUSE;
+    if (l->finding == UNREVOKED && revocable_ms(l)) return REVOKE;
+    if (l->finding == LOGGED_OUT && may_send(l, "del", 2)) return DELETE;
+    if (only_reads(l->call)) return HIDE;
+    return l->finding != UNREVOKED && (may_send(l, "del", 2) || may_send(l, "set", 3)) ? DELETE : REFUSE;
+}
+
+static enum verdict refuse(struct call *call, const struct look *l) {
+    tell_dot(call->session->dependencies, DEPENDS_REFUSED, l->shard, l->missing);
+    if (call->shown) ask_finish(call, NULL);
+    return gate_refuse(call, "TRYAGAIN the upstream lacks writes that this leaf has seen; see INFO leaf");
+}
+
+enum verdict monotonic_prepare(struct call *call, const struct description *d) {
+    for (size_t i = 0; i < d->keys && !wait_must_end(&call->session->wait); i++) {
+        struct look l = look_at(call, &d->at[i]);
+        judge(&l);
+        enum remedy remedy = remedy_of(&l);
+        if (remedy == REFUSE) return refuse(call, &l);
+        if (remedy == HIDE) ask_hide(call, l.shard, l.place.ref.hash);
+        if (remedy == DELETE) shard_delete(l.place.shard, l.place.ref, call->now_ms);
+        if (remedy == REVOKE) place_revoke(call, &l.place, revocable_ms(&l));
+        if (remedy >= DELETE && events_collected) command_notify_plainly(call);
+        if (l.finding == SET_BACK) tell_dot(call->session->dependencies, DEPENDS_LOST, l.shard, l.missing);
+    }
+    return GATE_RUN;
+}
+
+/* A script has not locked its shards yet. */
+static enum verdict gather_key(struct call *waiter, const struct call *call, const struct key_use *use) {
+    uint32_t shard = use_shard(call, use, &(struct key_ref){0});
+    bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
+    if (locks && !node_enter(call->node, shard)) return GATE_RUN;
+    struct look l = look_at(call, use);
+    judge(&l);
+    enum remedy remedy = remedy_of(&l);
+    if (locks) node_unlock(call->node, shard);
+    return remedy == REFUSE ? refuse(waiter, &l) : GATE_RUN;
+}
+
+enum verdict monotonic_gather(struct call *waiter, const struct call *calls, size_t count) {
+    enum verdict verdict = GATE_RUN;
+    for (const struct call *call = calls; call < calls + count && !waiter->session->wait.begun; call++) {
+        struct description d;
+        if (call->command->flags & COMMAND_ALONE) continue;
+        description_make(call, &d);
+        for (size_t i = 0; i < d.keys && verdict == GATE_RUN; i++) verdict = gather_key(waiter, call, &d.at[i]);
+        description_fini(&d);
+    }
+    return verdict;
+}
+
+/* -------------------------------------------------------- after the handler */
+
+/* A value may still arrive without the removal that the leaf has seen. So an absence keeps the dots that are missing. */
+static void keep_missing(const struct look *l, struct dependency *state) {
+    struct dependency old = *state;
+    if (!dependencies_find(l->call->session->dependencies, &old)) return;
+    for (uint32_t i = 0; i < old.count; i++)
+        if (arrival_of_dot(l->call->node, l->shard, old.dots[i]) == AWAITED) dependency_raise(state, old.dots[i]);
+    dependency_fini(&old);
+}
+
+static void tell_state(const struct look *l) {
+    struct dependencies *all = l->call->session->dependencies;
+    const struct shard *own = l->call->node->shards[l->shard];
+    const struct place *p = &l->place;
+    struct dependency d = in_shard(all, DEPENDS_VALUE, l->shard, p->ref.hash);
+    struct vclock dots = {0};
+    d.clock = shard_clock(own);
+    d.is_fetch = l->call->command->flags & COMMAND_NO_AUTH && only_reads(l->call); /* no client sends such a command with a key */
+    if (place_is_revoked(l->call, p)) {
+        d.kind = DEPENDS_REVOKED;
+        d.until_ms = shard_revoked_until(own, p->ref.hash);
+        vclock_copy(&dots, shard_applied(own));
+    } else if (!p->key || is_evicted(l)) {
+        keep_missing(l, &d);
+        d.kind = is_evicted(l) ? DEPENDS_VALUE : DEPENDS_ABSENT;
+    } else {
+        struct key_writes writes = key_writes(p->shard, p->key, &dots);
+        d.kind = is_string(p) ? DEPENDS_STRING : DEPENDS_VALUE;
+        d.clock = is_string(p) ? writes.clock : max_u64(writes.clock, d.clock);
+        d.digest = writes.digest;
+        d.until_ms = key_expiry(p->key) == EXPIRY_NEVER ? 0 : key_expiry(p->key);
+    }
+    if (d.kind != DEPENDS_STRING) shard_key_history(own, p->ref.hash, &dots);
+    monotonic_tell_applied(all, l->call->node, l->shard);
+    tell_with(all, l->call->node, &d, &dots);
+    vclock_fini(&dots);
+}
+
+static bool is_just_written(struct dot dot, const void *shard) {
+    struct dot_range own = shard_dots_since_mark(shard);
+    return dot.v >= own.first.v && dot.v <= own.last.v;
+}
+
+/* The old dependency stays if the key was hidden, or if a write that should have replaced it has failed. */
+static bool is_still_behind(struct look *l) {
+    if (l->place.shard != l->call->node->shards[l->shard]) return !l->place.key;
+    if (!replaces(l)) return false;
+    judge(l);
+    const struct place *p = &l->place;
+    return l->finding > SET_BACK && !(p->key && key_has_write(p->key, is_just_written, p->shard));
+}
+
+void monotonic_finish(struct call *call, const struct description *d) {
+    for (size_t i = 0; i < d->keys && !call->session->wait.parked; i++) {
+        struct look l = look_at(call, &d->at[i]);
+        if (!shows_nothing(l.use) && !is_still_behind(&l)) tell_state(&l);
+    }
+}
+
+void monotonic_note_flush(const struct call *call, uint32_t shard, bool of_all_databases) {
+    if (!monotonic_applies(call)) return;
+    struct dependencies *all = call->session->dependencies;
+    struct dependency d = in_shard(all, DEPENDS_FLUSH, shard, of_all_databases ? 0 : 1U + call->database);
+    d.clock = shard_clock(call->node->shards[shard]);
+    monotonic_tell_applied(all, call->node, shard);
+    tell_with(all, call->node, &d, shard_applied(call->node->shards[shard]));
+}
+
+void monotonic_note_purge(const struct call *call, struct bytes tag, enum purge_how how) {
+    if (!monotonic_applies(call)) return;
+    struct dependency d = {how == PURGE_SOFT ? DEPENDS_SOFT_PURGE : DEPENDS_PURGE, .id = hash_key(&call->node->seed, tag)};
+    d.clock = purges_of(&call->node->purges, d.id).clock[how];
+    dependencies_tell(call->session->dependencies, &d);
+}
+
+void monotonic_pack(const struct call *call, uint32_t group, struct buf *out) {
+    struct buf processes = {0};
+    struct description d;
+    description_make(call, &d);
+    for (size_t i = 0; i < d.keys; i++) {
+        struct dependency seen[DEPENDENCIES_OF_KEY];
+        struct key_ref ref;
+        uint32_t shard = use_shard(call, &d.at[i], &ref);
+        for (size_t left = find_all(call->session->dependencies, group, shard, ref, seen); left--; dependency_fini(&seen[left]))
+            dependency_pack(out, &processes, &seen[left]);
+    }
+    description_fini(&d);
+    buf_fini(&processes);
+}

@@ -1,0 +1,165 @@
+"""A leaf never goes back to an older value, also when it changes its upstream."""
+import contextlib
+import time
+
+import pytest
+import redis
+
+from groups import grouped, key_in
+from leaves import Leaf, Wire, connect, members
+from servers import agree, connected, until
+
+pytestmark = pytest.mark.long
+BEHIND = "lacks writes that this leaf has seen"
+READ = "return redis.call('get', KEYS[1] or ARGV[1])"
+
+
+def gossip(client, how):
+    client.execute_command("DEBUG", "GOSSIP", how)
+
+
+def outcome(client, *command):
+    try:
+        return client.execute_command(*command)
+    except redis.ResponseError as error:
+        return BEHIND if BEHIND in str(error) else error
+
+
+@contextlib.contextmanager
+def moving(port, *options, **more):
+    """Yields a leaf with one address, and a function that puts another member behind that."""
+    with Wire(port) as wire, Leaf([wire.port], "--leaf-stale-ms", "100", *options, **more) as leaf:
+        def move(to):
+            before = leaf.info()["upstream_connections"]
+            wire.target = to
+            wire.cut()
+            time.sleep(0.1)  # so old copies answer no read
+            wire.heal()
+            until(lambda: (i := leaf.info())["upstream_connections"] > before and i["upstream_online"])
+        yield leaf, move
+
+
+def isolate_first(cluster):
+    connected(cluster.clients)
+    agree(cluster.clients)
+    gossip(cluster.clients[0], "PAUSE")
+
+
+def test_only_keys_with_missing_writes_are_refused_over_several_upstreams():
+    with members(3) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        a, b, _ = cluster.clients
+        c = leaf.client
+        a.mset({f"{{t}}{name}": "old" for name in ("written", "read", "scripted", "session", "same", "unused", "replaced")})
+        a.hset("{t}other", "f", "old")
+        a.incrby("{t}count", 0)
+        a.hset("{t}hash", mapping={"f": "old", "g": "old"})
+        isolate_first(cluster)
+        c.mset({"{t}written": "new", "{t}replaced": "new", "{t}fresh": "new"})
+        a.mset({"{t}read": "new", "{t}scripted": "new"})
+        assert c.get("{t}read") == c.eval(READ, 0, "{t}scripted") == b"new"
+        assert c.delete("{t}session") == c.hdel("{t}hash", "g") == c.incr("{t}count") == 1
+        assert c.get("{t}same") == c.hget("{t}other", "f") == b"old"
+        b.hset("{t}other", "f", "changed")
+        agree(cluster.clients[1:])
+        for port in cluster.ports[1:]:
+            move(port)
+            assert "syntax" in str(outcome(c, "SET", "{t}written", "x", "NONSENSE"))
+            for key in "{t}written", "{t}read", "{t}scripted", "{t}fresh":
+                for command in ("GET",), ("DUMP",), ("DEL",), ("EVAL", READ, 0), ("EVAL", READ, 1):
+                    assert outcome(c, *command, key) == BEHIND, (command, key)
+            assert outcome(c, "HGETALL", "{t}hash") == outcome(c, "INCR", "{t}count") == BEHIND
+            with pytest.raises(redis.ResponseError, match=BEHIND):
+                c.pipeline().set("{t}unused", "half").get("{t}written").execute()
+            assert c.mget("{t}session", "{t}same", "{t}unused") == [None, b"old", b"old"]
+            assert c.hget("{t}other", "f") == b"changed"
+        assert c.set("{t}replaced", "newer") and c.get("{t}replaced") == b"newer"
+        assert leaf.info()["upstream_behind_refusals"] and "ANNEAL FORGET" in leaf.output()
+        gossip(a, "RESUME")
+        agree(cluster.clients)
+        assert c.mget("{t}written", "{t}read", "{t}session", "{t}replaced") == [b"new", b"new", None, b"newer"]
+        assert c.incr("{t}count") == 2 and leaf.info()["upstream_lost_writes"] == 0
+
+
+@pytest.mark.parametrize("may_write", [True, False])
+def test_a_logout_holds_although_its_member_restarts_without_it(may_write):
+    with members(1, "--appendonly", "no", "--user", f"edge on >secret ~* +anneal|leaf {'+@all' if may_write else '+@read'}") as cluster:
+        a = cluster.clients[0]
+        a.mset({"session": "old", "revoked": "old", "page": "old", "same": "old"})
+        a.incr("count")
+        a.save()
+        with moving(cluster.ports[0], user="edge", password="secret") as (leaf, move):
+            a.pipeline().delete("session").set("page", "new").incr("count").execute_command("REVOKE", "revoked", "EX", 600).execute()
+            read = "MGET", "session", "revoked", "page", "same", "count"
+            assert outcome(leaf.client, *read) == [None, None, b"new", b"old", b"2"]
+            cluster.nodes[0].kill()
+            cluster.start(0)
+            move(cluster.ports[0])
+            until(lambda: outcome(leaf.client, *read) != BEHIND)
+            assert outcome(leaf.client, *read) == [None, None, None, b"old", b"1"]
+            assert leaf.info()["upstream_lost_writes"] == 1
+            a = connect(cluster.ports[0])
+            assert a.mget("session", "page") == [None if may_write else b"old", b"old"]
+            assert bool(a.set("revoked", "late")) != may_write
+            a.set("page", "newer")
+            until(lambda: leaf.client.mget("page", "revoked") == [b"newer", None])
+
+
+def test_a_purge_and_a_flush_hold_after_their_member_is_killed():
+    with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        cluster.clients[0].execute_command("SET", "page", "old", "TAG", "news")
+        cluster.clients[0].set("kept", "old")
+        connect(cluster.ports[0], db=1).set("flushed", "old")
+        isolate_first(cluster)
+        other = connect(leaf.port, db=1)
+        leaf.client.execute_command("PURGE", "news")
+        other.flushdb()
+        cluster.nodes[0].kill()
+        move(cluster.ports[1])
+        assert leaf.client.mget("page", "kept") == [None, b"old"]
+        assert other.get("flushed") is None
+        assert other.set("flushed", "new", nx=True) and other.get("flushed") == b"new"
+
+
+def test_folded_dependencies_still_hold():
+    with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        cluster.clients[0].set("session", "old")
+        isolate_first(cluster)
+        leaf.client.delete("session")
+        leaf.client.mset({f"k{i}": "new" for i in range(30000)})
+        assert 1000 < leaf.info()["upstream_dependencies"] < 20000
+        move(cluster.ports[1])
+        assert outcome(leaf.client, "GET", "session") == outcome(leaf.client, "GET", "k0") == BEHIND
+        gossip(cluster.clients[0], "RESUME")
+        agree(cluster.clients)
+        assert leaf.client.mget("session", "k0") == [None, b"new"]
+
+
+def test_dependencies_hold_in_another_group():
+    with grouped("abb") as (cluster, _), moving(cluster.ports[1]) as (leaf, move):
+        clients = [connect(port) for port in cluster.ports]
+        written, session, same = (key_in(1, 2, name) for name in ("written", "session", "same"))
+        clients[1].mset({written: "old", session: "old", same: "old"})
+        agree(clients[1:])
+        gossip(clients[2], "PAUSE")
+        until(lambda: outcome(clients[0], "GET", same) == b"old")
+        leaf.client.set(written, "new")
+        move(cluster.ports[0])
+        assert leaf.client.delete(session) == 1
+        cluster.nodes[1].kill()
+        gossip(clients[2], "RESUME")
+        until(lambda: outcome(leaf.client, "GET", same) == b"old")
+        assert clients[2].mget(written, session) == [b"old", b"old"]
+        assert outcome(leaf.client, "GET", written) == outcome(leaf.client, "TOUCH", written, key_in(0, 2)) == BEHIND
+        assert leaf.client.get(session) is None
+
+
+def test_a_leaf_leaves_a_partitioned_member_if_it_knows_a_better_one():
+    with members(3) as cluster, Leaf(cluster.ports) as leaf, Leaf(cluster.ports[:1]) as stuck:
+        cluster.clients[0].set("session", "old")
+        isolate_first(cluster)
+        assert leaf.client.get("session") == b"old"
+        cluster.clients[1].delete("session")
+        until(lambda: outcome(leaf.client, "GET", "session") is None)
+        until(lambda: stuck.info()["upstream_members_reached"] == 1)
+        assert stuck.client.get("session") == b"old"
+        assert (leaf.info()["upstream_connections"], stuck.info()["upstream_connections"]) == (2, 1)
