@@ -45,7 +45,7 @@ static const uint8_t *end_of(const uint8_t *reply) {
     long count = strtol((const char *)reply + 1, NULL, 10);
     if ((*reply == '$' || *reply == '=') && count >= 0) return end + count + 2;
     if (*reply == '%') count *= 2;
-    for (; strchr("*%>", *reply) && count > 0; count--) end = end_of(end);
+    for (; strchr("*%>~", *reply) && count > 0; count--) end = end_of(end);
     return end;
 }
 

@@ -23,16 +23,23 @@ static void hang_up(struct edge *e, struct edge_site *site, struct edge_client *
 static void send_pipeline(struct edge *e, struct edge_site *site, struct edge_client *c, struct worker *worker) {
     edge_connect(e, &c->connection, worker);
     c->count = c->answered = 0;
+    unsigned skips = edge_pushes_begin(e, site, c);
     for (unsigned count = 1 + edge_draw(e, PIPELINE_MAX); c->count < count; c->count++)
         c->requests[c->count] = edge_request_any(e, site, c);
+    c->requests[0].skips += skips;
     c->next_us = edge_now(e) + edge_draw(e, edge_draw(e, 2) ? (site->leaf ? 12 : 24) * e->swarm->pause_us : 2000);
 }
 
 static void judge_replies(struct edge *e, struct edge_site *site, struct edge_client *c) {
-    for (struct bytes reply; c->answered < c->count && connection_reply(&c->connection, &reply);) {
-        if (c->requests[c->answered].skips--) continue;
-        edge_judge_reply(e, site, c, reply);
-        c->answered++;
+    for (struct bytes reply; connection_reply(&c->connection, &reply);) {
+        if (reply_begins(reply, ">")) {
+            edge_pushes_take(e, site, c, reply);
+        } else if (c->answered == c->count) {
+            trial_fail(e->trial, "%s sends a reply to no command: %.*s", site->name, (int)reply.len, reply.data);
+        } else if (!c->requests[c->answered].skips--) {
+            edge_judge_reply(e, site, c, reply);
+            c->answered++;
+        }
     }
     if (site->leaf && c->answered < c->count) edge_judge_wait(e, site->leaf, &c->requests[c->answered]);
 }

@@ -5,7 +5,7 @@
 
 #define COPIES 100U
 #define AWAY_US (1000 * SECOND_US)
-#define LEFT_BYTES_MAX 1000 /* for each leaf that has gone, in tables that do not shrink */
+#define LEFT_BYTES_MAX 300 /* for each leaf, since buffers of gossip vary */
 
 static int64_t heap_bytes(const struct edge *e) {
     uint64_t sum = 0;
@@ -38,7 +38,7 @@ static void change_page(struct edge *e) {
     calm_ask(e->trial, 0, "SET page:0 new");
     edge_pass(e, edge_trip_us(e));
     read_everywhere(e, 1, "$3\r\nnew");
-    printf("no leaf shows the old value %lld ms after a SET\n", (long long)edge_trip_us(e) / 1000);
+    if (!e->trial->has_failed) printf("no leaf shows the old value %lld ms after a SET\n", (long long)edge_trip_us(e) / 1000);
 }
 
 /* Their machines vanish, so members must notice the silence. */
@@ -51,22 +51,28 @@ static void lose_leaves(struct edge *e) {
     edge_pass(e, 5 * SECOND_US);
 }
 
+/* The first leaves make tables that stay. So only a second round shows a leak. */
+static int64_t come_and_go(struct edge *e, int64_t base_bytes) {
+    calm_ask(e->trial, 0, "SET page:0 old");
+    SIM_LEAVES_EACH (l, e) sim_leaf_end(l, edge_draw(e, SECOND_US));
+    edge_pass(e, SECOND_US);
+    edge_await_leaves(e);
+    print_cost(e, base_bytes, "a leaf without copies");
+    read_everywhere(e, COPIES, "$3\r\nold");
+    change_page(e);
+    edge_pass(e, 2 * SECOND_US);
+    print_cost(e, base_bytes, "an idle leaf with 100 copies");
+    lose_leaves(e);
+    return print_cost(e, base_bytes, "a leaf that has gone");
+}
+
 void edge_measure_crowd(struct edge *e) {
     SIM_LEAVES_EACH (l, e) sim_leaf_end(l, AWAY_US);
     edge_faults_end(e);
     calm_await(e->trial, "the start");
     for (unsigned i = 0; i < COPIES; i++) calm_ask(e->trial, 0, "SET page:%u old", i);
     edge_pass(e, 5 * SECOND_US);
-    int64_t base_bytes = heap_bytes(e);
-    SIM_LEAVES_EACH (l, e) sim_leaf_end(l, edge_draw(e, SECOND_US));
-    edge_await_leaves(e);
-    if (e->trial->has_failed) return;
-    print_cost(e, base_bytes, "a leaf without copies");
-    read_everywhere(e, COPIES, "$3\r\nold");
-    change_page(e);
-    edge_pass(e, 5 * SECOND_US);
-    print_cost(e, base_bytes, "an idle leaf with 100 copies");
-    lose_leaves(e);
-    if (print_cost(e, base_bytes, "a leaf that has gone") > LEFT_BYTES_MAX + 500000 / e->swarm->leaf_nodes || edge_members_sockets(e))
+    int64_t base_bytes = heap_bytes(e), first_bytes = come_and_go(e, base_bytes);
+    if (come_and_go(e, base_bytes) > first_bytes + LEFT_BYTES_MAX || edge_members_sockets(e))
         trial_fail(e->trial, "members keep the memory of leaves that have gone");
 }

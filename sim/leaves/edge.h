@@ -7,6 +7,7 @@
  *   requests.c   chooses the commands of clients
  *   clients.c    sends them in pipelines, on leaves and members
  *   judge.c      says what the replies may be
+ *   pushes.c     judges invalidations and messages
  *   finals.c     the checks after the faults
  *   crowd.c      measures many leaves
  *   leaves.c     the course of a run */
@@ -84,7 +85,7 @@ struct edge_key {
 };
 
 struct edge_request {
-    enum { REQUEST_READ, REQUEST_WRITE, REQUEST_FLUSH, REQUEST_PRY } kind;
+    enum { REQUEST_READ, REQUEST_WRITE, REQUEST_FLUSH, REQUEST_OTHER } kind;
     unsigned count, skips; /* keys; replies that come before its own */
     struct asked_key {
         struct edge_key *key;
@@ -99,6 +100,8 @@ struct edge_client {
     unsigned database, count, answered;
     struct edge_request requests[PIPELINE_MAX];
     int64_t next_us;
+    bool has_subscribed;
+    uint8_t kept[EDGE_KEYS_MAX]; /* the values that it has read, until their invalidation */
 };
 
 /* A leaf or a member, as its clients see it. */
@@ -213,8 +216,18 @@ void edge_judge_look(struct edge *e);
 void edge_judge_forget(struct edge *e, uint32_t member); /* what it has shown */
 void edge_judge_doubt(void *edge, int64_t since_us, enum excuse why);
 int64_t edge_trip_us(const struct edge *e);
-uint64_t edge_content(struct bytes reply); /* a hash of its strings, in any order */
+uint64_t edge_content(struct bytes reply);                     /* a hash of its strings, in any order */
+bool edge_take_string(struct bytes *reply, struct bytes *out); /* the next one; a nil is empty */
+unsigned edge_version_in(const struct edge_key *k, struct bytes reply);
 
+/* pushes.c */
+unsigned edge_pushes_begin(const struct edge *e, const struct edge_site *site, struct edge_client *c); /* returns the replies to skip */
+bool edge_pushes_announce(const struct edge *e, struct edge_client *c); /* may publish the write that the pipeline ends with */
+void edge_pushes_deliver(void *session, struct bytes message);
+void edge_pushes_take(struct edge *e, struct edge_site *site, struct edge_client *c, struct bytes push);
+void edge_pushes_check(struct edge *e, const struct sim_leaf *l, const struct edge_key *k, unsigned version); /* that members have */
+
+/* finals.c, crowd.c */
 void edge_await_leaves(struct edge *e);
 void edge_finals_agree(struct edge *e);
 void edge_finals_check(struct edge *e);

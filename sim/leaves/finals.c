@@ -37,22 +37,28 @@ static void settle(struct edge *e) {
     edge_pass(e, SECOND_US + edge_trip_us(e));
 }
 
-void edge_finals_agree(struct edge *e) {
+static void compare(struct edge *e, const struct edge_key *k) {
     char words[100];
-    edge_pass(e, 2 * SECOND_US); /* the last expiries */
-    settle(e);
-    KEYS_EACH (k, e) {
-        if (k->is_secret) continue;
-        edge_read_words(k, words, sizeof words);
-        calm_ask(e->trial, 0, "SELECT %u", k->database);
-        uint64_t content = edge_content(calm_ask(e->trial, 0, "%s", words));
-        SIM_LEAVES_EACH (l, e) {
-            sim_leaf_ask(l, "SELECT %u", k->database);
-            struct bytes reply = sim_leaf_ask(l, "%s", words);
-            if (reply_begins(reply, "-") || !reply.len || edge_content(reply) != content)
-                trial_fail(e->trial, "%s and n0 differ for %s: %.*s", l->site.name, words, (int)min_u64(reply.len, 150), reply.data);
-        }
+    edge_read_words(k, words, sizeof words);
+    calm_ask(e->trial, 0, "SELECT %u", k->database);
+    struct bytes wanted = calm_ask(e->trial, 0, "%s", words);
+    SIM_LEAVES_EACH (l, e) {
+        edge_pushes_check(e, l, k, edge_version_in(k, wanted));
+        sim_leaf_ask(l, "SELECT %u", k->database);
+        sim_leaf_send(l, words);
     }
+    SIM_LEAVES_EACH (l, e) {
+        struct bytes reply = sim_leaf_reply(l, words);
+        if (reply_begins(reply, "-") || !reply.len || edge_content(reply) != edge_content(wanted))
+            trial_fail(e->trial, "%s and n0 differ for %s: %.*s", l->site.name, words, (int)min_u64(reply.len, 150), reply.data);
+    }
+}
+
+void edge_finals_agree(struct edge *e) {
+    edge_pass(e, SECOND_US); /* the last expiries */
+    settle(e);
+    KEYS_EACH (k, e)
+        if (!k->is_secret) compare(e, k);
     calm_ask(e->trial, 0, "SELECT 0");
     SIM_LEAVES_EACH (l, e) sim_leaf_ask(l, "SELECT 0");
 }

@@ -108,20 +108,20 @@ static void note_shown(struct edge *e, struct edge_site *site, struct edge_clien
 
 /* -------------------------------------------------------------------- reads */
 
-/* Takes the next bulk string. A nil is empty. */
-static bool take_string(struct bytes *reply, struct bytes *out) {
-    const uint8_t *head = reply->len ? memchr(reply->data, '$', reply->len) : NULL, *end = reply->data + reply->len;
-    char *digits_end;
-    if (!head) return false;
-    *out = (struct bytes){.len = (size_t)max_i64(0, strtol((const char *)head + 1, &digits_end, 10))};
-    out->data = (const uint8_t *)digits_end + 2;
+bool edge_take_string(struct bytes *reply, struct bytes *out) {
+    const uint8_t *head = reply->data, *end = reply->data + reply->len;
+    char *digits_end = NULL;
+    while (head < end && *head != '$' && *head != '_') head++;
+    if (head == end) return false;
+    size_t len = *head == '$' ? (size_t)max_i64(0, strtol((const char *)head + 1, &digits_end, 10)) : 0;
+    *out = len ? bytes_of(digits_end + 2, len) : bytes_of(head + 1, 0);
     *reply = bytes_of(out->data + out->len, (size_t)(end - out->data) - out->len);
     return true;
 }
 
 uint64_t edge_content(struct bytes reply) {
     uint64_t sum = 0;
-    for (struct bytes text; take_string(&reply, &text);) sum += hash_content(text, 0);
+    for (struct bytes text; edge_take_string(&reply, &text);) sum += hash_content(text, 0);
     return sum;
 }
 
@@ -161,18 +161,20 @@ static bool read_element(const struct edge_key *k, struct bytes text, unsigned *
 static struct sight take_sight(const struct edge_key *k, struct bytes *reply) {
     struct sight s = {0};
     unsigned indexes = 0, version, index;
-    for (struct bytes text; take_string(reply, &text) && text.len;) {
+    for (struct bytes text; edge_take_string(reply, &text) && text.len;) {
         if (k->shape == SHAPE_COUNTER) return counter_in(k, text);
         if (!read_element(k, text, &version, &index) || version >= k->count)
             return (struct sight){.wrong = "shows a value that was not written"};
         s.is_partial |= (s.version && s.version != version) || indexes >> index & 1;
-        s.version = version;
+        if (version > s.version) s.version = version;
         indexes |= 1U << index;
         if (k->shape == SHAPE_KEYS) return s;
     }
     s.is_partial |= indexes && indexes != (1U << ELEMENTS) - 1;
     return s;
 }
+
+unsigned edge_version_in(const struct edge_key *k, struct bytes reply) { return take_sight(k, &reply).version; }
 
 /* The first removal from this version on that may have taken effect. VERSIONS_MAX: there is none. */
 static unsigned removal_from(const struct edge *e, const struct edge_key *k, unsigned least) {
@@ -259,6 +261,7 @@ static void judge_read(struct edge *e, struct edge_site *site, struct edge_clien
         struct sight s = take_sight(a->key, &reply);
         edge_say(e, "%s shows %s as %u%s, asked at %lld", site->name, a->key->name, s.version, s.is_partial ? " in part" : "",
                  (long long)r->sent_us);
+        c->kept[a->key->number] = (uint8_t)s.version;
         note_shown(e, site, c, a->key, site->leaf ? judge_sight(e, site, a, r->sent_us, s) : version_of_member(e, a, s));
     }
 }
@@ -316,7 +319,7 @@ void edge_judge_reply(struct edge *e, struct edge_site *site, struct edge_client
     world_trace_add(e->trial->world, reply);
     follow_routes(e);
     if (error.len) edge_say(e, "%s answers for %s: %.*s", site->name, name, (int)error.len, error.data);
-    if (site->leaf && !is_well && r->kind != REQUEST_PRY && (r->sent_us > e->healed_us || (error.len && r->count && !is_passing(error))))
+    if (site->leaf && !is_well && r->kind != REQUEST_OTHER && (r->sent_us > e->healed_us || (error.len && r->count && !is_passing(error))))
         trial_fail(e->trial, "%s fails a command on %s: %.*s", site->name, name, (int)error.len, error.data);
     e->counts.refusals += site->leaf && error.len;
     if (r->kind == REQUEST_READ && is_well) judge_read(e, site, c, reply);

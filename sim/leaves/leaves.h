@@ -6,20 +6,22 @@
 
 #define EDGE_COUNTS(X)                                                                                                                     \
     X(reads, "reads on leaves whose order was judged")                                                                                     \
-    X(hits, "those that were answered at once")                                                                                            \
-    X(offline_hits, "those on an offline leaf")                                                                                            \
-    X(ahead, "those while some member may have lacked what the leaf had shown")                                                            \
-    X(timed, "those that had to show a change since its trip was over")                                                                    \
-    X(overdue, "those that had to show a change since leaf-stale-ms was over")                                                             \
-    X(decided, "those of decided keys")                                                                                                    \
+    X(hits, "reads on leaves that were answered at once")                                                                                  \
+    X(offline_hits, "reads on offline leaves")                                                                                             \
+    X(ahead, "reads on leaves while some member may have lacked what the leaf had shown")                                                  \
+    X(timed, "reads on leaves that had to show a change since its trip was over")                                                          \
+    X(overdue, "reads on leaves that had to show a change since leaf-stale-ms was over")                                                   \
+    X(decided, "reads on leaves of decided keys")                                                                                          \
     X(writes, "writes that leaves acknowledged")                                                                                           \
     X(unsure, "writes on leaves that got no clear reply")                                                                                  \
     X(refusals, "commands that leaves refused")                                                                                            \
     X(deletes, "keys that a leaf showed, and then not after DEL")                                                                          \
-    X(revokes, "the same after REVOKE")                                                                                                    \
-    X(expiries, "the same after their expiry")                                                                                             \
-    X(purges, "the same after PURGE")                                                                                                      \
-    X(flushes, "the same after FLUSHALL")                                                                                                  \
+    X(revokes, "keys that a leaf showed, and then not after REVOKE")                                                                       \
+    X(expiries, "keys that a leaf showed, and then not after their expiry")                                                                \
+    X(purges, "keys that a leaf showed, and then not after PURGE")                                                                         \
+    X(flushes, "keys that a leaf showed, and then not after FLUSHALL")                                                                     \
+    X(invalidations, "values that a leaf invalidated for a tracking client")                                                               \
+    X(messages, "messages after which a leaf had to show their write")                                                                     \
     X(switches, "changes of a leaf's upstream")                                                                                            \
     X(lagging, "changes to a member with other writes than the last one")                                                                  \
     X(stalls, "links of leaves that stalled")                                                                                              \

@@ -1,6 +1,5 @@
 /* A member's end of the sockets. Each is an ordinary client's connection, until a command switches its protocol. */
 #include "net/leaf/member/leaves.h"
-#include "net/server/protocol.h"
 #include "sim/leaves/edge.h"
 
 /* As in Redis, the right to list keys shows all names. PURGE needs the right to write all keys. */
@@ -58,11 +57,6 @@ static int64_t serve(void *edge, uint32_t index) {
 
 static int64_t step(void *edge, uint32_t index) { return leaves_step(((struct edge *)edge)->trial->servers[index].host.leaves); }
 
-static void on_message(void *session, struct bytes message) {
-    struct connection *c = ((struct session *)session)->owner;
-    resp_protocol.message(c->resp, message, &c->replies);
-}
-
 static void end(void *edge, uint32_t index, bool has_died) {
     struct edge *e = edge;
     struct edge_member *m = &e->members[index];
@@ -89,7 +83,7 @@ struct trial_clients edge_members_open(struct edge *e) {
         e->members[i].site.index = i;
         snprintf(e->members[i].site.name, sizeof e->members[i].site.name, "n%u", i);
     }
-    return (struct trial_clients){serve, step, on_message, end, edge_judge_doubt, e};
+    return (struct trial_clients){serve, step, edge_pushes_deliver, end, edge_judge_doubt, e};
 }
 
 unsigned edge_members_sockets(const struct edge *e) {

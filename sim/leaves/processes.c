@@ -157,9 +157,6 @@ static void step_link(void *leaf) {
     world_set_timer(l->edge->trial->world, &l->link_timer, next_us);
 }
 
-/* Messages are only looked at on their way, for secrets. */
-static void drop_message(void *session, struct bytes message) { (void)session, (void)message; }
-
 static void step_clients(void *leaf) {
     struct sim_leaf *l = leaf;
     if (!l->node) return;
@@ -169,7 +166,7 @@ static void step_clients(void *leaf) {
         worker_tick(&l->worker);
     }
     while (worker_next_ready(&l->worker)) continue;
-    outboxes_deliver(&l->worker.outboxes, &(struct outbox_receiver){.message = drop_message});
+    outboxes_deliver(&l->worker.outboxes, &(struct outbox_receiver){.message = edge_pushes_deliver});
     connection_serve(&l->own);
     int64_t next_us = min_i64(edge_clients_step(l->edge, &l->site, &l->worker), l->tick_us);
     worker_flush(&l->worker);

@@ -30,7 +30,7 @@ static void add_key(struct edge *e) {
 static struct edge_key *any_key(struct edge *e) {
     unsigned hot = 2 + (unsigned)e->swarm->keys;
     while (e->key_count < hot) add_key(e);
-    if (e->key_count < EDGE_KEYS_MAX && !edge_draw(e, 30 * (e->swarm->leaf_nodes + e->swarm->nodes))) add_key(e);
+    if (e->key_count < EDGE_KEYS_MAX && !edge_draw(e, 20 * (e->swarm->leaf_nodes + e->swarm->nodes))) add_key(e);
     return &e->keys[e->key_count - 1 - edge_draw(e, edge_draw(e, 6) ? hot : e->key_count)];
 }
 
@@ -172,6 +172,7 @@ static struct edge_request put_flush(struct edge *e, const struct edge_site *sit
 struct edge_request edge_request_any(struct edge *e, struct edge_site *site, struct edge_client *c) {
     static const char *const listings[] = {"KEYS *", "SCAN 0 COUNT 20", "RANDOMKEY"};
     if (e->wants_flush && !e->is_flushing && !c->count) return put_flush(e, site, &c->connection);
+    if (edge_pushes_announce(e, c)) return (struct edge_request){REQUEST_OTHER, .sent_us = edge_now(e)};
     struct edge_key *last = c->requests[c->count ? c->count - 1 : 0].keys[0].key, *k = last && !edge_draw(e, 3) ? last : any_key(e);
     struct edge_request r = {REQUEST_READ, .sent_us = edge_now(e)};
     if (c->database != k->database) {
@@ -181,11 +182,11 @@ struct edge_request edge_request_any(struct edge *e, struct edge_site *site, str
     }
     if (k->is_secret && site->leaf) {
         words_put(&c->connection, edge_draw(e, 4) ? "PING" : listings[edge_draw(e, 3)]);
-        r.kind = REQUEST_PRY;
+        r.kind = REQUEST_OTHER;
         return r;
     }
     ask_for(site, &r, k);
-    if (!edge_draw(e, 2 * (e->swarm->leaf_nodes + e->swarm->nodes)) && may_write(e, site, k))
+    if (!edge_draw(e, 2 + e->swarm->leaf_nodes + e->swarm->nodes) && may_write(e, site, k))
         put_write(e, site, c, &r);
     else
         put_read(e, site, &c->connection, &r);
