@@ -3,6 +3,7 @@ import concurrent.futures
 import os
 import random
 import signal
+import socket
 import time
 
 import groups
@@ -325,6 +326,19 @@ def test_copies_of_a_silent_group_last_only_as_long_as_allowed():
                 cluster.nodes[1].kill()
             assert waiting.result() != b"1"
         until(lambda: run(leaf.client, f"GET {page}") == b"1")
+
+
+def test_a_reported_use_warms_the_key_in_its_group():
+    options = "--threads", "1", "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lfu"
+    with groups.grouped("ab", *options) as (cluster, clients), socket.create_connection(("127.0.0.1", cluster.ports[0])) as leaf:
+        key = groups.key_in(1, 2).encode()
+        clients[1].set(key, 1)
+        before = clients[1].object("freq", key)
+        leaf.sendall(b"ANNEAL LEAF 1 raw\r\n")  # a real leaf reports only every half minute
+        assert leaf.recv(5) == b"+OK\r\n"
+        used = bytes([2, 0, len(key)]) + key
+        leaf.sendall(bytes([1, len(used)]) + used)
+        until(lambda: clients[1].object("freq", key) > before + 1)
 
 
 def test_another_group_forgets_the_copies_that_leaves_drop():
