@@ -91,19 +91,18 @@ static void take_full(void *session) { ((struct session *)session)->closing = tr
 
 static void dial(void *arg, uint64_t socket, const char *address) {
     (void)address;
+    if (wire.session) return; /* a second socket gets no answer */
     socket_number = socket;
     open_client(arg, MEMBER, 10 + socket);
 }
 
 static size_t write_wire(void *arg, uint64_t socket, struct bytes bytes) {
-    CHECK(socket == socket_number);
-    buf_put_bytes(&((struct client *)arg)->in, bytes);
+    if (wire.session && socket == socket_number) buf_put_bytes(&((struct client *)arg)->in, bytes);
     return bytes.len;
 }
 
 static void close_wire(void *arg, uint64_t socket) {
-    CHECK(socket == socket_number);
-    close_client(arg);
+    if (wire.session && socket == socket_number) close_client(arg);
 }
 
 static void cut(void) {

@@ -285,3 +285,19 @@ def test_values_wait_in_the_keys_while_a_leaf_reads_nothing():
         assert row["sent_bytes"] < 300000 and row["buffer_bytes"] < 8 << 20
         wire.heal()
         assert asking.read_response() == [bytes(100000)] * len(keys)
+
+
+def test_requests_wait_in_the_leaf_while_its_member_is_busy():
+    with members(1, "--busy-reply-threshold", "10") as cluster, Leaf(cluster.ports) as leaf:
+        slow, *writers = (leaf.client.connection_pool.get_connection("SET") for _ in range(31))
+        slow.send_packed_command([b"MULTI\r\nEVAL \"redis.log(redis.LOG_WARNING, 'spins') while true do end\" 0\r\nEXEC\r\n"])
+        until(lambda: "spins" in cluster.nodes[0].output())
+        for writer in writers:
+            writer.send_command("SET", "k", bytes(1000000))
+        until(lambda: leaf.info()["upstream_sent_bytes"] > 2000000)
+        leaf.client.config_set("leaf-stale-ms", 40)
+        received = leaf.info()["upstream_received_bytes"]
+        until(lambda: leaf.info()["upstream_received_bytes"] > received + 500)  # heartbeats go on
+        assert leaf.info()["upstream_sent_bytes"] < 11 << 20
+        cluster.clients[0].script_kill()
+        assert {writer.read_response() for writer in writers} == {b"OK"}

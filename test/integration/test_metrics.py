@@ -6,6 +6,7 @@ import subprocess
 import redis
 
 import stores
+from leaves import Leaf
 from servers import ROOT, SERVER, Cluster, connected
 
 
@@ -47,4 +48,6 @@ def test_info_prints_each_metric_once(tmp_path):
         connected([redis.Redis("127.0.0.1", port) for port in cluster.ports])
         metrics = listed()
         assert len({name for _, name in metrics}) == len(metrics)
-        assert printed(cluster.ports[0]) == metrics
+        assert printed(cluster.ports[0]) == [one for one in metrics if one[0] != "Leaf" or one[1] == "leaf_enabled"]
+        with Leaf(cluster.ports, online=False) as leaf:
+            assert [one for one in printed(leaf.port) if one[0] in ("Leaf", "Leaves")] == [one for one in metrics if one[0] == "Leaf"]
