@@ -2,7 +2,7 @@
 
 #include "gossip/services/services.h"
 
-#define ASKED_MAX 64U
+#define ASKED_MAX (2 * (size_t)MEMBERS_MAX) /* all processes of an earlier cluster must fit */
 #define CHECK_MS 100
 
 struct lost_writes {
@@ -10,7 +10,7 @@ struct lost_writes {
     struct asked {
         struct replica_id process;
         bool has_all;
-    } asked[ASKED_MAX]; /* a ring */
+    } * asked; /* a ring; NULL until the first question */
     size_t count;
     atomic_bool is_wanted, has_new;
     int64_t next_us;
@@ -23,6 +23,7 @@ void lost_writes_init(struct gossip *g) {
 
 void lost_writes_free(struct gossip *g) {
     pthread_mutex_destroy(&g->services->lost_writes->lock);
+    mem_free(g->services->lost_writes->asked);
     mem_free(g->services->lost_writes);
 }
 
@@ -82,6 +83,7 @@ bool gossip_has_all_of(struct gossip *g, struct replica_id process) {
     for (size_t i = 0; i < l->count && i < ASKED_MAX && !found; i++)
         if (replica_id_compare(l->asked[i].process, process) == 0) found = &l->asked[i];
     bool has_all = found && found->has_all;
+    if (!l->asked) l->asked = mem_alloc(ASKED_MAX * sizeof *l->asked);
     if (!found) l->asked[l->count++ % ASKED_MAX] = (struct asked){process, false};
     pthread_mutex_unlock(&l->lock);
     if (!found) atomic_store(&l->has_new, true);

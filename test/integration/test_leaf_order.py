@@ -128,7 +128,7 @@ def test_folded_dependencies_still_hold():
         leaf.client.mset({f"k{i}": "new" for i in range(30000)})
         assert 1000 < leaf.info()["upstream_dependencies"] < 20000
         move(cluster.ports[1])
-        assert outcome(leaf.client, "GET", "session") == outcome(leaf.client, "GET", "k0") == BEHIND
+        assert leaf.client.get("session") is None and outcome(leaf.client, "GET", "k0") == BEHIND
         gossip(cluster.clients[0], "RESUME")
         agree(cluster.clients)
         assert leaf.client.mget("session", "k0") == [None, b"new"]

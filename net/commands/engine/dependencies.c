@@ -148,12 +148,14 @@ static const struct entry *covering(const struct dependencies *all, const struct
     return applied;
 }
 
+/* A lost logout can be repeated only while its key is known, so logouts may stay in half of HELD. */
 static void make_room(struct dependencies *all) {
     while (all->lists[RECENT].bytes > BYTES_MAX[RECENT]) {
         struct entry *e = oldest(all, RECENT);
         unlist(all, e);
         enlist(all, e, HELD);
-        if (covering(all, &e->d)) fold(all, e);
+        bool is_logout = e->d.kind >= DEPENDS_ABSENT && e->d.count;
+        if (covering(all, &e->d) && !(is_logout && all->lists[HELD].bytes < BYTES_MAX[HELD] / 2)) fold(all, e);
     }
     while (all->lists[HELD].bytes > BYTES_MAX[HELD]) fold(all, oldest(all, HELD));
     while (all->lists[PURGES].bytes > BYTES_MAX[PURGES]) discard(all, oldest(all, PURGES));

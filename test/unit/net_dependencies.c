@@ -1,0 +1,65 @@
+/* The table of a leaf's dependencies, and their bytes. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "net/commands/engine/dependencies.h"
+
+static const struct replica_id WRITER = {1, 1};
+
+static void add(struct dependencies *all, enum dependency_kind kind, uint64_t id, uint64_t counter) {
+    dependencies_add(all, &(struct dependency){kind, .id = id, .count = 1, .dots = &(struct named_dot){WRITER, counter}});
+}
+
+static uint64_t counter_of(struct dependencies *all, enum dependency_kind kind, uint64_t id) {
+    struct dependency d = {kind, .id = id};
+    uint64_t counter = dependencies_find(all, &d) ? dependency_counter(&d, WRITER) : 0;
+    dependency_fini(&d);
+    return counter;
+}
+
+static void only_states_that_the_member_has_are_folded(void **state) {
+    (void)state;
+    struct dependencies *all = dependencies_new(&(struct dependencies_config){0});
+    add(all, DEPENDS_APPLIED, 0, 5);
+    add(all, DEPENDS_STRING, 1, 4);
+    add(all, DEPENDS_VALUE, 2, 9);
+    add(all, DEPENDS_STABLE, 0, 1);
+    assert_int_equal(dependencies_size(all).keys, 2);
+    add(all, DEPENDS_STABLE, 0, 1);
+    assert_int_equal(dependencies_size(all).keys, 1);
+    assert_int_equal(counter_of(all, DEPENDS_FOLDED, 0), 4);
+    for (uint64_t id = 3; id < 40000; id++) add(all, DEPENDS_STRING, id, 5);
+    assert_true(dependencies_size(all).bytes < 3U << 20);
+    assert_int_equal(counter_of(all, DEPENDS_FOLDED, 0), 5);
+    assert_int_equal(counter_of(all, DEPENDS_VALUE, 2), 9);
+    add(all, DEPENDS_ENDED, 0, 3);
+    assert_int_equal(counter_of(all, DEPENDS_FOLDED, 0), 3);
+    dependencies_drop(all);
+}
+
+static void items_survive_many_processes_and_fail_if_cut(void **state) {
+    (void)state;
+    struct buf bytes = {0}, sent = {0}, read = {0};
+    struct dependency d;
+    for (uint64_t i = 0; i <= 5000; i++)
+        dependency_pack(&bytes, &sent, &(struct dependency){.count = 1, .dots = &(struct named_dot){{i / 2, 1}, i + 1}});
+    struct unpacker u = {bytes_of(bytes.data, bytes.len - 1), false};
+    uint64_t count = 0;
+    for (; dependency_unpack(&u, &read, &d); dependency_fini(&d), count++)
+        assert_int_equal(dependency_counter(&d, (struct replica_id){count / 2, 1}), count + 1);
+    assert_int_equal(count, 5000);
+    assert_true(u.bad);
+    buf_fini(&bytes);
+    buf_fini(&sent);
+    buf_fini(&read);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {cmocka_unit_test(only_states_that_the_member_has_are_folded),
+                                       cmocka_unit_test(items_survive_many_processes_and_fail_if_cut)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
