@@ -1,5 +1,6 @@
 #include "core/hash_set.h"
 
+#include <assert.h>
 #include <string.h>
 
 #include "core/big_endian.h"
@@ -78,6 +79,7 @@ static void make_pages(struct hash_set *s, struct hash_set_part *part, unsigned 
     for (struct page rest = {all.data, all.len / WIDTH}; rest.count;) {
         struct page *p = page_of(part, low_at(&rest, 0));
         resize(s, p, count_below(&rest, end_of_page(part, low_at(&rest, 0)) + 1));
+        assert(p->at);
         memcpy(p->at, rest.at, p->count * WIDTH);
         rest = (struct page){rest.at + p->count * WIDTH, rest.count - p->count};
     }
@@ -94,6 +96,7 @@ bool hash_set_add(struct hash_set *s, uint64_t number) {
     size_t at = count_below(p, number & LOW_MASK);
     if (at < p->count && low_at(p, at) == (number & LOW_MASK)) return false;
     resize(s, p, p->count + 1);
+    assert(p->at);
     memmove(p->at + (at + 1) * WIDTH, p->at + at * WIDTH, (p->count - 1 - at) * WIDTH);
     put_big_endian(p->at + at * WIDTH, number & LOW_MASK, WIDTH);
     s->count++;
