@@ -528,7 +528,7 @@ function show_leaves() {
 const LEAF_CHARTS = [
   { title: "Reads a second", names: ["hits", "misses"], lines: [rate("hits"), rate("misses")], show: short },
   { title: "Staleness", lines: [(now) => now.stale_ms], show: time },
-  { title: "Traffic a second", names: ["received", "sent"], lines: [rate("upstream_received"), rate("upstream_sent")], show: bytes },
+  { title: "Traffic a second", names: ["in", "out"], lines: [rate("upstream_received"), rate("upstream_sent")], show: bytes },
   { title: "Copies", lines: [(now) => now.copies], show: short },
 ];
 

@@ -95,7 +95,8 @@ def run_load(s, name, count):
 def commands_of(binary, name, ports, folder):
     """The first server is counted."""
     if name.endswith("-LEAF"):
-        leaf = [binary, "--port", str(ports[0]), "--threads", "1", "--maxmemory", "256mb", "--upstream", f"127.0.0.1:{ports[1]}"]
+        leaf = [binary, "--port", str(ports[0]), "--threads", "1", "--maxmemory", "256mb", "--upstream", f"127.0.0.1:{ports[1]}",
+                "--upstream-timeout-ms", "60000"]
         return [leaf, servers.anneal(binary)(ports[1], folder, [])]
     return [servers.anneal(binary)(port, tempfile.mkdtemp(dir=folder), [p for p in ports if p != port]) for port in ports]
 
