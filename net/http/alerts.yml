@@ -70,7 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A connected leaf is {{ $value | humanize }} s behind, says {{ $labels.instance }}"
-          description: ANNEAL LEAVES on the member names it. Look for a link that is full, or a member that is partitioned.
+          description: ANNEAL LEAVES on the member names it. Look for a link that is full, or a member that is overloaded.
       - alert: AnnealLeavesDropped
         expr: increase(anneal_leaves_dropped_total[5m]) > 0
         for: 15m
