@@ -45,6 +45,7 @@ static void run_with_faults(struct edge *e) {
     edge_faults_end(e);
     if (t->has_failed) return;
     finals_settle(t);
+    if (e->swarm->upgrade) calm_ask(t, 0, "ANNEAL UPGRADE"); /* below format level 3, leaves copy no keys of other groups */
     services_await_leader(t);
     edge_await_leaves(e);
     edge_finals_agree(e);

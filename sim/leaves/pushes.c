@@ -9,8 +9,7 @@
 
 #define CHANNEL "news"
 
-/* Below format level 3, a message may overtake its write between members. */
-static bool has_news(const struct edge *e) { return e->swarm->posts && !e->swarm->upgrade && e->healed_us <= edge_now(e); }
+static bool has_news(const struct edge *e) { return e->swarm->posts && e->healed_us <= edge_now(e); }
 
 unsigned edge_pushes_begin(const struct edge *e, const struct edge_site *site, struct edge_client *c) {
     unsigned replies = 0;

@@ -29,7 +29,7 @@ void swarm_print_features(const struct swarm *s) {
         {"transactions", !plain || s->transactions || s->voters || s->apps},
         {"jobs", (plain || moves) && s->jobs},
         {"tokens", (plain || moves) && s->travels},
-        {"pubsub", (plain || moves || (leaves && !s->upgrade)) && s->posts},
+        {"pubsub", (plain || moves || leaves) && s->posts},
         {"tracking", (plain || moves || leaves) && s->caches},
         {"flushall", plain ? s->flushes : moves || leaves},
         {"crashes", s->crashes || s->crashes_all || s->ooms || s->blackouts},

@@ -27,7 +27,7 @@ class Unclear(Exception):
 
 
 def binary(test):
-    return "anneal-sim" if test in ("simulator", "simulated groups", "simulated SSDs", "kept seeds") else "test/unit/" + test
+    return "anneal-sim" if test in ("simulator", "simulated groups", "simulated SSDs", "simulated leaves", "kept seeds") else "test/unit/" + test
 
 
 def commands(test, program, seeds):
@@ -36,6 +36,8 @@ def commands(test, program, seeds):
         return [[program, "--seed", "1", "--seeds", str(seeds), "--ops", "400", "--stop"]]
     if test == "simulated groups":
         return [[program, "--groups", "3", "--seeds", str(seeds), "--ops", "1000", "--stop"]]
+    if test == "simulated leaves":
+        return [[program, "--leaf_nodes", "3", "--seeds", str(seeds), "--ops", "500", "--stop"]]
     if test == "simulated SSDs":
         return [[program, "--groups", "1", "--ssds", "200000", "--disks", "1", "--sync", "2", "--power", "80", "--rots", "0", "--ssd_rots", "0",
                  "--rewrite_bytes", "500", "--crashes_all", "6", "--seeds", str(seeds), "--ops", "1000", "--stop"]]
