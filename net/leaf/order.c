@@ -116,12 +116,14 @@ static void take_news(struct order *o, const struct dependency *d) {
     o->is_ready |= d->kind == DEPENDS_COMPLETE;
 }
 
-/* The member does not track suspect copies, so a forwarded command may have seen a newer value than theirs. */
+/* The member does not track suspect copies, so a forwarded command may have seen a newer value than theirs, or purged them. */
 static void take(void *state, struct unpacker *frame) {
     struct order *o = state;
     for (struct dependency d; dependency_unpack(frame, &o->processes, &d); dependency_fini(&d)) {
         dependencies_add(o->dependencies, &d);
         if (depends_on_key(d.kind) && !d.is_fetch) copies_invalidate_suspect(host_copies(o->host), copy_id(d.id));
+        if (d.kind == DEPENDS_PURGE || d.kind == DEPENDS_SOFT_PURGE)
+            copies_purge(host_copies(o->host), d.id, d.clock, d.kind == DEPENDS_SOFT_PURGE);
         if (d.kind >= DEPENDS_REFUSED) take_news(o, &d);
     }
 }

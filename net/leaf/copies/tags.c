@@ -79,6 +79,10 @@ void tags_take_purge(struct copies *all, struct heard_purge purge) {
     }
 }
 
+void copies_purge(struct copies *all, uint64_t tag, uint64_t clock, bool is_soft) {
+    tags_take_purge(all, (struct heard_purge){.tag = tag, .how = is_soft ? PURGE_SOFT : PURGE_HARD, .clock = clock});
+}
+
 void tags_apply_recent(struct copies *all, struct copy *c, uint64_t heard) {
     if (!c->tags) return;
     if (all->tags.heard - heard > RECENT_PURGES) copy_invalidate(all, c);
