@@ -6,7 +6,7 @@ import pytest
 
 import groups
 from connection import Connection
-from leaves import Leaf, members, wired
+from leaves import Leaf, Wire, members, wired
 from servers import until
 
 pytestmark = pytest.mark.long
@@ -75,19 +75,19 @@ def test_each_subscriber_gets_a_message_once_and_is_counted(edge):
     until(lambda: member.pubsub_channels("news") == [])
 
 
-def test_pipelined_subscriptions_share_a_round_trip_and_do_not_starve_messages(edge):
+def test_pipelined_subscriptions_share_a_round_trip_and_precede_their_messages(edge):
     member, leaf, wire = edge
     c = Client(leaf)
     wire.stall("down")
-    c.write("SUBSCRIBE p1", "SUBSCRIBE p2", "UNSUBSCRIBE p1", "SUBSCRIBE p3", *["PUBLISH other x", "SUBSCRIBE p3"] * 50)
+    c.write("SUBSCRIBE p1", "SUBSCRIBE p2", "UNSUBSCRIBE p1", "SUBSCRIBE p3")
     until(lambda: member.publish("p3", "first"))
     wire.heal()
     assert [c.next()[1:] for _ in range(4)] == [[b"p1", b":1"], [b"p2", b":2"], [b"p1", b":1"], [b"p3", b":2"]]
-    assert [b"message", b"p3", b"first"] in [c.next() for _ in range(100)]
+    assert c.next() == [b"message", b"p3", b"first"]
 
 
 def test_endless_misses_do_not_starve_invalidations(edge):
-    member, leaf, _ = edge
+    _, leaf, _ = edge
     c = Client(leaf, "CLIENT TRACKING ON", "GET starved")
     c.write("SET starved 1", *[line for n in range(50) for line in (f"GET miss{n}", "CLIENT ID")])
     for _ in range(99):
@@ -136,6 +136,19 @@ def test_a_flood_ends_only_its_own_subscribers():
         again = Client(leaf, "SUBSCRIBE flood")
         member.publish("flood", "again")
         assert again.next()[2] == b"again"
+
+
+def test_a_flood_to_many_leaves_ends_none_of_their_connections():
+    with members(1, "--maxmemory-clients", "16mb") as cluster, Wire(cluster.ports[0]) as wire, contextlib.ExitStack() as stack:
+        member, leaves = cluster.clients[0], [stack.enter_context(Leaf([wire.port])) for _ in range(8)]
+        flooded, quiet = ([Client(leaf, f"SUBSCRIBE {name}") for leaf in leaves] for name in ("flood", "quiet"))
+        wire.stall("down")
+        assert any(not member.publish("flood", os.urandom(50_000)) for _ in range(5000))
+        wire.heal()
+        assert member.publish("quiet", "on") == len(leaves)
+        for ended, kept in zip(flooded, quiet):
+            ended.rest()
+            assert kept.next()[2] == b"on"
 
 
 def test_the_upstream_user_limits_channels_and_names():

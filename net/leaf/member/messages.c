@@ -2,6 +2,7 @@
  * If that grows too long, the subscriptions with the most bytes in it end. So a flood on one channel leaves the others their messages. */
 #include "net/leaf/member/messages.h"
 
+#include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/clients/events.h"
 #include "net/clients/pubsub_leaves.h"
@@ -11,9 +12,11 @@
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/message_backlog.h"
 #include "net/leaf/wire/messages.h"
+#include "net/options.h"
 #include "net/reply.h"
 
 #define BACKLOG_BYTES_MAX (16U << 20)
+#define OUTBOX_BYTES_MAX (64U << 20) /* that wait for the serving thread; leaves share these messages */
 #define SUBSCRIPTION_BYTES_MAX (16U << 20)
 #define FRAME_BYTES 16384U
 #define CHANGES_TOPIC 2U /* the topics of subscriptions are odd */
@@ -23,6 +26,7 @@ _Static_assert(EVENT_MISS == 1 << (EVENT_BITS - 1), "the last class");
 struct listeners {
     struct host *host;
     struct fifo changed;
+    size_t backlogs, backlog_bytes; /* of those that are not empty */
     uint32_t attached;
     size_t event_counts[EVENT_BITS]; /* the leaves that want each class */
 };
@@ -38,7 +42,7 @@ struct listener {
     struct message_backlog backlog;
     enum { ROOM_UNKNOWN, ROOM_AWAITED, ROOM_GRANTED } room; /* granted: one frame leaves, even if other services have filled the link */
     struct fifo_link changed;
-    size_t charged;
+    size_t charged, counted; /* to the leaf; in backlog_bytes */
 };
 
 /* ------------------------------------------------------------------ sending */
@@ -77,12 +81,26 @@ static void on_dropped(void *listener, struct bytes item) {
     end_subscription(listener, subject, unpack_text(&u), "its messages come faster than the link carries them");
 }
 
+static void count_backlog(struct listener *l) {
+    l->all->backlog_bytes += l->backlog.bytes - l->counted;
+    l->all->backlogs += (size_t)((l->backlog.bytes > 0) - (l->counted > 0));
+    l->counted = l->backlog.bytes;
+}
+
+/* A flood may go to all leaves. Together they keep to half of maxmemory-clients, beyond which their connections would be closed. */
+static size_t backlog_limit(const struct listeners *all) {
+    size_t own = host_outbox_limit(all->host, min_u64(all->host->out_limits[true].hard, BACKLOG_BYTES_MAX));
+    size_t shared = (size_t)config_integer(all->host->config, OPTION_MAXMEMORY_CLIENTS) / 2;
+    return shared && all->backlog_bytes > shared ? min_u64(own, shared / all->backlogs) : own;
+}
+
 static void limit_backlog(struct listener *l) {
-    const struct host *h = l->all->host;
-    size_t hard = atomic_load(&h->out_limits[true].hard), most = host_outbox_limit(h, hard < BACKLOG_BYTES_MAX ? hard : BACKLOG_BYTES_MAX);
+    count_backlog(l);
+    size_t most = backlog_limit(l->all);
     if (l->backlog.bytes <= most) return;
     while (l->backlog.bytes > most / 2 && message_backlog_shed(&l->backlog, on_dropped, l)) {
     }
+    count_backlog(l);
     if (l->backlog.bytes <= most) return;
     leaf_fail(l->leaf, "too many of its subscriptions were refused or have ended");
     message_backlog_fini(&l->backlog);
@@ -119,6 +137,7 @@ static int64_t step(void *shared, int64_t now_us) {
     while (all->changed.first) {
         struct listener *l = fifo_remove(&all->changed, all->changed.first);
         send_backlog(l);
+        count_backlog(l);
         size_t held = l->backlog.bytes + (l->session ? pubsub_bytes(leaf_session_client(l->session)) : 0);
         if (held != l->charged) leaf_charge(l->leaf, (int64_t)held - (int64_t)l->charged);
         l->charged = held;
@@ -190,6 +209,7 @@ static struct session *session_of(struct listener *l) {
     l->session = leaf_session_open(l->leaf, &OWNER, l);
     struct session *s = leaf_session_client(l->session);
     l->user = user_keep(s->login.user);
+    outbox_limit(s->outbox, OUTBOX_BYTES_MAX);
     pubsub_filter_events(s, (struct event_filter){wants_event, l});
     return s;
 }
@@ -303,6 +323,7 @@ static void detach(void *state) {
     choose_events(l, 0);
     leaf_charge(l->leaf, -(int64_t)l->charged);
     message_backlog_fini(&l->backlog);
+    count_backlog(l);
     user_drop(l->user);
     mem_free(l);
 }
