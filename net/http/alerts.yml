@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "A connected leaf is {{ $value | humanize }} s behind, says {{ $labels.instance }}"
           description: ANNEAL LEAVES on the member names it. Look for a link that is full, or a member that is overloaded.
+      - alert: AnnealLeafUpstreamBehind
+        expr: increase(anneal_upstream_behind_refusals_total[3m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leaf {{ $labels.instance }} refuses keys, because its upstream lacks writes that it has seen"
+          description: INFO leaf names the node that made them. Start it again, or send ANNEAL FORGET with its id to a member.
       - alert: AnnealLeavesDropped
         expr: increase(anneal_leaves_dropped_total[5m]) > 0
         for: 15m

@@ -211,11 +211,12 @@ def run_regions(rows, args):
 def run_leaves(rows, args):
     has_failed = False
     print(f'\nLeaves: one way takes {wan_leaves.ONE_WAY_S * 1000:.0f} ms.')
-    for number, row in enumerate(rows, 1):
-        lines, title = wan_leaves.ROWS[row]
+    size = (lambda full: full // 10) if args.quick else int
+    runs = [(row, title, begin(size)) for row, (begin, title) in wan_leaves.ROWS.items() if row in rows]
+    for number, (row, title, lines) in enumerate(runs, 1):
         print(f'\n[{number}/{len(rows)}] {row}: {title} (load average {os.getloadavg()[0]:.1f})')
         try:
-            for line in lines(lambda size: size // 10 if args.quick else size):
+            for line in lines:
                 print('  ' + line)
         except (RuntimeError, Broken) as e:
             print(f'  FAILED: {e}')

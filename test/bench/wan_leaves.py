@@ -140,9 +140,14 @@ def run_on(kind, mbit, job, *arguments):
 
 
 def on_both(job, *arguments, mbit=FAST_MBIT):
-    """The results for anneal and for Redis, which run at the same time."""
-    with concurrent.futures.ProcessPoolExecutor(2) as pool:
-        return [future.result() for future in [pool.submit(run_on, kind, mbit, job, *arguments) for kind in (Anneal, Redis)]]
+    """Starts the job for anneal and for Redis. Returns an iterator that waits for their results."""
+    def results():
+        with pool:
+            yield from [future.result() for future in futures]
+
+    pool = concurrent.futures.ProcessPoolExecutor(2)
+    futures = [pool.submit(run_on, kind, mbit, job, *arguments) for kind in (Anneal, Redis)]
+    return results()
 
 
 # ---------------------------------------------------------------- hits and misses
@@ -280,7 +285,8 @@ def count_after_outage(site, count, seconds):
 
 
 def offline(size):
-    yield from on_both(count_after_outage, size(2000), size(60))
+    """It starts at once, so its minute passes during the rows before it."""
+    return on_both(count_after_outage, size(2000), size(60))
 
 
 # ------------------------------------------------------------------------- memory
@@ -301,7 +307,7 @@ def leaf_memory(size):
 
 def weigh_member(site, count):
     def settled():
-        time.sleep(2)
+        time.sleep(4)  # the allocator returns free pages
         return int(near.info('memory')['used_memory']), rss(site.servers[MEMBER])
 
     def add_cache(n):
@@ -358,14 +364,14 @@ def many(size):
         yield f'after kill -9 of a member, all leaves have read a new write within {timed(show_everywhere):.1f} s'
 
 
-# Each function takes one that scales sizes, and yields lines.
+# Each function takes one that scales sizes, and yields lines. Rows that measure time follow leaf-offline, so they run alone.
 ROWS = {
+    'leaf-bytes': (traffic, 'bytes to a leaf that reads 1% of the keys, beside a Redis replica'),
+    'leaf-memory': (leaf_memory, 'RSS of a leaf with the same copies, beside a Redis replica'),
+    'leaf-index': (member_memory, "a member's memory for an idle leaf, beside Redis's for a client with CLIENT TRACKING"),
+    'leaf-offline': (offline, 'bytes after a minute offline with 1% of the copies changed, beside a Redis replica'),
     'leaf-hit': (hit, "a hit, beside the member's GET"),
     'leaf-miss': (miss, 'a miss, beside a read of the member over the same link'),
     'leaf-invalidation': (invalidation, 'a change until no new read gets the old value, beside a Redis replica'),
-    'leaf-bytes': (traffic, 'bytes to a leaf that reads 1% of the keys, beside a Redis replica'),
-    'leaf-memory': (leaf_memory, 'RSS of a leaf with the same copies, beside a Redis replica'),
-    'leaf-offline': (offline, 'bytes after a minute offline with 1% of the copies changed, beside a Redis replica'),
     'leaf-many': (many, 'many leaves on three members'),
-    'leaf-index': (member_memory, "a member's memory for an idle leaf, beside Redis's for a client with CLIENT TRACKING"),
 }

@@ -149,12 +149,13 @@ def ssd(**changed):
     (leaf(upstream_silent_seconds="9x30"), {"AnnealLeafStale": "a"}),
     (leaf(leaves_stale_max_seconds="9x30"), {"AnnealLeafStale": "a"}),
     (leaf(leaves_dropped_total="0+1x30"), {"AnnealLeavesDropped": "a"}),
+    (leaf(upstream_behind_refusals_total="0+1x30"), {"AnnealLeafUpstreamBehind": "a"}),
 ], ids=["well", "never scraped", "another job", "restart", "another program", "no targets", "cut off", "silent",
         "voters", "voters restart", "no leader", "voter recovers", "voter slow and full", "voter down", "voter lags", "options of voters",
         "groups restart", "group down", "no slots", "ssd recovers", "ssd fails",
         "store needs checkpoint", "store catches up", "ssd full", "ssd damaged",
         "region behind", "region catches up", "values missing", "findings",
-        "leaf well", "leaf reconnects", "leaf offline", "leaf stale", "leaf stale, says its member", "leaves dropped"])
+        "leaf well", "leaf reconnects", "leaf offline", "leaf stale", "leaf stale, says its member", "leaves dropped", "leaf refuses"])
 def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
     check_firing(promtool, tmp_path, ALERTS, series, firing)
 
