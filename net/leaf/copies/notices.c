@@ -44,12 +44,9 @@ void copies_suspect(struct copies *all, const struct slot_set *slots) {
 }
 
 static void take_slots(struct copies *all, enum copy_notice notice, struct unpacker *u) {
-    struct slot_set slots = {0};
+    struct slot_set slots;
     uint64_t lag_ms = notice == COPY_SILENT ? unpack_number(u) : 0;
-    for (uint64_t left = unpack_at_most(u, SLOTS); left; left--) {
-        unsigned slot = (unsigned)unpack_at_most(u, SLOTS - 1), last = (unsigned)unpack_at_most(u, SLOTS - 1);
-        while (slot <= last) slot_set_add(&slots, slot++);
-    }
+    slot_set_unpack(u, &slots);
     if (u->bad) return;
     if (notice == COPY_SUSPECT)
         copies_suspect(all, &slots);
