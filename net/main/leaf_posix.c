@@ -38,20 +38,37 @@ static const struct {
     {OPTION_CLUSTER_CLIENT_TLS_PORT, OPTION_CLUSTER_CLIENT_TLS_PORT, NO_TOPOLOGY},
 };
 
+static bool is_default(size_t option, struct bytes value) {
+    struct config *defaults = options_new();
+    struct buf usual = {0};
+    config_text(defaults, (int)option, &usual);
+    bool is_equal = bytes_equal(value, buf_bytes(&usual));
+    buf_fini(&usual);
+    config_free(defaults);
+    return is_equal;
+}
+
+/* The node would be a cluster of its own, and accept writes that reach no member. */
+bool leaf_is_not_meant(struct app *a) {
+    bool good = true;
+    for (int i = OPTION_UPSTREAM_USER; i <= OPTION_UPSTREAM_TLS && good; i++) {
+        struct buf value = {0};
+        config_text(a->config, i, &value);
+        good = !config_is_set(a->config, i) || is_default((size_t)i, buf_bytes(&value)) ||
+               BUF_FAIL(&a->error, "%s is for a leaf, but upstream is empty. Set upstream to HOST:PORT of members", option_table[i].name);
+        buf_fini(&value);
+    }
+    return good;
+}
+
 /* The default is allowed, so that `appendonly no` is no error. */
 static bool allows(size_t option, struct bytes value, struct buf *error) {
     const char *why = NULL;
     for (size_t i = 0; i < sizeof FOR_MEMBERS / sizeof *FOR_MEMBERS; i++)
         if (option >= FOR_MEMBERS[i].first && option <= FOR_MEMBERS[i].last) why = FOR_MEMBERS[i].why;
-    if (!why || !value.len) return true;
-    struct config *defaults = options_new();
-    struct buf usual = {0};
-    config_text(defaults, (int)option, &usual);
-    bool is_default = bytes_equal(value, buf_bytes(&usual));
-    buf_fini(&usual);
-    config_free(defaults);
-    return is_default || BUF_FAIL(error, "%s does not go with upstream: a leaf %s. %s", option_table[option].name, why,
-                                  option == OPTION_APPENDONLY ? "Set appendonly no" : "Set it only on members");
+    if (!why || !value.len || is_default(option, value)) return true;
+    return BUF_FAIL(error, "%s does not go with upstream: a leaf %s. %s", option_table[option].name, why,
+                    option == OPTION_APPENDONLY ? "Set appendonly no" : "Set it only on members");
 }
 
 bool leaf_allows(const struct app *a, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) {

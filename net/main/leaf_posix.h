@@ -4,7 +4,9 @@
 
 #include "net/main/start_posix.h"
 
-bool leaf_start_node(struct app *a); /* false: a->error says why */
+/* False: a->error says why. */
+bool leaf_start_node(struct app *a);
+bool leaf_is_not_meant(struct app *a); /* for a node without `upstream` */
 /* For CONFIG SET on a leaf. False: pairs[*failed] is only for members. */
 bool leaf_allows(const struct app *a, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error);
 

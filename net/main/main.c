@@ -342,6 +342,7 @@ static void close_host(struct app *a) {
 
 static int run_member(struct app *a, int signals) {
     struct peering_names names;
+    if (!leaf_is_not_meant(a)) return complain(a);
     if (!peering_open(a) || !start_node(a) || !ssd_threads_open(a) || !peering_names_open(a, &names)) return complain(a);
     if (!listeners_fit_clients(a) || !open_clients(a) || !open_web(a) || !ssd_threads_start(a)) return complain(a);
     struct reloader *reloader = reloader_open(a);
