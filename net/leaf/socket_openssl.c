@@ -124,7 +124,7 @@ static void await_connection(struct leaf_socket *s) {
 
 static const char *why_closed(const struct leaf_socket *s) {
     return s->has_read ? "the member has closed it"
-                       : "it was closed without an answer; check upstream-tls, and that this is no gossip port";
+                       : "it was closed without an answer; check upstream-tls, and that this is a client port, not an HTTP or gossip port";
 }
 
 static void note_tls_stop(struct leaf_socket *s, int result) {

@@ -7,7 +7,7 @@
 #include "net/leaf/upstream_private.h"
 #include "net/options.h"
 #include "net/reply.h"
-#include "net/users/user.h"
+#include "net/users/users.h"
 
 #define TICK_US (100 * MS)
 #define PING_US_MIN (5 * MS)
@@ -17,6 +17,7 @@
 #define PAUSE_DOUBLINGS 5U
 #define ROUNDS_BEFORE_OFFLINE 3U
 #define LASTING_US (3 * SECOND_US)
+#define AUTO_TIMEOUT_US_MAX (10 * SECOND_US) /* a pause of the leaf looks like a long round trip */
 #define KEPT_BYTES (64U << 10)
 
 static const char STOPS[] = "the leaf stops";
@@ -36,6 +37,7 @@ void upstream_open(struct host *h) {
     struct upstream *u = h->upstream = mem_zero(1, sizeof *u);
     char *rest = NULL;
     u->host = h;
+    u->user_name = config_c_string(h->config, OPTION_UPSTREAM_USER);
     u->list = config_c_string(h->config, OPTION_UPSTREAM);
     u->addresses = mem_zero(strlen(u->list), sizeof *u->addresses);
     for (char *one = strtok_r(u->list, ", ", &rest); one; one = strtok_r(NULL, ", ", &rest)) u->addresses[u->address_count++] = one;
@@ -65,6 +67,7 @@ void upstream_close(struct host *h) {
     user_drop(u->user);
     pthread_mutex_destroy(&u->lock);
     mem_free(u->addresses);
+    mem_free(u->user_name);
     mem_free(u->list);
     mem_free(u->logged);
     mem_free(u);
@@ -136,7 +139,8 @@ const char *upstream_why_unready(struct upstream *u) {
 
 static int64_t timeout_us(const struct upstream *u) {
     int64_t given_us = config_integer(u->host->config, OPTION_UPSTREAM_TIMEOUT_MS) * MS;
-    return config_is_set(u->host->config, OPTION_UPSTREAM_TIMEOUT_MS) ? given_us : max_i64(given_us, 6 * u->status.round_trip);
+    if (config_is_set(u->host->config, OPTION_UPSTREAM_TIMEOUT_MS)) return given_us;
+    return max_i64(given_us, min_i64(6 * u->status.round_trip, AUTO_TIMEOUT_US_MAX));
 }
 
 static uint64_t failed_rounds(const struct upstream *u) { return u->failures / u->address_count; }
@@ -149,16 +153,15 @@ static void put_command(struct dialled *d, const struct bytes *argv, size_t argc
 
 void upstream_put_login(struct upstream *u, struct dialled *d) {
     struct buf password = {0};
-    char *user = config_c_string(u->host->config, OPTION_UPSTREAM_USER), *name = config_c_string(u->host->config, OPTION_LEAF_NAME);
+    char *name = config_c_string(u->host->config, OPTION_LEAF_NAME);
     char digits[24];
     struct bytes version = bytes_of(digits, bytes_from_i64(LEAF_PROTOCOL, digits));
     const char *told = *name ? name : u->driver.name ? u->driver.name : "leaf";
     if (u->driver.put_password) u->driver.put_password(u->driver.arg, &password);
-    if (password.len || strcmp(user, "default") != 0)
-        put_command(d, (struct bytes[]){bytes_str("AUTH"), bytes_str(user), buf_bytes(&password)}, 3);
-    put_command(d, (struct bytes[]){bytes_str("ANNEAL"), bytes_str("LEAF"), version, bytes_str(told)}, 4);
+    if (password.len || strcmp(u->user_name, USER_DEFAULT) != 0)
+        put_command(d, (struct bytes[]){bytes_str("AUTH"), bytes_str(u->user_name), buf_bytes(&password)}, 3);
+    put_command(d, (struct bytes[]){bytes_str("ANNEAL"), bytes_str("LEAF"), version, bytes_str(told), bytes_str(u->user_name)}, 5);
     buf_fini(&password);
-    mem_free(user);
     mem_free(name);
 }
 
@@ -222,6 +225,7 @@ void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
     channel_clear(&u->channel);
     pthread_mutex_unlock(&u->lock);
     if (why != STOPS) log_error(u);
+    if (!u->dialled.was_refused) u->refusals = 0;
     plan_dial(u, now_us);
     dialled_fini(&u->dialled);
     if (was_greeted) tell_offline(u);

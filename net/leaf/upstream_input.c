@@ -10,6 +10,7 @@
 
 #define REPLY_BYTES_MAX 4096U
 #define PARTS_BYTES_MAX (UINT64_C(2) << 30)
+#define REFUSED_ROUNDS 8U
 #define KEPT_BYTES (128U << 10)
 
 static void leave_saying(struct upstream *u, struct bytes text) {
@@ -36,7 +37,7 @@ static void set_rights(struct upstream *u, struct user *user, uint64_t cluster) 
 
 static const struct refusal {
     const char *reply, *why;
-    bool revokes;
+    bool denies_user;
 } REFUSALS[] = {
     {"-" LOGIN_WRONG_WHILE_LOADING, "LOADING the member is loading its users", false},
     {"-WRONGPASS", "wrong password, or the user is missing or disabled; check upstream-user and upstream-password-file", true},
@@ -46,11 +47,18 @@ static const struct refusal {
     {"-ERR unknown subcommand", "its release serves no leaves; upgrade it to 0.3.0 or later", false},
 };
 
+/* One member may be misconfigured, and one address may stand for many members. So only several rounds of nothing but refusals show that
+ * the cluster has withdrawn the user. Until then the leaf is offline, and leaf-stale-ms limits its copies. */
+static void count_refusal(struct upstream *u) {
+    u->dialled.was_refused = true;
+    if (++u->refusals >= REFUSED_ROUNDS * u->address_count) set_rights(u, NULL, 0);
+}
+
 static void take_refusal(struct upstream *u, struct bytes reply) {
     for (const struct refusal *r = REFUSALS; r < REFUSALS + sizeof REFUSALS / sizeof *REFUSALS; r++) {
         if (!text_starts_with(reply, r->reply)) continue;
         upstream_leave(u, r->why);
-        if (r->revokes) set_rights(u, NULL, 0);
+        if (r->denies_user) count_refusal(u);
         return;
     }
     leave_saying(u, text_from(reply, 1));
@@ -80,11 +88,17 @@ static void follow_time(struct upstream *u, int64_t cluster_ms, int64_t asked_us
     gossip_set_time(u->host->node->gossip, (struct now){cluster_ms + min_i64(trip_us, u->status.round_trip) / 2 / MS + 1, now.mono_us});
 }
 
-static struct user *take_rights(struct unpacker *frame) {
+static struct user *take_rights(struct upstream *u, struct unpacker *frame) {
+    struct bytes rules = unpack_text(frame);
+    if (frame->bad) return NULL;
+    if (!rules.len || !bytes_equal(text_take_until(&rules, ' '), bytes_str(u->user_name))) {
+        upstream_leave(u, "it has accepted this leaf as another user than upstream-user");
+        return NULL;
+    }
     struct user *user = user_new(false);
     struct buf error = {0};
     user->enabled = true;
-    if (!user_apply_text(user, unpack_text(frame), (struct user_rules){.lenient = true}, &error)) unpack_fail(frame);
+    if (!user_apply_text(user, rules, (struct user_rules){.lenient = true}, &error)) unpack_fail(frame);
     buf_fini(&error);
     if (!frame->bad) return user;
     user_drop(user);
@@ -94,7 +108,7 @@ static struct user *take_rights(struct unpacker *frame) {
 static void take_greeting(struct upstream *u, struct unpacker *frame) {
     uint64_t cluster = unpack_number(frame), databases = unpack_at_most(frame, INT32_MAX);
     int64_t cluster_ms = link_number(frame);
-    struct user *user = take_rights(frame);
+    struct user *user = take_rights(u, frame);
     if (!user) return;
     config_follow(u->host->config, OPTION_DATABASES,
                   (int64_t)min_u64(max_u64(databases, 1), (uint64_t)option_table[OPTION_DATABASES].most));

@@ -12,7 +12,7 @@
 struct dialled {
     uint64_t socket;      /* 0: there is none */
     unsigned replies_due; /* of the login, before frames begin */
-    bool was_online;
+    bool was_online, was_refused;
     bool moves; /* the leaf leaves it for the address of the last probe */
     struct buf in, out;
     struct channel_reader reader;
@@ -40,10 +40,11 @@ struct upstream {
     /* Only the driver's thread uses these. */
     struct dialled dialled;
     struct probe probe;
-    char *list, **addresses;
+    char *user_name, *list, **addresses;
     size_t address_count, next;
     uint64_t sockets, cluster;
     uint64_t failures; /* since the last connection that lasted */
+    uint64_t refusals; /* dials in a row whose login was refused */
     int64_t dial_us, tick_us, connecting_us;
     uint64_t *logged; /* for each address: the hash of its last error */
 

@@ -62,6 +62,10 @@ def test_wrong_options_end_the_start(options, words):
     assert words in error and "hidden" not in error
 
 
+def test_a_login_without_an_upstream_starts_no_member(tmp_path):
+    assert "upstream is empty" in refusal("--upstream", "", "--upstream-user", "edge", "--dir", tmp_path)
+
+
 def test_leaves_share_a_directory_but_not_with_a_member(hub, tmp_path):
     assert "has the data of a member" in refusal("--dir", hub.nodes[0].dir)
     with Leaf(hub.ports, "--dir", tmp_path, "--appendonly", "no") as leaf, Leaf(hub.ports, "--dir", tmp_path):
@@ -191,6 +195,16 @@ def test_a_member_that_loads_its_users_revokes_nothing():
             assert not leaf.info()["upstream_revocations"]
 
 
+def test_one_member_without_the_user_costs_no_copies(hub):
+    hub.clients[0].set("page:3", "v")
+    with members(1) as wrong, Wire(hub.ports[0]) as wire, Leaf([wire.port, *wrong.ports], "--leaf-stale-ms", "3600000", **LOGIN) as leaf:
+        assert leaf.client.get("page:3") == b"v"
+        wire.cut()
+        leaf.await_state("offline")
+        until(lambda: "wrong password" in leaf.output())
+        assert leaf.client.get("page:3") == b"v" and not wrong.clients[0].info("leaves")["leaves_connections"]
+
+
 def test_a_leaf_is_one_client_of_its_member(hub):
     member = hub.clients[0]
     member.execute_command("ACL SETUSER edge max-connections=1")
@@ -237,11 +251,11 @@ def test_a_member_that_has_left_vouches_for_nothing():
 def raw_leaf(port):
     """Yields a socket whose greeting has been read."""
     with socket.create_connection(("127.0.0.1", port), 20 * PATIENCE) as s:
-        s.sendall(b"AUTH edge secret\r\nANNEAL LEAF 1 raw\r\n")
+        s.sendall(b"AUTH edge secret\r\nANNEAL LEAF 1 raw edge\r\n")
         with s.makefile("rb") as replies:
             assert replies.read(11) == b"+OK\r\n+OK\r\n\0"
             greeting = replies.read(replies.read(1)[0])
-        assert greeting.endswith(b" ~page:* resetchannels -@all +get +set +anneal|leaf") and len(greeting) < 80
+        assert greeting.endswith(b"edge ~page:* resetchannels -@all +get +set +anneal|leaf") and len(greeting) < 80
         yield s
 
 

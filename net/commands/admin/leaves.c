@@ -5,12 +5,16 @@
 #include "net/leaf/member/roster.h"
 #include "net/routing/routing.h"
 
-/* A later leaf names the highest version that it speaks, and takes +OK for version 1. */
+/* A later leaf names the highest version that it speaks, and takes +OK for version 1. It names its user, since a connection whose AUTH
+ * has failed may still be the default user's. */
 static const char *accept_leaf(struct call *call) {
     struct session *s = call->session;
     int64_t version;
     if (!bytes_to_i64(call->argv[2], &version) || version < LEAF_PROTOCOL) return "ERR the version of a leaf's protocol is 1 or higher";
     if (!link_is_name(call->argv[3])) return "ERR a leaf's name has 1 to 100 bytes, and no spaces or control characters";
+    if (call->argc > 5) return "ERR syntax error";
+    if (!bytes_equal(s->login.account->name, call->argc > 4 ? call->argv[4] : bytes_str(USER_DEFAULT)))
+        return "ERR this connection is not logged in as the leaf's user; check upstream-user";
     if (s->for_leaf || s->imports || !s->outbox || s->subscriber || s->tracking || s->monitors || s->transaction ||
         routing_has_pending(s) || routing_is_remote_session(s, NULL))
         return "ERR ANNEAL LEAF needs a new connection";
@@ -56,8 +60,8 @@ static void anneal_leaves(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"anneal|leaf", anneal_leaf, 4, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI,
-     NO_KEYS, "", "version name", "1.0.0", "O(1)", "Make this connection a leaf's; anneal-server --upstream sends it",
+    {"anneal|leaf", anneal_leaf, -4, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI,
+     NO_KEYS, "", "version name [username]", "1.0.0", "O(1)", "Make this connection a leaf's; anneal-server --upstream sends it",
      .on_leaf = ON_LEAF_HERE},
     {"anneal|leaves", anneal_leaves, 2, COMMAND_ADMIN | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT, NO_KEYS, "", "", "1.0.0",
      "O(N log N) for N leaves", "List the leaves of this member", .on_leaf = ON_LEAF_HERE},

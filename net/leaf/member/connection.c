@@ -224,6 +224,7 @@ static void greet(struct leaf *leaf) {
     const uint64_t numbers[] = {hash_content(bytes_str(h->node->cluster_name), LEAF_PROTOCOL),
                                 (uint64_t)config_integer(h->config, OPTION_DATABASES), (uint64_t)node_now(h->node).wall_ms};
     struct buf rights = {0};
+    buf_put_bytes(&rights, leaf->account->name);
     user_put(leaf->user, 1U << USER_RIGHTS, &rights);
     link_send_text(&leaf->channel, LINK_GREETING, numbers, 3, buf_bytes(&rights));
     buf_fini(&rights);

@@ -5,7 +5,7 @@
  *
  * The member sends:
  *
- *   GREETING  cluster databases now-ms rights      its first frame. rights: rules of ACL SETUSER, without passwords
+ *   GREETING  cluster databases now-ms user        its first frame. user: name and rules as in ACL SETUSER, without passwords
  *   PONG      asked-us now-ms             now-ms: the cluster's time
  *   HOLD      1 or 0                      the leaf shall keep its bulk pieces back, or go on
  *   GOODBYE                               the member stops soon, but still answers
