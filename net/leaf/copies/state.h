@@ -108,6 +108,7 @@ struct copies {
     struct {
         atomic_bool has_grown;
         bool is_unsure;
+        struct copy_cursor at; /* of the search for expired copies */
     } client_caches;
     struct lanes hits, stale_hits;
     LINE_GAP(before_counts);
