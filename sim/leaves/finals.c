@@ -49,7 +49,9 @@ static void compare(struct edge *e, const struct edge_key *k) {
     }
     SIM_LEAVES_EACH (l, e) {
         struct bytes reply = sim_leaf_reply(l, words);
-        if (reply_begins(reply, "-") || !reply.len || edge_content(reply) != edge_content(wanted))
+        bool differs = edge_content(reply) != edge_content(wanted);
+        bool may_hide = k->loss && !edge_version_in(k, reply); /* the members have gone back, and the leaf must not */
+        if (reply_begins(reply, "-") || !reply.len || (differs && !excuse(k->loss, may_hide)))
             trial_fail(e->trial, "%s and n0 differ for %s: %.*s", l->site.name, words, (int)min_u64(reply.len, 150), reply.data);
     }
 }

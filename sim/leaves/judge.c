@@ -68,6 +68,7 @@ void edge_judge_look(struct edge *e) {
         struct key_version *v = &k->versions[k->last];
         if (v->state == VERSION_DONE && !v->everywhere_us && v->done_us < agreed_us && !is_local(e, v))
             v->everywhere_us = max_i64(edge_now(e), v->done_us + v->ttl_us + CLOCK_US);
+        if (v->everywhere_us && !k->loss) k->replicated = k->last;
     }
 }
 
@@ -229,6 +230,11 @@ static void count_read(struct edge *e, const struct sim_leaf *l, const struct as
     e->counts.ahead += a->least && !a->key->versions[a->key->last].everywhere_us;
 }
 
+/* A logout or a string that dies with one member must not go back on a leaf. */
+static bool outlasts_loss(const struct edge_key *k, unsigned version) {
+    return version > k->replicated && (k->shape == SHAPE_KEYS || k->versions[version].kind != BY_VALUE);
+}
+
 /* Returns the version that the leaf has shown. */
 static unsigned judge_sight(struct edge *e, const struct edge_site *site, const struct asked_key *a, int64_t sent_us, struct sight s) {
     const struct edge_key *k = a->key;
@@ -244,8 +250,9 @@ static unsigned judge_sight(struct edge *e, const struct edge_site *site, const 
     const char *breach = version < d.least || version == VERSIONS_MAX ? d.breach : NULL;
     if (!breach && version > a->most) breach = "shows a later write of the same pipeline";
     if (s.is_partial && !(k->shape == SHAPE_COUNTER && may_be_deleted(e, k))) breach = "shows a part of a key";
+    if (s.version && s.version < a->least && outlasts_loss(k, a->least)) loss = EXCUSE_NONE;
     if (breach && !excuse(loss, loss) && !excuse(miss, miss)) fail(e, site, k, s.version, breach);
-    return breach || miss ? 0 : version;
+    return breach || miss || (loss && !s.version) ? 0 : version;
 }
 
 /* A member may miss a value that it has evicted, so only one without such values proves a removal. */
