@@ -146,6 +146,7 @@ static enum finding compare_value(const struct look *l, enum arrival arrival) {
     const struct dependency *seen = l->seen;
     bool is_whole = !is_evicted(l), has_expired = seen->until_ms && seen->until_ms <= l->call->now_ms;
     struct key_writes here = p->key ? key_writes(p->shard, p->key, NULL) : (struct key_writes){0};
+    if (arrival == AWAITED && seen->kind == DEPENDS_STRING && l->use->flags & USE_DELETE && !has_expired) return IN_DOUBT;
     if (is_whole && here.digest && here.digest == seen->digest) return CURRENT;
     if (is_whole && is_string(p) && here.clock > seen->clock) return CURRENT;
     if (p->key && seen->kind == DEPENDS_STRING && here.clock <= seen->clock && (has_expired || arrival != AWAITED)) return OUTDATED;
@@ -279,11 +280,12 @@ enum verdict monotonic_gather(struct call *waiter, const struct call *calls, siz
 
 /* -------------------------------------------------------- after the handler */
 
-/* A value may still arrive without the removal that the leaf has seen. So an absence keeps the dots that are missing. */
+/* A value may still arrive without the removal that the leaf has seen. So an absence keeps the dots that are missing.
+ * A string keeps those of the value that it has replaced, since a DEL here would remove only the string. */
 static void keep_missing(const struct look *l, struct dependency *state) {
     struct dependency old = *state;
     if (!dependencies_find(l->call->session->dependencies, &old)) return;
-    for (uint32_t i = 0; i < old.count; i++)
+    for (uint32_t i = 0; i < old.count && (state->kind != DEPENDS_STRING || old.kind <= DEPENDS_VALUE); i++)
         if (arrival_of_dot(l->call->node, l->shard, old.dots[i]) == AWAITED) dependency_raise(state, old.dots[i]);
     dependency_fini(&old);
 }
@@ -309,6 +311,7 @@ static void tell_state(const struct look *l) {
         d.clock = is_string(p) ? writes.clock : max_u64(writes.clock, d.clock);
         d.digest = writes.digest;
         d.until_ms = key_expiry(p->key) == EXPIRY_NEVER ? 0 : key_expiry(p->key);
+        if (is_string(p)) keep_missing(l, &d);
     }
     if (d.kind != DEPENDS_STRING) shard_key_history(own, p->ref.hash, &dots);
     monotonic_tell_applied(all, l->call->node, l->shard);
