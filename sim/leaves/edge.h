@@ -79,7 +79,7 @@ struct edge_key {
     bool has_rivals;      /* two of its writes may be concurrent */
     enum excuse loss;     /* why members may have lost one of its writes */
     unsigned count, last; /* versions; the latest that was not refused */
-    unsigned replicated; /* the latest that all members have had */
+    unsigned replicated;  /* the latest that all members have had */
     const struct edge_site *writer;
     uint64_t upsets; /* of the trial, when `last` was sent */
     struct key_version versions[VERSIONS_MAX];

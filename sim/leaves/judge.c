@@ -230,7 +230,7 @@ static void count_read(struct edge *e, const struct sim_leaf *l, const struct as
     e->counts.ahead += a->least && !a->key->versions[a->key->last].everywhere_us;
 }
 
-/* A logout or a string that dies with one member must not go back on a leaf. */
+/* A logout or a string that dies with one member must not go back on a leaf, unless its key migrates. */
 static bool outlasts_loss(const struct edge_key *k, unsigned version) {
     return version > k->replicated && (k->shape == SHAPE_KEYS || k->versions[version].kind != BY_VALUE);
 }
@@ -250,7 +250,7 @@ static unsigned judge_sight(struct edge *e, const struct edge_site *site, const 
     const char *breach = version < d.least || version == VERSIONS_MAX ? d.breach : NULL;
     if (!breach && version > a->most) breach = "shows a later write of the same pipeline";
     if (s.is_partial && !(k->shape == SHAPE_COUNTER && may_be_deleted(e, k))) breach = "shows a part of a key";
-    if (s.version && s.version < a->least && outlasts_loss(k, a->least)) loss = EXCUSE_NONE;
+    if (s.version && s.version < a->least && e->swarm->groups == 1 && outlasts_loss(k, a->least)) loss = EXCUSE_NONE;
     if (breach && !excuse(loss, loss) && !excuse(miss, miss)) fail(e, site, k, s.version, breach);
     return breach || miss || (loss && !s.version) ? 0 : version;
 }
@@ -333,7 +333,8 @@ void edge_judge_reply(struct edge *e, struct edge_site *site, struct edge_client
     if (r->kind == REQUEST_FLUSH) end_flush(e, site, c, is_well);
     if (r->kind != REQUEST_WRITE) return;
     struct edge_key *k = r->keys[0].key;
-    if (error.len && error.data != reply.data) k->may_vanish = true; /* the DEL of its transaction may have run */
+    if (error.len && error.data != reply.data) k->may_vanish = true;           /* the DEL of its transaction may have run */
+    if (reply_begins(error, "-MISCONF")) k->loss = EXCUSE_GROUP_REFUSED_WROTE; /* it may show until its member restarts */
     if (reply_begins(reply, "-TRYAGAIN") || reply_begins(reply, "-CLUSTERDOWN") || reply_begins(reply, "-LOADING"))
         refuse(k);
     else

@@ -37,6 +37,14 @@ static void run_clients(struct edge *e, int64_t ops) {
     e->has_clients = false;
 }
 
+/* Until then, a leaf refuses keys whose writes such a member may have. */
+static void forget_replaced(struct edge *e) {
+    for (int i = 0; e->swarm->pods && i < 100; i++) {
+        operators_forget_replaced(e->trial);
+        edge_pass(e, 200 * e->swarm->heartbeat_ms);
+    }
+}
+
 static void run_with_faults(struct edge *e) {
     struct trial *t = e->trial;
     edge_pass(e, 1000 * e->swarm->calm_ms);
@@ -44,6 +52,7 @@ static void run_with_faults(struct edge *e) {
     run_clients(e, e->swarm->ops);
     edge_faults_end(e);
     if (t->has_failed) return;
+    forget_replaced(e);
     finals_settle(t);
     if (e->swarm->upgrade) calm_ask(t, 0, "ANNEAL UPGRADE"); /* below format level 3, leaves copy no keys of other groups */
     services_await_leader(t);

@@ -120,6 +120,13 @@ void sim_leaf_end(struct sim_leaf *l, int64_t down_us) {
 
 /* ------------------------------------------------------------------ threads */
 
+/* A leaf with two sockets only tries the younger one. */
+static bool is_oldest(const struct sim_socket *s) {
+    while ((s = s->next))
+        if (!s->streams[TO_MEMBER].closed_us) return false;
+    return true;
+}
+
 static void note_heard(struct sim_leaf *l, uint32_t member) {
     struct edge *e = l->edge;
     const struct node *was = world_node(e->trial->world, l->upstream), *is = world_node(e->trial->world, member);
@@ -134,7 +141,7 @@ static void note_heard(struct sim_leaf *l, uint32_t member) {
 static void receive(struct sim_leaf *l, struct sim_socket *s) {
     struct buf bytes = {0};
     if (sim_socket_read(s, TO_LEAF, &bytes)) {
-        note_heard(l, s->member);
+        if (is_oldest(s)) note_heard(l, s->member);
         l->received_bytes += bytes.len;
         upstream_received(l->host.upstream, s->number, buf_bytes(&bytes));
     } else {
