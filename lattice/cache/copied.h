@@ -13,7 +13,10 @@ struct shard_follower {
     void (*reset)(void *arg); /* shard_reset */
     void *arg;
 };
-void shard_follow(struct shard *shard, const struct shard_follower *follower); /* NULL ends that */
+/* Call it for each new copy: until then, a key's further changes may go untold. NULL removes the follower. */
+void shard_follow(struct shard *shard, const struct shard_follower *follower);
+/* For a shard with `tells_all`: tells the follower that the key will be written. True: no other feature needs that write's hooks. */
+bool shard_announce_write(const struct shard *shard, uint64_t key_hash);
 
 /* Describes a key by its elements and ghosts, so no evicted value is needed. */
 struct key_summary {

@@ -1,13 +1,16 @@
 #include "lattice/cache/shortcuts.h"
 
+#include "lattice/cache/copied.h"
 #include "lattice/cache/unread.h"
 #include "lattice/storage/plain.h"
 #include "lattice/values/position.h"
 
 #define NO_FIELD ((struct bytes){0})
 
+static bool skip_hooks(const struct shard *shard, struct key_ref ref) { return !shard->tells_all || shard_announce_write(shard, ref.hash); }
+
 /* Tags are written again with each part of a value, and a removal must be noted for them. */
-static bool has_plain_writes(const struct shard *shard) { return !shard->tells_all && !cache_of(shard)->sweep.has_tags; }
+static bool has_tags(const struct shard *shard) { return cache_of(shard)->sweep.has_tags; }
 
 /* Does what key_for_write does for a key that is absent or visible. False for all others, which need a removal first. */
 static bool choose_for(struct shard *shard, struct key_ref ref, const struct key *key, int64_t now_ms) {
@@ -31,7 +34,7 @@ static void see(struct shard *shard, const struct view *view) {
 /* ----------------------------------------------------------------- strings */
 
 static bool open_string(struct shard *shard, struct key_ref ref, int64_t now_ms, struct plain *out) {
-    return !shard->tells_all && plain_open(shard, ref, shard_key_by_ref(shard, ref), out) && choose_for(shard, ref, out->key, now_ms);
+    return skip_hooks(shard, ref) && plain_open(shard, ref, shard_key_by_ref(shard, ref), out) && choose_for(shard, ref, out->key, now_ms);
 }
 
 static void tell_expiry(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
@@ -51,7 +54,7 @@ bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, i
     struct plain plain;
     if (value.len > PLAIN_BYTES_MAX || !open_string(shard, ref, now_ms, &plain) || plain.string.element.increment_count) return false;
     bool clears = set_clears(plain.key);
-    if (clears && !has_plain_writes(shard)) return false;
+    if (clears && has_tags(shard)) return false;
     if (clears) log_clear(shard, &plain, now_ms);
     choose_marks(shard, INT64_MIN, now_ms);
     if (cache_of(shard)->marks && at_ms != EXPIRY_NEVER) cache_of(shard)->marks |= MARK_TIMED;
@@ -76,7 +79,7 @@ bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, i
 
 bool shortcut_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock) {
     struct plain plain;
-    if (!key || at_ms == EXPIRY_NEVER || shard->tells_all || !plain_open(shard, ref, key, &plain)) return false;
+    if (!key || at_ms == EXPIRY_NEVER || !skip_hooks(shard, ref) || !plain_open(shard, ref, key, &plain)) return false;
     uint64_t text = htobe64((uint64_t)at_ms);
     struct sibling end = own_write(shard, n, clock, bytes_of(&text, EXPIRY_BYTES));
     struct element expiry = only(&end);
@@ -120,8 +123,8 @@ static void tell_added(const struct shard *shard, uint64_t key_hash, enum key_ty
 
 bool shortcut_begin(struct shard *shard, struct key_ref ref, enum key_type type, const struct bytes *words, size_t count, int64_t now_ms) {
     struct plain_write writes[PLAIN_FIELDS_MAX];
-    if (!count || count > PLAIN_FIELDS_MAX || !has_plain_writes(shard) || !replication_of(shard)->clock_held) return false;
-    if (shard_key_by_ref(shard, ref) || !choose_for(shard, ref, NULL, now_ms)) return false;
+    if (!count || count > PLAIN_FIELDS_MAX || has_tags(shard) || !replication_of(shard)->clock_held) return false;
+    if (shard_key_by_ref(shard, ref) || !skip_hooks(shard, ref) || !choose_for(shard, ref, NULL, now_ms)) return false;
     for (size_t i = 0; i < count; i++) {
         writes[i].name = *words++;
         writes[i].value = type == KEY_HASH ? *words++ : NO_FIELD;
@@ -142,7 +145,7 @@ struct end {
 };
 
 static bool open_end(struct shard *shard, struct key_ref ref, enum kind kind, int64_t now_ms, struct end *end) {
-    end->key = has_plain_writes(shard) ? shard_key_by_ref(shard, ref) : NULL;
+    end->key = !has_tags(shard) && skip_hooks(shard, ref) ? shard_key_by_ref(shard, ref) : NULL;
     const struct ranked *order = end->key ? plain_order(shard, end->key, kind) : NULL;
     if (!order || !choose_for(shard, ref, end->key, now_ms)) return false;
     end->name = field_name(order_at(order, end->behind ? order->count - 1 : 0));

@@ -31,7 +31,8 @@ struct watched {
     const struct shard_tracker *tracker;   /* NULL: there is none */
     const struct shard_observer *observer; /* NULL: there is none */
     const struct shard_follower *follower; /* NULL: there is none */
-    bool flushes;  /* the tracker was told that all keys change */
+    uint64_t outdated;                     /* the follower has heard of this key, and no copy was made since */
+    bool flushes;  /* the tracker will be told that all keys change */
 };
 
 static bool has_hash(void *item, const void *hash) { return ((struct watched_key *)item)->key_hash == *(const uint64_t *)hash; }
@@ -71,9 +72,11 @@ uint64_t watched_state(const struct shard *shard, uint64_t key_hash) {
     return watched->state;
 }
 
+static bool wants_elements(const struct watched *w) { return w->keys.count || w->tracker || w->observer; }
+
 static void free_if_unused(struct shard *shard) {
     const struct watched *w = cache_of(shard)->watched;
-    if (!w->keys.count && !w->tracker && !w->observer && !w->follower) watched_free(shard);
+    if (!wants_elements(w) && !w->follower) watched_free(shard);
 }
 
 void shard_unwatch(struct shard *shard, struct key_ref ref) {
@@ -97,12 +100,20 @@ void shard_follow(struct shard *shard, const struct shard_follower *follower) {
     shard_assert_held(shard);
     begin_watching(shard);
     cache_of(shard)->watched->follower = follower;
+    cache_of(shard)->watched->outdated = 0;
     free_if_unused(shard);
 }
 
 void watched_outdates_copies(const struct shard *shard, uint64_t key_hash) {
-    const struct watched *w = cache_of(shard)->watched;
-    if (w->follower && !w->hushed) w->follower->changed(w->follower->arg, key_hash, w->flushes);
+    struct watched *w = cache_of(shard)->watched;
+    if (!w->follower || w->hushed || w->outdated == key_hash) return;
+    w->outdated = key_hash;
+    w->follower->changed(w->follower->arg, key_hash, w->flushes);
+}
+
+bool shard_announce_write(const struct shard *shard, uint64_t key_hash) {
+    watched_outdates_copies(shard, key_hash);
+    return !wants_elements(cache_of(shard)->watched);
 }
 
 #define TOLD_OF_NO_KEY 1 /* no key has this hash, but shard_unlock sees it */
@@ -141,6 +152,7 @@ static void show(struct shard *shard, struct shard_change change) {
 
 void watched_changed(struct shard *shard, const struct handle *handle, uint64_t by) {
     if (kind_of(handle->field_hash) != KIND_GROUP) watched_outdates_copies(shard, handle->key_hash);
+    if (!wants_elements(cache_of(shard)->watched)) return;
     if (cache_of(shard)->watched->paused || handle->is_unseen || kind_of(handle->field_hash) == KIND_NOTE) return;
     bool is_group = kind_of(handle->field_hash) == KIND_GROUP; /* as in Redis, groups are no part of the value */
     struct watched_key *key = is_group ? NULL : find(shard, handle->key_hash);
@@ -194,9 +206,10 @@ void watched_unlocks(struct shard *shard) {
     if (cache_of(shard)->watched && cache_of(shard)->watched->observer) cache_of(shard)->watched->observer->unlocks(cache_of(shard)->watched->observer->arg);
 }
 
+/* The tracker is told last, or its clients could read a leaf's old copies again. */
 void watched_flush(struct shard *shard, bool begins) {
-    if (begins) tell(shard, (struct key_ref){0});
     cache_of(shard)->watched->flushes = begins;
+    if (!begins) tell(shard, (struct key_ref){0});
 }
 
 void watched_pause(struct shard *shard, bool pause) { cache_of(shard)->watched->paused = pause; }

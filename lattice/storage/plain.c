@@ -34,7 +34,6 @@ void plain_store(struct shard *shard, struct plain *plain, const struct element 
     struct key_ref ref = plain->ref;
     void *old = plain->key, *key = old;
     struct table *table = old ? shard_table(shard, ref.name) : table_make(shard, database_of(ref.name)); /* before its database counts */
-    assert(!shard->tells_all);
     if (string) count_change(shard, ref.hash, KIND_STRING, old_string, string);
     if (expiry) {
         count_change(shard, ref.hash, KIND_EXPIRY, old_expiry, expiry);
@@ -82,7 +81,6 @@ bool plain_can_begin(const struct shard *shard, uint64_t key_hash, const struct 
 
 void plain_begin(struct shard *shard, struct key_ref ref, const struct plain_write *writes, size_t count) {
     struct small_write all[SMALL_COUNT_MAX];
-    assert(!shard->tells_all);
     assert(count > 0 && count <= SMALL_COUNT_MAX);
     for (size_t i = 0; i < count; i++) {
         count_new(shard, ref.hash, &writes[i]);
@@ -113,7 +111,6 @@ static __attribute__((noinline)) void tally_pushed(struct shard *shard, struct k
 void plain_push(struct shard *shard, struct key *key, bool behind, const struct plain_write *w) {
     struct part *part = key->parts;
     struct in_run in;
-    assert(!shard->tells_all);
     uint64_t hash = count_new(shard, key->hash, w);
     runs_add(shard, part, behind ? part->order->count : 0, &(struct run_write){w->name, w->value, w->dot, w->clock}, &in);
     part->live++;

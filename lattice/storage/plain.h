@@ -1,6 +1,6 @@
 /* Fast paths without a handle, for the most common forms: a packed key, a new small collection, and an end of a long list or stream.
- * They update the same sums and counts as handle_begin_change and handle_end_change, but do not call the hook `element_changed`. So they
- * are not for shards with `tells_all`, and the caller tells the features (cache/shortcuts.h).
+ * They update the same sums and counts as handle_begin_change and handle_end_change, but do not call the hook `element_changed`. So the
+ * caller tells the features (cache/shortcuts.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_STORAGE_PLAIN_H

@@ -1,4 +1,5 @@
 /* How long values live: expiries, revocations, purged tags and leases. And what watchers are told when keys change. */
+#include "lattice/cache/copied.h"
 #include "test/unit/lattice_nodes.h"
 
 #define GRACE 500
@@ -796,6 +797,34 @@ static void a_tracker_hears_of_a_key_once_in_a_command(void **state) {
     assert_null(cache_of(node[A])->watched);
 }
 
+static void followed(void *arg, uint64_t key_hash, bool by_flush) {
+    (void)arg;
+    assert_int_equal(key_hash, named("k").hash);
+    hear(by_flush ? "flushed" : "outdated");
+}
+
+static void a_follower_hears_once_for_each_copy_and_before_a_tracker(void **state) {
+    (void)state;
+    static const struct shard_follower follower = {followed, NULL, NULL};
+    static const struct shard_tracker tracker = {tracked, NULL};
+    shard_follow(node[A], &follower);
+    set_until(A, "k", 2000);
+    set(A, "k", "v");
+    HEARD("outdated");
+    shard_track(node[A], &tracker);
+    shard_follow(node[A], &follower);
+    set(A, "k", "w");
+    HEARD("outdated, k");
+    shard_follow(node[A], &follower);
+    push(A, B);
+    shard_flush(node[B], now);
+    push(B, A);
+    HEARD("flushed, all");
+    shard_track(node[A], NULL);
+    shard_follow(node[A], NULL);
+    assert_false(node[A]->tells_all);
+}
+
 static void observed(void *arg, const struct shard_change *change) {
     static const char *const kinds[] = {[CHANGE_EXPIRED] = "expired", [CHANGE_BEGINS] = "begins", [CHANGE_ENDS] = "ends"};
     (void)arg;
@@ -931,6 +960,7 @@ int main(void) {
         CASE(leases_without_a_value_are_removed_when_the_last_one_ends),
         CASE(a_note_of_another_node_waits_for_its_value),
         CASE(a_tracker_hears_of_a_key_once_in_a_command),
+        CASE(a_follower_hears_once_for_each_copy_and_before_a_tracker),
         CASE(an_observer_hears_what_changes_at_a_key),
         CASE(a_listener_hears_of_new_elements_and_removed_keys),
         CASE(a_watch_is_broken_by_what_clients_can_see),
