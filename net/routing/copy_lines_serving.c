@@ -1,4 +1,5 @@
 /* The serving node's end of copy_lines.h. */
+#include "net/commands/engine/dependencies.h"
 #include "net/options.h"
 #include "net/routing/copy_index.h"
 #include "net/routing/copy_lines.h"
@@ -36,14 +37,16 @@ static void on_flushed(struct copy_holder *holder) {
     on_suspect(holder, &all);
 }
 
+static void pack_invalid(struct buf *out, uint64_t id) {
+    pack_number(out, ITEM_COPY_INVALID);
+    pack_number(out, id);
+}
+
 static void on_invalid(struct copy_holder *holder, uint64_t id) {
     struct downstream_copies *c = (struct downstream_copies *)holder;
     pthread_mutex_lock(&c->lock);
     size_t waiting = c->invalid.len;
-    if (waiting < WAITING_BYTES_MAX) {
-        pack_number(&c->invalid, ITEM_COPY_INVALID);
-        pack_number(&c->invalid, id);
-    }
+    if (waiting < WAITING_BYTES_MAX) pack_invalid(&c->invalid, id);
     pthread_mutex_unlock(&c->lock);
     if (waiting >= WAITING_BYTES_MAX) on_flushed(holder);
     if (!waiting) wake(c);
@@ -80,6 +83,14 @@ void downstream_copies_take(struct downstreams *peers, struct downstream *peer, 
     c->ping = unpack_number(u);
     c->most = unpack_number(u);
     if (!c->most) downstream_copies_end(peer);
+}
+
+void downstream_copies_note_relayed(struct downstream *peer, struct bytes dependencies) {
+    struct unpacker u = {dependencies, false};
+    struct buf processes = {0};
+    for (struct dependency d; dependency_unpack(&u, &processes, &d); dependency_fini(&d))
+        if (depends_on_key(d.kind) && !d.is_fetch) pack_invalid(&peer->stale, copy_id(d.id));
+    buf_fini(&processes);
 }
 
 static bool hears_changes(const struct host *h) { return !slot_map_may_be_stale(host_slot_map(h), node_now(h->node).mono_us); }

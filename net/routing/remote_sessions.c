@@ -298,6 +298,14 @@ static void owe_commit(struct session *s) {
     s->unsettled.places.len = 0;
 }
 
+static void put_dependencies(struct remote *v, bool is_relayed) {
+    struct buf items = {0};
+    dependencies_end_request(v->session->dependencies, &items);
+    if (is_relayed) downstream_copies_note_relayed(v->downstream, buf_bytes(&items));
+    report_dependencies(&v->request->report, buf_bytes(&items));
+    buf_fini(&items);
+}
+
 static void put_reply(struct downstreams *peers, struct remote *v, const struct task *t) {
     struct session *s = v->session;
     struct buf *packed = &peers->packed;
@@ -315,7 +323,7 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
     pack_text(packed, buf_bytes(&v->request->reads));
     pack_number(packed, v->request->lasts_ms);
-    if (s->dependencies) report_dependencies(&v->request->report, s->dependencies);
+    if (s->dependencies) put_dependencies(v, is_relayed);
     if (s->report) report_pack(s->report, packed);
     pack_number(&v->downstream->out, ITEM_REPLY);
     pack_text(&v->downstream->out, bytes_of(packed->data + at, packed->len - at));

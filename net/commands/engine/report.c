@@ -54,12 +54,9 @@ void report_denied(struct command_report *r, enum denied reason, bool in_script,
     pack_text(&r->records, object);
 }
 
-void report_dependencies(struct command_report *r, struct dependencies *all) {
-    struct buf items = {0};
-    dependencies_end_request(all, &items);
+void report_dependencies(struct command_report *r, struct bytes items) {
     pack_number(&r->records, RECORD_DEPENDENCIES);
-    pack_text(&r->records, buf_bytes(&items));
-    buf_fini(&items);
+    pack_text(&r->records, items);
 }
 
 void report_add(struct command_report *to, const struct command_report *from) {

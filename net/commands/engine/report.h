@@ -40,8 +40,7 @@ void command_choose_timing(struct session *s);                                  
 void report_ran(struct command_report *r, const struct command_record *record);
 void report_failed(struct command_report *r, const struct command *queued, struct bytes error, bool has_run);
 void report_denied(struct command_report *r, enum denied reason, bool in_script, struct bytes object);
-struct dependencies;
-void report_dependencies(struct command_report *r, struct dependencies *all); /* ends their request */
+void report_dependencies(struct command_report *r, struct bytes items);
 void report_add(struct command_report *to, const struct command_report *from);
 void report_clear(struct command_report *r);
 void report_pack(const struct command_report *r, struct buf *out); /* as one text */
