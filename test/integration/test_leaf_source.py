@@ -1,5 +1,6 @@
 """The member's end of copies: what it lets a leaf copy, and that it tells the leaf of each change."""
 import concurrent.futures
+import contextlib
 import os
 import random
 import signal
@@ -11,7 +12,9 @@ import pytest
 import redis
 import voters
 from leaves import Leaf, Wire, connect, members, wired
-from servers import agree, freeze, until
+from servers import agree, connected, freeze, until
+from test_backup import memcached, tool
+from test_import import caught_up, follow, plain, source
 
 pytestmark = pytest.mark.long
 
@@ -55,6 +58,16 @@ def calls(client, command):
     return client.info("commandstats").get(f"cmdstat_{command}", {"calls": 0})["calls"]
 
 
+@contextlib.contextmanager
+def raw_leaf(port, item, user=b"default"):
+    """Sends one item of the service LEAF_COPIES, and yields the stream of the member's frames."""
+    with socket.create_connection(("127.0.0.1", port), 60) as leaf, leaf.makefile("rb") as stream:
+        leaf.sendall(b"AUTH %s pw\r\nANNEAL LEAF 1 raw\r\n" % user)
+        assert stream.read(10) == b"+OK\r\n" * 2
+        leaf.sendall(bytes([1, len(item)]) + item)
+        yield stream
+
+
 def reconnect(leaf, wire, meanwhile=lambda: None):
     wire.cut()
     until(lambda: leaf.info()["leaf_suspect_copies"])
@@ -81,6 +94,11 @@ CHANGES = [  # what is there, the read, the change
     ("RPUSH k a b c", "LRANGE k 0 -1", "LTRIM k 2 2"),
     ("RPUSH k a b c", "LRANGE k 0 -1", "RPUSH k d e"),
     ("XADD k 1-1 a 1; XGROUP CREATE k g 0", "XRANGE k - +", "XADD k 2-1 a 2"),
+    ("PING", "HGETALL k", "HSET k a 1 b 2"),
+    ("RPUSH k " + "item " * 300, "LLEN k", "LPUSH k a"),
+    (";".join(["XADD k * a 1"] * 150), "XLEN k", "XADD k * a 2"),
+    ("PING", "TYPE k", "XGROUP CREATE k g 0 MKSTREAM"),
+    ("XGROUP CREATE k g 0 MKSTREAM", "TYPE k", "DEL k"),
     ("SET k 1", "GET k", "FLUSHALL"),
     ("SET k 1; COPY k k DB 1", "GET k", "FLUSHDB"),
     ("SET k 2", "GET k", "SWAPDB 0 1"),
@@ -120,6 +138,71 @@ def test_each_change_reaches_the_leaf(where, tmp_path):
             if where == "group" and "PURGE" in change:  # purges take their own way between groups
                 until(lambda: run(leaf.client, read) != old)
             assert old != run(leaf.client, read) == run(writer, read), change
+
+
+def test_a_restore_an_import_and_a_delayed_flush_reach_the_leaf(tmp_path):
+    with members(memcached=True) as cluster, Leaf(cluster.ports, *LASTING) as leaf, source(tmp_path, "7.0") as port:
+        member, origin = cluster.clients[0], plain(port)
+
+        def shows(*values):
+            catch_up(leaf)
+            copy(leaf, "MGET a b")
+            assert leaf.client.mget("a", "b") == list(values)
+
+        origin.set("a", 1)
+        shows(None, None)
+        follow(member, origin, f"redis://127.0.0.1:{port}")
+        shows(b"1", None)
+        origin.rename("a", "b")
+        caught_up(member, origin)
+        shows(None, b"1")
+        run(member, "ANNEAL IMPORT END")
+        tool("backup", tmp_path / "backup", cluster.ports[0])
+        memcached(cluster, b"flush_all 1")
+        until(lambda: not member.exists("b"))
+        shows(None, None)
+        tool("restore", tmp_path / "backup", cluster.ports[0])
+        shows(None, b"1")
+
+
+def test_a_resync_ends_the_copies_of_dropped_keys():
+    with members(2) as cluster, Leaf(cluster.ports[:1], *LASTING) as leaf:
+        upstream, peer = cluster.clients
+        peer.mset({"deleted": 1, "kept": 1})
+        connected(cluster.clients)
+        agree(cluster.clients)
+        run(peer, "DEBUG GOSSIP PAUSE")
+        peer.delete("deleted")
+        upstream.set("dropped", 1)
+        copy(leaf, "MGET deleted dropped kept")
+        node = run(upstream, "ANNEAL NODES")[0][1].decode()
+        until(lambda: run(peer, f"ANNEAL FORGET {node} FINAL") == b"OK")
+        run(peer, "DEBUG GOSSIP RESUME")
+        until(lambda: run(leaf.client, "MGET deleted dropped kept") == [None, None, b"1"])
+        copy(leaf, "GET kept")
+        peer.set("kept", 2)
+        until(lambda: run(leaf.client, "GET kept") == b"2")
+
+
+def test_keys_that_a_peer_has_extended_come_back_to_the_leaf():
+    with members(2) as cluster, Leaf(cluster.ports[:1], *LASTING) as leaf:
+        upstream, peer = cluster.clients
+        for key in "expired", "recreated":
+            peer.pipeline().hset(key, "old", 1).expire(key, 100).execute()
+        connected(cluster.clients)
+        agree(cluster.clients)
+        run(peer, "DEBUG GOSSIP PAUSE")
+        for key in "expired", "recreated":
+            upstream.pexpire(key, 50)
+            until(lambda: not upstream.exists(key))
+            peer.expire(key, 1000)
+        upstream.hset("recreated", "new", 1)
+        copy(leaf, "HLEN expired", "HLEN recreated")
+        assert (leaf.client.hlen("expired"), leaf.client.hlen("recreated")) == (0, 1)
+        run(peer, "DEBUG GOSSIP RESUME")
+        until(lambda: (upstream.hlen("expired"), upstream.hlen("recreated")) == (1, 2))
+        catch_up(leaf)
+        assert (leaf.client.hlen("expired"), leaf.client.hlen("recreated")) == (1, 2)
 
 
 def test_copies_outlast_what_does_not_change_them():
@@ -221,6 +304,21 @@ def test_a_leaf_gets_no_more_of_a_key_than_its_user_may_read():
             assert wire.down < 10_000 and stat(member, "tracked_copies") == 2
 
 
+def test_a_leaf_does_not_get_the_hash_of_a_name_that_it_may_not_read():
+    def started(user, key):
+        with raw_leaf(cluster.ports[0], bytes([0, 1, 0, len(key)]) + key + bytes(3), user) as stream:
+            while True:
+                service, length = stream.read(2)
+                frame = stream.read(length)
+                if service == 1:
+                    return frame
+
+    with members() as cluster:
+        run(cluster.clients[0], "ACL SETUSER edge on >pw ~e:* +anneal|leaf +get")
+        assert started(b"edge", b"e:1") == started(b"default", b"e:1")
+        assert started(b"edge", b"tag") != started(b"default", b"tag")
+
+
 def test_fetches_count_against_the_users_rate_and_checks_do_not():
     with members() as cluster, Wire(cluster.ports[0]) as wire:
         member = cluster.clients[0]
@@ -291,6 +389,31 @@ def test_a_client_reads_its_writes_while_slots_move():
         copy(leaf, "MGET " + " ".join(keys))
 
 
+def test_a_relayed_command_invalidates_its_keys_by_itself():
+    """The new group's invalidation could come after the reply. For a key that does not change, that group sends none."""
+    with groups.grouped("ab", "--threads", "1") as (cluster, clients), Leaf(cluster.ports[:1], *LASTING) as leaf:
+        empty, jobs = (f"{{{groups.key_in(1, 2)}}}{n}" for n in range(2))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            popped = pool.submit(leaf.client.blpop, [empty, jobs])
+            until(lambda: clients[1].info()["blocked_clients"])
+            groups.plan(clients[0], "DRAIN", "b")
+            groups.settle(clients)
+            copy(leaf, f"LLEN {empty}")
+            clients[0].rpush(jobs, "job")
+            assert popped.result()[1] == b"job"
+        assert not is_hit(leaf, f"LLEN {empty}")
+
+
+def test_young_copies_are_served_from_the_moment_that_their_group_dies():
+    with groups.grouped("ab", "--threads", "1") as (cluster, _), Leaf(cluster.ports[:1], "--leaf-stale-ms", "600000 sess: 300") as leaf:
+        near, page, session = groups.key_in(0, 2), groups.key_in(1, 2), groups.key_in(1, 2, "sess:")
+        leaf.client.mset({near: 1, page: 1, session: 1})
+        copy(leaf, f"MGET {near} {page} {session}")
+        cluster.nodes[1].kill()
+        until(lambda: leaf.client.get(page) != run(leaf.client, f"GET {session}"))
+        assert leaf.client.mget(near, page) == [b"1"] * 2
+
+
 def test_a_failover_in_another_group_loses_no_change():
     with groups.grouped("abb", "--threads", "1") as (cluster, clients), Leaf(cluster.ports[:1], *LASTING) as leaf:
         near, far, same = groups.key_in(0, 2), groups.key_in(1, 2), groups.key_in(1, 2, "same")
@@ -330,15 +453,12 @@ def test_copies_of_a_silent_group_last_only_as_long_as_allowed():
 
 def test_a_reported_use_warms_the_key_in_its_group():
     options = "--threads", "1", "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lfu"
-    with groups.grouped("ab", *options) as (cluster, clients), socket.create_connection(("127.0.0.1", cluster.ports[0])) as leaf:
+    with groups.grouped("ab", *options) as (cluster, clients):
         key = groups.key_in(1, 2).encode()
         clients[1].set(key, 1)
         before = clients[1].object("freq", key)
-        leaf.sendall(b"ANNEAL LEAF 1 raw\r\n")  # a real leaf reports only every half minute
-        assert leaf.recv(5) == b"+OK\r\n"
-        used = bytes([2, 0, len(key)]) + key
-        leaf.sendall(bytes([1, len(used)]) + used)
-        until(lambda: clients[1].object("freq", key) > before + 1)
+        with raw_leaf(cluster.ports[0], bytes([2, 0, len(key)]) + key):  # a real leaf reports only every half minute
+            until(lambda: clients[1].object("freq", key) > before + 1)
 
 
 def test_another_group_forgets_the_copies_that_leaves_drop():

@@ -99,6 +99,7 @@ static void take_same(struct copies *all, struct copy *c, struct unpacker *u) {
 
 static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum copy_notice notice, struct unpacker *u) {
     struct copy *c = f->copy;
+    c->is_unreachable = notice == COPY_UNREACHABLE;
     switch (notice) {
     case COPY_VALUE:
         take_value(all, c, u);

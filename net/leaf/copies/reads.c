@@ -27,10 +27,14 @@ static inline bool is_followed(const struct copies *all, const struct copy *c) {
     return c->state == STATE_VALID && !copy_is_silent(all, c);
 }
 
+static inline bool is_young(const struct copies *all, const struct copy *c, int64_t now_us) {
+    return c->stale_ms && now_us - copy_vouched_us(all, c) < c->stale_ms * MS;
+}
+
 /* A suspect copy is served only while the leaf cannot check it. */
 static inline bool is_fresh(const struct copies *all, const struct copy *c, int64_t now_us) {
     if (c->state != STATE_VALID && (c->state == STATE_INVALID || (copies_are_online(all) && !copy_is_silent(all, c)))) return false;
-    return c->stale_ms && now_us - copy_vouched_us(all, c) < c->stale_ms * MS;
+    return is_young(all, c, now_us);
 }
 
 /* The member sends only keys that the user may read. */
@@ -110,6 +114,11 @@ static bool may_use_outdated(const struct held_read *held, const struct descript
     return held && !held->has_failed && d->keys == 1 && !held->is_behind;
 }
 
+/* A group may be down before the heartbeats show it as silent. */
+static bool may_use_unchecked(const struct copies *all, const struct copy *c, const struct held_read *held) {
+    return held && c->is_unreachable && c->state == STATE_SUSPECT && is_young(all, c, held->began_us);
+}
+
 /* Several copies must have held at one moment. Valid ones do, since all invalidations of a write precede its values. */
 static bool run_locked(struct copies *all, struct call *call, const struct held_read *held) {
     const struct description *d = call_description(call);
@@ -119,7 +128,8 @@ static bool run_locked(struct copies *all, struct call *call, const struct held_
     struct copy *c = NULL;
     for (size_t i = 0; i < d->keys; i++) {
         c = copy_of(all, call, &d->at[i]);
-        if (!is_readable(c, call) || !(is_fresh(all, c, began_us) || may_use_outdated(held, d))) return false;
+        if (!is_readable(c, call)) return false;
+        if (!is_fresh(all, c, began_us) && !may_use_outdated(held, d) && !may_use_unchecked(all, c, held)) return false;
         if (c->first_epoch > first_epoch) first_epoch = c->first_epoch;
         if (c->state == STATE_SUSPECT && c->last_epoch < last_epoch) last_epoch = c->last_epoch;
         is_stale |= c->state == STATE_SUSPECT || copy_is_silent(all, c);

@@ -36,6 +36,7 @@ struct copy {
     bool is_read : 1;         /* since this leaf last wrote the key */
     bool is_used : 1;         /* since the last USED */
     bool refetches : 1;       /* at the next INVALID */
+    bool is_unreachable : 1;  /* by its last answer */
     bool has_id : 1;
     bool is_in_main : 1;
 

@@ -132,6 +132,11 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
 
 static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f);
 
+static enum copy_notice failure_of(struct bytes reply) {
+    struct bytes down = bytes_str("-CLUSTERDOWN");
+    return bytes_equal(bytes_of(reply.data, min_u64(reply.len, down.len)), down) ? COPY_UNREACHABLE : COPY_FAILED;
+}
+
 static void answer(struct fetches *all, enum fetch_command command, const struct fetch *f, struct bytes reply) {
     struct unpacker u = {reply.len && reply.data[0] == '$' ? reply_take_text(&reply) : bytes_str(""), false};
     uint64_t notice = unpack_number(&u);
@@ -145,7 +150,7 @@ static void answer(struct fetches *all, enum fetch_command command, const struct
     if (notice == ANSWER_COLD && command == COMMAND_OF_FETCH)
         enqueue(all, COMMAND_OF_LOAD, f);
     else if (u.bad || notice < COPY_VALUE || notice > COPY_FAILED)
-        tell(all, COPY_FAILED, f, bytes_str(""));
+        tell(all, failure_of(reply), f, bytes_str(""));
     else
         tell(all, (enum copy_notice)notice, f, u.rest);
 }
@@ -224,12 +229,13 @@ static void unpack_key(struct unpacker *u, struct fetch *f) {
     f->key = unpack_text(u);
 }
 
-/* A key that the user may not read gets no entry, or the leaf would learn when it changes. */
+/* A key that the user may not read gets no entry, or the leaf would learn when it changes. Nor does it get its true id: tags have
+ * the same hash, so the leaf could guess the names in PURGED. */
 static void begin(struct fetches *all, struct fetch *f) {
     const struct host *h = all->host;
     uint64_t most = (uint64_t)config_integer(h->config, OPTION_LEAF_MAX_COPIES);
-    f->question.id = id_of(h, f);
     f->question.types = readable_types(all, f);
+    f->question.id = f->question.types ? id_of(h, f) : copy_id(hash_content(f->key, f->database));
     tell(all, COPY_STARTED, f, bytes_str(""));
     bool is_tracked = f->question.types && copy_index_add(host_copy_index(h), &all->invalidations.holder, f->question.id, most);
     if (!is_tracked || !may_be_copied(h, f))

@@ -24,7 +24,8 @@
  *   ABSENT   fetch
  *   CHANGED  fetch                           in place of VALUE, with FETCH_CHECK
  *   UNCOPIED fetch                           the key is decided, too long, or not wholly readable by the user: forward its reads
- *   FAILED   fetch                           the member cannot tell now. A forwarded read gets the reason */
+ *   FAILED   fetch                           the member cannot tell now. A forwarded read gets the reason
+ *   UNREACHABLE fetch                        FAILED, because the key's group is down: a suspect copy may be served */
 #ifndef ANNEAL_NET_LEAF_WIRE_COPIES_H
 #define ANNEAL_NET_LEAF_WIRE_COPIES_H
 
@@ -48,6 +49,7 @@ enum copy_notice {
     COPY_CHANGED,
     COPY_UNCOPIED,
     COPY_FAILED,
+    COPY_UNREACHABLE,
     COPY_NOTICES
 };
 
