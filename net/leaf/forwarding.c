@@ -6,9 +6,8 @@
 #include "net/commands/engine/renames.h"
 #include "net/leaf/wire/commands.h"
 
-#define FLIGHT_BYTES (8U << 20) /* of unanswered batches */
-#define SHORT_BYTES 1024U       /* such a batch does not wait for longer ones */
-#define WINDOW_SHARE 16U        /* of maxmemory-clients, for the unread replies of one client */
+#define SHORT_BYTES 1024U /* such a batch does not wait for longer ones */
+#define WINDOW_SHARE 16U  /* of maxmemory-clients, for the unread replies of one client */
 #define KEPT_BYTES (64U << 10)
 #define IDLE_US 10000000
 #define SENDS_MAX 3 /* of a read, which may itself end the connections */
@@ -26,6 +25,7 @@ struct forwarding {
     struct mem_account account;
     uint64_t numbers;
     struct fifo waiting, sent, idle, idle_with_state; /* clients */
+    struct commands_budget budget;                    /* 0 until the member has told it */
     size_t flight_bytes, ended_bytes;
     struct buf frame;
     struct forwarding_counts counts;
@@ -41,7 +41,8 @@ struct client {
     unsigned flags, sends;
     uint32_t writer;
     enum leaf_lane lane; /* of its last batch, which later items must not overtake */
-    size_t bytes;        /* of the batch */
+    size_t bytes, cost;  /* of the batch */
+    size_t flight_bytes; /* its part of those of all clients */
     int64_t idle_us, vouched_us;
     bool has_told_rules, has_tracked, has_state;
     bool has_written, has_lost_writes; /* in this session; in an earlier one */
@@ -54,12 +55,20 @@ static struct client *first_of(const struct fifo *list) { return list->first ? l
 static bool has_number(void *client, const void *number) { return ((struct client *)client)->sender.number == *(const uint64_t *)number; }
 static void wake(const struct client *c) { worker_add_ready(c->sender.worker, c->sender.session); }
 
+/* A batch that blocks, or whose client does not read, may stay for ever. So no other one waits for it. */
+static void count_flight(struct client *c) {
+    const struct forwarded *e = c->sender.open;
+    bool counts = c->in == &c->all->sent && c->bytes > SHORT_BYTES && e && !e->blocks && !e->is_paused;
+    c->all->flight_bytes -= c->flight_bytes;
+    c->flight_bytes = counts ? c->cost : 0;
+    c->all->flight_bytes += c->flight_bytes;
+}
+
 static void move(struct client *c, struct fifo *to) {
-    if (c->in == &c->all->sent) c->all->flight_bytes -= c->bytes;
     if (c->in) fifo_remove(c->in, &c->sender.queued);
     c->in = to;
     if (to) fifo_add(to, &c->sender.queued, c);
-    if (to == &c->all->sent) c->all->flight_bytes += c->bytes;
+    count_flight(c);
 }
 
 static bool send_frame(struct forwarding *f, enum leaf_lane lane) {
@@ -73,7 +82,7 @@ static bool send_frame(struct forwarding *f, enum leaf_lane lane) {
 /* The batch of a client that has left may still wait in the connection, so it counts until ENDED. */
 static void end_session(struct client *c) {
     struct forwarding *f = c->all;
-    size_t unanswered = c->in == &f->sent ? c->bytes : 0;
+    size_t unanswered = c->in == &f->sent ? c->cost : 0;
     move(c, NULL);
     if (!c->sender.number) return;
     commands_pack_item(&f->frame, COMMANDS_END, c->sender.number);
@@ -108,6 +117,7 @@ static void end_request(struct client *c, enum forwarded_state state) {
     if (e->later && e->is_paused) e->later->is_paused = true;
     c->all->counts.leaf_commands_unknown += state == FORWARDED_UNKNOWN;
     atomic_store_explicit(&e->state, state, memory_order_release);
+    count_flight(c);
     if (c->sender.open) return;
     c->lane = LANE_URGENT;
     c->idle_us = node_now(c->all->host->node).mono_us;
@@ -126,6 +136,37 @@ static void refuse(struct client *c, const char *error) {
         resp_error(&c->sender.open->bytes, error);
         end_request(c, FORWARDED_REPLIED);
     }
+}
+
+static void measure_batch(struct client *c) {
+    c->bytes = c->cost = 0;
+    for (const struct forwarded *e = c->sender.open; e; e = e->later) {
+        c->bytes += e->bytes.len;
+        c->cost += commands_cost(buf_bytes(&e->bytes));
+    }
+}
+
+/* The member would disconnect the whole leaf for such a request. */
+static void refuse_oversized(struct client *c) {
+    for (struct forwarded **at = &c->sender.open, *e; (e = *at);) {
+        if (commands_cost(buf_bytes(&e->bytes)) <= c->all->budget.request_bytes) {
+            at = &e->later;
+            continue;
+        }
+        buf_fini(&e->bytes);
+        resp_error(&e->bytes, "ERR the request exceeds the upstream's client-query-buffer-limit, or half of its maxmemory-clients");
+        *at = e->later; /* end_request takes the first one */
+        e->later = c->sender.open;
+        c->sender.open = e;
+        end_request(c, FORWARDED_REPLIED);
+        wake(c);
+    }
+    measure_batch(c);
+}
+
+static bool has_room(const struct forwarding *f, size_t cost) {
+    size_t used = f->flight_bytes + f->ended_bytes;
+    return f->budget.request_bytes && (!used || (used <= f->budget.flight_bytes && used + cost <= f->budget.request_bytes));
 }
 
 static size_t put_batch(const struct client *c, struct buf *out) {
@@ -156,9 +197,9 @@ static void send_unblock(const struct client *c, const struct forwarded *e) {
 static bool try_send(struct client *c) {
     struct forwarding *f = c->all;
     bool is_short = c->bytes <= SHORT_BYTES;
-    if (!f->connection || upstream_stage(f->host->upstream) != UPSTREAM_ONLINE ||
-        (!is_short && f->flight_bytes + f->ended_bytes > FLIGHT_BYTES))
-        return false;
+    if (!f->connection || upstream_stage(f->host->upstream) != UPSTREAM_ONLINE || (!is_short && !has_room(f, c->cost))) return false;
+    if (!is_short && c->cost > f->budget.request_bytes) refuse_oversized(c);
+    if (!c->sender.open) return true;
     if (!c->sender.number && !open_session(c)) {
         refuse(c, "TRYAGAIN too many clients of this leaf wait for the upstream");
         return true;
@@ -170,7 +211,8 @@ static bool try_send(struct client *c) {
     c->has_told_rules = true;
     c->sends++;
     move(c, &f->sent);
-    if (c->sender.last_unsent->unblock) send_unblock(c, c->sender.last_unsent);
+    for (const struct forwarded *e = c->sender.open; e; e = e->later)
+        if (e->unblock) send_unblock(c, e);
     return true;
 }
 
@@ -201,8 +243,8 @@ void forwarding_send(struct sender *sender) {
     look_at_session(c);
     sender->open = sender->unsent;
     sender->unsent = NULL;
-    c->bytes = c->sends = 0;
-    for (const struct forwarded *e = sender->open; e; e = e->later) c->bytes += e->bytes.len;
+    c->sends = 0;
+    measure_batch(c);
     move(c, &f->waiting);
     if (c->rules.len > LEAF_RULES_BYTES_MAX || renames_of_host(f->host).len > LEAF_RENAMES_BYTES_MAX)
         refuse(c, "ERR on a leaf, a user's ACL rules may take at most 64 KB, and rename-command 16 KB");
@@ -275,12 +317,26 @@ static void take_piece(struct client *c, uint64_t rest, struct bytes piece) {
     if (wakes) wake(c);
 }
 
+static void take_resolved(struct forwarded *e, struct bytes command) {
+    struct unpacker request = {buf_bytes(&e->bytes), false};
+    commands_unpack_head(&request);
+    e->bytes.len -= request.rest.len;
+    buf_put_bytes(&e->bytes, command);
+}
+
+static void take_budget(struct forwarding *f, struct unpacker *u) {
+    f->budget.request_bytes = unpack_number(u);
+    f->budget.flight_bytes = unpack_number(u);
+}
+
 static void take_item(struct forwarding *f, struct unpacker *u) {
     enum reply_item item = (enum reply_item)unpack_at_most(u, REPLY_ITEMS - 1);
     uint64_t number = unpack_number(u), rest = item == COMMANDS_REPLY ? unpack_at_most(u, UINT32_MAX) : 0;
-    struct bytes piece = item == COMMANDS_REPLY || item == COMMANDS_PUSH || item == COMMANDS_SLOW ? unpack_text(u) : (struct bytes){0};
+    bool has_text = item == COMMANDS_REPLY || item == COMMANDS_PUSH || item == COMMANDS_SLOW || item == COMMANDS_RESOLVED;
+    struct bytes piece = has_text ? unpack_text(u) : (struct bytes){0};
     struct client *c = table_find(&f->sessions, remote_hash(number), has_number, &number);
     if (item == COMMANDS_ENDED) f->ended_bytes -= unpack_at_most(u, f->ended_bytes);
+    if (item == COMMANDS_BUDGET) take_budget(f, u);
     if (!c || u->bad) return; /* its client has left */
     if (item == COMMANDS_LOST) {
         end_session(c);
@@ -293,8 +349,13 @@ static void take_item(struct forwarding *f, struct unpacker *u) {
         take_piece(c, rest, piece);
     } else if (item == COMMANDS_SLOW) {
         report_show_slow(c->sender.session, c->sender.open->command, piece);
+    } else if (item == COMMANDS_CLOSES) {
+        c->sender.open->flags |= REPLY_CLOSES;
+    } else if (item == COMMANDS_RESOLVED) {
+        take_resolved(c->sender.open, piece);
     } else {
         c->sender.open->is_paused = true;
+        count_flight(c);
         wake(c);
     }
 }
@@ -317,7 +378,17 @@ static void online(void *state) {
     pthread_mutex_unlock(&f->lock);
 }
 
-/* A write that may have run is never repeated. */
+static bool ends_with_relative_read(const struct forwarded *e) {
+    while (e->later) e = e->later;
+    struct unpacker u = {buf_bytes(&e->bytes), false};
+    struct packed_command command = {0};
+    commands_unpack_head(&u);
+    bool is_relative = e->blocks && commands_unpack_command(&u, SIZE_MAX, &command) && commands_is_relative(command.argv, command.argc);
+    mem_free(command.argv);
+    return is_relative;
+}
+
+/* A write that may have run is never repeated. Nor is an unresolved XREAD with $, which would silently skip entries. */
 static void lose_session(struct client *c) {
     struct forwarded *e = c->sender.open;
     bool was_sent = c->in == &c->all->sent;
@@ -325,7 +396,7 @@ static void lose_session(struct client *c) {
     if (!e) return;
     e->is_paused = false;
     forwarded_forget_pieces(c->all->host, e);
-    if (was_sent && e->is_logged)
+    if (was_sent && (e->is_logged || ends_with_relative_read(e)))
         give_up(c, FORWARDED_UNKNOWN);
     else if (c->sends >= SENDS_MAX)
         give_up(c, FORWARDED_REFUSED);
@@ -338,6 +409,7 @@ static void offline(void *state) {
     pthread_mutex_lock(&f->lock);
     if (f->connection) f->lost_us = node_now(f->host->node).mono_us + 1;
     f->connection = f->ended_bytes = 0;
+    f->budget = (struct commands_budget){0};
     while (f->sessions.count) lose_session(table_next(&f->sessions, &(size_t){0}));
     send_waiting(f);
     pthread_mutex_unlock(&f->lock);

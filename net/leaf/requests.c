@@ -59,7 +59,7 @@ static struct forwarded *add_request(const struct call *call, struct forward_opt
         if (command_is_queued_upstream(q->command)) put_command(&e->bytes, q->command, q->argv, q->argc);
     if (!t) put_command(&e->bytes, call->command, call->argv, call->argc);
     e->keeps_database = true;
-    s->routing->bytes += e->bytes.len;
+    s->routing->bytes += commands_cost(buf_bytes(&e->bytes));
     return e;
 }
 

@@ -126,6 +126,87 @@ def test_scripts_and_functions_run_upstream_and_can_be_killed(site):
     assert b"killed" in site.c.reply()
 
 
+@pytest.mark.parametrize("family, call", [("SCRIPT", ["EVAL", "while true do end", 0]), ("FUNCTION", "FCALL endless 0")])
+def test_a_script_that_holds_the_serving_thread_makes_others_busy_until_it_is_killed(site, family, call):
+    site.member.execute_command("ACL SETUSER edge reset on >p ~* +@all -script -function")
+    site.member.function_load("#!lua name=e\nredis.register_function('endless', function() while true do end end)", replace=True)
+    with Leaf([site.wire.target], user="edge", password="p") as leaf:
+        other, leaving, killer = Client(leaf.port), Client(leaf.port), Client(site.leaf.port)
+        assert leaving.last("WATCH w") == OK
+        site.c.write("MULTI", call, "EXEC")
+        until(lambda: connection.is_error(Client(site.wire.target).last("GET n")))
+        leaving.close()
+        for commands in ["GET miss"], ["INCR n"], ["MULTI", "INCR n", "EXEC"], ["SUBSCRIBE c"]:
+            assert b"BUSY" in other.last(*commands)
+        assert other.last(f"{family} KILL").startswith(b"NOPERM") and killer.last(f"{family} KILL") == OK
+        assert b"killed" in [site.c.reply() for _ in range(3)][-1][0]
+        assert other.all("GET miss", "INCR n") == [None, b":1"] and leaf.info()["upstream_connections"] == 1
+
+
+@pytest.mark.parametrize("option", ["--client-query-buffer-limit", "--maxmemory-clients"])
+def test_an_oversized_request_fails_alone_and_large_ones_take_turns(option):
+    with wired(member=(option, "4mb")) as (member, leaf, wire):
+        c, large = Client(leaf.port), ["SET", "large", "x" * 1_500_000]
+        for request in [["SET", "k", "x" * 14_000_000]], [["DEL", *"k" * 300_000]], ["MULTI", *[large] * 3, "EXEC"]:
+            first, *_, refusal, last = c.all("SET n 1", *request, "INCR n")
+            assert (first, last) == (OK, b":2") and b"exceeds the upstream's" in refusal
+        c.write(["BLPOP", "q" * 1_500_000, 0])
+        until(lambda: member.info()["blocked_clients"])
+        writers = [Client(leaf.port) for _ in range(12)]
+        wire.stall("up")
+        member.execute_command("CLIENT PAUSE 600000 WRITE")
+        for writer in writers:
+            writer.write(large)
+        wire.heal()
+        until(lambda: member.info("leaves")["leaves_buffer_bytes"] > 3_000_000)
+        member.execute_command("CLIENT UNPAUSE")
+        assert [writer.reply() for writer in writers] == [OK] * 12 and leaf.info()["upstream_connections"] == 1
+
+
+def test_a_resent_xread_skips_no_entry():
+    with members(1) as cluster, Wire(cluster.ports[0]) as wire, Leaf([wire.port, cluster.ports[0]]) as leaf:
+        member, resolved, unresolved = cluster.clients[0], Client(leaf.port), Client(leaf.port)
+        member.xadd("s", {"f": "old"}, "1-0")
+        resolved.write("XREAD BLOCK 0 STREAMS s $")
+        until(lambda: member.info()["blocked_clients"] == 1)
+        assert leaf.client.dbsize() == 1
+        wire.stall("down")
+        unresolved.write("XREAD BLOCK 0 STREAMS s $")
+        until(lambda: member.info()["blocked_clients"] == 2)
+        member.xadd("s", {"f": "new"}, "2-0")
+        wire.cut()
+        assert resolved.reply() == [[b"s", [[b"2-0", [b"f", b"new"]]]]]
+        with pytest.raises(EOFError):
+            unresolved.reply()
+
+
+def test_a_reply_that_closes_its_client_says_why():
+    with wired(member=("--client-output-buffer-limit", "normal 1mb 0 0")) as (member, leaf, _):
+        member.set("k", bytes(500_000))
+        for behind in [], ["INCR n"]:
+            c, commands = Client(leaf.port), ["MULTI", "INCR n", *["GET k"] * 5, "EXEC"]
+            c.write(*commands, *behind)
+            assert b"the transaction was done" in [c.reply() for _ in commands][-1]
+            with pytest.raises(EOFError):
+                c.reply()
+        assert leaf.client.get("n") == b"2" and leaf.info()["upstream_connections"] == 1
+
+
+def test_a_lease_holds_across_leaves(site):
+    with Leaf([site.wire.target], *LASTING) as leaf:
+        clients = [Client(port) for port in (leaf.port, site.leaf.port) * 4]
+        for old, new in (None, b"1"), (b"1", b"2"):
+            for c in clients:
+                assert c.last("DBSIZE") and c.last("GET page") == old
+            for c in clients:
+                c.write("GETLEASE page 600000")
+            (holder, lease), = [(c, lease.decode()) for c in clients if (lease := c.reply()[2])]
+            assert holder.last(f"SET page {new.decode()} LEASE {lease}") == OK
+            holder.last("STALE page")
+        lease = clients[0].last("DBSIZE", "GETLEASE page 600000")[2].decode()
+        assert clients[1].last("DEL page") == b":1" and clients[0].last(f"SET page 3 LEASE {lease}") is None
+
+
 def test_a_lost_write_closes_its_client_and_a_lost_read_is_resent():
     with members(1) as cluster, Wire(cluster.ports[0]) as wire, Leaf([wire.port, cluster.ports[0]]) as leaf:
         writer, reader = Client(leaf.port), Client(leaf.port)
@@ -248,6 +329,24 @@ def test_a_transaction_that_the_upstream_refuses_runs_no_part(site, rule, reason
         reply = c.last("MULTI", *["INCR n"] * 500, "DECR n", "EXEC")
         assert reply.startswith(b"EXECABORT") and reason in reply and not site.member.exists("n")
         assert c.last("SELECT 1", "SET a 1").startswith(b"NOPERM")
+
+
+@pytest.mark.parametrize("rules", ["~ok* &ok* +@all -@dangerous +sort_ro +sort", "%R~ok* +@all", "%W~ok* +@all -select", "~* +strlen +hget",
+                                   "~ok* +get +eval (~no* +strlen)"])
+def test_a_leaf_is_refused_whatever_its_user_is(site, rules):
+    forms = ["GET @", "MGET ok @", "STRLEN @", "GET @", "TTL @", "EXISTS @", "TYPE @", "DUMP @", "HGET @h f", "HGETALL @h", "GETLEASE @ 1",
+             "SET @ 1", "SET @ 1 GET", "COPY @ okc", "SORT_RO okl GET @*", "SORT okl STORE @s", "WATCH @", "UNWATCH", "PUBLISH @ m",
+             "EVAL return(redis.call('get','@')) 0", "XREAD STREAMS @x 0", "MOVE @ 1", "STALE @", "REVOKE @r 1", "PURGE @", "KEYS @"]
+    commands = [form.replace("@", key) for key in ("ok", "no") for form in forms] + ["SWAPDB 2 3", "FLUSHALL", "SUBSCRIBE no"]
+
+    def refused(c):
+        site.c.all("MSET ok 1 no 1", "HSET okh f v", "HSET noh f v", "RPUSH okl 1")
+        return {command for command in commands if connection.is_error(c.last(command))}
+
+    direct = Client(site.wire.target)
+    assert direct.all(f"ACL SETUSER edge reset on >p {rules} +anneal|leaf", "AUTH edge p") == [OK, OK]
+    with Leaf([site.wire.target], *LASTING, user="edge", password="p") as leaf:
+        assert refused(Client(leaf.port)) == refused(direct) > {"GET no"}
 
 
 def test_renames_of_both_ends_hold():

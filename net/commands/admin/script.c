@@ -17,6 +17,7 @@
 #include "net/commands/engine/renames.h"
 #include "net/commands/engine/secrets.h"
 #include "net/doctor/signs.h"
+#include "net/leaf/member/leaves.h"
 #include "net/routing/fence.h"
 #include "net/routing/locate.h"
 #include "net/routing/remote_sessions.h"
@@ -157,7 +158,10 @@ static const char *stops(void *arg) {
     if (e->dry.commands && ++e->dry_looks > DRY_LOOKS_MOST) return "The dry run ends.";
     if (r->slow && e->holding.writes) atomic_store(&r->has_written, true);
     if (atomic_load(&h->scripts->ends) && scripts_is_too_slow(r, h, now_us)) return "The server stops.";
-    if (scripts_is_too_slow(r, h, now_us)) remote_script_is_busy(e->call->session, r->is_function);
+    if (scripts_is_too_slow(r, h, now_us)) {
+        remote_script_is_busy(e->call->session, r->is_function);
+        leaves_script_is_busy(e->call->session, r->is_function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT, now_us);
+    }
     return atomic_load(&r->killed) ? SCRIPTS_KILLED : NULL;
 }
 

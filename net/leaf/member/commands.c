@@ -5,16 +5,21 @@
 
 #include "core/minmax.h"
 #include "net/commands/engine/on_leaf.h"
+#include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
+#include "net/commands/engine/traits.h"
 #include "net/commands/types/memcached_check.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/messages.h"
 #include "net/leaf/wire/commands.h"
+#include "net/options.h"
 #include "net/routing/forward.h"
 #include "net/routing/restrictions.h"
 
 #define PIECE_BYTES (64U << 10)
 #define BACKLOGS_BYTES (32U << 20) /* beyond this in several backlogs of a leaf, none of its commands begins */
+#define FLIGHT_BYTES (8U << 20)
+#define FLIGHT_SHARE 4U /* of maxmemory-clients, for all leaves */
 #define BYTES_PER_RULES_BYTE 8
 
 #define X(...) METRIC_ROW(struct served_counts, __VA_ARGS__)
@@ -50,6 +55,7 @@ struct served_leaf {
     size_t backlog_bytes;
     bool is_congested;
     struct fifo_link sending;
+    struct commands_budget budget; /* as last told; only the connection's thread uses it */
 };
 
 struct client {
@@ -61,6 +67,7 @@ struct client {
     uint64_t window, unread_bytes;
     uint32_t writer;
     bool awaits_resume;
+    bool is_relative;     /* its last command; see commands_is_relative */
     bool has_lost_writes; /* an earlier session has taken them, so WAIT cannot count them */
     struct buf failure;   /* the reply for EXEC, if the transaction has failed before */
     struct buf backlog;   /* items, each as a text */
@@ -184,6 +191,16 @@ static void on_invalidation(void *client, struct bytes message) { send_text(clie
 
 static void on_lost(void *client) { send_item(client, begin_item(client, COMMANDS_LOST)); }
 
+static void on_closes(void *client) { send_item(client, begin_item(client, COMMANDS_CLOSES)); }
+
+static void on_blocks(void *client, const struct call *call) {
+    if (!((struct client *)client)->is_relative || !(call->command->flags & COMMAND_WAITS)) return;
+    struct buf command = {0};
+    commands_pack_command(&command, bytes_str(""), call->argv, call->argc);
+    send_text(client, COMMANDS_RESOLVED, buf_bytes(&command));
+    buf_fini(&command);
+}
+
 /* Returns NULL if the gate may have the call. */
 static const char *refusal(const struct client *client, const struct call *call, uint64_t ticket) {
     const struct command *c = call->command;
@@ -221,7 +238,27 @@ static bool admit(void *client, uint64_t ticket, struct call *call) {
     return !(ticket & TICKET_LOST_WATCH);
 }
 
-static const struct leaf_session_owner OWNER = {.reply = on_reply, .message = on_invalidation, .lost = on_lost, .admit = admit};
+static bool kills_scripts(const struct command *c) { return traits_has(c, "allow_busy") && traits_has(c, "response_policy:one_succeeded"); }
+
+/* The script is within the gate, so SCRIPT KILL cannot pass it. As in a transaction, it must not wait for other nodes. */
+static bool kill_script(void *client, uint64_t ticket, struct call *call) {
+    const struct command *c = call->command;
+    if (ticket & TICKET_QUEUED || refusal(client, call, ticket) || !kills_scripts(c) || call->argc != (size_t)c->arity) return false;
+    call->in_transaction = true;
+    if (permit_check_session(call).denied)
+        buf_printf(call->out, "-NOPERM the leaf's upstream-user may not run '%s'\r\n", c->name);
+    else
+        c->handler(call);
+    return true;
+}
+
+static const struct leaf_session_owner OWNER = {.reply = on_reply,
+                                                .message = on_invalidation,
+                                                .lost = on_lost,
+                                                .admit = admit,
+                                                .closes = on_closes,
+                                                .blocks = on_blocks,
+                                                .while_busy = kill_script};
 
 /* ------------------------------------------------------------------ clients */
 
@@ -271,6 +308,7 @@ static void add_command(struct client *c, const struct request_head *head, unsig
     uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
     ticket |= head->flags & REQUEST_TRACKS ? TICKET_TRACKS : 0U;
     c->last_ticket = ticket;
+    c->is_relative = command && command->flags & COMMAND_WAITS && commands_is_relative(p->argv, p->argc);
     leaf_session_add(c->session, &(struct leaf_request){ticket, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
 }
 
@@ -375,6 +413,28 @@ static void has_room(void *leaf) {
     fifo_add(&l->service->sending, &l->sending, l);
 }
 
+static struct commands_budget budget_of(const struct host *h) {
+    struct commands_budget b = {h->limits.query_bytes_max, FLIGHT_BYTES};
+    uint64_t together = (uint64_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
+    if (!together) return b;
+    b.request_bytes = min_u64(b.request_bytes, together / 2 + 1);
+    while (b.flight_bytes * leaves_count(h->leaves) > together / FLIGHT_SHARE) b.flight_bytes /= 2;
+    return b;
+}
+
+static void tell_budget(void *leaf) {
+    struct served_leaf *l = leaf;
+    struct commands_budget b = budget_of(leaf_host(l->leaf));
+    if (b.request_bytes == l->budget.request_bytes && b.flight_bytes == l->budget.flight_bytes) return;
+    struct buf item = {0};
+    commands_pack_item(&item, COMMANDS_BUDGET, 0);
+    pack_number(&item, b.request_bytes);
+    pack_number(&item, b.flight_bytes);
+    leaf_send(l->leaf, LEAF_COMMANDS, LANE_URGENT, buf_bytes(&item));
+    buf_fini(&item);
+    l->budget = b;
+}
+
 /* Sessions come first, or the pieces would always take the room. */
 static int64_t step(void *service, int64_t now_us) {
     struct service *v = service;
@@ -396,8 +456,15 @@ static void close_service(void *service) {
     mem_free(v);
 }
 
-const struct member_service commands_member_service = {
-    .open = open_service, .close = close_service, .attach = attach, .detach = detach, .take = take, .has_room = has_room, .step = step};
+const struct member_service commands_member_service = {.open = open_service,
+                                                       .close = close_service,
+                                                       .attach = attach,
+                                                       .detach = detach,
+                                                       .take = take,
+                                                       .has_room = has_room,
+                                                       .heartbeat = tell_budget,
+                                                       .step = step,
+                                                       .take_while_busy = take};
 
 struct leaf_sessions *leaf_sessions_of(const struct host *h) {
     return ((struct service *)leaves_shared(h->leaves, LEAF_COMMANDS))->sessions;

@@ -182,8 +182,14 @@ static void on_lost(void *queue) {
     for (size_t left = ((struct fetch_queue *)queue)->count; left; left--) on_reply(queue, 0, bytes_str(""));
 }
 
+/* The fetch fails, so the leaf forwards the read, which gets BUSY. */
+static bool while_busy(void *queue, uint64_t ticket, struct call *call) {
+    (void)queue, (void)ticket, (void)call;
+    return false;
+}
+
 static struct fetch_queue *open_queue(struct fetches *all, enum fetch_command command, unsigned group) {
-    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost};
+    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost, .while_busy = while_busy};
     struct fetch_queue *q = mem_alloc(sizeof *q);
     *q = (struct fetch_queue){.of = all, .session = leaf_session_open(all->leaf, &owner, q), .command = command, .group = group};
     leaf_session_client(q->session)->login.has_rates = false; /* see is_within_limits */
@@ -268,9 +274,7 @@ static void take_forget(struct fetches *all, struct unpacker *u, struct buf *unh
     if (!u->bad && copy_index_forget(host_copy_index(all->host), &all->invalidations.holder, id)) buf_put(unheld, &id, sizeof id);
 }
 
-static void take(void *state, struct unpacker *frame) {
-    struct fetches *all = state;
-    struct copy_lines *lines = all->host->router->copy_lines;
+static void take_items(struct fetches *all, struct unpacker *frame, struct copy_lines *lines) {
     struct buf unheld = {0}; /* ids that no leaf has any more */
     while (unpack_more(frame)) {
         enum copy_request request = (enum copy_request)unpack_at_most(frame, COPY_REQUESTS - 1);
@@ -284,6 +288,11 @@ static void take(void *state, struct unpacker *frame) {
     if (lines) copy_lines_forget(lines, (const void *)unheld.data, unheld.len / sizeof(uint64_t));
     buf_fini(&unheld);
 }
+
+static void take(void *state, struct unpacker *frame) { take_items(state, frame, ((struct fetches *)state)->host->router->copy_lines); }
+
+/* It takes no lock of a route. Other groups keep the forgotten ids, which costs an invalidation each. */
+static void take_while_busy(void *state, struct unpacker *frame) { take_items(state, frame, NULL); }
 
 /* -------------------------------------------------------------- the service */
 
@@ -313,5 +322,10 @@ static void detach(void *state) {
 
 static void heartbeat(void *state) { invalidations_tell_ages(&((struct fetches *)state)->invalidations); }
 
-const struct member_service copies_member_service = {
-    .open = open_service, .attach = attach, .detach = detach, .take = take, .heartbeat = heartbeat, .step = step};
+const struct member_service copies_member_service = {.open = open_service,
+                                                     .attach = attach,
+                                                     .detach = detach,
+                                                     .take = take,
+                                                     .heartbeat = heartbeat,
+                                                     .step = step,
+                                                     .take_while_busy = take_while_busy};

@@ -27,7 +27,7 @@ struct task {
     struct task *next;
     struct leaf_request request;
     size_t bytes, reply_end;
-    bool has_written;
+    bool has_written, has_blocked;
     struct bytes argv[];
 };
 
@@ -43,7 +43,7 @@ struct leaf_session {
     struct buf out;
     struct fifo_link runnable, stalled, served;
     int64_t charged, state_bytes, parked_us;
-    bool is_paused, is_lost;
+    bool is_paused, is_lost, has_run;
     enum unblock unblock;
     uint64_t unblocked_ticket;
 };
@@ -177,6 +177,7 @@ static void serve(struct leaf_session *s, int64_t now_us) {
     struct session *client = s->client;
     deadlines_clear(&s->all->deadlines, &s->due);
     fifo_add(&s->all->served, &s->served, s);
+    s->has_run = true;
     if (!login_is_current(&client->login)) login_look(client);
     if (client->wait.parked) retry(s);
     if (!client->wait.parked && s->unbegun && !must_wait(s)) run_turn(s);
@@ -203,13 +204,30 @@ static void lose(struct leaf_session *s) {
     s->owner->lost(s->arg);
 }
 
+/* The command that closes its client may have said why. */
+static void end_last_reply(struct leaf_session *s) {
+    size_t at = 0;
+    for (const struct task *t = s->first; t != s->unanswered; t = t->next) at = t->reply_end;
+    if (s->unanswered != s->unbegun && !s->client->has_lost_reply && s->out.len > at && s->out.data[at] == '-') end_reply(s);
+}
+
+static void tell_blocked(struct leaf_session *s) {
+    const struct wait *w = &s->client->wait;
+    struct task *t = s->parked;
+    if (!s->leaf || !s->owner->blocks || !t || t != s->first || t->has_blocked || !w->begun) return;
+    t->has_blocked = true;
+    s->owner->blocks(s->arg, &(struct call){.command = t->request.command, .argv = w->argv, .argc = w->argc});
+}
+
 static void deliver(struct leaf_session *s, enum status commit) {
     struct buf error = {0};
     size_t at = 0;
     if (commit != STATUS_OK) session_reply_misconf(&error, commit);
+    if (s->client->closing) end_last_reply(s);
     while (s->leaf && s->first != s->unanswered) {
         const struct task *t = s->first;
         struct bytes reply = t->reply_end > at ? bytes_of(s->out.data + at, t->reply_end - at) : bytes_str("");
+        if (s->client->closing && t->next == s->unanswered && s->owner->closes) s->owner->closes(s->arg);
         s->owner->reply(s->arg, t->request.ticket, t->has_written && error.len ? buf_bytes(&error) : reply);
         at = t->reply_end;
         drop_first(s);
@@ -217,7 +235,7 @@ static void deliver(struct leaf_session *s, enum status commit) {
     buf_fini(&error);
     if (at) buf_drop_front(&s->out, at);
     if (!s->out.len) buf_empty(&s->out, KEPT_BYTES);
-    if (s->client->closing) lose(s);
+    (s->client->closing ? lose : tell_blocked)(s);
 }
 
 static void on_message(void *client, struct bytes message) {
@@ -229,16 +247,19 @@ static void on_full(void *client) { lose(((struct session *)client)->for_leaf); 
 
 /* ----------------------------------------------------------------- stepping */
 
+static void free_session(struct leaf_session *s) {
+    struct leaf_sessions *all = s->all;
+    fifo_remove(&all->closed, &s->runnable);
+    deadlines_clear(&all->deadlines, &s->due);
+    request_finish(s->client);
+    session_free(s->client);
+    while (s->first) drop_first(s);
+    buf_fini(&s->out);
+    mem_free(s);
+}
+
 static void free_closed(struct leaf_sessions *all) {
-    while (all->closed.first) {
-        struct leaf_session *s = fifo_remove(&all->closed, all->closed.first);
-        deadlines_clear(&all->deadlines, &s->due);
-        request_finish(s->client);
-        session_free(s->client);
-        while (s->first) drop_first(s);
-        buf_fini(&s->out);
-        mem_free(s);
-    }
+    while (all->closed.first) free_session(all->closed.first->item);
 }
 
 static void schedule_due(struct leaf_sessions *all, int64_t now_us) {
@@ -274,6 +295,41 @@ int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us) {
     if (has_work) worker_flush(worker);
     const struct deadline *first = deadlines_first(&all->deadlines);
     return all->runnable.first ? now_us : first ? first->at_us : INT64_MAX;
+}
+
+static bool may_refuse(const struct leaf_session *s) {
+    bool has_begun = s->served.item || s->first != s->unbegun || transaction_is_open(s->client->transaction);
+    return s->owner->while_busy && !has_begun && !s->is_paused;
+}
+
+/* All are refused, so that no part of a transaction is left. */
+static void refuse_tasks(struct leaf_session *s, const char *busy) {
+    struct buf reply = {0};
+    for (struct task *t; s->leaf && (t = s->first); drop_first(s)) {
+        struct call call = {s->all->host->node, t->request.command, t->argv, t->request.argc, &reply, .session = s->client};
+        s->unanswered = s->unbegun = t->next;
+        reply.len = 0;
+        if (!s->owner->while_busy(s->arg, t->request.ticket, &call)) resp_error(&reply, busy);
+        s->owner->reply(s->arg, t->request.ticket, buf_bytes(&reply));
+    }
+    buf_fini(&reply);
+}
+
+/* A session that has run may have watches, and freeing it would lock their shards. */
+void leaf_sessions_refuse(struct leaf_sessions *all, const char *busy) {
+    size_t left = 0;
+    for (const struct fifo_link *link = all->runnable.first; link; link = link->behind) left++;
+    for (; left && all->runnable.first; left--) {
+        struct leaf_session *s = fifo_remove(&all->runnable, all->runnable.first);
+        if (may_refuse(s))
+            refuse_tasks(s, busy);
+        else
+            schedule(s);
+    }
+    for (struct fifo_link *link = all->closed.first, *next; link; link = next) {
+        next = link->behind;
+        if (!((struct leaf_session *)link->item)->has_run) free_session(link->item);
+    }
 }
 
 void leaf_sessions_have_room(struct leaf_sessions *all, const struct leaf *leaf) {

@@ -9,7 +9,7 @@ struct call;
 struct leaf_session;
 struct leaf_sessions;
 
-/* Called only by leaf_sessions_step. They may add requests and close sessions. */
+/* Called only within leaf_sessions_step. They may add requests and close sessions. */
 struct leaf_session_owner {
     /* Once for each request, in their order, when its writes are in the write-ahead log. */
     void (*reply)(void *arg, uint64_t ticket, struct bytes reply);
@@ -17,6 +17,12 @@ struct leaf_session_owner {
     void (*lost)(void *arg);                          /* a client's connection would close now: no more replies come */
     /* Just before a request runs; may be NULL. False: it is skipped, and its reply is what this has appended to call->out. */
     bool (*admit)(void *arg, uint64_t ticket, struct call *call);
+    /* The rest may be NULL. */
+    void (*closes)(void *arg); /* the next reply is the last one before `lost` */
+    /* Once for a request that blocks, after all earlier replies. The call has the arguments that its handler has kept. */
+    void (*blocks)(void *arg, const struct call *call);
+    /* While a slow script holds the thread, requests get BUSY, or wait if this is NULL. True: it has appended another reply. */
+    bool (*while_busy)(void *arg, uint64_t ticket, struct call *call);
 };
 
 struct leaf_request {
@@ -42,6 +48,7 @@ struct leaf_sessions *leaf_sessions_new(struct host *h);
 void leaf_sessions_free(struct leaf_sessions *all); /* all are closed */
 struct leaf_sessions *leaf_sessions_of(const struct host *h);
 void leaf_sessions_have_room(struct leaf_sessions *all, const struct leaf *leaf);
-int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us); /* returns when it is due again */
+void leaf_sessions_refuse(struct leaf_sessions *all, const char *busy); /* see leaves_script_is_busy */
+int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us);  /* returns when it is due again */
 
 #endif

@@ -1,10 +1,12 @@
 /* The serving thread. It visits only the leaves that are due, and each other one every few seconds to see whether it is alive. */
 #include "core/minmax.h"
+#include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/leaves_private.h"
 
 #define CHECK_US (5 * SECOND_US)
 #define SILENT_US (30 * SECOND_US) /* a leaf sends a PING at least every second */
 #define IDLE_US (3600 * SECOND_US)
+#define BUSY_LOOK_US 5000
 #define LEAVES_A_STEP 64
 
 void leaves_open(struct host *h) {
@@ -114,12 +116,12 @@ static void detach(struct leaf *leaf) {
     leaf_free(leaf);
 }
 
-static void take_frames(struct leaf *leaf, struct unpacker frames) {
+static void take_frames(struct leaf *leaf, struct unpacker frames, bool is_busy) {
     while (unpack_more(&frames) && !leaf->has_failed) {
         size_t i = unpack_number(&frames);
         struct unpacker frame = {.rest = unpack_text(&frames)};
         if (member_services[i] && member_services[i]->take)
-            member_services[i]->take(leaf->states[i], &frame);
+            (is_busy ? member_services[i]->take_while_busy : member_services[i]->take)(leaf->states[i], &frame);
         else
             unpack_fail(&frame);
         if (frame.bad) leaf_refuse(leaf);
@@ -135,7 +137,7 @@ static void serve(struct leaf *leaf) {
     if (has_room) leaf->wants_room = false;
     pthread_mutex_unlock(&leaf->lock);
     if (inbox.len > LEAF_INBOX_BYTES) leaf_ring(leaf);
-    take_frames(leaf, (struct unpacker){.rest = buf_bytes(&inbox)});
+    take_frames(leaf, (struct unpacker){.rest = buf_bytes(&inbox)}, false);
     buf_fini(&inbox);
     if (!has_room) return;
     SERVICES_EACH (i, has_room) member_services[i]->has_room(leaf->states[i]);
@@ -174,4 +176,39 @@ void leaves_stop(struct leaves *all) {
         all->shared[i] = NULL;
     }
     worker_fini(&all->worker);
+}
+
+/* ------------------------------------------------------------ slow scripts */
+
+static void serve_while_busy(struct leaf *leaf) {
+    struct buf taken = {0}, kept = {0};
+    pthread_mutex_lock(&leaf->lock);
+    for (struct unpacker frames = {.rest = buf_bytes(&leaf->inbox)}; unpack_more(&frames);) {
+        size_t i = unpack_number(&frames);
+        struct buf *to = member_services[i] && member_services[i]->take_while_busy ? &taken : &kept;
+        pack_number(to, i);
+        pack_text(to, unpack_text(&frames));
+    }
+    buf_fini(&leaf->inbox);
+    leaf->inbox = kept;
+    pthread_mutex_unlock(&leaf->lock);
+    if (taken.len) leaf_ring(leaf); /* ends a HOLD */
+    take_frames(leaf, (struct unpacker){.rest = buf_bytes(&taken)}, true);
+    buf_fini(&taken);
+}
+
+/* The leaves stay due. Other threads only append to that list. */
+void leaves_script_is_busy(const struct session *s, const char *busy, int64_t now_us) {
+    struct leaves *all = s->host->leaves;
+    if (!all || s->worker != &all->worker || now_us < all->busy_look_us) return;
+    pthread_mutex_lock(&all->lock);
+    for (const struct fifo_link *link = all->due.first; link; link = link->behind) {
+        struct leaf *leaf = link->item;
+        pthread_mutex_unlock(&all->lock);
+        if (leaf->is_attached) serve_while_busy(leaf);
+        pthread_mutex_lock(&all->lock);
+    }
+    pthread_mutex_unlock(&all->lock);
+    leaf_sessions_refuse(leaf_sessions_of(all->host), busy);
+    all->busy_look_us = node_now(all->host->node).mono_us + BUSY_LOOK_US;
 }

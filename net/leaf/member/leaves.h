@@ -23,6 +23,8 @@ struct member_service {
     void (*has_room)(void *state);                     /* after leaf_has_room has returned false */
     void (*heartbeat)(void *state);                    /* in the connection's thread: may send urgent frames ahead of the heartbeat */
     int64_t (*step)(void *shared, int64_t now_us);     /* after each wake; returns when it is due again */
+    /* In place of `take` within a slow script, which has locked shards. NULL: the frames wait. */
+    void (*take_while_busy)(void *state, struct unpacker *frame);
 };
 
 extern const struct member_service *const member_services[LEAF_SERVICES];
@@ -37,6 +39,9 @@ void leaves_serve(struct leaves *all, struct waker waker); /* until then, ANNEAL
 int64_t leaves_step(struct leaves *all);                   /* returns when it is due again */
 void leaves_stop(struct leaves *all);                      /* after the clients' sessions are freed */
 struct worker *leaves_worker(struct leaves *all);
+/* A script calls this from busy-reply-threshold on. If it holds the serving thread, the requests that wait get the error `busy`,
+ * except for SCRIPT KILL and FUNCTION KILL. */
+void leaves_script_is_busy(const struct session *s, const char *busy, int64_t now_us);
 
 /* ------------------------------------------- any thread, with any locks held */
 

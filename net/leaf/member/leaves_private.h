@@ -11,6 +11,7 @@ struct leaves {
     void *_Atomic shared[LEAF_SERVICES];
     struct waker waker;
     struct worker worker;
+    int64_t busy_look_us; /* see leaves_script_is_busy */
     atomic_bool is_served, says_goodbye;
     atomic_bool is_open; /* the worker and the services are */
     atomic_size_t count;

@@ -2,6 +2,8 @@
 
 #include "core/mem.h"
 
+#define COMMAND_BYTES 160U
+
 void commands_pack_item(struct buf *out, unsigned kind, uint64_t session) {
     pack_number(out, kind);
     pack_number(out, session);
@@ -40,4 +42,22 @@ bool commands_unpack_command(struct unpacker *u, size_t argc_max, struct packed_
     if (argc > out->cap) out->argv = mem_realloc(out->argv, (out->cap = argc) * sizeof *out->argv);
     for (out->argc = 0; out->argc < argc; out->argc++) out->argv[out->argc] = unpack_text(u);
     return !u->bad;
+}
+
+/* A transaction copies its commands when it queues them. */
+size_t commands_cost(struct bytes request) {
+    struct unpacker u = {request, false};
+    struct request_head head = commands_unpack_head(&u);
+    size_t bytes = request.len + head.count * COMMAND_BYTES;
+    for (size_t i = 0; i < head.count; i++) {
+        unpack_text(&u);
+        for (size_t left = unpack_count(&u); left; left--, bytes += sizeof(struct bytes)) unpack_text(&u);
+    }
+    return head.flags & REQUEST_TRANSACTION ? 2 * bytes : bytes;
+}
+
+bool commands_is_relative(const struct bytes *argv, size_t argc) {
+    for (size_t i = 1; i < argc; i++)
+        if (bytes_is(argv[i], "$") || bytes_is(argv[i], "+")) return true;
+    return false;
 }

@@ -7,7 +7,7 @@
  *                                          With BATCH_NOLOOP, the client's number as a writer (messages.h) follows the flags
  *   RESUME                                 answers PAUSED, once the client has read its replies
  *   UNBLOCK  number with-error             CLIENT UNBLOCK
- *   END      unanswered                    the number is never used again. unanswered: the bytes of a batch that may be on its way
+ *   END      unanswered                    the number is never used again. unanswered: the cost of a batch that may be on its way
  *
  *   request := number flags database request-tag watches count command*
  *   command := name argc argument*
@@ -17,10 +17,13 @@
  *
  *   REPLY    rest bytes                    a piece of the next reply, which has `rest` more bytes
  *   SLOW     bytes                         ahead of a REPLY: (microseconds count argument*)*, the session's new entries of SLOWLOG
+ *   CLOSES                                 ahead of a REPLY, after which the client is disconnected
+ *   RESOLVED command                       the next request blocks, and this is its command with ids in place of $
  *   PAUSED                                 the replies since BATCH or RESUME fill the window
  *   LOST                                   a client's connection would close now. The leaf answers with END
  *   ENDED    unanswered                    answers an END whose `unanswered` is not 0
- *   PUSH     bytes                         the invalidation, in RESP3, of a key that a request with REQUEST_TRACKS has read */
+ *   PUSH     bytes                         the invalidation, in RESP3, of a key that a request with REQUEST_TRACKS has read
+ *   BUDGET   request flight                with session 0: the most that a request may cost, and the long batches on their way */
 #ifndef ANNEAL_NET_LEAF_WIRE_COMMANDS_H
 #define ANNEAL_NET_LEAF_WIRE_COMMANDS_H
 
@@ -31,12 +34,27 @@
 #define LEAF_RENAMES_BYTES_MAX (16U << 10)
 
 enum command_item { COMMANDS_LIMITS, COMMANDS_BATCH, COMMANDS_RESUME, COMMANDS_UNBLOCK, COMMANDS_END, COMMAND_ITEMS };
-enum reply_item { COMMANDS_REPLY, COMMANDS_PAUSED, COMMANDS_LOST, COMMANDS_ENDED, COMMANDS_PUSH, COMMANDS_SLOW, REPLY_ITEMS };
+enum reply_item {
+    COMMANDS_REPLY,
+    COMMANDS_PAUSED,
+    COMMANDS_LOST,
+    COMMANDS_ENDED,
+    COMMANDS_PUSH,
+    COMMANDS_SLOW,
+    COMMANDS_CLOSES,
+    COMMANDS_RESOLVED,
+    COMMANDS_BUDGET,
+    REPLY_ITEMS
+};
 enum batch_flag { BATCH_RESP3 = 1, BATCH_NO_TOUCH = 2, BATCH_LOST_WRITES = 4, BATCH_NOLOOP = 8 };
 enum request_flag { REQUEST_TRANSACTION = 1, REQUEST_TRACKS = 2 };
 
 struct request_head {
     uint64_t number, flags, database, request_tag, watches, count;
+};
+
+struct commands_budget {
+    uint64_t request_bytes, flight_bytes;
 };
 
 /* The arguments point into the frame. Starts as {0}, and may be reused; the owner frees `argv`. */
@@ -50,5 +68,8 @@ void commands_pack_head(struct buf *out, const struct request_head *head);
 struct request_head commands_unpack_head(struct unpacker *u);
 void commands_pack_command(struct buf *out, struct bytes name, const struct bytes *argv, size_t argc);
 bool commands_unpack_command(struct unpacker *u, size_t argc_max, struct packed_command *out);
+size_t commands_cost(struct bytes request); /* about the memory that it takes on the member */
+/* For a read that blocks: true if it may count from the time when it begins, as XREAD with $ does. */
+bool commands_is_relative(const struct bytes *argv, size_t argc);
 
 #endif
