@@ -46,13 +46,25 @@ bool forward_has_room(const struct session *s) {
     return !f->is_sent && f->count < BATCH_REQUESTS && f->bytes < BATCH_BYTES;
 }
 
-/* Below format level 3, a node may refuse a second user. So it is sent only where the gate of this node cannot check all keys. */
+static bool finds_keys(const struct command *c) {
+    if (!c || c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES | COMMAND_ADMIN)) return true;
+    return !(command_specs(c)->only || c->split || c->fan_out);
+}
+
+static bool request_finds_keys(const struct session *s, const struct command *c) {
+    if (!c || !(c->flags & COMMAND_EXECUTES) || !transaction_is_open(s->transaction)) return finds_keys(c);
+    for (const struct queued *q = s->transaction->first; q; q = q->next)
+        if (finds_keys(q->command)) return true;
+    return false;
+}
+
+/* Below format level 3, a node may refuse two users. So both are sent only if each has limits that this node's gate cannot check. */
 static struct bytes rules_to_send(const struct session *s, const struct command *c) {
-    struct bytes rules = buf_bytes(&s->routing->rules);
-    bool finds_keys =
-        !c || c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES | COMMAND_ADMIN) || !(command_specs(c)->only || c->split || c->fan_out);
-    if (s->routing->restrictions && !finds_keys && !forward_gets_reports(s)) restrictions_take_rules(&rules);
-    return rules;
+    struct bytes both = buf_bytes(&s->routing->rules), first = both;
+    if (!routing_second_user(s) || forward_gets_reports(s)) return both;
+    struct bytes second = restrictions_take_rules(&first);
+    if (!request_finds_keys(s, c)) return first;
+    return rights_have_all(&s->login.user->root) ? second : both;
 }
 
 /* A script's commands need the user's rights, and the leader may not know the user. Revocations need its name. */

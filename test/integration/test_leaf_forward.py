@@ -163,6 +163,18 @@ def test_an_oversized_request_fails_alone_and_large_ones_take_turns(option):
         assert [writer.reply() for writer in writers] == [OK] * 12 and leaf.info()["upstream_connections"] == 1
 
 
+def test_large_replies_of_many_clients_take_turns_and_an_oversized_one_fails_alone():
+    with wired("--leaf-stale-ms", "0", member=("--maxmemory-clients", "8mb")) as (member, leaf, _):
+        member.set("k", bytes(1_500_000))
+        readers = [Client(leaf.port) for _ in range(16)]
+        for reader in readers:
+            reader.write("GET k")
+        assert [len(reader.reply()) for reader in readers] == [1_500_000] * 16
+        member.setrange("k", 8_300_000, "x")
+        assert b"would exceed" in readers[0].last("GET k") and b"was done" in readers[0].last("GETDEL k")
+        assert leaf.client.dbsize() == 0 and leaf.info()["upstream_connections"] == 1
+
+
 def test_a_resent_xread_skips_no_entry():
     with members(1) as cluster, Wire(cluster.ports[0]) as wire, Leaf([wire.port, cluster.ports[0]]) as leaf:
         member, resolved, unresolved = cluster.clients[0], Client(leaf.port), Client(leaf.port)
@@ -335,9 +347,9 @@ def test_a_transaction_that_the_upstream_refuses_runs_no_part(site, rule, reason
                                    "~ok* +get +eval (~no* +strlen)"])
 def test_a_leaf_is_refused_whatever_its_user_is(site, rules):
     forms = ["GET @", "MGET ok @", "STRLEN @", "GET @", "TTL @", "EXISTS @", "TYPE @", "DUMP @", "HGET @h f", "HGETALL @h", "GETLEASE @ 1",
-             "SET @ 1", "SET @ 1 GET", "COPY @ okc", "SORT_RO okl GET @*", "SORT okl STORE @s", "WATCH @", "UNWATCH", "PUBLISH @ m",
+             "SET @ 1", "SET @ 1 GET", "COPY @ okc", "SORT_RO okl GET @*", "SORT okl STORE @s", "PUBLISH @ m",
              "EVAL return(redis.call('get','@')) 0", "XREAD STREAMS @x 0", "MOVE @ 1", "STALE @", "REVOKE @r 1", "PURGE @", "KEYS @"]
-    commands = [form.replace("@", key) for key in ("ok", "no") for form in forms] + ["SWAPDB 2 3", "FLUSHALL", "SUBSCRIBE no"]
+    commands = [form.replace("@", key) for key in ("ok", "no") for form in forms] + ["WATCH no", "SWAPDB 2 3", "FLUSHALL", "SUBSCRIBE no"]
 
     def refused(c):
         site.c.all("MSET ok 1 no 1", "HSET okh f v", "HSET noh f v", "RPUSH okl 1")

@@ -13,7 +13,7 @@
 #include "net/leaf/member/messages.h"
 #include "net/leaf/wire/commands.h"
 #include "net/options.h"
-#include "net/routing/forward.h"
+#include "net/routing/forward_call.h"
 #include "net/routing/restrictions.h"
 
 #define PIECE_BYTES (64U << 10)
@@ -35,6 +35,7 @@ enum ticket_flag {
     TICKET_UNWATCHES = 16,  /* the client has no watches any more */
     TICKET_LOST_WATCH = 32, /* it has some that this session lacks */
     TICKET_TRACKS = 64,
+    TICKET_READS = 128,
     TICKET_FLAGS = 256,
 };
 
@@ -83,11 +84,17 @@ static bool has_number(void *client, const void *number) { return ((struct clien
 
 static void follow_flow(struct client *c) { leaf_session_pause(c->session, c->awaits_resume || c->backlog.len || c->of->is_congested); }
 
+static uint64_t clients_limit(const struct host *h) {
+    uint64_t bytes = (uint64_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
+    return bytes ? bytes : UINT64_MAX;
+}
+
 static void count_backlog(struct served_leaf *l, size_t added, size_t freed) {
     size_t at = 0;
     l->backlog_bytes += added - freed;
-    atomic_fetch_add(&leaf_host(l->leaf)->quota.bytes, added - freed);
-    bool is_congested = l->backlog_bytes > BACKLOGS_BYTES && l->backlogs.first != l->backlogs.last;
+    size_t total = leaf_host(l->leaf)->quota.bytes += added - freed;
+    bool is_much = l->backlog_bytes > BACKLOGS_BYTES || total > clients_limit(leaf_host(l->leaf)) / FLIGHT_SHARE;
+    bool is_congested = is_much && l->backlogs.first != l->backlogs.last;
     if (is_congested == l->is_congested) return;
     l->is_congested = is_congested;
     for (struct client *c; (c = table_next(&l->clients, &at));) follow_flow(c);
@@ -172,6 +179,20 @@ static void note_failure(struct client *c, uint64_t ticket, struct bytes reply) 
     }
 }
 
+static void on_closes(void *client) { send_item(client, begin_item(client, COMMANDS_CLOSES)); }
+
+/* At maxmemory-clients, the server would disconnect the whole leaf. The reply of a write does not yield to other connections. */
+static struct bytes fitting_reply(struct client *c, uint64_t ticket, struct bytes reply) {
+    struct host *h = leaf_host(c->of->leaf);
+    if (reply.len <= PIECE_BYTES) return reply;
+    size_t others = ticket & TICKET_READS ? atomic_load(&h->quota.bytes) : c->of->backlog_bytes;
+    if (others + reply.len <= clients_limit(h) / 4 * 3) return reply;
+    atomic_fetch_add(&h->replies_refused, 1);
+    if (ticket & TICKET_READS) return bytes_str("-" QUOTA_REFUSAL "\r\n");
+    on_closes(c);
+    return bytes_str("-ERR the command was done, but its reply exceeds maxmemory-clients\r\n");
+}
+
 static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
     struct client *c = client;
     if (ticket & (TICKET_UNWATCHES | TICKET_EXEC)) c->watches = 0;
@@ -183,15 +204,13 @@ static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
     atomic_fetch_add_explicit(&c->of->service->commands, 1, memory_order_relaxed);
     if (c->slow_commands.len) send_text(c, COMMANDS_SLOW, buf_bytes(&c->slow_commands));
     buf_fini(&c->slow_commands);
-    send_reply(c, c->failure.len ? buf_bytes(&c->failure) : reply);
+    send_reply(c, c->failure.len ? buf_bytes(&c->failure) : fitting_reply(c, ticket, reply));
     buf_fini(&c->failure);
 }
 
 static void on_invalidation(void *client, struct bytes message) { send_text(client, COMMANDS_PUSH, message); }
 
 static void on_lost(void *client) { send_item(client, begin_item(client, COMMANDS_LOST)); }
-
-static void on_closes(void *client) { send_item(client, begin_item(client, COMMANDS_CLOSES)); }
 
 static void on_blocks(void *client, const struct call *call) {
     if (!((struct client *)client)->is_relative || !(call->command->flags & COMMAND_WAITS)) return;
@@ -307,6 +326,7 @@ static void add_command(struct client *c, const struct request_head *head, unsig
     const struct command *command = p->name.len ? memcached_named(p->name) : command_find(p->argv, p->argc);
     uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
     ticket |= head->flags & REQUEST_TRACKS ? TICKET_TRACKS : 0U;
+    ticket |= command && command->flags & COMMAND_READ && !command_has_effects(command) ? TICKET_READS : 0U;
     c->last_ticket = ticket;
     c->is_relative = command && command->flags & COMMAND_WAITS && commands_is_relative(p->argv, p->argc);
     leaf_session_add(c->session, &(struct leaf_request){ticket, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
@@ -414,10 +434,8 @@ static void has_room(void *leaf) {
 }
 
 static struct commands_budget budget_of(const struct host *h) {
-    struct commands_budget b = {h->limits.query_bytes_max, FLIGHT_BYTES};
-    uint64_t together = (uint64_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
-    if (!together) return b;
-    b.request_bytes = min_u64(b.request_bytes, together / 2 + 1);
+    uint64_t together = clients_limit(h);
+    struct commands_budget b = {min_u64(h->limits.query_bytes_max, together / 2 + 1), FLIGHT_BYTES};
     while (b.flight_bytes * leaves_count(h->leaves) > together / FLIGHT_SHARE) b.flight_bytes /= 2;
     return b;
 }
