@@ -302,7 +302,7 @@ def test_values_wait_in_the_keys_while_a_leaf_reads_nothing():
 
 
 def test_requests_wait_in_the_leaf_while_its_member_is_busy():
-    with members(1, "--busy-reply-threshold", "10") as cluster, Leaf(cluster.ports) as leaf:
+    with members(1, "--busy-reply-threshold", "600000") as cluster, Leaf(cluster.ports) as leaf:
         slow, *writers = (leaf.client.connection_pool.get_connection("SET") for _ in range(31))
         slow.send_packed_command([b"MULTI\r\nEVAL \"redis.log(redis.LOG_WARNING, 'spins') while true do end\" 0\r\nEXEC\r\n"])
         until(lambda: "spins" in cluster.nodes[0].output())
@@ -313,5 +313,8 @@ def test_requests_wait_in_the_leaf_while_its_member_is_busy():
         received = leaf.info()["upstream_received_bytes"]
         until(lambda: leaf.info()["upstream_received_bytes"] > received + 500)  # heartbeats go on
         assert leaf.info()["upstream_sent_bytes"] < 11 << 20
-        cluster.clients[0].script_kill()
-        assert {writer.read_response() for writer in writers} == {b"OK"}
+        cluster.clients[0].config_set("busy-reply-threshold", 1)
+        for writer in writers:
+            with pytest.raises(redis.ResponseError, match="BUSY"):
+                writer.read_response()
+        assert cluster.clients[0].script_kill() and leaf.client.set("k", bytes(1000000))
