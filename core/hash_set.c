@@ -26,7 +26,13 @@ struct hash_set_part {
 
 /* -------------------------------------------------------------------- pages */
 
-static uint64_t low_at(const struct page *p, size_t i) { return take_big_endian(p->at + i * WIDTH, WIDTH); }
+/* Two overlapping loads, since a copy of 7 bytes goes through the stack. */
+static uint64_t low_at(const struct page *p, size_t i) {
+    uint32_t high, low;
+    memcpy(&high, p->at + i * WIDTH, sizeof high);
+    memcpy(&low, p->at + (i + 1) * WIDTH - sizeof low, sizeof low);
+    return (uint64_t)be32toh(high) << (LOW_BITS - 32) | be32toh(low);
+}
 
 static size_t count_below(const struct page *p, uint64_t low) {
     size_t from = 0, to = p->count;
