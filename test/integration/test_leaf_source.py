@@ -62,7 +62,7 @@ def calls(client, command):
 def raw_leaf(port, item, user=b"default"):
     """Sends one item of the service LEAF_COPIES, and yields the stream of the member's frames."""
     with socket.create_connection(("127.0.0.1", port), 60) as leaf, leaf.makefile("rb") as stream:
-        leaf.sendall(b"AUTH %s pw\r\nANNEAL LEAF 1 raw\r\n" % user)
+        leaf.sendall(b"AUTH %s pw\r\nANNEAL LEAF 1 raw %s\r\n" % (user, user))
         assert stream.read(10) == b"+OK\r\n" * 2
         leaf.sendall(bytes([1, len(item)]) + item)
         yield stream
