@@ -49,7 +49,7 @@ net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients ne
 
 net/leaf/wire: core gossip/members/congestion.h
 net/leaf/member: core net/slots/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/commands/types/memcached_check.h
-net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/local_commands.h
+net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
 net/leaf: core net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
 
 net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h net/leaf/copies/copies.h

@@ -1,18 +1,26 @@
+/* Answers are computed ahead, since the caller may hold a shard's lock. A leaf can make up any number of processes, so those without a
+ * replica index share their answers, and displace no others. */
 #include "gossip/services/lost_writes.h"
 
+#include "core/sorted.h"
 #include "gossip/services/services.h"
 
-#define ASKED_MAX (2 * (size_t)MEMBERS_MAX) /* all processes of an earlier cluster must fit */
+#define ASKED_MAX (2 * (size_t)MEMBERS_MAX)
 #define CHECK_MS 100
 
 struct lost_writes {
-    pthread_mutex_t lock; /* of `asked` and `count`; taken last */
+    pthread_mutex_t lock; /* of `asked`, `count` and `unknown`; taken last */
     struct asked {
         struct replica_id process;
         bool has_all;
     } * asked; /* a ring; NULL until the first question */
     size_t count;
-    atomic_bool is_wanted, has_new;
+    struct unknown {
+        bool has_all;
+        struct sorted except; /* ids of nodes */
+    } unknown;
+    struct mem_account account;
+    atomic_bool is_used, is_wanted, has_new;
     int64_t next_us;
 };
 
@@ -23,6 +31,7 @@ void lost_writes_init(struct gossip *g) {
 
 void lost_writes_free(struct gossip *g) {
     pthread_mutex_destroy(&g->services->lost_writes->lock);
+    sorted_fini(&g->services->lost_writes->unknown.except, &g->services->lost_writes->account);
     mem_free(g->services->lost_writes->asked);
     mem_free(g->services->lost_writes);
 }
@@ -31,27 +40,51 @@ static bool is_peer(const struct gossip *g, const struct member *m) {
     return member_counts(m) && !m->unidentified && !member_is_replaced(g, m);
 }
 
-static bool has_digests_of_all(const struct gossip *g) {
+static bool has_digest_of(const struct gossip *g, const struct member *m) {
+    return !member_counts(m) || (m->present && member_is_reached(g, m) && m->replication->told.joined);
+}
+
+/* A majority does not wait long for a third member, which seldom has what both the writer and the others lack. */
+static bool has_enough_digests(const struct gossip *g) {
+    bool has_majority = members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (member_counts(m) && !(m->present && member_is_reached(g, m) && m->replication->told.joined)) return false;
+        if (!has_digest_of(g, m) && !(has_majority && member_silence_us(g, m, m->heard_us) / MS >= g->config.replaced_ms)) return false;
     }
     return true;
 }
 
-/* An unknown process is mostly of an earlier cluster, or was retired long ago. But a node that has just started may not have met it yet. */
+/* An unknown node is mostly of an earlier cluster, or was removed long ago. But a node that has just started may not have met it yet. */
+static bool knows_all_nodes(const struct gossip *g) {
+    return g->own.joined && members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
+}
+
 static bool has_all_of(struct gossip *g, struct replica_id process) {
     const struct member *m = member_known(g, process);
     if (!g->own.joined || (m && member_may_write(m)) || tokens_may_arrive(g, process)) return false;
-    if (process.node == g->config.self.node || member_of_node(g, process.node)) return has_digests_of_all(g);
-    return members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
+    return process.node == g->config.self.node || member_of_node(g, process.node) ? has_enough_digests(g) : knows_all_nodes(g);
+}
+
+/* A node that is out of reach may have a new process. */
+static void check_unknown(struct gossip *g) {
+    struct lost_writes *l = g->services->lost_writes;
+    struct unknown unknown = {knows_all_nodes(g), {.width = sizeof(uint64_t)}};
+    bool has_enough = has_enough_digests(g);
+    if (!has_enough && !member_of_node(g, g->config.self.node)) sorted_add(&unknown.except, &g->config.self.node, &l->account);
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (!has_enough || !has_digest_of(g, g->known[i])) sorted_add(&unknown.except, &g->known[i]->id.node, &l->account);
+    pthread_mutex_lock(&l->lock);
+    sorted_fini(&l->unknown.except, &l->account);
+    l->unknown = unknown;
+    pthread_mutex_unlock(&l->lock);
 }
 
 static void check(struct gossip *g) {
     struct lost_writes *l = g->services->lost_writes;
-    atomic_store(&l->is_wanted, false);
     atomic_store(&l->has_new, false);
     l->next_us = g->now.mono_us + CHECK_MS * MS;
+    check_unknown(g);
+    if (!atomic_exchange(&l->is_wanted, false)) return;
     pthread_mutex_lock(&l->lock);
     for (size_t i = 0; i < l->count && i < ASKED_MAX; i++) {
         struct asked one = l->asked[i];
@@ -66,7 +99,7 @@ static void check(struct gossip *g) {
 
 void lost_writes_tick(struct gossip *g) {
     const struct lost_writes *l = g->services->lost_writes;
-    if (atomic_load_explicit(&l->is_wanted, memory_order_relaxed) && g->now.mono_us >= l->next_us) check(g);
+    if (atomic_load_explicit(&l->is_used, memory_order_relaxed) && g->now.mono_us >= l->next_us) check(g);
 }
 
 void gossip_check_ended(struct gossip *g) {
@@ -76,17 +109,22 @@ void gossip_check_ended(struct gossip *g) {
     pthread_mutex_unlock(&g->lock);
 }
 
+static bool ask(struct lost_writes *l, struct replica_id process) {
+    for (size_t i = 0; i < l->count && i < ASKED_MAX; i++)
+        if (replica_id_compare(l->asked[i].process, process) == 0) return l->asked[i].has_all;
+    if (!l->asked) l->asked = mem_alloc(ASKED_MAX * sizeof *l->asked);
+    l->asked[l->count++ % ASKED_MAX] = (struct asked){process, false};
+    atomic_store(&l->has_new, true);
+    return false;
+}
+
 bool gossip_has_all_of(struct gossip *g, struct replica_id process) {
     struct lost_writes *l = g->services->lost_writes;
-    const struct asked *found = NULL;
+    bool is_known = replicas_find(g->config.replicas, process);
     pthread_mutex_lock(&l->lock);
-    for (size_t i = 0; i < l->count && i < ASKED_MAX && !found; i++)
-        if (replica_id_compare(l->asked[i].process, process) == 0) found = &l->asked[i];
-    bool has_all = found && found->has_all;
-    if (!l->asked) l->asked = mem_alloc(ASKED_MAX * sizeof *l->asked);
-    if (!found) l->asked[l->count++ % ASKED_MAX] = (struct asked){process, false};
+    bool has_all = is_known ? ask(l, process) : l->unknown.has_all && !sorted_has(&l->unknown.except, process.node);
     pthread_mutex_unlock(&l->lock);
-    if (!found) atomic_store(&l->has_new, true);
+    if (!atomic_exchange(&l->is_used, true)) atomic_store(&l->has_new, true);
     if (!atomic_exchange(&l->is_wanted, true)) wake_sleeper(g);
     return has_all;
 }

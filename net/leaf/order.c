@@ -128,6 +128,11 @@ static void take(void *state, struct unpacker *frame) {
     }
 }
 
+void order_note_purge(struct upstream *u, uint64_t tag, uint64_t clock, bool is_soft) {
+    const struct order *o = upstream_state(u, LEAF_ORDER);
+    dependencies_add(o->dependencies, &(struct dependency){is_soft ? DEPENDS_SOFT_PURGE : DEPENDS_PURGE, .id = tag, .clock = clock});
+}
+
 static void *open_order(struct host *h) {
     struct order *o = mem_alloc(sizeof *o);
     *o = (struct order){h, dependencies_new(&(struct dependencies_config){0}), .stats.behind_node = "none"};

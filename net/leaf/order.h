@@ -19,6 +19,8 @@ extern const struct metric_table order_metrics;
 
 extern const struct upstream_service order_upstream_service;
 
+/* Remembers a purge that an invalidation has told of. */
+void order_note_purge(struct upstream *u, uint64_t tag, uint64_t clock, bool is_soft);
 void order_stats(const struct upstream *u, struct order_stats *out); /* any thread */
 int64_t order_minority(const struct upstream *u);                    /* members_reached, or 0 for a majority. The driver's thread */
 int64_t order_reached_in(struct unpacker *frame);                    /* members_reached, from a member's first frame of this service */

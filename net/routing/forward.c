@@ -207,10 +207,11 @@ void routing_hold_reply(struct session *s, struct buf *out, size_t from) {
     out->len = from;
 }
 
-/* A read that is run again must not see a later write of its own pipeline. */
+/* A read that is run again must not see a later write of its own pipeline. That of a leaf would lack the dependency on an earlier one. */
 void forward_send_queued(struct sender *c) {
     uint64_t last_write = 0;
     for (const struct forwarded *e = c->unsent; e; e = e->later) last_write = e->writes ? e->number : last_write;
+    if (last_write && c->session->dependencies && c->destination != DESTINATION_LEADER) last_write = UINT64_MAX;
     for (struct forwarded *e = c->unsent; e; e = e->later) e->is_logged = e->number <= last_write;
     carrier_of(c->session)->send(c);
 }

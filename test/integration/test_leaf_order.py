@@ -1,5 +1,6 @@
 """A leaf never goes back to an older value, also when it changes its upstream."""
 import contextlib
+import socket
 import time
 
 import pytest
@@ -7,7 +8,7 @@ import redis
 
 from groups import grouped, key_in
 from leaves import Leaf, Wire, connect, members
-from servers import agree, connected, until
+from servers import PATIENCE, agree, connected, until
 
 pytestmark = pytest.mark.long
 BEHIND = "lacks writes that this leaf has seen"
@@ -105,18 +106,91 @@ def test_a_logout_holds_although_its_member_restarts_without_it(may_write):
             until(lambda: leaf.client.mget("page", "revoked") == [b"newer", None])
 
 
+def test_a_repeated_deletion_spares_newer_writes():
+    with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        (a, b), c = cluster.clients, leaf.client
+        a.pipeline().hset("hash", "old", 1).sadd("set", *range(600)).rpush("list", "old").hset("extended", "old", 1).execute()
+        a.set("lifted", "old")
+        b.incr("count")
+        isolate_first(cluster)
+        assert c.delete("hash", "set", "list", "count") == 4 and c.execute_command("REVOKE", "lifted", "EX", 600)
+        a.pexpire("extended", 1)
+        until(lambda: not c.exists("extended"))
+        assert a.execute_command("UNREVOKE", "lifted") and a.set("lifted", "new")
+        b.pipeline().hset("hash", "new", 1).sadd("set", "new").rpush("list", "new").incr("count").expire("extended", 600).execute()
+        move(cluster.ports[1])
+        assert c.hget("hash", "old") is None and c.get("lifted") is None
+        assert c.hset("hash", "own", 1) == c.sadd("set", "own") == c.hset("extended", "own", 1) == 1
+        assert sorted(c.hkeys("hash")) == sorted(c.smembers("set")) == [b"new", b"own"]
+        assert outcome(c, "INCR", "count") == outcome(c, "RPUSH", "list", "own") == BEHIND
+        gossip(a, "RESUME")
+        agree(cluster.clients)
+        assert c.hlen("extended") == c.hlen("hash") == c.incr("count") == c.rpush("list", "own") == 2
+        assert b.get("lifted") == b"new"
+
+
+def test_lost_expiries_are_repeated_although_a_third_member_stays_down():
+    with members(3, "--gossip-replaced-ms", "1000") as cluster, moving(cluster.ports[0]) as (leaf, move):
+        (a, b, _), c = cluster.clients, leaf.client
+        a.pipeline().hset("hash", "f", 1).expire("hash", 600).execute()
+        for key in "string", "shortened", "ended", "page", "logout":
+            a.set(key, "old", ex=600)
+        isolate_first(cluster)
+        cluster.nodes[2].kill()
+        assert all(c.expire(key, 9000) for key in ("hash", "string", "shortened", "logout"))
+        assert c.pexpire("ended", 50) and c.set("page", "new")
+        b.expire("shortened", 500)
+        move(cluster.ports[1])
+        assert c.get("string") == b"old" and c.hlen("hash") == c.delete("logout") == 1 and outcome(c, "GET", "page") == BEHIND
+        until(lambda: outcome(c, "GET", "ended") is None)
+        cluster.nodes[0].kill()
+        cluster.start(0)
+        until(lambda: outcome(c, "GET", "page") is None)
+        assert c.touch("hash", "string", "shortened") == 3
+        assert b.ttl("hash") > 600 and b.ttl("string") > 600 and b.ttl("shortened") <= 500
+
+
+def test_an_extended_session_does_not_expire_on_a_lagging_member():
+    with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        cluster.clients[1].set("session", "old", ex=600)
+        isolate_first(cluster)
+        leaf.client.expire("session", 9000)
+        move(cluster.ports[1])
+        assert leaf.client.get("session") == b"old"
+        cluster.clients[1].pexpire("session", 1)
+        until(lambda: outcome(leaf.client, "GET", "session") == BEHIND)
+        gossip(cluster.clients[0], "RESUME")
+        until(lambda: outcome(leaf.client, "GET", "session") == b"old")
+
+
+def test_a_rolling_restart_refuses_no_key_of_a_busy_leaf():
+    with members(2, "--appendonly", "yes", "--retire-after-ms", "1") as cluster, moving(cluster.ports[0]) as (leaf, move):
+        keys = [f"k{i}" for i in range(16000)]
+        for i in 0, 1:
+            connected(cluster.clients)
+            leaf.client.mset(dict.fromkeys(keys, i))
+            assert cluster.nodes[i].stop() == 0
+            move(cluster.ports[1 - i])
+            assert set(leaf.client.mget(keys[::50])) == {b"%d" % i}
+            cluster.start(i)
+        assert leaf.info()["upstream_behind_refusals"] == leaf.info()["upstream_lost_writes"] == 0
+
+
 def test_a_purge_and_a_flush_hold_after_their_member_is_killed():
     with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
         cluster.clients[0].execute_command("SET", "page", "old", "TAG", "news")
+        cluster.clients[0].execute_command("SET", "heard", "old", "TAG", "sports")
+        assert leaf.client.get("heard") == b"old"
         cluster.clients[0].set("kept", "old")
         connect(cluster.ports[0], db=1).set("flushed", "old")
         isolate_first(cluster)
         other = connect(leaf.port, db=1)
+        cluster.clients[0].execute_command("PURGE", "sports")
         leaf.client.execute_command("PURGE", "news")
         other.flushdb()
         cluster.nodes[0].kill()
         move(cluster.ports[1])
-        assert leaf.client.mget("page", "kept") == [None, b"old"]
+        assert leaf.client.mget("page", "heard", "kept") == [None, None, b"old"]
         assert other.get("flushed") is None
         assert other.set("flushed", "new", nx=True) and other.get("flushed") == b"new"
 
@@ -146,8 +220,13 @@ def test_dependencies_hold_in_another_group():
         leaf.client.set(written, "new")
         move(cluster.ports[0])
         assert leaf.client.delete(session) == 1
-        cluster.nodes[1].kill()
-        gossip(clients[2], "RESUME")
+        piped = key_in(1, 2, "piped")
+        with socket.create_connection(("127.0.0.1", leaf.port), 20 * PATIENCE) as s, s.makefile("rb") as replies:
+            s.sendall(f"XADD {piped} 5-0 f v\r\nXREAD BLOCK 0 STREAMS {piped} 5-0\r\n".encode())
+            until(lambda: clients[1].exists(piped) and leaf.client.touch(same))
+            cluster.nodes[1].kill()
+            gossip(clients[2], "RESUME")
+            assert replies.read() == b"$3\r\n5-0\r\n"  # the read is not resent to a node that lacks the write
         until(lambda: outcome(leaf.client, "GET", same) == b"old")
         assert clients[2].mget(written, session) == [b"old", b"old"]
         assert outcome(leaf.client, "GET", written) == outcome(leaf.client, "TOUCH", written, key_in(0, 2)) == BEHIND

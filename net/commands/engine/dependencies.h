@@ -4,7 +4,7 @@
  * A table of them is kept by the leaf, by its member, and for one request by a node of another group. It is bounded: old dependencies are
  * **folded** into one vector for all other keys of their shard. That loses precision, but no safety.
  *
- *   item    := kind group shard id clock digest until-ms is-fetch count (process counter)*
+ *   item    := kind group shard id clock digest until-ms is-fetch is-expiry has-sibling count (process counter)*
  *   process := index [node incarnation]       the next unused index defines a process, for the rest of the connection
  *
  * Threads: any, with any locks held. */
@@ -20,12 +20,12 @@
 /* These numbers are on the wire. */
 enum dependency_kind {
     /* The state of the key whose hash is `id`. */
-    DEPENDS_STRING, /* no counter. The dots and the clock are those of its value */
+    DEPENDS_STRING, /* no counter. The clock is that of its value */
     DEPENDS_VALUE,  /* of any other type */
     DEPENDS_ABSENT,
-    DEPENDS_REVOKED,
-    DEPENDS_FLUSH, /* id: 1 + the stored database, or 0 for all */
-    DEPENDS_PURGE, /* id: the tag */
+    DEPENDS_REVOKED, /* clock: its stamp */
+    DEPENDS_FLUSH,   /* id: 1 + the stored database, or 0 for all */
+    DEPENDS_PURGE,   /* id: the tag */
     DEPENDS_SOFT_PURGE,
     DEPENDS_FOLDED,
     /* News from the node that serves the shard. */
@@ -49,10 +49,12 @@ struct named_dot {
 struct dependency {
     enum dependency_kind kind;
     uint32_t group, shard; /* group: dependency_group */
-    uint32_t digest;       /* lattice/replication/key_history.h */
+    uint32_t digest;       /* lattice/key_history.h */
     uint64_t id, clock;
     int64_t until_ms; /* the end of the value or revocation; 0: none */
     bool is_fetch;    /* the leaf gets this state as a copy */
+    bool is_expiry;   /* the key is absent only because it has expired */
+    bool has_sibling; /* the dots include a missing value, which this string hides */
     uint32_t count;
     struct named_dot *dots; /* owned */
 };

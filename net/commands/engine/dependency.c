@@ -65,7 +65,8 @@ static struct replica_id unpack_process(struct unpacker *u, struct buf *processe
 }
 
 void dependency_pack(struct buf *out, struct buf *processes, const struct dependency *d) {
-    const uint64_t numbers[] = {d->kind, d->group, d->shard, d->id, d->clock, d->digest, (uint64_t)d->until_ms, d->is_fetch, d->count};
+    const uint64_t numbers[] = {d->kind,     d->group,     d->shard,       d->id,   d->clock, d->digest, (uint64_t)d->until_ms,
+                                d->is_fetch, d->is_expiry, d->has_sibling, d->count};
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) pack_number(out, numbers[i]);
     for (uint32_t i = 0; i < d->count; i++) {
         pack_process(out, processes, d->dots[i].process);
@@ -83,6 +84,8 @@ bool dependency_unpack(struct unpacker *u, struct buf *processes, struct depende
     out->digest = (uint32_t)unpack_at_most(u, UINT32_MAX);
     out->until_ms = (int64_t)unpack_at_most(u, INT64_MAX);
     out->is_fetch = unpack_at_most(u, 1);
+    out->is_expiry = unpack_at_most(u, 1);
+    out->has_sibling = unpack_at_most(u, 1);
     out->count = (uint32_t)unpack_at_most(u, min_u64(DEPENDENCY_DOTS_MAX, u->rest.len));
     if (out->count) out->dots = mem_alloc(out->count * sizeof *out->dots);
     for (uint32_t i = 0; i < out->count; i++) {

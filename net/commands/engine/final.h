@@ -31,6 +31,8 @@ bool place_may_revoke_more(struct call *call, const struct place *place, uint64_
 static inline bool place_may_revoke(struct call *call, const struct place *place) {
     return place_may_revoke_more(call, place, &(uint64_t){0});
 }
+/* Repeats a revocation from made_ms, so that an UNREVOKE since then cancels it. */
+void place_revoke_again(const struct call *call, const struct place *place, int64_t lasts_ms, int64_t made_ms);
 bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms); /* true if the key existed */
 
 #endif

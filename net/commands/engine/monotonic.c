@@ -4,18 +4,22 @@
  *   any state               the same, or newer    the command runs               it runs
  *   an absence, a flush     was removed there     the key counts as absent       the same, and a logout is repeated
  *   a string                may be older          TRYAGAIN                       the key counts as absent
+ *   a longer TTL            has the same value    it runs until the old expiry   the extension is repeated
  *   another value, FOLDED   may be older          TRYAGAIN                       the command runs, and the leaf logs that
  *
- * A write that replaces the key always runs. A plain DEL does not, since the missing write would bring the key back. */
+ * A write that replaces the key always runs. A plain DEL does not, since the missing write would bring the key back.
+ * A repeated write spares all that the first one had not seen. */
 #include "net/commands/engine/monotonic.h"
 
 #include "core/minmax.h"
 #include "gossip/services/lost_writes.h"
 #include "lattice/cache/dots.h"
-#include "lattice/replication/key_history.h"
+#include "lattice/cache/revoked.h"
+#include "lattice/key_history.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/renames.h"
 #include "net/commands/engine/steps.h"
 
 #define REVOKED_MS_MAX (INT64_C(3650) * 86400 * 1000)
@@ -90,7 +94,17 @@ bool monotonic_review(struct dependencies *all, struct node *node, uint32_t shar
 /* ------------------------------------------------------------ judging a key */
 
 /* From the mildest to the strictest. */
-enum finding { CURRENT, SET_BACK, OUTDATED, LOGGED_OUT, UNREVOKED, IN_DOUBT };
+enum finding {
+    CURRENT,
+    SET_BACK,
+    TTL_AWAITED,
+    TTL_LOST,
+    UNREAD, /* only the evicted value can tell */
+    OUTDATED,
+    LOGGED_OUT,
+    UNREVOKED,
+    IN_DOUBT
+};
 
 #define DEPENDENCIES_OF_KEY 3
 
@@ -115,59 +129,77 @@ struct look {
     const struct key_use *use;
     uint32_t shard;
     struct place place;
-    const struct dependency *seen; /* during `compare` */
     enum finding finding;
+    struct dependency seen; /* the reason for the finding; `judge` allocates it */
     struct named_dot missing;
-    uint64_t clock;   /* a write must be later to replace the state that was seen */
-    int64_t until_ms; /* of UNREVOKED */
+    bool has_newer; /* an OUTDATED or LOGGED_OUT key has new fields, too */
 };
 
 static bool was_applied(struct dot dot, const void *look) {
     const struct look *l = look;
     const struct replicas *replicas = l->call->node->replicas;
     struct dot heir = replicas_heir(replicas, dot_replica(dot));
-    return dependency_counter(l->seen, replicas_id(replicas, dot_replica(dot))) >= dot_counter(dot) ||
-           (heir.v && dependency_counter(l->seen, replicas_id(replicas, dot_replica(heir))) >= dot_counter(heir));
+    return dependency_counter(&l->seen, replicas_id(replicas, dot_replica(dot))) >= dot_counter(dot) ||
+           (heir.v && dependency_counter(&l->seen, replicas_id(replicas, dot_replica(heir))) >= dot_counter(heir));
 }
 
 static bool is_evicted(const struct look *l) { return shard_is_evicted(l->place.shard, l->place.ref, l->call->now_ms, &(int64_t){0}); }
 static bool is_string(const struct place *p) { return p->key && key_type(p->shard, p->key) == KEY_STRING && !key_is_counter(p->key); }
+static struct key_ages ages_of(const struct look *l) { return key_ages(l->place.shard, l->place.key, was_applied, l); }
+static int64_t seen_expiry(const struct look *l) { return l->seen.until_ms ? l->seen.until_ms : EXPIRY_NEVER; }
+static enum finding may_be_older(enum arrival arrival) { return arrival == AWAITED ? IN_DOUBT : arrival == LOST ? SET_BACK : CURRENT; }
 
-static enum finding compare_absence(const struct look *l, enum arrival arrival) {
+/* The writes of a retired or forgotten process have mostly arrived, and may have been undone since. */
+static bool surely_lacks(const struct look *l, enum arrival arrival) {
+    return arrival != RETIRED && replicas_find(l->call->node->replicas, l->missing.process);
+}
+
+static enum finding compare_absence(struct look *l, enum arrival arrival) {
     const struct place *p = &l->place;
-    if (l->seen->until_ms > l->call->now_ms && shard_revoked_until(p->shard, p->ref.hash) == INT64_MIN) return UNREVOKED;
-    if (is_evicted(l)) return arrival == RETIRED ? CURRENT : IN_DOUBT;
-    if (!p->key || !key_has_write(p->key, was_applied, l)) return CURRENT;
-    return arrival == AWAITED || l->seen->kind == DEPENDS_FLUSH ? OUTDATED : LOGGED_OUT;
+    struct key_ages ages = ages_of(l);
+    bool is_unrevoked = l->seen.until_ms > l->call->now_ms && shard_revoked_until(p->shard, p->ref.hash) == INT64_MIN;
+    if (is_unrevoked && (ages.has_old || surely_lacks(l, arrival))) return UNREVOKED;
+    if (is_unrevoked && arrival == AWAITED) return IN_DOUBT;
+    if (is_evicted(l)) return arrival == AWAITED ? IN_DOUBT : UNREAD;
+    if (!ages.has_old || (l->seen.is_expiry && ages.has_new_expiry)) return CURRENT;
+    enum key_type type = key_type(p->shard, p->key);
+    if (ages.has_new && (type == KEY_STRING || type == KEY_LIST || type == KEY_STREAM)) return may_be_older(arrival);
+    l->has_newer = ages.has_new;
+    return arrival == AWAITED || l->seen.kind == DEPENDS_FLUSH ? OUTDATED : LOGGED_OUT;
+}
+
+/* An extension that may still come is not repeated, since that would win over a later, shorter TTL. The expired key is held for it. */
+static enum finding compare_expiry(const struct look *l, enum arrival arrival) {
+    int64_t here_ms = key_expiry(l->place.key);
+    if (here_ms == seen_expiry(l)) return CURRENT;
+    struct key_ages ages = ages_of(l);
+    if (ages.has_new_expiry || !(ages.has_old_expiry || surely_lacks(l, arrival))) return CURRENT;
+    if (seen_expiry(l) <= l->call->now_ms) return OUTDATED;
+    return arrival != AWAITED ? TTL_LOST : here_ms < seen_expiry(l) ? TTL_AWAITED : IN_DOUBT;
 }
 
 static enum finding compare_value(const struct look *l, enum arrival arrival) {
     const struct place *p = &l->place;
-    const struct dependency *seen = l->seen;
-    bool is_whole = !is_evicted(l), has_expired = seen->until_ms && seen->until_ms <= l->call->now_ms;
+    const struct dependency *seen = &l->seen;
+    if (is_evicted(l)) return arrival == AWAITED ? IN_DOUBT : UNREAD;
+    bool has_expired = seen_expiry(l) <= l->call->now_ms;
     struct key_writes here = p->key ? key_writes(p->shard, p->key, NULL) : (struct key_writes){0};
-    if (arrival == AWAITED && seen->kind == DEPENDS_STRING && l->use->flags & USE_DELETE && !has_expired) return IN_DOUBT;
-    if (is_whole && here.digest && here.digest == seen->digest) return CURRENT;
-    if (is_whole && is_string(p) && here.clock > seen->clock) return CURRENT;
-    if (p->key && seen->kind == DEPENDS_STRING && here.clock <= seen->clock && (has_expired || arrival != AWAITED)) return OUTDATED;
-    if (is_whole && has_expired && !(p->key && key_has_write(p->key, was_applied, l))) return CURRENT;
-    return arrival == AWAITED ? IN_DOUBT : arrival == LOST ? SET_BACK : CURRENT;
+    bool is_same = here.digest && here.digest == seen->digest;
+    bool may_return = arrival == AWAITED && seen->kind == DEPENDS_STRING && !has_expired && (!is_same || seen->has_sibling);
+    if (may_return && l->use->flags & USE_DELETE) return IN_DOUBT;
+    if (is_same) return compare_expiry(l, arrival);
+    if (is_string(p) && here.clock > seen->clock) return CURRENT;
+    bool is_replaced = seen->kind == DEPENDS_STRING && here.digest && !here.has_increments && here.clock < seen->clock;
+    if (is_replaced && (has_expired || arrival != AWAITED)) return OUTDATED;
+    return has_expired && !ages_of(l).has_old ? CURRENT : may_be_older(arrival);
 }
 
-static void compare(struct look *l, const struct dependency *seen) {
-    struct named_dot missing = {0};
-    enum arrival arrival = arrival_of(l->call->node, seen, &missing);
-    if (arrival == ARRIVED || place_is_revoked(l->call, &l->place)) return;
-    if (seen->kind == DEPENDS_FOLDED && monotonic_review(l->call->session->dependencies, l->call->node, l->shard)) return;
-    l->seen = seen;
-    bool was_absent = seen->kind >= DEPENDS_ABSENT && seen->kind <= DEPENDS_FLUSH;
-    enum finding finding = was_absent ? compare_absence(l, arrival) : compare_value(l, arrival);
-    l->seen = NULL;
-    if (finding <= l->finding) return;
-    l->finding = finding;
-    l->missing = missing;
-    l->clock = seen->clock;
-    l->until_ms = seen->until_ms;
+static enum finding compare(struct look *l) {
+    enum dependency_kind kind = l->seen.kind;
+    enum arrival arrival = arrival_of(l->call->node, &l->seen, &l->missing);
+    if (arrival == ARRIVED || place_is_revoked(l->call, &l->place)) return CURRENT;
+    if (kind == DEPENDS_FOLDED && monotonic_review(l->call->session->dependencies, l->call->node, l->shard)) return CURRENT;
+    return kind >= DEPENDS_ABSENT && kind <= DEPENDS_FLUSH ? compare_absence(l, arrival) : compare_value(l, arrival);
 }
 
 static struct look look_at(const struct call *call, const struct key_use *use) {
@@ -191,8 +223,13 @@ static void judge(struct look *l) {
     struct dependency seen[DEPENDENCIES_OF_KEY];
     if (shows_nothing(l->use)) return;
     if (has_resynced(l)) l->finding = IN_DOUBT;
-    for (size_t left = find_all(all, dependencies_config(all)->group, l->shard, l->place.ref, seen); left--; dependency_fini(&seen[left]))
-        compare(l, &seen[left]);
+    for (size_t left = find_all(all, dependencies_config(all)->group, l->shard, l->place.ref, seen); left--;) {
+        struct look one = {l->call, l->use, l->shard, l->place, .seen = seen[left]};
+        one.finding = compare(&one);
+        bool is_stricter = one.finding > l->finding;
+        dependency_fini(is_stricter ? &l->seen : &one.seen);
+        if (is_stricter) *l = one;
+    }
 }
 
 /* ------------------------------------------------------- before the handler */
@@ -200,32 +237,38 @@ static void judge(struct look *l) {
 static struct bytes name_of(const struct look *l) { return l->call->argv[l->use->at]; }
 static bool only_reads(const struct call *call) { return !(call->command->flags & (COMMAND_WRITE | COMMAND_WAITS)); }
 
+/* No client sends such a command with a key. */
+static bool is_fetch(const struct call *call) { return call->command->flags & COMMAND_NO_AUTH && only_reads(call); }
+
 /* True for a write whose result wins over the missing ones. */
 static bool replaces(const struct look *l) {
     const struct call *call = l->call;
     if (use_need(l->use) != NEEDS_NOTHING || only_reads(call)) return false;
     if (l->use->flags & USE_DELETE) return call_final_ms(call, name_of(l));
     if (!(l->use->flags & USE_UPDATE) || l->use->flags & USE_RESULT || l->finding == UNREVOKED) return false;
-    return l->finding != IN_DOUBT || call->now_ms > clock_ms(l->clock) || shard_clock(l->place.shard) >= l->clock;
+    return l->finding != IN_DOUBT || call->now_ms > clock_ms(l->seen.clock) || shard_clock(l->place.shard) >= l->seen.clock;
 }
 
 /* A leaf can make up its dependencies, so they cause only writes that its user could send. */
 static bool may_send(const struct look *l, const char *command, size_t argc) {
     struct bytes argv[] = {bytes_str(command), name_of(l), bytes_str("ex"), bytes_str("1")};
     struct call call = {l->call->node, command_named(argv[0]), argv, argc, .session = l->call->session, .database = l->call->database};
-    return !l->call->shown && !(l->use->flags & USE_ELSEWHERE) && permit_check(login_user(call.session), &call).denied == DENIED_NOT;
+    if (l->call->shown || l->use->flags & USE_ELSEWHERE || renames_disable(call.session, call.command)) return false;
+    return permit_check(login_user(call.session), &call).denied == DENIED_NOT;
 }
 
 static int64_t revocable_ms(const struct look *l) {
-    int64_t left_ms = min_i64(l->until_ms - l->call->now_ms, REVOKED_MS_MAX);
+    int64_t left_ms = min_i64(l->seen.until_ms - l->call->now_ms, REVOKED_MS_MAX);
     if (place_revocable(l->call, &l->place, &(uint64_t){0}) != REVOCABLE) return 0;
     return may_send(l, "revoke", 4) ? left_ms : may_send(l, "del", 2) ? min_i64(left_ms, call_final_ms(l->call, name_of(l))) : 0;
 }
 
-enum remedy { RUN, HIDE, DELETE, REVOKE, REFUSE };
+enum remedy { RUN, HIDE, EXPIRE, DELETE, REVOKE, REFUSE };
 
 static enum remedy remedy_of(const struct look *l) {
-    if (l->finding <= SET_BACK || replaces(l)) return RUN;
+    if (l->finding <= TTL_AWAITED || replaces(l)) return RUN;
+    if (l->finding == TTL_LOST) return may_send(l, "expire", 3) || may_send(l, "pexpire", 3) ? EXPIRE : RUN;
+    if (l->finding == UNREAD) return is_fetch(l->call) ? HIDE : RUN; /* the fetch fails, so the leaf forwards its read */
     if (l->finding == IN_DOUBT) return REFUSE;
     if (l->finding == UNREVOKED && revocable_ms(l)) return REVOKE;
     if (l->finding == LOGGED_OUT && may_send(l, "del", 2)) return DELETE;
@@ -239,16 +282,28 @@ static enum verdict refuse(struct call *call, const struct look *l) {
     return gate_refuse(call, "TRYAGAIN the upstream lacks writes that this leaf has seen; see INFO leaf");
 }
 
+static void repeat(struct call *call, const struct look *l, enum remedy remedy) {
+    const struct place *p = &l->place;
+    if (remedy == EXPIRE)
+        shard_expire(p->shard, p->ref, seen_expiry(l), call->now_ms);
+    else if (remedy == REVOKE)
+        place_revoke_again(call, p, revocable_ms(l), max_i64(1, min_i64(clock_ms(l->seen.clock), call->now_ms)));
+    else if (l->has_newer)
+        shard_remove_old_fields(p->shard, p->ref, was_applied, l, call->now_ms);
+    else
+        shard_delete(p->shard, p->ref, call->now_ms);
+    if (events_collected) command_notify_plainly(call);
+}
+
 enum verdict monotonic_prepare(struct call *call, const struct description *d) {
     for (size_t i = 0; i < d->keys && !wait_must_end(&call->session->wait); i++) {
         struct look l = look_at(call, &d->at[i]);
         judge(&l);
         enum remedy remedy = remedy_of(&l);
+        if (remedy >= EXPIRE && remedy != REFUSE) repeat(call, &l, remedy);
+        dependency_fini(&l.seen);
         if (remedy == REFUSE) return refuse(call, &l);
         if (remedy == HIDE) ask_hide(call, l.shard, l.place.ref.hash);
-        if (remedy == DELETE) shard_delete(l.place.shard, l.place.ref, call->now_ms);
-        if (remedy == REVOKE) place_revoke(call, &l.place, revocable_ms(&l));
-        if (remedy >= DELETE && events_collected) command_notify_plainly(call);
         if (l.finding == SET_BACK) tell_dot(call->session->dependencies, DEPENDS_LOST, l.shard, l.missing);
     }
     return GATE_RUN;
@@ -262,6 +317,7 @@ static enum verdict gather_key(struct call *waiter, const struct call *call, con
     struct look l = look_at(call, use);
     judge(&l);
     enum remedy remedy = remedy_of(&l);
+    dependency_fini(&l.seen);
     if (locks) node_unlock(call->node, shard);
     return remedy == REFUSE ? refuse(waiter, &l) : GATE_RUN;
 }
@@ -285,8 +341,11 @@ enum verdict monotonic_gather(struct call *waiter, const struct call *calls, siz
 static void keep_missing(const struct look *l, struct dependency *state) {
     struct dependency old = *state;
     if (!dependencies_find(l->call->session->dependencies, &old)) return;
-    for (uint32_t i = 0; i < old.count && (state->kind != DEPENDS_STRING || old.kind <= DEPENDS_VALUE); i++)
+    bool was_other_value = old.kind <= DEPENDS_VALUE && (old.has_sibling || old.digest != state->digest || !old.digest);
+    for (uint32_t i = 0; i < old.count && (state->kind != DEPENDS_STRING || was_other_value); i++)
         if (arrival_of_dot(l->call->node, l->shard, old.dots[i]) == AWAITED) dependency_raise(state, old.dots[i]);
+    state->has_sibling = state->count && state->kind == DEPENDS_STRING;
+    state->is_expiry |= state->count && state->kind == DEPENDS_ABSENT && (was_other_value || old.is_expiry);
     dependency_fini(&old);
 }
 
@@ -297,40 +356,47 @@ static void tell_state(const struct look *l) {
     struct dependency d = in_shard(all, DEPENDS_VALUE, l->shard, p->ref.hash);
     struct vclock dots = {0};
     d.clock = shard_clock(own);
-    d.is_fetch = l->call->command->flags & COMMAND_NO_AUTH && only_reads(l->call); /* no client sends such a command with a key */
+    d.is_fetch = is_fetch(l->call);
+    bool needs_history = true;
     if (place_is_revoked(l->call, p)) {
         d.kind = DEPENDS_REVOKED;
-        d.until_ms = shard_revoked_until(own, p->ref.hash);
+        d.until_ms = shard_revoked_until(p->shard, p->ref.hash);
+        d.clock = revoked_find(p->shard, p->ref.hash)->stamp;
         vclock_copy(&dots, shard_applied(own));
     } else if (!p->key || is_evicted(l)) {
-        keep_missing(l, &d);
         d.kind = is_evicted(l) ? DEPENDS_VALUE : DEPENDS_ABSENT;
+        d.is_expiry = d.kind == DEPENDS_ABSENT && shard_has_value(own, p->ref.hash);
+        keep_missing(l, &d);
     } else {
         struct key_writes writes = key_writes(p->shard, p->key, &dots);
         d.kind = is_string(p) ? DEPENDS_STRING : DEPENDS_VALUE;
         d.clock = is_string(p) ? writes.clock : max_u64(writes.clock, d.clock);
         d.digest = writes.digest;
+        needs_history = !is_string(p) || writes.has_later_expiry;
         d.until_ms = key_expiry(p->key) == EXPIRY_NEVER ? 0 : key_expiry(p->key);
         if (is_string(p)) keep_missing(l, &d);
     }
-    if (d.kind != DEPENDS_STRING) shard_key_history(own, p->ref.hash, &dots);
+    if (needs_history) shard_key_history(own, p->ref.hash, &dots);
     monotonic_tell_applied(all, l->call->node, l->shard);
     tell_with(all, l->call->node, &d, &dots);
     vclock_fini(&dots);
 }
 
-static bool is_just_written(struct dot dot, const void *shard) {
+static bool is_earlier_write(struct dot dot, const void *shard) {
     struct dot_range own = shard_dots_since_mark(shard);
-    return dot.v >= own.first.v && dot.v <= own.last.v;
+    return dot.v < own.first.v || dot.v > own.last.v;
 }
 
-/* The old dependency stays if the key was hidden, or if a write that should have replaced it has failed. */
+/* The old dependency stays if the key was hidden or unread, if its TTL may still come, or if a write that should have replaced it has failed. */
 static bool is_still_behind(struct look *l) {
     if (l->place.shard != l->call->node->shards[l->shard]) return !l->place.key;
-    if (!replaces(l)) return false;
-    judge(l);
     const struct place *p = &l->place;
-    return l->finding > SET_BACK && !(p->key && key_has_write(p->key, is_just_written, p->shard));
+    bool should_replace = replaces(l);
+    if (!should_replace && !is_evicted(l) && !(p->key && key_expiry(p->key) != EXPIRY_NEVER)) return false;
+    judge(l);
+    dependency_fini(&l->seen);
+    if (l->finding == TTL_AWAITED || l->finding == UNREAD) return true;
+    return should_replace && l->finding > UNREAD && !key_ages(p->shard, p->key, is_earlier_write, p->shard).has_new;
 }
 
 void monotonic_finish(struct call *call, const struct description *d) {

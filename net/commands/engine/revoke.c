@@ -64,6 +64,13 @@ bool place_may_revoke_more(struct call *call, const struct place *place, uint64_
     return may == REVOCABLE;
 }
 
+void place_revoke_again(const struct call *call, const struct place *place, int64_t lasts_ms, int64_t made_ms) {
+    uint64_t stamp = (uint64_t)made_ms << 16 | owner_of(call, place);
+    shard_delete(place->shard, place->ref, call->now_ms);
+    shard_join_revocation(place->shard, place->ref.name, call->now_ms + lasts_ms, stamp, call->now_ms);
+    shard_remove_void(place->shard, call->now_ms, gossip_removes_expired(call->node->gossip));
+}
+
 bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms) {
     int64_t had_ms = shard_revoked_until(place->shard, place->ref.hash);
     bool existed = shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, owner_of(call, place), call->now_ms);

@@ -1,5 +1,6 @@
 /* Takes the member's items: invalidations, and the answers to fetches. */
 #include "net/leaf/copies/state.h"
+#include "net/leaf/order.h"
 
 #define UNCOPIED_MS 10000 /* the reason may end without a change of the key, as when it is no longer decided */
 #define COPY_SHARE 4U     /* of the memory. A collection takes much more than its dump */
@@ -58,7 +59,9 @@ static void take_purge(struct copies *all, struct unpacker *u) {
     struct heard_purge purge = {.tag = unpack_number(u)};
     purge.how = (enum purge_how)unpack_at_most(u, PURGE_HOWS - 1);
     purge.clock = unpack_number(u);
-    if (!u->bad) tags_take_purge(all, purge);
+    if (u->bad) return;
+    tags_take_purge(all, purge);
+    order_note_purge(all->host->upstream, purge.tag, purge.clock, purge.how == PURGE_SOFT);
 }
 
 /* ------------------------------------------------------------------ answers */

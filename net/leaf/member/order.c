@@ -8,6 +8,7 @@
 #include "gossip/services/lost_writes.h"
 #include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/renames.h"
 #include "net/routing/destination.h"
 #include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
@@ -15,6 +16,8 @@
 #define LOOK_US (250 * MS)
 #define ROUND_US (5 * SECOND_US) /* at least; by then the members' disks have the writes, too */
 #define ROUNDS_TO_FOLD 2U
+#define TABLE_BYTES_MAX (16U << 20) /* further items of a leaf are ignored */
+#define PURGES_MAX 2048U
 
 struct shared {
     struct host *host;
@@ -33,7 +36,7 @@ struct order {
     struct buf processes;
     bool *unmet; /* for each shard: it needs a review. NULL: none does */
     bool is_complete;
-    uint64_t charged, told;
+    uint64_t charged, told, table_bytes, purges;
     unsigned rounds_left;
 };
 
@@ -70,18 +73,18 @@ static void review(struct order *o) {
 
 /* --------------------------------------------------------- the leaf's table */
 
-/* With its old clock, a purge removes no newer value. */
+/* With its old clock, a purge removes no newer value. Tag 0 would stand for all tags. */
 static void repeat_purge(struct order *o, const struct dependency *d) {
     struct host *h = o->shared->host;
     enum purge_how how = d->kind == DEPENDS_PURGE ? PURGE_HARD : PURGE_SOFT;
     uint64_t latest = (uint64_t)(gossip_latest_ms(node_wide(h->node), node_now(h->node).mono_us) + 1) << 16;
-    if (purges_of(&h->node->purges, d->id).clock[how] >= d->clock) return;
+    if (!d->id || ++o->purges > PURGES_MAX || purges_of(&h->node->purges, d->id).clock[how] >= d->clock) return;
     struct user *user = users_user(&h->accounts->users, leaf_account(o->leaf));
     struct bytes argv[] = {bytes_str("purge"), bytes_str("tag")};
     struct call purge = {h->node, command_named(argv[0]), argv, .argc = 2};
     bool may = user && permit_check(user, &purge).denied == DENIED_NOT;
     user_drop(user);
-    if (!may) return;
+    if (!may || (h->renames && renames_concern(h->renames, purge.command))) return;
     struct buf fact = {0};
     facts_pack_purge(&fact, d->id, how, min_u64(d->clock, latest));
     if (!facts_join(h->node, buf_bytes(&fact), &(size_t){0})) leaf_fail(o->leaf, "a slow script keeps the member from repeating a PURGE");
@@ -104,6 +107,8 @@ static bool is_needless(struct order *o, const struct dependency *d) {
 static void take_dependency(struct order *o, const struct dependency *d) {
     uint32_t shards = o->shared->host->node->shard_count;
     if (d->shard >= shards) return; /* of another cluster */
+    o->table_bytes += 2 * sizeof *d + d->count * sizeof *d->dots;
+    if (o->table_bytes > TABLE_BYTES_MAX) return;
     if (d->group == dependencies_config(o->dependencies)->group) {
         if (!o->unmet) o->unmet = mem_zero(shards, sizeof *o->unmet);
         o->unmet[d->shard] = true;
