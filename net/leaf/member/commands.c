@@ -92,7 +92,7 @@ static uint64_t clients_limit(const struct host *h) {
 static void count_backlog(struct served_leaf *l, size_t added, size_t freed) {
     size_t at = 0;
     l->backlog_bytes += added - freed;
-    size_t total = leaf_host(l->leaf)->quota.bytes += added - freed;
+    size_t total = atomic_fetch_add(&leaf_host(l->leaf)->quota.bytes, added - freed) + added - freed;
     bool is_much = l->backlog_bytes > BACKLOGS_BYTES || total > clients_limit(leaf_host(l->leaf)) / FLIGHT_SHARE;
     bool is_congested = is_much && l->backlogs.first != l->backlogs.last;
     if (is_congested == l->is_congested) return;
