@@ -74,7 +74,7 @@ def test_only_keys_with_missing_writes_are_refused_over_several_upstreams():
             assert c.mget("{t}session", "{t}same", "{t}unused") == [None, b"old", b"old"]
             assert c.hget("{t}other", "f") == b"changed"
         assert c.set("{t}replaced", "newer") and c.get("{t}replaced") == b"newer"
-        assert outcome(c, "DEL", "{t}replaced") == BEHIND  # "new" would come back
+        assert outcome(c, "DEL", "{t}replaced") == outcome(c, "FLUSHALL") == BEHIND  # "new" would come back
         assert leaf.info()["upstream_behind_refusals"] and "ANNEAL FORGET" in leaf.output()
         gossip(a, "RESUME")
         agree(cluster.clients)

@@ -266,6 +266,16 @@ void dependencies_remove(struct dependencies *all, const struct dependency *d) {
     pthread_mutex_unlock(&all->lock);
 }
 
+bool dependencies_any(struct dependencies *all, bool (*test)(void *arg, const struct dependency *d), void *arg) {
+    bool any = false;
+    pthread_mutex_lock(&all->lock);
+    for (enum list list = 0; list < LISTS; list++)
+        for (struct fifo_link *link = all->lists[list].queue.first; link && !any; link = link->behind)
+            any = test(arg, &((struct entry *)link->item)->d);
+    pthread_mutex_unlock(&all->lock);
+    return any;
+}
+
 void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, const struct dependency *d), void *arg) {
     pthread_mutex_lock(&all->lock);
     for (enum list list = 0; list < LISTS; list++)

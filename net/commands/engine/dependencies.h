@@ -94,6 +94,8 @@ void dependencies_end_request(struct dependencies *all, struct buf *told);      
 /* Fills in the dependency with the kind, group, shard and id of *d. All states of a key count as one kind. */
 bool dependencies_find(struct dependencies *all, struct dependency *d);
 void dependencies_remove(struct dependencies *all, const struct dependency *d);
+/* Calls `test` with the table locked, until it returns true. */
+bool dependencies_any(struct dependencies *all, bool (*test)(void *arg, const struct dependency *d), void *arg);
 /* Visits what a new member must know, FOLDED first. It forgets APPLIED, which the new member may lack. */
 void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, const struct dependency *d), void *arg);
 

@@ -334,6 +334,26 @@ enum verdict monotonic_gather(struct call *waiter, const struct call *calls, siz
     return verdict;
 }
 
+static bool is_awaited_value(void *look, const struct dependency *d) {
+    struct look *l = look;
+    if (d->shard != l->shard || d->group != dependencies_config(l->call->session->dependencies)->group) return false;
+    return (d->kind <= DEPENDS_VALUE || d->kind == DEPENDS_FOLDED) && arrival_of(l->call->node, d, &l->missing) == AWAITED;
+}
+
+static bool judge_shard(struct call *call, uint32_t shard, void *look) {
+    struct look *l = look;
+    l->shard = shard;
+    if (dependencies_any(call->session->dependencies, is_awaited_value, l)) l->finding = IN_DOUBT;
+    return l->finding == CURRENT;
+}
+
+/* Like DEL, a flush would leave the writes that are missing. */
+bool monotonic_refuses_flush(struct call *call) {
+    struct look l = {.call = call};
+    if (monotonic_applies(call)) call_each_shard(call, 0, judge_shard, &l);
+    return l.finding == IN_DOUBT && refuse(call, &l) == GATE_REFUSE;
+}
+
 /* -------------------------------------------------------- after the handler */
 
 /* A value may still arrive without the removal that the leaf has seen. So an absence keeps the dots that are missing.

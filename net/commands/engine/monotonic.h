@@ -13,6 +13,7 @@ enum verdict monotonic_gather(struct call *waiter, const struct call *calls, siz
 void monotonic_finish(struct call *call, const struct description *d);
 
 /* For handlers that change keys without naming them. */
+bool monotonic_refuses_flush(struct call *call); /* appends the error. It locks the shards itself */
 void monotonic_note_flush(const struct call *call, uint32_t shard, bool of_all_databases);
 void monotonic_note_purge(const struct call *call, struct bytes tag, enum purge_how how);
 

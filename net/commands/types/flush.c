@@ -84,7 +84,7 @@ bool call_flush_database(struct call *call) { return flush(call, false); }
 static void run(struct call *call, bool all) {
     if (call->argc > 2 || (call->argc == 2 && !bytes_is(call->argv[1], "sync") && !bytes_is(call->argv[1], "async")))
         reply_syntax(call);
-    else if (flush(call, all))
+    else if ((slices_of(call) || !monotonic_refuses_flush(call)) && flush(call, all))
         resp_status(call->out, "OK");
 }
 
