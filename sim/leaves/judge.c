@@ -59,7 +59,17 @@ static bool has_trouble(struct edge *e, const struct sim_leaf *l) {
     return !sim_leaf_is_online(l);
 }
 
+/* The others take the writes of such a member for lost, although it may still serve leaves. */
+static bool has_gone_member(const struct edge *e) {
+    for (uint32_t i = 0; i < e->trial->nodes; i++) {
+        bool is_apart = edge_now(e) - e->trial->groups[swarm_group(e->swarm, i)].agreed_us > 1000 * e->swarm->heartbeat_ms;
+        if (is_apart && !e->trial->is_calm && world_was_declared_gone(e->trial->world, i)) return true;
+    }
+    return false;
+}
+
 void edge_judge_look(struct edge *e) {
+    bool has_gone = has_gone_member(e);
     int64_t agreed_us = losses_agreed_us(e->trial);
     follow_routes(e);
     SIM_LEAVES_EACH (l, e)
@@ -69,6 +79,7 @@ void edge_judge_look(struct edge *e) {
         if (v->state == VERSION_DONE && !v->everywhere_us && v->done_us < agreed_us && !is_local(e, v))
             v->everywhere_us = max_i64(edge_now(e), v->done_us + v->ttl_us + CLOCK_US);
         if (v->everywhere_us && !k->loss) k->replicated = k->last;
+        if (has_gone && !k->loss && k->last > k->replicated) k->loss = EXCUSE_GROUP_STALE_AFTER_FAULT;
     }
 }
 
