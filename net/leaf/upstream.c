@@ -15,6 +15,7 @@
 #define REPORT_US (900 * MS)
 #define PAUSE_US_FIRST (50 * MS)
 #define PAUSE_DOUBLINGS 5U
+#define QUICK_FLAPS 8U /* then the pauses grow, since each connection makes the member revalidate */
 #define ROUNDS_BEFORE_OFFLINE 3U
 #define LASTING_US (3 * SECOND_US)
 #define AUTO_TIMEOUT_US_MAX (10 * SECOND_US) /* a pause of the leaf looks like a long round trip */
@@ -181,11 +182,13 @@ static void plan_dial(struct upstream *u, int64_t now_us) {
     const struct clock_port *clock = &u->host->node->clock;
     bool has_lasted = u->dialled.was_online && now_us - u->dialled.dialled_us >= LASTING_US;
     u->failures = has_lasted ? 0 : u->dialled.was_online ? 1 : u->failures + 1;
+    u->flaps = has_lasted ? 0 : u->flaps + u->dialled.was_online;
     u->next = has_lasted && u->next ? 0 : (u->next + 1) % u->address_count;
     if (u->dialled.moves) u->next = u->probe.address;
     u->dial_us = now_us;
     if (has_lasted || (u->failures % u->address_count && !u->dialled.was_online)) return;
-    uint64_t pause_us = (uint64_t)PAUSE_US_FIRST << min_u64(sub_or_zero(failed_rounds(u), 1), PAUSE_DOUBLINGS);
+    uint64_t doublings = max_u64(sub_or_zero(failed_rounds(u), 1), sub_or_zero(u->flaps, QUICK_FLAPS));
+    uint64_t pause_us = (uint64_t)PAUSE_US_FIRST << min_u64(doublings, PAUSE_DOUBLINGS);
     u->dial_us += (int64_t)(pause_us / 2 + clock->entropy(clock->self) % pause_us);
 }
 

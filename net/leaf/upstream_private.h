@@ -44,6 +44,7 @@ struct upstream {
     size_t address_count, next;
     uint64_t sockets, cluster;
     uint64_t failures; /* since the last connection that lasted */
+    uint64_t flaps;    /* times that the leaf was online since then */
     uint64_t refusals; /* dials in a row whose login was refused */
     int64_t dial_us, tick_us, connecting_us;
     uint64_t *logged; /* for each address: the hash of its last error */

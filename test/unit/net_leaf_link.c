@@ -97,6 +97,18 @@ static void black_holes_delay_only_the_first_errors(void **state) {
     }
 }
 
+static void a_leaf_that_is_dropped_again_and_again_dials_less_often(void **state) {
+    (void)state;
+    const struct upstream *u = go_online();
+    int64_t began_us = mono_us;
+    for (int i = 0; i < 30; i++) {
+        cut();
+        go_online();
+    }
+    assert_int_equal(u->status.connections, 31);
+    assert_true(mono_us - began_us > 15 * SECOND_US);
+}
+
 static void a_pause_of_the_leaf_is_no_far_link(void **state) {
     (void)state;
     go_online();
@@ -180,6 +192,7 @@ int main(void) {
         LEAF(a_leaf_accepts_no_other_user),
         LEAF(only_refusals_of_all_members_revoke),
         LEAF(black_holes_delay_only_the_first_errors),
+        LEAF(a_leaf_that_is_dropped_again_and_again_dials_less_often),
         LEAF(a_pause_of_the_leaf_is_no_far_link),
         TALK(a_failed_login_makes_no_leaf_of_the_default_user),
         TALK(a_silent_leaf_is_disconnected),
