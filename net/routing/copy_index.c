@@ -163,6 +163,13 @@ bool copy_index_add(struct copy_index *x, struct copy_holder *h, uint64_t id, ui
     return has_number;
 }
 
+bool copy_index_has(struct copy_index *x, const struct copy_holder *h, uint64_t id) {
+    lanes_lock_own(&x->lock);
+    bool has = hash_set_find(&x->entries, entry_of(id, h->number), entry_of(id, h->number), &(uint64_t){0});
+    lanes_unlock_own(&x->lock);
+    return has;
+}
+
 bool copy_index_forget(struct copy_index *x, struct copy_holder *h, uint64_t id) {
     lock(x);
     uint64_t before = x->entries.count;

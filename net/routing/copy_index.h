@@ -43,6 +43,7 @@ bool copy_index_has_leaves(const struct copy_index *x);
 
 /* Invalidates other entries if the holder has `most`, or if the index is full. False: there are too many holders. */
 bool copy_index_add(struct copy_index *x, struct copy_holder *h, uint64_t id, uint64_t most) MUST_CHECK;
+bool copy_index_has(struct copy_index *x, const struct copy_holder *h, uint64_t id);
 bool copy_index_forget(struct copy_index *x, struct copy_holder *h, uint64_t id); /* true: it was the id's last entry */
 void copy_index_follow(struct copy_index *x, struct shard *shard);                /* call it when a key of this locked shard is copied */
 

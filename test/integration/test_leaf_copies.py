@@ -112,6 +112,35 @@ def test_misses_share_fetches_and_leave_together(site):
     assert count(leaf, "copies") == 6050
 
 
+def test_waiting_mgets_get_only_the_values_that_have_changed(site):
+    member, leaf, wire = site
+    member.mset(dict.fromkeys("abcd", "old"))
+    leaf.client.mget(*"abcd")
+    wire.stall("down")
+    member.mset({"a": "new", "d": "new"})
+    reader = send(leaf.port, "MGET a b none", "MGET c d", "GET last")
+    until(lambda: count(leaf, "misses") == 3)
+    wire.heal()
+    assert [reader.read_response() for _ in range(3)] == [[b"new", b"old", None], [b"old", b"new"], None]
+    assert (count(leaf, "fetches"), count(leaf, "commands_forwarded")) == (8, 0)
+
+
+def test_a_lease_takes_one_round_trip_but_few_pages_travel_twice(site):
+    member, leaf, wire = site
+    member.mset({i: "x" * 100000 for i in range(20)})
+    for i in range(20):
+        assert len(leaf.client.execute_command("GETLEASE", i, 60000)[0]) == 100000
+        leaf.client.strlen(i)
+    assert wire.down < 24 * 100000
+    assert leaf.client.execute_command("GETLEASE", "first", 60000)[2]
+    wire.stall("down")
+    forwarded = count(leaf, "commands_forwarded")
+    reader = send(leaf.port, "GETLEASE second 60000")
+    until(lambda: count(leaf, "commands_forwarded") > forwarded)
+    wire.heal()
+    assert reader.read_response()[2]
+
+
 def test_busy_keys_never_go_back_and_mget_sees_one_moment():
     with wired("--threads", "2") as (member, leaf, _):
         member.mset({"a": 0, "b": 0})

@@ -150,6 +150,45 @@ static void several_copies_must_have_held_at_one_moment(void **state) {
     talk(&a, "", REFUSED);
 }
 
+static void a_waiting_mget_also_fetches_the_keys_that_change_meanwhile(void **state) {
+    (void)state;
+    online();
+    misses("GET k", 1, ID, "old");
+    misses("GET l", 2, OTHER_ID, "same");
+    talk(&a, "MGET k l none", "");
+    talk(&b, "GET l", "same");
+    assert_false(TAKES(COPY_TRACKED, 3, 1) || TAKES(COPY_TRACKED, 6, 1));
+    TELL(COPY_INVALID, ID, COPY_STARTED, 3, 0, COPY_STARTED, 4, ID, COPY_TRACKED, 5, 1, COPY_ABSENT, 3);
+    talk(&a, "", "");
+    tell_value(4, "new");
+    talk(&a, "", "[new same nil]");
+}
+
+static void a_tracked_copy_that_was_purged_is_fetched(void **state) {
+    (void)state;
+    online();
+    misses("GET k", 1, ID, "purged");
+    talk(&a, "MGET k none", "");
+    TELL(COPY_PURGED, TAG, PURGE_HARD, TAG_CLOCK);
+    talk(&b, "GET k", "");
+    TELL(COPY_TRACKED, 3, 1);
+    talk(&b, "", "");
+    TELL(COPY_STARTED, 4, ID, COPY_ABSENT, 4);
+    talk(&b, "", "nil");
+}
+
+static void a_forwarded_read_ends_the_copy_of_a_silent_group(void **state) {
+    (void)state;
+    online();
+    misses("GET k", 1, ID, "v");
+    copies_invalidate_suspect(copies(), ID);
+    TELL(COPY_SILENT, 2000, 1, 0, SLOTS - 1);
+    beat_after(2000);
+    talk(&a, "GET k", "v");
+    copies_invalidate_suspect(copies(), ID);
+    misses("GET k", 2, ID, "newer");
+}
+
 static void a_heartbeat_from_before_a_suspension_vouches_for_nothing(void **state) {
     (void)state;
     online();
@@ -207,6 +246,9 @@ int main(void) {
         LEAF(a_key_that_is_fetched_again_is_not_forgotten),
         LEAF(a_flapping_link_neither_renews_nor_loses_copies),
         LEAF(several_copies_must_have_held_at_one_moment),
+        LEAF(a_waiting_mget_also_fetches_the_keys_that_change_meanwhile),
+        LEAF(a_tracked_copy_that_was_purged_is_fetched),
+        LEAF(a_forwarded_read_ends_the_copy_of_a_silent_group),
         LEAF(a_heartbeat_from_before_a_suspension_vouches_for_nothing),
         LEAF(copies_of_a_silent_group_grow_old),
         LEAF(copies_need_the_rights_of_the_upstream_user),

@@ -47,7 +47,6 @@ static void take_greeting(void *state) {
 
 static void disconnect(struct copies *all, struct copy *c, const void *arg) {
     (void)arg;
-    c->refetches = false;
     if (c->fetch) fetch_end(all, c->fetch, END_FAILED);
 }
 
@@ -56,7 +55,7 @@ static void go_offline(void *state) {
     if (!all->connection) return;
     fetches_set_connection(all, 0);
     copies_suspect(all, NULL);
-    copies_visit_all(all, disconnect, NULL);
+    if (all->fetches.count) copies_visit_all(all, disconnect, NULL);
     ids_end_connection(all);
 }
 

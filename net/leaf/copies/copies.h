@@ -34,9 +34,7 @@ void copies_follow_options(struct copies *all);                        /* any th
 
 /* ------------------------------------ the driver's thread, with no lock held */
 
-void copies_invalidate(struct copies *all, uint64_t id);         /* like INVALID */
 void copies_invalidate_suspect(struct copies *all, uint64_t id); /* spares the copies whose changes the member reports */
 void copies_purge(struct copies *all, uint64_t tag, uint64_t clock, bool is_soft);
-void copies_invalidate_all(struct copies *all); /* like FLUSHED */
 
 #endif

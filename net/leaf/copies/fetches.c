@@ -5,6 +5,7 @@
 
 #define FETCHES_SHARE 8U /* of the memory */
 #define VALUE_SHARE 16U
+#define FRAME_BYTES 4000U
 
 static uint64_t bytes_held(const struct copy_fetch *f) { return sizeof *f + copy_size(f->copy); }
 
@@ -12,36 +13,53 @@ bool fetches_have_room(const struct copies *all) {
     return copies_are_online(all) && atomic_load(&all->fetches.bytes) < copies_memory_limit(all) / FETCHES_SHARE;
 }
 
+/* Fetches that only save time must not hold up those of misses. */
+bool fetches_have_spare_room(const struct copies *all) {
+    return copies_are_online(all) && all->fetches.count < FETCHES_OPEN_MAX / 2 &&
+           all->fetches.bytes < copies_memory_limit(all) / FETCHES_SHARE / 2;
+}
+
 static void pack_fetch(const struct copies *all, const struct copy_fetch *f, struct buf *out) {
     uint64_t bytes_max = (uint64_t)config_integer(all->host->config, OPTION_LEAF_MAX_VALUE_BYTES);
     pack_number(out, COPY_FETCH);
     pack_number(out, f->number);
     copy_pack_key(f->copy, out);
-    pack_number(out, f->is_check ? FETCH_CHECK : 0);
+    pack_number(out, f->kind);
     pack_number(out, f->digest);
     pack_number(out, min_u64(bytes_max, copies_memory_limit(all) / VALUE_SHARE));
 }
 
+static bool may_send(const struct copies *all) {
+    return all->connection && all->fetches.unsent.first && all->fetches.sent.count < FETCHES_OPEN_MAX;
+}
+
 /* If the connection has just ended, the driver's thread fails the fetches. */
 static void send_unsent(struct copies *all) {
-    while (all->connection && all->fetches.unsent.first && all->fetches.sent.count < FETCHES_OPEN_MAX) {
+    while (may_send(all)) {
         struct copy_fetch *f = fifo_remove(&all->fetches.unsent, all->fetches.unsent.first);
         f->number = ++all->fetches.numbers;
         all->fetches.unstarted++;
         table_insert(&all->fetches.sent, hash_of_number(f->number), f, &all->fetches.account);
-        all->fetches.frame.len = 0;
         pack_fetch(all, f, &all->fetches.frame);
+        if (may_send(all) && all->fetches.frame.len < FRAME_BYTES) continue;
         upstream_send(all->host->upstream, all->connection, LEAF_COPIES, LANE_URGENT, buf_bytes(&all->fetches.frame));
+        all->fetches.frame.len = 0;
     }
 }
 
-static void ask(struct copies *all, struct copy_fetch *f, bool is_check) {
-    *f = (struct copy_fetch){f->copy, .digest = f->copy->digest, .asked_us = age_now_us(all), .is_check = is_check, .waiters = f->waiters};
-    atomic_fetch_add(is_check ? &all->counts.checks : &all->counts.fetches, 1);
+void fetches_flush(struct copies *all) {
+    pthread_mutex_lock(&all->fetches.lock);
+    send_unsent(all);
+    pthread_mutex_unlock(&all->fetches.lock);
+}
+
+static void ask(struct copies *all, struct copy_fetch *f, enum fetch_flag kind) {
+    *f = (struct copy_fetch){f->copy, .digest = f->copy->digest, .asked_us = age_now_us(all), .kind = kind, .waiters = f->waiters};
+    if (kind != FETCH_IF_CHANGED) atomic_fetch_add(kind == FETCH_CHECK ? &all->counts.checks : &all->counts.fetches, 1);
     fifo_add(&all->fetches.unsent, &f->unsent, f);
 }
 
-void fetches_begin(struct copies *all, struct copy *c, bool is_check) {
+void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind) {
     assert(!c->fetch);
     pthread_mutex_lock(&all->fetches.lock);
     if (all->connection) {
@@ -49,8 +67,7 @@ void fetches_begin(struct copies *all, struct copy *c, bool is_check) {
         *c->fetch = (struct copy_fetch){.copy = c};
         all->fetches.bytes += bytes_held(c->fetch);
         all->fetches.count++;
-        ask(all, c->fetch, is_check);
-        send_unsent(all);
+        ask(all, c->fetch, kind);
     }
     pthread_mutex_unlock(&all->fetches.lock);
 }
@@ -114,7 +131,7 @@ void fetch_end(struct copies *all, struct copy_fetch *f, enum fetch_end how) {
         table_remove(&all->fetches.sent, hash_of_number(f->number), f, &all->fetches.account);
     wake_waiters(f, how);
     if (f->waiters.first) {
-        ask(all, f, false);
+        ask(all, f, FETCH_PLAIN);
     } else {
         all->fetches.bytes -= bytes_held(f);
         all->fetches.count--;

@@ -15,23 +15,31 @@ static void invalidate(struct copies *all, struct copy *c, const void *arg) {
     (void)arg;
     copy_invalidate(all, c);
     spoil(c->fetch, STATE_INVALID);
-    if (c->refetches && !c->fetch && fetches_have_room(all)) fetches_begin(all, c, false);
+    if (c->refetches && !c->fetch && fetches_have_room(all)) {
+        fetches_begin(all, c, FETCH_PLAIN);
+        fetches_flush(all);
+    }
     c->refetches = false;
 }
 
 static void invalidate_suspect(struct copies *all, struct copy *c, const void *arg) {
-    (void)arg;
+    if (copy_is_silent(all, c)) invalidate(all, c, arg);
     if (c->state == STATE_SUSPECT) copy_invalidate(all, c);
     if (c->fetch && c->fetch->outcome == STATE_SUSPECT) spoil(c->fetch, STATE_INVALID);
 }
 
-void copies_invalidate(struct copies *all, uint64_t id) { ids_visit(all, id, invalidate); }
 void copies_invalidate_suspect(struct copies *all, uint64_t id) { ids_visit(all, id, invalidate_suspect); }
-void copies_invalidate_all(struct copies *all) { copies_visit_all(all, invalidate, NULL); }
+
+static void take_flush(struct copies *all) {
+    all->is_flushing = true;
+    copies_visit_all(all, invalidate, NULL);
+    all->is_flushing = false;
+}
 
 static void suspect(struct copies *all, struct copy *c, const void *slots) {
     if (slots && !slot_set_has(slots, c->slot)) return;
     spoil(c->fetch, STATE_SUSPECT);
+    c->refetches = false;
     if (c->state != STATE_VALID) return;
     c->vouched_us = copy_vouched_us(all, c);
     c->last_epoch = all->epoch;
@@ -66,8 +74,7 @@ static void take_purge(struct copies *all, struct unpacker *u) {
 
 /* ------------------------------------------------------------------ answers */
 
-static void take_start(struct copies *all, struct copy_fetch *f, struct unpacker *u) {
-    uint64_t id = unpack_number(u);
+static void take_start(struct copies *all, struct copy_fetch *f, uint64_t id) {
     fetch_note_start(all, f);
     if (!ids_take_start(all, f, id)) spoil(f, STATE_INVALID);
 }
@@ -119,7 +126,7 @@ static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum
     case COPY_CHANGED:
         copy_invalidate(all, c);
         copy_drop_value(all, c, CONTENT_NONE);
-        return f->is_check ? END_NEEDS_VALUE : END_FAILED;
+        return f->kind == FETCH_CHECK ? END_NEEDS_VALUE : END_FAILED;
     default:
         return END_FAILED;
     }
@@ -128,6 +135,9 @@ static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum
     c->vouched_us = f->asked_us;
     copy_set_state(all, c, f->outcome);
     tags_apply_recent(all, c, f->purges);
+    if (f->kind == FETCH_IF_CHANGED) atomic_fetch_add(&all->counts.fetches, 1);
+    if (f->is_for_lease)
+        all->unleased_bytes = c->content == CONTENT_VALUE && !c->is_marked_stale ? all->unleased_bytes + c->value_bytes : 0;
     return END_ANSWERED;
 }
 
@@ -140,11 +150,33 @@ static void take_about_fetch(struct copies *all, enum copy_notice notice, struct
     uint32_t shard = f->copy->shard;
     copies_lock(all, shard);
     if (notice == COPY_STARTED)
-        take_start(all, f, u);
+        take_start(all, f, unpack_number(u));
     else
         fetch_end(all, f, take_answer(all, f, notice, u));
     copies_unlock(all, shard);
     eviction_make_room(all);
+}
+
+/* The answer renews nothing. A copy may have ended without an INVALID, as by a purge, and its readers then need the value. */
+static void end_tracked(struct copies *all, struct copy_fetch *f, int64_t now_us) {
+    const struct copy *c = f->copy;
+    uint32_t shard = c->shard;
+    copies_lock(all, shard);
+    take_start(all, f, c->id);
+    fetch_end(all, f, c->state == STATE_VALID && copy_is_young(all, c, now_us) ? END_ANSWERED : END_NEEDS_VALUE);
+    copies_unlock(all, shard);
+}
+
+static void take_tracked(struct copies *all, struct unpacker *u) {
+    int64_t now_us = age_now_us(all);
+    uint64_t number = unpack_number(u);
+    for (uint64_t left = unpack_at_most(u, FETCHES_OPEN_MAX); left && !u->bad; left--) {
+        struct copy_fetch *f = fetch_find(all, number++);
+        if (f && f->kind == FETCH_IF_CHANGED && !f->has_started)
+            end_tracked(all, f, now_us);
+        else
+            unpack_fail(u);
+    }
 }
 
 void notices_take(void *state, struct unpacker *frame) {
@@ -153,14 +185,17 @@ void notices_take(void *state, struct unpacker *frame) {
         enum copy_notice notice = (enum copy_notice)unpack_at_most(frame, COPY_NOTICES - 1);
         switch (notice) {
         case COPY_INVALID:
-            copies_invalidate(all, unpack_number(frame));
+            ids_visit(all, unpack_number(frame), invalidate);
             break;
         case COPY_FLUSHED:
-            copies_invalidate_all(all);
+            take_flush(all);
             break;
         case COPY_SUSPECT:
         case COPY_SILENT:
             take_slots(all, notice, frame);
+            break;
+        case COPY_TRACKED:
+            take_tracked(all, frame);
             break;
         case COPY_PURGED:
             take_purge(all, frame);

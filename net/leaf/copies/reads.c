@@ -5,8 +5,10 @@
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/permit.h"
 #include "net/leaf/copies/state.h"
+#include "net/routing/routing.h"
 
 #define KEY_BYTES_MAX 8192U /* reads of longer names are forwarded */
+#define UNLEASED_BYTES_MAX (256U << 10)
 
 /* The commands of a pipeline share one reading of the clocks. */
 static inline int64_t time_of(const struct copies *all, const struct call *call) {
@@ -27,14 +29,10 @@ static inline bool is_followed(const struct copies *all, const struct copy *c) {
     return c->state == STATE_VALID && !copy_is_silent(all, c);
 }
 
-static inline bool is_young(const struct copies *all, const struct copy *c, int64_t now_us) {
-    return c->stale_ms && now_us - copy_vouched_us(all, c) < c->stale_ms * MS;
-}
-
 /* A suspect copy is served only while the leaf cannot check it. */
 static inline bool is_fresh(const struct copies *all, const struct copy *c, int64_t now_us) {
     if (c->state != STATE_VALID && (c->state == STATE_INVALID || (copies_are_online(all) && !copy_is_silent(all, c)))) return false;
-    return is_young(all, c, now_us);
+    return !all->is_flushing && copy_is_young(all, c, now_us);
 }
 
 /* The member sends only keys that the user may read. */
@@ -116,7 +114,7 @@ static bool may_use_outdated(const struct held_read *held, const struct descript
 
 /* A group may be down before the heartbeats show it as silent. */
 static bool may_use_unchecked(const struct copies *all, const struct copy *c, const struct held_read *held) {
-    return held && c->is_unreachable && c->state == STATE_SUSPECT && is_young(all, c, held->began_us);
+    return held && c->is_unreachable && c->state == STATE_SUSPECT && copy_is_young(all, c, held->began_us);
 }
 
 /* Several copies must have held at one moment. Valid ones do, since all invalidations of a write precede its values. */
@@ -138,7 +136,7 @@ static bool run_locked(struct copies *all, struct call *call, const struct held_
     if (!c || d->count > d->keys || (d->keys > 1 && first_epoch > last_epoch)) return false;
     bool has_run = is_permitted(all->tables[c->shard].user, call) && run_handler(call, c);
     if (call->command->flags & COMMAND_WRITE) c->needed_member = !has_run;
-    if (has_run && is_stale && !(held && held->count)) lanes_add(&all->stale_hits, 1);
+    if (has_run && is_stale && !(held && held->is_miss)) lanes_add(&all->stale_hits, 1);
     return has_run;
 }
 
@@ -167,12 +165,22 @@ static bool may_copy(const struct copies *all, uint32_t shard, struct bytes key)
     return key.len <= KEY_BYTES_MAX && fetches_have_room(all) && age_limit_ms(all->tables[shard].stale_rules, key);
 }
 
+/* Only the member grants a lease, so a read that may need one is forwarded beside its fetch. If the member has a fresh value, that
+ * travels twice. So this pauses while such reads keep finding one. */
+static bool expects_lease(const struct copies *all, const struct copy *c, const struct call *call) {
+    bool may_hold = c->content == CONTENT_VALUE && c->state != STATE_INVALID && !c->is_marked_stale && call->now_ms < c->until_ms;
+    return !may_hold && all->unleased_bytes < UNLEASED_BYTES_MAX;
+}
+
 /* False: the read must be forwarded. It does not wait for a fetch that is unlikely to help, so it takes one round trip. */
 static bool want_copy(struct copies *all, struct copy *c, const struct call *call, struct held_read *held) {
     touch(c, call);
     if (call->now_ms < c->until_ms && is_fresh(all, c, held->began_us)) return copy_has_content(c);
-    if (!c->fetch && may_copy(all, c->shard, copy_shown_name(c))) fetches_begin(all, c, false);
-    if (!c->fetch || c->content == CONTENT_UNCOPIED || (c->needed_member && call->command->flags & COMMAND_WRITE)) return false;
+    bool is_first = !c->fetch, may_lease = call->command->flags & COMMAND_WRITE;
+    if (is_first && may_copy(all, c->shard, copy_shown_name(c))) fetches_begin(all, c, FETCH_PLAIN);
+    if (!c->fetch || c->content == CONTENT_UNCOPIED) return false;
+    c->fetch->is_for_lease |= may_lease;
+    if (may_lease && (c->needed_member || (is_first && expects_lease(all, c, call)))) return false;
     fetch_await(all, c->fetch, held);
     return true;
 }
@@ -186,6 +194,19 @@ static bool want_key(struct copies *all, const struct call *call, const struct k
     bool will_have = c && want_copy(all, c, call, held);
     copies_unlock(all, shard);
     return will_have;
+}
+
+/* While a read of several keys waits, its valid copies may change. Their new values then come in the same round trip. */
+static void want_if_changed(struct copies *all, const struct call *call, const struct key_use *use, struct held_read *held) {
+    struct key_ref ref;
+    uint32_t shard = use_shard(call, use, &ref);
+    copies_lock(all, shard);
+    struct copy *c = copy_find(all, shard, ref.hash);
+    if (is_readable(c, call) && is_followed(all, c)) {
+        if (!c->fetch && fetches_have_spare_room(all)) fetches_begin(all, c, FETCH_IF_CHANGED);
+        if (c->fetch && c->fetch->kind == FETCH_IF_CHANGED) fetch_await(all, c->fetch, held);
+    }
+    copies_unlock(all, shard);
 }
 
 static void release(void *state, void *handle) {
@@ -204,7 +225,11 @@ static struct held_read *hold_keys(struct copies *all, const struct call *call, 
     bool will_have = true;
     *held = (struct held_read){.session = call->session, .began_us = time_of(all, call)};
     for (size_t i = 0; i < d->keys; i++) will_have &= want_key(all, call, &d->at[i], held);
-    if (held->count || !will_have) count_miss(all);
+    held->is_miss = held->count || !will_have;
+    if (will_have && d->keys > 1 && (held->is_miss || routing_has_pending(call->session)))
+        for (size_t i = 0; i < d->keys && held->count < d->keys; i++) want_if_changed(all, call, &d->at[i], held);
+    if (held->is_miss || held->count) fetches_flush(all);
+    if (held->is_miss) count_miss(all);
     if (will_have) return held;
     release(all, held);
     return NULL;
@@ -224,8 +249,8 @@ static enum local_outcome resume(void *state, void *handle, struct call *call) {
     const struct held_read *held = handle;
     if (held->open) return LOCAL_WAITS;
     bool has_run = read_any(all, call, held);
-    if (!held->count && has_run) lanes_add(&all->hits, 1);
-    if (!held->count && !has_run) count_miss(all);
+    if (!held->is_miss && has_run) lanes_add(&all->hits, 1);
+    if (!held->is_miss && !has_run) count_miss(all);
     return has_run ? LOCAL_ANSWERED : LOCAL_FORWARD;
 }
 

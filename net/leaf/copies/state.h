@@ -66,7 +66,9 @@ struct copy_fetch {
     uint64_t purges; /* tags.heard at its STARTED */
     int64_t asked_us;
     enum copy_state outcome; /* of the copy that it brings. A fetch is **spoiled** unless that is STATE_VALID */
-    bool is_check, has_started;
+    enum fetch_flag kind;
+    bool has_started;
+    bool is_for_lease;
     struct fifo_link unsent; /* fetches.lock guards these two */
     struct fifo waiters;
 };
@@ -76,7 +78,7 @@ struct held_read {
     struct session *session;
     int64_t began_us;
     atomic_size_t open; /* waiters that still have a fetch */
-    bool has_failed, is_behind;
+    bool has_failed, is_behind, is_miss;
     size_t count;
     struct fetch_waiter {
         struct fifo_link link;
@@ -101,6 +103,7 @@ struct copies {
     struct node *node;
     struct copy_table *tables;   /* by shard */
     _Atomic uint64_t connection; /* as upstream_connection. Changed with fetches.lock */
+    atomic_bool is_flushing;     /* all copies count as invalid, since it takes long to mark many */
     struct {
         _Atomic int64_t heartbeat_us, slept_us, wall_offset_us, least_stale_ms;
         int64_t woke_us;
@@ -119,6 +122,7 @@ struct copies {
 #undef X
     } counts;
     _Atomic uint64_t table_bytes;
+    _Atomic uint64_t unleased_bytes; /* fetched for reads such as GETLEASE, since the last one that found no fresh value */
     struct {
         pthread_mutex_t lock; /* taken after a shard's */
         struct table sent;    /* by number */
@@ -213,6 +217,9 @@ static inline bool copy_is_silent(const struct copies *all, const struct copy *c
 static inline int64_t copy_vouched_us(const struct copies *all, const struct copy *c) {
     return c->state == STATE_VALID ? age_with_heartbeat(all, c, c->vouched_us) : c->vouched_us;
 }
+static inline bool copy_is_young(const struct copies *all, const struct copy *c, int64_t now_us) {
+    return c->stale_ms && now_us - copy_vouched_us(all, c) < c->stale_ms * MS;
+}
 
 /* ---------------------------------------------------------- client_caches.c */
 
@@ -222,8 +229,10 @@ void client_caches_tick(struct copies *all);
 /* ---------------------------------------------------------------- fetches.c */
 
 bool fetches_have_room(const struct copies *all); /* any locks */
-/* For a copy without a fetch. It still has none if the connection has just ended. */
-void fetches_begin(struct copies *all, struct copy *c, bool is_check);
+bool fetches_have_spare_room(const struct copies *all);
+/* For a copy without a fetch. It still has none if the connection has just ended. The request waits for fetches_flush. */
+void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind);
+void fetches_flush(struct copies *all); /* any shard may be locked */
 void fetch_await(struct copies *all, struct copy_fetch *f, struct held_read *read);
 void fetches_leave(struct copies *all, struct held_read *read);
 struct copy_fetch *fetch_find(struct copies *all, uint64_t number);

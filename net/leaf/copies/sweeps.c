@@ -13,7 +13,7 @@ static const uint8_t LEAST_USES_BY_PASS[] = {COPY_USES_MAX, 1, 0};
 static void check(struct copies *all, struct copy *c, const void *arg) {
     (void)arg;
     if (c->state == STATE_SUSPECT && !copy_is_silent(all, c) && !c->fetch && c->uses >= LEAST_USES_BY_PASS[all->checks.pass])
-        fetches_begin(all, c, true);
+        fetches_begin(all, c, FETCH_CHECK);
 }
 
 void sweep_restart_checks(struct copies *all) { memset(&all->checks, 0, sizeof all->checks); }
@@ -25,6 +25,7 @@ static bool may_check(const struct copies *all, int64_t now_us) {
 void sweep_checks(struct copies *all, int64_t now_us) {
     for (size_t visits = 0; visits < CHECK_VISITS_AT_ONCE && may_check(all, now_us);) {
         visits += copies_visit_some(all, &all->checks.at, check, NULL);
+        fetches_flush(all);
         if (all->checks.at.shard < all->node->shard_count) continue;
         all->checks.at.shard = 0;
         all->checks.pass = (all->checks.pass + 1) % sizeof LEAST_USES_BY_PASS;

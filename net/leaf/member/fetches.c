@@ -27,6 +27,7 @@ struct fetches {
     struct user *user;
     struct fifo queues;
     size_t open, open_uses;
+    uint64_t first_tracked, tracked; /* for the next TRACKED */
 };
 
 /* A FETCH or USED. If it is queued, its key follows it in the same allocation. */
@@ -252,14 +253,32 @@ static void begin(struct fetches *all, struct fetch *f) {
         enqueue(all, COMMAND_OF_FETCH, f);
 }
 
+static void tell_tracked(struct fetches *all) {
+    struct buf count = {0};
+    if (!all->tracked) return;
+    pack_number(&count, all->tracked);
+    tell(all, COPY_TRACKED, &(struct fetch){.number = all->first_tracked}, buf_bytes(&count));
+    buf_fini(&count);
+    all->tracked = 0;
+}
+
+static void begin_if_changed(struct fetches *all, struct fetch *f) {
+    if (!copy_index_has(host_copy_index(all->host), &all->invalidations.holder, id_of(all->host, f))) {
+        begin(all, f);
+        return;
+    }
+    if (f->number != all->first_tracked + all->tracked) tell_tracked(all);
+    if (!all->tracked++) all->first_tracked = f->number;
+}
+
 static void take_fetch(struct fetches *all, struct unpacker *u) {
     struct fetch f = {.number = unpack_number(u)};
     unpack_key(u, &f);
-    f.question.flags = unpack_at_most(u, FETCH_CHECK);
+    f.question.flags = unpack_at_most(u, FETCH_IF_CHANGED);
     f.question.digest = unpack_number(u);
     f.question.bytes_max = min_u64(unpack_number(u), VALUE_BYTES_MAX);
     if (all->open >= FETCHES_OPEN_MAX) unpack_fail(u);
-    if (!u->bad) begin(all, &f);
+    if (!u->bad) (f.question.flags == FETCH_IF_CHANGED ? begin_if_changed : begin)(all, &f);
 }
 
 static void take_used(struct fetches *all, struct unpacker *u) {
@@ -285,6 +304,7 @@ static void take_items(struct fetches *all, struct unpacker *frame, struct copy_
         else
             take_forget(all, frame, &unheld);
     }
+    tell_tracked(all);
     if (lines) copy_lines_forget(lines, (const void *)unheld.data, unheld.len / sizeof(uint64_t));
     buf_fini(&unheld);
 }

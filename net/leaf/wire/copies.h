@@ -25,7 +25,11 @@
  *   CHANGED  fetch                           in place of VALUE, with FETCH_CHECK
  *   UNCOPIED fetch                           the key is decided, too long, or not wholly readable by the user: forward its reads
  *   FAILED   fetch                           the member cannot tell now. A forwarded read gets the reason
- *   UNREACHABLE fetch                        FAILED, because the key's group is down: a suspect copy may be served */
+ *   UNREACHABLE fetch                        FAILED, because the key's group is down: a suspect copy may be served
+ *
+ * With FETCH_IF_CHANGED, a fetch whose copy the member still tracks gets no STARTED, but only this urgent answer:
+ *
+ *   TRACKED  fetch count                     for so many fetches with consecutive numbers */
 #ifndef ANNEAL_NET_LEAF_WIRE_COPIES_H
 #define ANNEAL_NET_LEAF_WIRE_COPIES_H
 
@@ -33,7 +37,11 @@
 
 #define FETCHES_OPEN_MAX 4096U /* of one leaf */
 
-enum fetch_flag { FETCH_CHECK = 1 }; /* no client waits: send no value, and count no use */
+enum fetch_flag {
+    FETCH_PLAIN,
+    FETCH_CHECK,      /* no client waits: send no value, and count no use */
+    FETCH_IF_CHANGED, /* the copy is valid, but an INVALID may be on its way */
+};
 
 enum copy_request { COPY_FETCH, COPY_FORGET, COPY_USED, COPY_REQUESTS };
 enum copy_notice {
@@ -50,6 +58,7 @@ enum copy_notice {
     COPY_UNCOPIED,
     COPY_FAILED,
     COPY_UNREACHABLE,
+    COPY_TRACKED,
     COPY_NOTICES
 };
 
