@@ -9,7 +9,7 @@
 /* Hears of each change that a read could show, before a tracker or an observer does. Consumer groups are left out, and so are values that
  * are only evicted or refilled. The shard is locked, so the functions must not wait. */
 struct shard_follower {
-    void (*changed)(void *arg, uint64_t key_hash, bool by_flush);
+    void (*changed)(void *arg, uint32_t shard, uint64_t key_hash, bool by_flush);
     void (*reset)(void *arg); /* shard_reset */
     void *arg;
 };

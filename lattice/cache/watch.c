@@ -108,7 +108,7 @@ void watched_outdates_copies(const struct shard *shard, uint64_t key_hash) {
     struct watched *w = cache_of(shard)->watched;
     if (!w->follower || w->hushed || w->outdated == key_hash) return;
     w->outdated = key_hash;
-    w->follower->changed(w->follower->arg, key_hash, w->flushes);
+    w->follower->changed(w->follower->arg, shard->index, key_hash, w->flushes);
 }
 
 bool shard_announce_write(const struct shard *shard, uint64_t key_hash) {

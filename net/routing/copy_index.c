@@ -17,6 +17,7 @@
 #define FLUSH_TICKS 50U     /* a flush counts as over after so many ticks without a removal */
 #define SWEEP_ENTRIES 4096U /* looked at with the lock held */
 #define SHRINK_ENTRIES 32U  /* displaced with the lock held */
+#define CHANGES_MOST 16384U
 #define TICK_SLICES 64U
 
 #define X(...) METRIC_ROW(struct copy_index_counts, __VA_ARGS__)
@@ -32,11 +33,13 @@ struct copy_index {
     struct host *host;
     struct shard_follower follower;
     atomic_bool follows; /* a shard may have the follower */
+    atomic_bool has_changes;
     atomic_uint holder_count, leaf_count;
     _Atomic uint64_t asked_keys; /* a hash of ask-peers */
     struct lanes lock;           /* of the rest. A write to a key without copies locks only its own lane */
     struct hash_set entries;
     struct fifo holders;
+    struct buf changes; /* of struct copy_change */
     struct numbered *numbers;
     uint32_t number_count;
     unsigned flush_ticks;
@@ -88,8 +91,17 @@ void copy_index_join(struct copy_index *x, struct copy_holder *h) {
     unlock(x);
 }
 
+static void drop_changes(struct copy_index *x, const struct copy_holder *h) {
+    struct copy_change *changes = (struct copy_change *)x->changes.data;
+    size_t kept = 0;
+    for (size_t i = 0; i < x->changes.len / sizeof *changes; i++)
+        if (changes[i].holder != h) changes[kept++] = changes[i];
+    x->changes.len = kept * sizeof *changes;
+}
+
 void copy_index_leave(struct copy_index *x, struct copy_holder *h) {
     lock(x);
+    drop_changes(x, h);
     drop_entries(x, h);
     fifo_remove(&x->holders, &h->link);
     x->holder_count--;
@@ -116,6 +128,22 @@ static bool invalidate_entry(uint64_t entry, void *index) {
     if (h) h->kind->invalid(h, entry >> NUMBER_BITS);
     x->invalidations += h != NULL;
     return forget_entry(entry, x);
+}
+
+struct changing {
+    struct copy_index *index;
+    struct copy_change change;
+};
+
+static bool change_entry(uint64_t entry, void *changing) {
+    struct changing *c = changing;
+    struct copy_index *x = c->index;
+    struct copy_holder *h = c->change.holder = numbered_of(x, entry)->holder;
+    if (h && h->kind->has_changes && x->changes.len < CHANGES_MOST * sizeof c->change) {
+        buf_put(&x->changes, &c->change, sizeof c->change);
+        if (!atomic_exchange(&x->has_changes, true)) h->kind->has_changes(h);
+    }
+    return invalidate_entry(entry, x);
 }
 
 static bool flush_entry(uint64_t entry, void *index) {
@@ -186,17 +214,27 @@ void copy_index_follow(struct copy_index *x, struct shard *shard) {
 
 /* ------------------------------------------------------------------ changes */
 
-static void invalidate(struct copy_index *x, uint64_t id, bool by_flush) {
+static void invalidate(struct copy_index *x, uint64_t id, bool (*remove)(uint64_t entry, void *arg), void *arg) {
     lanes_lock_own(&x->lock);
     bool is_held = has_id(x, id);
     lanes_unlock_own(&x->lock);
     if (!is_held) return;
     lock(x);
-    hash_set_remove_if(&x->entries, entry_of(id, 0), entry_of(id, NUMBER_MAX), by_flush ? flush_entry : invalidate_entry, x);
+    hash_set_remove_if(&x->entries, entry_of(id, 0), entry_of(id, NUMBER_MAX), remove, arg);
     unlock(x);
 }
 
-void copy_index_invalidate(struct copy_index *x, uint64_t id) { invalidate(x, id, false); }
+void copy_index_invalidate(struct copy_index *x, uint64_t id) { invalidate(x, id, invalidate_entry, x); }
+
+struct buf copy_index_take_changes(struct copy_index *x) {
+    if (!atomic_load(&x->has_changes)) return (struct buf){0};
+    lock(x);
+    struct buf changes = x->changes;
+    x->changes = (struct buf){0};
+    atomic_store(&x->has_changes, false);
+    unlock(x);
+    return changes;
+}
 
 void copy_index_suspect(struct copy_index *x, enum copy_audience audience, const struct slot_set *slots) {
     if (!slot_set_count(slots)) return;
@@ -219,7 +257,13 @@ void copy_index_suspect_all(struct copy_index *x) {
     unlock(x);
 }
 
-static void on_changed(void *index, uint64_t key_hash, bool by_flush) { invalidate(index, copy_id(key_hash), by_flush); }
+static void on_changed(void *index, uint32_t shard, uint64_t key_hash, bool by_flush) {
+    if (by_flush)
+        invalidate(index, copy_id(key_hash), flush_entry, index);
+    else
+        invalidate(index, copy_id(key_hash), change_entry, &(struct changing){index, {NULL, key_hash, shard}});
+}
+
 static void on_reset(void *index) { copy_index_suspect_all(index); }
 
 static void on_swap(void *index) {
@@ -321,6 +365,7 @@ void copy_index_free(struct copy_index *x) {
     hash_set_fini(&x->entries);
     unlock(x);
     lanes_fini_lock(&x->lock);
+    buf_fini(&x->changes);
     mem_free(x->numbers);
     mem_free(x);
 }

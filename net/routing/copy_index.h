@@ -21,6 +21,7 @@ struct copy_holder_kind {
     void (*flushed)(struct copy_holder *h);                                                  /* all its copies are invalid */
     void (*suspect)(struct copy_holder *h, const struct slot_set *slots);                    /* changes of these keys may be missed */
     void (*purged)(struct copy_holder *h, uint64_t tag, enum purge_how how, uint64_t clock); /* only for leaves. Tag 0: all */
+    void (*has_changes)(struct copy_holder *h); /* only for leaves: copy_index_take_changes is due */
 };
 
 /* Set `kind`, and the rest to zero. */
@@ -46,6 +47,15 @@ bool copy_index_add(struct copy_index *x, struct copy_holder *h, uint64_t id, ui
 bool copy_index_has(struct copy_index *x, const struct copy_holder *h, uint64_t id);
 bool copy_index_forget(struct copy_index *x, struct copy_holder *h, uint64_t id); /* true: it was the id's last entry */
 void copy_index_follow(struct copy_index *x, struct shard *shard);                /* call it when a key of this locked shard is copied */
+
+/* A write to a shard of this node has invalidated a leaf's copy. Flushes are left out. */
+struct copy_change {
+    struct copy_holder *holder;
+    uint64_t key_hash;
+    uint32_t shard;
+};
+/* Returns an array of those since the last call, or of the first 16,384. For the thread in which leaves leave. */
+struct buf copy_index_take_changes(struct copy_index *x);
 
 void copy_index_invalidate(struct copy_index *x, uint64_t id);
 enum copy_audience { COPIES_OF_LEAVES, COPIES_OF_NODES };

@@ -2,6 +2,7 @@
  *
  * input := (step arguments)*, see `enum step` */
 #define _GNU_SOURCE /* memmem */
+#include "net/commands/engine/dependencies.h"
 #include "net/leaf/driver.h"
 #include "net/leaf/member/leaves.h"
 #include "net/leaf/wire/channel.h"
@@ -194,6 +195,12 @@ static void begin(void) {
     CHECK(upstream_stage(hosts[LEAF].host.upstream) == UPSTREAM_ONLINE);
 }
 
+static void end(void) {
+    upstream_drive(hosts[LEAF].host.upstream, NULL);
+    for (int i = 0; i < 2; i++) close_client(&clients[i]);
+    for (int i = 0; i < 2; i++) fuzz_host_close(&hosts[i]);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (size && memmem(data, size, SECRET, strlen(SECRET) / 2)) return 0; /* the leaf could have it echoed */
     begin();
@@ -201,14 +208,44 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     settle();
     administer("AUTH " SECRET "\r\nGET other\r\n", "+OK\r\n$16\r\n" SECRET "\r\n");
     fuzz_show("replies", buf_bytes(&clients[LEAF].out));
-    upstream_drive(hosts[LEAF].host.upstream, NULL);
-    for (int i = 0; i < 2; i++) close_client(&clients[i]);
-    for (int i = 0; i < 2; i++) fuzz_host_close(&hosts[i]);
+    end();
     return 0;
+}
+
+/* Writes k, forges a dependency of it on a missing write, and reads it. A leaf that has got the item hands it over after a cut. */
+static void seed_dependency(struct dependency d, enum side side) {
+    struct buf item = {0}, processes = {0}, seed = {0};
+    dependency_pack(&item, &processes, &d);
+    const uint8_t before[] = {ASK + MEMBER, 1, (uint8_t)(2 * FORGE + side), LEAF_ORDER, (uint8_t)item.len};
+    const uint8_t after[] = {2 * SETTLE, 2 * (side == LEAF ? SETTLE : CUT), 2 * WAIT, 150, 2 * SETTLE, 2 * WAIT, 9, ASK, 0, 2 * SETTLE, ASK,
+                             3};
+    buf_put(&seed, before, sizeof before);
+    buf_pour(&item, &seed);
+    buf_put(&seed, after, sizeof after);
+    fuzz_seed(buf_bytes(&seed));
+    buf_fini(&item);
+    buf_fini(&processes);
+    buf_fini(&seed);
+}
+
+static void seed_dependencies(void) {
+    struct key_ref ref;
+    begin();
+    struct node *node = hosts[MEMBER].host.node;
+    struct named_dot dots[] = {{gossip_self(node->gossip), 99}, {{1, 1}, 1}};
+    struct dependency d = {.shard = node_locate(node, bytes_str("k"), &ref), .count = 2, .dots = dots};
+    d.until_ms = node_now(node).wall_ms + 60000;
+    d.clock = (uint64_t)d.until_ms << 16;
+    end();
+    for (; d.kind < DEPENDENCY_KINDS; d.kind++) {
+        d.id = d.kind == DEPENDS_FLUSH ? 0 : ref.hash;
+        for (enum side side = LEAF; side <= MEMBER; side++) seed_dependency(d, side);
+    }
 }
 
 /* Each seed runs some commands, and then disturbs the next request or its answer. */
 void fuzz_seeds(void) {
+    seed_dependencies();
     for (unsigned first = 0; first < COMMAND_COUNT; first++)
         for (uint8_t side = 0; side < 2; side++) {
             const uint8_t one = (uint8_t)first, next = (uint8_t)(first + 1);

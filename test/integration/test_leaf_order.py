@@ -106,6 +106,21 @@ def test_a_logout_holds_although_its_member_restarts_without_it(may_write):
             until(lambda: leaf.client.mget("page", "revoked") == [b"newer", None])
 
 
+def test_a_lost_logout_holds_for_a_value_on_the_ssd(tmp_path):
+    with members(1, "--maxmemory", "64mb", "--ssd-dir", str(tmp_path), "--ssd-max-size", "64mb") as cluster:
+        a, old = cluster.clients[0], b"old" * 500
+        a.mset({"session": old, "page": old, "same": old})
+        a.save()
+        with moving(cluster.ports[0]) as (leaf, move):
+            assert leaf.client.pipeline().delete("session").set("page", "new").get("same").execute() == [1, True, old]
+            cluster.nodes[0].kill()
+            cluster.start(0)
+            until(lambda: connect(cluster.ports[0]).execute_command("DEBUG", "EVICT") == 0)
+            move(cluster.ports[0])
+            until(lambda: outcome(leaf.client, "TOUCH", "page") != BEHIND)
+            assert [leaf.client.get(key) for key in ("page", "session", "same")] == [None, None, old]
+
+
 def test_a_repeated_deletion_spares_newer_writes():
     with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
         (a, b), c = cluster.clients, leaf.client
@@ -176,21 +191,23 @@ def test_a_rolling_restart_refuses_no_key_of_a_busy_leaf():
         assert leaf.info()["upstream_behind_refusals"] == leaf.info()["upstream_lost_writes"] == 0
 
 
-def test_a_purge_and_a_flush_hold_after_their_member_is_killed():
+def test_purges_flushes_and_invalidations_hold_after_their_member_is_killed():
     with members(2) as cluster, moving(cluster.ports[0]) as (leaf, move):
         cluster.clients[0].execute_command("SET", "page", "old", "TAG", "news")
         cluster.clients[0].execute_command("SET", "heard", "old", "TAG", "sports")
-        assert leaf.client.get("heard") == b"old"
+        cluster.clients[0].mset({"deleted": "old", "revoked": "old"})
+        assert leaf.client.mget("heard", "deleted", "revoked") == [b"old"] * 3
         cluster.clients[0].set("kept", "old")
         connect(cluster.ports[0], db=1).set("flushed", "old")
         isolate_first(cluster)
         other = connect(leaf.port, db=1)
-        cluster.clients[0].execute_command("PURGE", "sports")
+        cluster.clients[0].pipeline().delete("deleted").execute_command("REVOKE revoked EX 600").execute_command("PURGE sports").execute()
         leaf.client.execute_command("PURGE", "news")
         other.flushdb()
         cluster.nodes[0].kill()
         move(cluster.ports[1])
-        assert leaf.client.mget("page", "heard", "kept") == [None, None, b"old"]
+        assert leaf.client.mget("page", "heard", "deleted", "revoked", "kept") == [None] * 4 + [b"old"]
+        assert not leaf.client.set("revoked", "late")
         assert other.get("flushed") is None
         assert other.set("flushed", "new", nx=True) and other.get("flushed") == b"new"
 

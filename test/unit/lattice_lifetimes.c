@@ -797,8 +797,8 @@ static void a_tracker_hears_of_a_key_once_in_a_command(void **state) {
     assert_null(cache_of(node[A])->watched);
 }
 
-static void followed(void *arg, uint64_t key_hash, bool by_flush) {
-    (void)arg;
+static void followed(void *arg, uint32_t shard, uint64_t key_hash, bool by_flush) {
+    (void)arg, (void)shard;
     assert_int_equal(key_hash, named("k").hash);
     hear(by_flush ? "flushed" : "outdated");
 }

@@ -369,6 +369,14 @@ static void keep_missing(const struct look *l, struct dependency *state) {
     dependency_fini(&old);
 }
 
+static void describe_revocation(const struct shard *shard, struct dependency *d, struct vclock *dots) {
+    const struct revocation *one = revoked_find(shard, d->id);
+    d->kind = DEPENDS_REVOKED;
+    d->until_ms = one->until_ms;
+    d->clock = one->stamp;
+    vclock_copy(dots, shard_applied(shard));
+}
+
 static void tell_state(const struct look *l) {
     struct dependencies *all = l->call->session->dependencies;
     const struct shard *own = l->call->node->shards[l->shard];
@@ -379,10 +387,7 @@ static void tell_state(const struct look *l) {
     d.is_fetch = is_fetch(l->call);
     bool needs_history = true;
     if (place_is_revoked(l->call, p)) {
-        d.kind = DEPENDS_REVOKED;
-        d.until_ms = shard_revoked_until(p->shard, p->ref.hash);
-        d.clock = revoked_find(p->shard, p->ref.hash)->stamp;
-        vclock_copy(&dots, shard_applied(own));
+        describe_revocation(p->shard, &d, &dots);
     } else if (!p->key || is_evicted(l)) {
         d.kind = is_evicted(l) ? DEPENDS_VALUE : DEPENDS_ABSENT;
         d.is_expiry = d.kind == DEPENDS_ABSENT && shard_has_value(own, p->ref.hash);
@@ -407,7 +412,7 @@ static bool is_earlier_write(struct dot dot, const void *shard) {
     return dot.v < own.first.v || dot.v > own.last.v;
 }
 
-/* The old dependency stays if the key was hidden or unread, if its TTL may still come, or if a write that should have replaced it has failed. */
+/* The old dependency stays if the key was hidden or unread, if its TTL may still come, or if a replacing write has failed. */
 static bool is_still_behind(struct look *l) {
     if (l->place.shard != l->call->node->shards[l->shard]) return !l->place.key;
     const struct place *p = &l->place;
@@ -424,6 +429,27 @@ void monotonic_finish(struct call *call, const struct description *d) {
         struct look l = look_at(call, &d->at[i]);
         if (!shows_nothing(l.use) && !is_still_behind(&l)) tell_state(&l);
     }
+}
+
+/* A dependency that is not met stays. */
+void monotonic_note_change(struct dependencies *all, struct node *node, uint32_t shard, uint64_t key_hash) {
+    const struct shard *own = node->shards[shard];
+    if (shard_has_value(own, key_hash) || shard_self(own) != dependencies_config(all)->self) return;
+    struct dependency d = in_shard(all, DEPENDS_ABSENT, shard, key_hash), old = d;
+    struct vclock dots = {0};
+    if (!dependencies_find(all, &old)) {
+        old = in_shard(all, DEPENDS_FOLDED, shard, 0);
+        dependencies_find(all, &old);
+    }
+    bool is_met = monotonic_is_met(node, &old);
+    dependency_fini(&old);
+    if (!is_met) return;
+    d.clock = shard_clock(own);
+    if (shard_revoked_until(own, key_hash) > node_now(node).wall_ms) describe_revocation(own, &d, &dots);
+    shard_key_history(own, key_hash, &dots);
+    monotonic_tell_applied(all, node, shard);
+    tell_with(all, node, &d, &dots);
+    vclock_fini(&dots);
 }
 
 void monotonic_note_flush(const struct call *call, uint32_t shard, bool of_all_databases) {

@@ -17,6 +17,9 @@ bool monotonic_refuses_flush(struct call *call); /* appends the error. It locks 
 void monotonic_note_flush(const struct call *call, uint32_t shard, bool of_all_databases);
 void monotonic_note_purge(const struct call *call, struct bytes tag, enum purge_how how);
 
+/* Tells the leaf if a key that it had copied is deleted or revoked now. */
+void monotonic_note_change(struct dependencies *all, struct node *node, uint32_t shard, uint64_t key_hash);
+
 /* Packs the dependencies of a call that goes to this group. It needs no lock. */
 void monotonic_pack(const struct call *call, uint32_t group, struct buf *out);
 

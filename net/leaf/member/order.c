@@ -9,6 +9,7 @@
 #include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
+#include "net/leaf/member/invalidations.h"
 #include "net/routing/destination.h"
 #include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
@@ -173,9 +174,22 @@ static void end_round(struct shared *all) {
     dependency_fini(&stable);
 }
 
+/* A client may have heard of a logout by an event or an invalidation, without a read. */
+static void tell_removals(struct host *h) {
+    struct buf changes = copy_index_take_changes(host_copy_index(h));
+    for (size_t at = 0; at < changes.len; at += sizeof(struct copy_change)) {
+        const struct copy_change *c = (const struct copy_change *)(changes.data + at);
+        if (!node_enter(h->node, c->shard)) continue;
+        monotonic_note_change(leaf_dependencies(((struct invalidations *)c->holder)->leaf), h->node, c->shard, c->key_hash);
+        node_unlock(h->node, c->shard);
+    }
+    buf_fini(&changes);
+}
+
 static int64_t step(void *shared, int64_t now_us) {
     struct shared *all = shared;
     const struct node *node = all->host->node;
+    tell_removals(all->host);
     if (!all->orders.first) return INT64_MAX;
     if (now_us < all->look_us) return all->look_us;
     struct gossip_reach before = all->reach;
