@@ -40,16 +40,20 @@ static bool is_peer(const struct gossip *g, const struct member *m) {
     return member_counts(m) && !m->unidentified && !member_is_replaced(g, m);
 }
 
+/* A digest has only news, so none may be missing. */
 static bool has_digest_of(const struct gossip *g, const struct member *m) {
-    return !member_counts(m) || (m->present && member_is_reached(g, m) && m->replication->told.joined);
+    if (!member_counts(m)) return true;
+    if (!m->present || !member_is_reached(g, m)) return false;
+    return m->replication->told.joined && m->replication->digests.later <= m->replication->digests.number;
 }
 
 /* A majority does not wait long for a third member, which seldom has what both the writer and the others lack. */
 static bool has_enough_digests(const struct gossip *g) {
-    bool has_majority = members_have_majority(g);
+    bool may_skip = g->config.replaced_ms && members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (!has_digest_of(g, m) && !(has_majority && member_silence_us(g, m, m->heard_us) / MS >= g->config.replaced_ms)) return false;
+        bool is_away = member_status_of(g, m) > MEMBER_UP && member_silence_us(g, m, m->heard_us) / MS >= g->config.replaced_ms;
+        if (!has_digest_of(g, m) && !(may_skip && is_away)) return false;
     }
     return true;
 }
@@ -59,9 +63,13 @@ static bool knows_all_nodes(const struct gossip *g) {
     return g->own.joined && members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
 }
 
-static bool has_all_of(struct gossip *g, struct replica_id process) {
+static bool may_arrive(struct gossip *g, struct replica_id process) {
     const struct member *m = member_known(g, process);
-    if (!g->own.joined || (m && member_may_write(m)) || tokens_may_arrive(g, process)) return false;
+    return (m && member_may_write(m)) || tokens_may_arrive(g, process);
+}
+
+static bool has_all_of(struct gossip *g, struct replica_id process) {
+    if (!g->own.joined || may_arrive(g, process)) return false;
     return process.node == g->config.self.node || member_of_node(g, process.node) ? has_enough_digests(g) : knows_all_nodes(g);
 }
 
@@ -89,8 +97,7 @@ static void check(struct gossip *g) {
     for (size_t i = 0; i < l->count && i < ASKED_MAX; i++) {
         struct asked one = l->asked[i];
         pthread_mutex_unlock(&l->lock);
-        const struct member *m = member_known(g, one.process);
-        one.has_all = one.has_all ? !(m && member_may_write(m)) : has_all_of(g, one.process);
+        one.has_all = one.has_all ? !may_arrive(g, one.process) : has_all_of(g, one.process);
         pthread_mutex_lock(&l->lock);
         if (replica_id_compare(l->asked[i].process, one.process) == 0) l->asked[i] = one;
     }
