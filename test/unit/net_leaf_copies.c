@@ -38,7 +38,10 @@ static void offline(void) {
     service->offline(copies());
 }
 
-static void beat_after(int64_t ms) { service->heartbeat(copies(), mono_us += ms * MS); }
+static void beat_after(int64_t ms) {
+    mono_us += ms * MS;
+    service->heartbeat(copies(), mono_us);
+}
 
 static bool takes_item(const uint64_t *numbers, size_t count, const struct key_transfer *record) {
     struct buf frame = {0};

@@ -175,6 +175,7 @@ static void drop_first(struct fetch_queue *q) {
 static void on_reply(void *queue, uint64_t ticket, struct bytes reply) {
     struct fetch_queue *q = queue;
     (void)ticket;
+    assert(q->fetches.first->item);
     if (q->command != COMMAND_OF_USED) answer(q->of, q->command, q->fetches.first->item, reply);
     drop_first(q);
 }
