@@ -260,3 +260,20 @@ def test_a_leaf_leaves_a_partitioned_member_if_it_knows_a_better_one():
         until(lambda: stuck.info()["upstream_members_reached"] == 1)
         assert stuck.client.get("session") == b"old"
         assert (leaf.info()["upstream_connections"], stuck.info()["upstream_connections"]) == (2, 1)
+
+
+@pytest.mark.parametrize("has_disk", ["yes", "no"])
+def test_a_leaf_that_has_missed_a_restart_undoes_no_later_write(has_disk):
+    with members(1, "--appendonly", has_disk, "--retire-after-ms", "1") as cluster, Wire(cluster.ports[0]) as wire, \
+            Leaf([wire.port], "--leaf-stale-ms", "0") as leaf:
+        keys = "written", "deleted", "revoked"
+        leaf.client.pipeline().flushall().mset(dict.fromkeys(keys, "old")).delete("deleted").hset("hash", "old", 1).execute()
+        leaf.client.execute_command("REVOKE revoked EX 600")
+        wire.cut()
+        cluster.clients[0].execute_command("UNREVOKE revoked")
+        cluster.nodes[0].kill()
+        cluster.start(0)
+        connect(cluster.ports[0]).pipeline().mset(dict.fromkeys(keys, "new")).hset("hash", "new", 1).execute()
+        wire.heal()
+        until(lambda: outcome(leaf.client, "HEXISTS", "hash", "new") is True)
+        assert [leaf.client.append(key, "er") for key in keys] == [5] * 3
