@@ -39,7 +39,8 @@ static bool joins_groups(const struct call *call, const struct key_groups *keys,
         return split_is_by_key(call->command->split);
     }
     if (f->joining.destination != GROUP_OWN) return true;
-    if (!has_unsent_to(f, GROUP_OWN) || !(f->writes || flags & COMMAND_WRITE)) f->joining.how = JOIN_HERE;
+    bool is_ordered = f->writes || flags & COMMAND_WRITE || call->session->for_leaf; /* a leaf promises monotonic reads */
+    if (!has_unsent_to(f, GROUP_OWN) || !is_ordered) f->joining.how = JOIN_HERE;
     return (keys->has_keys || call->session->reply_number) && !(flags & (COMMAND_WAITS | COMMAND_SCRIPT));
 }
 
