@@ -362,6 +362,8 @@ class Life:
             grouping.await_groups(self)
         self.syncs.append(until(self.patience_s, spread, lambda: 'writes do not reach all nodes'))
         if any(self.plan.limits) or any(self.plan.ssds):  # a node may have a write, and only the ghost of its value
+            if self.seats and self.seats.ids != self.seats.ids_now():
+                self.seats.fill()  # a new machine is not ready before it has its vote
             until(self.patience_s, lambda: all(node.is_ready() for node in self.nodes), lambda: 'not all nodes are ready')
         for outage in self.outages:
             outage.ended = min(outage.ended, time.monotonic())
