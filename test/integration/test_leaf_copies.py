@@ -98,18 +98,19 @@ def test_memcached_reads_have_the_members_cas_flags_and_leases(site):
 
 
 def test_misses_share_fetches_and_leave_together(site):
+    """A longer pipeline may be split when its turn has taken too long."""
     member, leaf, wire = site
-    member.mset({f"k{i}": i for i in range(50)})
+    member.mset({f"k{i}": i for i in range(15)})
     wire.stall()
-    readers = [send(leaf.port, *(f"GET k{i}" for i in range(50))) for _ in range(8)]
-    until(lambda: count(leaf, "misses") == 400)
+    readers = [send(leaf.port, *(f"GET k{i}" for i in range(15))) for _ in range(8)]
+    until(lambda: count(leaf, "misses") == 8 * 15)
     readers.pop().disconnect()
     wire.heal()
     for reader in readers:
-        assert [int(reader.read_response()) for _ in range(50)] == list(range(50))
-    assert count(leaf, "fetches") == 50
+        assert [int(reader.read_response()) for _ in range(15)] == list(range(15))
+    assert count(leaf, "fetches") == 15
     assert leaf.client.mget(range(6000)) == [None] * 6000
-    assert count(leaf, "copies") == 6050
+    assert count(leaf, "copies") == 6015
 
 
 def test_waiting_mgets_get_only_the_values_that_have_changed(site):
