@@ -42,9 +42,25 @@ void losses_note_lacks(struct trial *t) {
         if (world_node(t->world, i) && lacks_values(t, world_node(t->world, i))) t->lacked_us = trial_now(t);
 }
 
+static bool has_applied_all(const struct node *node, const struct node *other) {
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        VCLOCK_EACH(e, shard_applied(other->shards[s])) {
+            uint32_t replica = replicas_find(node->replicas, replicas_id(other->replicas, e->replica));
+            if ((replica ? vclock_get(shard_applied(node->shards[s]), replica) : 0) < e->counter) return false;
+        }
+    }
+    return true;
+}
+
+/* Digests are also equal while one node lacks both a write and its removal. It may show that write later, and so may its leaves. */
+static bool have_same_writes(const struct trial *t, const struct node *x, const struct node *y) {
+    if (gossip_digest(x->gossip, -1) != gossip_digest(y->gossip, -1)) return false;
+    return !t->swarm->leaf_nodes || (has_applied_all(x, y) && has_applied_all(y, x));
+}
+
 static bool agree(struct trial *t, uint32_t a, uint32_t b) {
     const struct node *x = world_node(t->world, a), *y = world_node(t->world, b);
-    return x && y && !lacks_values(t, x) && !lacks_values(t, y) && (a == b || gossip_digest(x->gossip, -1) == gossip_digest(y->gossip, -1));
+    return x && y && !lacks_values(t, x) && !lacks_values(t, y) && (a == b || have_same_writes(t, x, y));
 }
 
 static void lose(struct trial *t, uint32_t index, bool has_twin) {
