@@ -58,9 +58,16 @@ static bool has_enough_digests(const struct gossip *g) {
     return true;
 }
 
+/* An address of `join` that has never answered is awaited as long as a member that is down. */
+static bool awaits_join(const struct gossip *g) {
+    int64_t wait_ms = g->known_count && g->config.replaced_ms ? g->config.replaced_ms : g->config.gone_ms;
+    return joins_silent(g) && (g->now.mono_us - g->own.since_us) / MS < wait_ms;
+}
+
 /* An unknown node is mostly of an earlier cluster, or was removed long ago. But a node that has just started may not have met it yet. */
 static bool knows_all_nodes(const struct gossip *g) {
-    return g->own.joined && members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
+    if (!g->own.joined || awaits_join(g)) return false;
+    return members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
 }
 
 static bool may_arrive(struct gossip *g, struct replica_id process) {
