@@ -30,10 +30,9 @@ static struct route *route_to(const struct copy_lines *c, unsigned group) { retu
 
 static void tell_groups(const struct copy_lines *c, struct buf *items) {
     struct holders holders = slot_map_holders(host_slot_map(c->host));
-    struct gossip *mesh = node_wide(c->host->node);
-    for (size_t i = 0; i < holders.count && gossip_level(mesh) >= LEVEL_FAR_LINKS; i++)
+    for (size_t i = 0; i < holders.count; i++)
         if (holders.groups[i] > GROUP_OWN) route_tell(route_to(c, holders.groups[i]), buf_bytes(items));
-    gossip_lines_flush(mesh);
+    gossip_lines_flush(node_wide(c->host->node));
     buf_fini(items);
 }
 

@@ -58,7 +58,7 @@ static bool request_finds_keys(const struct session *s, const struct command *c)
     return false;
 }
 
-/* Below format level 3, a node may refuse two users. So both are sent only if each has limits that this node's gate cannot check. */
+/* Below format level 3, the leader may refuse two users. So both are sent only if each has limits that this node's gate cannot check. */
 static struct bytes rules_to_send(const struct session *s, const struct command *c) {
     struct bytes both = buf_bytes(&s->routing->rules), first = both;
     if (!routing_second_user(s) || forward_gets_reports(s)) return both;

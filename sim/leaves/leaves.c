@@ -54,7 +54,7 @@ static void run_with_faults(struct edge *e) {
     if (t->has_failed) return;
     forget_replaced(e);
     finals_settle(t);
-    if (e->swarm->upgrade) calm_ask(t, 0, "ANNEAL UPGRADE"); /* below format level 3, leaves copy no keys of other groups */
+    if (e->swarm->upgrade || (e->swarm->level && !e->swarm->ungrouped)) calm_ask(t, 0, "ANNEAL UPGRADE"); /* or groups refuse leaves */
     services_await_leader(t);
     edge_await_leaves(e);
     edge_finals_agree(e);

@@ -1,16 +1,32 @@
-"""A leaf in front of a cluster whose other group is of f74675ce."""
+"""A leaf in front of a cluster that has a node of f74675ce."""
 from groups import client, key_in, serve
 from leaves import Leaf
-from nodes import release
+from nodes import release, upgrade
+from servers import SERVER, until
+from stores import connect
 from test_leaf_forward import OK, Client
 from test_third_level import TWO_GROUPS, Mixed
 
 
-def test_the_users_of_a_leaf_hold_on_a_node_of_the_last_release():
+def test_groups_refuse_a_leaf_until_the_upgrade():
     with Mixed(release("f74675ce"), 2, "--groups", "2", "--appendonly", "yes", own=TWO_GROUPS) as cluster:
         serve([client(cluster, 0), client(cluster, 1)], ["a", "b"])
+        key = key_in(1, 2)
+        assert Client(cluster.ports[1]).last(f"SET {key} 1") == OK
+        with Leaf(cluster.ports[:1], online=False) as leaf:
+            until(lambda: "send ANNEAL UPGRADE" in str(leaf.info()["upstream_last_error"]))
+            cluster.replace(1, SERVER)
+            assert Client(leaf.port).last(f"GET {key}").startswith((b"TRYAGAIN", b"LOADING"))
+            until(lambda: upgrade(connect(cluster, 0)) is None)
+            until(lambda: Client(leaf.port).last(f"GET {key}") == b"1")
+
+
+def test_the_users_of_a_leaf_hold_on_a_leader_of_the_last_release():
+    options = "--voters", "1", "--decided-keys", "d:", "--appendonly", "yes"
+    with Mixed(release("f74675ce"), 2, *options, own={1: ["--voter", "yes"]}) as cluster:
         new, old = map(Client, cluster.ports)
-        mine, other = (f"{{{key_in(1, 2)}}}{i}" for i in (1, 2))
+        mine, other = "d:1", "d:2"
+        until(lambda: new.last(f"SET {mine} 1") == OK)
         scripts = [["EVAL", "return redis.call('incr', ARGV[1])", 1, mine, key] for key in (mine, other)]
         for upstream_keys, own_keys in ("~*", "~*1"), ("~*1", "~*"), ("~*1", "~*1 ~*2"), ("~*1 ~*2", "~*1"):
             assert new.last(f"ACL SETUSER edge reset on >p {upstream_keys} &* +@all") == old.last(f"SET {mine} 1") == OK

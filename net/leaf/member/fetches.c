@@ -115,8 +115,7 @@ static unsigned group_of(const struct host *h, const struct fetch *f) {
 
 static bool may_be_copied(const struct host *h, const struct fetch *f) {
     const struct rule *rule = host_rule(h);
-    if (rule && (rule_kind(rule, f->database, f->key) == KEYS_DECIDED || rule_changes_key(rule, f->database, f->key))) return false;
-    return gossip_level(node_wide(h->node)) >= LEVEL_FAR_LINKS || group_of(h, f) == GROUP_OWN;
+    return !rule || (rule_kind(rule, f->database, f->key) != KEYS_DECIDED && !rule_changes_key(rule, f->database, f->key));
 }
 
 /* ------------------------------------------------------------------ answers */
