@@ -112,6 +112,7 @@ void watched_outdates_copies(const struct shard *shard, uint64_t key_hash) {
 }
 
 bool shard_announce_write(const struct shard *shard, uint64_t key_hash) {
+    if (!cache_of(shard)->watched) return false;
     watched_outdates_copies(shard, key_hash);
     return !wants_elements(cache_of(shard)->watched);
 }

@@ -49,8 +49,8 @@ def state(port):
 
 def test_lists_are_printed():
     sections = re.findall(r"\n\n([A-Z][a-z -]+)\n\s*--([\w-]+)", printed("-h"))
-    assert sections == [("Clients", "port"), ("Files", "dir"), ("Cluster", "join"), ("Groups", "group"), ("Decided keys", "decided-keys"),
-                        ("Write-ahead log", "appendonly"), ("Object store", "object-store"),
+    assert sections == [("Clients", "port"), ("Files", "dir"), ("Cluster", "join"), ("Leaves", "upstream"), ("Groups", "group"),
+                        ("Decided keys", "decided-keys"), ("Write-ahead log", "appendonly"), ("Object store", "object-store"),
                         ("Restoring", "restore-from")]
     with open(os.path.join(ROOT, "net/docs/commands.md")) as f:
         assert printed("--commands") == f.read()
