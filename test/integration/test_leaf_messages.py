@@ -142,8 +142,9 @@ def test_a_flood_to_many_leaves_ends_none_of_their_connections():
     with members(1, "--maxmemory-clients", "16mb") as cluster, Wire(cluster.ports[0]) as wire, contextlib.ExitStack() as stack:
         member, leaves = cluster.clients[0], [stack.enter_context(Leaf([wire.port])) for _ in range(8)]
         flooded, quiet = ([Client(leaf, f"SUBSCRIBE {name}") for leaf in leaves] for name in ("flood", "quiet"))
+        direct = stack.enter_context(Leaf(cluster.ports)).client  # paces the flood by the member's serving thread, so only links lag
         wire.stall("down")
-        assert any(not member.publish("flood", os.urandom(50_000)) for _ in range(5000))
+        assert any(not direct.publish("flood", os.urandom(50_000)) for _ in range(5000))
         wire.heal()
         assert member.publish("quiet", "on") == len(leaves)
         for ended, kept in zip(flooded, quiet):
