@@ -15,8 +15,7 @@
 const struct local_commands *const local_commands[LEAF_SERVICES] = {[LEAF_COPIES] = &copies_commands, [LEAF_MESSAGES] = &messages_commands};
 
 static inline bool answers(enum leaf_service service, struct call *call) {
-    const struct local_commands *local = local_commands[service];
-    return local && local->answer && local->answer(upstream_state(call->session->host->upstream, service), call);
+    return local_commands[service]->answer(upstream_state(call->session->host->upstream, service), call);
 }
 
 static void refuse(struct call *call, const char *code, const struct command *c) {

@@ -7,10 +7,7 @@
 
 const struct upstream_service *const upstream_services[LEAF_SERVICES] = {
     [LEAF_COPIES] = &copies_upstream_service,
-
     [LEAF_COMMANDS] = &commands_upstream_service,
-
     [LEAF_MESSAGES] = &messages_upstream_service,
-
     [LEAF_ORDER] = &order_upstream_service,
 };

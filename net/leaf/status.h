@@ -1,4 +1,4 @@
-/* What INFO and /readyz say about a leaf's connection. Any thread. */
+/* The status of a leaf's connection, for INFO and /readyz. Any thread. */
 #ifndef ANNEAL_NET_LEAF_STATUS_H
 #define ANNEAL_NET_LEAF_STATUS_H
 

@@ -1,4 +1,4 @@
-/* What a leaf reads from its member: the replies to its login, then frames. */
+/* Reads a leaf's input from its member: the replies to its login, then frames. */
 #include <stdio.h>
 
 #include "core/minmax.h"

@@ -5,7 +5,7 @@
 #include "net/commands/engine/command.h"
 #include "net/routing/forward.h"
 
-/* Such a command must not run twice. */
+/* A command with effects must not run twice. */
 static inline bool command_has_effects(const struct command *c) {
     return c->flags & (COMMAND_WRITE | COMMAND_PUBLISHES) || (c->flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT;
 }

@@ -209,7 +209,7 @@ static struct look look_at(const struct call *call, const struct key_use *use) {
     return l;
 }
 
-/* Such a command only counts a use of its key. */
+/* True if the command only counts a use of its key. */
 static bool shows_nothing(const struct key_use *use) { return use->flags == (USE_RO | USE_BLIND); }
 
 /* A resync has dropped writes whose dependencies the member has not kept. */

@@ -15,7 +15,7 @@ static inline bool command_may_go_upstream(const struct command *c) {
     return command_on_leaf(c) == ON_LEAF_COPY || command_on_leaf(c) == ON_LEAF_UPSTREAM;
 }
 
-/* Such a command runs on the leaf, and the member only checks it (net/leaf/subscribing.h). */
+/* SUBSCRIBE and its variants run on the leaf, and the member only checks them (net/leaf/subscribing.h). */
 static inline bool command_subscribes(const struct command *c) { return c->flags & (COMMAND_HEARS | COMMAND_HEARS_PATTERNS); }
 
 /* In a transaction, SELECT runs at both ends. */

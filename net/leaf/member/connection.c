@@ -97,7 +97,7 @@ void leaf_free(struct leaf *leaf) {
     mem_free(leaf);
 }
 
-/* Such a member misses writes, so its heartbeats would vouch for outdated copies. */
+/* An unfit member misses writes, so its heartbeats would vouch for outdated copies. */
 static const char *why_unfit(struct host *h) {
     if (atomic_load(&h->loading)) return "LOADING the member is loading its data";
     if (atomic_load(&h->node->refused)) return "TRYAGAIN the member does not fit its cluster; see its log";

@@ -6,6 +6,7 @@
 #include "net/leaf/member/fetches.h"
 
 #include "core/minmax.h"
+#include "core/text.h"
 #include "net/clients/accounts.h"
 #include "net/commands/engine/renames.h"
 #include "net/leaf/member/fetch_commands.h"
@@ -132,10 +133,7 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
 
 static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f);
 
-static enum copy_notice failure_of(struct bytes reply) {
-    struct bytes down = bytes_str("-CLUSTERDOWN");
-    return bytes_equal(bytes_of(reply.data, min_u64(reply.len, down.len)), down) ? COPY_UNREACHABLE : COPY_FAILED;
-}
+static enum copy_notice failure_of(struct bytes reply) { return text_starts_with(reply, "-CLUSTERDOWN") ? COPY_UNREACHABLE : COPY_FAILED; }
 
 static void answer(struct fetches *all, enum fetch_command command, const struct fetch *f, struct bytes reply) {
     struct unpacker u = {reply.len && reply.data[0] == '$' ? reply_take_text(&reply) : bytes_str(""), false};

@@ -1,4 +1,4 @@
-/* What INFO, ANNEAL LEAVES and the dashboard say about a member's leaves. Any thread. */
+/* The list and metrics of a member's leaves, for INFO, ANNEAL LEAVES and the dashboard. Any thread. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_ROSTER_H
 #define ANNEAL_NET_LEAF_MEMBER_ROSTER_H
 

@@ -7,10 +7,7 @@
 
 const struct member_service *const member_services[LEAF_SERVICES] = {
     [LEAF_COPIES] = &copies_member_service,
-
     [LEAF_COMMANDS] = &commands_member_service,
-
     [LEAF_MESSAGES] = &messages_member_service,
-
     [LEAF_ORDER] = &order_member_service,
 };
