@@ -317,4 +317,6 @@ def test_requests_wait_in_the_leaf_while_its_member_is_busy():
         for writer in writers:
             with pytest.raises(redis.ResponseError, match="BUSY"):
                 writer.read_response()
-        assert cluster.clients[0].script_kill() and leaf.client.set("k", bytes(1000000))
+        assert cluster.clients[0].script_kill()
+        assert "killed" in str([slow.read_response() for _ in range(3)][2])  # SCRIPT KILL replies before the script has ended
+        assert leaf.client.set("k", bytes(1000000))
