@@ -5,7 +5,7 @@
  * checkpoint that begins after its time.
  * It is synced each second. A failure ends it and refuses no write. Another one then begins.
  *
- * keeper.c implements this. Threads: any. */
+ * Threads: any. */
 #ifndef ANNEAL_PERSIST_DISK_TEMPORARY_LOG_H
 #define ANNEAL_PERSIST_DISK_TEMPORARY_LOG_H
 

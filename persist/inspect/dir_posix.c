@@ -1,4 +1,4 @@
-/* Checks and dumps a node's directory. It reads logs and checkpoints like keeper.c, but reports damage for each file.
+/* Checks and dumps a node's directory. It reads logs and checkpoints like recovery.c, but reports damage for each file.
  *
  * The contents of damaged bytes are unknown, unless later records tell. A delta says which writes come before it.
  * This node's own writes are logged without gaps, so a gap between them shows a loss. Deltas of peers may have gaps
@@ -51,7 +51,7 @@ struct directory {
     struct file *files; /* checkpoints, then logs, each sorted by number */
     size_t count;
     const struct file *newest; /* the newest checkpoint; NULL: none */
-    uint64_t covering; /* number of the last checkpoint that has data: resets before it are ignored, as in keeper.c */
+    uint64_t covering; /* number of the last checkpoint that has data: resets before it are ignored, as in recovery.c */
     struct state state;
     char *header;     /* the header that all files should have */
     bool *has_image;  /* by shard: there is an image in the newest checkpoint or in a later log */

@@ -1,0 +1,116 @@
+/* The state of a keeper (keeper.h), and what its files call in each other. Only for this folder. */
+#ifndef ANNEAL_PERSIST_DISK_KEEPER_STATE_H
+#define ANNEAL_PERSIST_DISK_KEEPER_STATE_H
+
+#include <pthread.h>
+
+#include "persist/disk/backlog.h"
+#include "persist/disk/journal.h"
+#include "persist/disk/keeper.h"
+#include "persist/disk/keeper_files.h"
+
+#define RETRY_US 1000000
+#define STEP_US 100000
+#define IMAGE_BYTES ((size_t)1 << 30) /* leaves room in a record for one more value */
+#define COPY_BYTES (1U << 20)         /* how much of a file is copied at a time */
+
+/* Changes of a shard that reach the write-ahead log only with its next image. Written under the shard's lock. */
+struct unlogged {
+    uint64_t resets_heard; /* at the last merge */
+    bool has_changes;
+    atomic_bool has_reset; /* of a counter. Later writes must not be logged without it (lattice/replication/resets.h) */
+};
+
+struct keeper {
+    struct keeper_config config;
+    struct replay shards;
+    struct journal *log;
+    _Atomic uint64_t next_number; /* of the next file */
+    _Atomic uint64_t
+        found_bytes;             /* size of the logs of earlier processes; they count as part of the log until a checkpoint replaces them */
+    _Atomic uint64_t found_logs; /* and their number */
+    _Atomic unsigned level;
+    _Atomic enum { WAL_OFF, WAL_STARTING, WAL_ON } wal; /* with config.logs, always the last */
+    _Atomic int64_t log_until_us;                       /* of a temporary log */
+    atomic_bool is_lazy; /* no start would read the log yet, so commits wait for neither disk nor shards. Written under `gather` */
+    atomic_bool needs_checkpoint;
+    struct buf cluster; /* its name, with the terminating 0 */
+
+    struct lanes dirty;                   /* one bit for each shard */
+    _Atomic uint64_t *changed, *arriving; /* too */
+    atomic_int sync, failure;
+    LINE_GAP(before_unwritten);
+    atomic_bool unwritten; /* messages of peers were added since the last keeper_flush */
+    LINE_GAP(before_gather);
+    pthread_mutex_t gather;
+    atomic_bool any_changed, any_arriving, gathering;
+    atomic_bool has_spanned;   /* a write to several shards has ended during the current pass of a gather */
+    atomic_bool is_awaited;    /* a peer waits for the images of changed shards */
+    _Atomic uint32_t imaging;  /* shard + 1 whose bit in `changed` may be taken, and whose image is not logged yet */
+    uint64_t *logged;          /* by shard: own writes up to here are in the log; guarded by `gather` */
+    struct unlogged *unlogged; /* by shard */
+    struct backlog backlog;
+    atomic_bool backlogged;                                         /* it has got a message since the last gather */
+    enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
+
+    _Atomic uint64_t rewrite_percent, rewrite_bytes_min;
+    int64_t sync_at_us, retry_at_us, hurry_at_us;
+
+    /* The checkpoint that is being made. Used only by the thread that calls keeper_step. */
+    struct journal *image;
+    uint64_t image_number, log_number;
+    bool was_needed; /* by keeper_save_soon */
+    uint32_t image_shard;
+    struct replay_slices slices; /* of that shard */
+    unsigned image_level;        /* of its last header */
+    uint64_t image_synced;       /* bytes of it that are synced */
+    uint64_t log_copied,
+        log_end;            /* the part of a starting log that the checkpoint still lacks. log_end is 0 until the images are written */
+    uint64_t image_counted; /* see queues_count */
+    bool healing;
+
+    pthread_mutex_t lock; /* guards what follows */
+    bool wanted;
+    bool was_wanted;   /* the checkpoint that is being made was asked for */
+    uint64_t securing; /* the checkpoint for which keeper_secure waits */
+    struct buf members;
+    struct keeper_status status;
+};
+
+/* keeper.c */
+void keeper_note(struct keeper *k, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void keeper_put_header(const struct keeper *k, unsigned level, struct buf *out);
+unsigned keeper_add_header(struct keeper *k, struct journal *to);
+void keeper_add_members(struct keeper *k, struct journal *to);
+void keeper_set_members(struct keeper *k, struct bytes table);
+void keeper_remove_files(struct keeper *k, const struct buf *names);
+
+/* wal.c */
+static inline bool wal_is_on(const struct keeper *k) { return k->wal != WAL_OFF; }
+enum status wal_start(struct keeper *k, bool lose);
+void wal_hold_feeds(struct keeper *k);
+void wal_follow_feeds(struct keeper *k, bool holds);
+enum status wal_commit(struct keeper *k, bool sync);
+void wal_log_changed(struct keeper *k);
+enum status wal_catch_up(struct keeper *k);
+bool wal_secure(struct keeper *k);
+void wal_step(struct keeper *k, struct now now);
+uint64_t wal_bytes(struct keeper *k);
+uint64_t wal_unwritten_bytes_max(const struct keeper *k);
+void wal_set_failure(struct keeper *k, enum status failure);
+void wal_mark_unsafe(struct keeper *k);
+void wal_remove_unsafe_mark(struct keeper *k);
+
+/* temporary_log.c */
+enum status temporary_log_start(struct keeper *k);
+enum status temporary_log_name(struct keeper *k);
+void temporary_log_stop(struct keeper *k);
+
+/* image_records.c */
+enum status image_records_write(struct keeper *k, struct journal *to, uint32_t index);
+enum status image_records_continue(struct keeper *k);
+
+/* checkpoint.c */
+int64_t checkpoint_step(struct keeper *k, struct now now);
+
+#endif

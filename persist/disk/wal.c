@@ -1,0 +1,380 @@
+/* Decides what goes into the write-ahead log, and when.
+ *
+ *   a client writes --> the shard is dirty --> keeper_commit --> gather: one message of deltas for all dirty shards --> log
+ *   a peer writes ----> keeper_deltas: the peer's own message ----------------------------------------------------> log
+ *   a pull is answered -> the shard is changed --> within a second: an image of the shard -------------------------> log
+ *
+ * Locks, from outer to inner: `gather`, a shard's lock, the journal's own lock. `gather` makes sure that `logged`
+ * says that a write is in the log only when it is. */
+#include "lattice/replication/resets.h"
+#include "persist/disk/keeper_state.h"
+
+#define SYNC_US 1000000
+#define UNWRITTEN_BYTES (16U << 20) /* a thread that adds more to the log waits for the disk */
+
+/* Leaves a mark for the next process that the logs may not be on the disk. After a failed sync, the kernel still
+ * shows the data to readers, and a later sync reports no error. So the next process could not notice. The mark may
+ * get lost if the machine stops, but then the data in memory is lost too. */
+void wal_mark_unsafe(struct keeper *k) {
+    struct disk_port *disk = &k->config.disk;
+    int file;
+    if (disk->open(disk->self, KEEPER_DOUBT, &file) == STATUS_OK)
+        disk->close(disk->self, file);
+    else
+        keeper_note(k, "%s could not be created: do not restart this node before its log can be written again", KEEPER_DOUBT);
+}
+
+void wal_remove_unsafe_mark(struct keeper *k) {
+    /* Then the next start writes one more checkpoint than it needs. */
+    if (k->config.disk.remove(k->config.disk.self, KEEPER_DOUBT) != STATUS_OK) {
+    }
+}
+
+void wal_set_failure(struct keeper *k, enum status failure) {
+    if (!k->config.logs) return; /* keeper_step ends a temporary log that has failed */
+    enum status before = (enum status)atomic_exchange(&k->failure, (int)failure);
+    if (failure != STATUS_OK && before == STATUS_OK) {
+        wal_mark_unsafe(k);
+        keeper_note(k, "the log cannot be written (%s): writes are refused until it works again", status_text(failure));
+    }
+    if (failure == STATUS_OK && before != STATUS_OK) keeper_note(k, "the log can be written again: writes are accepted");
+}
+
+enum status keeper_failure(struct keeper *k) { return (enum status)atomic_load_explicit(&k->failure, memory_order_relaxed); }
+
+static void set_bit(_Atomic uint64_t *bits, atomic_bool *any, uint32_t at) {
+    uint64_t bit = UINT64_C(1) << (at % 64);
+    if (!(atomic_load_explicit(&bits[at / 64], memory_order_relaxed) & bit)) atomic_fetch_or(&bits[at / 64], bit);
+    if (!atomic_load(any)) atomic_store(any, true);
+}
+
+static bool has_bit(_Atomic uint64_t *bits, uint32_t at) { return atomic_load(&bits[at / 64]) >> (at % 64) & 1; }
+
+static bool take_bit(_Atomic uint64_t *bits, uint32_t at) {
+    uint64_t bit = UINT64_C(1) << (at % 64);
+    return has_bit(bits, at) && atomic_fetch_and(&bits[at / 64], ~bit) & bit;
+}
+
+void keeper_dirty(struct keeper *k, uint32_t shard) {
+    if (wal_is_on(k)) lanes_mark(&k->dirty, shard);
+}
+
+void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count) {
+    if (!wal_is_on(k)) return;
+    size_t written = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (!shard_wrote_since_mark(k->config.shards[shards[i]])) continue;
+        lanes_mark(&k->dirty, shards[i]);
+        written++;
+    }
+    if (written > 1 && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);
+}
+
+static bool is_dirty(const struct keeper *k, unsigned lane) { return lanes_has_marks(&k->dirty, lane, (k->config.shard_count + 63) / 64); }
+
+static bool any_dirty(const struct keeper *k) {
+    bool any = is_dirty(k, lanes_own(&k->dirty));
+    for (unsigned lane = 0; !any && lane < k->dirty.count; lane++) any = is_dirty(k, lane);
+    return any;
+}
+
+/* A reset in a delta counts too: after unlogged changes, a start may find a gap before that delta. */
+static void note_resets(struct keeper *k, uint32_t shard) {
+    struct unlogged *u = &k->unlogged[shard];
+    uint64_t heard = shard_resets_heard(k->config.shards[shard]);
+    if (heard == u->resets_heard) return;
+    u->resets_heard = heard;
+    if (u->has_changes) atomic_store(&u->has_reset, true);
+}
+
+void keeper_changed(struct keeper *k, uint32_t shard) {
+    if (!wal_is_on(k)) return;
+    set_bit(k->changed, &k->any_changed, shard);
+    k->unlogged[shard].has_changes = true;
+    note_resets(k, shard);
+}
+
+uint64_t wal_unwritten_bytes_max(const struct keeper *k) { return queues_limit(k->config.queues, QUEUE_DISK, UNWRITTEN_BYTES); }
+
+/* A slow disk slows down the thread that adds records. For peers the node is then a slow member, which catches up later. */
+static void write_if_full(struct keeper *k) {
+    enum status status = journal_unwritten_bytes(k->log) > wal_unwritten_bytes_max(k) ? journal_write(k->log) : STATUS_OK;
+    if (status != STATUS_OK) wal_set_failure(k, status);
+}
+
+/* Logs an image of a shard. If that fails, no write is acknowledged. */
+static void log_image(struct keeper *k, uint32_t index) {
+    enum status status = image_records_write(k, k->log, index);
+    if (status != STATUS_OK) wal_set_failure(k, status);
+    write_if_full(k);
+}
+
+/* True if the shard has changes that no record describes yet. */
+static bool has_unlogged_changes(struct keeper *k, uint32_t index) {
+    bool arriving = has_bit(k->arriving, index), changed = take_bit(k->changed, index);
+    return arriving || changed;
+}
+
+/* Hold `gather`, so that it finds either the bit or the image. */
+static void log_if_changed(struct keeper *k, uint32_t index) {
+    atomic_store(&k->imaging, index + 1);
+    if (take_bit(k->changed, index) && wal_is_on(k)) log_image(k, index);
+    atomic_store(&k->imaging, 0);
+}
+
+/* Waits out a slow script first, since all threads that commit wait for `gather`. */
+static void await_script(struct shard *shard) {
+    if (!shard_is_slow(shard)) return;
+    shard_lock(shard);
+    shard_unlock(shard);
+}
+
+/* Adds the writes of clients to all dirty shards. Without `waits`, a locked shard stays dirty, and the result is false.
+ *
+ * If each commit is synced, it also logs an image of shards that have changes from peers which are not logged yet.
+ * Example: a peer replaced x by y, which is not logged, and a client deletes the key. The deletion names only y, so
+ * after a restart x would be back. The other policies may lose the last second anyway, and log the image at once only if it has
+ * a reset: a counter would else come back with a value that it has never had. */
+static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bool waits) {
+    bool always = atomic_load(&k->sync) == SYNC_ALWAYS, has_all = true;
+    for (uint32_t at = 0; at < k->config.shard_count; at += 64)
+        for (uint64_t bits = lanes_take_marks(&k->dirty, at / 64); bits; bits &= bits - 1) {
+            uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
+            if (!wal_is_on(k)) continue;
+            if (always) atomic_store(&k->imaging, index + 1);
+            bool changed = always && has_unlogged_changes(k, index);
+            if (waits) {
+                shard_lock(k->config.shards[index]);
+            } else if (!shard_try_lock(k->config.shards[index])) {
+                keeper_dirty(k, index);
+                has_all = false;
+                continue;
+            }
+            bool reached = replay_deltas_add_locked(deltas, &k->shards, index, FEED_DISK, &k->logged[index]);
+            shard_unlock(k->config.shards[index]);
+            if (!reached || changed)
+                log_image(k, index);
+            else if (atomic_load(&k->unlogged[index].has_reset))
+                log_if_changed(k, index);
+        }
+    if (always) atomic_store(&k->imaging, 0);
+    return has_all;
+}
+
+/* Logs the writes of clients as one record. Hold `gather`.
+ *
+ * A pass locks one shard at a time, so it may read half of another thread's RENAME. The next pass reads the other half. With `is_snapshot`,
+ * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits for `gather`. */
+static void gather_locked(struct keeper *k, bool is_snapshot) {
+    atomic_store(&k->gathering, true);
+    if (atomic_exchange(&k->backlogged, false) || any_dirty(k)) {
+        struct replay_deltas deltas;
+        struct buf message = {0};
+        size_t waiting = backlog_bytes(&k->backlog); /* the patches before these messages have marked their shards by now */
+        replay_deltas_begin(&deltas, &k->shards);
+        bool has_all;
+        do has_all = read_dirty_shards(k, &deltas, is_snapshot || !k->is_lazy);
+        while (atomic_exchange(&k->has_spanned, false) || (is_snapshot && any_dirty(k)));
+        if (replay_deltas_end(&deltas, &message)) journal_give(k->log, RECORD_DELTAS, &message);
+        if (waiting && has_all) backlog_write(&k->backlog, waiting, k->log, RECORD_DELTAS);
+    }
+    atomic_store(&k->gathering, false);
+}
+
+/* A thread that comes while another one gathers waits for it. Otherwise it could believe that its write is in the log before it is. */
+static void gather(struct keeper *k) {
+    if (!any_dirty(k) && !atomic_load(&k->backlogged) && !atomic_load(&k->gathering)) return;
+    pthread_mutex_lock(&k->gather);
+    gather_locked(k, false);
+    pthread_mutex_unlock(&k->gather);
+}
+
+enum status wal_commit(struct keeper *k, bool sync) {
+    gather(k);
+    if (k->is_lazy) {
+        write_if_full(k);
+        return STATUS_OK;
+    }
+    enum status status = sync ? journal_sync(k->log) : journal_write(k->log);
+    if (status == STATUS_OK) status = keeper_failure(k);
+    if (status != STATUS_OK && k->config.logs) {
+        wal_set_failure(k, status);
+        pthread_mutex_lock(&k->lock);
+        k->status.commits_failed++;
+        pthread_mutex_unlock(&k->lock);
+    }
+    return status;
+}
+
+enum status keeper_commit(struct keeper *k) {
+    if (!wal_is_on(k)) return STATUS_OK;
+    enum status status = wal_commit(k, atomic_load(&k->sync) == SYNC_ALWAYS);
+    return k->config.logs ? status : STATUS_OK;
+}
+
+/* A thread whose clients have only read takes no lock here. */
+void keeper_flush(struct keeper *k) {
+    if (!wal_is_on(k) || keeper_failure(k) != STATUS_OK) return;
+    bool of_peers = atomic_load(&k->unwritten) && atomic_exchange(&k->unwritten, false);
+    if (!of_peers && !is_dirty(k, lanes_own(&k->dirty)) && !is_dirty(k, 0)) return;
+    enum status status = wal_commit(k, false);
+    (void)status; /* keeper_failure reports it */
+}
+
+enum status keeper_sync(struct keeper *k) { return k->config.logs ? wal_commit(k, true) : STATUS_ERR_NOT_FOUND; }
+
+static void wait_for_image(struct keeper *k, uint32_t shard) {
+    keeper_dirty(k, shard);
+    backlog_hold(&k->backlog);
+}
+
+/* Emptying the backlog takes the locks of shards, for which gossip must not wait. So while it is full, images replace further messages. */
+void keeper_arriving(struct keeper *k, uint32_t shard) {
+    if (k->message == MESSAGE_NONE) k->message = backlog_bytes(&k->backlog) > wal_unwritten_bytes_max(k) ? MESSAGE_DROPPED : MESSAGE_LOGGED;
+    if (k->message == MESSAGE_DROPPED)
+        keeper_changed(k, shard);
+    else if (atomic_load(&k->unlogged[shard].has_reset))
+        wait_for_image(k, shard);
+    note_resets(k, shard);
+    if (wal_is_on(k) && backlog_note(&k->backlog, shard, shard_last_patch(k->config.shards[shard]))) keeper_dirty(k, shard);
+    if (k->config.logs && atomic_load_explicit(&k->sync, memory_order_relaxed) == SYNC_ALWAYS)
+        set_bit(k->arriving, &k->any_arriving, shard);
+}
+
+void keeper_deltas(struct keeper *k, struct bytes message) {
+    bool logs = wal_is_on(k) && k->message != MESSAGE_DROPPED;
+    k->message = MESSAGE_NONE;
+    if (logs && backlog_takes(&k->backlog, message))
+        atomic_store(&k->backlogged, true);
+    else if (logs)
+        journal_add(k->log, RECORD_DELTAS, message);
+    if (logs) write_if_full(k);
+    if (wal_is_on(k) && !atomic_load(&k->unwritten)) atomic_store(&k->unwritten, true);
+    if (!atomic_exchange(&k->any_arriving, false)) return;
+    for (uint32_t at = 0; at < k->config.shard_count; at += 64) atomic_store(&k->arriving[at / 64], 0);
+}
+
+bool keeper_lags(struct keeper *k, uint32_t shard) {
+    bool lags = has_bit(k->changed, shard) || atomic_load(&k->imaging) == shard + 1 || backlog_bytes(&k->backlog);
+    if (lags) atomic_store(&k->is_awaited, true);
+    return lags;
+}
+
+void keeper_flush_peers(struct keeper *k) {
+    if (!k->config.logs || keeper_failure(k) != STATUS_OK) return;
+    enum status status = atomic_load(&k->sync) == SYNC_ALWAYS ? journal_sync(k->log) : journal_write(k->log);
+    if (status != STATUS_OK) wal_set_failure(k, status);
+}
+
+void keeper_reset_begin(struct keeper *k) { pthread_mutex_lock(&k->gather); }
+
+void keeper_reset(struct keeper *k) {
+    for (uint32_t s = 0; s < k->config.shard_count; s++) k->logged[s] = 0;
+    backlog_clear(&k->backlog, k->config.shard_count);
+    if (wal_is_on(k)) journal_add(k->log, RECORD_RESET, (struct bytes){0});
+    pthread_mutex_unlock(&k->gather);
+    if (wal_commit(k, true) != STATUS_OK) {
+    } /* commit has recorded the failure, and a new checkpoint will follow */
+}
+
+void wal_log_changed(struct keeper *k) {
+    if (!atomic_exchange(&k->any_changed, false)) return;
+    for (uint32_t at = 0; at < k->config.shard_count; at++) {
+        if (!has_bit(k->changed, at)) continue;
+        await_script(k->config.shards[at]);
+        pthread_mutex_lock(&k->gather);
+        log_if_changed(k, at);
+        pthread_mutex_unlock(&k->gather);
+    }
+}
+
+enum status keeper_close(struct keeper *k) {
+    if (k->wal != WAL_ON) return STATUS_OK;
+    wal_log_changed(k);
+    return wal_commit(k, true);
+}
+
+void wal_hold_feeds(struct keeper *k) {
+    for (uint32_t s = 0; s < k->config.shard_count; s++) {
+        shard_lock(k->config.shards[s]);
+        feed_hold(k->config.shards[s], FEED_DISK, 0);
+        note_resets(k, s);
+        shard_unlock(k->config.shards[s]);
+    }
+}
+
+void wal_follow_feeds(struct keeper *k, bool holds) {
+    for (uint32_t s = 0; s < k->config.shard_count; s++) {
+        struct shard *shard = k->config.shards[s];
+        await_script(shard);
+        pthread_mutex_lock(&k->gather);
+        shard_lock(shard);
+        k->logged[s] = shard_own(shard);
+        k->unlogged[s].has_changes = false;
+        atomic_store(&k->unlogged[s].has_reset, false);
+        note_resets(k, s);
+        if (holds)
+            feed_hold(shard, FEED_DISK, k->logged[s]);
+        else
+            feed_skip(shard, FEED_DISK);
+        shard_unlock(shard);
+        pthread_mutex_unlock(&k->gather);
+    }
+}
+
+/* Begins a new log. `lose`: the old log has failed and a checkpoint will replace it, see journal_start. No write is
+ * acknowledged then, so if the new log fails as well, it is deleted. Otherwise a disk that is full for a day would
+ * get a new file every second. */
+enum status wal_start(struct keeper *k, bool lose) {
+    struct disk_port *disk = &k->config.disk;
+    char name[KEEPER_NAME_BYTES];
+    k->log_number = k->next_number++;
+    keeper_file_name(name, KEEPER_LOG, k->log_number);
+    enum status status = journal_start(k->log, name, lose);
+    if (status == STATUS_OK) {
+        keeper_add_header(k, k->log);
+        keeper_add_members(k, k->log); /* each log begins with the members, so the last log has the newest table */
+        status = journal_sync(k->log);
+    }
+    if (status != STATUS_OK && lose && disk->remove(disk->self, name) != STATUS_OK) {
+    } /* the next checkpoint deletes it */
+    return status;
+}
+
+/* The images are of different moments: a key that was renamed between two of them is in neither. The log brings them all to this moment. */
+enum status wal_catch_up(struct keeper *k) {
+    for (uint32_t s = 0; s < k->config.shard_count; s++) await_script(k->config.shards[s]);
+    wal_log_changed(k);
+    pthread_mutex_lock(&k->gather);
+    gather_locked(k, true);
+    k->log_end = journal_bytes(k->log);
+    pthread_mutex_unlock(&k->gather);
+    enum status status = k->wal == WAL_STARTING ? journal_write(k->log) : journal_sync(k->log);
+    if (k->wal != WAL_STARTING) k->log_copied = k->log_end;
+    if (status != STATUS_OK) wal_set_failure(k, status);
+    return status;
+}
+
+uint64_t wal_bytes(struct keeper *k) { return atomic_load(&k->found_bytes) + journal_bytes(k->log); }
+
+bool wal_secure(struct keeper *k) {
+    pthread_mutex_lock(&k->gather); /* an image may be on its way into the log */
+    bool waits = false;
+    for (uint32_t s = 0; s < k->config.shard_count; s++) waits = waits || has_bit(k->changed, s);
+    pthread_mutex_unlock(&k->gather);
+    return !waits && keeper_sync(k) == STATUS_OK;
+}
+
+void wal_step(struct keeper *k, struct now now) {
+    if (backlog_bytes(&k->backlog)) gather(k);
+    if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
+        k->hurry_at_us = now.mono_us + STEP_US;
+        wal_log_changed(k);
+    }
+    if (k->wal == WAL_ON && now.mono_us >= k->sync_at_us) {
+        k->sync_at_us = now.mono_us + SYNC_US;
+        wal_log_changed(k);
+        if (keeper_failure(k) == STATUS_OK && wal_commit(k, atomic_load(&k->sync) != SYNC_NO) != STATUS_OK)
+            k->retry_at_us = now.mono_us + RETRY_US;
+    }
+}
