@@ -2,7 +2,7 @@
 
     mixed    sessions, counters and pages on three nodes, of which one is down half of the time: refused writes, hits, memory
     join     a small node joins a large one: memory
-    writes   two nodes get new keys at full speed, first with room and then with maxmemory: speed, memory
+    writes   two full nodes get new keys at full speed, in turns with two that have room: speed, memory
     peaks    a frozen peer, a store that is away and other situations: peak resident memory
 
 ANNEAL_SERVER in the environment names another program than build/anneal-server."""
@@ -12,6 +12,8 @@ import concurrent.futures
 import contextlib
 import functools
 import math
+import signal
+import statistics
 import subprocess
 import time
 
@@ -20,10 +22,13 @@ import redis
 import aside
 import peaks
 import servers
+import spread
 
 ANY_CPU = "0,1"
 TIMES_THE_MEMORY = 10
 PATIENCE_S = 120
+TURN_S = 0.5
+ROUND_TURNS = 10
 
 
 def start(name, most, peers=(), **how):
@@ -183,50 +188,87 @@ def join(args):
 
 # ----------------------------------------------------------------------------- writes
 
-@contextlib.contextmanager
-def new_keys(server, seconds, args):
-    command = ["timeout", str(seconds + 60), "redis-benchmark", "-q", "-P", str(args.depth), "-c", "20", "-n", "2000000000",
-               "-r", "2000000000", "-d", str(args.bytes), "-t", "set", "-h", "127.0.0.1", "-p", str(server.port)]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
-        try:
-            yield load
-        finally:
-            load.terminate()
+Turn = collections.namedtuple("Turn", "rate cpu_us")
 
 
-def writes_on(name, most, seconds, args):
-    """Returns the SETs a second in the second half of the time. A replica of Redis takes no writes, so its two servers are not linked."""
-    with start(name, most, cpus="0") as a, start(name, most, [a] if name == "anneal" else [], cpus="1") as b:
-        def done():
-            return sum(info(node)["total_commands_processed"] for node in (a, b))
+class Writers(contextlib.ExitStack):
+    """Servers on a core each, whose loads run only in their turns. A replica of Redis takes no writes, so its servers are not linked."""
 
-        if name == "anneal":
-            time.sleep(4)  # until they know each other's limits
-        used = 0
-        with new_keys(a, seconds, args) as first, new_keys(b, seconds, args) as second:
-            for _ in range(2):
-                began, before = time.monotonic(), done()
-                while time.monotonic() < began + seconds / 2:
-                    time.sleep(0.2)
-                    used = max(used, info(a)["used_memory"], info(b)["used_memory"])
-            rate = (done() - before) / (time.monotonic() - began)
-            refused = first.poll() is not None or second.poll() is not None
-        peak_rss, last_rss = max(a.peak_rss(), b.peak_rss()), max(a.rss(), b.rss())
-    if refused:
-        print(f"writes, {name}: a node has refused a write, which ends its load", flush=True)
-        return math.nan
-    print(f"writes, {name}, {'full' if most else 'with room'}: {rate:.0f} SETs a second", flush=True)
-    if most:
-        print(f"    used_memory was {used / most:.3f} of maxmemory at most")
-        print(f"    {growth(name, peak_rss, most)}, and ended at {(last_rss - empty_rss(name, most)) / most:.2f}")
-    return rate
+    def __init__(self, name, most, args):
+        super().__init__()
+        self.are_linked = name == "anneal" and not args.alone
+        self.nodes, self.most_used = [], 0
+        for cpu in "01":
+            self.nodes.append(self.enter_context(start(name, most, self.nodes if self.are_linked else [], cpus=cpu)))
+        if self.are_linked:
+            time.sleep(4 if most else 1)  # until they know each other's limits
+        self.loads = [self.new_keys(node, args) for node in self.nodes]
+
+    def new_keys(self, node, args):
+        command = ["setpriv", "--pdeathsig", "KILL", "redis-benchmark", "-q", "-P", str(args.depth), "-c", "20", "-n", "2000000000",
+                   "-r", "2000000000", "-d", str(args.bytes), "-t", "set", "-h", "127.0.0.1", "-p", str(node.port)]
+        load = self.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        self.callback(load.kill)
+        return load
+
+    def signal_loads(self, number):
+        for load in self.loads:
+            assert load.poll() is None, "a node has refused a write, which ends its load"
+            load.send_signal(number)
+
+    def commands(self):
+        infos = [info(node) for node in self.nodes]
+        self.most_used = max(self.most_used, *(one["used_memory"] for one in infos))
+        return sum(one["total_commands_processed"] for one in infos)
+
+    def cpu_us(self):
+        return sum(node.cpu_us() for node in self.nodes)
+
+    def await_peers(self):
+        """Otherwise the backlog of one turn would slow down the next contestant."""
+        with redis.Redis("127.0.0.1", self.nodes[0].port) as a, redis.Redis("127.0.0.1", self.nodes[1].port) as b:
+            for writer, peer in (a, b), (b, a):
+                token = writer.execute_command("ANNEAL", "TOKEN")
+                assert peer.execute_command("ANNEAL", "AWAIT", token, PATIENCE_S * 1000), "a peer does not catch up"
+
+    def turn(self, seconds):
+        commands, cpu_us, began = self.commands(), self.cpu_us(), time.monotonic()
+        self.signal_loads(signal.SIGCONT)
+        while time.monotonic() < began + seconds:
+            self.commands()
+            time.sleep(TURN_S / 2)
+        self.signal_loads(signal.SIGSTOP)
+        took, done = time.monotonic() - began, self.commands() - commands
+        if self.are_linked:
+            self.await_peers()
+        return Turn(done / took, (self.cpu_us() - cpu_us) / done)
+
+
+def writes_on(name, most, args):
+    """Servers with room are replaced after each round, since they grow by gigabytes."""
+    turns, rounds = {"full": [], "with room": []}, []
+    with Writers(name, most, args) as full:
+        full.turn(args.seconds / 2)
+        for number in range(math.ceil(args.seconds / 2 / TURN_S / ROUND_TURNS)):
+            with Writers(name, 0, args) as with_room:
+                with_room.turn(TURN_S)
+                for state, writers in spread.in_turns([("full", full), ("with room", with_room)], ROUND_TURNS):
+                    turns[state].append(writers.turn(TURN_S))
+            rounds += [number] * ROUND_TURNS
+        assert all(info(node)["evicted_keys"] for node in full.nodes), "the nodes are not full: raise TIME, or lower MB"
+        peak_rss, last_rss = max(node.peak_rss() for node in full.nodes), max(node.rss() for node in full.nodes)
+    rates, cpu_us = zip(*(zip(*each) for each in turns.values()))
+    for state, rate, cpu in zip(turns, map(statistics.median, rates), map(statistics.median, cpu_us)):
+        print(f"writes, {name}, {state}: {rate:.0f} SETs a second, {cpu:.1f} µs of CPU each")
+    print(f"    SETs a second, full to with room: {spread.ratio(*rates, rounds)}")
+    print(f"    SETs for a second of CPU, with the peer's backlog: {spread.ratio(*reversed(cpu_us), rounds)}")
+    print(f"    used_memory was {full.most_used / most:.3f} of maxmemory at most")
+    print(f"    {growth(name, peak_rss, most)}, and ended at {(last_rss - empty_rss(name, most)) / most:.2f}", flush=True)
 
 
 def writes(args):
     for name in args.servers:
-        with_room = writes_on(name, 0, 6, args)
-        full = writes_on(name, (args.mb or 256) << 20, args.seconds, args)
-        print(f"writes, {name}: full nodes take {full / with_room:.2f} as many as nodes with room", flush=True)
+        writes_on(name, (args.mb or 256) << 20, args)
 
 
 PARTS = {"mixed": mixed, "join": join, "writes": writes, "peaks": peaks.peaks}
@@ -245,6 +287,7 @@ def main():
     parser.add_argument("seconds", nargs="?", type=int, default=30, help="of writes to full nodes [30]")
     parser.add_argument("depth", nargs="?", type=int, default=16, help="of the pipelines of these writes [16]")
     parser.add_argument("--bytes", type=int, default=256, help="of their values [256]")
+    parser.add_argument("--alone", action="store_true", help="the nodes of these writes have no peer")
     parser.add_argument("--only", **some_of(PARTS))
     parser.add_argument("--situations", **some_of(peaks.SITUATIONS), help="of peaks")
     parser.add_argument("--servers", **some_of(["anneal", "redis"]))
