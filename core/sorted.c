@@ -8,6 +8,7 @@
 
 #define PAGE_MOST 16u /* records in a page, on average, before there are more pages; about */
 #define BITS_MOST 28u
+#define NEAR 5U /* records beside the likely place that are tried before a binary search */
 
 static size_t page_count(const struct sorted *s) { return (size_t)1 << s->bits; }
 static size_t page_of(const struct sorted *s, uint64_t key) { return s->bits ? (size_t)(key >> (64 - s->bits)) : 0; }
@@ -18,13 +19,18 @@ static uint64_t key_at(const struct sorted *s, const struct sorted_page *page, u
     return key;
 }
 
+/* Keys are hashes, so the bits behind those of the page tell the place within a few records. */
+static uint32_t likely_place(const struct sorted *s, const struct sorted_page *page, uint64_t key) {
+    return (uint32_t)((key << s->bits >> 32) * page->count >> 32);
+}
+
 /* The first record whose key is not below this one. */
 static uint32_t place_in(const struct sorted *s, const struct sorted_page *page, uint64_t key) {
     uint32_t low = 0, high = page->count;
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (key_at(s, page, middle) < key) low = middle + 1;
-        else high = middle;
+    for (uint32_t at = likely_place(s, page, key), tried = 0; low < high; tried++) {
+        if (tried > NEAR) at = (low + high) / 2;
+        if (key_at(s, page, at) < key) low = ++at;
+        else high = at--;
     }
     return low;
 }
@@ -83,10 +89,16 @@ void sorted_add(struct sorted *s, const void *record, struct mem_account *accoun
     s->count++;
 }
 
-void sorted_expect(const struct sorted *s, uint64_t key, bool records) {
+const void *sorted_guess(const struct sorted *s, uint64_t key) {
     const struct sorted_page *page = &s->pages[page_of(s, key)];
-    table_fetch(page);
-    for (size_t at = 0; records && at < (size_t)page->count * s->width && at < PAGE_MOST * s->width; at += 64) table_fetch(page->records + at);
+    uint32_t at = likely_place(s, page, key);
+    return at ? page->records + (size_t)(at - 1) * s->width : page->records;
+}
+
+void sorted_expect(const struct sorted *s, uint64_t key, bool records) {
+    const char *first = records ? sorted_guess(s, key) : (const void *)&s->pages[page_of(s, key)];
+    table_fetch(first);
+    if (records && first) table_fetch(first + 64);
 }
 
 struct sorted_at sorted_find(const struct sorted *s, uint64_t key) {

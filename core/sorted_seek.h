@@ -11,5 +11,7 @@ void sorted_remove_sought(struct sorted *s, uint64_t key, uint64_t second, bool 
                           struct mem_account *account);
 /* As sorted_remove_if, for the records of all keys. */
 void sorted_remove_all_if(struct sorted *s, bool (*gone)(const void *record, void *arg), void *arg, struct mem_account *account);
+/* For prefetching: a search for the key probably reads the two cache lines from here on. NULL: it reads none. There must be records. */
+const void *sorted_guess(const struct sorted *s, uint64_t key);
 
 #endif

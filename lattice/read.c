@@ -45,6 +45,8 @@ void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {
 
 const void *shard_guess(struct shard *shard, struct key_ref ref, bool writes) {
     shard_assert_held(shard);
+    const struct heat *heat = &cache_of(shard)->heat;
+    if (writes && cache_of(shard)->watches_use && heat->gone) table_fetch(gone_place(heat, ref.hash));
     table_fetch(shard->context.applied.at);
     if (writes) table_fetch(replication_of(shard)->log.newest);
     return key_guess(shard, ref);

@@ -7,6 +7,7 @@
  * either: their key stays as a partial one. */
 #include <assert.h>
 
+#include "core/minmax.h"
 #include "lattice/cache/awaited.h"
 #include "lattice/cache/oldest.h"
 #include "lattice/storage/ghosts.h"
@@ -14,9 +15,10 @@
 
 #define SAMPLES 32u
 #define SAMPLES_MOST (SAMPLES + DATABASES_MAX) /* each database has one at least */
+#define TOGETHER 8U /* keys that go from one sample, at most */
+#define SAMPLES_EACH 24U /* more for each further key. With 16, test/bench/hits.c has fewer hits than with a sample for each key */
 #define SLOTS_MOST 1024u /* that are read for one sample */
 #define PART_MOST 32u /* of a shard, such a part goes at a time. Else a small shard would also lose keys that are used */
-#define ANYWHERE SIZE_MAX /* where a sample begins */
 #define MANY_ELEMENTS 256u
 #define ELEMENTS_A_MS 1000u /* after a look at many elements in vain, a shard looks at no such key for some twenty times as long */
 
@@ -107,7 +109,7 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
 }
 
 static struct ghost ghost_left_by(const struct shard *shard, const struct handle *handle, const struct sibling *sibling, bool spills) {
-    struct ghost ghost = ghost_of_sibling(shard, handle, sibling);
+    struct ghost ghost = ghost_in_change(shard, handle, sibling);
     ghost.learned = shard->spill && !spills;
     return ghost;
 }
@@ -117,8 +119,8 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
     struct look *l = arg;
     const struct element *e = handle->element;
     if (e->increment_count || !e->sibling_count || (l->counts && is_beside(handle))) return;
-    for (uint32_t i = 0; i < e->sibling_count; i++) l->ghosts[l->count++] = ghost_left_by(shard, handle, &e->siblings[i], l->spills);
     handle_begin_change(shard, handle);
+    for (uint32_t i = 0; i < e->sibling_count; i++) l->ghosts[l->count++] = ghost_left_by(shard, handle, &e->siblings[i], l->spills);
     handle_drop_if(shard, handle, dot_is_any, NULL);
     handle_end_change(shard, handle);
 }
@@ -200,12 +202,12 @@ static void take_one(struct shard *shard, struct handle *handle, void *arg) {
     if (is_beside(handle)) return;
     look_at_element(shard, handle, &l);
     if (!l.count || l.unconfirmed || l.unfit) return;
+    handle_begin_change(shard, handle);
     for (uint32_t i = 0; i < e->sibling_count; i++) {
         struct ghost ghost = ghost_left_by(shard, handle, &e->siblings[i], false);
         ghosts_add(shard, &ghost);
     }
     key_note_partial(shard, handle->key_hash);
-    handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, dot_is_any, NULL);
     handle_end_change(shard, handle);
     slice->taken++;
@@ -343,8 +345,7 @@ static bool is_known_cold(struct shard *shard, const struct eviction *how, const
     return warm && shard_key_uses(shard, key) < (int)warm;
 }
 
-static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
-    uint64_t hash = key_hash(shard, key);
+static bool make_go_hashed(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
     struct look look = {.sent_is_enough = (how->how == EVICT_SHARED && how->heard) || how->trust == TRUST_SENT,
                         .trust = how->trust, .own_only = how->own_only, .stored = how->stored,
                         .unshared_bytes = how->unshared_bytes};
@@ -360,6 +361,10 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     else key_evict(shard, key, hash, now_ms);
     if (is_cold) ghosts_set_wanted(shard, hash, false);
     return true;
+}
+
+static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
+    return make_go_hashed(shard, how, key, key_hash(shard, key), now_ms);
 }
 
 void shard_evict_key(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms) {
@@ -430,34 +435,56 @@ struct candidate {
  * equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. But the oldest
  * spills, since a few old values would keep all pages of the allocator while the index of spilled keys needs them. And where
  * uses of peers count, a young key goes last, since its next use may not have been heard yet. */
-static unsigned worth_of_use(const struct shard_cache *cache, uint16_t note, bool spills) {
-    unsigned age = heat_age(&cache->heat, note);
-    bool oldest_goes = spills || (cache->uses.sharing.hears && age < YOUNG_TICKS);
-    if (age >= FRESH_TICKS) return heat_count(note) * (HEAT_TICK_MAX + 1) + (oldest_goes ? HEAT_TICK_MAX - age : age);
-    return (FRESH_COUNT + heat_count(note)) * (HEAT_TICK_MAX + 1) - age;
+static unsigned worth_of_use(unsigned count, unsigned age, unsigned oldest_goes_below) {
+    if (age < FRESH_TICKS) return (FRESH_COUNT + count) * (HEAT_TICK_MAX + 1) - age;
+    return count * (HEAT_TICK_MAX + 1) + (age < oldest_goes_below ? HEAT_TICK_MAX - age : age);
 }
 
-static uint64_t worth_of(const struct shard *shard, const struct table *t, const struct eviction *how, size_t at, const struct key *key, struct rng *rng) {
+/* Replaces the note of each candidate by its worth. */
+static void rate_by_use(const struct shard_cache *cache, bool spills, struct candidate *found, size_t count) {
+    unsigned oldest_goes_below = spills ? HEAT_TICK_MAX + 1 : cache->uses.sharing.hears ? YOUNG_TICKS : 0;
+    for (struct candidate *c = found; c < found + count; c++)
+        c->worth = worth_of_use(heat_count((uint16_t)c->worth), heat_age(&cache->heat, (uint16_t)c->worth), oldest_goes_below);
+}
+
+static uint64_t worth_without_note(const struct shard *shard, const struct eviction *how, const struct key *key, struct rng *rng) {
     if (how->by == EVICT_TTL) return (uint64_t)end_of(shard, key);
-    if (how->by == EVICT_RANDOM) return rng_next(rng);
-    if (!t->notes) return rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
-    return worth_of_use(cache_of(shard), t->notes[at], how->how == EVICT_SPILL);
+    return how->by == EVICT_RANDOM ? rng_next(rng) : rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
 }
 
-/* Adds up to `most` neighbours, from the slot *next on, and moves that behind them. */
-static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, size_t *next, struct candidate *found,
-                     size_t most) {
-    size_t end = t->count ? table_end(t) : 0, from = !end ? 0 : *next < end ? *next : (size_t)rng_below(rng, end), count = 0, i = 0;
-    bool reads_keys = how->expiring || how->by == EVICT_TTL;
-    for (; i < end && i < SLOTS_MOST && count < most; i++) {
-        size_t at = from + i < end ? from + i : from + i - end;
-        uint64_t slot = t->slots[at];
-        struct key *key = table_slot_item(slot);
-        if (reads_keys && (!slot || (how->expiring && end_of(shard, key) == EXPIRY_NEVER))) continue;
-        found[count] = (struct candidate){key, worth_of(shard, t, how, at, key, rng)};
-        count += slot != 0; /* without a branch, which the processor could not predict */
+/* Lists the keys of these slots, with their notes as their worth. */
+static size_t list_slots(const struct table *t, size_t from, size_t to, struct candidate *found) {
+    const uint64_t *slots = t->slots;
+    const uint16_t *notes = t->notes;
+    struct candidate *next = found;
+    for (size_t at = from; at < to; at++) {
+        uint64_t slot = slots[at];
+        *next = (struct candidate){table_slot_item(slot), notes ? notes[at] : 0};
+        next += slot != 0; /* without a branch, which the processor could not predict */
     }
-    *next = from + i < end ? from + i : from + i - end;
+    return (size_t)(next - found);
+}
+
+static size_t keep_expiring(const struct shard *shard, struct candidate *found, size_t count) {
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) table_fetch(found[i].key);
+    for (size_t i = 0; i < count; i++)
+        if (end_of(shard, found[i].key) != EXPIRY_NEVER) found[kept++] = found[i];
+    return kept;
+}
+
+/* Adds up to `most` neighbours, from a random slot on. */
+static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found, size_t most) {
+    if (!t->count) return 0;
+    size_t end = table_end(t), at = rng_below(rng, end), count = 0;
+    for (size_t left = min_u64(end, SLOTS_MOST); left && count < most;) {
+        size_t slots = min_u64(most - count, min_u64(left, end - at)), listed = list_slots(t, at, at + slots, found + count);
+        count += how->expiring ? keep_expiring(shard, found + count, listed) : listed;
+        at = at + slots < end ? at + slots : 0;
+        left -= slots;
+    }
+    if (how->by == EVICT_UNUSED && t->notes) rate_by_use(cache_of(shard), how->how == EVICT_SPILL, found, count);
+    else for (size_t i = 0; i < count; i++) found[i].worth = worth_without_note(shard, how, found[i].key, rng);
     return count;
 }
 
@@ -472,31 +499,33 @@ static size_t sample_hints(const struct shard *shard, struct rng *rng, struct ca
     return count;
 }
 
-/* Each database has its share of the sample. The node's own settings always stay. Samples of database 0 follow each other, so they and the ghosts
- * of their victims are near each other in memory. */
-static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, size_t *next, struct candidate found[SAMPLES_MOST]) {
+/* Each database has its share of the sample. The node's own settings always stay. */
+static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, size_t samples, struct candidate *found) {
     uint64_t all = shard->keys.count;
     if (how->expiring && !shard->timed && !evicted_expiries(shard)) return 0;
     for (const struct base *base = shard->bases; base; base = base->next) all += base->database < DATABASES_MAX ? base->keys.count : 0;
     if (!all) return 0;
-    size_t count = sample(shard, &shard->keys, how, rng, next, found, (shard->keys.count * SAMPLES + all - 1) / all);
+    size_t count = sample(shard, &shard->keys, how, rng, found, (shard->keys.count * samples + all - 1) / all);
     for (const struct base *base = shard->bases; base; base = base->next)
         if (base->database < DATABASES_MAX)
-            count += sample(shard, &base->keys, how, rng, &(size_t){ANYWHERE}, found + count, (base->keys.count * SAMPLES + all - 1) / all);
+            count += sample(shard, &base->keys, how, rng, found + count, (base->keys.count * samples + all - 1) / all);
     return count || !how->expiring ? count : sample_hints(shard, rng, found);
 }
 
-/* Takes the one that is worth least out of the list. NULL: it is to be spared. */
-static struct key *take_worst(const struct eviction *how, struct candidate *found, size_t *count) {
-    size_t worst = 0;
-    uint64_t least = found->worth;
-    for (size_t i = 1; i < *count; i++) {
-        worst = found[i].worth < least ? i : worst;
-        least = found[i].worth < least ? found[i].worth : least;
+/* Moves the `wanted` candidates that are worth least to the front, in the order of their worth. */
+static void sort_worst(struct candidate *found, size_t count, size_t wanted) {
+    for (size_t i = 1; i < count; i++) {
+        if (i >= wanted && found[i].worth >= found[wanted - 1].worth) continue;
+        size_t at = min_u64(i, wanted - 1);
+        struct candidate worse = found[i];
+        found[i] = found[at];
+        for (; at && found[at - 1].worth > worse.worth; at--) found[at] = found[at - 1];
+        found[at] = worse;
     }
-    struct key *key = found[worst].key;
-    found[worst] = found[--*count];
-    return how->spares && how->by == EVICT_UNUSED && least >= (uint64_t)how->spares * (HEAT_TICK_MAX + 1) ? NULL : key;
+}
+
+static bool is_too_warm(const struct eviction *how, const struct candidate *c) {
+    return how->spares && how->by == EVICT_UNUSED && c->worth >= (uint64_t)how->spares * (HEAT_TICK_MAX + 1);
 }
 
 static bool may_delete_ghosts(const struct shard *shard, const struct eviction *how, uint64_t hash, int64_t *expiry) {
@@ -551,9 +580,9 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
     if (count < wanted) count += shard_lacked_keys(shard, 0, hashes + count, wanted - count);
     for (size_t i = 0; i < count; i++)
         if (!shard_key_by_hash(shard, hashes[i]) && may_delete_ghosts(shard, how, hashes[i], &(int64_t){0})) oldest_offer(&oldest, shard, NULL, hashes[i]);
-    for (size_t left = choose(shard, how, rng, &(size_t){ANYWHERE}, found); left-- && count <= SAMPLES;) {
-        struct key *key = take_worst(how, &found[left], &(size_t){1});
-        if (!key || !key_live(key) || eviction_spares(shard, how, key_hash(shard, key))) continue;
+    for (size_t left = choose(shard, how, rng, SAMPLES, found); left-- && count <= SAMPLES;) {
+        struct key *key = found[left].key;
+        if (is_too_warm(how, &found[left]) || !key_live(key) || eviction_spares(shard, how, key_hash(shard, key))) continue;
         oldest_offer(&oldest, shard, key, key_hash(shard, key));
         count++;
     }
@@ -562,8 +591,7 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
     return oldest.is_found;
 }
 
-#define TOGETHER 8u
-#define FETCHED_MOST 512u /* bytes of a key; the processor fetches the rest by itself */
+#define FETCHED_MOST 1024U /* bytes of a key; the processor fetches the rest by itself */
 
 /* The memory that eviction can lessen. A deleted counter leaves a reset, which goes by itself. */
 static uint64_t data_bytes(const struct shard *shard) {
@@ -574,31 +602,32 @@ static uint64_t data_bytes(const struct shard *shard) {
 
 /* Chooses several keys first, so that their cache misses overlap, and evicts them while the data take more than `aim`. Returns how many went. */
 static size_t evict_together(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t aim, int64_t now_ms) {
-    struct candidate found[SAMPLES_MOST];
-    struct key *keys[TOGETHER];
-    uint64_t hashes[TOGETHER], wanted = 1 + (data_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1);
-    size_t chosen = 0, evicted = 0, next = ANYWHERE, count;
-    for (size_t i = 0; i < TOGETHER && i < wanted && (count = choose(shard, how, rng, &next, found)); i++) {
-        size_t same = 0;
-        if (!(keys[chosen] = take_worst(how, found, &count))) continue;
-        while (keys[same] != keys[chosen]) same++;
-        chosen += same == chosen;
+    struct candidate found[SAMPLES_MOST + (TOGETHER - 1) * SAMPLES_EACH];
+    uint64_t hashes[TOGETHER], more = min_u64(TOGETHER - 1, (data_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1));
+    size_t count = choose(shard, how, rng, SAMPLES + more * SAMPLES_EACH, found), evicted = 0;
+    size_t chosen = count ? 1 + min_u64(more, sub_or_zero(count, SAMPLES) / SAMPLES_EACH) : 0;
+    sort_worst(found, count, chosen);
+    while (chosen && is_too_warm(how, &found[chosen - 1])) chosen--;
+    for (size_t i = 0; i < chosen; i++) table_fetch(found[i].key);
+    for (size_t i = 0; i < chosen; i++) {
+        hashes[i] = key_hash(shard, found[i].key);
+        shard_hint(shard, hashes[i], SHARD_HINT_PLACE);
+        if (cache_of(shard)->heat.gone) table_fetch(gone_place(&cache_of(shard)->heat, hashes[i]));
+        for (size_t at = 64, bytes = key_mem_bytes(found[i].key, 2); at < bytes && at < FETCHED_MOST; at += 64)
+            table_fetch((const char *)found[i].key + at); /* the value is hashed */
     }
-    for (size_t i = 0; i < chosen; i++) table_fetch(keys[i]);
-    for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i] = key_hash(shard, keys[i]), SHARD_HINT_PLACE);
     for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i], SHARD_HINT_KEY);
-    for (size_t i = 0; i < chosen; i++) /* the value is hashed for its ghost */
-        for (size_t at = 128, bytes = key_mem_bytes(keys[i], 2); at < bytes && at < FETCHED_MOST; at += 64) table_fetch((const char *)keys[i] + at);
-    for (size_t i = 0; i < chosen && data_bytes(shard) > aim && !shard->reclaims; i++) evicted += make_go(shard, how, keys[i], now_ms);
+    for (size_t i = 0; i < chosen && data_bytes(shard) > aim && !shard->reclaims; i++) evicted += make_go_hashed(shard, how, found[i].key, hashes[i], now_ms);
     return evicted;
 }
 
 /* For when the coldest keys have to stay: tries all of one sample. */
 static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
     struct candidate found[SAMPLES_MOST];
-    struct key *key;
-    for (size_t count = choose(shard, how, rng, &(size_t){ANYWHERE}, found); count && (key = take_worst(how, found, &count));)
-        if (make_go(shard, how, key, now_ms)) return true;
+    size_t count = choose(shard, how, rng, SAMPLES, found);
+    sort_worst(found, count, count);
+    for (size_t i = 0; i < count && !is_too_warm(how, &found[i]); i++)
+        if (make_go(shard, how, found[i].key, now_ms)) return true;
     return false;
 }
 

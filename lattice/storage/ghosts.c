@@ -72,14 +72,23 @@ static struct ghost ghost_from_overflow(const struct ghosts *all, uint64_t key_h
     return ghost_from(all, (uint64_t[]){key_hash, words[0], words[1], words[2]}, true);
 }
 
+static struct ghost ghost_with_hash(const struct handle *handle, const struct sibling *sibling, uint64_t hash) {
+    struct ghost g = {.key_hash = handle->key_hash, .field_hash = handle->field_hash, .dot = sibling->dot, .hash = hash,
+                      .database = (uint8_t)database_of(key_name(handle->key))};
+    if (g.field_hash == KIND_EXPIRY) g.at_ms = expiry_time(sibling->data);
+    else g.timed = sibling->clock & MARK_TIMED;
+    return g;
+}
+
 struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *handle, const struct sibling *sibling) {
     struct sibling one = *sibling;
-    struct ghost g = {.key_hash = handle->key_hash, .field_hash = handle->field_hash, .dot = one.dot,
-                      .database = (uint8_t)database_of(key_name(handle->key))};
-    g.hash = element_hash(&(struct element){.siblings = &one, .sibling_count = 1}, shard->config.replicas, g.key_hash, g.field_hash);
-    if (g.field_hash == KIND_EXPIRY) g.at_ms = expiry_time(one.data);
-    else g.timed = one.clock & MARK_TIMED;
-    return g;
+    struct element alone = {.siblings = &one, .sibling_count = 1};
+    return ghost_with_hash(handle, sibling, element_hash(&alone, shard->config.replicas, handle->key_hash, handle->field_hash));
+}
+
+struct ghost ghost_in_change(const struct shard *shard, const struct handle *handle, const struct sibling *sibling) {
+    bool is_hashed = handle->was_hash && handle->element->sibling_count == 1 && !handle->element->increment_count;
+    return is_hashed ? ghost_with_hash(handle, sibling, handle->was_hash) : ghost_of_sibling(shard, handle, sibling);
 }
 
 uint64_t ghost_hash(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct payload *value) {

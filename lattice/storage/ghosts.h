@@ -49,6 +49,8 @@ static inline bool ghost_takes_database(const struct shard *shard, unsigned data
 #define GHOST_OTHER_BYTES 36U
 /* The ghost that a sibling of the element would leave. */
 struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *handle, const struct sibling *sibling);
+/* ghost_of_sibling just after handle_begin_change, whose hash it reuses. */
+struct ghost ghost_in_change(const struct shard *shard, const struct handle *handle, const struct sibling *sibling);
 /* Adds a ghost for a value that was here. Its element has just been removed. */
 void ghosts_add(struct shard *shard, const struct ghost *ghost);
 /* Adds a ghost that a peer sent, and of which neither the ghost nor the value is here yet. */

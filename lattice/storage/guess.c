@@ -1,4 +1,5 @@
 /* Guesses where keys are, for prefetching. A wrong guess costs a little time, and changes nothing. */
+#include "core/sorted_seek.h"
 #include "lattice/storage/state.h"
 
 void key_expect(const struct shard *shard, uint64_t key_hash) {
@@ -17,6 +18,6 @@ const void *key_guess(struct shard *shard, struct key_ref ref) {
         __atomic_store_n(&shard->homes.cap, table->cap, __ATOMIC_RELAXED);
     }
     const void *key = table_find(table, ref.hash, is_any, NULL);
-    if (!key && shard->ghosts.strings.count) sorted_expect(&shard->ghosts.strings, ref.hash, true);
-    return key;
+    if (table->notes) table_fetch(&table->notes[table_home(table, table_tag(ref.hash))]);
+    return key || !shard->ghosts.strings.count ? key : sorted_guess(&shard->ghosts.strings, ref.hash);
 }

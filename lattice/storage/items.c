@@ -90,6 +90,7 @@ struct key *shard_key_by_ref(const struct shard *shard, struct key_ref ref) {
 
 static void hint(const struct table *table, uint64_t key_hash, enum shard_hint step) {
     if (step == SHARD_HINT_PLACE) table_expect(table, key_hash);
+    if (step == SHARD_HINT_PLACE && table->notes) table_fetch(&table->notes[table_home(table, table_tag(key_hash))]);
     if (step == SHARD_HINT_KEY) table_expect_item(table, key_hash);
 }
 

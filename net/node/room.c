@@ -1,5 +1,6 @@
 #include "net/node/room.h"
 
+#include "core/minmax.h"
 #include "gossip/services/holders.h"
 #include "lattice/cache/dots.h"
 #include "lattice/cache/heat.h"
@@ -14,6 +15,9 @@
 #include "persist/archive/archive.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
+#define AHEAD_BYTES (32U << 10) /* that are freed before a write needs them, at most; */
+#define AHEAD_KEYS 32U          /* in about so many keys, */
+#define AHEAD_PART 64U          /* and this part of one shard */
 #define SHRINK_BYTES (128u << 10) /* that are evicted in a step, after maxmemory was lowered */
 #define SHRINK_AT_ONCE_BYTES (1u << 20) /* if it was lowered by no more than this, there are no steps */
 #define ROUND_KEYS 2048u /* after so many, the rest is left for such steps */
@@ -226,6 +230,12 @@ static bool leave_for_later(struct room *room, uint64_t most, uint64_t bytes) {
     return late + bytes <= most / SLACK_PART && atomic_compare_exchange_strong(&room->late, &late, late + bytes);
 }
 
+/* Keys that go together share a lock, a sample and a delta, and their cache misses overlap. So a round also makes room for the next writes. */
+static uint64_t bytes_ahead(const struct node *node, uint32_t shard, uint64_t most) {
+    uint64_t part = max_u64(AHEAD_PART, shard_resident_count(node->shards[shard]) / AHEAD_KEYS);
+    return max_u64(min_u64(most / node->shard_count / part, AHEAD_BYTES), atomic_load_explicit(&node->memory.step, memory_order_relaxed));
+}
+
 struct search {
     bool is_done;  /* there was room. Other threads may have filled it again by the time that the caller looks */
     uint32_t vain; /* shards */
@@ -239,12 +249,11 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
     while ((over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
         if (!how.replays && node_reclaim(node, true)) continue;
-        uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
         uint32_t shard = vain < SPARING_MOST ? any_shard(node, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         how.takes_watched = vain >= VAIN_MOST && !spares && (how.how == EVICT_KEYS || how.how == EVICT_OLDEST);
-        size_t evicted = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES);
+        size_t evicted = evict_from(node, shard, &how, rng, min_u64(over, AT_ONCE_BYTES) + bytes_ahead(node, shard, most));
         keys += evicted;
         vain = evicted ? 0 : vain + 1;
         all += vain > SPARING_MOST;

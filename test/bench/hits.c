@@ -12,7 +12,7 @@
 #include "lattice/shard.h"
 #include "test/bench/keys.h"
 
-enum { PARTS = 8 };
+enum { PARTS = 8, ROUND_BYTES = 1024 }; /* a node also evicts some 32 keys at a time */
 
 static uint32_t keys, room; /* keys are numbers below `keys`; a cache has room for `room` of them */
 static struct rng rng;
@@ -61,7 +61,7 @@ static bool ours_get(uint32_t key) {
     uint64_t count = 0;
     for (int i = 0; i < PARTS; i++) count += shard_key_count(ours.shards[i]);
     while (count > room) {
-        size_t gone = shard_evict(ours.shards[rng_below(&rng, PARTS)], &how, &rng, 1, 1);
+        size_t gone = shard_evict(ours.shards[rng_below(&rng, PARTS)], &how, &rng, ROUND_BYTES, 1);
         count -= gone;
     }
     return false;

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -259,6 +260,44 @@ static void an_evicted_key_expires(void **state) {
     cast_fini(&c);
 }
 
+static void keys_that_go_together_are_the_coldest(void **state) {
+    (void)state;
+    enum { KEYS = 4000 };
+    static char names[KEYS][8];
+    struct cast c;
+    cast_init(&c);
+    shard_watch_use(c.shard[A], true);
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(names[i], sizeof *names, "%d", i);
+        set(&c, A, names[i], "value");
+    }
+    for (int i = 0; i < 8 * KEYS; i += 2) assert_true(shows(&c, A, names[i % KEYS], "value"));
+    while (shard_key_count(c.shard[A]) > KEYS - KEYS / 10)
+        assert_in_range(shard_evict(c.shard[A], &(struct eviction){.by = EVICT_UNUSED, .how = EVICT_KEYS}, &c.rng, 1024, NOW), 16, 64);
+    for (int i = 0; i < KEYS; i += 2) assert_true(shows(&c, A, names[i], "value"));
+    cast_fini(&c);
+}
+
+/* The hash of such an element is not that of one value, or is not yet computed. */
+static void concurrent_and_long_values_come_back(void **state) {
+    (void)state;
+    static char text[2000];
+    struct cast c;
+    cast_init(&c);
+    memset(text, 'x', sizeof text - 1);
+    set(&c, A, "both", text + 1500);
+    set(&c, B, "both", text + 1500);
+    set(&c, A, "long", text);
+    push(&c, A, B);
+    push(&c, B, A);
+    assert_int_equal(evict(&c, A, B, EVICT_VALUES), 2);
+    fetch(&c, B, A, "both");
+    fetch(&c, B, A, "long");
+    assert_true(shows(&c, A, "both", text + 1500));
+    assert_true(shows(&c, A, "long", text));
+    cast_fini(&c);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_evicted_value_comes_back_and_digests_stay_equal),
@@ -269,6 +308,8 @@ int main(void) {
         cmocka_unit_test(a_counter_keeps_its_total),
         cmocka_unit_test(a_hash_of_which_a_part_is_here_is_hidden),
         cmocka_unit_test(an_evicted_key_expires),
+        cmocka_unit_test(keys_that_go_together_are_the_coldest),
+        cmocka_unit_test(concurrent_and_long_values_come_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
