@@ -158,7 +158,7 @@ void outbox_pause(struct outbox *o, bool paused) {
     if (!paused) list(o);
 }
 
-static void deliver(struct outbox *o, const struct outbox_receiver *to) {
+void outbox_deliver(struct outbox *o, const struct outbox_receiver *to) {
     if (o->paused) return;
     bool full = atomic_load(&o->full); /* read before the messages are taken, so that all that were sent before it was full are among them */
     for (struct entry *entry = take_entries(o); entry; entry = free_entry(o, entry))
@@ -181,7 +181,7 @@ static void take_waiting(struct outboxes *t, const struct outbox_receiver *to) {
         struct outbox *o = first;
         first = o->next; /* read now: once `listed` is false, a sender may add the outbox again, which changes `next` */
         atomic_store(&o->listed, false);
-        if (to) deliver(o, to);
+        if (to) outbox_deliver(o, to);
         outbox_drop(o);
     }
 }

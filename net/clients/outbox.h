@@ -56,6 +56,7 @@ struct outbox_receiver {
 };
 /* Passes all messages that were sent before this call to the clients. Must be called in their thread. */
 void outboxes_deliver(struct outboxes *thread, const struct outbox_receiver *to);
+void outbox_deliver(struct outbox *o, const struct outbox_receiver *to); /* the same for one client */
 /* Call it after the thread has ended, and when no other thread sends any more. */
 void outboxes_fini(struct outboxes *thread);
 

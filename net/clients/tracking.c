@@ -295,9 +295,10 @@ bool tracking_notes_reads(const struct session *s) {
     return by->on && !by->choice.bcast && !(by->choice.optin && !by->except) && !(by->choice.optout && by->except);
 }
 
+/* All threads read for a listener, while another one may change its choice. So its reads are always noted. */
 void tracking_read(struct session *s, uint32_t shard, struct key_ref ref) {
     struct trackers *t = s->host->trackers;
-    if (tracking_notes_reads(s)) note_read(t, &t->shards[shard], s->tracking, ref.hash, database_shown(ref.name));
+    if (s->tracking->is_listener || tracking_notes_reads(s)) note_read(t, &t->shards[shard], s->tracking, ref.hash, database_shown(ref.name));
 }
 
 /* ----------------------------------------------------------- keys elsewhere */

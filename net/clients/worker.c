@@ -50,7 +50,7 @@ void worker_split(struct session *s) {
     while (s->unsettled.listed && *at != s) at = &(*at)->unsettled.next;
     if (s->unsettled.listed) *at = s->unsettled.next;
     s->unsettled.listed = false;
-    outbox_pause(s->outbox, true);
+    if (s->outbox) outbox_pause(s->outbox, true);
     s->counts = interpreter_counts(own->interpreter, s->host);
     s->worker = own;
 }
@@ -63,7 +63,7 @@ void worker_rejoin(struct worker *usual, struct session *s) {
     s->counts = usual->counts;
     s->unsettled.listed = false;
     if (s->unsettled.places.len) worker_add_unsettled(usual, s);
-    outbox_pause(s->outbox, false);
+    if (s->outbox) outbox_pause(s->outbox, false);
     routing_end_worker(own);
     hotkeys_fini(&own->hotkeys);
     pthread_mutex_destroy(&own->ready_lock);

@@ -1,6 +1,7 @@
 #include "net/main/slots_posix.h"
 
 #include "core/thread_posix.h"
+#include "net/server/clients.h"
 #include "net/slots/group.h"
 #include "net/slots/migration/migrator.h"
 #include "net/slots/serving.h"
@@ -13,6 +14,7 @@ enum { MIGRATOR, SERVING, GLOBAL_STATE, THREADS };
 struct slots_threads {
     struct migrator *migrator;
     struct serving *serving;
+    struct clients_work requests;
     struct stepper threads[THREADS];
 };
 
@@ -24,6 +26,10 @@ static int64_t step_migrator(void *app) {
 static int64_t step_serving(void *app) {
     struct app *a = app;
     return us_until(a->node, serving_step(a->slots->serving));
+}
+
+static void run_requests(void *serving, unsigned thread) {
+    if (serving_run(serving, thread)) serving_reply(serving, thread);
 }
 
 static int64_t step_global_state(void *app) {
@@ -40,7 +46,10 @@ bool slots_threads_open(struct app *a) {
     struct slots_threads *g = a->slots = mem_zero(1, sizeof *g);
     for (int i = 0; i < THREADS; i++) bell_init(&g->threads[i].bell);
     g->migrator = migrator_new(&a->host, (struct waker){bell_wake, &g->threads[MIGRATOR].bell});
-    g->serving = serving_new(&a->host, (struct waker){bell_wake, &g->threads[SERVING].bell});
+    struct thread_port ports[SERVER_THREADS_MAX];
+    g->serving = serving_new(&a->host, (struct waker){bell_wake, &g->threads[SERVING].bell}, ports, clients_ports(a->clients, ports));
+    g->requests = (struct clients_work){.step = run_requests, .arg = g->serving};
+    clients_add_work(a->clients, &g->requests);
     return start(a, MIGRATOR, step_migrator) && start(a, SERVING, step_serving);
 }
 

@@ -10,7 +10,7 @@
 struct downstream_copies {
     struct copy_holder holder; /* must be first: it is cast to this struct */
     struct worker *worker;
-    uint64_t most;
+    _Atomic uint64_t most;
     uint64_t ping;        /* the time of the unanswered COPIES_PING; 0: none */
     pthread_mutex_t lock; /* of the rest */
     struct buf invalid;
@@ -52,21 +52,24 @@ static void on_invalid(struct copy_holder *holder, uint64_t id) {
     if (!waiting) wake(c);
 }
 
-static struct downstream_copies *copies_of(const struct downstreams *peers, struct downstream *peer) {
+static struct downstream_copies *copies_of(struct downstream *peer) {
     static const struct copy_holder_kind node = {.invalid = on_invalid, .flushed = on_flushed, .suspect = on_suspect};
     if (peer->copies) return peer->copies;
-    struct downstream_copies *c = peer->copies = mem_zero(1, sizeof *c);
+    struct downstream_copies *c = mem_zero(1, sizeof *c);
     c->holder.kind = &node;
-    c->worker = peers->worker;
+    c->worker = peer->worker;
     c->most = (uint64_t)config_integer(c->worker->host->config, OPTION_LEAF_MAX_COPIES);
     pthread_mutex_init(&c->lock, NULL);
     copy_index_join(host_copy_index(c->worker->host), &c->holder);
-    return c;
+    return peer->copies = c;
 }
 
-bool downstream_copies_add(struct downstreams *peers, struct downstream *peer, uint64_t id) {
-    struct downstream_copies *c = copies_of(peers, peer);
-    return copy_index_add(host_copy_index(c->worker->host), &c->holder, id, c->most);
+bool downstream_copies_add(struct downstream *peer, uint64_t id) {
+    pthread_mutex_lock(&peer->copies_lock);
+    struct downstream_copies *c = copies_of(peer);
+    bool is_added = copy_index_add(host_copy_index(c->worker->host), &c->holder, id, c->most);
+    pthread_mutex_unlock(&peer->copies_lock);
+    return is_added;
 }
 
 void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u) {
@@ -75,7 +78,9 @@ void downstream_copies_take(struct downstreams *peers, struct downstream *peer, 
         unpack_fail(u);
         return;
     }
-    struct downstream_copies *c = copies_of(peers, peer);
+    pthread_mutex_lock(&peer->copies_lock);
+    struct downstream_copies *c = copies_of(peer);
+    pthread_mutex_unlock(&peer->copies_lock);
     if (item == ITEM_COPY_FORGET) {
         copy_index_forget(host_copy_index(h), &c->holder, unpack_at_most(u, COPY_ID_MAX));
         return;
@@ -116,11 +121,12 @@ void downstream_copies_put(struct downstream *peer) {
 }
 
 void downstream_copies_end(struct downstream *peer) {
-    struct downstream_copies *c = peer->copies;
+    pthread_mutex_lock(&peer->copies_lock);
+    struct downstream_copies *c = atomic_exchange(&peer->copies, NULL);
+    pthread_mutex_unlock(&peer->copies_lock);
     if (!c) return;
     copy_index_leave(host_copy_index(c->worker->host), &c->holder);
     pthread_mutex_destroy(&c->lock);
     buf_fini(&c->invalid);
     mem_free(c);
-    peer->copies = NULL;
 }

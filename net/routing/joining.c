@@ -30,7 +30,7 @@ static bool may_publish_at(const struct session_routing *f, unsigned destination
     return destination != GROUP_OWN && !f->defers_message;
 }
 
-/* The local part of a split command takes the route to this node. Local commands follow it there if their order matters. */
+/* The local part of a split command takes the route to this node. Local commands follow it there, or they would overtake it. */
 static bool joins_groups(const struct call *call, const struct key_groups *keys, unsigned flags) {
     struct session_routing *f = call->session->routing;
     if (f->blocks || call->session->cluster_port || keys->has_wild_pattern || call->command->watches) return false;
@@ -39,8 +39,7 @@ static bool joins_groups(const struct call *call, const struct key_groups *keys,
         return split_is_by_key(call->command->split);
     }
     if (f->joining.destination != GROUP_OWN) return true;
-    bool is_ordered = f->writes || flags & COMMAND_WRITE || call->session->for_leaf; /* a leaf promises monotonic reads */
-    if (!has_unsent_to(f, GROUP_OWN) || !is_ordered) f->joining.how = JOIN_HERE;
+    if (!has_unsent_to(f, GROUP_OWN)) f->joining.how = JOIN_HERE;
     return (keys->has_keys || call->session->reply_number) && !(flags & (COMMAND_WAITS | COMMAND_SCRIPT));
 }
 

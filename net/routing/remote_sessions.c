@@ -6,9 +6,11 @@
 #include "net/clients/scripts.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/renames.h"
+#include "net/routing/codes.h"
 #include "net/routing/copy_lines.h"
 #include "net/routing/locate.h"
 #include "net/routing/restrictions.h"
+#include "persist/disk/keeper.h"
 
 #define KEPT_BYTES (256U << 10)
 #define LOOK_US 100
@@ -33,6 +35,18 @@ struct task {
     struct attached attached;
 };
 
+/* The state of the running request. A request that steps aside takes it along. */
+struct remote_scratch {
+    struct buf reply, packed;
+    struct turn turn;
+    int64_t yield_us; /* when the session must let the thread's clients run; 0: it has not begun */
+    struct pipeline pipeline;
+    struct bytes *argv;
+    size_t argv_cap;
+    struct codes *codes; /* these two: of its share, while it is aside */
+    uint64_t message;
+};
+
 struct remote {
     struct deadline due; /* must be first: it is cast to `struct remote` */
     struct downstream *downstream;
@@ -44,19 +58,20 @@ struct remote {
     uint64_t watches;               /* WATCH commands in force */
     uint64_t relayed;               /* session_routing.numbers when the current request began */
     int64_t parked_us;
-    struct task *first, **end;                      /* waiting requests, in order */
-    enum { FLOWING, QUEUED, PAUSED, SENDING } flow; /* unless FLOWING, `first` has not started */
-    struct fifo_link queued;                        /* in its downstream's queue */
-    uint64_t message;                               /* number of the message that brought the current batch */
-    size_t unread_bytes;                            /* reply bytes since that message, or since RESUME */
-    struct long_reply long_reply;                   /* the next request begins when it has left */
-    struct buf long_request;                        /* the pieces that have come */
-    enum unblock unblock;                           /* for the batch's next command that blocks */
+    struct task *first, **end;                                /* waiting requests, in order */
+    enum { FLOWING, QUEUED, PAUSED, SENDING, YIELDING } flow; /* unless FLOWING, `first` has not started */
+    struct fifo_link queued;                                  /* in its downstream's queue */
+    uint64_t message;                                         /* number of the message that brought the current batch */
+    size_t unread_bytes;                                      /* reply bytes since that message, or since RESUME */
+    struct long_reply long_reply;                             /* the next request begins when it has left */
+    struct buf long_request;                                  /* the pieces that have come */
+    enum unblock unblock;                                     /* for the batch's next command that blocks */
+    struct remote_scratch *aside;                             /* NULL unless it has stepped aside */
 };
 
 static bool has_number(void *remote, const void *number) { return ((struct remote *)remote)->number == *(const uint64_t *)number; }
-static bool has_hash(void *script, const void *hash) { return ((struct script *)script)->hash == *(const uint64_t *)hash; }
 
+static bool is_share(const struct downstream *peer) { return peer->whole != peer; }
 static struct node *front_node(const struct downstreams *peers) { return host_front(peers->worker->host)->node; }
 
 /* ------------------------------------------------------------- flow control */
@@ -66,8 +81,34 @@ static void count_tasks(struct downstreams *peers, uint64_t bytes) {
     queues_count(&front_node(peers)->queues, QUEUE_STREAMS, &peers->counted, bytes);
 }
 
+static struct line_progress line_of(const struct downstreams *peers, const struct downstream *peer) {
+    return gossip_line_progress(node_wide(front_node(peers)), peer->line);
+}
+
+/* One long reply of the whole line does not count, nor do its pieces in flight. So the result may be negative. */
+static int64_t long_bytes(const struct downstreams *peers, struct downstream *peer) {
+    struct downstream *other = NULL;
+    if (!peer->long_replies.turns.first) {
+        if (atomic_load(&peer->whole->sends_longest) == peer) atomic_store(&peer->whole->sends_longest, NULL);
+        return 0;
+    }
+    struct line_progress line = line_of(peers, peer);
+    if (!atomic_compare_exchange_strong(&peer->whole->sends_longest, &other, peer) && other != peer) line.window = UINT64_MAX;
+    return (int64_t)long_replies_backlog(&peer->long_replies, line) - (int64_t)(line.queued - line.confirmed);
+}
+
+void downstream_count_unsent(const struct downstreams *peers, struct downstream *peer) {
+    int64_t bytes = (int64_t)(peer->out.len + peer->held_bytes) + long_bytes(peers, peer);
+    if (bytes != peer->counted) atomic_fetch_add(&peer->whole->unsent, bytes - peer->counted);
+    peer->counted = bytes;
+    peer->counted_out = peer->out.len;
+}
+
 static void look_at_line(const struct downstreams *peers, struct downstream *peer) {
-    peer->backlog = long_replies_backlog(&peer->long_replies, gossip_line_progress(node_wide(front_node(peers)), peer->line));
+    downstream_count_unsent(peers, peer);
+    int64_t elsewhere = atomic_load(&peer->whole->unsent) - (int64_t)(peer->out.len + peer->held_bytes);
+    struct line_progress line = line_of(peers, peer);
+    peer->backlog = (size_t)max_i64(0, (int64_t)(line.queued - line.confirmed) + elsewhere);
 }
 
 static size_t waiting_bytes(const struct downstream *peer) { return peer->out.len + peer->held_bytes + peer->backlog; }
@@ -95,8 +136,9 @@ static void enqueue(struct remote *v) {
     v->flow = QUEUED;
 }
 
-/* Returns false if the remote session is paused or queued instead. */
-static bool may_begin(const struct downstreams *peers, struct remote *v) {
+/* Returns false if the remote session must wait instead. */
+static bool may_begin(struct downstreams *peers, struct remote *v) {
+    if (v->downstream->out.len > v->downstream->counted_out + WINDOW_BYTES_LEAST) look_at_line(peers, v->downstream);
     if (v->long_reply.bytes.len) {
         v->flow = SENDING;
     } else if (fills_window(peers, v->unread_bytes, REMOTE_SHARE) && gossip_level(node_wide(front_node(peers))) >= LEVEL_FAR_LINKS) {
@@ -105,6 +147,9 @@ static bool may_begin(const struct downstreams *peers, struct remote *v) {
         v->flow = PAUSED;
     } else if (v->downstream->is_full || fills_window(peers, waiting_bytes(v->downstream), DOWNSTREAM_SHARE)) {
         enqueue(v);
+    } else if (peers->scratch->yield_us && peers->scratch->turn.now.mono_us >= peers->scratch->yield_us) {
+        deadlines_set(&peers->deadlines, &v->due, peers->scratch->turn.now.mono_us);
+        v->flow = YIELDING;
     }
     return v->flow == FLOWING;
 }
@@ -118,17 +163,17 @@ static void drop_bytes(struct downstreams *peers, struct buf *counted) {
 
 /* A reply that is in the Raft log must not be overtaken by INDEX, and one that a client caches not by its invalidation. */
 static bool goes_in_pieces(const struct downstreams *peers, const struct remote *v, const struct task *t) {
-    if (peers->reply.len < LONG_REPLY_BYTES || peers->reply.len > UINT32_MAX) return false;
+    if (peers->scratch->reply.len < LONG_REPLY_BYTES || peers->scratch->reply.len > UINT32_MAX) return false;
     if ((t->is_logged && v->session->host->front) || (v->request->tracks && v->downstream->wants & WANT_CHANGED)) return false;
     return gossip_level(node_wide(front_node(peers))) >= LEVEL_FAR_LINKS;
 }
 
-/* Takes peers->reply. */
+/* Takes the reply. */
 static void begin_pieces(struct downstreams *peers, struct remote *v, const struct task *t) {
-    v->long_reply = (struct long_reply){.session = v->number, .number = t->number, .bytes = peers->reply};
-    v->unread_bytes += peers->reply.len;
-    count_tasks(peers, peers->task_bytes + peers->reply.len);
-    peers->reply = (struct buf){0};
+    v->long_reply = (struct long_reply){.session = v->number, .number = t->number, .bytes = peers->scratch->reply};
+    v->unread_bytes += peers->scratch->reply.len;
+    count_tasks(peers, peers->task_bytes + peers->scratch->reply.len);
+    peers->scratch->reply = (struct buf){0};
     fifo_add(&v->downstream->long_replies.turns, &v->long_reply.turn, v);
     look_at_line(peers, v->downstream);
 }
@@ -147,6 +192,55 @@ static bool send_pieces(struct downstreams *peers, struct downstream *peer) {
     return any;
 }
 
+/* ----------------------------------------------------------- stepping aside */
+
+static void scratch_free(struct remote_scratch *scratch) {
+    if (!scratch) return;
+    buf_fini(&scratch->reply);
+    buf_fini(&scratch->packed);
+    mem_free(scratch->argv);
+    mem_free(scratch);
+}
+
+static void rejoin(struct downstreams *peers, struct remote *v) {
+    worker_rejoin(peers->worker, v->session);
+    scratch_free(peers->scratch);
+    peers->scratch = v->aside;
+    v->downstream->codes = v->aside->codes;
+    v->downstream->messages = v->aside->message;
+    v->downstream->aside--;
+    v->aside = NULL;
+}
+
+/* A slow command keeps this thread. Another one goes on with the clients and the other remote sessions, and sends the replies so far. */
+static void step_aside(void *remote) {
+    struct remote *v = remote;
+    struct downstreams *peers = v->request->server;
+    if (v->aside) return;
+    v->aside = peers->scratch;
+    v->aside->codes = v->downstream->codes;
+    v->aside->message = v->downstream->messages;
+    v->downstream->aside++;
+    peers->scratch = mem_zero(1, sizeof *peers->scratch);
+    peers->owes_commit |= v->session->unsettled.listed;
+    deadlines_clear(&peers->deadlines, &v->due);
+    worker_drop_ready(peers->worker, v->session);
+    worker_split(v->session);
+    peers->worker->outboxes.wake(peers->worker->outboxes.arg);
+    if (!peers->thread.step_aside(peers->thread.arg)) rejoin(peers, v);
+}
+
+static void come_back(struct downstreams *peers, struct remote *v) {
+    peers->thread.come_back(peers->thread.arg);
+    rejoin(peers, v);
+    peers->worker->outboxes.wake(peers->worker->outboxes.arg); /* for its items that have waited */
+}
+
+bool downstream_is_aside(const struct downstream *peer, uint64_t session) {
+    const struct remote *v = peer->aside ? table_find(&peer->remotes, remote_hash(session), has_number, &session) : NULL;
+    return v && v->aside;
+}
+
 /* ---------------------------------------------------------- remote sessions */
 
 struct session *session_new_remote(struct worker *worker, const char *peer) {
@@ -160,7 +254,18 @@ struct session *session_new_remote(struct worker *worker, const char *peer) {
 }
 
 struct downstream *remote_downstream(const struct session *s) {
-    return ((const struct remote *)s->owner)->downstream;
+    return ((const struct remote *)s->owner)->downstream->whole;
+}
+
+/* The messages of a slow script let those of other clients pass. */
+void remote_draw_ticket(const struct session *s) {
+    const struct remote *v = s->routing->remote.server ? s->owner : NULL;
+    if (!v || v->aside || !is_share(v->downstream)) return;
+    struct downstream *share = v->downstream;
+    uint64_t ticket = atomic_fetch_add(&share->whole->last_ticket, 1) + 1;
+    if (!share->tickets.len) atomic_store(&share->first_ticket, ticket);
+    pack_number(&share->tickets, share->out.len);
+    pack_number(&share->tickets, ticket);
 }
 
 bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes) {
@@ -207,6 +312,7 @@ static struct remote *remote_of(struct downstreams *peers, struct downstream *pe
     v->request = session_remote(v->session);
     v->request->server = peers;
     v->session->owner = v;
+    if (peers->thread.step_aside) v->session->takes_long = step_aside;
     table_insert(&peer->remotes, remote_hash(number), v, &peer->account);
     return v;
 }
@@ -249,7 +355,7 @@ static void send_at_once(struct downstreams *peers, const struct downstream *pee
 static struct downstreams *server_of(const struct session *s) { return s->report ? s->routing->remote.server : NULL; }
 
 static void tell_busy(struct downstreams *peers, enum busy busy) {
-    if (peers->busy == busy) return;
+    if (peers->busy == busy || peers->thread.step_aside) return;
     peers->busy = busy;
     for (struct downstream *peer = peers->first; peer; peer = peer->next) {
         if (peer->stage != DOWNSTREAM_WELCOME) continue;
@@ -308,7 +414,7 @@ static void put_dependencies(struct remote *v, bool is_relayed) {
 
 static void put_reply(struct downstreams *peers, struct remote *v, const struct task *t) {
     struct session *s = v->session;
-    struct buf *packed = &peers->packed;
+    struct buf *packed = &peers->scratch->packed;
     bool is_relayed = s->routing->numbers != v->relayed;
     s->closing |= v->downstream->out.len > s->host->out_bytes_max;
     pack_number(packed, v->downstream->origin);
@@ -318,23 +424,24 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     pack_number(packed, s->database);
     if (goes_in_pieces(peers, v, t)) begin_pieces(peers, v, t);
     pack_number(packed, reply_flags(s) | (v->long_reply.bytes.len ? REPLY_IN_PIECES : 0U));
-    pack_text(packed, buf_bytes(&peers->reply));
+    pack_text(packed, buf_bytes(&peers->scratch->reply));
     pack_text(packed, buf_bytes(&v->request->posts));
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
     pack_text(packed, buf_bytes(&v->request->reads));
+    if (v->request->reads.len && is_share(v->downstream)) buf_put_bytes(&v->downstream->reads, buf_bytes(&v->request->reads));
     pack_number(packed, v->request->lasts_ms);
     if (s->dependencies) put_dependencies(v, is_relayed);
     if (s->report) report_pack(s->report, packed);
     pack_number(&v->downstream->out, ITEM_REPLY);
     pack_text(&v->downstream->out, bytes_of(packed->data + at, packed->len - at));
-    v->unread_bytes += peers->reply.len + v->request->report.records.len;
+    v->unread_bytes += peers->scratch->reply.len + v->request->report.records.len;
     report_clear(&v->request->report);
     if (v->downstream->wants && is_relayed) drop_copies(v);
     owe_commit(s);
     peers->served++;
     if (t->is_logged) peers->note_write(peers, v->downstream, s, buf_bytes(packed));
     buf_empty(packed, KEPT_BYTES);
-    buf_empty(&peers->reply, KEPT_BYTES);
+    buf_empty(&peers->scratch->reply, KEPT_BYTES);
     remote_request_fini(v->request);
 }
 
@@ -357,6 +464,7 @@ static void prepare(struct remote *v, struct task *t) {
     s->request_tag = t->request_tag;
     v->request->listener = v->downstream->listener;
     v->request->tracks = t->flags & FORWARDED_TRACKS && (s->host->front || v->downstream->listener);
+    if (v->request->tracks) atomic_store(&v->downstream->is_tracking, true);
     v->request->is_part = t->flags & FORWARDED_PART;
     v->request->hops = t->flags % FORWARDED_REPORTS / FORWARDED_HOP;
     v->request->number = t->number;
@@ -389,11 +497,12 @@ static void read_dependencies(struct session *s, struct unpacker *u) {
 /* False: the request is malformed. */
 static bool read_call(struct downstreams *peers, struct unpacker *u, struct call *out) {
     size_t unnamed = unpack_at_most(u, command_count_all() - command_count()), argc = unpack_count(u);
-    if (argc > peers->argv_cap) peers->argv = mem_realloc(peers->argv, (peers->argv_cap = argc) * sizeof *peers->argv);
-    for (size_t i = 0; i < argc; i++) peers->argv[i] = unpack_text(u);
+    if (argc > peers->scratch->argv_cap)
+        peers->scratch->argv = mem_realloc(peers->scratch->argv, (peers->scratch->argv_cap = argc) * sizeof *peers->scratch->argv);
+    for (size_t i = 0; i < argc; i++) peers->scratch->argv[i] = unpack_text(u);
     if (u->bad || !argc) return false;
-    *out = (struct call){.argv = peers->argv, .argc = argc};
-    out->command = unnamed ? command_at(command_count() + unnamed - 1) : command_find(peers->argv, argc);
+    *out = (struct call){.argv = peers->scratch->argv, .argc = argc};
+    out->command = unnamed ? command_at(command_count() + unnamed - 1) : command_find(peers->scratch->argv, argc);
     return true;
 }
 
@@ -409,16 +518,16 @@ static void abort_transaction(struct session *s, struct buf *reply) {
 
 /* A turn covers the requests of one session that arrived together. */
 static void end_turn(struct downstreams *peers) {
-    if (peers->turn.session) turn_end(&peers->turn);
-    peers->turn.session = NULL;
-    pipeline_init(&peers->pipeline);
+    if (peers->scratch->turn.session) turn_end(&peers->scratch->turn);
+    peers->scratch->turn.session = NULL;
+    pipeline_init(&peers->scratch->pipeline);
 }
 
 /* Returns false if the command that has just replied is the request's last one. */
 static bool goes_on(struct downstreams *peers, struct remote *v, const struct task *t) {
-    bool has_failed = peers->reply.len && peers->reply.data[0] == '-';
+    bool has_failed = peers->scratch->reply.len && peers->scratch->reply.data[0] == '-';
     v->watches += v->session->last && v->session->last->watches && !has_failed;
-    if (has_failed && t->commands.len) abort_transaction(v->session, &peers->reply);
+    if (has_failed && t->commands.len) abort_transaction(v->session, &peers->scratch->reply);
     return !has_failed && t->commands.len;
 }
 
@@ -431,9 +540,9 @@ static bool has_lost_watch(const struct remote *v, const struct task *t, const s
 
 static void run_commands(struct downstreams *peers, struct remote *v, struct task *t) {
     struct session *s = v->session;
-    struct buf *reply = &peers->reply;
+    struct buf *reply = &peers->scratch->reply;
     struct call call;
-    if (!peers->turn.session) turn_begin(&peers->turn, s, reply);
+    if (!peers->scratch->turn.session) turn_begin(&peers->scratch->turn, s, reply);
     resp_speak(s->resp3);
     do {
         struct unpacker u = {t->commands, false};
@@ -450,8 +559,10 @@ static void run_commands(struct downstreams *peers, struct remote *v, struct tas
             resp_null_array(reply);
             return;
         }
-        pipeline_take(&peers->pipeline, &call);
-        request_run(&peers->turn, &call);
+        pipeline_take(&peers->scratch->pipeline, &call);
+        request_run(&peers->scratch->turn, &call);
+        if (v->aside) come_back(peers, v);
+        if (!peers->scratch->yield_us && is_share(v->downstream)) peers->scratch->yield_us = peers->scratch->turn.end_us;
         if (s->wait.parked || routing_has_pending(s)) end_turn(peers);
     } while (!s->wait.parked && goes_on(peers, v, t));
 }
@@ -485,9 +596,9 @@ static bool run(struct downstreams *peers, struct remote *v, struct task *t) {
     if (!may_begin(peers, v)) return false;
     prepare(v, t);
     if (memcmp(&id, &peers->stopped, sizeof id) == 0)
-        resp_error(&peers->reply, "ERR " SCRIPTS_TOO_LONG);
+        resp_error(&peers->scratch->reply, "ERR " SCRIPTS_TOO_LONG);
     else if (t->was_killed)
-        resp_error(&peers->reply, "ERR " SCRIPTS_KILLED);
+        resp_error(&peers->scratch->reply, "ERR " SCRIPTS_KILLED);
     else
         run_commands(peers, v, t);
     if (v->request->must_be_undone) peers->stopped = id;
@@ -501,6 +612,8 @@ static bool run(struct downstreams *peers, struct remote *v, struct task *t) {
 }
 
 static void run_kept(struct downstreams *peers, struct remote *v) {
+    peers->scratch->yield_us = 0;
+    v->flow = FLOWING;
     while (v->first && v->downstream->stage != DOWNSTREAM_WELCOME) drop_first(peers, v);
     while (v->first && !peers->must_undo && run(peers, v, v->first)) drop_first(peers, v);
     end_turn(peers);
@@ -508,8 +621,15 @@ static void run_kept(struct downstreams *peers, struct remote *v) {
 
 static void go_on(struct downstreams *peers, struct remote *v) {
     struct session *s = v->session;
-    if (!s->wait.parked) return;
-    if (request_retry(s, &peers->reply) && !s->closing && goes_on(peers, v, v->first)) run_commands(peers, v, v->first);
+    if (!s->wait.parked) {
+        deadlines_clear(&peers->deadlines, &v->due);
+        if (v->flow == YIELDING) run_kept(peers, v);
+        return;
+    }
+    if (v->request->tracks) atomic_store(&v->downstream->is_tracking, true);
+    bool has_replied = request_retry(s, &peers->scratch->reply);
+    if (v->aside) come_back(peers, v);
+    if (has_replied && !s->closing && goes_on(peers, v, v->first)) run_commands(peers, v, v->first);
     if (s->wait.parked) {
         keep_parked(peers, v);
         return;
@@ -525,11 +645,16 @@ static void run_queued(struct downstreams *peers, struct downstream *peer) {
     look_at_line(peers, peer);
     peer->is_full = false;
     while (peer->queue.first && !peers->must_undo && !fills_window(peers, waiting_bytes(peer), DOWNSTREAM_SHARE) && !peer->is_full) {
-        struct remote *v = fifo_remove(&peer->queue, peer->queue.first);
-        v->flow = FLOWING;
-        run_kept(peers, v);
+        run_kept(peers, fifo_remove(&peer->queue, peer->queue.first));
     }
     peer->is_full = peer->queue.first;
+}
+
+/* The write that has woken a session may have overtaken its END, on another thread. A client that has left must not pop the item. */
+static void wake_share(struct downstreams *peers, struct remote *v) {
+    if (v->aside) return;
+    deadlines_set(&peers->deadlines, &v->due, 0);
+    peers->catch_up(peers);
 }
 
 static int64_t retry_parked(struct downstreams *peers, int64_t now_us) {
@@ -537,7 +662,12 @@ static int64_t retry_parked(struct downstreams *peers, int64_t now_us) {
         struct session *s = worker_next_ready(peers->worker);
         struct deadline *first = deadlines_first(&peers->deadlines);
         if (!s && (!first || first->at_us > now_us || !due--)) return first ? first->at_us : INT64_MAX;
-        go_on(peers, s ? s->owner : (struct remote *)first);
+        if (s && peers->catch_up) {
+            wake_share(peers, s->owner);
+            due++;
+        } else {
+            go_on(peers, s ? s->owner : (struct remote *)first);
+        }
     }
     return now_us;
 }
@@ -554,10 +684,6 @@ int64_t downstreams_go_on(struct downstreams *peers, int64_t now_us) {
 }
 
 /* -------------------------------------------------------------------- items */
-
-static struct script *code_of(struct downstream *peer, uint64_t hash) {
-    return hash ? script_keep(table_find(&peer->codes, hash, has_hash, &hash)) : NULL;
-}
 
 static struct bytes copy_to(uint8_t **at, struct bytes text) {
     if (text.len) memcpy(*at, text.data, text.len);
@@ -601,8 +727,8 @@ static struct task read_task(struct downstream *peer, struct unpacker *items, co
     t.watches = unpack_number(&u);
     t.user = unpack_text(&u);
     t.rules = unpack_text(&u);
-    t.attached.libraries = code_of(peer, unpack_number(&u));
-    for (size_t left = unpack_count(&u); left; left--) attached_add(&t.attached, code_of(peer, unpack_number(&u)));
+    t.attached.libraries = codes_find(peer->codes, unpack_number(&u));
+    for (size_t left = unpack_count(&u); left; left--) attached_add(&t.attached, codes_find(peer->codes, unpack_number(&u)));
     t.commands = u.rest;
     if (u.bad || peer->stage < DOWNSTREAM_WELCOME) unpack_fail(items);
     return t;
@@ -622,15 +748,15 @@ static bool has_next_of(uint64_t remote, struct unpacker *items) {
 
 static void prefetch(struct downstreams *peers, struct session *s, const struct task *tasks, size_t count) {
     atomic_store_explicit(&s->database, tasks->database, memory_order_relaxed);
-    peers->pipeline.writes = tasks->is_logged;
+    peers->scratch->pipeline.writes = tasks->is_logged;
     for (const struct task *t = tasks; t < tasks + count && t->database == tasks->database; t++) {
         struct unpacker u = {t->commands, false};
         unpack_number(&u);
         if (unpack_number(&u) < 2) continue;
         unpack_text(&u);
-        pipeline_add(&peers->pipeline, s, unpack_text(&u));
+        pipeline_add(&peers->scratch->pipeline, s, unpack_text(&u));
     }
-    pipeline_fetch(&peers->pipeline, s->host->node);
+    pipeline_fetch(&peers->scratch->pipeline, s->host->node);
 }
 
 static void take_requests(struct downstreams *peers, struct downstream *peer, struct unpacker *items, const struct buf *long_request) {
@@ -681,12 +807,6 @@ static void take_long_request(struct downstreams *peers, struct downstream *peer
     drop_bytes(peers, request);
 }
 
-static void forget_codes(struct downstream *peer) {
-    size_t at = 0;
-    for (struct script *script; (script = table_next(&peer->codes, &at));) script_drop(script);
-    table_fini(&peer->codes, &peer->account);
-}
-
 static void take_hello(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
     peer->origin = unpack_number(u);
     peer->lineage = lineage_unpack(u);
@@ -716,7 +836,48 @@ static void take_news_of_remote(struct downstreams *peers, struct downstream *pe
     }
 }
 
+/* Skips the next item, and returns true, if it concerns one session. */
+static bool skip_session_item(struct unpacker *u, uint64_t *session) {
+    uint64_t item = unpack_number(u);
+    if (item == ITEM_REQUEST) {
+        unpack_number(u);
+        *session = unpack_number(&(struct unpacker){unpack_text(u), false});
+    } else if (item == ITEM_REQUEST_PIECE) {
+        *session = piece_unpack(u).session;
+    } else if (item == ITEM_END || item == ITEM_RESUME) {
+        *session = unpack_number(u);
+    } else if (item == ITEM_UNBLOCK || item == ITEM_LONG_REQUEST || item == ITEM_WAS_KILLED) {
+        *session = unpack_number(u);
+        unpack_number(u);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Takes the items at the front that concern one session. A malformed one takes the rest, and fails when it is read. */
+static struct bytes take_session_items(struct unpacker *items, uint64_t *session) {
+    struct bytes all = items->rest;
+    struct unpacker u = *items;
+    for (uint64_t next; unpack_more(&u) && skip_session_item(&u, &next) && (items->rest.len == all.len || next == *session);) {
+        items->rest = u.rest;
+        *session = next;
+    }
+    return bytes_of(all.data, all.len - items->rest.len);
+}
+
+static bool pass_on(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
+    uint64_t session = 0;
+    struct bytes items = take_session_items(u, &session);
+    if (items.len && peer->stage < DOWNSTREAM_WELCOME)
+        unpack_fail(u);
+    else if (items.len)
+        peers->pass_on(peers, peer, session, items);
+    return items.len;
+}
+
 static void take_item(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
+    if (peers->pass_on && pass_on(peers, peer, u)) return;
     enum asking_item item = (enum asking_item)unpack_at_most(u, ASKING_ITEMS - 1);
     if (!peers->take_facts && (item == ITEM_LEAVE || item == ITEM_FACTS || item == ITEM_AWAIT)) unpack_fail(u);
     if ((item == ITEM_HELLO) != (peer->stage == DOWNSTREAM_OPEN) || u->bad) {
@@ -737,8 +898,7 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
         peer->wants = (unsigned)unpack_at_most(u, 2 * WANT_ALL - 1);
         peers->follow_wants(peers);
     } else if (item == ITEM_CODE) {
-        struct script *script = script_new(unpack_text(u));
-        table_insert(&peer->codes, script->hash, script, &peer->account);
+        codes_add(&peer->codes, unpack_text(u));
     } else if (item == ITEM_BUSY_SEEN) {
         take_busy_seen(peers, peer);
     } else if (item == ITEM_WAS_KILLED) {
@@ -751,7 +911,7 @@ static void take_item(struct downstreams *peers, struct downstream *peer, struct
     } else if (item == ITEM_COPIES_PING || item == ITEM_COPY_FORGET) {
         downstream_copies_take(peers, peer, item, u);
     } else if (item == ITEM_FORGET) {
-        forget_codes(peer);
+        codes_drop(&peer->codes);
     } else if (item == ITEM_LEAVE) {
         downstream_leave(peer, node_now(peers->worker->host->node).mono_us);
     } else if (item == ITEM_FACTS && peers->take_facts) {
@@ -769,18 +929,35 @@ struct downstream *downstreams_find(const struct downstreams *peers, uint64_t li
     return peer;
 }
 
+bool downstream_take_items(struct downstreams *peers, struct downstream *peer, struct bytes items) {
+    struct unpacker u = {items, false};
+    if (!peers->scratch) peers->scratch = mem_zero(1, sizeof *peers->scratch);
+    peers->scratch->yield_us = 0;
+    look_at_line(peers, peer);
+    while (unpack_more(&u) && !peers->must_undo) take_item(peers, peer, &u);
+    return !u.bad;
+}
+
+bool downstreams_try_pass_on(struct downstreams *peers, uint64_t line, struct bytes message) {
+    struct downstream *peer = downstreams_find(peers, line);
+    uint64_t session = 0;
+    if (!peer || peer->stage != DOWNSTREAM_WELCOME) return false;
+    if (take_session_items(&(struct unpacker){message, false}, &session).len < message.len) return false;
+    peer->messages++;
+    peers->pass_on(peers, peer, session, message);
+    return true;
+}
+
 static void take_message(struct downstreams *peers, uint64_t line, uint64_t node, struct bytes message) {
     struct downstream *peer = downstreams_find(peers, line);
-    struct unpacker u = {message, false};
     if (!peer) {
         peer = mem_alloc(sizeof *peer);
-        *peer = (struct downstream){.next = peers->first, .line = line, .node = node};
+        *peer = (struct downstream){.next = peers->first, .whole = peer, .line = line, .node = node, .worker = peers->worker};
+        pthread_mutex_init(&peer->copies_lock, NULL);
         peers->first = peer;
     }
     peer->messages++;
-    look_at_line(peers, peer);
-    while (unpack_more(&u) && !peers->must_undo) take_item(peers, peer, &u);
-    if (u.bad) downstream_close(peers, peer);
+    if (!downstream_take_items(peers, peer, message)) downstream_close(peers, peer);
 }
 
 void downstreams_take_mail(struct downstreams *peers, struct mailbox *mail) {
@@ -793,7 +970,9 @@ void downstreams_take_mail(struct downstreams *peers, struct mailbox *mail) {
 }
 
 void downstreams_commit(struct downstreams *peers) {
-    if (worker_commit(peers->worker) == STATUS_OK) return;
+    bool has_failed = peers->owes_commit && keeper_commit(front_node(peers)->keeper) != STATUS_OK;
+    peers->owes_commit = false;
+    if (worker_commit(peers->worker) == STATUS_OK && !has_failed) return;
     for (struct downstream *peer = peers->first; peer; peer = peer->next) peer->has_failed |= peer->out.len > 0;
 }
 
@@ -815,8 +994,14 @@ bool downstream_is_idle(const struct downstream *peer) {
 
 void downstream_end_sessions(struct downstreams *peers, struct downstream *peer) {
     size_t slot = 0;
-    for (struct remote *v; (v = table_next(&peer->remotes, &slot));) remote_free(peers, v);
+    struct table aside = {0};
+    for (struct remote *v; (v = table_next(&peer->remotes, &slot));)
+        if (v->aside)
+            table_insert(&aside, remote_hash(v->number), v, &peer->account);
+        else
+            remote_free(peers, v);
     table_fini(&peer->remotes, &peer->account);
+    peer->remotes = aside;
 }
 
 void downstream_close(struct downstreams *peers, struct downstream *peer) {
@@ -824,22 +1009,27 @@ void downstream_close(struct downstreams *peers, struct downstream *peer) {
     while (*at != peer) at = &(*at)->next;
     *at = peer->next;
     gossip_line_close(node_wide(front_node(peers)), peer->line);
+    peer->stage = DOWNSTREAM_LEFT;
+    (peers->retire ? peers->retire : downstream_free)(peers, peer);
+    peers->follow_wants(peers);
+}
+
+void downstream_free(struct downstreams *peers, struct downstream *peer) {
     downstream_end_sessions(peers, peer);
     downstream_copies_end(peer);
+    pthread_mutex_destroy(&peer->copies_lock);
     if (peer->listener) session_free(peer->listener);
     event_cursor_clear(&peer->events.cursor);
     buf_fini(&peer->stale);
     buf_fini(&peer->awaits);
     if (peer->owner_state) peers->free_state(peer->owner_state);
-    forget_codes(peer);
+    codes_drop(&peer->codes);
     buf_fini(&peer->out);
+    mem_free(peer->shares);
     mem_free(peer);
-    peers->follow_wants(peers);
 }
 
 void downstreams_fini(struct downstreams *peers) {
     while (peers->first) downstream_close(peers, peers->first);
-    buf_fini(&peers->reply);
-    buf_fini(&peers->packed);
-    mem_free(peers->argv);
+    scratch_free(peers->scratch);
 }

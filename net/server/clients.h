@@ -4,6 +4,7 @@
 #define ANNEAL_NET_SERVER_CLIENTS_H
 
 #include "net/clients/session.h"
+#include "net/clients/thread_port.h"
 #include "net/server/server.h"
 
 struct clients;
@@ -22,5 +23,14 @@ size_t clients_buffer_bytes(const struct clients *c); /* memory of requests and 
 /* Lets parked sessions try again. Any thread. */
 void clients_wake(struct clients *c);
 bool clients_kill(struct clients *c, uint64_t id);
+
+/* Further work for the client threads. Each calls `step` whenever it is woken, and node_flush soon after. */
+struct clients_work {
+    void (*step)(void *arg, unsigned thread);
+    void *arg;
+    const struct clients_work *next;
+};
+unsigned clients_ports(struct clients *c, struct thread_port out[SERVER_THREADS_MAX]); /* returns the number of threads */
+void clients_add_work(struct clients *c, struct clients_work *work); /* by one thread. It must stay until clients_stop */
 
 #endif

@@ -46,6 +46,7 @@ struct clients {
     struct host *host;
     struct server *server;
     int thread_count;
+    const struct clients_work *_Atomic work;
     /* Number of threads that are in wake_thread now. They use the server, so it is stopped only when there are none. */
     atomic_uint waking;
     atomic_bool stopped;
@@ -285,6 +286,7 @@ static void on_woken(void *app, int thread) {
     outboxes_deliver(&t->worker.outboxes, &RECEIVER);
     retry_ready(t);
     retry_parked(t);
+    for (const struct clients_work *w = t->clients->work; w; w = w->next) w->step(w->arg, (unsigned)thread);
 }
 
 static void do_chores(struct thread *t) {
@@ -348,6 +350,28 @@ void clients_wake(struct clients *c) {
         if (!atomic_load(&t->has_news)) atomic_store(&t->has_news, true);
         if (atomic_load(&t->parked_count)) wake_thread(t);
     }
+}
+
+static bool thread_steps_aside(void *thread) {
+    const struct thread *t = thread;
+    server_wake(t->clients->server, t->index); /* for the work behind this one */
+    return server_step_aside(t->clients->server, t->index);
+}
+
+static void thread_comes_back(void *thread) {
+    const struct thread *t = thread;
+    server_come_back(t->clients->server, t->index);
+}
+
+unsigned clients_ports(struct clients *c, struct thread_port out[SERVER_THREADS_MAX]) {
+    for (int i = 0; i < c->thread_count; i++) out[i] = (struct thread_port){wake_thread, thread_steps_aside, thread_comes_back, &c->threads[i]};
+    return (unsigned)c->thread_count;
+}
+
+void clients_add_work(struct clients *c, struct clients_work *work) {
+    work->next = c->work;
+    c->work = work;
+    for (int i = 0; i < c->thread_count; i++) wake_thread(&c->threads[i]);
 }
 
 static void free_clients(struct clients *c) {

@@ -141,6 +141,9 @@ void connection_close_with_client(struct connection *c);
  * may be gone then. False: too many have stepped aside, and nothing has changed. */
 MUST_CHECK bool connection_step_aside(struct connection *c);
 void connection_come_back(struct connection *c);
+/* The same for work in ops.woken that has no connection. */
+MUST_CHECK bool server_step_aside(struct server *s, int thread);
+void server_come_back(struct server *s, int thread);
 bool connection_is_lost(const struct connection *c); /* it is about to close, and sends nothing any more */
 void connection_resume(struct connection *c);
 void connection_close_after_reply(struct connection *c);

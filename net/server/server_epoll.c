@@ -773,15 +773,11 @@ static void detach(struct connection *c) {
     epoll_ctl(t->epoll, EPOLL_CTL_DEL, c->link.fd, NULL);
     c->lent = t->query;
     t->query = (struct buf){0};
-    t->aside++;
-    this_thread = NULL;
 }
 
 static void attach(struct connection *c) {
-    struct thread *t = this_thread = c->thread;
+    struct thread *t = c->thread;
     struct epoll_event e = {.events = c->interest, .data.ptr = c};
-    t->aside--;
-    t->came_back = true;
     buf_fini(&t->query);
     t->query = c->lent;
     c->active_ms = t->now_ms;
@@ -790,21 +786,42 @@ static void attach(struct connection *c) {
     if (epoll_ctl(t->epoll, EPOLL_CTL_ADD, c->link.fd, &e) < 0) doom(c);
 }
 
+static void take_over(struct thread *t) {
+    this_thread = t;
+    t->aside--;
+    t->came_back = true;
+}
+
+bool server_step_aside(struct server *s, int thread) {
+    struct thread *t = &s->threads[thread];
+    if (t->aside == ASIDE_MAX) return false;
+    t->aside++;
+    this_thread = NULL;
+    ring(t); /* so that the new thread does not sleep first */
+    bool started = pthread_create(&(pthread_t){0}, NULL, run, t) == 0;
+    if (!started) take_over(t);
+    return started;
+}
+
+void server_come_back(struct server *s, int thread) {
+    struct thread *t = &s->threads[thread];
+    atomic_fetch_add(&t->coming, 1);
+    ring(t);
+    succeed(t, false);
+    atomic_fetch_sub(&t->coming, 1);
+    take_over(t);
+}
+
 bool connection_step_aside(struct connection *c) {
-    pthread_t other;
     if (c->thread->aside == ASIDE_MAX) return false;
     detach(c);
-    ring(c->thread); /* so that the new thread does not sleep first */
-    bool started = pthread_create(&other, NULL, run, c->thread) == 0;
+    bool started = server_step_aside(c->thread->server, c->thread->index);
     if (!started) attach(c);
     return started;
 }
 
 void connection_come_back(struct connection *c) {
-    atomic_fetch_add(&c->thread->coming, 1);
-    ring(c->thread);
-    succeed(c->thread, false);
-    atomic_fetch_sub(&c->thread->coming, 1);
+    server_come_back(c->thread->server, c->thread->index);
     attach(c);
 }
 

@@ -13,31 +13,62 @@ struct relayed_writes {
     struct buf first, later; /* replies that wait for `marks`, and those behind them */
     struct buf marks;
     struct written *written, *awaited; /* the writes of `shards`, and those of `marks`; may be NULL */
+    struct relayed_writes *taken;      /* list of those that shares have noted */
     uint32_t peers;
     int64_t since_us, ask_us, values_us;
 };
 
-void relayed_writes_note(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome) {
-    (void)peers, (void)outcome;
-    if (!s->routing->remote.hops || !s->wrote) return;
+static size_t bitmap_words(const struct node *node) { return (node->shard_count + 63) / 64; }
+
+static struct relayed_writes *writes_of(const struct node *node, struct downstream *peer) {
     if (!peer->owner_state) peer->owner_state = mem_zero(1, sizeof(struct relayed_writes));
     struct relayed_writes *d = peer->owner_state;
-    size_t words = (s->host->node->shard_count + 63) / 64;
-    if (!d->shards) d->shards = mem_zero(words, sizeof *d->shards);
+    if (!d->shards) d->shards = mem_zero(bitmap_words(node), sizeof *d->shards);
+    return d;
+}
+
+void relayed_writes_note(struct downstream *share, const struct session *s) {
+    if (!s->routing->remote.hops || !s->wrote) return;
+    struct relayed_writes *d = writes_of(s->host->node, share);
     for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) d->shards[shard / 64] |= UINT64_C(1) << shard % 64;
     written_take(s->host->node->gossip, &d->written, s->written);
 }
 
+void relayed_writes_take(struct downstream *whole, void **of_share) {
+    struct relayed_writes *from = *of_share, *to = from ? writes_of(whole->worker->host->node, whole) : NULL;
+    if (!from) return;
+    from->taken = to->taken;
+    to->taken = from;
+    *of_share = NULL;
+}
+
+/* Only in the serving thread, since written_take may lock gossip. */
+static void merge_taken(struct node *node, struct relayed_writes *d) {
+    for (struct relayed_writes *from = d->taken; from; from = from->taken) {
+        for (size_t i = 0; i < bitmap_words(node); i++) d->shards[i] |= from->shards[i];
+        written_take(node->gossip, &d->written, from->written);
+    }
+    relayed_writes_free(d->taken);
+    d->taken = NULL;
+}
+
+bool relayed_writes_wait(const struct downstream *peer) {
+    const struct relayed_writes *d = peer->owner_state;
+    return d && (d->shards || d->first.len);
+}
+
 void relayed_writes_free(void *relayed_writes) {
-    struct relayed_writes *d = relayed_writes;
-    mem_free(d->shards);
-    mem_free(d->unmarked);
-    mem_free(d->written);
-    mem_free(d->awaited);
-    buf_fini(&d->first);
-    buf_fini(&d->later);
-    buf_fini(&d->marks);
-    mem_free(d);
+    for (struct relayed_writes *d = relayed_writes, *next; d; d = next) {
+        next = d->taken;
+        mem_free(d->shards);
+        mem_free(d->unmarked);
+        mem_free(d->written);
+        mem_free(d->awaited);
+        buf_fini(&d->first);
+        buf_fini(&d->later);
+        buf_fini(&d->marks);
+        mem_free(d);
+    }
 }
 
 static uint32_t count_peers(struct gossip *gossip) {
@@ -100,7 +131,8 @@ static bool has_spread(struct node *node, struct relayed_writes *d, int64_t now_
 /* Replies wait in two buffers, so that a stream of relayed writes cannot delay the oldest for ever. */
 bool relayed_writes_hold(struct node *node, struct downstream *peer, int64_t now_us) {
     struct relayed_writes *d = peer->owner_state;
-    if (!d || (!d->shards && !d->first.len)) return false;
+    if (!relayed_writes_wait(peer)) return false;
+    merge_taken(node, d);
     buf_pour(&peer->out, &d->later);
     while (!d->first.len || has_spread(node, d, now_us)) {
         buf_pour(&d->first, &peer->out);

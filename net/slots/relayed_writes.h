@@ -6,9 +6,10 @@
 
 #include "net/routing/remote_sessions.h"
 
-/* Callbacks of `struct downstreams`. */
-void relayed_writes_note(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome);
+void relayed_writes_note(struct downstream *share, const struct session *s); /* after a logged request */
+void relayed_writes_take(struct downstream *whole, void **of_share);         /* its owner_state, together with its replies */
 void relayed_writes_free(void *relayed_writes);
+bool relayed_writes_wait(const struct downstream *peer);
 /* Leaves in peer->out only what may be sent now. Returns true while replies wait. Call gossip_flush afterwards. */
 bool relayed_writes_hold(struct node *node, struct downstream *peer, int64_t now_us);
 

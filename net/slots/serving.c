@@ -1,5 +1,11 @@
+/* The owner of the downstreams is the serving thread during its step, and otherwise the holder of `lock`. So the thread that reads a line
+ * passes requests straight to their runner, and the runner sends the replies itself. Neither waits for a step, which may wait for a shard:
+ * the first leaves the message in the mailbox, and the second keeps its replies until it is woken again.
+ *
+ * `lock` is taken after that of gossip, and its holder locks no shard. */
 #include "net/slots/serving.h"
 
+#include "core/minmax.h"
 #include "gossip/services/post_order.h"
 #include "gossip/trips.h"
 #include "net/clients/events.h"
@@ -8,6 +14,7 @@
 #include "net/slots/event_stream.h"
 #include "net/slots/global_facts.h"
 #include "net/slots/relayed_writes.h"
+#include "net/slots/runners.h"
 #include "net/slots/seen_writes.h"
 
 #define IDLE_MS 100
@@ -21,9 +28,25 @@ struct serving {
     struct host *host;
     struct worker worker;
     struct mailbox mail;
+    struct line_user user;
+    struct runners *runners;
+    struct downstream *closed; /* their shares have not all ended */
     atomic_bool has_others;
+    unsigned thread_count;
+    pthread_mutex_t lock; /* guards the rest */
+    bool is_stepping, has_mail;
+    unsigned waiting;           /* runners that found a step in their way */
+    bool has_yielded;           /* a step was put off for them */
+    int64_t stepped_us, due_us; /* the end of the last step, and the latest start of the next */
+    struct runner_timer {
+        int64_t due_us;
+        bool waits;
+    } timers[];
 };
 
+static struct serving *serving_of(const struct downstream *peer) {
+    return (void *)((char *)peer->worker - offsetof(struct serving, worker));
+}
 static struct gossip *mesh_of(const struct serving *g) { return node_wide(g->host->node); }
 
 /* ------------------------------------------------------------------ notices */
@@ -40,6 +63,7 @@ static void tell_change(struct downstream *peer, const struct bytes *key) {
     else
         pack_number(&peer->out, ITEM_FLUSHED);
     peer->notice_bytes += peer->out.len - before;
+    runners_note_change(serving_of(peer)->runners, peer, key, bytes_of(peer->out.data + before, peer->out.len - before));
 }
 
 /* The message is "invalidate", with an array of one key or a null. Its writer may come first: see tracking_noloop. */
@@ -58,7 +82,9 @@ static void on_invalidation(void *downstream, struct bytes message) {
 
 static void on_overflow(void *peer) { ((struct downstream *)peer)->has_failed = true; }
 
-/* Reads are not tracked in broadcast mode, so a change of mode invalidates all of the node's copies. */
+static const struct outbox_receiver LISTENERS = {on_invalidation, on_overflow};
+
+/* Changes are missed meanwhile, so a change of mode invalidates all of the node's copies. */
 static void listen_for(struct serving *g, struct downstream *peer) {
     const struct tracking_choice *now = peer->listener ? tracking_choice(peer->listener) : NULL;
     struct tracking_choice wanted = {.bcast = peer->wants & WANT_ALL};
@@ -123,11 +149,6 @@ static void answer_awaits(struct serving *g, struct downstream *peer, int64_t no
     peer->awaits.len = kept * sizeof *all;
 }
 
-static void note_write(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome) {
-    peer->has_written = true;
-    relayed_writes_note(peers, peer, s, outcome);
-}
-
 static void tell_token(struct serving *g, struct downstream *peer) {
     if (!peer->has_written || gossip_level(mesh_of(g)) < LEVEL_FAR_LINKS) return;
     struct gossip_token token = sent_messages_own_token(host_group(g->host)->sent_messages);
@@ -157,8 +178,16 @@ static void tell_behind(struct downstream *peer, int64_t now_us) {
     pack_number(&peer->out, ITEM_BEHIND);
 }
 
+/* A write on the node's last line must not run after one on the new line. */
+static bool has_closed_line(const struct serving *g, const struct downstream *peer) {
+    const struct downstream *old = g->closed;
+    while (old && old->node != peer->node) old = old->next;
+    return old;
+}
+
 static void welcome(struct serving *g, struct downstream *peer, int64_t now_us) {
     int64_t until_us = peer->since_us + TOKEN_MS * MS + 2 * gossip_trip_us(g->host->node->gossip);
+    if (has_closed_line(g, peer)) return;
     if (is_behind(g, peer)) {
         tell_behind(peer, now_us);
         return;
@@ -173,12 +202,11 @@ static void welcome(struct serving *g, struct downstream *peer, int64_t now_us) 
 
 static void say_goodbye(struct serving *g, struct downstream *peer, int64_t now_us) {
     struct gossip_token token = {0};
-    if (!downstream_is_idle(peer)) {
+    if (!runners_end(g->runners, peer)) {
         peer->has_failed = now_us > peer->since_us + LEAVING_MS * MS + gossip_distance_us(g->host->node->gossip);
         return;
     }
     if (gossip_token(g->host->node->gossip, now_us, &token) != STATUS_OK) token = (struct gossip_token){0};
-    downstream_end_sessions(&g->downstreams, peer);
     pack_number(&peer->out, ITEM_GOODBYE);
     token_pack(&peer->out, &token);
     peer->stage = DOWNSTREAM_LEFT; /* the downstream closes the line */
@@ -203,20 +231,91 @@ static void send_out(struct serving *g, struct downstream *peer) {
     downstream_limit_notices(&g->downstreams, peer);
     buf_empty(&peer->stale, KEPT_BYTES);
     buf_empty(&peer->out, KEPT_BYTES);
+    downstream_count_unsent(&g->downstreams, peer);
+}
+
+static void retire(struct downstreams *peers, struct downstream *peer) {
+    struct serving *g = (struct serving *)peers;
+    if (peer->listener) outbox_close(peer->listener->outbox);
+    peer->next = g->closed;
+    g->closed = peer;
+    runners_end(g->runners, peer);
+}
+
+static void free_closed(struct serving *g) {
+    for (struct downstream **at = &g->closed, *peer; (peer = *at);) {
+        if (!runners_end(g->runners, peer)) {
+            at = &peer->next;
+            continue;
+        }
+        *at = peer->next;
+        downstream_free(&g->downstreams, peer);
+    }
+}
+
+/* ----------------------------------------------------- the thread of a line */
+
+static void pass_on(struct downstreams *peers, struct downstream *peer, uint64_t session, struct bytes items) {
+    runners_pass(((struct serving *)peers)->runners, peer, session, items);
+}
+
+static void on_message(void *serving, uint64_t line, uint64_t node, struct bytes message) {
+    struct serving *g = serving;
+    pthread_mutex_lock(&g->lock);
+    g->has_mail = g->has_mail || g->is_stepping || !downstreams_try_pass_on(&g->downstreams, line, message);
+    if (g->has_mail) g->mail.user.message(&g->mail, line, node, message);
+    pthread_mutex_unlock(&g->lock);
+}
+
+static void on_closed(void *serving, uint64_t line) {
+    struct serving *g = serving;
+    pthread_mutex_lock(&g->lock);
+    g->has_mail = true;
+    g->mail.user.closed(&g->mail, line);
+    pthread_mutex_unlock(&g->lock);
+}
+
+static bool is_full(void *serving) {
+    struct serving *g = serving;
+    return runners_are_full(g->runners) || g->mail.user.is_full(&g->mail);
+}
+
+/* ----------------------------------------------------------- client threads */
+
+/* Replies are left to the serving thread if they must travel with events, or wait for peers. */
+static void send_replies(void *serving, struct downstream *peer) {
+    struct serving *g = serving;
+    bool is_plain = peer->stage == DOWNSTREAM_WELCOME && !peer->wanted_events && !relayed_writes_wait(peer);
+    if (peer->listener) outbox_deliver(peer->listener->outbox, &LISTENERS);
+    if (is_plain && !peer->has_failed) send_out(g, peer);
+    if (is_plain && !peer->has_failed) return;
+    downstream_count_unsent(&g->downstreams, peer);
+    waker_ring(&g->mail.waker);
+}
+
+bool serving_run(struct serving *g, unsigned thread) { return runner_run(g->runners, thread); }
+
+void serving_reply(struct serving *g, unsigned thread) {
+    struct runner_timer *timer = &g->timers[thread];
+    pthread_mutex_lock(&g->lock);
+    g->waiting = g->waiting - timer->waits + g->is_stepping;
+    timer->waits = g->is_stepping;
+    timer->due_us = g->is_stepping ? 0 : runner_hand_in(g->runners, thread, send_replies, g);
+    if (!g->is_stepping && (timer->due_us < g->due_us || (g->has_yielded && !g->waiting))) waker_ring(&g->mail.waker);
+    pthread_mutex_unlock(&g->lock);
 }
 
 /* ----------------------------------------------------------------- stepping */
 
-int64_t serving_step(struct serving *g) {
-    static const struct outbox_receiver listeners = {on_invalidation, on_overflow};
+static int64_t step(struct serving *g) {
     downstreams_take_mail(&g->downstreams, &g->mail);
-    int64_t now_us = node_now(g->host->node).mono_us, next_us = downstreams_go_on(&g->downstreams, now_us);
+    int64_t now_us = node_now(g->host->node).mono_us, next_us = now_us + IDLE_MS * MS;
     grouped_note_running(host_group(g->host), now_us);
-    downstreams_commit(&g->downstreams);
+    free_closed(g);
     bool holds_messages = held_messages_step(host_group(g->host)->held_messages);
     for (struct downstream *peer = g->downstreams.first; peer; peer = peer->next) answer_awaits(g, peer, now_us);
     event_stream_take(host_group(g->host)->events, g->downstreams.first);
-    outboxes_deliver(&g->worker.outboxes, &listeners); /* after events and REACHED are taken, so that none overtakes its STALE */
+    outboxes_deliver(&g->worker.outboxes, &LISTENERS); /* after events and REACHED are taken, so that none overtakes its STALE */
     bool has_others = false;
     if (holds_messages && next_us > now_us + MS) next_us = now_us + MS;
     for (struct downstream *peer = g->downstreams.first, *next; peer; peer = next) {
@@ -229,16 +328,48 @@ int64_t serving_step(struct serving *g) {
         if (peer->has_failed) downstream_close(&g->downstreams, peer);
     }
     atomic_store(&g->has_others, has_others);
-    atomic_fetch_add(&g->host->router->commands_served, g->downstreams.served);
-    g->downstreams.served = 0;
+    return next_us;
+}
+
+/* Runners that the last step has kept waiting come first, for a millisecond. Else a flood of notices would starve them. */
+static bool begin_step(struct serving *g, int64_t now_us) {
+    pthread_mutex_lock(&g->lock);
+    g->has_yielded = g->waiting && now_us < g->stepped_us + MS;
+    g->is_stepping = !g->has_yielded;
+    g->has_mail &= g->has_yielded;
+    pthread_mutex_unlock(&g->lock);
+    return g->is_stepping;
+}
+
+static void end_step(struct serving *g, int64_t next_us) {
+    pthread_mutex_lock(&g->lock);
+    g->is_stepping = false;
+    g->stepped_us = node_now(g->host->node).mono_us;
+    for (unsigned i = 0; i < g->thread_count; i++) {
+        if (g->timers[i].due_us <= g->stepped_us) {
+            g->timers[i].due_us = INT64_MAX;
+            runner_wake(g->runners, i);
+        }
+        next_us = min_i64(next_us, g->timers[i].due_us);
+    }
+    g->due_us = next_us;
+    pthread_mutex_unlock(&g->lock);
+}
+
+int64_t serving_step(struct serving *g) {
+    if (!begin_step(g, node_now(g->host->node).mono_us)) return g->stepped_us + MS;
+    end_step(g, step(g));
     worker_flush(&g->worker);
-    return next_us < now_us + IDLE_MS * MS ? next_us : now_us + IDLE_MS * MS;
+    return g->due_us;
 }
 
 bool serving_is_drained(const struct serving *g) { return !atomic_load(&g->has_others); }
 
-struct serving *serving_new(struct host *host, struct waker waker) {
-    struct serving *g = mem_zero(1, sizeof *g);
+struct serving *serving_new(struct host *host, struct waker waker, const struct thread_port *threads, unsigned thread_count) {
+    struct serving *g = mem_zero(1, sizeof *g + thread_count * sizeof *g->timers);
+    pthread_mutex_init(&g->lock, NULL);
+    g->thread_count = thread_count;
+    g->runners = runners_new(host, threads, thread_count);
     g->host = host;
     worker_init_aside(&g->worker, host);
     g->worker.outboxes.wake = waker.ring;
@@ -247,19 +378,25 @@ struct serving *serving_new(struct host *host, struct waker waker) {
                                           .follow_wants = follow_wants,
                                           .take_facts = take_facts,
                                           .take_await = take_await,
-                                          .note_write = note_write,
+                                          .pass_on = pass_on,
+                                          .retire = retire,
                                           .free_state = relayed_writes_free};
     grouped_wake_by(host_group(host), &host_group(host)->serving, waker);
     mailbox_init(&g->mail, mesh_of(g), waker);
     mailbox_limit(&g->mail);
-    gossip_listen(mesh_of(g), LINE_FORWARDED, &g->mail.user);
+    g->user = (struct line_user){on_message, on_closed, g, is_full};
+    gossip_listen(mesh_of(g), LINE_FORWARDED, &g->user);
     return g;
 }
 
 void serving_free(struct serving *g) {
     grouped_wake_by(host_group(g->host), &host_group(g->host)->serving, (struct waker){0});
+    gossip_lines_leave(mesh_of(g), &g->user);
     mailbox_fini(&g->mail);
     downstreams_fini(&g->downstreams);
+    runners_free(g->runners);
+    for (struct downstream *peer; (peer = g->closed); downstream_free(&g->downstreams, peer)) g->closed = peer->next;
+    pthread_mutex_destroy(&g->lock);
     worker_fini(&g->worker);
     mem_free(g);
 }

@@ -20,8 +20,9 @@
 #define JOIN_LOOK_US 20000
 #define PROBES 64U
 #define WORDS_MAX 40U
+#define RUNNERS 3U
 
-enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_RULE_CHANGE, PART_VOTING };
+enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_RULE_CHANGE, PART_RUNNERS, PART_VOTING = PART_RUNNERS + RUNNERS };
 _Static_assert(PART_VOTING + VOTING_PARTS <= TRIAL_CLIENTS_PART, "each thread is a part");
 
 void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
@@ -115,7 +116,9 @@ static void open_server(struct trial *t, uint32_t index) {
     s->worker.outboxes.arg = wakers->arg;
     if (host_group(&s->host)) {
         s->migrator = migrator_new(&s->host, wakers[PART_MIGRATOR]);
-        s->serving = serving_new(&s->host, wakers[PART_SERVING]);
+        struct thread_port ports[RUNNERS];
+        for (unsigned i = 0; i < RUNNERS; i++) ports[i] = (struct thread_port){.wake = wakers->ring, .arg = wakers[PART_RUNNERS + i].arg};
+        s->serving = serving_new(&s->host, wakers[PART_SERVING], ports, RUNNERS);
     }
     rule_file_read(&s->host);
     rule_participant_wake_by(host_consensus(&s->host)->rule_participant, wakers[PART_RULE_CHANGE]);
@@ -348,6 +351,18 @@ static int64_t step_voting(struct trial *t, uint32_t index, unsigned part) {
     return next_us;
 }
 
+/* Other threads run between a runner's commands and its replies. */
+static int64_t step_runner(struct server *s, unsigned i) {
+    if (s->replying >> i & 1) {
+        serving_reply(s->serving, i);
+        node_flush(s->host.node);
+    } else if (!serving_run(s->serving, i)) {
+        return INT64_MAX;
+    }
+    s->replying ^= 1U << i;
+    return 0;
+}
+
 int64_t server_step(void *trial, uint32_t index, unsigned part) {
     struct trial *t = trial;
     t->running = index;
@@ -356,6 +371,7 @@ int64_t server_step(void *trial, uint32_t index, unsigned part) {
     if (part == PART_MIGRATOR) return move(t, index);
     if (part == PART_RULE_CHANGE) return rule_participant_step(host_consensus(&t->servers[index].host)->rule_participant);
     if (part >= PART_VOTING) return step_voting(t, index, part);
+    if (part >= PART_RUNNERS) return step_runner(&t->servers[index], part - PART_RUNNERS);
     return part == PART_SERVING ? serving_step(t->servers[index].serving)
                                 : global_state_step(host_global_state(&t->servers[index].host), true);
 }

@@ -86,6 +86,7 @@ struct server {
     struct worker worker;
     struct migrator *migrator;
     struct serving *serving;
+    unsigned replying; /* a bit for each runner that has yet to send its replies */
     struct visit_of_client visits[SERVING];
     struct connection own; /* of the operator, and of the last checks */
     bool decides_families; /* by its options */

@@ -120,7 +120,7 @@ struct world_ports {
     bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
-#define WORLD_PARTS 10
+#define WORLD_PARTS 13
 
 /* Runs a process that is no member, such as a leaf, between the events of the world. It must not move, and must outlive the last world_run. */
 struct world_timer {

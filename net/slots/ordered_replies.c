@@ -1,0 +1,51 @@
+#include "net/slots/ordered_replies.h"
+
+#include "net/slots/relayed_writes.h"
+
+struct waiting_replies {
+    struct waiting_replies *next;
+    uint64_t ticket;
+    void *relayed;
+    struct buf items;
+};
+
+static void append(struct waiting_replies *w, struct downstream *whole, struct bytes items) {
+    buf_put_bytes(&w->items, items);
+    atomic_fetch_add(&whole->unsent, (int64_t)items.len);
+}
+
+void ordered_replies_add(struct ordered_replies *all, struct downstream *share, uint64_t *last) {
+    struct unpacker tickets = {buf_bytes(&share->tickets), false};
+    struct waiting_replies **at = &all->first;
+    for (size_t from = 0, to; from < share->out.len; from = to) {
+        to = unpack_more(&tickets) ? unpack_number(&tickets) : share->out.len;
+        while (*at && (*at)->ticket <= *last) at = &(*at)->next;
+        if (to > from) {
+            struct waiting_replies *w = mem_alloc(sizeof *w);
+            *w = (struct waiting_replies){*at, *last, .relayed = share->owner_state};
+            share->owner_state = NULL;
+            append(*at = w, share->whole, bytes_of(share->out.data + from, to - from));
+        }
+        if (unpack_more(&tickets)) *last = unpack_number(&tickets);
+    }
+    all->have_reads |= share->reads.len > 0;
+    buf_fini(&share->tickets);
+    atomic_store(&share->first_ticket, 0);
+}
+
+void ordered_replies_release(struct ordered_replies *all, struct downstream *whole, uint64_t before) {
+    for (struct waiting_replies *w; (w = all->first) && w->ticket < before; mem_free(w)) {
+        all->first = w->next;
+        relayed_writes_take(whole, &w->relayed);
+        buf_put_bytes(&whole->out, buf_bytes(&w->items));
+        atomic_fetch_sub(&whole->unsent, (int64_t)w->items.len);
+        buf_fini(&w->items);
+    }
+    all->have_reads &= all->first != NULL;
+}
+
+void ordered_replies_note_change(struct ordered_replies *all, struct downstream *whole, struct bytes item) {
+    struct waiting_replies *w = all->have_reads ? all->first : NULL;
+    while (w && w->next) w = w->next;
+    if (w) append(w, whole, item);
+}
