@@ -135,6 +135,7 @@ struct forwarded *forward_add(struct session *s, const struct forward_options *k
     f->kinds |= kind->destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED;
     f->blocks |= kind->blocks;
     f->writes |= kind->writes;
+    f->reads_several |= !kind->command || !command_specs(kind->command)->only;
     f->holds_messages |= tracking_choice(s) != NULL; /* an invalidation must not overtake the reply that it outdates */
     return e;
 }
@@ -284,7 +285,7 @@ static void end_batch(struct session *s) {
     if (f->holds_messages) outbox_pause(s->outbox, false);
     f->count = f->bytes = 0;
     f->kinds = KEYS_NONE;
-    f->is_sent = f->is_alone = f->blocks = f->writes = f->holds_messages = f->defers_message = false;
+    f->is_sent = f->is_alone = f->blocks = f->writes = f->holds_messages = f->defers_message = f->reads_several = false;
 }
 
 static void put_own_reply(struct session *s, const struct forwarded *e, struct buf *out) {

@@ -33,6 +33,7 @@ struct session_routing {
     bool is_sent, is_alone;
     bool blocks, writes;  /* true for any request of the batch */
     enum key_kinds kinds; /* of the keys of the batch */
+    bool reads_several;   /* a request of the batch is not about just one key, as MGET */
     bool defers_message;  /* the batch has a PUBLISH */
     bool owes_commit;     /* a local write of the batch may not be in the write-ahead log yet */
     bool holds_messages;  /* an invalidation must not overtake the reply that it is about */

@@ -83,12 +83,12 @@ static bool depends_on_value_alone(const void *command) {
     return !c->only_looks && !traits_has(c, "nondeterministic_output");
 }
 
-/* A copy would hide the read from WATCH and CLIENT TRACKING, and could overtake a write of the batch, or be older than a leaf's. */
+/* A copy would hide the read from WATCH and CLIENT TRACKING, and could overtake a write or an MGET of the batch, or be older than a leaf's. */
 static bool may_use_copy(const struct call *call) {
     const struct session *s = call->session;
     unsigned flags = call->command->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_WAITS);
     return flags == COMMAND_READ && command_specs(call->command)->only && !session_remote(s) && !s->transaction && !s->tracking &&
-           !s->background && !s->for_leaf && !(s->routing && s->routing->writes);
+           !s->background && !s->for_leaf && !(s->routing && (s->routing->writes || s->routing->reads_several));
 }
 
 static uint32_t stamp_of(const struct call *call, unsigned slot) {

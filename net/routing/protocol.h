@@ -51,7 +51,7 @@
  *   CHANGED_BY    noloop database key  CHANGED, by a client with NOLOOP
  *   EXPIRED       time database key    the event `expired` (expiry_events.h)
  *   CURSOR        cursor               the writes of a group whose events were sent (event_cursor.h)
- *   BUSY          kind messages        a slow script holds the serving thread; kind: `enum busy`. Requests that follow so many messages
+ *   BUSY          kind messages        a slow script holds the leader's thread; kind: `enum busy`. Requests that follow so many messages
  *                                      are dropped until BUSY_SEEN, and the forwarding end answers them with the error BUSY
  *   KILLED        session number       the request's script was killed. The reply follows, unless the line is lost
  * The forwarding end:

@@ -143,7 +143,7 @@ static void post(struct host *h, const struct post *message) { sent_messages_add
 
 static void end_command(struct session *s) { sent_messages_end_command(host_group(s->host)->sent_messages, s); }
 
-/* The serving thread delivers held messages, unless a slow script has it. */
+/* The serving thread delivers held messages, unless it waits for a slow script. */
 static void tick_messages(struct host *h) {
     if (!host_group(h)) return;
     sent_messages_tick(host_group(h)->sent_messages);
