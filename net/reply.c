@@ -1,12 +1,14 @@
 #include "net/reply.h"
 
+#include "core/hot.h"
+
 /* A variable of the thread, because many functions that write a part of a reply know nothing of the client. */
 static _Thread_local bool resp3;
 void resp_speak(bool is_resp3) { resp3 = is_resp3; }
 
 _Thread_local struct resp_guard resp_guard;
 
-bool resp_grow(struct buf *out, size_t more) {
+OUTLINED bool resp_grow(struct buf *out, size_t more) {
     if (out == resp_guard.out && out->len + more > resp_guard.start + RESP_SHORT_BYTES) return !resp_guard.is_refused && resp_guard.grow(out, more);
     buf_grow(out, more);
     return true;
@@ -23,17 +25,18 @@ void resp_take_over(struct buf *out, struct buf *from) {
     from->len = 0;
 }
 
-/* Writes a number with its type, such as ":12\r\n". */
+/* Writes a number with its type, such as ":12\r\n", into at most 32 bytes. Returns its end. */
+static INLINED uint8_t *put_head(uint8_t *at, char type, int64_t value) {
+    *at++ = (uint8_t)type;
+    if (value >= 0 && value < 10) *at++ = (uint8_t)('0' + value);
+    else if (value >= 10 && value < 100) *at++ = (uint8_t)('0' + value / 10), *at++ = (uint8_t)('0' + value % 10);
+    else at += bytes_from_i64(value, (char *)at);
+    memcpy(at, "\r\n", 2);
+    return at + 2;
+}
+
 static void head(struct buf *out, char type, int64_t value) {
-    if (!resp_reserve(out, 32)) return;
-    char *at = (char *)out->data + out->len;
-    size_t digits = 1;
-    at[0] = type;
-    if (value >= 0 && value < 10) at[1] = (char)('0' + value);
-    else if (value >= 10 && value < 100) at[1] = (char)('0' + value / 10), at[++digits] = (char)('0' + value % 10);
-    else digits = bytes_from_i64(value, at + 1);
-    memcpy(at + 1 + digits, "\r\n", 2);
-    out->len += digits + 3;
+    if (resp_reserve(out, 32)) out->len = (size_t)(put_head(out->data + out->len, type, value) - out->data);
 }
 
 static void line(struct buf *out, char type, const char *text) {
@@ -46,7 +49,11 @@ static void line(struct buf *out, char type, const char *text) {
     out->len += len + 3;
 }
 
-void resp_status(struct buf *out, const char *text) { line(out, '+', text); }
+void resp_status(struct buf *out, const char *text) {
+    if (strcmp(text, "OK") == 0) resp_put(out, bytes_of("+OK\r\n", 5));
+    else line(out, '+', text);
+}
+
 void resp_error(struct buf *out, const char *text) { line(out, '-', text); }
 void resp_integer(struct buf *out, int64_t value) { head(out, ':', value); }
 void resp_array(struct buf *out, size_t count) { head(out, '*', (int64_t)count); }
@@ -73,11 +80,10 @@ void resp_null_array(struct buf *out) { put_null(out, "*-1\r\n"); }
 
 void resp_bulk(struct buf *out, struct bytes bytes) {
     if (!resp_reserve(out, bytes.len + 34)) return;
-    head(out, '$', (int64_t)bytes.len);
-    uint8_t *at = out->data + out->len;
-    if (bytes.len) memcpy(at, bytes.data, bytes.len);
+    uint8_t *at = put_head(out->data + out->len, '$', (int64_t)bytes.len);
+    out->len = (size_t)(at - out->data) + bytes.len + 2;
     memcpy(at + bytes.len, "\r\n", 2);
-    out->len += bytes.len + 2;
+    if (bytes.len) memcpy(at, bytes.data, bytes.len);
 }
 
 void resp_bulk_integer(struct buf *out, int64_t value) {

@@ -21,7 +21,7 @@ struct hash_seed cluster_seed(struct bytes name) {
 
 uint64_t hash_key(const struct hash_seed *seed, struct bytes name) {
     uint8_t out[crypto_shorthash_BYTES];
-    crypto_shorthash(out, name.data, name.len, seed->bytes);
+    crypto_shorthash_siphash24(out, name.data, name.len, seed->bytes);
     uint64_t hash;
     memcpy(&hash, out, sizeof hash);
     return le64toh(hash);

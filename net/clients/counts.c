@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
+#include "core/hot.h"
 #include "core/mem.h"
 #include "net/clients/host.h"
 
@@ -60,14 +61,17 @@ static void clear(struct command_count *c) {
     c->timed = c->timed_next = 0;
 }
 
-void counts_renew(struct host *h, struct counts *counts) {
-    uint64_t epoch = atomic_load_explicit(&h->counts.epoch, memory_order_acquire);
-    if (atomic_load_explicit(&counts->epoch, memory_order_relaxed) == epoch) return;
+static OUTLINED void clear_all(struct counts *counts, uint64_t epoch) {
     for (size_t i = 0; i < COUNTED_COMMANDS; i++) clear(&counts->of[i]);
     for (size_t i = 0; i < COUNTED_COMMANDS; i++)
         for (int fate = 0; fate < CROSS_SLOT_FATES; fate++) atomic_store_explicit(&counts->cross_slot[i][fate], 0, memory_order_relaxed);
     for (int i = 0; i < 2; i++) atomic_store_explicit(&counts->looked[i], 0, memory_order_relaxed);
     atomic_store_explicit(&counts->epoch, epoch, memory_order_release);
+}
+
+INLINED void counts_renew(struct host *h, struct counts *counts) {
+    uint64_t epoch = atomic_load_explicit(&h->counts.epoch, memory_order_acquire);
+    if (unlikely(atomic_load_explicit(&counts->epoch, memory_order_relaxed) != epoch)) clear_all(counts, epoch);
 }
 
 /* ---------------------------------------------------------------- reading */

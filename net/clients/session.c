@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "core/hot.h"
 #include "gossip/services/written.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
@@ -95,7 +96,7 @@ void session_list_writes(struct session *s) {
 }
 
 bool session_unlock(struct session *s, struct node *node, uint32_t shard) {
-    if (gossip_lists_writes(node->gossip) && s && shard_wrote_since_mark(node->shards[shard])) {
+    if (unlikely(gossip_lists_writes(node->gossip)) && s && shard_wrote_since_mark(node->shards[shard])) {
         if (!s->written) s->written = written_new(s->wrote);
         written_note(node->gossip, &s->written, shard);
     }
@@ -107,9 +108,9 @@ bool session_unlock(struct session *s, struct node *node, uint32_t shard) {
 static uint32_t wrote_words(const struct session *s) { return (s->host->node->shard_count + 31) / 32; }
 static uint64_t wrote_mask(enum written_since since) { return UINT64_C(0x5555555555555555) * since; }
 
-void session_wrote(struct session *s, uint32_t shard) {
+INLINED void session_wrote(struct session *s, uint32_t shard) {
     s->unsettled.writes = true;
-    if (!s->wrote) s->wrote = mem_zero(wrote_words(s), sizeof *s->wrote);
+    if (unlikely(!s->wrote)) s->wrote = mem_zero(wrote_words(s), sizeof *s->wrote);
     s->wrote[shard / 32] |= (uint64_t)(SINCE_WAIT | SINCE_MESSAGE) << (2 * shard % 64);
 }
 

@@ -1,16 +1,37 @@
 #include "net/clients/transaction.h"
 
+#include "core/hot.h"
 #include "net/clients/session.h"
+
+/* A short transaction is one allocation with its commands. */
+struct allocation {
+    struct transaction transaction;
+    size_t used;
+    _Alignas(struct queued) uint8_t room[384];
+};
 
 static struct transaction *transaction_of(struct session *s) {
     if (s->transaction) return s->transaction;
-    s->transaction = mem_zero(1, sizeof *s->transaction);
-    s->transaction->end = &s->transaction->first;
-    return s->transaction;
+    struct allocation *a = mem_alloc(sizeof *a);
+    a->transaction = (struct transaction){.end = &a->transaction.first};
+    a->used = 0;
+    return s->transaction = &a->transaction;
+}
+
+static struct queued *queued_new(struct transaction *t, size_t bytes) {
+    struct allocation *a = (struct allocation *)t;
+    if (bytes > sizeof a->room - a->used) return mem_alloc(bytes);
+    void *q = a->room + a->used;
+    a->used += bytes + -bytes % _Alignof(struct queued);
+    return q;
+}
+
+static void queued_free(struct transaction *t, struct queued *q) {
+    if ((uintptr_t)q - (uintptr_t)t >= sizeof(struct allocation)) mem_free(q);
 }
 
 /* Other threads read these numbers for CLIENT LIST. */
-static void show(struct session *s) {
+static INLINED void show(struct session *s) {
     const struct transaction *t = s->transaction;
     atomic_store_explicit(&s->shown.queued, transaction_is_open(t) ? (int64_t)t->count : -1, memory_order_relaxed);
     atomic_store_explicit(&s->shown.watching, t ? t->watch_count + t->keys_elsewhere : 0, memory_order_relaxed);
@@ -33,7 +54,7 @@ struct queued *transaction_add(struct session *s, const struct command *command,
     size_t bytes = sizeof *q + argc * sizeof *argv;
     for (size_t i = 0; i < argc; i++) bytes += argv[i].len;
     if (!has_room(s, bytes + BYTES_AT_EXEC)) return NULL;
-    q = mem_alloc(bytes);
+    q = queued_new(t, bytes);
     *q = (struct queued){.command = command, .argc = argc};
     uint8_t *at = (uint8_t *)&q->argv[argc];
     for (size_t i = 0; i < argc; i++) {
@@ -109,7 +130,7 @@ void transaction_free(struct transaction *t) {
     while (t->first) {
         struct queued *q = t->first;
         t->first = q->next;
-        mem_free(q);
+        queued_free(t, q);
     }
     mem_free(t);
 }

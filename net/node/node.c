@@ -3,6 +3,7 @@
 
 #include <assert.h>
 
+#include "core/hot.h"
 #include "core/patient.h"
 #include "gossip/lines.h"
 #include "gossip/services/touched.h"
@@ -388,7 +389,7 @@ uint32_t node_shard_of(const struct node *node, struct bytes key) {
 uint32_t node_locate(const struct node *node, struct bytes key, struct key_ref *ref) {
     struct bytes tag = hash_tag(key);
     *ref = (struct key_ref){key, hash_key(&node->seed, key)};
-    return tag.len == key.len ? shard_of_hash(node, ref->hash) : shard_of_hash(node, hash_key(&node->seed, tag));
+    return likely(tag.len == key.len) ? shard_of_hash(node, ref->hash) : shard_of_hash(node, hash_key(&node->seed, tag));
 }
 
 struct database_counts node_database_counts(const struct node *node, unsigned database) {
@@ -466,7 +467,7 @@ struct database_ttls node_database_ttls(const struct node *node, unsigned databa
     return ttls;
 }
 
-static void remove_void(struct node *node, uint32_t shard) {
+static OUTLINED void remove_void(struct node *node, uint32_t shard) {
     if (atomic_load(&node->room.replays)) return; /* the rest of the log or the store may change what is void */
     shard_remove_void(node->shards[shard], node_now(node).wall_ms, gossip_removes_expired(node->gossip));
 }
@@ -474,7 +475,7 @@ static void remove_void(struct node *node, uint32_t shard) {
 /* A client has locked the shard. */
 static inline void locked(struct node *node, uint32_t shard) {
     shard_mark_own(node->shards[shard]);
-    if (shard_has_void(node->shards[shard])) remove_void(node, shard);
+    if (unlikely(shard_has_void(node->shards[shard]))) remove_void(node, shard);
 }
 
 void node_lock(struct node *node, uint32_t shard) {
@@ -483,7 +484,7 @@ void node_lock(struct node *node, uint32_t shard) {
 }
 
 bool node_try_lock(struct node *node, uint32_t shard) {
-    if (!shard_try_lock(node->shards[shard])) return false;
+    if (unlikely(!shard_try_lock(node->shards[shard]))) return false;
     locked(node, shard);
     return true;
 }

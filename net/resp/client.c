@@ -1,5 +1,6 @@
 #include "net/resp/client.h"
 
+#include "core/hot.h"
 #include "net/commands/engine/renames.h"
 #include "net/resp/parser.h"
 #include "net/server/pipeline.h"
@@ -45,19 +46,19 @@ struct ahead {
     struct bytes args[AHEAD_ARGS];
 };
 
-static bool all_need_values(const struct ahead *a) {
+static OUTLINED bool all_need_values(const struct ahead *a) {
     for (const struct parsed *r = a->requests; r < a->requests + a->count; r++)
         if (r->command && command_specs(r->command)->any && command_specs(r->command)->at->flags & (USE_BLIND | USE_EXISTS)) return false;
     return true;
 }
 
 /* request_run looks these up again. */
-static void forget_renamed(struct ahead *a, const struct renames *renames) {
+static OUTLINED void forget_renamed(struct ahead *a, const struct renames *renames) {
     for (struct parsed *r = a->requests; r < a->requests + a->count; r++)
         if (r->command && renames_concern(renames, r->command)) r->command = NULL;
 }
 
-static void look_ahead(struct ahead *a, struct session *s, struct bytes query, size_t at) {
+static OUTLINED void look_ahead(struct ahead *a, struct session *s, struct bytes query, size_t at) {
     unsigned flags = 0;
     pipeline_init(&a->keys);
     a->count = a->next = 0;
@@ -69,7 +70,7 @@ static void look_ahead(struct ahead *a, struct session *s, struct bytes query, s
         flags |= command->flags;
         pipeline_add(&a->keys, s, argv[1]);
     }
-    if (s->host->renames) forget_renamed(a, s->host->renames);
+    if (unlikely(s->host->renames)) forget_renamed(a, s->host->renames);
     a->keys.writes = flags & COMMAND_WRITE;
     a->keys.needs_values = s->host->node->tier && !a->keys.writes && !s->transaction && all_need_values(a);
     pipeline_fetch(&a->keys, s->host->node);
@@ -81,7 +82,7 @@ static enum resp_result next_request(struct resp_client *c, struct ahead *a, str
     parser->stranger = !c->session->authenticated;
     if (a->next == a->count && parser->pos < query.len && !parser->args_left && !parser->stranger) look_ahead(a, c->session, query, parser->pos);
     const struct parsed *r = a->next < a->count ? &a->requests[a->next++] : NULL;
-    if (!r || !resp_accept(parser, r->end, r->argc)) return resp_next(parser, query, &call->argv, &call->argc);
+    if (unlikely(!r || !resp_accept(parser, r->end, r->argc))) return resp_next(parser, query, &call->argv, &call->argc);
     call->command = r->command;
     call->argv = r->argv;
     call->argc = r->argc;
@@ -101,20 +102,20 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
     struct turn turn;
     struct ahead ahead;
     enum resp_result r = RESP_COMMAND; /* the turn may be over before anything is parsed */
-    if (s->next_protocol) return s->next_protocol->data(next_client(c), query, out);
+    if (unlikely(s->next_protocol)) return s->next_protocol->data(next_client(c), query, out);
     turn_begin(&turn, s, out);
     ahead.count = ahead.next = 0;
-    while (turn_goes_on(&turn)) {
+    while (parser->start < query->len && turn_goes_on(&turn)) {
         struct call call = {0};
         if ((r = next_request(c, &ahead, *query, &call)) != RESP_COMMAND) break;
-        if (is_http(call.argv[0])) request_refuse(&turn, "Protocol error: HTTP is not spoken here");
+        if (unlikely(!call.command) && is_http(call.argv[0])) request_refuse(&turn, "Protocol error: HTTP is not spoken here");
         else request_run(&turn, &call);
     }
-    if (r == RESP_ERROR) request_refuse(&turn, parser->error);
-    if (r == RESP_MORE && !s->authenticated && query->len - parser->start >= REQUEST_STRANGER_BYTES_MAX)
+    if (unlikely(r == RESP_ERROR)) request_refuse(&turn, parser->error);
+    if (unlikely(r == RESP_MORE && !s->authenticated && query->len - parser->start >= REQUEST_STRANGER_BYTES_MAX))
         request_refuse(&turn, "Protocol error: unauthenticated request is too long");
     turn_end(&turn);
-    if (!s->authenticated || parser->cap > IDLE_ARGS) resp_shrink(parser);
+    if (unlikely(!s->authenticated || parser->cap > IDLE_ARGS)) resp_shrink(parser);
     size_t taken = resp_take(parser);
     if (taken) *query = bytes_of(query->data + taken, query->len - taken);
     return !s->closing;

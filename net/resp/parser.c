@@ -12,6 +12,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "core/hot.h"
 #include "core/mem.h"
 
 #define KEEP_ARGS 64         /* spans kept between commands */
@@ -236,29 +237,29 @@ static enum resp_result inline_line(struct resp_parser *p, struct bytes in) {
 }
 
 /* Reads a short line such as "$3", and returns what follows; else NULL. Most have one digit or two. */
-static inline const uint8_t *short_line(const uint8_t *at, const uint8_t *end, uint8_t type, size_t *out) {
-    if (end - at < 6 || *at != type) return NULL;
+static INLINED const uint8_t *short_line(const uint8_t *at, const uint8_t *end, uint8_t type, size_t *out) {
+    if (unlikely(end - at < 6 || *at != type)) return NULL;
     size_t first = (size_t)at[1] - '0', second = (size_t)at[2] - '0';
     if (first <= 9 && at[2] == '\r') return *out = first, at + 4;
     if (first - 1 <= 8 && second <= 9 && at[3] == '\r') return *out = first * 10 + second, at + 5;
     return short_number(at + 1, end, out);
 }
 
-size_t resp_peek(struct bytes in, size_t *pos, struct bytes *argv, size_t most) {
+INLINED size_t resp_peek(struct bytes in, size_t *pos, struct bytes *argv, size_t most) {
     size_t argc, len;
     if (*pos >= in.len) return 0;
     const uint8_t *end = in.data + in.len, *at = short_line(in.data + *pos, end, '*', &argc);
-    if (!at || !argc || argc > most) return 0;
+    if (unlikely(!at || !argc || argc > most)) return 0;
     for (size_t i = 0; i < argc; i++, at += len + 2) {
-        if (!(at = short_line(at, end, '$', &len)) || (size_t)(end - at) < len + 2) return 0;
+        if (unlikely(!(at = short_line(at, end, '$', &len)) || (size_t)(end - at) < len + 2)) return 0;
         argv[i] = bytes_of(at, len);
     }
     *pos = (size_t)(at - in.data);
     return argc;
 }
 
-bool resp_accept(struct resp_parser *p, size_t end, size_t argc) {
-    if (p->stranger || argc > p->limits->args_max || end - p->pos > p->limits->bulk_bytes_max || end - p->start > p->limits->query_bytes_max) return false;
+INLINED bool resp_accept(struct resp_parser *p, size_t end, size_t argc) {
+    if (unlikely(p->stranger || argc > p->limits->args_max || end - p->pos > p->limits->bulk_bytes_max || end - p->start > p->limits->query_bytes_max)) return false;
     p->start = p->scan = p->pos = end;
     return true;
 }

@@ -121,12 +121,21 @@ static void count(const struct call *call, const struct command *c, const struct
     if (!atomic_load_explicit(is_logged, memory_order_relaxed) && !atomic_exchange(is_logged, true)) log_first(c, span, fate);
 }
 
+/* Such a transaction, as that of a rate limiter, needs no slot computed. */
+static bool has_one_key(const struct transaction *t) {
+    if (t->watches || t->watches_elsewhere) return false;
+    for (const struct queued *q = t->first; q; q = q->next)
+        if (command_specs(q->command)->only != 1 || q->argc < 2 || (q != t->first && !bytes_equal(q->argv[1], t->first->argv[1])))
+            return false;
+    return true;
+}
+
 void cross_slot_note(const struct call *request) {
     struct session *s = request->session;
     unsigned selected = atomic_load_explicit(&s->database, memory_order_relaxed);
     enum cross_slot_fate fate = can_split(s->host, request->command) ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
     struct span span = {0};
-    if (request->argc == 2 || s->host->front) return;
+    if (request->argc == 2 || s->host->front || (call_is_exec(request) && has_one_key(s->transaction))) return;
     if (call_is_exec(request))
         fate = add_transaction(&span, request, selected, config_integer(s->host->config, OPTION_SPLIT_TRANSACTIONS));
     else

@@ -1,5 +1,6 @@
 #include "net/routing/fence.h"
 
+#include "core/hot.h"
 #include "net/options.h"
 #include "net/routing/locate.h"
 
@@ -50,10 +51,11 @@ static enum verdict check_rule(struct call *waiter, const struct call *calls, si
 
 /* ------------------------------------------------------------- the slot map */
 
-bool routing_needs_fence(const struct call *call) {
+INLINED bool routing_needs_fence(const struct call *call) {
     const struct slot_map *map = host_slot_map(call->session->host);
     if (rule_is_new(call)) return true;
-    return map && (call->in_script || located_at(call->session) != atomic_load(&map->changes) || slot_map_may_be_stale(map, call->mono_us));
+    return unlikely(map) &&
+           (call->in_script || located_at(call->session) != atomic_load(&map->changes) || slot_map_may_be_stale(map, call->mono_us));
 }
 
 static bool may_write(const struct call *call) {

@@ -1,5 +1,6 @@
 #include "net/routing/routing.h"
 
+#include "core/hot.h"
 #include "net/routing/cross_rename.h"
 #include "net/routing/cross_slot.h"
 #include "net/routing/fan_out.h"
@@ -11,11 +12,11 @@
 #include "net/routing/rename_steps.h"
 #include "net/routing/split_exec.h"
 
-static bool has_destinations(const struct session *s) {
+static INLINED bool has_destinations(const struct session *s) {
     return host_slot_map(s->host) || (host_rule(s->host) && !s->host->front) || session_has_forwarded(s);
 }
 
-enum verdict routing_admit(struct call *call) {
+OUTLINED enum verdict routing_admit(struct call *call) {
     struct location s;
     enum key_kinds other = call->session->host->front ? KEYS_MERGED : KEYS_DECIDED;
     if (call->in_script) cross_slot_note_in_script(call);
@@ -204,7 +205,12 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
         run_fresh(call);
 }
 
-static inline void route(struct call *call) { (has_destinations(call->session) ? dispatch : gate_run)(call); }
+static INLINED void route(struct call *call) {
+    if (unlikely(has_destinations(call->session)))
+        dispatch(call);
+    else
+        gate_run(call);
+}
 
 static __attribute__((noinline)) void count_and_route(struct call *call) {
     struct wait *w = &call->session->wait;
@@ -215,8 +221,10 @@ static __attribute__((noinline)) void count_and_route(struct call *call) {
 
 void routing_run(struct call *call) {
     const struct destination_kind *sole = call->session->host->router->sole;
-    if (sole)
+    if (unlikely(sole))
         sole->run(call);
+    else if (unlikely(cross_slot_concerns(call->command)))
+        count_and_route(call);
     else
-        (cross_slot_concerns(call->command) ? count_and_route : route)(call);
+        route(call);
 }

@@ -1,4 +1,5 @@
 #include "core/log.h"
+#include "core/hot.h"
 #include "net/server/clients.h"
 
 #include <assert.h>
@@ -63,12 +64,12 @@ static void on_has_read(void *session) {
 }
 
 /* Subscribers have limits of their own. */
-static void limit_replies(struct client *client) {
+static INLINED void limit_replies(struct client *client) {
     struct session *s = client->session;
     struct host *h = s->host;
     bool subscribed = s->subscriber && pubsub_is_subscribed(s);
     unsigned now = 2 * atomic_load_explicit(&h->limited, memory_order_relaxed) + subscribed;
-    if (client->limited == now) return;
+    if (likely(client->limited == now)) return;
     const struct host_limit *limit = &h->out_limits[subscribed];
     connection_limit_replies(client->connection, atomic_load(&limit->hard), atomic_load(&limit->soft), atomic_load(&limit->soft_ms));
     outbox_limit(s->outbox, host_outbox_limit(h, atomic_load(&limit->hard)));
@@ -78,7 +79,7 @@ static void limit_replies(struct client *client) {
 /* Subscribers and monitors only listen, so the option `timeout` spares them, as in Redis. */
 static bool listens(const struct session *s) { return (s->subscriber && pubsub_is_subscribed(s)) || atomic_load_explicit(&s->monitors, memory_order_relaxed); }
 
-static void set_limit(struct client *client) {
+static INLINED void set_limit(struct client *client) {
     connection_never_idle(client->connection, listens(client->session) || client->session->next_protocol);
     limit_replies(client);
     connection_limit(client->connection, client->session->authenticated ? SIZE_MAX : REQUEST_STRANGER_BYTES_MAX);
@@ -123,7 +124,7 @@ static void step_aside(void *arg) {
     if (!client->aside) worker_rejoin(&t->worker, client->session);
 }
 
-static void come_back(struct client *client) {
+static OUTLINED void come_back(struct client *client) {
     connection_come_back(client->connection);
     worker_rejoin(&client->thread->worker, client->session);
     client->aside = false;
@@ -167,14 +168,14 @@ static void keep_parked(struct client *client) {
 }
 
 /* Such a client would wait for the end of its handshake, and the node for the end of a line. */
-static bool begins_with_tls(struct client *client, struct bytes query) {
+static OUTLINED bool begins_with_tls(struct client *client, struct bytes query) {
     const struct link *link = connection_link(client->connection);
     client->has_spoken = true;
     return !link->listener->kind->handshake && hint_if_tls(query, node_now(client->session->host->node).mono_us, link);
 }
 
 /* Beside the buffers of its connection. */
-static size_t kept_bytes(const struct client *client) {
+static INLINED size_t kept_bytes(const struct client *client) {
     const struct session *s = client->session;
     size_t bytes = (s->transaction ? s->transaction->bytes : 0) + (s->subscriber ? pubsub_bytes(s) : 0);
     bytes += routing_pending_bytes(s);
@@ -183,13 +184,13 @@ static size_t kept_bytes(const struct client *client) {
 
 static bool on_data(void *session, struct connection *connection, struct bytes *query, struct buf *out) {
     struct client *client = session;
-    if (!client->has_spoken && begins_with_tls(client, *query)) return false;
+    if (unlikely(!client->has_spoken) && begins_with_tls(client, *query)) return false;
     bool stays = client->protocol->data(client->protocol_client, query, out);
-    if (client->aside) come_back(client);
+    if (unlikely(client->aside)) come_back(client);
     set_limit(client);
     connection_keeps(connection, kept_bytes(client));
-    if (client->session->yields) connection_yield(connection);
-    if (stays && client->session->wait.parked) {
+    if (unlikely(client->session->yields)) connection_yield(connection);
+    if (unlikely(stays && client->session->wait.parked)) {
         if (routing_has_pending(client->session)) connection_read_ahead(connection, routing_batch_bytes(client->session->host));
         connection_pause(connection);
         keep_parked(client);

@@ -1,5 +1,6 @@
 #include "net/server/pipeline.h"
 
+#include "core/hot.h"
 #include "lattice/readers.h"
 #include "net/node/tier/tier.h"
 #include "net/clients/session.h"
@@ -9,11 +10,11 @@
 /* Pipelines to a list or a stream name one key again and again. Other keys mostly differ at their ends. */
 static bool is_repeated(struct bytes key, struct bytes last) { return key.data[key.len - 1] == last.data[last.len - 1] && bytes_equal(key, last); }
 
-void pipeline_add(struct pipeline *p, struct session *s, struct bytes key) {
+INLINED void pipeline_add(struct pipeline *p, struct session *s, struct bytes key) {
     unsigned database = session_database(s);
-    if (!key.len || database_has_head(key)) return;
+    if (unlikely(!key.len || database_has_head(key))) return;
     p->keys[p->count] = key.data;
-    if (database) key = names_add(&s->names, database, key);
+    if (unlikely(database)) key = names_add(&s->names, database, key);
     if (p->count && is_repeated(key, p->refs[p->count - 1].name)) {
         p->shards[p->count] = p->shards[p->count - 1];
         p->refs[p->count] = (struct key_ref){key, p->refs[p->count - 1].hash};
@@ -25,7 +26,7 @@ void pipeline_add(struct pipeline *p, struct session *s, struct bytes key) {
 
 static bool is_new(const struct pipeline *p, size_t i) { return !i || p->refs[i].hash != p->refs[i - 1].hash; }
 
-static void want_values(const struct pipeline *p, struct node *node) {
+static OUTLINED void want_values(const struct pipeline *p, struct node *node) {
     for (size_t i = 0; i < p->count; i++) {
         struct shard *shard = node->shards[p->shards[i]];
         if (!shard_try_lock_closed(shard)) continue;
@@ -41,7 +42,7 @@ void pipeline_fetch(const struct pipeline *p, struct node *node) {
     const void *keys[2 * PIPELINE_AHEAD];
     const struct node_prefetch beside = node->prefetch;
     size_t found = 0;
-    if (p->needs_values && p->count > 1) want_values(p, node);
+    if (unlikely(p->needs_values && p->count > 1)) want_values(p, node);
     if (!p->count || shard_key_count(node->shards[p->shards[0]]) * node->shard_count < NEAR_KEYS) return;
     for (size_t i = 0; i < p->count; i++)
         if (is_new(p, i)) shard_expect(node->shards[p->shards[i]], p->refs[i].hash, p->writes);
@@ -58,7 +59,7 @@ void pipeline_fetch(const struct pipeline *p, struct node *node) {
     for (size_t i = 0; i < found; i++) table_fetch((const char *)keys[i] + 64);
 }
 
-void pipeline_take(struct pipeline *p, struct call *call) {
+INLINED void pipeline_take(struct pipeline *p, struct call *call) {
     if (call->argc < 2) return;
     const uint8_t *key = call->argv[1].data;
     while (p->next < p->count && p->keys[p->next] < key) p->next++;

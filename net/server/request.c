@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "core/hot.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/renames.h"
 #include "net/routing/routing.h"
@@ -17,8 +18,10 @@ static bool is_message(const struct session *s, const struct buf *out, size_t at
     return c && c->flags & COMMAND_SUBSCRIBED && c->flags & COMMAND_PUBSUB && out->len > at && (out->data[at] == '*' || out->data[at] == '>');
 }
 
-static void count_reply(struct session *s, struct buf *out, size_t before) {
-    if (out->len > before && out->data[before] == '-') {
+static bool is_error(const struct buf *out, size_t at) { return out->len > at && out->data[at] == '-'; }
+
+static OUTLINED void count_reply(struct session *s, struct buf *out, size_t before) {
+    if (is_error(out, before)) {
         const struct command *c = atomic_load_explicit(&s->last, memory_order_relaxed);
         command_erred(s, c, bytes_of(out->data + before, out->len - before), !s->refused);
         s->refused = false;
@@ -32,7 +35,7 @@ static void count_reply(struct session *s, struct buf *out, size_t before) {
 
 /* A command was refused after MULTI, so the transaction will not run. If it was EXEC itself, its error, which begins at `from`, becomes an
  * EXECABORT. */
-static void refuse_transaction(struct session *s, const struct call *call, size_t from) {
+static OUTLINED void refuse_transaction(struct session *s, const struct call *call, size_t from) {
     struct buf text = {0};
     s->refused = true;
     if (transaction_is_open(s->transaction)) s->transaction->refused = true;
@@ -48,7 +51,7 @@ static void refuse_transaction(struct session *s, const struct call *call, size_
 }
 
 /* Puts a command after MULTI into the queue for EXEC. */
-static void queue(struct session *s, struct call *call) {
+static OUTLINED void queue(struct session *s, struct call *call) {
     struct transaction *t = s->transaction;
     unsigned flags = call->command->flags;
     struct queued *q = transaction_add(s, call->command, call->argv, call->argc);
@@ -65,11 +68,11 @@ static void queue(struct session *s, struct call *call) {
     t->grows = t->grows || flags & COMMAND_ADDS;
     t->loaded = t->loaded || !(flags & (COMMAND_ALWAYS | COMMAND_LOADING));
     t->alone = t->alone || flags & COMMAND_ALONE;
-    resp_status(call->out, "QUEUED");
+    resp_put(call->out, bytes_str("+QUEUED\r\n"));
 }
 
 /* CLIENT CACHING holds for the next command or transaction. */
-static void end_caching(struct session *s, const struct command *c) {
+static OUTLINED void end_caching(struct session *s, const struct command *c) {
     if (!(c && c->flags & COMMAND_KEEPS_CACHING) && !transaction_is_open(s->transaction)) tracking_except(s, false);
 }
 
@@ -88,43 +91,43 @@ static __attribute__((noinline)) void sample_keys(struct session *s, const struc
     if (at != few) mem_free(at);
 }
 
-static void run(struct session *s, struct call *call, struct now now) {
+static INLINED void run(struct session *s, struct call *call, struct now now) {
     struct host *h = s->host;
     struct buf *out = call->out;
-    const struct command *c = call->command ? call->command : renames_resolve(s, call->argv, call->argc);
+    const struct command *c = likely(call->command) ? call->command : renames_resolve(s, call->argv, call->argc);
     size_t before = out->len;
     call->node = h->node;
     call->command = c;
-    call->now_ms = s->imports && s->imports->latest_ms && s->imports->latest_ms < now.wall_ms ? s->imports->latest_ms : now.wall_ms;
+    call->now_ms = unlikely(s->imports) && s->imports->latest_ms && s->imports->latest_ms < now.wall_ms ? s->imports->latest_ms : now.wall_ms;
     call->mono_us = now.mono_us;
     call->session = s;
     call->no_touch |= atomic_load_explicit(&s->no_touch, memory_order_relaxed);
-    call->database = wait_must_end(&s->wait) ? s->wait.database : (uint8_t)session_database(s);
-    if (call->database && call->database != database_of(call->first_ref.name)) call->first_ref = (struct key_ref){0}; /* SELECT came in between */
+    call->database = unlikely(wait_must_end(&s->wait)) ? s->wait.database : (uint8_t)session_database(s);
+    if (unlikely(call->database) && call->database != database_of(call->first_ref.name)) call->first_ref = (struct key_ref){0}; /* SELECT came in between */
     atomic_store_explicit(&s->last, c, memory_order_relaxed);
-    bool is_behind = s->routing && routing_has_pending(s);
+    bool is_behind = unlikely(s->routing) && routing_has_pending(s);
     enum verdict verdict = is_behind ? routing_admit_behind(call) : gate_admit(call);
-    if (verdict == GATE_REFUSE)
+    if (unlikely(verdict == GATE_REFUSE))
         refuse_transaction(s, call, before);
-    else if (verdict == GATE_RUN && transaction_is_open(s->transaction) && !(c->flags & COMMAND_AT_ONCE))
+    else if (verdict == GATE_RUN && unlikely(transaction_is_open(s->transaction)) && !(c->flags & COMMAND_AT_ONCE))
         queue(s, call);
-    else if (verdict == GATE_RUN)
+    else if (likely(verdict == GATE_RUN))
         command_timed(s, call, before, routing_run);
-    if (s->tracking && !s->wait.parked) end_caching(s, c);
-    if (hotkeys_due(&s->worker->hotkeys)) sample_keys(s, call, before);
-    if (!s->wait.parked) count_reply(s, out, before);
-    if (s->routing) routing_end_command(s);
-    if (is_behind) routing_hold_reply(s, out, before);
+    if (unlikely(s->tracking) && !s->wait.parked) end_caching(s, c);
+    if (unlikely(hotkeys_due(&s->worker->hotkeys))) sample_keys(s, call, before);
+    if (unlikely(is_error(out, before) || s->reply_mode != REPLY_ON) && !s->wait.parked) count_reply(s, out, before);
+    if (unlikely(s->routing)) routing_end_command(s);
+    if (unlikely(is_behind)) routing_hold_reply(s, out, before);
     session_unsettled(s, out, before, out->len);
 }
 
 /* The thread runs commands of this client from now on, or (NULL) of none. */
-static void serve(const struct session *s) {
+static INLINED void serve(const struct session *s) {
     if (s) resp_speak(s->resp3);
     tracking_runs(s);
 }
 
-void turn_begin(struct turn *turn, struct session *s, struct buf *out) {
+INLINED void turn_begin(struct turn *turn, struct session *s, struct buf *out) {
     serve(s);
     counts_renew(s->host, s->counts);
     *turn = (struct turn){.session = s, .out = out, .replies_at = out->len};
@@ -133,7 +136,7 @@ void turn_begin(struct turn *turn, struct session *s, struct buf *out) {
 
 static void look_at_clock(struct turn *turn) {
     struct session *s = turn->session;
-    if (turn->commands % (s->slow ? 1 : NOW_COMMANDS)) return;
+    if (turn->commands % NOW_COMMANDS && !s->slow) return;
     turn->now = node_now(s->host->node);
     if (!turn->commands) turn->end_us = turn->now.mono_us + TURN_US;
     s->yields = turn->now.mono_us >= turn->end_us;
@@ -145,7 +148,7 @@ void request_run(struct turn *turn, struct call *call) {
     atomic_store_explicit(&turn->session->active_us, turn->now.mono_us, memory_order_relaxed);
     call->out = turn->out;
     run(turn->session, call, turn->now);
-    if (wait_must_end(&turn->session->wait) && !turn->session->wait.parked) wait_end(turn->session); /* its first slice was the last */
+    if (unlikely(wait_must_end(&turn->session->wait)) && !turn->session->wait.parked) wait_end(turn->session); /* its first slice was the last */
     turn->commands++;
 }
 
@@ -164,12 +167,12 @@ void request_refuse(struct turn *turn, const char *why) {
     s->closing = true;
 }
 
-void turn_end(struct turn *turn) {
+INLINED void turn_end(struct turn *turn) {
     struct session *s = turn->session;
     serve(NULL);
     routing_send(s);
-    if (s->login.has_rates) login_charge_replies(s, turn->out->len - turn->replies_at);
-    if (s->names.newest) names_forget(&s->names, NULL);
+    if (unlikely(s->login.has_rates)) login_charge_replies(s, turn->out->len - turn->replies_at);
+    if (unlikely(s->names.newest)) names_forget(&s->names, NULL);
     if (turn->commands && !s->report) lanes_add(&s->host->commands, turn->commands);
     s->slow = s->yields && turn->commands < SLOW_COMMANDS;
     if (s->unsettled.places.len) worker_add_unsettled(s->worker, s);

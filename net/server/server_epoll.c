@@ -37,6 +37,7 @@
 #include <unistd.h>
 
 #include "core/clock_posix.h"
+#include "core/hot.h"
 #include "core/lanes.h"
 #include "core/mem.h"
 #include "core/order.h"
@@ -169,7 +170,7 @@ static void list_append(struct list *list, struct connection *c) {
     list->last = c;
 }
 
-static void mark_active(struct connection *c) {
+static INLINED void mark_active(struct connection *c) {
     if (c->active_ms == c->thread->now_ms) return;
     c->active_ms = c->thread->now_ms;
     if (!c->next) return;
@@ -178,7 +179,7 @@ static void mark_active(struct connection *c) {
 }
 
 static void move(struct connection *c, struct list *to) {
-    if (c->in == to) return;
+    if (likely(c->in == to)) return;
     c->active_ms = c->thread->now_ms;
     list_remove(c);
     list_append(to, c);
@@ -202,7 +203,7 @@ static void set_interest(struct connection *c) {
     uint32_t want = !takes_input(c) ? 0 : c->link.wants_write ? EPOLLOUT : EPOLLIN;
     if (c->sent < c->out.len) want |= EPOLLOUT;
     if (c->ends) want |= EPOLLRDHUP;
-    if (want == c->interest) return;
+    if (likely(want == c->interest)) return;
     struct epoll_event e = {.events = want, .data.ptr = c};
     if (epoll_ctl(c->thread->epoll, EPOLL_CTL_MOD, c->link.fd, &e) < 0) c->doomed = true;
     else c->interest = want;
@@ -239,7 +240,7 @@ static void count_memory(struct connection *c, size_t memory) {
     mem_purge();
 }
 
-static void destroy(struct connection *c) {
+static OUTLINED void destroy(struct connection *c) {
     struct server *s = c->thread->server;
     if (s->ops.close) s->ops.close(c->session, c->why);
     if (c->resumed) unlist_resumed(c);
@@ -306,7 +307,7 @@ static void accept_some(struct server *s, const struct listener *listener, int f
     }
 }
 
-static void accept_all(struct server *s) {
+static OUTLINED void accept_all(struct server *s) {
     for (const struct port *p = s->ports; p < s->ports + s->options.listener_count; p++)
         for (size_t i = 0; !is_greeted(p) && fd_at(p, i) >= 0; i++) accept_some(s, &p->listener, fd_at(p, i));
 }
@@ -335,7 +336,7 @@ static bool is_full(const struct connection *c) {
 
 /* Keeps the requests that are left for a later turn, and empties the thread's buffer if they came in it. */
 static void keep_query(struct connection *c, struct buf *query, struct bytes left) {
-    if (query != &c->query) {
+    if (likely(query != &c->query)) {
         buf_put_bytes(&c->query, left);
         buf_empty(query, 2 * READ_BYTES);
         return;
@@ -351,7 +352,7 @@ static void keep_query(struct connection *c, struct buf *query, struct bytes lef
 
 /* Runs requests of the connection for one turn. If requests are left although the turn is not over, they are the beginning of a single one:
  * the connection is closed if that is longer than the limit. */
-static void handle(struct connection *c, struct buf *query) {
+static INLINED void handle(struct connection *c, struct buf *query) {
     struct thread *t = c->thread;
     const struct server *s = t->server;
     size_t handled = query == &c->query ? c->handled : 0;
@@ -394,7 +395,7 @@ static bool read_ahead(struct connection *c, struct buf *query) {
     return true;
 }
 
-static void receive(struct connection *c) {
+static INLINED void receive(struct connection *c) {
     struct buf *query = c->query.len || c->held ? &c->query : &c->thread->query;
     size_t room = c->bytes_max - least(c->bytes_max, unhandled(c));
     if (!room) { /* it is full, which transmit notes */
@@ -421,7 +422,7 @@ static void receive(struct connection *c) {
     }
 }
 
-static void recycle_out(struct connection *c) {
+static INLINED void recycle_out(struct connection *c) {
     struct thread *t = c->thread;
     c->out.len = c->sent = c->asked = 0;
     if (c->out.cap && c->out.cap <= POOL_BYTES_MAX && t->pooled < POOL) {
@@ -432,7 +433,7 @@ static void recycle_out(struct connection *c) {
     }
 }
 
-static void send_some(struct connection *c) {
+static INLINED void send_some(struct connection *c) {
     ssize_t n = c->kind->write(&c->link, c->out.data + c->sent, c->out.len - c->sent);
     if (n > 0) {
         c->sent += (size_t)n;
@@ -444,11 +445,11 @@ static void send_some(struct connection *c) {
     }
 }
 
-static void count_buffers(struct connection *c) {
+static INLINED void count_buffers(struct connection *c) {
     struct server *s = c->thread->server;
     struct connection_bytes now = {.requests = c->query.len - c->handled, .requests_free = c->query.cap - c->query.len,
                                    .replies = unsent(c), .memory = c->query.cap + c->out.cap + c->kept};
-    if (memcmp(&now, &c->counted, sizeof now) == 0) return;
+    if (likely(memcmp(&now, &c->counted, sizeof now) == 0)) return;
     if (now.memory != c->counted.memory) count_memory(c, now.memory);
     c->counted = now;
     if (s->ops.counted) s->ops.counted(c->session, &now);
@@ -466,7 +467,7 @@ static bool is_over_soft_limit(struct connection *c) {
 
 static void transmit(struct connection *c) {
     if (c->sent < c->out.len) send_some(c);
-    if (c->sent < c->out.len) {
+    if (unlikely(c->sent < c->out.len)) {
         /* As in keep_query: each byte is moved about once. */
         if (c->sent >= c->out.len - c->sent) {
             buf_drop_front(&c->out, c->sent);
@@ -477,20 +478,20 @@ static void transmit(struct connection *c) {
         if (c->closing) c->doomed = true;
     }
     if (c->doomed) return;
-    if ((c->over_ms || unsent(c) > c->soft_max) && is_over_soft_limit(c)) {
+    if (unlikely((c->over_ms || unsent(c) > c->soft_max) && is_over_soft_limit(c))) {
         connection_cut(c);
         return;
     }
-    if (c->held && unsent(c) <= ahead_bytes_max(c)) {
+    if (unlikely(c->held && unsent(c) <= ahead_bytes_max(c))) {
         if (c->awaits_reader) c->thread->server->ops.has_read(c->session);
         c->held = c->awaits_reader = false;
         resume_later(c);
     }
     c->full = is_full(c);
     count_buffers(c);
-    if (has_pending(c)) resume_later(c);
+    if (unlikely(has_pending(c))) resume_later(c);
     move(c, c->full || ((c->closing || c->ended) && c->out.len) ? &c->thread->lingering : &c->thread->live);
-    if (c->in == &c->thread->lingering) c->unacked = c->kind->unacked(&c->link);
+    if (unlikely(c->in == &c->thread->lingering)) c->unacked = c->kind->unacked(&c->link);
     set_interest(c);
 }
 
@@ -500,13 +501,13 @@ static void flush(struct thread *t) {
         t->dirty = c->dirty_next;
         if (!c->doomed) transmit(c);
         c->dirty = false; /* only now, or transmit would add it to the list again */
-        if (c->doomed) destroy(c);
+        if (unlikely(c->doomed)) destroy(c);
     }
 }
 
 static void event(struct connection *c, uint32_t events) {
     if (c->doomed) return;
-    if (events & (EPOLLERR | EPOLLHUP) || (events & EPOLLRDHUP && c->ends)) {
+    if (unlikely(events & (EPOLLERR | EPOLLHUP) || (events & EPOLLRDHUP && c->ends))) {
         doom(c);
     } else {
         if (events & (c->link.wants_write ? EPOLLOUT : EPOLLIN) && may_read(c)) receive(c);
@@ -529,7 +530,7 @@ static void kill_some(struct thread *t, struct buf *kills) {
     kill_in(&t->lingering, ids, count);
 }
 
-static void read_mailbox(struct thread *t) {
+static OUTLINED void read_mailbox(struct thread *t) {
     uint64_t count;
     while (read(t->wake, &count, sizeof count) < 0 && errno == EINTR) {}
     struct buf arrivals, kills;
@@ -554,7 +555,7 @@ static void answer_wake(struct thread *t) {
 
 /* Closes clients that have been idle for too long. at_ms is when the last events were read, so a request that came since does not make its
  * client idle. A paused client waits for its reply, and is not idle. */
-static void close_idle(struct thread *t, int64_t at_ms) {
+static OUTLINED void close_idle(struct thread *t, int64_t at_ms) {
     int64_t idle_ms = t->server->options.idle_ms;
     while (idle_ms && t->live.first && at_ms - t->live.first->active_ms > idle_ms) {
         struct connection *c = t->live.first;
@@ -575,7 +576,7 @@ static bool is_reading(struct connection *c) {
     return true;
 }
 
-static void close_unread(struct thread *t, int64_t at_ms) {
+static OUTLINED void close_unread(struct thread *t, int64_t at_ms) {
     struct connection *next;
     for (struct connection *c = t->lingering.first; c && at_ms - c->active_ms > linger_ms(t->server); c = next) {
         next = c->next;
@@ -586,7 +587,7 @@ static void close_unread(struct thread *t, int64_t at_ms) {
 }
 
 /* A client that reads nothing causes no events, so those beyond their soft limit are looked at. */
-static void close_over(struct thread *t) {
+static OUTLINED void close_over(struct thread *t) {
     const struct list *lists[] = {&t->live, &t->lingering};
     for (int i = 0; i < 2 && t->over; i++)
         for (struct connection *c = lists[i]->first; c; c = c->next)
@@ -608,12 +609,17 @@ static void evict_one(struct connection *c) {
     count_memory(c, 0);
 }
 
+static bool exceeds_quota(const struct server *s, size_t overdraft) {
+    size_t most = s->options.buffer_bytes_max;
+    return most && atomic_load(&s->options.quota->bytes) > most + overdraft;
+}
+
 /* While the buffers of all connections take too much memory, closes the connection of this thread that uses most. If it uses less than its
  * share (buffer_bytes_max / clients_max), another thread has a larger one to close. */
 static void evict(struct thread *t, size_t overdraft) {
     struct server *s = t->server;
-    size_t most = s->options.buffer_bytes_max, share = most / s->options.clients_max;
-    while (most && atomic_load(&s->options.quota->bytes) > most + overdraft) {
+    size_t share = s->options.buffer_bytes_max / s->options.clients_max;
+    while (exceeds_quota(s, overdraft)) {
         struct connection *c = largest(&t->lingering, largest(&t->live, NULL));
         if (!c || c->counted.memory <= share) return;
         evict_one(c);
@@ -621,7 +627,7 @@ static void evict(struct thread *t, size_t overdraft) {
 }
 
 /* A client that reads nothing must not keep the room for which replies to others are refused. */
-static void evict_stalled(struct thread *t, int64_t at_ms) {
+static OUTLINED void evict_stalled(struct thread *t, int64_t at_ms) {
     const struct list *lists[] = {&t->live, &t->lingering};
     unsigned shortages = atomic_load(&t->server->options.quota->shortages);
     for (int i = 0; i < 2 && shortages != t->shortages; i++)
@@ -644,7 +650,7 @@ static void count_early(struct connection *c) {
 }
 
 void connection_count(struct connection *c) {
-    if (unsent(c) > UNCOUNTED_BYTES) count_early(c);
+    if (unlikely(unsent(c) > UNCOUNTED_BYTES)) count_early(c);
 }
 
 /* For thread 0, unless the greeter has a thread of its own. */
@@ -652,7 +658,7 @@ static void greet_here(struct server *s) {
     if (s->greeter && !s->options.greets_apart) greeter_run(s->greeter, s->threads[0].now_ms);
 }
 
-static void tick(struct thread *t) {
+static OUTLINED void tick(struct thread *t) {
     struct server *s = t->server;
     t->tick_ms = t->now_ms + TICK_MS;
     if (t->index == 0 && !atomic_load(&s->stopping)) listen_on(s, true);
@@ -669,7 +675,7 @@ static void resume(struct connection *c) {
     if (has_pending(c)) receive(c);
 }
 
-static void resume_some(struct thread *t) {
+static OUTLINED void resume_some(struct thread *t) {
     t->resuming = t->resumed;
     t->resumed = NULL;
     while (t->resuming) {
@@ -688,7 +694,7 @@ static void drain_list(struct thread *t, const struct list *list) {
 }
 
 /* For the end of the server: closes connections after their replies, and all that are left at stop_ms. Returns true when none is left. */
-static bool drain(struct thread *t) {
+static OUTLINED bool drain(struct thread *t) {
     if (!t->stop_ms) t->stop_ms = t->now_ms + linger_ms(t->server);
     if (t->index == 0) listen_on(t->server, false);
     drain_list(t, &t->live);
@@ -735,18 +741,20 @@ static void *run(void *arg) {
             else if (events[i].data.ptr == s->greeter) greet_here(s);
             else event(events[i].data.ptr, events[i].events);
         }
-        if (has_mail) read_mailbox(t);
+        if (unlikely(has_mail)) read_mailbox(t);
         answer_wake(t);
-        if (ticks) tick(t);
-        if (t->resumed) resume_some(t);
+        if (unlikely(ticks)) tick(t);
+        if (unlikely(t->resumed)) resume_some(t);
         if (s->ops.batch_end) s->ops.batch_end(s->app, t->index);
         t->now_ms = mono_ms(); /* a batch may have taken long, and its clients were not idle meanwhile */
         flush(t);
-        evict(t, 0);
-        flush(t);
+        if (unlikely(exceeds_quota(s, 0))) {
+            evict(t, 0);
+            flush(t);
+        }
         if (s->ops.batch_done) s->ops.batch_done(s->app, t->index);
         checks_due = checks_due || ticks;
-        if (checks_due && n < EVENTS) { /* with n == EVENTS, some clients have sent something that was not read yet */
+        if (unlikely(checks_due && n < EVENTS)) { /* with n == EVENTS, some clients have sent something that was not read yet */
             close_idle(t, woken_ms);
             close_unread(t, woken_ms);
             close_over(t);

@@ -5,6 +5,7 @@
  * one piece, and all its writes have one clock.
  *
  * Commands that cannot run while shards are locked, such as INFO, run after that. Their replies stand where they belong. */
+#include "core/hot.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/timed.h"
@@ -68,10 +69,12 @@ static void follow(struct course *c, const struct call *call) {
     c->order.stored[b] = stored;
 }
 
+#define FEW_CALLS 8u /* fit on the stack */
+
 struct execution {
     struct call *calls; /* the first one is a WATCH of all watched keys, which is not run, but whose shards are locked */
     size_t count;       /* without it */
-    struct bytes *watched; /* its arguments, as stored names */
+    struct bytes *watched; /* its arguments, as stored names; NULL: no key is watched, and the first call is a bare EXEC */
     struct buf *out;
     size_t start;  /* where the replies begin in `out` */
     bool too_long; /* the replies exceed client-output-buffer-limit, */
@@ -90,32 +93,39 @@ static struct bytes watched_now(const struct call *exec, const struct course *c,
     return now.database == database_of(w->ref.name) ? w->ref.name : call_stored(&now, database_shown(w->ref.name));
 }
 
-static bool only_reads(const struct transaction *t) {
-    for (const struct queued *q = t->first; q; q = q->next)
-        if (q->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT)) return false;
-    return true;
+static unsigned flags_of(const struct transaction *t) {
+    unsigned flags = 0;
+    for (const struct queued *q = t->first; q; q = q->next) flags |= q->command->flags;
+    return flags;
 }
 
-static struct execution prepare(const struct call *exec, const struct transaction *t) {
-    struct execution e = {.count = t->count, .out = exec->out};
-    struct course course = {databases_order(&exec->node->databases), atomic_load(&exec->session->database)};
+static OUTLINED void add_watches(struct execution *e, const struct call *exec, const struct transaction *t, const struct course *course) {
     size_t at = 0;
-    e.watched = mem_alloc((2 * t->watch_count + 1) * sizeof *e.watched);
-    e.watched[at++] = bytes_str("watch");
+    e->watched = mem_alloc((2 * t->watch_count + 1) * sizeof *e->watched);
+    e->watched[at++] = bytes_str("watch");
     for (const struct watching *w = t->watches; w; w = w->next) {
-        e.watched[at++] = w->ref.name;
-        e.watched[at++] = watched_now(exec, &course, w);
+        e->watched[at++] = w->ref.name;
+        e->watched[at++] = watched_now(exec, course, w);
     }
-    e.calls = mem_alloc((t->count + 1) * sizeof *e.calls);
-    e.calls[0] = call_for(exec, command_named(e.watched[0]), e.watched, at);
-    e.calls[0].has_stored_names = true;
-    at = 1;
-    bool reads_only = only_reads(t);
+    e->calls[0] = call_for(exec, command_named(e->watched[0]), e->watched, at);
+    e->calls[0].has_stored_names = true;
+}
+
+static struct execution prepare(const struct call *exec, const struct transaction *t, struct call few[FEW_CALLS]) {
+    struct execution e = {.count = t->count, .out = exec->out};
+    struct course course = {.selected = atomic_load(&exec->session->database)};
+    unsigned flags = flags_of(t);
+    size_t at = 1;
+    if (unlikely(t->watches || flags & (COMMAND_SELECTS | COMMAND_SWAPS))) course.order = databases_order(&exec->node->databases);
+    else course.order.stored[course.selected] = (uint8_t)session_database(exec->session);
+    e.calls = t->count < FEW_CALLS ? few : mem_alloc((t->count + 1) * sizeof *e.calls);
+    if (t->watches) add_watches(&e, exec, t, &course);
+    else e.calls[0] = call_for(exec, exec->command, exec->argv, 1);
     for (const struct queued *q = t->first; q; q = q->next) {
         struct call *call = &e.calls[at++];
         *call = call_for(exec, q->command, q->argv, q->argc);
         call->database = course.order.stored[course.selected];
-        call->reads_only = reads_only;
+        call->reads_only = !(flags & (COMMAND_WRITE | COMMAND_SCRIPT));
         follow(&course, call);
         if (!q->located || call->database) continue;
         call->first_ref = (struct key_ref){q->argv[1], q->hash};
@@ -124,8 +134,13 @@ static struct execution prepare(const struct call *exec, const struct transactio
     return e;
 }
 
+static void execution_fini(struct execution *e) {
+    if (e->watched) mem_free(e->watched);
+    if (e->count >= FEW_CALLS) mem_free(e->calls);
+}
+
 /* SWAPDB has changed a watched key if it existed, or exists now. */
-static bool is_swapped(const struct execution *e) {
+static OUTLINED bool is_swapped(const struct execution *e) {
     const struct call *watch = &e->calls[0];
     for (size_t i = 1; i < watch->argc; i += 2) {
         if (bytes_equal(watch->argv[i], watch->argv[i + 1])) continue;
@@ -148,7 +163,7 @@ static void run_one(struct execution *e, struct call *call) {
     bool runs = login_is_free(&call->session->login) || permit_queued(call) == GATE_RUN;
     if (runs) command_timed(call->session, call, before, gate_run_locked);
     take_refusal(e);
-    if (e->out->len > before && e->out->data[before] == '-') {
+    if (unlikely(e->out->len > before && e->out->data[before] == '-')) {
         struct bytes error = bytes_of(e->out->data + before, e->out->len - before);
         if (call->session->report) report_failed(call->session->report, call->command, error, runs);
         command_erred(call->session, call->command, error, runs);
@@ -160,7 +175,7 @@ static void run_one(struct execution *e, struct call *call) {
 static bool is_alone(const struct call *call) { return call->command->flags & COMMAND_ALONE; }
 
 /* Runs the commands that could not run before, and puts their replies between the others. ends[i] is where the reply of call i ends. */
-static void run_others(struct execution *e, const size_t *ends) {
+static OUTLINED void run_others(struct execution *e, const size_t *ends) {
     struct buf replies = {0};
     if (!resp_reserve(e->out, e->out->len - e->start)) take_refusal(e); /* the copy must fit, too */
     if (!e->too_long) buf_put(&replies, e->out->data + e->start, e->out->len - e->start);
@@ -181,7 +196,7 @@ static void refuse_replies(const struct execution *e, struct session *s, size_t 
 }
 
 /* Discards the transaction because of the error that begins at `from`. */
-static void abort_by_error(struct call *exec, size_t from) {
+static OUTLINED void abort_by_error(struct call *exec, size_t from) {
     struct buf why = {0};
     buf_put_str(&why, "EXECABORT Transaction discarded because of: ");
     buf_put(&why, exec->out->data + from + 1, exec->out->len - from - 3);
@@ -205,7 +220,7 @@ static void view_purges(const struct node *node, const struct command_locks *loc
     for (size_t i = 0; i < locks->count; i++) shard_view_purges(node->shards[locks->index[i]], view);
 }
 
-static void tell_backups(const struct execution *e) {
+static OUTLINED void tell_backups(const struct execution *e) {
     struct touching t = {0};
     for (size_t i = 1; i <= e->count; i++) touching_add(&t, &e->calls[i]);
     touching_end(&t, e->calls);
@@ -213,26 +228,26 @@ static void tell_backups(const struct execution *e) {
 
 /* Returns false if the transaction cannot run now. The session has it back then. */
 static bool execute(struct call *exec, struct transaction *t) {
-    struct execution e = prepare(exec, t);
+    struct call few[FEW_CALLS];
+    struct execution e = prepare(exec, t, few);
     struct command_locks locks;
     size_t before = e.out->len, *ends = t->alone ? mem_alloc((e.count + 1) * sizeof *ends) : NULL;
     bool locked = command_lock(e.calls, e.count + 1, &locks);
     for (size_t i = 1; i <= e.count; i++) e.calls[i].locks = &locks;
     if (locked) locate_keep_rule(exec->session->host);
     enum verdict verdict = locked ? gate_gather(exec, e.calls + 1, e.count) : GATE_WAIT;
-    if (verdict != GATE_RUN) {
+    if (unlikely(verdict != GATE_RUN)) {
         locate_release_rule();
         if (locked) command_unlock(e.calls, &locks);
         transaction_return(exec->session, t);
         if (verdict == GATE_REFUSE || (!locked && !command_set_aside(exec))) abort_by_error(exec, before); /* a slow script has some keys */
         mem_free(ends);
-        mem_free(e.watched);
-        mem_free(e.calls);
+        execution_fini(&e);
         return false;
     }
     struct purges_view view = {0};
     view_purges(exec->node, &locks, &view);
-    bool broken = transaction_is_broken(t, exec->now_ms) || is_swapped(&e);
+    bool broken = unlikely(t->watches) && (transaction_is_broken(t, exec->now_ms) || is_swapped(&e));
     transaction_unwatch(t, true);
     if (broken) resp_null_array(e.out);
     else resp_array(e.out, e.count);
@@ -244,17 +259,16 @@ static bool execute(struct call *exec, struct transaction *t) {
         if (!is_alone(&e.calls[i])) run_one(&e, &e.calls[i]);
         if (ends) ends[i] = e.out->len;
     }
-    if (touching_matters(exec) && !broken) tell_backups(&e);
+    if (unlikely(touching_matters(exec) && !broken)) tell_backups(&e);
     view_purges(exec->node, &locks, NULL);
     locate_release_rule();
     purges_view_fini(&view);
     command_unlock(e.calls, &locks);
-    if (ends && !broken) run_others(&e, ends);
+    if (unlikely(ends && !broken)) run_others(&e, ends);
     resp_guard.is_refused = e.lacks_room;
     if (e.too_long && !e.lacks_room) refuse_replies(&e, exec->session, before);
     mem_free(ends);
-    mem_free(e.watched);
-    mem_free(e.calls);
+    execution_fini(&e);
     return true;
 }
 
@@ -274,7 +288,7 @@ static void cmd_exec(struct call *call) {
 #define TRANSACTION (COMMAND_CLIENT | COMMAND_LOADING | COMMAND_AT_ONCE | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"multi", cmd_multi, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "1.2.0", "O(1)",
+    {"multi", cmd_multi, 1, TRANSACTION | COMMAND_QUICK, NO_KEYS, "stale fast allow_busy", "", "1.2.0", "O(1)",
      "Begin a transaction: the next commands wait for EXEC", .import = IMPORT_MULTI, .is_independent = true},
     {"exec", cmd_exec, 1, TRANSACTION | COMMAND_EXECUTES, NO_KEYS, "stale skip_slowlog", "", "1.2.0", "Depends on commands in the transaction",
      "Run the commands since MULTI, with no other client in between"},

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/hot.h"
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/fitting.h"
@@ -20,7 +21,12 @@
  * one word. */
 #define INDEX_SLOTS 1024u
 struct index {
-    const struct command *slots[INDEX_SLOTS];
+    struct slot {
+        uint64_t ends;   /* see ends_of */
+        uint16_t number; /* of the command */
+        uint8_t len;     /* 0: the slot is free */
+        bool is_whole;   /* `ends` has the whole name, which has only letters */
+    } slots[INDEX_SLOTS];
 };
 static struct index commands, subcommands;
 static struct numbered_command all[COUNTED_COMMANDS]; /* copies of the rows of all tables */
@@ -29,13 +35,16 @@ static size_t all_count, named_count;
 static pthread_once_t indexed = PTHREAD_ONCE_INIT;
 static atomic_bool is_indexed; /* saves each command the call of pthread_once */
 
-/* Five letters and the length tell nearly all names apart. */
-static uint32_t slot_of(struct bytes name) {
-    if (name.len < 2) return 0;
-    const uint8_t *at = name.data, *end = at + name.len;
-    uint32_t letters = ((uint32_t)at[0] | (uint32_t)at[1] << 8 | (uint32_t)end[-2] << 16 | (uint32_t)end[-1] << 24) | 0x20202020u;
-    return ((letters + (uint32_t)name.len * (at[name.len / 2] | 0x20u)) * 2654435761u >> 22) % INDEX_SLOTS;
+/* The first and the last four bytes of a name that is not empty, with letters in lower case. */
+static inline uint64_t ends_of(struct bytes name) {
+    uint32_t first, last;
+    if (name.len < sizeof first) return name.data[0] | (uint32_t)name.data[name.len / 2] << 8 | (uint32_t)name.data[name.len - 1] << 16 | 0x202020u;
+    memcpy(&first, name.data, sizeof first);
+    memcpy(&last, name.data + name.len - sizeof last, sizeof last);
+    return first | (uint64_t)last << 32 | UINT64_C(0x2020202020202020);
 }
+
+static uint32_t slot_of(uint64_t ends) { return (uint32_t)(ends * UINT64_C(0x9e3779b97f4a7c15) >> 54) % INDEX_SLOTS; }
 
 static const struct command *add(const struct command *row, const char *group) {
     assert(all_count < COUNTED_COMMANDS); /* also: lookups would be slow in a table of names that is more than half full */
@@ -50,9 +59,12 @@ static const struct command *add(const struct command *row, const char *group) {
 
 static void add_name(const struct command *c) {
     struct index *index = command_is_subcommand(c) ? &subcommands : &commands;
-    uint32_t slot = slot_of(bytes_str(c->name));
-    while (index->slots[slot]) slot = (slot + 1) % INDEX_SLOTS;
-    index->slots[slot] = c;
+    struct bytes name = bytes_str(c->name);
+    uint64_t ends = ends_of(name);
+    uint32_t slot = slot_of(ends);
+    bool is_whole = name.len <= sizeof ends && strspn(c->name, "abcdefghijklmnopqrstuvwxyz") == name.len;
+    while (index->slots[slot].len) slot = (slot + 1) % INDEX_SLOTS;
+    index->slots[slot] = (struct slot){ends, (uint16_t)command_number(c), (uint8_t)name.len, is_whole};
 }
 
 static void add_unnamed(const struct command *row, const char *group) {
@@ -73,23 +85,18 @@ static void build_index(void) {
 
 #define NAME_BYTES_MAX 32u
 
-/* Does the same as bytes_is for a word in lower case, but faster: this runs for every command. */
-static inline bool is_name(struct bytes name, const char *word) {
-    for (size_t i = 0; i < name.len; i++) {
-        uint8_t letter = name.data[i] >= 'A' && name.data[i] <= 'Z' ? name.data[i] | 0x20u : name.data[i];
-        if (letter != (uint8_t)word[i] || !letter) return false; /* also at the terminating 0 of a shorter word */
+static INLINED const struct command *look_up(const struct index *index, struct bytes name) {
+    if (unlikely(!name.len || name.len > NAME_BYTES_MAX)) return NULL;
+    uint64_t ends = ends_of(name);
+    for (uint32_t at = slot_of(ends); index->slots[at].len; at = (at + 1) % INDEX_SLOTS) {
+        const struct slot *slot = &index->slots[at];
+        const struct command *c = &all[slot->number].command;
+        if (likely(slot->ends == ends && slot->len == name.len) && (likely(slot->is_whole) || bytes_is(name, c->name))) return c;
     }
-    return word[name.len] == 0;
-}
-
-static inline const struct command *look_up(const struct index *index, struct bytes name) {
-    if (name.len > NAME_BYTES_MAX) return NULL;
-    for (uint32_t slot = slot_of(name); index->slots[slot]; slot = (slot + 1) % INDEX_SLOTS)
-        if (is_name(name, index->slots[slot]->name)) return index->slots[slot];
     return NULL;
 }
 
-static const struct command *find_subcommand(const struct command *family, struct bytes name) {
+static OUTLINED const struct command *find_subcommand(const struct command *family, struct bytes name) {
     char whole[2 * NAME_BYTES_MAX];
     if (name.len > NAME_BYTES_MAX) return NULL;
     int len = snprintf(whole, sizeof whole, "%s|%.*s", family->name, (int)name.len, (const char *)name.data);
@@ -97,9 +104,9 @@ static const struct command *find_subcommand(const struct command *family, struc
 }
 
 const struct command *command_find(const struct bytes *argv, size_t argc) {
-    if (!atomic_load_explicit(&is_indexed, memory_order_acquire)) pthread_once(&indexed, build_index);
+    if (unlikely(!atomic_load_explicit(&is_indexed, memory_order_acquire))) pthread_once(&indexed, build_index);
     const struct command *c = look_up(&commands, argv[0]);
-    return c && c->flags & COMMAND_FAMILY && argc > 1 ? find_subcommand(c, argv[1]) : c;
+    return c && unlikely(c->flags & COMMAND_FAMILY) && argc > 1 ? find_subcommand(c, argv[1]) : c;
 }
 
 const struct command *command_named(struct bytes name) {

@@ -7,6 +7,8 @@
 
 #include "net/commands/engine/command.h"
 
+#include "core/hot.h"
+
 bool fitting_grow(struct buf *out, size_t more);
 void fitting_settle(struct call *call);
 
@@ -16,7 +18,7 @@ static inline void fitting_begin(struct call *call) {
 }
 static inline void fitting_end(struct call *call) {
     resp_guard.out = NULL;
-    if (resp_guard.claimed || resp_guard.is_refused) fitting_settle(call);
+    if (unlikely(resp_guard.claimed || resp_guard.is_refused)) fitting_settle(call);
 }
 
 /* How long the call's reply may be, for commands that measure it first or collect it elsewhere. */

@@ -4,6 +4,7 @@
 #include <sched.h>
 #include <stdio.h>
 
+#include "core/hot.h"
 #include "gossip/replication/joining.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
@@ -31,19 +32,19 @@ enum verdict gate_refuse(struct call *call, const char *error) {
     return GATE_REFUSE;
 }
 
-static inline enum verdict admit_user(struct call *call, unsigned flags) {
-    return login_is_free(&call->session->login) || wait_must_end(&call->session->wait) ? GATE_RUN : permit_admit(call, flags);
+static INLINED enum verdict admit_user(struct call *call, unsigned flags) {
+    return likely(login_is_free(&call->session->login)) || wait_must_end(&call->session->wait) ? GATE_RUN : permit_admit(call, flags);
 }
 
-static inline enum verdict admit_unnamed(struct call *call, unsigned flags) {
-    if (!call->command->as || !call->session->host->renames || flags & COMMAND_NO_AUTH) return GATE_RUN;
+static INLINED enum verdict admit_unnamed(struct call *call, unsigned flags) {
+    if (likely(!call->session->host->renames) || !call->command->as || flags & COMMAND_NO_AUTH) return GATE_RUN;
     return renames_forbid_unnamed(call) ? gate_refuse(call, "ERR this command is disabled by rename-command") : GATE_RUN;
 }
 
 /* Some commands cannot run while shards are locked. WAIT and WAITAOF take no lock in a script. */
-static inline enum verdict admit_nested(struct call *call, unsigned flags) {
-    if (!call->in_script) {
-        bool fits = !(flags & COMMAND_NO_MULTI) || !transaction_is_open(call->session->transaction);
+static INLINED enum verdict admit_nested(struct call *call, unsigned flags) {
+    if (likely(!call->in_script)) {
+        bool fits = likely(!(flags & COMMAND_NO_MULTI)) || !transaction_is_open(call->session->transaction);
         return fits ? GATE_RUN : gate_refuse(call, "ERR Command not allowed inside a transaction");
     }
     if (flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_ALONE | COMMAND_SCRIPT) && call->command->fan_out != FAN_OUT_WRITES)
@@ -56,10 +57,10 @@ static inline enum verdict admit_nested(struct call *call, unsigned flags) {
 static const char OOM[] = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /* A script holds shards, so room is made before it starts, and it is refused at its first write. */
-static inline enum verdict admit_memory(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_memory(struct call *call, unsigned flags) {
     const struct session *s = call->session;
-    if (call->in_script) return call->is_full && flags & COMMAND_ADDS ? gate_refuse(call, OOM) : GATE_RUN;
-    if (!atomic_load_explicit(&call->node->room.most, memory_order_relaxed) || s->wait.begun) return GATE_RUN; /* the command has begun */
+    if (unlikely(call->in_script)) return call->is_full && flags & COMMAND_ADDS ? gate_refuse(call, OOM) : GATE_RUN;
+    if (likely(!atomic_load_explicit(&call->node->room.most, memory_order_relaxed)) || s->wait.begun) return GATE_RUN;
     bool adds = flags & COMMAND_ADDS;
     if (!(adds || (flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT) || room_make(call->node)) return GATE_RUN;
     if (routing_stores_elsewhere(call)) return GATE_RUN;
@@ -68,17 +69,17 @@ static inline enum verdict admit_memory(struct call *call, unsigned flags) {
 }
 
 /* A client that speaks RESP2 cannot tell replies from messages, so while it is subscribed it may run a few commands only. */
-static inline enum verdict admit_listener(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_listener(struct call *call, unsigned flags) {
     const struct session *s = call->session;
     char text[192];
-    if (!s->subscriber || flags & COMMAND_SUBSCRIBED || s->resp3 || !pubsub_is_subscribed(s)) return GATE_RUN;
+    if (likely(!s->subscriber) || flags & COMMAND_SUBSCRIBED || s->resp3 || !pubsub_is_subscribed(s)) return GATE_RUN;
     snprintf(text, sizeof text,
              "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
              call->command->name);
     return gate_refuse(call, text);
 }
 
-static enum verdict refuse_joining(struct call *call) {
+static OUTLINED enum verdict refuse_joining(struct call *call) {
     struct first_copy copy = gossip_first_copy(call->session->host->node->gossip);
     char text[200];
     snprintf(text, sizeof text, "LOADING this node has just started, and is still getting data from the others%s%s", *copy.text ? ": " : "",
@@ -86,11 +87,11 @@ static enum verdict refuse_joining(struct call *call) {
     return gate_refuse(call, text);
 }
 
-static inline enum verdict admit_loaded(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_loaded(struct call *call, unsigned flags) {
     const struct host *h = call->session->host;
     bool loading = atomic_load_explicit(&h->loading, memory_order_relaxed),
          refused = atomic_load_explicit(&h->node->refused, memory_order_relaxed);
-    if (!(loading || refused) || flags & (COMMAND_ALWAYS | COMMAND_LOADING)) return GATE_RUN;
+    if (likely(!(loading || refused)) || flags & (COMMAND_ALWAYS | COMMAND_LOADING)) return GATE_RUN;
     if (!refused && call->session->imports) return GATE_RUN;
     enum unfit unfit = refused ? gossip_unfit(h->node->gossip) : UNFIT_NOT;
     if (unfit) {
@@ -104,33 +105,33 @@ static inline enum verdict admit_loaded(struct call *call, unsigned flags) {
     return atomic_load(&h->joining) ? refuse_joining(call) : gate_refuse(call, "LOADING anneal is loading the dataset in memory");
 }
 
-bool gate_disk_failed(struct call *call) {
+INLINED bool gate_disk_failed(struct call *call) {
     enum status failure = call->node->keeper ? keeper_failure(call->node->keeper) : STATUS_OK;
-    if (failure != STATUS_OK) session_reply_misconf(call->out, failure);
+    if (unlikely(failure != STATUS_OK)) session_reply_misconf(call->out, failure);
     return failure != STATUS_OK;
 }
 
-static inline enum verdict admit_disk(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_disk(struct call *call, unsigned flags) {
     size_t before = call->out->len;
     if (!(flags & COMMAND_WRITE) || wait_must_end(&call->session->wait)) return GATE_RUN; /* slices must not stop halfway */
-    if (!gate_disk_failed(call)) return GATE_RUN;
+    if (likely(!gate_disk_failed(call))) return GATE_RUN;
     if (!routing_stores_elsewhere(call)) return GATE_REFUSE;
     call->out->len = before;
     return GATE_RUN;
 }
 
 /* Work that has begun must not stop halfway. The source of an import has acknowledged its writes already. */
-static inline enum verdict admit_guarded(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_guarded(struct call *call, unsigned flags) {
     const struct session *s = call->session;
-    if (!(flags & COMMAND_WRITE) || !atomic_load_explicit(&s->host->write_guards.troubles, memory_order_relaxed)) return GATE_RUN;
+    if (likely(!(flags & COMMAND_WRITE) || !atomic_load_explicit(&s->host->write_guards.troubles, memory_order_relaxed))) return GATE_RUN;
     if (s->imports || wait_must_end(&s->wait) || (call->holding && call->holding->writes)) return GATE_RUN;
     const char *refusal = write_guards_refusal(s->host);
     return refusal && !routing_stores_elsewhere(call) ? gate_refuse(call, refusal) : GATE_RUN;
 }
 
 /* Peers take no writes of a node that has left. */
-static inline enum verdict admit_member(struct call *call, unsigned flags) {
-    if (!(flags & COMMAND_WRITE) || !atomic_load_explicit(&call->node->leaves, memory_order_relaxed)) return GATE_RUN;
+static INLINED enum verdict admit_member(struct call *call, unsigned flags) {
+    if (likely(!(flags & COMMAND_WRITE) || !atomic_load_explicit(&call->node->leaves, memory_order_relaxed))) return GATE_RUN;
     if (wait_must_end(&call->session->wait) || routing_is_remote(call)) return GATE_RUN;
     return gate_refuse(call, "TRYAGAIN the node has got ANNEAL LEAVE, and takes no more writes");
 }
@@ -144,7 +145,7 @@ static bool may_write(struct call *call) {
     return node_is_slow(call->node, call->node->code.shard) || !c->declares_no_writes(call);
 }
 
-static bool waits_in_write_pause(struct call *call) {
+static OUTLINED bool waits_in_write_pause(struct call *call) {
     const struct transaction *t = call->session->transaction;
     if (!(call->command->flags & COMMAND_EXECUTES) || !transaction_is_open(t)) return may_write(call);
     struct call one = *call;
@@ -157,19 +158,19 @@ static bool waits_in_write_pause(struct call *call) {
     return false;
 }
 
-static inline enum verdict admit_unpaused(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_unpaused(struct call *call, unsigned flags) {
     struct session *s = call->session;
     int64_t until_us = atomic_load_explicit(&s->host->paused_until_us, memory_order_relaxed);
-    if (until_us <= call->mono_us || s->wait.begun || flags & COMMAND_ALWAYS) return GATE_RUN;
+    if (likely(until_us <= call->mono_us) || s->wait.begun || flags & COMMAND_ALWAYS) return GATE_RUN;
     if (!atomic_load(&s->host->paused_all) && !waits_in_write_pause(call)) return GATE_RUN;
     call_park(call, &PAUSE, until_us);
     return GATE_WAIT;
 }
 
 /* routing_run locates the commands of this node's own clients. */
-static inline enum verdict admit_routed(struct call *call, unsigned flags) {
+static INLINED enum verdict admit_routed(struct call *call, unsigned flags) {
     (void)flags;
-    return call->in_script || call->session->host->front ? routing_admit(call) : GATE_RUN;
+    return unlikely(call->in_script || call->session->host->front) ? routing_admit(call) : GATE_RUN;
 }
 
 enum caller { CLIENTS = 1, SCRIPTS = 2 };
@@ -190,15 +191,15 @@ enum caller { CLIENTS = 1, SCRIPTS = 2 };
     X(CLIENTS | SCRIPTS, admit_routed)
 
 /* EXEC needs all that its commands need. */
-static unsigned flags_of(const struct call *call) {
+static INLINED unsigned flags_of(const struct call *call) {
     const struct transaction *t = call->session->transaction;
     unsigned flags = call->command->flags;
-    if (!(flags & COMMAND_EXECUTES) || !transaction_is_open(t)) return flags;
+    if (likely(!(flags & COMMAND_EXECUTES)) || !transaction_is_open(t)) return flags;
     return (t->loaded ? flags & ~(unsigned)COMMAND_LOADING : flags) | (t->writes ? COMMAND_WRITE : 0) | (t->grows ? COMMAND_ADDS : 0);
 }
 
 /* The tables of this file are macros, since the compiler inlines no step that it finds in an array. */
-static inline __attribute__((always_inline)) enum verdict admit(struct call *call, enum caller caller) {
+static INLINED enum verdict admit(struct call *call, enum caller caller) {
     unsigned flags = flags_of(call);
     enum verdict verdict = GATE_RUN;
 #define X(callers, step)                                                                                                                   \
@@ -208,29 +209,31 @@ static inline __attribute__((always_inline)) enum verdict admit(struct call *cal
     return verdict;
 }
 
+static OUTLINED enum verdict admit_in_script(struct call *call) { return admit(call, SCRIPTS); }
+
 enum verdict gate_admit(struct call *call) {
     const struct command *c = call->command;
-    if (!c || !command_arity_fits(c, call->argc) || (!call->session && c->flags & COMMAND_CLIENT)) {
+    if (unlikely(!c || !command_arity_fits(c, call->argc) || (!call->session && c->flags & COMMAND_CLIENT))) {
         command_reply_unfit(call);
         return GATE_REFUSE;
     }
     if (!call->session) return GATE_RUN;
-    return call->in_script ? admit(call, SCRIPTS) : admit(call, CLIENTS);
+    return unlikely(call->in_script) ? admit_in_script(call) : admit(call, CLIENTS);
 }
 
 /* ------------------------------------------------------------------ prepare */
 
-static bool needs_fence(const struct call *call) { return call->session && routing_needs_fence(call); }
-static bool has_busy(const struct call *call) { return node_has_busy_keys(call->node, call->now_ms); }
+static INLINED bool needs_fence(const struct call *call) { return call->session && routing_needs_fence(call); }
+static INLINED bool has_busy(const struct call *call) { return node_has_busy_keys(call->node, call->now_ms); }
 static bool evicts(const struct call *call) { return atomic_load_explicit(&call->node->memory.evicts, memory_order_relaxed); }
-static bool may_be_partial(const struct call *call) { return evicts(call) && call->command->partial.rule; }
+static INLINED bool may_be_partial(const struct call *call) { return unlikely(evicts(call)) && call->command->partial.rule; }
 static bool asks(const struct call *call) { return atomic_load_explicit(&call->node->asks, memory_order_relaxed); }
 static bool has_revoked(const struct call *call) { return node_has_revoked(call->node); }
-static bool has_purges(const struct call *call) {
+static INLINED bool has_purges(const struct call *call) {
     const struct purges *p = &call->node->purges;
     return purges_heard(p) || (call->in_transaction && p->newest); /* its view must note that a tag is not purged yet */
 }
-static bool deletes_finally(const struct call *call) {
+static INLINED bool deletes_finally(const struct call *call) {
     return call->command->flags & COMMAND_WRITE && call->session && config_integer(call->session->host->config, OPTION_FINAL_DELETES);
 }
 
@@ -287,11 +290,13 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
 static bool has_opened(const struct call *call) { return call->has_opened; }
 static bool has_finals(const struct call *call) { return call->finals; }
 static bool has_events(const struct call *call) { return events_collected && call->session; }
-static bool is_tracked(const struct call *call) { return call->session && call->session->tracking && call->command->flags & COMMAND_READ; }
-static bool is_tracked_elsewhere(const struct call *call) {
-    return call->session && call->session->routing && routing_tracks_reads(call->session) && call->command->flags & COMMAND_READ;
+static INLINED bool is_tracked(const struct call *call) {
+    return call->session && unlikely(call->session->tracking) && call->command->flags & COMMAND_READ;
 }
-static bool is_noted(const struct call *call) {
+static INLINED bool is_tracked_elsewhere(const struct call *call) {
+    return call->session && unlikely(call->session->routing) && routing_tracks_reads(call->session) && call->command->flags & COMMAND_READ;
+}
+static INLINED bool is_noted(const struct call *call) {
     return call->session && key_uses_are_noted(&call->session->host->key_uses) && !call->no_touch && !call->command->only_looks;
 }
 static bool was_shown(const struct call *call) { return call->shown; }
@@ -320,33 +325,45 @@ static void track_reads(struct call *call, const struct description *d) {
 
 /* ------------------------------------------------------------------ running */
 
-static void pass(struct call *call) {
+static OUTLINED bool prepare_all(struct call *call) {
 #define X(is_active, prepare, spares_shared)                                                                                               \
-    if (is_active(call) && prepare(call, call_description(call)) != GATE_RUN) return;
+    if (is_active(call) && prepare(call, call_description(call)) != GATE_RUN) return false;
     PREPARATIONS(X)
 #undef X
-    call->command->handler(call);
+    return true;
+}
+
+static OUTLINED void finish_all(struct call *call) {
 #define X(is_active, finish)                                                                                                               \
     if (is_active(call)) finish(call, call_description(call));
     FINISHES(X)
 #undef X
 }
 
+/* Most calls need no step, so the steps stay out of this function. */
+static void pass(struct call *call) {
+#define X(is_active, ...) unlikely(is_active(call)) ||
+    if ((PREPARATIONS(X) false) && !prepare_all(call)) return;
+    call->command->handler(call);
+    if (FINISHES(X) false) finish_all(call);
+#undef X
+}
+
 /* The commands that a script calls pass the gate one by one. */
-static void pass_script(struct call *call) {
+static OUTLINED void pass_script(struct call *call) {
     if (gate_gather(call, call, 1) == GATE_RUN) call->command->handler(call);
 }
 
 /* Commands that use all keys lock one shard after the other, and would have to wait in the middle. */
 static bool needs_slow_shard(const struct call *call) {
-    return call->command->flags & COMMAND_EVERY_SHARD && !(call->command->flags & COMMAND_ALWAYS) && call->session &&
+    return unlikely(call->command->flags & COMMAND_EVERY_SHARD) && !(call->command->flags & COMMAND_ALWAYS) && call->session &&
            node_has_slow(call->node);
 }
 
 static void lock_and_pass(struct call *call) {
     struct command_locks locks;
-    if (call->command->shares && call->session && call->session->worker->reader && sharing_run(call, needs_preparing)) return;
-    while (needs_slow_shard(call) || !command_lock_one(call, &locks)) {
+    if (call->session && call->session->worker->reader && call->command->shares && sharing_run(call, needs_preparing)) return;
+    while (unlikely(needs_slow_shard(call) || !command_lock_one(call, &locks))) {
         if (call->session) {
             command_set_aside(call);
             return;
@@ -357,11 +374,11 @@ static void lock_and_pass(struct call *call) {
     command_unlock(call, &locks);
 }
 
-static inline void run(struct call *call, void (*go)(struct call *call)) {
+static INLINED void run(struct call *call, void (*go)(struct call *call)) {
     struct description d;
     d.made = false;
     call->description = &d;
-    if (call->command->flags & COMMAND_SCRIPT)
+    if (unlikely(call->command->flags & COMMAND_SCRIPT))
         pass_script(call);
     else
         go(call);

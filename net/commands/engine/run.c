@@ -2,6 +2,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "core/hot.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/copied.h"
@@ -22,16 +23,16 @@ static bool is_first(const struct call *call, struct bytes key) {
     return key.data && key.data == call->first_ref.name.data && key.len == call->first_ref.name.len;
 }
 static bool is_first_elsewhere(const struct call *call, struct bytes key) {
-    return call->database && key.data && key.data == call->first_key && key.len + DATABASE_HEAD_BYTES == call->first_ref.name.len;
+    return unlikely(call->database) && key.data && key.data == call->first_key && key.len + DATABASE_HEAD_BYTES == call->first_ref.name.len;
 }
 
 /* Returns the shard of a call with one key. If it was computed before, for the prefetch, that is used. */
-static uint32_t shard_of_one(struct call *call) {
+static INLINED uint32_t shard_of_one(struct call *call) {
     struct bytes key = call->argv[command_specs(call->command)->only];
-    if (is_first_elsewhere(call, key)) return call->first_shard;
-    if (!is_first(call, key))
+    if (unlikely(is_first_elsewhere(call, key))) return call->first_shard;
+    if (unlikely(!is_first(call, key)))
         call->first_shard = call_shard_of(call, key, &call->first_ref);
-    if (call->database) call->first_key = key.data;
+    if (unlikely(call->database)) call->first_key = key.data;
     return call->first_shard;
 }
 
@@ -75,6 +76,17 @@ static void reserve(struct command_locks *locks, size_t count) {
     if (count > sizeof locks->few / sizeof *locks->few) locks->index = mem_alloc(count * sizeof *locks->index);
 }
 
+/* qsort takes longer to start than an insertion sort takes for a few. */
+static void sort(struct command_locks *locks) {
+    uint32_t *at = locks->index;
+    if (locks->count > sizeof locks->few / sizeof *locks->few) qsort(at, locks->count, sizeof *at, by_index);
+    for (size_t i = 1, k; i < locks->count; i++) {
+        uint32_t index = at[i];
+        for (k = i; k && at[k - 1] > index; k--) at[k] = at[k - 1];
+        at[k] = index;
+    }
+}
+
 /* Locks are taken in the order of the shards, so that two commands never wait for each other. False: any shard may be needed. */
 static bool choose_shards(struct call *calls, size_t count, struct command_locks *locks) {
     size_t most = 0, chosen = 0;
@@ -87,7 +99,7 @@ static bool choose_shards(struct call *calls, size_t count, struct command_locks
         locks->count = 0;
         return false;
     }
-    qsort(locks->index, locks->count, sizeof *locks->index, by_index);
+    sort(locks);
     for (size_t i = 0; i < locks->count; i++)
         if (i == 0 || locks->index[i] != locks->index[i - 1]) locks->index[chosen++] = locks->index[i];
     locks->count = chosen;
@@ -95,7 +107,7 @@ static bool choose_shards(struct call *calls, size_t count, struct command_locks
 }
 
 /* A command on the whole key space needs all shards. */
-static void choose_every_shard(struct call *calls, size_t count, struct command_locks *locks) {
+static OUTLINED void choose_every_shard(struct call *calls, size_t count, struct command_locks *locks) {
     reserve(locks, calls->node->shard_count);
     while (locks->count < calls->node->shard_count) {
         locks->index[locks->count] = (uint32_t)locks->count;
@@ -118,7 +130,7 @@ static uint64_t lock_count_of(const struct node *node, const struct command_lock
 
 /* All writes of a command get the same clock, though every shard has its own. So if two concurrent commands write the same keys, one of
  * them wins all keys. */
-static void hold_clock(const struct call *call, const struct command_locks *locks) {
+static INLINED void hold_clock(const struct call *call, const struct command_locks *locks) {
     uint64_t clock = 0;
     for (size_t i = 0; i < locks->count; i++) {
         uint64_t tick = shard_tick(call->node->shards[locks->index[i]], call->now_ms);
@@ -129,10 +141,10 @@ static void hold_clock(const struct call *call, const struct command_locks *lock
 
 /* Chooses the shards that the calls need. Inline, so that the compiler leaves out the code for groups where a call is locked alone, as most are.
  * In a group, a script may use any key. */
-static inline void choose(struct call *calls, size_t count, bool group, unsigned flags, struct command_locks *locks) {
+static INLINED void choose(struct call *calls, size_t count, bool group, unsigned flags, struct command_locks *locks) {
     locks->index = locks->few;
     locks->count = 0;
-    if (!group && has_one_key(calls)) {
+    if (!group && likely(has_one_key(calls))) {
         locks->few[locks->count++] = shard_of_one(calls);
     } else if (group || command_specs(calls->command)->any) {
         if ((group && flags & (COMMAND_EVERY_SHARD | COMMAND_SCRIPT)) || !choose_shards(calls, count, locks)) choose_every_shard(calls, count, locks);
@@ -140,11 +152,11 @@ static inline void choose(struct call *calls, size_t count, bool group, unsigned
 }
 
 /* Returns false if a slow script has one of the shards. Then none is locked. */
-static inline bool lock(struct call *calls, size_t count, bool group, struct command_locks *locks) {
+static INLINED bool lock(struct call *calls, size_t count, bool group, struct command_locks *locks) {
     unsigned flags = flags_of(calls, count);
     choose(calls, count, group, flags, locks);
-    bool locked = locks->count == 1 ? node_enter(calls->node, locks->index[0]) : node_enter_several(calls->node, locks->index, locks->count);
-    if (!locked) {
+    bool locked = likely(locks->count == 1) ? node_enter(calls->node, locks->index[0]) : node_enter_several(calls->node, locks->index, locks->count);
+    if (unlikely(!locked)) {
         command_chosen(locks);
         return false;
     }
@@ -154,20 +166,20 @@ static inline bool lock(struct call *calls, size_t count, bool group, struct com
 }
 
 bool command_lock(struct call *calls, size_t count, struct command_locks *locks) { return lock(calls, count, true, locks); }
-bool command_lock_one(struct call *call, struct command_locks *locks) { return lock(call, 1, false, locks); }
+INLINED bool command_lock_one(struct call *call, struct command_locks *locks) { return lock(call, 1, false, locks); }
 
 void command_choose(struct call *call, bool in_script, struct command_locks *locks) {
     choose(call, 1, in_script && !has_one_key(call), call->command->flags, locks);
 }
 void command_chosen(struct command_locks *locks) {
-    if (locks->index != locks->few) mem_free(locks->index);
+    if (unlikely(locks->index != locks->few)) mem_free(locks->index);
 }
 
 static void unlock(const struct call *call, uint32_t shard) { session_unlock(call->session, call->node, shard); }
 
 void command_unlock(const struct call *calls, struct command_locks *locks) {
     assert(locks->lock_count == lock_count_of(calls->node, locks)); /* no other thread has locked these shards meanwhile */
-    if (locks->count > 1 && calls->node->keeper) keeper_dirty_together(calls->node->keeper, locks->index, locks->count);
+    if (unlikely(locks->count > 1) && calls->node->keeper) keeper_dirty_together(calls->node->keeper, locks->index, locks->count);
     for (size_t i = locks->count; i > 0; i--) unlock(calls, locks->index[i - 1]);
     command_chosen(locks);
 }
@@ -194,12 +206,20 @@ struct bytes call_new_name(const struct call *call, struct bytes key) {
     return call->has_stored_names ? key : names_add(call_names(call), call->database, key);
 }
 
+static OUTLINED struct shard *locate_anew(const struct call *call, struct bytes key, struct key_ref *ref) {
+    uint32_t index = is_first(call, key) || is_first_elsewhere(call, key) ? call->first_shard : call_shard_of(call, key, ref);
+    return call->shown ? ask_shown(call, index, ref->hash) : call->node->shards[index];
+}
+
+static INLINED struct shard *locate(const struct call *call, struct bytes key, struct key_ref *ref) {
+    *ref = call->first_ref;
+    return likely(is_first(call, key) && !call->shown) ? call->node->shards[call->first_shard] : locate_anew(call, key, ref);
+}
+
 struct place call_locate(const struct call *call, struct bytes key) {
-    struct place place = {.ref = call->first_ref};
-    uint32_t index = call->first_shard;
-    if (!is_first(call, key) && !is_first_elsewhere(call, key)) index = call_shard_of(call, key, &place.ref);
-    place.shard = call->shown ? ask_shown(call, index, place.ref.hash) : call->node->shards[index];
-    return place;
+    struct key_ref ref;
+    struct shard *shard = locate(call, key, &ref);
+    return (struct place){.shard = shard, .ref = ref};
 }
 
 void call_looked(const struct call *call, struct bytes key, bool found) {
@@ -250,11 +270,12 @@ static __attribute__((noinline)) void note_lookup(const struct call *call, struc
 }
 
 struct place call_place(const struct call *call, struct bytes key) {
-    struct place place = call_locate(call, key);
-    place.key = call->no_touch ? shard_peek(place.shard, place.ref, call->now_ms) : shard_find(place.shard, place.ref, call->now_ms);
-    if (place.key) place.type = key_type(place.shard, place.key);
-    if (!place.key || call->command->flags & COMMAND_LOOKS) note_lookup(call, key, place.key);
-    return place;
+    struct key_ref ref;
+    struct shard *shard = locate(call, key, &ref);
+    struct key *found = unlikely(call->no_touch) ? shard_peek(shard, ref, call->now_ms) : shard_find(shard, ref, call->now_ms);
+    enum key_type type = found ? key_type(shard, found) : KEY_NONE;
+    if (!found || call->command->flags & COMMAND_LOOKS) note_lookup(call, key, found);
+    return (struct place){shard, ref, found, type};
 }
 
 bool place_exists(const struct call *call, const struct place *place, int64_t *expiry) {

@@ -5,6 +5,7 @@
  * is, a command is taken to have begun when its thread last read the clock, which may be some quick commands earlier. */
 #include "net/clients/slowlog.h"
 
+#include "core/hot.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/traits.h"
@@ -16,11 +17,11 @@
 
 static int64_t clock_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
 
-int64_t command_slower_us(const struct session *s) {
+INLINED int64_t command_slower_us(const struct session *s) {
     return s->report ? s->report->slower_us : config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
 }
 
-void command_choose_timing(struct session *s) {
+INLINED void command_choose_timing(struct session *s) {
     int64_t slower_us = command_slower_us(s);
     s->timing.times_all = slower_us >= 0 && slower_us < EXACT_US;
     s->timing.is_seen = s->report ? s->report->is_monitored : monitors_watch(&s->host->monitors);

@@ -3,6 +3,7 @@
 #ifndef ANNEAL_NET_COMMANDS_TIMED_H
 #define ANNEAL_NET_COMMANDS_TIMED_H
 
+#include "core/hot.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/gate.h"
 
@@ -11,11 +12,11 @@
 static inline void command_timed(struct session *s, struct call *call, size_t before, void (*run)(struct call *call)) {
     struct command_count *count = &s->counts->of[command_number(call->command)];
     bool timed = count_times_next(count) || s->timing.follows_all;
-    if (timed) command_begins(s);
+    if (unlikely(timed)) command_begins(s);
     run(call);
-    if (s->wait.parked | call->is_reported) return;
+    if (unlikely(s->wait.parked | call->is_reported)) return;
     bool quick = command_was_quick(call, before);
-    if ((timed || !quick) && !command_ended(call, quick)) return;
+    if (unlikely(timed || !quick) && !command_ended(call, quick)) return;
     count_up(&count->calls, 1);
 }
 

@@ -1,0 +1,18 @@
+/* Hints for the code that every request runs. Most requests wake their thread, which then has cold caches and branch predictors. So a call
+ * or a taken branch costs as much as dozens of instructions there. */
+#ifndef ANNEAL_CORE_HOT_H
+#define ANNEAL_CORE_HOT_H
+
+#define likely(condition) __builtin_expect((_Bool)(condition), 1)
+#define unlikely(condition) __builtin_expect((_Bool)(condition), 0)
+
+/* For the definition of a function that is small or has few callers. Link-time optimisation also inlines it into other files. */
+#if defined(__clang__) || !defined(__OPTIMIZE__)
+#define INLINED
+#else
+#define INLINED inline __attribute__((always_inline))
+#endif
+/* For rare work, which shall not take room or registers in its caller. */
+#define OUTLINED __attribute__((noinline))
+
+#endif
