@@ -45,6 +45,7 @@
 #include "net/server/clients.h"
 #include "net/main/stop_posix.h"
 #include "net/main/ssd_posix.h"
+#include "net/tls/buffers_openssl.h"
 #include "net/tls/tls.h"
 #include "net/main/consensus_posix.h"
 #include "net/slots/group.h"
@@ -427,6 +428,7 @@ static int run_main(int argc, char **argv) {
     if (!open_log(&a)) return complain(&a);
     if (!strings_hash_all_bytes())
         log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");
+    if (tls_is_wanted(a.config)) tls_reuse_buffers();
     libraries_release_pages();
     if (config_integer(a.config, OPTION_MAXMEMORY)) mem_share_arena();
     from_redis_keep_ignoring(a.config);

@@ -8,13 +8,16 @@ import subprocess
 import sys
 import tempfile
 
+from spread import in_turns, ratio
+
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration"))
 from certificates import Authority  # noqa: E402
 from servers import NEWER, Server, free_port, until  # noqa: E402
 from test_tls import Node, hello  # noqa: E402
 
 REDIS = NEWER["redis"] if os.path.exists(NEWER["redis"]) else "redis-server"
-ROUNDS = int(os.environ.get("ROUNDS") or 3)
+ROUNDS = int(os.environ.get("ROUNDS") or 6)
+CLIENTS = 20
 STRANGERS = 2000
 
 
@@ -22,11 +25,17 @@ def cpu_ns(pid):
     return sum(int(task.read_text().split()[0]) for task in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat"))
 
 
+def run_ns(ca, pid, port, command, depth, count):
+    before = cpu_ns(pid)
+    subprocess.run(["redis-benchmark", "-h", "127.0.0.1", "-p", str(port), *ca.tool_options(), "-t", command, "-P", str(depth),
+                    "-c", str(CLIENTS), "-r", "10000", "-n", str(count), "-q"], check=True, capture_output=True, timeout=120)
+    return cpu_ns(pid) - before
+
+
 def cost_us(ca, pid, port, command, depth):
-    count, before = 20000 if depth == 1 else 160000, cpu_ns(pid)
-    subprocess.run(["redis-benchmark", "-h", "127.0.0.1", "-p", str(port), *ca.tool_options(), "-t", command, "-P", str(depth), "-c", "20",
-                    "-r", "10000", "-n", str(count), "-q"], check=True, capture_output=True, timeout=120)
-    return (cpu_ns(pid) - before) / count / 1000
+    """Subtracts a run of little more than the handshakes. Their cost depends on the key exchange that each server's OpenSSL is set to."""
+    few, more = CLIENTS * depth, 10000 if depth == 1 else 128000
+    return (run_ns(ca, pid, port, command, depth, few + more) - run_ns(ca, pid, port, command, depth, few)) / more / 1000
 
 
 def compare(ca):
@@ -37,9 +46,11 @@ def compare(ca):
         with Node(ca, "--threads", "1") as node:
             servers = (node.nodes[0].pid(), node.at["tls-port"]), (redis.pid(), port)
             for command, depth in ("set", 1), ("get", 1), ("set", 16), ("get", 16):
-                rounds = [[cost_us(ca, *server, command, depth) for server in servers] for _ in range(ROUNDS)]
-                ours, theirs = map(statistics.median, zip(*rounds))
-                print(f"{command} P{depth}: {ours:.2f} us, Redis {theirs:.2f} us, ratio {ours / theirs:.2f}", flush=True)
+                costs = {server: [] for server in servers}
+                for server in in_turns(servers, ROUNDS):
+                    costs[server].append(cost_us(ca, *server, command, depth))
+                ours, theirs = map(statistics.median, costs.values())
+                print(f"{command} P{depth}: {ours:.2f} us, Redis {theirs:.2f} us, ratio {ratio(*costs.values())}", flush=True)
     finally:
         redis.stop()
 
