@@ -12,6 +12,11 @@ bool key_is_counter(const struct key *key) {
 
 struct bytes key_string(const struct shard *shard, const struct key *key, struct scratch *scratch) {
     shard_assert_held(shard);
+    if ((form_of(key) & (FORM_PACKED | FORM_WRITE | FORM_COUNTED)) == (FORM_PACKED | FORM_WRITE)) {
+        struct sibling write;
+        packed_write(key, &write);
+        return bytes_of(write.data, write.len);
+    }
     struct view view;
     const struct element *e = key_string_element(key, &view);
     if (e->sibling_count == 1 && !e->increment_count) return bytes_of(e->siblings->data, e->siblings->len);

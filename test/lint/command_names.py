@@ -12,6 +12,7 @@ ALLOWED = [
     "strncmp(c->name, family->name, len)",  # these three compare a row with another row
     "strncmp(c->name, named->name, len)",
     "strcmp(all[right].command.name, row->as)",
+    "bytes_is(name, c->name)",  # the lookup itself
     'bytes_is(argv[0], "replconf") && bytes_is(argv[1], "getack")',  # the link's protocol; no command runs
 ]
 EXAMPLES = [

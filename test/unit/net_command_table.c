@@ -50,6 +50,22 @@ static void rows_are_found_by_their_names(void **state) {
 
 #define ROW_HOLDS(c, claim) do { if (!(claim)) fail_msg("%s: %s", (c)->name, #claim); } while (0)
 
+static void only_the_case_of_a_name_may_differ(void **state) {
+    (void)state;
+    assert_null(command_named(bytes_str("")));
+    assert_null(command_named(bytes_str("incrincr")));
+    for (size_t i = 0; i < command_count(); i++) {
+        const struct command *c = command_at(i);
+        uint8_t name[64];
+        size_t len = strlen(c->name);
+        for (size_t bit = 0; bit < 8 * len; bit++) {
+            memcpy(name, c->name, len);
+            name[bit / 8] ^= (uint8_t)(1u << bit % 8);
+            ROW_HOLDS(c, (command_named(bytes_of(name, len)) == c) == bytes_is(bytes_of(name, len), c->name));
+        }
+    }
+}
+
 static void only_plain_reads_of_one_key_run_without_a_lock(void **state) {
     (void)state;
     for (size_t i = 0; i < command_count_all(); i++) {
@@ -252,6 +268,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rows_agree_with_their_syntax),
         cmocka_unit_test(rows_are_found_by_their_names),
+        cmocka_unit_test(only_the_case_of_a_name_may_differ),
         cmocka_unit_test(only_plain_reads_of_one_key_run_without_a_lock),
         cmocka_unit_test(absolute_expiries_are_where_the_syntax_has_them),
         cmocka_unit_test(roles_agree_with_flags),

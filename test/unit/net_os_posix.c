@@ -189,6 +189,15 @@ static void the_monotonic_clock_does_not_go_back(void **state) {
     assert_true(clock.entropy(clock.self) != clock.entropy(clock.self));
 }
 
+static void the_cached_wall_clock_is_exact(void **state) {
+    (void)state;
+    struct clock_port clock = os_clock();
+    for (int i = 0; i < 100000; i++) {
+        int64_t before_ms = os_now().wall_ms, cached_ms = clock.now(clock.self).wall_ms;
+        assert_in_range(cached_ms, before_ms, os_now().wall_ms);
+    }
+}
+
 static void errors_say_what_could_not_be_done_with_which_path(void **state) {
     (void)state;
     struct buf place = {0}, error = {0};
@@ -210,6 +219,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(the_node_id_is_the_one_that_was_given_last, make_directory, remove_directory),
         cmocka_unit_test_setup_teardown(a_malformed_node_id_is_refused, make_directory, remove_directory),
         cmocka_unit_test(the_monotonic_clock_does_not_go_back),
+        cmocka_unit_test(the_cached_wall_clock_is_exact),
         cmocka_unit_test(errors_say_what_could_not_be_done_with_which_path),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -26,6 +26,29 @@ static void commands_wait_for_exec(void **state) {
     close_place(p);
 }
 
+/* Short queues, few calls and few shards each have memory of their own. */
+static void transactions_of_any_size_keep_their_arguments(void **state) {
+    (void)state;
+    struct place_to_be *p = open_place("");
+    struct client c = connect(p);
+    for (int count = 1; count < 20; count++) {
+        struct buf replies = {0};
+        char request[500];
+        says(&c, "MULTI\r\n", OK);
+        buf_printf(&replies, "*%d\r\n", count);
+        for (int i = 0; i < count; i++) {
+            snprintf(request, sizeof request, "INCRBY %d:%0*d %d\r\n", count, (i + 1) * count * 37 % 400, i, i);
+            says(&c, request, QUEUED);
+            buf_printf(&replies, ":%d\r\n", i);
+        }
+        says(&c, "EXEC\r\n", (const char *)replies.data);
+        buf_fini(&replies);
+    }
+    says(&c, "DBSIZE\r\n", ":190\r\n");
+    hang_up(&c);
+    close_place(p);
+}
+
 /* Each line ends with EXEC or DISCARD, and the session is as new afterwards. */
 static void errors_are_those_of_redis(void **state) {
     (void)state;
@@ -293,6 +316,7 @@ static void transactions_are_shown(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(commands_wait_for_exec),
+        cmocka_unit_test(transactions_of_any_size_keep_their_arguments),
         cmocka_unit_test(errors_are_those_of_redis),
         cmocka_unit_test(exec_notices_changes_of_watched_keys),
         cmocka_unit_test(a_watch_ends_with_exec_discard_and_unwatch),
