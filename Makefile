@@ -60,7 +60,8 @@ HTTP_LIBS = $(call libs,libmicrohttpd)
 TLS_LIBS = $(call libs,libssl)
 
 PKG_CFLAGS = $(call once,PKG_CFLAGS,$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(PKGS) libcurl libmicrohttpd $(LUA) 2>/dev/null)) $(if $(RAFT_ROOT),-isystem $(RAFT_ROOT)/include))
-CFLAGS  = -std=gnu17 $(OPT) $(WARN) $(SANFLAGS) -pipe -I. -MMD -MP -pthread -fPIE $(CPPFLAGS)
+# A fused multiply-add rounds differently, so nodes on arm64 would compute other scores than their peers.
+CFLAGS  = -std=gnu17 -ffp-contract=off $(OPT) $(WARN) $(SANFLAGS) -pipe -I. -MMD -MP -pthread -fPIE $(CPPFLAGS)
 # LINK is for the user's flags to the linker.
 LINK    ?=
 LDFLAGS = $(SANFLAGS) -pthread -fno-lto $(LINK)
@@ -166,7 +167,7 @@ BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-li
 .PHONY: lint-workflow release-builds quick-deps hunt test-gate link-again unit-pure unit-other unit-long programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
 .PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-groups sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-wan bench-watched bench-instructions bench-decided bench-deps bench-durable bench-footprint bench-gossip bench-groups bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-ssd bench-starts bench-timed bench-tls lint format install clean
 help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 20
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 20
 
 programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## plain make: server and inspector, with the libraries that are there; NNG=prefix
 
@@ -242,6 +243,19 @@ test-deb: deps deb ## the Debian package: lintian, its service file, its options
 test-package: deps deb ## the package and make run in bare Debian 12 and 13, as root: some minutes
 	@sh test/deps/packages.sh debootstrap debian-archive-keyring git
 	@$(PYTEST) -s test/package/test_installed.py test/package/test_from_source.py
+
+ARM64_ROOT := $(CURDIR)/build/sysroot-arm64
+ARM64_CC := aarch64-linux-gnu-gcc
+ARM64_TESTS = $(addprefix build/arm64/test/unit/,$(filter $(or $(subst $(comma), ,$(ONLY)),%),$(notdir $(TESTS))))
+QEMU    := qemu-aarch64 -cpu neoverse-n1 -L $(ARM64_ROOT)
+.PHONY: test-arm64
+test-arm64: program-deps ## cross-build for arm64, and run the unit tests under qemu-user; ONLY=core_%,persist_crc32c
+	@sh test/deps/arm64.sh $(ARM64_ROOT)
+	@$(MAKE) --no-print-directory -j$(JOBS) BUILD=build/arm64 SAN= LTO= CC="$(ARM64_CC) --sysroot=$(ARM64_ROOT)" NNG=$(ARM64_ROOT)/nng \
+	    PKG_CONFIG="PKG_CONFIG_PATH= PKG_CONFIG_SYSROOT_DIR=$(ARM64_ROOT) PKG_CONFIG_LIBDIR=$(ARM64_ROOT)/usr/lib/aarch64-linux-gnu/pkgconfig pkg-config" \
+	    programs $(ARM64_TESTS)
+	@$(QEMU) build/arm64/anneal-server --version
+	@EMULATOR="$(QEMU)" sh test/unit/run.sh $(ARM64_TESTS)
 
 test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
@@ -566,6 +580,7 @@ $(BUILD)/contention: $(CONTENTION) $(call obj,$(NODE))
 $(BUILD)/describe: $(call obj,net/package/describe.c)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@
 
+$(BUILD)/test/unit/persist_crc32c: LDLIBS += -Wl,--wrap=pthread_once,--wrap=getauxval
 $(BUILD)/test/unit/net_vm: LDLIBS += -Wl,--wrap=memcmp
 $(BUILD)/test/unit/lattice_held_work: LDLIBS += -Wl,--wrap=evicted_due,--wrap=ghosts_next
 

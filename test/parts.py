@@ -119,6 +119,7 @@ WITH_OWN_BUILDS = [
     ("image", f"{MAKE} image"),
     ("Kubernetes", f"{MAKE} test-kubernetes"),
     ("fuzz", f"{MAKE} fuzz TIME=brief"),
+    ("arm64", f"{MAKE} test-arm64"),
     ("contention", f"{MAKE} contention"),
     ("thread sanitizer, optimised build", f"{MAKE} SAN=thread programs build/thread/test/integration/clock.so"),
     ("thread sanitizer, more integration", f"BUILD=build/thread SAN=thread {PYTEST} -n {CORES} {files('server', 'cluster', 'archive')}"),

@@ -61,3 +61,13 @@ unpack() (
     find "$prefix/usr" ! -type d ! -path '*/usr/include/*' ! -name '*.a' ! -name copyright -delete
     find "$prefix/usr" -type d -empty -delete
 )
+
+# private_apt FOLDER ARCHITECTURE ARGUMENT...: apt-get with lists of its own in FOLDER, an absolute path, as if nothing were installed.
+private_apt() (
+    folder=$1 architecture=$2
+    shift 2
+    mkdir -p "$folder/lists/partial" "$folder/cache/archives/partial"
+    apt-get -qq -o APT::Architecture="$architecture" -o APT::Architectures="$architecture" -o Acquire::Languages=none \
+        -o Dir::State="$folder" -o Dir::State::Lists="$folder/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$folder/cache" \
+        -o Dir::Cache::pkgcache=pkgcache.bin -o Debug::NoLocking=1 -o APT::Sandbox::User=root "$@"
+)

@@ -1,11 +1,13 @@
 #!/bin/sh
 # Provides nng 1.10.1 and cowsql's raft 0.22.1, unless the folder named or the system has them: Debian's static libraries are unpacked into that
 # folder, and the system is left as it was. Where the system's own release has other ones, they are Debian 13's.
+# A second argument asks for the libraries of another architecture.
 # Mbed TLS comes along for the earlier releases that release.sh builds, and for the test with a stock nng.
 # Older releases of nng abort on a hostile frame length and deadlock when closed under traffic.
 set -eu
 . "$(dirname "$0")/apt.sh"
 prefix=$1
+foreign=${2:-}
 nng=1.10.1
 raft=0.22.1
 suite=trixie
@@ -15,7 +17,7 @@ keys=/usr/share/keyrings/debian-archive-keyring.gpg
 upstream() { sed -E 's/^[0-9]+://; s/-[^-]*$//; s/[+~](dfsg|ds)[.0-9]*$//'; }
 installed_version() { is_installed "$1" && dpkg-query -W -f '${Version}' "$1"; }
 # are_pinned FUNCTION: the function prints the version of a package.
-are_pinned() { [ "$("$1" libnng-dev | upstream)" = "$nng" ] && [ "$("$1" libraft-dev | upstream)" = "$raft" ]; }
+are_pinned() { [ -z "$foreign" ] && [ "$("$1" libnng-dev | upstream)" = "$nng" ] && [ "$("$1" libraft-dev | upstream)" = "$raft" ]; }
 
 { [ -f "$prefix/done" ] && [ -f "$prefix/usr/include/raft.h" ]; } && exit 0
 [ -f "$prefix/include/nng/nng.h" ] && exit 0
@@ -23,13 +25,11 @@ need_apt " libnng-dev libraft-dev"
 is_installed libmbedtls-dev && are_pinned installed_version && exit 0
 [ -n "$(offered_version libnng-dev)" ] || as_root apt-get update -qq
 
-mkdir -p "$prefix/apt/lists/partial" "$prefix/apt/cache/archives/partial" "$prefix/apt/debs"
+mkdir -p "$prefix/apt/debs"
 apt=$(cd "$prefix/apt" && pwd)
 trap 'rm -rf "$apt"' EXIT
 private() {
-    apt-get -qq -o Dir::Etc::SourceList="$apt/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Acquire::Languages=none \
-        -o Dir::State::Lists="$apt/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$apt/cache" \
-        -o Dir::Cache::pkgcache=pkgcache.bin -o APT::Sandbox::User=root "$@"
+    private_apt "$apt" "${foreign:-$(dpkg --print-architecture)}" -o Dir::Etc::SourceList="$apt/sources.list" -o Dir::Etc::SourceParts=/dev/null "$@"
 }
 if are_pinned offered_version; then
     echo "unpacking nng and raft into $prefix"

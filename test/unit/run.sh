@@ -1,10 +1,11 @@
 #!/bin/sh
 # Runs cmocka binaries, two on each core since some mostly wait, and closes with one line: N passed, N failed.
+# EMULATOR is the command that runs binaries of another architecture.
 LSAN_OPTIONS=suppressions=$(dirname "$0")/nng-leaks.supp:print_suppressions=0
 export LSAN_OPTIONS
 
 run() { # binary
-    out=$("$1" 2>&1) && code=0 || code=$?
+    out=$($EMULATOR "$1" 2>&1) && code=0 || code=$?
     p=$(echo "$out" | grep -c '^\[       OK \]')
     f=$(echo "$out" | grep '^\[  FAILED  \] [a-z_0-9]*$' | sort -u | wc -l)
     [ "$code" != 0 ] && [ "$f" = 0 ] && f=1
