@@ -262,7 +262,7 @@ test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
 LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters persist_archive_ends persist_keeper \
-              lattice_run core_ranked lattice_hll lattice_past)
+              lattice_run core_ranked lattice_hll lattice_past persist_batches)
 # These have no real timers, so make test runs them at a low priority beside the integration tests.
 PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
 # These wait longest, so they begin first. Otherwise they would run alone at the end.

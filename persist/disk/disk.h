@@ -8,7 +8,7 @@
  * written since the last good sync is safe, even if a later sync succeeds: the kernel may drop pages that it could
  * not write, and still show them to readers.
  *
- * Threads: any. One at a time may append to a file, while others read or sync it. */
+ * Threads: any. One at a time may call `append` on a file, while others read or sync it. */
 #ifndef ANNEAL_PERSIST_DISK_DISK_H
 #define ANNEAL_PERSIST_DISK_DISK_H
 
@@ -32,6 +32,8 @@ struct disk_port {
     void (*expect)(void *self, int file, uint64_t at, size_t len); /* these bytes will be read soon; may be NULL */
     /* Creates an empty file and removes its name, without waiting for a sync. After a crash, the next call reuses what is left. */
     enum status (*open_temporary)(void *self, const char *name, int *file);
+    /* An append for several threads at once. Their bytes do not mix, so one that was cut short fails. NULL: `append` does that. */
+    enum status (*append_shared)(void *self, int file, struct bytes bytes);
 };
 
 #endif

@@ -56,6 +56,16 @@ static enum status disk_append(void *self, int file, struct bytes bytes) {
     return file_write(file, bytes) ? STATUS_OK : failed("write to", ((struct disk *)self)->files);
 }
 
+/* With O_APPEND, the kernel keeps the bytes of one write together. It cuts a write short if there is no room for the rest. */
+static enum status disk_append_shared(void *self, int file, struct bytes bytes) {
+    ssize_t put;
+    do put = write(file, bytes.data, bytes.len);
+    while (put < 0 && errno == EINTR);
+    if (put == (ssize_t)bytes.len) return STATUS_OK;
+    if (put >= 0) errno = ENOSPC;
+    return failed("write to", ((struct disk *)self)->files);
+}
+
 static enum status disk_sync(void *self, int file) {
     return fdatasync(file) == 0 ? STATUS_OK : failed("sync", ((struct disk *)self)->files);
 }
@@ -133,5 +143,5 @@ void disk_close(struct disk *d) {
 
 struct disk_port disk_port(struct disk *d) {
     return (struct disk_port){disk_open_file, disk_close_file, disk_append, disk_sync, disk_cut, disk_read,
-                              disk_rename, disk_remove, disk_list, d, disk_expect, disk_open_temporary};
+                              disk_rename, disk_remove, disk_list, d, disk_expect, disk_open_temporary, disk_append_shared};
 }

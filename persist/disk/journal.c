@@ -5,7 +5,11 @@
  *     synced_end     ... synced                                    (on the disk)
  *
  * Each position only grows. A thread that wants its records to be synced remembers added_end and waits until
- * synced_end has reached it. If no other thread is writing or syncing, it does that itself. */
+ * synced_end has reached it. If no other thread is writing or syncing, it does that itself.
+ *
+ * While all added records are written, journal_append goes past the buffer and these positions, directly to the file.
+ * Each lane counts the bytes that it has appended so, and a sync covers their sum. A thread that writes the buffer or
+ * changes the file first waits for the direct appends that have begun. */
 #include "persist/disk/journal.h"
 
 #include <assert.h>
@@ -15,24 +19,32 @@
 #include "core/buf_taken.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"
+#include "persist/disk/sections.h"
 
 static const uint8_t MAGIC[4] = {'A', 'N', 'R', 'L'};
 
 #define KEPT_BYTES (256u << 10) /* of the buffer, for the next records */
+#define DIRECT_BYTES (1u << 30) /* the kernel would split a much longer write */
 
 struct journal {
     struct disk_port disk;
+    struct sections appends; /* the direct ones */
+    struct lanes direct_bytes;
+    atomic_bool is_direct; /* they are allowed */
+    LINE_GAP(before_lock);
     pthread_mutex_t lock;
     pthread_cond_t done;
     struct buf added;    /* records that are not written yet */
     uint64_t added_end, written_end, synced_end; /* how far each step is, in bytes of all records that were ever added */
     uint64_t lost_from, lost_end; /* records between these two positions are lost ... */
     enum status lost_to;          /* ... because of this error */
-    uint64_t bytes;      /* size of the file: whole records only */
+    uint64_t losses;              /* how often that has happened */
+    uint64_t direct_synced, direct_before; /* of direct_bytes: synced or lost; in earlier files */
+    uint64_t bytes;      /* of whole records that went from the buffer to this file */
     int file;
-    bool open;
-    bool writing, syncing; /* a thread is doing that; both may happen at the same time */
-    enum status failed;
+    bool open, switching;
+    atomic_bool writing, syncing; /* a thread is doing that; both may happen at the same time */
+    _Atomic enum status failed;
     struct queues *queues;
     uint64_t counted, writing_bytes;
 };
@@ -60,13 +72,12 @@ static uint32_t record_crc(const uint8_t *header, struct bytes payload) {
     return crc32c(crc32c(0, bytes_of(header + 4, 8)), payload);
 }
 
-static void put_header(struct buf *out, uint16_t kind, struct bytes payload) {
-    uint8_t header[JOURNAL_HEADER_BYTES];
+static void make_header(uint8_t header[JOURNAL_HEADER_BYTES], uint16_t kind, struct bytes payload) {
+    assert(payload.len <= JOURNAL_PAYLOAD_BYTES_MAX);
     memcpy(header, MAGIC, sizeof MAGIC);
     put_u32(header + 4, (uint32_t)payload.len);
     put_u32(header + 8, kind_and_check(header + 4, kind));
     put_u32(header + 12, record_crc(header, payload));
-    buf_put(out, header, sizeof header);
 }
 
 /* ---------------------------------------------------------------- writing */
@@ -74,6 +85,9 @@ static void put_header(struct buf *out, uint16_t kind, struct bytes payload) {
 struct journal *journal_new(const struct disk_port *disk) {
     struct journal *j = mem_zero(1, sizeof *j);
     j->disk = *disk;
+    if (!disk->append_shared) j->disk.append_shared = disk->append;
+    sections_init(&j->appends);
+    lanes_init(&j->direct_bytes, 1);
     pthread_mutex_init(&j->lock, NULL);
     pthread_cond_init(&j->done, NULL);
     return j;
@@ -82,6 +96,16 @@ struct journal *journal_new(const struct disk_port *disk) {
 void journal_count_in(struct journal *j, struct queues *queues) { j->queues = queues; }
 
 static void count(struct journal *j) { queues_count(j->queues, QUEUE_DISK, &j->counted, j->added.len + j->writing_bytes); }
+
+static bool is_lost(const struct journal *j, uint64_t end) { return end > j->lost_from && end <= j->lost_end; }
+
+static void unlock(struct journal *j) {
+    bool is_direct = j->open && !j->switching && j->failed == STATUS_OK && j->written_end == j->added_end && !is_lost(j, j->added_end);
+    if (j->is_direct != is_direct) j->is_direct = is_direct;
+    pthread_mutex_unlock(&j->lock);
+}
+
+static uint64_t file_bytes(const struct journal *j) { return j->bytes + lanes_sum(&j->direct_bytes) - j->direct_before; }
 
 static void close_file(struct journal *j) {
     if (j->open) j->disk.close(j->disk.self, j->file);
@@ -92,6 +116,8 @@ void journal_free(struct journal *j) {
     close_file(j);
     buf_fini(&j->added);
     count(j);
+    sections_fini(&j->appends);
+    lanes_fini(&j->direct_bytes);
     pthread_mutex_destroy(&j->lock);
     pthread_cond_destroy(&j->done);
     mem_free(j);
@@ -99,16 +125,17 @@ void journal_free(struct journal *j) {
 
 /* `owner` has the payload, and may be used up. It may be NULL. */
 static void add(struct journal *j, uint16_t kind, struct bytes payload, struct buf *owner) {
-    assert(payload.len <= JOURNAL_PAYLOAD_BYTES_MAX);
+    uint8_t header[JOURNAL_HEADER_BYTES];
+    make_header(header, kind, payload);
     pthread_mutex_lock(&j->lock);
     if (j->open && j->failed == STATUS_OK) {
-        put_header(&j->added, kind, payload);
+        buf_put(&j->added, header, sizeof header);
         if (owner) buf_put_taken(&j->added, owner);
         else buf_put_bytes(&j->added, payload);
         j->added_end += JOURNAL_HEADER_BYTES + payload.len;
         count(j);
     }
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
 }
 
 void journal_add(struct journal *j, uint16_t kind, struct bytes payload) { add(j, kind, payload, NULL); }
@@ -116,6 +143,36 @@ void journal_add(struct journal *j, uint16_t kind, struct bytes payload) { add(j
 void journal_give(struct journal *j, uint16_t kind, struct buf *payload) {
     add(j, kind, buf_bytes(payload), payload);
     buf_fini(payload);
+}
+
+/* The part that a failed append leaves is not cut off, since another thread's record may follow it. Readers skip it. */
+static void append_directly(struct journal *j, uint16_t kind, struct buf *record) {
+    uint64_t counted = 0;
+    buf_reserve(record, JOURNAL_HEADER_BYTES);
+    memmove(record->data + JOURNAL_HEADER_BYTES, record->data, record->len);
+    make_header(record->data, kind, bytes_of(record->data + JOURNAL_HEADER_BYTES, record->len));
+    record->len += JOURNAL_HEADER_BYTES;
+    queues_count(j->queues, QUEUE_DISK, &counted, record->len);
+    enum status status = j->disk.append_shared(j->disk.self, j->file, buf_bytes(record));
+    if (counted) queues_count(j->queues, QUEUE_DISK, &counted, 0);
+    if (status == STATUS_OK) {
+        lanes_add(&j->direct_bytes, record->len);
+    } else {
+        pthread_mutex_lock(&j->lock);
+        j->failed = status;
+        unlock(j);
+    }
+    buf_fini(record);
+}
+
+void journal_append(struct journal *j, uint16_t kind, struct buf *payload) {
+    /* If busy threads refilled the buffer during each of its writes, they would never append directly again. */
+    if (!j->is_direct && j->writing && journal_write(j) != STATUS_OK) {}
+    struct section own = sections_enter(&j->appends, lanes_own(&j->direct_bytes));
+    bool is_direct = j->is_direct && payload->len <= DIRECT_BYTES;
+    if (is_direct) append_directly(j, kind, payload);
+    sections_leave(&j->appends, own);
+    if (!is_direct) journal_give(j, kind, payload);
 }
 
 enum status journal_add_copy(struct journal *j, struct journal *from, uint64_t at, size_t len) {
@@ -128,7 +185,7 @@ enum status journal_add_copy(struct journal *j, struct journal *from, uint64_t a
         buf_put_taken(&j->added, &part);
         j->added_end += len;
         count(j);
-        pthread_mutex_unlock(&j->lock);
+        unlock(j);
     }
     buf_fini(&part);
     return status;
@@ -137,7 +194,7 @@ enum status journal_add_copy(struct journal *j, struct journal *from, uint64_t a
 uint64_t journal_unwritten_bytes(struct journal *j) {
     pthread_mutex_lock(&j->lock);
     uint64_t bytes = j->added.len + j->writing_bytes;
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
     return bytes;
 }
 
@@ -149,9 +206,13 @@ static void write_added(struct journal *j) {
     j->added = (struct buf){0};
     j->writing = true;
     j->writing_bytes = taken.len;
-    pthread_mutex_unlock(&j->lock);
-    enum status status = j->disk.append(j->disk.self, j->file, buf_bytes(&taken));
-    if (status != STATUS_OK && j->disk.cut(j->disk.self, j->file, j->bytes) != STATUS_OK) {}
+    unlock(j);
+    sections_await_all(&j->appends);
+    enum status status = j->failed;
+    if (status == STATUS_OK) {
+        status = j->disk.append(j->disk.self, j->file, buf_bytes(&taken));
+        if (status != STATUS_OK && j->disk.cut(j->disk.self, j->file, file_bytes(j)) != STATUS_OK) {}
+    }
     pthread_mutex_lock(&j->lock);
     j->writing = false;
     j->writing_bytes = 0;
@@ -174,24 +235,26 @@ static void write_added(struct journal *j) {
 /* Syncs all written records. Call with the lock, which is released during the sync. Other threads may write
  * meanwhile, so a slow sync delays only threads that need it. */
 static void sync_written(struct journal *j, int file) {
-    uint64_t end = j->written_end;
+    uint64_t end = j->written_end, direct = lanes_sum(&j->direct_bytes);
     j->syncing = true;
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
     enum status status = j->disk.sync(j->disk.self, file);
     pthread_mutex_lock(&j->lock);
     j->syncing = false;
-    if (status == STATUS_OK)
+    if (status == STATUS_OK) {
         j->synced_end = end;
-    else
+        j->direct_synced = direct;
+    } else {
         j->failed = status;
+    }
     pthread_cond_broadcast(&j->done);
 }
 
 /* Writes, or also syncs, everything that was added before. Call with the lock. One thread does the work; the others
  * wait for it and check again. */
 static enum status advance(struct journal *j, bool sync) {
-    uint64_t goal = j->added_end;
-    while ((sync ? j->synced_end : j->written_end) < goal && j->failed == STATUS_OK) {
+    uint64_t goal = j->added_end, direct = sync ? lanes_sum(&j->direct_bytes) : 0, losses = j->losses;
+    while (((sync ? j->synced_end : j->written_end) < goal || j->direct_synced < direct) && j->failed == STATUS_OK) {
         bool write = j->written_end < goal;
         if (write ? j->writing : j->syncing)
             pthread_cond_wait(&j->done, &j->lock);
@@ -200,20 +263,21 @@ static enum status advance(struct journal *j, bool sync) {
         else
             sync_written(j, j->file);
     }
-    return goal > j->lost_from && goal <= j->lost_end ? j->lost_to : j->failed;
+    return is_lost(j, goal) || j->losses != losses ? j->lost_to : j->failed;
 }
 
 enum status journal_write(struct journal *j) {
+    if (j->is_direct) return STATUS_OK;
     pthread_mutex_lock(&j->lock);
     enum status status = advance(j, false);
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
     return status;
 }
 
 enum status journal_sync(struct journal *j) {
     pthread_mutex_lock(&j->lock);
     enum status status = advance(j, true);
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
     return status;
 }
 
@@ -222,9 +286,21 @@ static void lose_unsynced(struct journal *j) {
     j->lost_from = j->synced_end;
     j->lost_end = j->added_end;
     j->lost_to = j->failed;
+    j->losses++;
+    j->direct_synced = lanes_sum(&j->direct_bytes);
     j->added.len = 0;
     j->failed = STATUS_OK;
     pthread_cond_broadcast(&j->done);
+}
+
+/* Call with the lock. Afterwards no thread uses the file until the lock is released. */
+static void await_file(struct journal *j) {
+    j->switching = true;
+    unlock(j);
+    sections_await_all(&j->appends);
+    pthread_mutex_lock(&j->lock);
+    while (j->writing || j->syncing) pthread_cond_wait(&j->done, &j->lock);
+    j->switching = false;
 }
 
 enum status journal_start(struct journal *j, const char *name, bool lose) {
@@ -233,10 +309,10 @@ enum status journal_start(struct journal *j, const char *name, bool lose) {
     if (status != STATUS_OK) return status;
     if (j->open && journal_sync(j) != STATUS_OK) {} /* checked below */
     pthread_mutex_lock(&j->lock);
-    while (j->writing || j->syncing) pthread_cond_wait(&j->done, &j->lock);
+    await_file(j);
     if (j->failed != STATUS_OK && !lose) {
         status = j->failed;
-        pthread_mutex_unlock(&j->lock);
+        unlock(j);
         j->disk.close(j->disk.self, file);
         return status;
     }
@@ -246,11 +322,13 @@ enum status journal_start(struct journal *j, const char *name, bool lose) {
     j->open = true;
     j->file = file;
     j->bytes = 0;
+    j->direct_before = lanes_sum(&j->direct_bytes);
     j->written_end = j->added_end - j->added.len;
     if (!had || failed) j->synced_end = j->written_end;
-    if (j->synced_end < j->written_end) sync_written(j, old); /* other threads may have written to it after the last sync */
+    if (j->synced_end < j->written_end || j->direct_synced < j->direct_before)
+        sync_written(j, old); /* other threads may have written to it after the last sync */
     status = j->failed;
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
     if (had) j->disk.close(j->disk.self, old);
     return status;
 }
@@ -258,25 +336,21 @@ enum status journal_start(struct journal *j, const char *name, bool lose) {
 void journal_stop(struct journal *j) {
     pthread_mutex_lock(&j->lock);
     if (j->failed == STATUS_OK) j->failed = STATUS_ERR_NOT_FOUND;
-    while (j->writing || j->syncing) pthread_cond_wait(&j->done, &j->lock);
+    await_file(j);
     close_file(j);
     buf_fini(&j->added);
     j->bytes = 0;
+    j->direct_before = lanes_sum(&j->direct_bytes);
     count(j);
-    pthread_mutex_unlock(&j->lock);
+    unlock(j);
 }
 
-enum status journal_status(struct journal *j) {
-    pthread_mutex_lock(&j->lock);
-    enum status status = j->failed;
-    pthread_mutex_unlock(&j->lock);
-    return status;
-}
+enum status journal_status(struct journal *j) { return j->failed; }
 
 uint64_t journal_bytes(struct journal *j) {
     pthread_mutex_lock(&j->lock);
-    uint64_t bytes = j->bytes + j->writing_bytes + j->added.len;
-    pthread_mutex_unlock(&j->lock);
+    uint64_t bytes = file_bytes(j) + j->writing_bytes + j->added.len;
+    unlock(j);
     return bytes;
 }
 

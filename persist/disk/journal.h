@@ -12,7 +12,8 @@
  *   write   the kernel has it: it survives the process
  *   sync    the disk has it: it survives a power failure
  *
- * If several threads ask for a step at the same time, one of them does it for all.
+ * If several threads ask for a step at the same time, one of them does it for all. With journal_append, each thread
+ * writes its own record instead.
  *
  * If a write or sync fails, the journal has failed and ignores further records until journal_start. What was not
  * synced may be lost, so the caller must then write everything that it wants to keep to other files. */
@@ -44,6 +45,9 @@ void journal_stop(struct journal *j);
 void journal_add(struct journal *j, uint16_t kind, struct bytes payload);
 /* journal_add that takes the payload, and leaves it empty. A long one is then not in memory twice. */
 void journal_give(struct journal *j, uint16_t kind, struct buf *payload);
+/* journal_give that writes the record at once, unless added ones must precede it. Then neither this call nor journal_write takes a
+ * lock that lanes share. journal_write must follow, and reports errors. */
+void journal_append(struct journal *j, uint16_t kind, struct buf *payload);
 /* Adds written bytes of another journal's file. Add nothing else until they end with a whole record. From the thread that starts `from`. */
 enum status journal_add_copy(struct journal *j, struct journal *from, uint64_t at, size_t len) MUST_CHECK;
 uint64_t journal_unwritten_bytes(struct journal *j);

@@ -58,12 +58,11 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->next_number = 1;
     k->level = shard_level(config->shards[0]);
     buf_put(&k->cluster, config->cluster, strlen(config->cluster) + 1);
-    pthread_mutex_init(&k->gather, NULL);
+    pthread_mutex_init(&k->pieces, NULL);
     pthread_mutex_init(&k->lock, NULL);
-    lanes_init(&k->dirty, words);
+    batches_init(&k->batches, config->shard_count);
     k->changed = mem_zero(words, sizeof *k->changed);
     k->arriving = mem_zero(words, sizeof *k->arriving);
-    k->logged = mem_zero(config->shard_count, sizeof *k->logged);
     k->unlogged = mem_zero(config->shard_count, sizeof *k->unlogged);
     backlog_init(&k->backlog, config->shard_count, config->queues);
     k->wal = config->logs ? WAL_ON : WAL_OFF;
@@ -80,13 +79,12 @@ void keeper_free(struct keeper *k) {
     replay_slices_fini(&k->slices);
     buf_fini(&k->cluster);
     buf_fini(&k->members);
-    lanes_fini(&k->dirty);
+    batches_fini(&k->batches);
     mem_free((void *)k->changed);
     mem_free((void *)k->arriving);
-    mem_free(k->logged);
     mem_free(k->unlogged);
     backlog_fini(&k->backlog);
-    pthread_mutex_destroy(&k->gather);
+    pthread_mutex_destroy(&k->pieces);
     pthread_mutex_destroy(&k->lock);
     mem_free(k);
 }

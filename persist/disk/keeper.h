@@ -1,6 +1,6 @@
 /* The disk log: keeps a node's data in its own directory, as a log that checkpoints replace from time to time.
  *
- *   anneal-log.N          all writes in the order in which they were applied, from clients and from peers
+ *   anneal-log.N          all writes from clients and from peers; those of a shard are in order
  *   anneal-checkpoint.N   an image of every shard and, without a log, the writes made meanwhile; replaces all logs below N
  *
  * A record is a message of deltas, an image of a shard, a reset (the node has dropped all data and started over), or
@@ -100,13 +100,13 @@ enum status keeper_recover(struct keeper *k, int64_t now_ms, struct keeper_recov
 void keeper_dirty(struct keeper *k, uint32_t shard);
 /* A command, transaction or script is about to unlock these shards. Its writes to them will be in one record. */
 void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count);
-/* Call before the replies to clients are sent. Logs the writes to all dirty shards, and makes them as durable as the
- * policy demands. */
+/* Call before the replies to clients are sent. Logs the writes of this thread and of threads that serve no clients,
+ * and makes them as durable as the policy demands. */
 enum status keeper_commit(struct keeper *k) MUST_CHECK;
 /* Writes the log file without a sync, for writes of peers and of this thread that no client waits for. Cheap if there are none.
  * keeper_failure reports an error. */
 void keeper_flush(struct keeper *k);
-/* Like keeper_commit, but always syncs. ERR_NOT_FOUND if there is no log. */
+/* Like keeper_commit, but for the writes of all threads, and always syncs. ERR_NOT_FOUND if there is no log. */
 enum status keeper_sync(struct keeper *k) MUST_CHECK;
 /* Call when a delta from a peer was applied to the shard, with the shard's lock. keeper_deltas must follow with the
  * message that had it. If a client writes to the shard between the two and each commit is synced, its commit logs an

@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include "persist/disk/backlog.h"
+#include "persist/disk/batches.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper.h"
 #include "persist/disk/keeper_files.h"
@@ -32,23 +33,22 @@ struct keeper {
     _Atomic unsigned level;
     _Atomic enum { WAL_OFF, WAL_STARTING, WAL_ON } wal; /* with config.logs, always the last */
     _Atomic int64_t log_until_us;                       /* of a temporary log */
-    atomic_bool is_lazy; /* no start would read the log yet, so commits wait for neither disk nor shards. Written under `gather` */
+    atomic_bool is_lazy; /* no start would read the log yet, so commits wait for neither disk nor shards. Written under batches_stop */
     atomic_bool needs_checkpoint;
     struct buf cluster; /* its name, with the terminating 0 */
 
-    struct lanes dirty;                   /* one bit for each shard */
-    _Atomic uint64_t *changed, *arriving; /* too */
+    _Atomic uint64_t *changed, *arriving; /* one bit for each shard */
+    struct unlogged *unlogged;            /* by shard */
     atomic_int sync, failure;
+    struct batches batches;
     LINE_GAP(before_unwritten);
     atomic_bool unwritten; /* messages of peers were added since the last keeper_flush */
     LINE_GAP(before_gather);
-    pthread_mutex_t gather;
+    pthread_mutex_t pieces; /* keeps those of an image together: a start drops them if another image or a new log comes between */
     atomic_bool any_changed, any_arriving, gathering;
-    atomic_bool has_spanned;   /* a write to several shards has ended during the current pass of a gather */
-    atomic_bool is_awaited;    /* a peer waits for the images of changed shards */
-    _Atomic uint32_t imaging;  /* shard + 1 whose bit in `changed` may be taken, and whose image is not logged yet */
-    uint64_t *logged;          /* by shard: own writes up to here are in the log; guarded by `gather` */
-    struct unlogged *unlogged; /* by shard */
+    atomic_bool has_spanned;  /* a write to several shards has ended during the current pass of a gather */
+    atomic_bool is_awaited;   /* a peer waits for the images of changed shards */
+    _Atomic uint32_t imaging; /* shard + 1 whose bit in `changed` may be taken, and whose image is not logged yet */
     struct backlog backlog;
     atomic_bool backlogged;                                         /* it has got a message since the last gather */
     enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
@@ -90,7 +90,10 @@ static inline bool wal_is_on(const struct keeper *k) { return k->wal != WAL_OFF;
 enum status wal_start(struct keeper *k, bool lose);
 void wal_hold_feeds(struct keeper *k);
 void wal_follow_feeds(struct keeper *k, bool holds);
-enum status wal_commit(struct keeper *k, bool sync);
+void wal_gather(struct keeper *k);
+enum status wal_commit(struct keeper *k, bool sync); /* the writes of all threads */
+bool wal_owes_image(struct keeper *k, uint32_t index);
+void wal_log_image(struct keeper *k, uint32_t index);
 void wal_log_changed(struct keeper *k);
 enum status wal_catch_up(struct keeper *k);
 bool wal_secure(struct keeper *k);

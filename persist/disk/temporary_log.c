@@ -23,18 +23,18 @@ void keeper_save_soon(struct keeper *k) { k->needs_checkpoint = true; }
 /* On the old checkpoint, a start could apply the deltas of some shards and not those of others. So the log has no number yet. */
 enum status temporary_log_start(struct keeper *k) {
     enum status status = k->config.disk.remove(k->config.disk.self, KEEPER_LOG_TMP);
-    pthread_mutex_lock(&k->gather); /* the header comes first */
+    batches_stop(&k->batches); /* the header comes first */
     if (status == STATUS_OK) status = journal_start(k->log, KEEPER_LOG_TMP, true);
     unsigned level = keeper_add_header(k, k->log);
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
     if (status != STATUS_OK) return status;
     k->log_copied = journal_bytes(k->log);
     k->log_number = k->next_number++;
     wal_follow_feeds(k, true);
-    pthread_mutex_lock(&k->gather); /* a resync is logged, or ends before the first image */
+    batches_stop(&k->batches); /* a resync is logged, or ends before the first image */
     k->is_lazy = true;
     k->wal = WAL_STARTING;
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
     if (level < keeper_level(k)) keeper_add_header(k, k->log);
     for (uint32_t s = 0; s < k->config.shard_count; s++) keeper_dirty(k, s);
     return STATUS_OK;
@@ -43,9 +43,9 @@ enum status temporary_log_start(struct keeper *k) {
 enum status temporary_log_name(struct keeper *k) {
     char name[KEEPER_NAME_BYTES];
     keeper_file_name(name, KEEPER_LOG, k->log_number);
-    pthread_mutex_lock(&k->gather);
+    batches_stop(&k->batches);
     k->is_lazy = false;
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
     enum status status = wal_commit(k, true);
     if (status == STATUS_OK) status = k->config.disk.rename(k->config.disk.self, KEEPER_LOG_TMP, name);
     if (status != STATUS_OK) return status;

@@ -1,11 +1,11 @@
 /* Decides what goes into the write-ahead log, and when.
  *
- *   a client writes --> the shard is dirty --> keeper_commit --> gather: one message of deltas for all dirty shards --> log
- *   a peer writes ----> keeper_deltas: the peer's own message ----------------------------------------------------> log
- *   a pull is answered -> the shard is changed --> within a second: an image of the shard -------------------------> log
+ *   a client writes ----> the shard is dirty --> keeper_commit: the deltas of the thread's dirty shards (batches.c) --> log
+ *   a peer writes ------> keeper_deltas: the peer's own message ------------------------------------------------------> log
+ *   a pull is answered -> the shard is changed --> within a second: an image of the shard ----------------------------> log
  *
- * Locks, from outer to inner: `gather`, a shard's lock, the journal's own lock. `gather` makes sure that `logged`
- * says that a write is in the log only when it is. */
+ * A **gather** stops the batches of all threads and logs their writes as one record. It serves whatever needs an order among threads:
+ * checkpoints, WAITAOF, images, the backlog, and transactions that overlap. */
 #include "lattice/replication/resets.h"
 #include "persist/disk/keeper_state.h"
 
@@ -55,29 +55,6 @@ static bool take_bit(_Atomic uint64_t *bits, uint32_t at) {
     return has_bit(bits, at) && atomic_fetch_and(&bits[at / 64], ~bit) & bit;
 }
 
-void keeper_dirty(struct keeper *k, uint32_t shard) {
-    if (wal_is_on(k)) lanes_mark(&k->dirty, shard);
-}
-
-void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count) {
-    if (!wal_is_on(k)) return;
-    size_t written = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (!shard_wrote_since_mark(k->config.shards[shards[i]])) continue;
-        lanes_mark(&k->dirty, shards[i]);
-        written++;
-    }
-    if (written > 1 && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);
-}
-
-static bool is_dirty(const struct keeper *k, unsigned lane) { return lanes_has_marks(&k->dirty, lane, (k->config.shard_count + 63) / 64); }
-
-static bool any_dirty(const struct keeper *k) {
-    bool any = is_dirty(k, lanes_own(&k->dirty));
-    for (unsigned lane = 0; !any && lane < k->dirty.count; lane++) any = is_dirty(k, lane);
-    return any;
-}
-
 /* A reset in a delta counts too: after unlogged changes, a start may find a gap before that delta. */
 static void note_resets(struct keeper *k, uint32_t shard) {
     struct unlogged *u = &k->unlogged[shard];
@@ -103,8 +80,10 @@ static void write_if_full(struct keeper *k) {
 }
 
 /* Logs an image of a shard. If that fails, no write is acknowledged. */
-static void log_image(struct keeper *k, uint32_t index) {
+void wal_log_image(struct keeper *k, uint32_t index) {
+    pthread_mutex_lock(&k->pieces);
     enum status status = image_records_write(k, k->log, index);
+    pthread_mutex_unlock(&k->pieces);
     if (status != STATUS_OK) wal_set_failure(k, status);
     write_if_full(k);
 }
@@ -115,14 +94,20 @@ static bool has_unlogged_changes(struct keeper *k, uint32_t index) {
     return arriving || changed;
 }
 
-/* Hold `gather`, so that it finds either the bit or the image. */
+/* True if read_dirty_shards would log an image with the shard's delta. */
+bool wal_owes_image(struct keeper *k, uint32_t index) {
+    if (atomic_load(&k->unlogged[index].has_reset)) return true;
+    return atomic_load(&k->sync) == SYNC_ALWAYS && (has_bit(k->arriving, index) || has_bit(k->changed, index));
+}
+
+/* Call under batches_stop, so that a commit finds either the bit or the image. */
 static void log_if_changed(struct keeper *k, uint32_t index) {
     atomic_store(&k->imaging, index + 1);
-    if (take_bit(k->changed, index) && wal_is_on(k)) log_image(k, index);
+    if (take_bit(k->changed, index) && wal_is_on(k)) wal_log_image(k, index);
     atomic_store(&k->imaging, 0);
 }
 
-/* Waits out a slow script first, since all threads that commit wait for `gather`. */
+/* Waits out a slow script first, since batches_stop makes all threads wait that commit. */
 static void await_script(struct shard *shard) {
     if (!shard_is_slow(shard)) return;
     shard_lock(shard);
@@ -138,7 +123,7 @@ static void await_script(struct shard *shard) {
 static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bool waits) {
     bool always = atomic_load(&k->sync) == SYNC_ALWAYS, has_all = true;
     for (uint32_t at = 0; at < k->config.shard_count; at += 64)
-        for (uint64_t bits = lanes_take_marks(&k->dirty, at / 64); bits; bits &= bits - 1) {
+        for (uint64_t bits = batches_take_marks(&k->batches, at / 64); bits; bits &= bits - 1) {
             uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
             if (!wal_is_on(k)) continue;
             if (always) atomic_store(&k->imaging, index + 1);
@@ -150,10 +135,10 @@ static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bo
                 has_all = false;
                 continue;
             }
-            bool reached = replay_deltas_add_locked(deltas, &k->shards, index, FEED_DISK, &k->logged[index]);
+            bool reached = batches_read(k, deltas, index);
             shard_unlock(k->config.shards[index]);
             if (!reached || changed)
-                log_image(k, index);
+                wal_log_image(k, index);
             else if (atomic_load(&k->unlogged[index].has_reset))
                 log_if_changed(k, index);
         }
@@ -161,20 +146,20 @@ static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bo
     return has_all;
 }
 
-/* Logs the writes of clients as one record. Hold `gather`.
+/* Logs the writes of clients as one record. Call under batches_stop.
  *
  * A pass locks one shard at a time, so it may read half of another thread's RENAME. The next pass reads the other half. With `is_snapshot`,
- * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits for `gather`. */
+ * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits in its commit. */
 static void gather_locked(struct keeper *k, bool is_snapshot) {
     atomic_store(&k->gathering, true);
-    if (atomic_exchange(&k->backlogged, false) || any_dirty(k)) {
+    if (atomic_exchange(&k->backlogged, false) || batches_has_marks(&k->batches)) {
         struct replay_deltas deltas;
         struct buf message = {0};
         size_t waiting = backlog_bytes(&k->backlog); /* the patches before these messages have marked their shards by now */
         replay_deltas_begin(&deltas, &k->shards);
         bool has_all;
         do has_all = read_dirty_shards(k, &deltas, is_snapshot || !k->is_lazy);
-        while (atomic_exchange(&k->has_spanned, false) || (is_snapshot && any_dirty(k)));
+        while (atomic_exchange(&k->has_spanned, false) || (is_snapshot && batches_has_marks(&k->batches)));
         if (replay_deltas_end(&deltas, &message)) journal_give(k->log, RECORD_DELTAS, &message);
         if (waiting && has_all) backlog_write(&k->backlog, waiting, k->log, RECORD_DELTAS);
     }
@@ -182,15 +167,14 @@ static void gather_locked(struct keeper *k, bool is_snapshot) {
 }
 
 /* A thread that comes while another one gathers waits for it. Otherwise it could believe that its write is in the log before it is. */
-static void gather(struct keeper *k) {
-    if (!any_dirty(k) && !atomic_load(&k->backlogged) && !atomic_load(&k->gathering)) return;
-    pthread_mutex_lock(&k->gather);
+void wal_gather(struct keeper *k) {
+    if (!atomic_load(&k->backlogged) && batches_are_logged(&k->batches)) return;
+    batches_stop(&k->batches);
     gather_locked(k, false);
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
 }
 
-enum status wal_commit(struct keeper *k, bool sync) {
-    gather(k);
+static enum status make_durable(struct keeper *k, bool sync) {
     if (k->is_lazy) {
         write_if_full(k);
         return STATUS_OK;
@@ -206,9 +190,21 @@ enum status wal_commit(struct keeper *k, bool sync) {
     return status;
 }
 
+enum status wal_commit(struct keeper *k, bool sync) {
+    wal_gather(k);
+    return make_durable(k, sync);
+}
+
+/* A client may have replaced what a message in the backlog has brought. */
+static enum status commit_own(struct keeper *k, bool sync) {
+    if (k->is_lazy || backlog_bytes(&k->backlog)) return wal_commit(k, sync);
+    batches_commit(k);
+    return backlog_bytes(&k->backlog) ? wal_commit(k, sync) : make_durable(k, sync);
+}
+
 enum status keeper_commit(struct keeper *k) {
     if (!wal_is_on(k)) return STATUS_OK;
-    enum status status = wal_commit(k, atomic_load(&k->sync) == SYNC_ALWAYS);
+    enum status status = commit_own(k, atomic_load(&k->sync) == SYNC_ALWAYS);
     return k->config.logs ? status : STATUS_OK;
 }
 
@@ -216,8 +212,8 @@ enum status keeper_commit(struct keeper *k) {
 void keeper_flush(struct keeper *k) {
     if (!wal_is_on(k) || keeper_failure(k) != STATUS_OK) return;
     bool of_peers = atomic_load(&k->unwritten) && atomic_exchange(&k->unwritten, false);
-    if (!of_peers && !is_dirty(k, lanes_own(&k->dirty)) && !is_dirty(k, 0)) return;
-    enum status status = wal_commit(k, false);
+    if (!of_peers && !batches_has_own_marks(&k->batches)) return;
+    enum status status = commit_own(k, false);
     (void)status; /* keeper_failure reports it */
 }
 
@@ -266,13 +262,17 @@ void keeper_flush_peers(struct keeper *k) {
     if (status != STATUS_OK) wal_set_failure(k, status);
 }
 
-void keeper_reset_begin(struct keeper *k) { pthread_mutex_lock(&k->gather); }
+void keeper_reset_begin(struct keeper *k) { batches_stop(&k->batches); }
 
 void keeper_reset(struct keeper *k) {
-    for (uint32_t s = 0; s < k->config.shard_count; s++) k->logged[s] = 0;
+    for (uint32_t s = 0; s < k->config.shard_count; s++) {
+        shard_lock(k->config.shards[s]);
+        batches_set_position(&k->batches, s, 0);
+        shard_unlock(k->config.shards[s]);
+    }
     backlog_clear(&k->backlog, k->config.shard_count);
     if (wal_is_on(k)) journal_add(k->log, RECORD_RESET, (struct bytes){0});
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
     if (wal_commit(k, true) != STATUS_OK) {
     } /* commit has recorded the failure, and a new checkpoint will follow */
 }
@@ -282,9 +282,9 @@ void wal_log_changed(struct keeper *k) {
     for (uint32_t at = 0; at < k->config.shard_count; at++) {
         if (!has_bit(k->changed, at)) continue;
         await_script(k->config.shards[at]);
-        pthread_mutex_lock(&k->gather);
+        batches_stop(&k->batches);
         log_if_changed(k, at);
-        pthread_mutex_unlock(&k->gather);
+        batches_resume(&k->batches);
     }
 }
 
@@ -307,18 +307,18 @@ void wal_follow_feeds(struct keeper *k, bool holds) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
         struct shard *shard = k->config.shards[s];
         await_script(shard);
-        pthread_mutex_lock(&k->gather);
+        batches_stop(&k->batches);
         shard_lock(shard);
-        k->logged[s] = shard_own(shard);
+        batches_set_position(&k->batches, s, shard_own(shard));
         k->unlogged[s].has_changes = false;
         atomic_store(&k->unlogged[s].has_reset, false);
         note_resets(k, s);
         if (holds)
-            feed_hold(shard, FEED_DISK, k->logged[s]);
+            feed_hold(shard, FEED_DISK, shard_own(shard));
         else
             feed_skip(shard, FEED_DISK);
         shard_unlock(shard);
-        pthread_mutex_unlock(&k->gather);
+        batches_resume(&k->batches);
     }
 }
 
@@ -330,7 +330,9 @@ enum status wal_start(struct keeper *k, bool lose) {
     char name[KEEPER_NAME_BYTES];
     k->log_number = k->next_number++;
     keeper_file_name(name, KEEPER_LOG, k->log_number);
+    pthread_mutex_lock(&k->pieces);
     enum status status = journal_start(k->log, name, lose);
+    pthread_mutex_unlock(&k->pieces);
     if (status == STATUS_OK) {
         keeper_add_header(k, k->log);
         keeper_add_members(k, k->log); /* each log begins with the members, so the last log has the newest table */
@@ -345,10 +347,10 @@ enum status wal_start(struct keeper *k, bool lose) {
 enum status wal_catch_up(struct keeper *k) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) await_script(k->config.shards[s]);
     wal_log_changed(k);
-    pthread_mutex_lock(&k->gather);
+    batches_stop(&k->batches);
     gather_locked(k, true);
     k->log_end = journal_bytes(k->log);
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
     enum status status = k->wal == WAL_STARTING ? journal_write(k->log) : journal_sync(k->log);
     if (k->wal != WAL_STARTING) k->log_copied = k->log_end;
     if (status != STATUS_OK) wal_set_failure(k, status);
@@ -358,15 +360,15 @@ enum status wal_catch_up(struct keeper *k) {
 uint64_t wal_bytes(struct keeper *k) { return atomic_load(&k->found_bytes) + journal_bytes(k->log); }
 
 bool wal_secure(struct keeper *k) {
-    pthread_mutex_lock(&k->gather); /* an image may be on its way into the log */
+    batches_stop(&k->batches); /* an image may be on its way into the log */
     bool waits = false;
     for (uint32_t s = 0; s < k->config.shard_count; s++) waits = waits || has_bit(k->changed, s);
-    pthread_mutex_unlock(&k->gather);
+    batches_resume(&k->batches);
     return !waits && keeper_sync(k) == STATUS_OK;
 }
 
 void wal_step(struct keeper *k, struct now now) {
-    if (backlog_bytes(&k->backlog)) gather(k);
+    if (backlog_bytes(&k->backlog)) wal_gather(k);
     if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
         k->hurry_at_us = now.mono_us + STEP_US;
         wal_log_changed(k);

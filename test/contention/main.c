@@ -13,7 +13,6 @@
 #define PIPELINE 16
 #define WARM_BATCHES 10
 #define COMMANDS (BATCHES * PIPELINE * STAGE_THREADS)
-#define LOG_MOVES 24U      /* for each batch with writes, however many it has: the one file's locks and its buffer */
 #define TOTAL_COMMANDS 10U /* for each move of the sum of all memory. A small shard adds to it when its log has grown by 1 kB */
 
 #define GET "GET %s\r\n"
@@ -37,8 +36,7 @@ static const struct example {
     const char *first, *each_first; /* a command for the node, and one for each client */
     struct stage_plan plan;
     bool is_hot;
-    unsigned batch_moves; /* at most */
-    bool is_contended;    /* shows that the count finds contention */
+    bool is_contended; /* shows that the count finds contention */
 } examples[] = {
     {"SET of one key", SET, HOT, .is_contended = true},
     {"GET", .request = GET},
@@ -59,7 +57,9 @@ static const struct example {
     {"GET with a peer", GET, PEER},
     {"SET with a peer", SET, PEER},
     {"GET with a peer and a log", GET, PEER, LOG},
-    {"SET with a peer and a log", SET, PEER, LOG, .batch_moves = LOG_MOVES},
+    {"SET with a peer and a log", SET, PEER, LOG},
+    {"SET with a log", SET, LOG},
+    {"transaction with a log", "MULTI\r\nSET %1$s v\r\nEXPIRE %1$s 1000\r\nEXEC\r\n", LOG},
     {"hot GET", GET, HOT},
     {"hot GET of no key", GET, "DEL %s\r\n", HOT},
     {"hot GET with an expiry", GET, "SET %s v EX 1000\r\n", HOT},
@@ -128,7 +128,7 @@ static bool passes(const struct example *e) {
     printf("%-40s %6llu moves and %3llu of the memory's sum in %d batches of %d\n", e->name, (unsigned long long)moves.all,
            (unsigned long long)moves.within, BATCHES * STAGE_THREADS, PIPELINE);
     if (e->is_contended) return moves.all >= (uint64_t)BATCHES * STAGE_THREADS;
-    bool good = moves.all <= (uint64_t)e->batch_moves * BATCHES * STAGE_THREADS && moves.within <= COMMANDS / TOTAL_COMMANDS;
+    bool good = !moves.all && moves.within <= COMMANDS / TOTAL_COMMANDS;
     if (!good) lines_explain();
     return good && moves.accesses > (uint64_t)COMMANDS && (!e->plan.has_peer || peer_has_all());
 }

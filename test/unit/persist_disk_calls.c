@@ -365,7 +365,7 @@ STORY(a_failed_log_is_replaced_once_a_second) {
     assert_int_equal(try_write(0), STATUS_ERR_FULL);
     assert_int_equal(try_write(0), STATUS_ERR_FULL);
     keeper_flush(w.keeper);
-    EXPECT("append log.1 deltas FAILS; cut log.1; open doubt; close doubt; "
+    EXPECT("append log.1 deltas FAILS; open doubt; close doubt; "
            "log 'the log cannot be written (no space left): writes are refused until it works again'; commits_failed+2; [no space left]");
     after_ms(0);
     after_ms(999);

@@ -194,6 +194,7 @@ static void incomplete_reads_and_writes_are_continued(void **state) {
     assert_int_equal(disk.append(disk.self, file, bytes_str("0123456789")), STATUS_OK);
     assert_int_equal(disk.append(disk.self, file, bytes_str("abc")), STATUS_OK);
     assert_int_equal(disk.read(disk.self, file, 1, 100, &back), STATUS_OK);
+    assert_int_equal(disk.append_shared(disk.self, file, bytes_str("its rest could follow another thread's bytes")), STATUS_ERR_FULL);
     traced.piecemeal = false;
     assert_true(bytes_equal(buf_bytes(&back), bytes_str("123456789abc")));
     buf_fini(&back);

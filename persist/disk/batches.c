@@ -1,0 +1,260 @@
+/* Each thread logs its own batch of writes.
+ *
+ * In a **pass**, a thread reads the deltas of its dirty shards into one record, and appends it. A delta has all unlogged writes of its shard,
+ * whichever thread made them. The pass **claims** each shard that it has read, until it ends. Other passes skip a claimed shard, so the
+ * deltas of a shard reach the file in order:
+ *
+ *     thread A   reads shards 1 and 2 ........ appends
+ *     thread B       skips 2, reads 3, appends, waits for A, reads what is left in 2, appends
+ *
+ * Two passes are enough. A claim that the second one meets is newer than B's writes, so B only waits for that record. No pass waits for a
+ * claim, so threads cannot deadlock.
+ *
+ * A transaction **ties** the shards that it has written: their next deltas must be in one record. Its thread locks them all at once to read
+ * them. If that fails, or a thread meets another one's tie, wal_gather stops all passes and logs the writes of all threads.
+ *
+ * Locks, from outer to inner: the lane's commit, `stop`, the lane's pass, the keeper's `pieces`, shards, the journal. */
+#include "persist/disk/batches.h"
+
+#include <limits.h>
+
+#include "core/mem.h"
+#include "persist/disk/keeper_state.h"
+
+#define TIED_MAX 32U /* most shards that a pass locks at once */
+#define SEVERAL_LANES UINT_MAX
+
+/* Guarded by the shard's lock. */
+struct logged {
+    uint64_t position; /* own writes up to here are in the journal once the claim has ended */
+    struct section claim;
+    unsigned tie; /* 0, the lane + 1, or SEVERAL_LANES */
+    LINE_GAP(before_next);
+};
+
+void batches_init(struct batches *b, uint32_t shard_count) {
+    *b = (struct batches){.words = (shard_count + 63) / 64, .logged = mem_zero(shard_count, sizeof *b->logged)};
+    lanes_init(&b->dirty, b->words);
+    lanes_init(&b->tied, b->words);
+    lanes_init(&b->skipped, b->words);
+    sections_init(&b->commits);
+    sections_init(&b->passes);
+    pthread_mutex_init(&b->stop, NULL);
+}
+
+void batches_fini(struct batches *b) {
+    lanes_fini(&b->dirty);
+    lanes_fini(&b->tied);
+    lanes_fini(&b->skipped);
+    sections_fini(&b->commits);
+    sections_fini(&b->passes);
+    pthread_mutex_destroy(&b->stop);
+    mem_free(b->logged);
+}
+
+/* -------------------------------------------------------------------- marks */
+
+void keeper_dirty(struct keeper *k, uint32_t shard) {
+    if (wal_is_on(k)) lanes_mark(&k->batches.dirty, shard);
+}
+
+static void tie(struct batches *b, uint32_t shard) {
+    struct logged *l = &b->logged[shard];
+    unsigned own = lanes_own(&b->tied) + 1;
+    l->tie = !l->tie || l->tie == own ? own : SEVERAL_LANES;
+    lanes_mark(&b->tied, shard);
+}
+
+/* A shard that was only read counts if it has unlogged writes: an acknowledged COPY must not outlast the write that it has copied. */
+void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count) {
+    struct batches *b = &k->batches;
+    if (!wal_is_on(k)) return;
+    size_t written = 0;
+    for (size_t i = 0; i < count; i++) written += shard_wrote_since_mark(k->config.shards[shards[i]]);
+    for (size_t i = 0; written && i < count; i++) {
+        const struct shard *shard = k->config.shards[shards[i]];
+        const struct logged *l = &b->logged[shards[i]];
+        bool wrote = shard_wrote_since_mark(shard);
+        if (wrote && written > 1) tie(b, shards[i]);
+        if (wrote || l->position != shard_own(shard) || !sections_has_ended(&b->passes, l->claim)) lanes_mark(&b->dirty, shards[i]);
+    }
+    if (written > 1 && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);
+}
+
+static bool is_dirty(const struct batches *b, unsigned lane) { return lanes_has_marks(&b->dirty, lane, b->words); }
+
+bool batches_has_own_marks(const struct batches *b) { return is_dirty(b, lanes_own(&b->dirty)) || is_dirty(b, 0); }
+
+bool batches_has_marks(const struct batches *b) {
+    for (size_t word = 0; word < b->words; word++)
+        if (lanes_marks(&b->dirty, word) || lanes_marks(&b->skipped, word)) return true;
+    return false;
+}
+
+uint64_t batches_take_marks(struct batches *b, size_t word) {
+    return lanes_take_marks(&b->dirty, word) | lanes_take_marks(&b->tied, word) | lanes_take_marks(&b->skipped, word);
+}
+
+/* Another thread may have taken the marks and still be at work, so the order of the checks matters. */
+static bool is_logged(const struct batches *b, unsigned lane) {
+    return !is_dirty(b, lane) && sections_has_ended(&b->commits, sections_current(&b->commits, lane)) && !atomic_load(&b->is_stopped);
+}
+
+bool batches_are_logged(const struct batches *b) {
+    for (unsigned lane = 0; lane < b->dirty.count; lane++)
+        if (!is_logged(b, lane)) return false;
+    return true;
+}
+
+/* ------------------------------------------------------------------- passes */
+
+void batches_stop(struct batches *b) {
+    pthread_mutex_lock(&b->stop);
+    atomic_store(&b->is_stopped, true);
+    sections_await_all(&b->passes);
+}
+
+void batches_resume(struct batches *b) {
+    atomic_store(&b->is_stopped, false);
+    pthread_mutex_unlock(&b->stop);
+}
+
+static struct section enter_pass(struct batches *b, unsigned lane) {
+    struct section own = sections_enter(&b->passes, lane);
+    if (!atomic_load(&b->is_stopped)) return own;
+    sections_leave(&b->passes, own);
+    pthread_mutex_lock(&b->stop);
+    own = sections_enter(&b->passes, lane);
+    pthread_mutex_unlock(&b->stop);
+    return own;
+}
+
+bool batches_read(struct keeper *k, struct replay_deltas *deltas, uint32_t shard) {
+    struct logged *l = &k->batches.logged[shard];
+    l->tie = 0;
+    return replay_deltas_add_locked(deltas, &k->shards, shard, FEED_DISK, &l->position);
+}
+
+void batches_set_position(struct batches *b, uint32_t shard, uint64_t position) { b->logged[shard].position = position; }
+
+struct pass {
+    struct keeper *k;
+    struct section own;
+    struct replay_deltas deltas;
+    struct buf claims; /* of other passes, on shards that this one has skipped */
+    struct buf gaps;   /* shards whose deltas cannot be built */
+    bool is_second, needs_gather;
+};
+
+static bool is_claimed(const struct pass *p, uint32_t shard) {
+    struct section claim = p->k->batches.logged[shard].claim;
+    return claim.lane != p->own.lane && !sections_has_ended(&p->k->batches.passes, claim);
+}
+
+static void claim_and_read(struct pass *p, uint32_t shard) {
+    struct logged *l = &p->k->batches.logged[shard];
+    uint64_t before = l->position;
+    if (!batches_read(p->k, &p->deltas, shard)) buf_put(&p->gaps, &shard, sizeof shard);
+    if (l->position != before) l->claim = p->own;
+}
+
+/* Returns the number of the lane's tied shards, and lists the first ones. */
+static size_t list_tied(const struct batches *b, unsigned lane, uint32_t out[TIED_MAX]) {
+    size_t count = 0;
+    for (uint32_t word = 0; word < b->words; word++)
+        for (uint64_t bits = atomic_load(lanes_at(&b->tied, lane) + word); bits; bits &= bits - 1, count++)
+            if (count < TIED_MAX) out[count] = word * 64 + (uint32_t)__builtin_ctzll(bits);
+    return count;
+}
+
+/* Reads all tied shards of the lane, or none. They are counted again under their locks, since threads may share a lane. */
+static bool read_tied(struct pass *p) {
+    struct batches *b = &p->k->batches;
+    uint32_t tied[TIED_MAX], again[TIED_MAX];
+    size_t count = list_tied(b, p->own.lane, tied), held = 0;
+    if (!count || count > TIED_MAX) return !count;
+    while (held < count && shard_try_lock(p->k->config.shards[tied[held]])) held++;
+    bool may_read = held == count && list_tied(b, p->own.lane, again) == count;
+    for (size_t i = 0; may_read && i < held; i++)
+        may_read = b->logged[tied[i]].tie == p->own.lane + 1 && !is_claimed(p, tied[i]) && !wal_owes_image(p->k, tied[i]);
+    for (size_t i = 0; i < held; i++) {
+        if (may_read) {
+            uint64_t others = ~(UINT64_C(1) << (tied[i] % 64));
+            atomic_fetch_and(lanes_at(&b->tied, p->own.lane) + tied[i] / 64, others);
+            atomic_fetch_and(lanes_at(&b->dirty, p->own.lane) + tied[i] / 64, others);
+            claim_and_read(p, tied[i]);
+        }
+        shard_unlock(p->k->config.shards[tied[i]]);
+    }
+    return may_read;
+}
+
+/* Call with the shard's lock. False: the shard is left to the second pass, or to wal_gather. */
+static bool try_read(struct pass *p, uint32_t shard) {
+    const struct logged *l = &p->k->batches.logged[shard];
+    if (l->tie || wal_owes_image(p->k, shard)) {
+        p->needs_gather = true;
+        return false;
+    }
+    if (is_claimed(p, shard)) {
+        buf_put(&p->claims, &l->claim, sizeof l->claim);
+        return p->is_second || l->position == shard_own(p->k->config.shards[shard]);
+    }
+    claim_and_read(p, shard);
+    return true;
+}
+
+static void read_marked(struct pass *p) {
+    struct batches *b = &p->k->batches;
+    _Atomic uint64_t *skipped = lanes_at(&b->skipped, p->own.lane), *marks = p->is_second ? skipped : lanes_at(&b->dirty, p->own.lane);
+    for (uint32_t word = 0; word < b->words; word++)
+        for (uint64_t bits = atomic_load(&marks[word]) ? atomic_exchange(&marks[word], 0) : 0; bits; bits &= bits - 1) {
+            uint32_t shard = word * 64 + (uint32_t)__builtin_ctzll(bits);
+            shard_lock(p->k->config.shards[shard]);
+            if (!try_read(p, shard)) atomic_fetch_or(&skipped[word], bits & -bits);
+            shard_unlock(p->k->config.shards[shard]);
+        }
+}
+
+static void log_gaps(struct pass *p) {
+    const uint32_t *shards = (const void *)p->gaps.data;
+    for (size_t i = 0; i < p->gaps.len / sizeof *shards; i++) wal_log_image(p->k, shards[i]);
+    buf_fini(&p->gaps);
+}
+
+static void await_claims(struct pass *p) {
+    const struct section *claims = (const void *)p->claims.data;
+    for (size_t i = 0; i < p->claims.len / sizeof *claims; i++) sections_await(&p->k->batches.passes, claims[i]);
+    buf_fini(&p->claims);
+}
+
+/* False: wal_gather must do the rest. */
+static bool run_pass(struct keeper *k, unsigned lane, bool is_second) {
+    struct pass p = {.k = k, .own = enter_pass(&k->batches, lane), .is_second = is_second};
+    struct buf message = {0};
+    replay_deltas_begin(&p.deltas, &k->shards);
+    p.needs_gather = k->wal != WAL_ON || !read_tied(&p);
+    if (!p.needs_gather) read_marked(&p);
+    if (p.gaps.len) log_gaps(&p);
+    if (replay_deltas_end(&p.deltas, &message)) journal_append(k->log, RECORD_DELTAS, &message);
+    sections_leave(&k->batches.passes, p.own);
+    if (p.claims.len) await_claims(&p);
+    return !p.needs_gather;
+}
+
+static void commit_lane(struct keeper *k, unsigned lane) {
+    struct batches *b = &k->batches;
+    if (is_logged(b, lane)) return;
+    struct section own = sections_enter(&b->commits, lane);
+    bool is_done = run_pass(k, lane, false);
+    if (is_done && (lanes_has_marks(&b->skipped, lane, b->words) || atomic_load(&b->is_stopped))) is_done = run_pass(k, lane, true);
+    if (!is_done) wal_gather(k);
+    sections_leave(&b->commits, own);
+}
+
+/* A client's slow script may have run on a thread of lane 0. */
+void batches_commit(struct keeper *k) {
+    unsigned own = lanes_own(&k->batches.dirty);
+    if (own) commit_lane(k, 0);
+    commit_lane(k, own);
+}
