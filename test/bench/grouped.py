@@ -1,8 +1,11 @@
 """The figures of groups: make bench-groups. README.md says how each is measured."""
 
 import argparse
+import collections
 import contextlib
+import gc
 import logging
+import multiprocessing
 import os
 import random
 import selectors
@@ -12,13 +15,14 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from multiprocessing.connection import Connection
 from typing import Any, NamedTuple
 
 import redis
 import redis.cluster
+import spread
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../integration"))
 import groups  # noqa: E402
@@ -30,6 +34,7 @@ REPLIES = {"SET": b"+OK\r\n", "GET": f"${len(VALUE)}\r\n{VALUE}\r\n".encode()}
 CLIENTS = 48
 MOVED_KEYS = [f"cold:{n:012d}" for n in range(400_000)]
 WRITERS, WRITE_EVERY_S = 8, 0.02  # of each kind of client
+PROMPT_PERCENT: dict[str, list[float]] = collections.defaultdict(list)  # of the writes under 50 ms, in each round
 REDIS = NEWER["redis"] if os.path.exists(NEWER["redis"]) else str(shutil.which("redis-server"))
 
 Stream = tuple[int, Sequence[str]]  # a port, and the keys that its clients choose from
@@ -186,47 +191,54 @@ def hot(_: int) -> None:
             )
 
 
-class Writer(threading.Thread):
-    """Writes at a fixed rate. A write's time counts from when it was due."""
+def write_on(connect: Callable[[], Any], pipe: Connection) -> None:
+    """Writes at a fixed rate, between two messages on the pipe. A write's time counts from when it was due."""
+    client, took_s, errors = connect(), [], []
+    pipe.send("ready")
+    pipe.recv()
+    due = time.monotonic() + random.random() * WRITE_EVERY_S
+    while due < time.monotonic() or not pipe.poll(due - time.monotonic()):
+        try:
+            client.set(random.choice(MOVED_KEYS), VALUE)
+        except (redis.RedisError, redis.exceptions.RedisClusterException) as error:
+            errors.append(repr(error))
+        took_s.append(time.monotonic() - due)
+        due += WRITE_EVERY_S
+    pipe.send((took_s, errors))
 
-    def __init__(self, client: Any) -> None:
-        super().__init__(daemon=True)
-        self.client, self.stopping = client, threading.Event()
-        self.took_s: list[float] = []
-        self.errors: list[str] = []
 
-    def run(self) -> None:
-        due = time.monotonic() + random.random() * WRITE_EVERY_S
-        while due < time.monotonic() or not self.stopping.wait(due - time.monotonic()):
-            try:
-                self.client.set(random.choice(MOVED_KEYS), VALUE)
-            except (redis.RedisError, redis.exceptions.RedisClusterException) as error:
-                self.errors.append(repr(error))
-            self.took_s.append(time.monotonic() - due)
-            due += WRITE_EVERY_S
+def start_writer(stack: contextlib.ExitStack, client: Callable[..., Any], port: int) -> Connection:
+    """Each has a process. In threads, one client that rebuilds its table of slots would stop all others."""
+    ours, theirs = multiprocessing.Pipe()
+    gc.freeze()  # or the writer's collector would walk the benchmark's keys
+    process = multiprocessing.get_context("fork").Process(target=write_on, args=(lambda: client("127.0.0.1", port), theirs), daemon=True)
+    process.start()
+    stack.callback(process.kill)
+    theirs.close()
+    ours.recv()
+    return ours
 
 
 @contextlib.contextmanager
 def writing(title: str, ports: Sequence[int], cluster_port: int) -> Iterator[None]:
-    kinds = {
-        "plain": [Writer(redis.Redis("127.0.0.1", ports[n % len(ports)])) for n in range(WRITERS * bool(ports))],
-        "cluster": [Writer(redis.cluster.RedisCluster("127.0.0.1", cluster_port)) for _ in range(WRITERS)],
-    }
-    writers = kinds["plain"] + kinds["cluster"]
-    for writer in writers:
-        writer.start()
-    yield
-    for writer in writers:
-        writer.stopping.set()
-    for writer in writers:
-        writer.join()
-    for kind in filter(kinds.get, kinds):
-        took, errors = sorted(s for w in kinds[kind] for s in w.took_s), [e for w in kinds[kind] for e in w.errors]
-        print(
-            f"  {title}, {kind} clients: {sum(s < 0.05 for s in took) / len(took):.2%} of {len(took)} writes under 50 ms, "
-            f"the longest {took[-1] * 1e3:.0f} ms; {len(errors)} failed",
-            *errors[:1],
-        )
+    with contextlib.ExitStack() as stack:
+        kinds = {
+            "plain": [start_writer(stack, redis.Redis, ports[n % len(ports)]) for n in range(WRITERS * bool(ports))],
+            "cluster": [start_writer(stack, redis.cluster.RedisCluster, cluster_port) for _ in range(WRITERS)],
+        }
+        for pipe in kinds["plain"] + kinds["cluster"]:
+            pipe.send("start")
+        yield
+        for pipe in kinds["plain"] + kinds["cluster"]:
+            pipe.send("stop")
+        for kind in filter(kinds.get, kinds):
+            took, errors = ([item for items in column for item in items] for column in zip(*(pipe.recv() for pipe in kinds[kind])))
+            PROMPT_PERCENT[f"{title}, {kind} clients"].append(percent := 100 * sum(s < 0.05 for s in took) / len(took))
+            print(
+                f"  {title}, {kind} clients: {percent:.2f} % of {len(took)} writes under 50 ms, "
+                f"the longest {max(took) * 1e3:.0f} ms; {len(errors)} failed",
+                *errors[:1],
+            )
 
 
 class Move(NamedTuple):
@@ -294,12 +306,15 @@ def reshard() -> Move:
 
 
 def moves(rounds: int) -> None:
-    for _ in range(rounds):
-        ours, theirs = rebalance(), reshard()
+    """Redis has one round, since it takes ten times as long."""
+    theirs = reshard()
+    for ours in (rebalance() for _ in range(rounds)):
         print(
             f"a quarter of {len(MOVED_KEYS)} keys moves in {ours.seconds:.1f} s, with {ours.cpu_s:.1f} s of CPU time; in Redis in "
             f"{theirs.seconds:.1f} s, with {theirs.cpu_s:.1f} s: {theirs.seconds / ours.seconds:.2f} times as fast"
         )
+    for title, percents in PROMPT_PERCENT.items():
+        print(f"{title}, percent of the writes under 50 ms: {spread.estimate([percents])}")
 
 
 def main() -> None:

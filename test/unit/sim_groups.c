@@ -499,8 +499,36 @@ static void small_shards_migrate_together(void **state) {
     says(3, ":100\r", "DBSIZE");
 }
 
+/* A write waits for the round trips of one attempt, and for no timer: on the source, on the target, and forwarded by a third group. */
+static void a_write_to_a_frozen_shard_waits_only_for_its_attempt(void **state) {
+    (void)state;
+    set_swarm(3, false);
+    swarm.shards = 8;
+    swarm.batch_us = 2000;
+    swarm.latency_us = 500;
+    for (uint32_t node = 0; node < swarm.nodes; node++) {
+        int64_t longest_us = 0;
+        uint64_t delayed = 0;
+        t = trial_open(1 + node, &swarm, false, NULL);
+        t->is_calm = true;
+        calm_await(t, "the start");
+        trial_run(t, 3 * SECOND_US);
+        says(0, ":5461", "ANNEAL DRAIN g0");
+        for (int64_t end_us = trial_now(t) + SECOND_US; trial_now(t) < end_us; trial_run(t, 1000)) {
+            int64_t sent_us = trial_now(t);
+            says(node, "+OK", "SET " KEY " v");
+            if (trial_now(t) - sent_us > longest_us) longest_us = trial_now(t) - sent_us;
+        }
+        for (uint32_t i = 0; i < swarm.nodes; i++) delayed += t->servers[i].host.router->commands_delayed;
+        assert_true(delayed > 0);
+        assert_in_range(longest_us, 0, 30 * swarm.latency_us);
+        assert_false(trial_close(t).has_failed);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_write_to_a_frozen_shard_waits_only_for_its_attempt),
         cmocka_unit_test_teardown(a_node_that_starts_alone_takes_no_write_by_its_old_map, close_groups),
         cmocka_unit_test_teardown(a_whole_group_starts_without_the_others, close_groups),
         cmocka_unit_test_teardown(one_node_of_each_group_starts_without_the_others, close_groups),
