@@ -149,7 +149,10 @@ static struct now look_at_clock(const struct gossip *g) { return gossip_now(g, g
 static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
 
 /* Sending a batch of n writes saves n - 1 frames. So after a batch of n writes, the next one waits (n - 1) * QUIET_US. Clients that write less
- * often than every QUIET_US never wait. It waits longer than PROMPT_US, up to batch_us, only if they write more often than every BUSY_US. */
+ * often than every QUIET_US never wait. It waits longer than PROMPT_US, up to batch_us, only if they write more often than every BUSY_US.
+ *
+ * Idle time is a credit that pays for later waits, as in a token bucket. So a short pipeline does not delay the write behind it. */
+#define CREDIT_US 2000
 #define QUIET_US 100
 #define BUSY_US 25
 #define PROMPT_US 400
@@ -166,6 +169,13 @@ static int64_t wait_after(int64_t writes) {
     return writes ? earlier((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
+/* A time in the past is the credit that is left. The first write of a batch costs credit too, so a steady stream earns none. */
+static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
+    if (g->replication->publish.turn) return g->now.mono_us; /* the batch goes on */
+    int64_t credit_us = earlier(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? wait_after(writes + 1) : 0);
+    return g->now.mono_us + (credit_us >= 0 ? -credit_us : earlier(wait_after(writes), g->config.batch_us));
+}
+
 static void publish_at(struct gossip *g, struct now now) {
     g->now = now;
     int64_t opens_us = window_opens_us(g);
@@ -173,17 +183,31 @@ static void publish_at(struct gossip *g, struct now now) {
         g->pace.not_before_us = opens_us;
         return;
     }
-    int64_t wait_us = wait_after((int64_t)send_new(g));
-    g->pace.not_before_us = now.mono_us + (publish_has_peers(g) ? earlier(wait_us, g->config.batch_us) : ALONE_US);
+    int64_t writes = (int64_t)send_new(g);
+    g->pace.not_before_us = publish_has_peers(g) ? next_batch_us(g, writes) : now.mono_us + ALONE_US;
     relay_due(g);
 }
 
-static int64_t do_what_is_due(struct gossip *g) {
+static int64_t publish_due_us(const struct gossip *g) {
+    if (!atomic_load(&g->pace.any_dirty)) return INT64_MAX;
+    return g->pace.not_before_us > g->now.mono_us ? g->pace.not_before_us : g->now.mono_us;
+}
+
+/* Under full load a batch takes longer than the pause behind it, so each frame that arrives would wait for another batch. Events that
+ * queue up therefore get twice the time that the last batch took. A tick comes when none is left. */
+static void publish_in_turn(struct gossip *g, enum gossip_event_kind event) {
+    if (publish_due_us(g) > g->now.mono_us || (event != GOSSIP_TICK && g->now.mono_us < g->pace.events_until_us)) return;
+    int64_t began_us = look_at_clock(g).mono_us;
+    publish_at(g, g->now);
+    g->pace.events_until_us = g->now.mono_us + 3 * (look_at_clock(g).mono_us - began_us);
+}
+
+static int64_t do_what_is_due(struct gossip *g, enum gossip_event_kind event) {
     int64_t next = INT64_MAX;
     joining_begin(g);
     members_save(g);
     publish_held(g);
-    if (atomic_load(&g->pace.any_dirty) && g->now.mono_us >= g->pace.not_before_us) publish_at(g, g->now);
+    publish_in_turn(g, event);
     next = earlier(next, publish_held(g));
     members_tick(g);
     members_save(g);
@@ -217,7 +241,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     lost_writes_tick(g);
     asks_send(g);
     next = earlier(next, flows_tick(g));
-    if (atomic_load(&g->pace.any_dirty)) next = earlier(next, g->pace.not_before_us);
+    next = earlier(next, publish_due_us(g));
     return earlier(next, earlier(g->own.next_heartbeat_us, g->replication->stable.next_us));
 }
 
@@ -239,7 +263,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     take_event(g, event);
     time_tick(g);
     expired_tick(g);
-    int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g);
+    int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g, event->kind);
     next = earlier(next, lines_tick(g));
     queued_tick(g);
     if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
@@ -352,7 +376,7 @@ static int64_t due_after_flush(struct gossip *g) {
     if (g->transfer.interrupted) return g->now.mono_us;
     int64_t next = earlier(earlier(publish_held(g), earlier(g->services->fetches.next_us, g->services->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
     next = earlier(next, earlier(express_send(g), key_names_tick(g)));
-    return atomic_load(&g->pace.any_dirty) ? earlier(next, g->pace.not_before_us) : next;
+    return earlier(next, publish_due_us(g));
 }
 
 /* True for the first thread that finds new writes, and for the first that finds them due. Other writes go with those, so their threads

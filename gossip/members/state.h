@@ -338,6 +338,7 @@ struct gossip {
         LINE_GAP(behind);
         atomic_bool sleeping;
         int64_t not_before_us; /* new writes and messages of clients wait until then */
+        int64_t events_until_us; /* until then, they also wait for the transport's events */
         int64_t planned_us;    /* when gossip_step wants to be called next */
     } pace; /* gossip.c */
     LINE_GAP(before_rooms);

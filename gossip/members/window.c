@@ -87,7 +87,8 @@ void window_confirmed(struct gossip *g, struct member *m, uint64_t number) {
     if (fill_of(g, m) > 0.5) return;
     m->window.full_us = 0;
     m->window.left_out = false;
-    if (atomic_load(&g->pace.any_dirty)) g->pace.not_before_us = g->now.mono_us; /* publishing may have waited for this peer */
+    bool waits = atomic_load(&g->pace.any_dirty) && g->pace.not_before_us > g->now.mono_us;
+    if (waits) g->pace.not_before_us = g->now.mono_us; /* publishing may have waited for this peer */
 }
 
 /* ---------------------------------------------------------------- receiving */

@@ -26,6 +26,7 @@
 #define LARGE_BYTES (64u << 10)
 #define PACE_BYTES_US 10 /* 10 MB/s */
 #define PACE_MS_MAX 1000
+#define PASS_MS 5   /* no frame is read during a pass over the shards */
 #define RESET_MS 20 /* a delta waits so long for a reset, before both are pulled */
 #define SLOW_MS 10 /* a shard that a slow script has is tried again after so long */
 #define MESSAGE_BYTES_MAX ((size_t)(MESSAGE_FRAMES_MAX - 1) * (GOSSIP_FRAME_BYTES_MAX / 2)) /* what does not fit is pulled, in pieces */
@@ -178,7 +179,21 @@ static void put_off(struct gossip *g, uint32_t index) {
     atomic_store(&g->pace.any_dirty, DIRTY_NEW);
 }
 
-/* A pass over the shards stops when the window is full, and the next call goes on from there. */
+/* Most deltas have one write, so their time goes into cache misses. These overlap if they are asked for together. */
+static void prefetch(const struct gossip *g, uint32_t index) {
+    const struct shard_view *v = &g->replication->shards[index];
+    __builtin_prefetch(&v->published);
+    __builtin_prefetch(&v->not_before_us);
+    shard_expect(g->config.shards[index], 0, false);
+}
+
+/* Below format level 3, only their order keeps the messages of PUBLISH behind earlier writes. */
+static bool pass_must_stop(struct gossip *g) {
+    if (window_opens_us(g)) return true;
+    return gossip_level(g) >= LEVEL_FAR_LINKS && g->config.clock.now(g->config.clock.self).mono_us >= g->now.mono_us + PASS_MS * MS;
+}
+
+/* A pass over the shards stops when the window is full or its time is over, and the next call goes on from there. */
 uint64_t publish_dirty(struct gossip *g) {
     uint64_t mutations = 0;
     if (!atomic_exchange(&g->pace.any_dirty, DIRTY_NOT)) return 0;
@@ -190,6 +205,7 @@ uint64_t publish_dirty(struct gossip *g) {
     g->replication->publish.turn = 0;
     for (uint32_t at = 0; at < g->config.shard_count; at += 64) {
         uint64_t bits = lanes_take_marks(&g->replication->publish.dirty, at / 64);
+        for (uint64_t rest = bits; rest; rest &= rest - 1) prefetch(g, at + (uint32_t)__builtin_ctzll(rest));
         for (; bits; bits &= bits - 1) {
             uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
             if (index < first || g->replication->publish.turn) {
@@ -204,7 +220,7 @@ uint64_t publish_dirty(struct gossip *g) {
             if (heard && w.body.len >= BATCH_BYTES) {
                 batch_send(g, &w);
                 batch_open(g, &w);
-                if (window_opens_us(g)) g->replication->publish.turn = index + 1;
+                if (pass_must_stop(g)) g->replication->publish.turn = index + 1;
             }
         }
     }
@@ -244,6 +260,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
     uint32_t index;
     for (const uint8_t *begun = r->at; message_next_shard(g, r, &index); begun = r->at) {
         struct shard *shard = g->config.shards[index];
+        prefetch(g, index);
         g->stats.deltas_received++;
         if (is_late || !shard_view_enter(g, index)) {
             r->bad = shard_skip_delta(shard, r) != STATUS_OK;

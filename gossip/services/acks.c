@@ -62,7 +62,7 @@ void gossip_request_marks(struct gossip *g, const struct gossip_mark *marks, siz
     for (size_t k = 0; k < count && by_receipt; k++)
         if (marks[k].incarnation == g->config.self.incarnation && receipts_want(g, marks[k].shard, marks[k].counter)) asks = true;
     if (by_digest) g->replication->digests.is_awaited = true;
-    if (asks || by_digest) g->pace.not_before_us = g->now.mono_us;
+    if ((asks || by_digest) && g->pace.not_before_us > g->now.mono_us) g->pace.not_before_us = g->now.mono_us;
     pthread_mutex_unlock(&g->lock);
     if (asks) gossip_hurry(g);
     if (by_digest) gossip_request_acks(g);

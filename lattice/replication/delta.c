@@ -382,6 +382,8 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     shard_assert_held(shard);
     struct delta d = {0};
     enum status status = STATUS_OK;
+    table_fetch(shard->context.applied.at); /* these arrive while the delta is parsed */
+    table_fetch(replication_of(shard)->log.newest);
     if (!parse_delta(shard, reader, &d) || d.origin == shard->config.self) {
         status = STATUS_ERR_MALFORMED;
         goto out;

@@ -33,12 +33,12 @@ STORY(the_question_follows_the_write_in_its_message_and_is_asked_once) {
 
 STORY(a_write_for_which_a_client_waits_does_not_wait_for_its_batch) {
     begin_heard("a");
-    for (int i = 0; i < 4; i++) writes('m', 0, 1);
+    for (int i = 0; i < 100; i++) writes('m', 0, 1);
     tick();
     skip_all();
     publishes(0, 1);
     expect("");
-    waits_for(0, 5);
+    waits_for(0, 101);
     expect("all: deltas 0 0?");
 }
 

@@ -11,7 +11,15 @@ static bool is_closed(void *self, struct replica_id id, bool close, bool for_goo
 
 /* ------------------------------------------------------------------ deltas */
 
-STORY(the_next_batch_waits_the_longer_the_more_writes_the_last_one_had) {
+static void publishes_batch(int count) {
+    while (count--) writes('m', 0, 1);
+    tick();
+    expect("all: deltas 0");
+}
+
+static void spends_its_credit(void) { publishes_batch(79); }
+
+STORY(without_credit_the_next_batch_waits_the_longer_the_more_writes_the_last_one_had) {
     static const struct {
         int writes;
         const char *sent;
@@ -19,13 +27,48 @@ STORY(the_next_batch_waits_the_longer_the_more_writes_the_last_one_had) {
                  {100, "2 all: deltas 1"}};
     begin("a", SENT(DELTAS));
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        for (int k = 0; k < cases[i].writes; k++) writes('m', 0, 1);
-        tick();
-        expect("all: deltas 0");
+        spends_its_credit();
+        publishes_batch(cases[i].writes);
         publishes(1, 1);
         pass(10);
         expect(cases[i].sent);
     }
+}
+
+STORY(writes_between_short_pipelines_do_not_wait) {
+    begin("a", SENT(DELTAS));
+    for (int ms = 0; ms < 20; ms++) {
+        publishes_batch(20);
+        publishes_batch(1);
+        publishes_batch(1);
+        pass(1);
+        expect("");
+    }
+}
+
+STORY(a_stream_of_single_writes_earns_no_credit) {
+    begin("a", SENT(DELTAS));
+    for (int i = 0; i < 50; i++, stage.now_us += 50) publishes_batch(1);
+    publishes_batch(2);
+    publishes(1, 1);
+    pass(1);
+    expect("0.1 all: deltas 1");
+}
+
+static void sends_slowly(void *self, uint32_t shard) { (void)self, (void)shard, stage.now_us += 3 * MS; }
+
+STORY(sending_leaves_time_for_the_frames_that_arrive) {
+    config.before_send = sends_slowly, config.shard_count = 5;
+    begin("a", 0);
+    for (uint32_t s = 0; s < 5; s++) writes('m', s, 70000);
+    tick();
+    assert_int_equal(g->stats.deltas_sent, 2);
+    for (int ms = 0; ms <= 12; ms++, stage.now_us += MS) {
+        says('a', DELTAS, "0");
+        assert_int_equal(g->stats.deltas_sent, ms < 12 ? 2 : 4);
+    }
+    tick();
+    assert_int_equal(g->stats.deltas_sent, 5);
 }
 
 STORY(a_node_without_peers_keeps_no_log_and_looks_seldom) {
@@ -170,6 +213,7 @@ STORY(a_writer_wakes_the_thread_only_for_writes_that_must_wait) {
     config.flushed_by_writers = true;
     begin("a", SENT(DELTAS));
     assert_true(gossip_may_sleep(g));
+    spends_its_credit();
     writes('m', 0, 1), writes('m', 0, 1);
     gossip_flush(g);
     expect("all: deltas 0");
@@ -482,7 +526,10 @@ STORY(the_last_whole_view_of_each_peer_is_kept) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_next_batch_waits_the_longer_the_more_writes_the_last_one_had),
+        cmocka_unit_test(writes_between_short_pipelines_do_not_wait),
+        cmocka_unit_test(a_stream_of_single_writes_earns_no_credit),
+        cmocka_unit_test(sending_leaves_time_for_the_frames_that_arrive),
+        cmocka_unit_test(without_credit_the_next_batch_waits_the_longer_the_more_writes_the_last_one_had),
         cmocka_unit_test(a_node_without_peers_keeps_no_log_and_looks_seldom),
         cmocka_unit_test(a_node_with_a_store_keeps_its_log_before_its_first_step),
         cmocka_unit_test(deltas_share_messages_of_about_64_kilobytes),
