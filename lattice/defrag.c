@@ -48,7 +48,7 @@ static bool move_lists(struct shard *shard, struct relocator *r, struct defrag_c
 }
 
 static bool move_schedule(struct shard *shard, struct relocator *r, struct defrag_cursor *c) {
-    return relocate_ranked(r, &cache_of(shard)->fields.schedule.order, &c->at, relocate_plain, NULL);
+    return relocate_ranked(r, &cache_of(shard)->fields.schedule.blocks, &c->at, relocate_plain, NULL);
 }
 
 static bool move_revocations(struct shard *shard, struct relocator *r, struct defrag_cursor *c) {

@@ -138,7 +138,10 @@ static void carry_term(struct shard *shard, struct key_ref ref, struct key *key,
 void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, __int128 by, int64_t now_ms) {
     struct key *key = key_for_part(shard, ref, type, now_ms);
     int64_t at_ms = type == KEY_HASH ? life_for_write(shard, ref, &key, name, true, now_ms).end_ms : EXPIRY_NEVER;
-    if (at_ms != EXPIRY_NEVER) carry_term(shard, ref, key, name, at_ms, now_ms);
+    if (at_ms != EXPIRY_NEVER) {
+        carry_term(shard, ref, key, name, at_ms, now_ms);
+        key = shard_key_by_ref(shard, ref);
+    }
     write_increase(shard, ref, key, kind_adding(type_kind(type)), name, by, now_ms);
     part_written(shard, ref, now_ms);
 }

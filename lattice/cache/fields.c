@@ -2,7 +2,7 @@
 
 #include "lattice/cache/writes.h"
 
-#define HELD_BYTES 160U /* of a field besides its name and value: its term, its place in the agenda, and its ticket */
+#define HELD_BYTES 112U /* of a field besides its name and value: its term, its place in the agenda, and its ticket */
 
 static struct expiring_fields *fields_of(const struct shard *shard) { return &cache_of(shard)->fields; }
 
@@ -143,53 +143,62 @@ static void hold(struct shard *shard, uint64_t key_hash, const struct field_life
     count_bytes(shard, one.bytes);
 }
 
-static void schedule(struct shard *shard, uint64_t key_hash, struct agenda *agenda) {
-    struct timeline *all = &fields_of(shard)->schedule;
-    uint64_t told = timeline_until(&agenda->ends, agenda->told_ms);
-    int64_t next_ms = told < timeline_count(&agenda->ends) ? timeline_at(&agenda->ends, told).at_ms : 0;
+static void schedule(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    struct pairs *all = &fields_of(shard)->schedule;
+    struct agenda *agenda = key_agenda(key);
+    int64_t next_ms = agenda_bound_after(key, agenda->told_ms);
+    if (next_ms == EXPIRY_NEVER) next_ms = 0;
     if (next_ms == agenda->next_ms) return;
-    if (agenda->next_ms) timeline_remove(all, (struct moment){agenda->next_ms, key_hash}, &shard->aside);
-    if (next_ms) timeline_add(all, (struct moment){next_ms, key_hash}, &shard->aside);
+    if (agenda->next_ms) pairs_remove(all, (struct pair){agenda->next_ms, key_hash}, &shard->aside);
+    if (next_ms) pairs_add(all, (struct pair){next_ms, key_hash}, &shard->aside);
     agenda->next_ms = next_ms;
 }
 
 static bool is_due(const struct field_life *life, int64_t now_ms) { return life->term_hash && (!life->has_end || life->end_ms <= now_ms); }
 
-void fields_life_changed(struct shard *shard, uint64_t key_hash, struct agenda *agenda, const struct field_life *life) {
+void fields_life_changed(struct shard *shard, const struct key *key, uint64_t key_hash, const struct field_life *life) {
     note_lost_end(shard, key_hash, life);
-    if (is_due(life, agenda->told_ms))
+    if (is_due(life, key_agenda(key)->told_ms))
         hold(shard, key_hash, life, 0);
     else
         release(shard, id_of(key_hash, life->field_hash));
-    schedule(shard, key_hash, agenda);
+    schedule(shard, key, key_hash);
 }
 
-static void hold_expired(struct shard *shard, const struct key *key, uint64_t key_hash, uint64_t field_hash) {
-    struct handle handle;
-    if (!handle_find(shard, (struct key *)key, key_hash, field_hash, IN_NO_RUN, &handle)) return;
-    struct bytes name = field_name(handle.field);
-    struct field_life life = field_life(shard, key, name);
-    hold(shard, key_hash, &life, name.len + (handle.element->sibling_count ? handle.element->siblings->len : 0));
+struct holding {
+    struct shard *shard;
+    const struct key *key;
+    uint64_t key_hash;
+    int64_t now_ms;
+    size_t count, max;
+};
+
+static bool hold_expired(const struct field *field, int64_t end_ms, void *arg) {
+    struct holding *h = arg;
+    struct agenda *agenda = key_agenda(h->key);
+    struct view view;
+    if (end_ms > h->now_ms || (h->count >= h->max && end_ms > agenda->told_ms)) return false;
+    struct field_life life = field_life(h->shard, h->key, field_name(field));
+    const struct element *value = field_element(field, &view);
+    agenda->told_ms = end_ms;
+    hold(h->shard, h->key_hash, &life, field_name(field).len + (value->sibling_count ? value->siblings->len : 0));
+    h->count++;
+    return true;
 }
 
 /* Holds about `max` fields, and returns how many. Fields with equal times stay together. */
 static size_t hold_some(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms, size_t max) {
     struct agenda *agenda = key_agenda(key);
-    size_t count = 0;
+    struct holding h = {shard, key, key_hash, now_ms, 0, max};
     if (now_ms < agenda->told_ms - STEP_BACK_MS) {
         agenda->told_ms = now_ms;
-        schedule(shard, key_hash, agenda);
+        schedule(shard, key, key_hash);
     }
     if (!agenda->next_ms || agenda->next_ms > now_ms) return 0;
-    for (uint64_t rank = timeline_until(&agenda->ends, agenda->told_ms); rank < timeline_count(&agenda->ends); rank++, count++) {
-        struct moment end = timeline_at(&agenda->ends, rank);
-        if (end.at_ms > now_ms || (count >= max && end.at_ms > agenda->told_ms)) break;
-        agenda->told_ms = end.at_ms;
-        hold_expired(shard, key, key_hash, end.hash);
-    }
-    schedule(shard, key_hash, agenda);
-    if (cache_of(shard)->watched && key_expiry(key) > now_ms) watched_fields_expired(shard, key, key_hash);
-    return count;
+    agenda_each_after(key, agenda->told_ms, hold_expired, &h);
+    schedule(shard, key, key_hash);
+    if (h.count && cache_of(shard)->watched && key_expiry(key) > now_ms) watched_fields_expired(shard, key, key_hash);
+    return h.count;
 }
 
 void fields_hold(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
@@ -291,12 +300,12 @@ static void go_round(struct shard *shard, int64_t now_ms, int64_t grace_ms, size
 
 int64_t fields_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max) {
     struct expiring_fields *f = fields_of(shard);
-    for (size_t steps = 0; steps < max && timeline_count(&f->schedule) && timeline_at(&f->schedule, 0).at_ms <= now_ms;) {
-        uint64_t hash = timeline_at(&f->schedule, 0).hash;
+    for (size_t steps = 0; steps < max && pairs_count(&f->schedule) && pairs_at(&f->schedule, 0).key <= now_ms;) {
+        uint64_t hash = pairs_at(&f->schedule, 0).value;
         steps += 1 + hold_some(shard, shard_key_by_hash(shard, hash), hash, now_ms, max - steps);
     }
     if (f->held.count) go_round(shard, now_ms, grace_ms, max);
-    int64_t next_ms = timeline_count(&f->schedule) ? timeline_at(&f->schedule, 0).at_ms : EXPIRY_NEVER;
+    int64_t next_ms = pairs_count(&f->schedule) ? pairs_at(&f->schedule, 0).key : EXPIRY_NEVER;
     if (!f->held.count) return next_ms;
     if (f->round.runs) return now_ms;
     return f->round.again_ms && f->round.again_ms < next_ms ? f->round.again_ms : next_ms;
@@ -326,7 +335,7 @@ void fields_fini(struct shard *shard) {
     struct sorted_at at = {0};
     for (const struct held_field *one; (one = sorted_next(&f->held, &at)); at.at++) count_bytes(shard, -one->bytes);
     sorted_fini(&f->held, &shard->aside);
-    timeline_fini(&f->schedule, &shard->aside);
+    pairs_fini(&f->schedule, &shard->aside);
     buf_fini(&f->lost);
     *f = FIELDS_EMPTY;
 }

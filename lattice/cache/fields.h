@@ -2,7 +2,7 @@
  *
  * An expired field is hidden at once, and **held** as an expired key is (held.h): it gets a ticket, and is removed when gossip has
  * confirmed that no member can have extended its TTL. Terms that count for no value are held and removed in the same way, since their value
- * may be in flight. The **schedule** has one entry for each hash, with the time of its next field. So nothing is ever scanned.
+ * may be in flight. The **schedule** has one entry for each hash, no later than the end of its next field. So no keys are scanned.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_FIELDS_H
@@ -10,6 +10,7 @@
 
 #include "core/sorted.h"
 #include "lattice/storage/terms.h"
+#include "lattice/values/pairs.h"
 
 struct held_field {
     uint64_t id; /* derived from the key hash and the field hash */
@@ -21,8 +22,8 @@ struct held_field {
 
 /* Part of a shard. Starts as FIELDS_EMPTY. */
 struct expiring_fields {
-    struct timeline schedule; /* (time, key hash) */
-    struct sorted held;       /* struct held_field */
+    struct pairs schedule; /* (time, key hash) */
+    struct sorted held;    /* struct held_field */
     struct {
         bool runs;
         uint64_t id;       /* the cursor */
@@ -33,7 +34,7 @@ struct expiring_fields {
 };
 #define FIELDS_EMPTY ((struct expiring_fields){.held.width = sizeof(struct held_field)})
 
-void fields_life_changed(struct shard *shard, uint64_t key_hash, struct agenda *agenda, const struct field_life *life); /* a hook */
+void fields_life_changed(struct shard *shard, const struct key *key, uint64_t key_hash, const struct field_life *life); /* a hook */
 /* Holds the key's expired fields, and notifies watchers. `key` may be NULL. */
 void fields_hold(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms);
 /* For shard_expire_due. Returns when to call it again. */
@@ -48,7 +49,7 @@ void fields_fini(struct shard *shard);
 /* These two change a key that may move or be freed, and that need not exist. */
 void field_drop_terms(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms);
 void field_drop(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms); /* with its terms, also if it has expired */
-/* Writes a term of a live field. `alone`: it also replaces other replicas' terms of this sort. */
+/* Writes a term of a live field. The key may move. `alone`: it also replaces other replicas' terms of this sort. */
 void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name, enum term_sort sort, struct bytes text, bool alone,
                       int64_t now_ms);
 

@@ -169,9 +169,8 @@ bool held_is_spared(struct shard *shard, uint64_t key_hash) {
 
 int64_t shard_first_end_ms(const struct shard *shard, uint64_t key_hash) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    const struct agenda *agenda = key ? key_agenda(key) : NULL;
     int64_t key_ms = expiry_due(shard, key, key_hash, NULL);
-    int64_t field_ms = agenda && timeline_count(&agenda->ends) ? timeline_at(&agenda->ends, 0).at_ms : EXPIRY_NEVER;
+    int64_t field_ms = key && key_agenda(key) ? agenda_first_after(key, INT64_MIN) : EXPIRY_NEVER;
     return field_ms < key_ms ? field_ms : key_ms;
 }
 

@@ -48,17 +48,9 @@ static void find_prolongation(struct comparing *c) {
     if (!is_new) lacked_each(c->shard, c->key_hash, look_at_expiry, c);
 }
 
-static uint64_t given_term_hash(const struct shard *shard, struct bytes field) {
-    struct buf name = {0};
-    term_name(&name, field, TERM_GIVEN);
-    uint64_t hash = shard_field_hash(shard, KIND_TERM, buf_bytes(&name));
-    buf_fini(&name);
-    return hash;
-}
-
 static const struct element *given_term(const struct comparing *c, struct bytes field, struct handle *handle) {
-    bool found =
-        c->key && key_agenda(c->key) && handle_find(c->shard, c->key, c->key_hash, given_term_hash(c->shard, field), IN_NO_RUN, handle);
+    bool found = c->key && key_agenda(c->key) &&
+                 handle_find(c->shard, c->key, c->key_hash, term_hash(c->shard, field, TERM_GIVEN), IN_NO_RUN, handle);
     return found ? handle->element : &nothing;
 }
 
@@ -167,7 +159,7 @@ static void ask_if_unseen(const struct lacked_write *write, void *arg) {
 /* Ghosts show that no client has removed the field here, but not when it ends. After an earlier copy, a term may be of the new field. */
 static void ask_about_terms(const struct comparing *c, struct bytes copy, struct buf *question) {
     if (!c->kept_field.data || c->earlier.begun_ms) return;
-    struct asking a = {.seen = &c->seen, .term_hash = given_term_hash(c->shard, c->kept_field)};
+    struct asking a = {.seen = &c->seen, .term_hash = term_hash(c->shard, c->kept_field, TERM_GIVEN)};
     struct handle handle;
     const struct element *term = lacked_element(c->shard, c->key_hash, c->field_hash) ? given_term(c, c->kept_field, &handle) : &nothing;
     wire_init(&a.wire, c->shard->config.replicas);

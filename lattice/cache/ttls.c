@@ -42,11 +42,11 @@ double shard_mean_ttl(const struct shard *shard, unsigned database, size_t sampl
 }
 
 uint64_t shard_timed_hashes(const struct shard *shard, unsigned database) {
-    const struct timeline *schedule = &cache_of(shard)->fields.schedule;
-    uint64_t all = timeline_count(schedule), looks = min_u64(all, HASH_SAMPLES), found = 0;
+    const struct pairs *schedule = &cache_of(shard)->fields.schedule;
+    uint64_t all = pairs_count(schedule), looks = min_u64(all, HASH_SAMPLES), found = 0;
     if (!shard->bases) return database ? 0 : all;
     for (uint64_t i = 0; i < looks; i++) {
-        const struct key *key = shard_key_by_hash(shard, timeline_at(schedule, i * all / looks).hash);
+        const struct key *key = shard_key_by_hash(shard, pairs_at(schedule, i * all / looks).value);
         found += key && database_of(key_name(key)) == database;
     }
     return looks ? found * all / looks : 0;

@@ -110,6 +110,7 @@ static bool end_expiry_with_fields(struct shard *shard, struct key_ref ref, stru
     if (!key_fields_ended(key, now_ms) || !key_is_whole(shard, ref.hash) || held_find(shard, ref.hash)) return false;
     if (cache_of(shard)->watched) watched_pause(shard, true);
     key_clear_expiry(shard, key, now_ms);
+    key_renew_verdict(shard, shard_key_by_ref(shard, ref), ref.hash);
     if (cache_of(shard)->watched) watched_pause(shard, false);
     return true;
 }

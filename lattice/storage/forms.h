@@ -2,6 +2,7 @@
 #ifndef ANNEAL_LATTICE_STORAGE_FORMS_H
 #define ANNEAL_LATTICE_STORAGE_FORMS_H
 
+#include "lattice/storage/agenda.h"
 #include "lattice/storage/keys.h"
 #include "lattice/storage/lifetime.h"
 #include "lattice/storage/noted.h"
@@ -16,7 +17,7 @@
  *   small    one allocation for a hash, set or sorted set with few short elements (small.h)
  *   loose    the structs below, with separate allocations. Holds anything, including concurrent writes
  *
- * Most elements of lists and streams are stored in runs (runs.h).
+ * Most elements of lists and streams are stored in runs (runs.h). Most terms are stored in their fields (inline_terms.h).
  *
  * So a `struct key *` or `struct field *` may point to packed bytes: check form_of before you read members. */
 struct field {
@@ -46,8 +47,14 @@ struct part {
     uint32_t live;         /* elements that clients see */
     uint32_t timed;        /* live elements written under an expiry: element_is_timed */
     struct tally *tally;   /* NULL: the part is not large */
-    struct table elements; /* without those in runs */
-    struct ranked order[]; /* the sorted live elements, for ordered types only. Terms store their struct agenda here */
+    struct table elements; /* without those in runs, and inline terms */
+    struct ranked order[]; /* the sorted live elements, for ordered types only. Terms store their struct loose_agenda here */
+};
+
+/* Room in which an inline term is shown as a packed field. */
+struct shown_term {
+    struct field *host;
+    uint8_t bytes[SMALL_NAME_MAX + TERM_ENTRY_BYTES + 28];
 };
 
 /* To find fields with table_find: arg is a struct bytes, or a struct hash_ref. */
@@ -70,6 +77,13 @@ static inline struct part *key_part(const struct key *key, enum kind kind) {
 }
 struct field *small_by_hash(const struct shard *shard, const struct key *small, uint64_t field_hash);
 const struct table *key_fields(const struct key *key, enum kind kind); /* an empty table if there are none */
+/* The first field of a loose hash that has this tag (core/table.h), and for which `match` is true. */
+static inline struct field *field_with_tag(const struct key *key, uint32_t tag, bool (*match)(void *item, const void *arg),
+                                           const void *arg) {
+    return table_find(key_fields(key, KIND_FIELD), (uint64_t)tag << (64 - TABLE_TAG_BITS), match, arg);
+}
+static inline struct loose_agenda *part_agenda(const struct part *terms) { return (struct loose_agenda *)(uintptr_t)(terms + 1); }
+static inline struct loose_agenda *key_loose_agenda(const struct key *key) { return part_agenda(key_part(key, KIND_TERM)); }
 struct part *part_make(struct shard *shard, struct key *key, enum kind kind);
 void part_free(struct shard *shard, struct key *key, struct part *part);
 void part_fini(struct shard *shard, struct part *part); /* part_free for a detached part */
@@ -147,7 +161,7 @@ static inline bool key_changes_in_place(const struct key *key) {
 }
 /* True if reading the key updates nothing, not even its cached type or its agenda's time. */
 static inline bool key_is_read_in_place(const struct key *key, bool any_size) {
-    if (form_of(key) != FORM_LOOSE) return true;
+    if (form_of(key) != FORM_LOOSE) return !small_has_agenda(key);
     const struct part *part = key->parts;
     if (!any_size || !part || part->next) return false;
     return element_live(&key->string) ? part->kind == KIND_NOTE : !kind_has_runs(part->kind) && !kind_is_remark(part->kind);
@@ -155,8 +169,9 @@ static inline bool key_is_read_in_place(const struct key *key, bool any_size) {
 /* True if handle_find is slow without the name, so the replication log should keep it. */
 static inline bool is_found_by_name(enum kind kind, struct bytes name) { return run_takes(name, 0) && kind_has_runs(kind); }
 static inline struct agenda *key_agenda(const struct key *key) { /* NULL: the key has no terms */
+    if (form_of(key) != FORM_LOOSE) return small_has_agenda(key) ? small_agenda(key) : NULL;
     struct part *part = key_part(key, KIND_TERM);
-    return part ? (struct agenda *)(void *)(part + 1) : NULL;
+    return part ? &part_agenda(part)->agenda : NULL;
 }
 static inline bool key_has_notes(const struct key *key) { return packed_is_noted(key) || key_part(key, KIND_NOTE); }
 /* True if the key has only the note that came with its string. key_usual_note returns its value, and key_notes does not show it. */

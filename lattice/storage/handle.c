@@ -4,7 +4,7 @@
  * and counts, the second one adds it again as it is then. */
 #include <assert.h>
 
-#include "lattice/storage/state.h"
+#include "lattice/storage/inline_terms.h"
 
 /* ------------------------------------------------------------------- handles */
 
@@ -16,7 +16,7 @@ void handle_refresh(struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
     const void *packed = NULL;
     handle->loose = NULL;
-    if (handle->field && in_small(handle)) {
+    if (handle->field && in_small(handle) && kind != KIND_TERM) {
         handle->element = small_view(handle->key, handle->field, &handle->view);
         return;
     }
@@ -69,6 +69,7 @@ bool handle_find(struct shard *shard, struct key *key, uint64_t hash, uint64_t f
     } else if (kind_has_field(kind)) {
         out->field = is_small(key) ? small_by_hash(shard, key, ref.hash) : table_find(key_fields(key, kind), ref.hash, field_has_hash, &ref);
         if (!out->field && !is_small(key)) out->field = find_in_runs(shard, key, ref.hash, name, &out->in);
+        if (!out->field && kind == KIND_TERM) inline_find(shard, out, name);
         if (!out->field) return false;
     }
     handle_refresh(out);
@@ -81,7 +82,8 @@ void handle_note(const struct shard *shard, struct key *noted, uint64_t hash, st
 
 /* True if the key's present form may have room for such an element, so that it need not get the loose form first. */
 static bool has_place(const struct key *key, enum kind kind) {
-    if (kind_is_remark(kind)) return kind == KIND_NOTE && key && packed_takes_note(key);
+    if (kind == KIND_TERM) return key && is_small(key) && small_kind(key) == KIND_FIELD;
+    if (kind == KIND_NOTE) return key && packed_takes_note(key);
     if (key && packed_is_noted(key)) return false;
     if (!kind_has_field(kind)) return kind == KIND_EXPIRY || !key || !is_small(key);
     return !key || (is_small(key) && small_kind(key) == kind);
@@ -104,7 +106,8 @@ void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint6
     enum kind kind = kind_of(hash);
     prepare(shard, ref, key, hash, name, out);
     if (kind_has_field(kind) && out->key)
-        out->field = is_small(out->key) ? small_find(out->key, name) : table_find(key_fields(out->key, kind), hash, field_is_named, &name);
+        out->field = is_small(out->key) && kind != KIND_TERM ? small_find(out->key, name) : table_find(key_fields(out->key, kind), hash, field_is_named, &name);
+    if (kind == KIND_TERM && !out->field) inline_find(shard, out, name);
     if (kind_has_field(kind) && out->key && !out->field && !is_small(out->key) && find_in_runs(shard, out->key, hash, name.len ? name : IN_NO_RUN, &out->in)) {
         struct part *part = key_part(out->key, kind); /* the element may need more room than a run has */
         out->field = runs_take_out(shard, part, &out->in, hash);
@@ -122,6 +125,7 @@ void handle_drop_if(struct shard *shard, struct handle *handle, bool (*gone)(str
     }
     if (!handle->element->sibling_count || !gone(handle->element->siblings[0].dot, arg)) return;
     if (handle->field_hash == KIND_EXPIRY) packed_drop_expiry(handle->key);
+    else if (handle_is_inline(handle)) inline_drop(shard, handle);
     else if (in_small(handle)) small_drop(handle->key, handle->field);
     else if (handle->field && is_in_run(handle->field)) run_drop(((struct in_run *)handle->field)->run, ((struct in_run *)handle->field)->place);
     else packed_drop_write(packed_of(handle));
@@ -186,16 +190,28 @@ static const void *place_in_small(const struct shard *shard, const struct handle
     return rank < order->count ? ranked_at(order, rank) : NULL;
 }
 
+/* The trailer of a host refers to its write, so it is encoded anew. False if it does not fit. */
+static bool renew_trailer(const struct shard *shard, const void *small, const void *host, const struct sibling *s, uint8_t *room, struct bytes *out) {
+    struct trailer trailer;
+    inline_read(shard, small, host, &trailer);
+    *out = trailer_encode(&trailer, shard->config.replicas, s, room);
+    return small_takes_trailer(small, host, s->len, out->len);
+}
+
 /* Stores the element in a small collection. False if it does not fit. */
 static bool put_small(struct shard *shard, struct handle *handle, const struct element *e) {
     const struct sibling *s = e->siblings;
     struct small_write write = {handle->field_name, bytes_of(s->data, s->len), handle->field_hash, s->dot, s->clock};
-    void *small = handle->key;
-    if (!small_takes(small, handle->field, &write)) return false;
+    void *small = handle->key, *host = small && small_has_agenda(small) ? small_find_host(small, write.name) : NULL;
+    void *old = host ? host : handle->field;
+    uint8_t room[TRAILER_BYTES_MAX];
+    struct bytes trailer = {0};
+    if (!small_takes(small, old, &write) || (host && !renew_trailer(shard, small, host, s, room, &trailer))) return false;
     if (small)
-        handle->field = small_put(&small, handle->field, place_in_small(shard, handle, e), &write, &shard->account);
+        handle->field = small_put(&small, old, place_in_small(shard, handle, e), &write, &shard->account);
     else
         handle->field = small_first(small = small_new(handle->key_name, NULL, kind_of(handle->field_hash), &write, &shard->account));
+    if (host) handle->field = small_set_trailer(&small, handle->field, trailer, &shard->account);
     key_moved(shard, handle, small);
     handle->view.one = (struct sibling){s->dot, s->clock, (uint8_t *)(uintptr_t)small_value(handle->field).data, s->len};
     handle->view.element = (struct element){.siblings = &handle->view.one, .sibling_count = 1};
@@ -222,9 +238,10 @@ static void leave_run(struct shard *shard, struct handle *handle) {
     handle->field = runs_take_out(shard, key_part(handle->key, kind_of(handle->field_hash)), (struct in_run *)handle->field, handle->field_hash);
 }
 
-/* Gives an element that is being changed a place of its own, outside of small collections and runs. */
+/* Gives an element that is being changed a place of its own, outside of small collections, runs and hosts. */
 static void stand_alone(struct shard *shard, struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
+    if (kind == KIND_TERM) inline_take_out(shard, handle);
     if (!has_loose_key(handle)) {
         handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
         handle->field = table_find(key_fields(handle->key, kind), handle->field_hash, field_is_named, &handle->field_name);
@@ -233,6 +250,7 @@ static void stand_alone(struct shard *shard, struct handle *handle) {
         if (!handle->field) handle->field = find_in_runs(shard, handle->key, handle->field_hash, handle->field_name, &handle->in);
         if (handle->field) part->live -= !handle->was_live; /* it is new, and handle_end_change will count it */
         if (handle->field) part->timed += (uint32_t)handle->was_timed - element_is_timed(field_element(handle->field, &handle->view));
+        if (key_agenda(handle->key)) terms_loosened(shard, handle);
     }
     if (handle->field && is_in_run(handle->field)) leave_run(shard, handle);
     handle_refresh(handle);
@@ -270,16 +288,29 @@ static void put_packed(struct shard *shard, struct handle *handle, const struct 
     handle_refresh(handle);
 }
 
+static void put_host(struct shard *shard, struct handle *handle, const struct element *e) {
+    struct trailer trailer;
+    inline_read(shard, handle->key, handle->field, &trailer);
+    put_packed(shard, handle, e, NULL);
+    handle->field = inline_restore(shard, handle->key, handle->field, handle->field_hash, &trailer);
+    handle_refresh(handle);
+}
+
 /* Stores the new content of an element that is not loose, in the smallest form that has room for it. A packed key also has
  * its expiry, or its string, which stays as it is. */
 static void put_compact(struct shard *shard, struct handle *handle, const struct element *e) {
     struct view view;
     static const struct element nothing;
-    if (kind_has_field(kind_of(handle->field_hash))) {
+    if (kind_of(handle->field_hash) == KIND_TERM) {
+        if (inline_put(shard, handle, e)) return;
+        stand_alone(shard, handle);
+        put_packed(shard, handle, e, NULL);
+    } else if (kind_has_field(kind_of(handle->field_hash))) {
         bool is_note = kind_of(handle->field_hash) == KIND_NOTE;
         if (!has_loose_key(handle) && (is_note ? put_noted(shard, handle, e) : put_small(shard, handle, e))) return;
         if (!has_loose_key(handle)) stand_alone(shard, handle);
-        if (!put_in_run(shard, handle, e)) put_packed(shard, handle, e, NULL);
+        if (handle->field && packed_is_host(handle->field)) put_host(shard, handle, e);
+        else if (!put_in_run(shard, handle, e)) put_packed(shard, handle, e, NULL);
     } else if (in_small(handle)) {
         struct key *old = handle->key;
         key_moved(shard, handle, small_copy(old, e, &shard->account));
@@ -296,8 +327,11 @@ static struct element *handle_loosen(struct shard *shard, struct handle *handle)
     enum kind kind = kind_of(handle->field_hash);
     if (handle->loose) return handle->loose;
     if (kind_has_field(kind)) {
+        struct trailer trailer;
         stand_alone(shard, handle);
+        inline_read(shard, handle->key, handle->field, &trailer);
         handle->field = field_loosen(shard, &part_make(shard, handle->key, kind)->elements, handle->field, handle->field_hash, handle->field_name);
+        inline_restore(shard, handle->key, handle->field, handle->field_hash, &trailer);
     } else {
         handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
     }
@@ -359,7 +393,10 @@ void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, uin
 }
 
 void handle_settle(struct shard *shard, struct handle *handle, bool key_was_live) {
-    if (handle->field && has_loose_key(handle)) field_settle(shard, handle->key, handle->field, handle->field_hash);
+    if (handle->field && has_loose_key(handle)) {
+        if (handle_is_inline(handle)) inline_settle(shard, handle);
+        else field_settle(shard, handle->key, handle->field, handle->field_hash);
+    }
     if (handle->key) key_shape(shard, handle->key, handle->key_hash, key_was_live);
 }
 
@@ -436,6 +473,7 @@ static void count_expiry(struct shard *shard, struct handle *handle) {
 
 static void count_field(struct shard *shard, struct handle *handle, bool live, uint64_t hash) {
     ages_end_change(shard, handle);
+    if (small_has_agenda(handle->key)) terms_end_change(shard, handle);
     if (!has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
     if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
@@ -515,6 +553,7 @@ static void each_element(struct shard *shard, struct key *key, bool live_only, v
     }
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
         if (part->live || !live_only) each_field(shard, key, hash, part, live_only, visit, arg);
+    if (key_agenda(key)) inline_each(shard, key, hash, visit, arg);
 }
 
 void key_each(struct shard *shard, struct key *key,

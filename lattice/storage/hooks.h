@@ -6,7 +6,6 @@
 
 #include "lattice/storage/keys.h"
 
-struct agenda;
 struct field_life;
 struct handle;
 struct removal;
@@ -41,7 +40,7 @@ struct hooks {
     void (*element_changed)(struct shard *shard, const struct handle *handle, uint64_t hash_by);
     void (*key_changed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool was_live, bool has_new_verdict);
     /* A field or one of its terms has changed, at a key with terms. */
-    void (*life_changed)(struct shard *shard, uint64_t key_hash, struct agenda *agenda, const struct field_life *life);
+    void (*life_changed)(struct shard *shard, const struct key *key, uint64_t key_hash, const struct field_life *life);
 
     /* Merges. The first three hooks run before key_settle. expiry_lost may get a NULL key. */
     void (*expiry_lost)(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);

@@ -9,7 +9,7 @@
  * they split such a key into separate elements. */
 #include <assert.h>
 
-#include "lattice/storage/state.h"
+#include "lattice/storage/inline_terms.h"
 
 /* ------------------------------------------------------------------ tables The tables find items by hash. Packed items do
  * not store their hash, so it is computed from the name when needed. */
@@ -174,10 +174,13 @@ const struct table *key_fields(const struct key *key, enum kind kind) {
  * longer fits, and is packed again after a change if it fits. */
 
 size_t part_size(enum kind kind) {
-    return sizeof(struct part) + (kind == KIND_TERM ? sizeof(struct agenda) : kind_has_order(kind) ? sizeof(struct ranked) : 0);
+    return sizeof(struct part) + (kind == KIND_TERM ? sizeof(struct loose_agenda) : kind_has_order(kind) ? sizeof(struct ranked) : 0);
 }
 
-bool part_is_empty(const struct part *part) { return !part->elements.count && !(kind_has_order(part->kind) && part->order->count); }
+bool part_is_empty(const struct part *part) {
+    if (part->elements.count) return false;
+    return part->kind == KIND_TERM ? !pairs_count(&part_agenda(part)->index) : !(kind_has_order(part->kind) && part->order->count);
+}
 
 struct part *part_make(struct shard *shard, struct key *key, enum kind kind) {
     struct part *part = key_part(key, kind);
@@ -190,14 +193,17 @@ struct part *part_make(struct shard *shard, struct key *key, enum kind kind) {
     while (*at && (*at)->kind < kind) at = &(*at)->next;
     part->next = *at;
     *at = part;
-    if (kind == KIND_TERM) key_agenda(key)->shard = shard;
+    if (kind == KIND_TERM) part_agenda(part)->agenda = agenda_empty(shard);
     return part;
 }
 
 /* The part must be empty. */
 void part_free(struct shard *shard, struct key *key, struct part *part) {
     struct part **at = &key->parts;
-    if (part->kind == KIND_TERM) timeline_fini(&key_agenda(key)->ends, &shard->aside);
+    if (part->kind == KIND_TERM) {
+        pairs_fini(&part_agenda(part)->ends, &shard->aside);
+        pairs_fini(&part_agenda(part)->index, &shard->aside);
+    }
     while (*at != part) at = &(*at)->next;
     *at = part->next;
     part_fini(shard, part);
@@ -301,6 +307,7 @@ struct key *key_loosen(struct shard *shard, struct key *old, struct key_ref ref)
     }
     struct view view;
     if (is_small(old) && small_count(old)) unpack_small(shard, old, key);
+    if (small_has_agenda(old)) inline_loosen(shard, old, key);
     if (packed_is_noted(old) && !noted_is_gone(old)) unpack_note(shard, old, key);
     unpack_into(shard, key_string_element(old, &view), &key->string);
     unpack_into(shard, packed_view_expiry(old, &view), &key->expiry);
@@ -418,6 +425,22 @@ static void in_run_settle(struct shard *shard, struct key *key, struct part *par
     key->lighter = true;
 }
 
+/* Returns the field's new address. */
+static struct field *field_pack(struct shard *shard, struct key *key, struct part *part, struct field *field, uint64_t hash) {
+    struct view view;
+    struct trailer trailer;
+    void *packed = packed_new(field_name(field), field_element(field, &view), NULL, &shard->account);
+    table_replace(&part->elements, hash, field, packed);
+    if (kind_has_order(part->kind) && field_live(field)) ranked_replace(part->order, part_rank(shard, part, field), packed);
+    if (packed_is_host(field)) {
+        inline_read(shard, key, field, &trailer);
+        packed = inline_restore(shard, key, packed, hash, &trailer);
+    }
+    key->lighter = true;
+    field_free(shard, field);
+    return packed;
+}
+
 void field_settle(struct shard *shard, struct key *key, struct field *field, uint64_t hash) {
     struct part *part = key_part(key, kind_of(hash));
     struct table *table = &part->elements;
@@ -425,20 +448,17 @@ void field_settle(struct shard *shard, struct key *key, struct field *field, uin
         in_run_settle(shard, key, part, (const struct in_run *)field);
         return;
     }
+    if (packed_is_host(field)) field = inline_trim(shard, key, field, hash);
     if (field_empty(field)) {
         table_remove(table, hash, field, &shard->account);
         if (!table->count) table_fini(table, &shard->account);
         if (part_is_empty(part)) part_free(shard, key, part);
-    } else if (field_packs(field)) {
-        struct view view;
-        void *packed = packed_new(field_name(field), field_element(field, &view), NULL, &shard->account);
-        table_replace(table, hash, field, packed);
-        if (kind_has_order(part->kind) && field_live(field)) ranked_replace(part->order, part_rank(shard, part, field), packed);
-    } else {
+        key->lighter = true;
+        field_free(shard, field);
         return;
     }
-    key->lighter = true;
-    field_free(shard, field);
+    if (field_packs(field)) field = field_pack(shard, key, part, field, hash);
+    if (key->parts->next && key_fields(key, KIND_TERM)->count) inline_adopt(shard, key, field, hash);
 }
 
 static bool key_empty(const struct key *key) {
@@ -457,6 +477,7 @@ void parts_free(struct shard *shard, struct key *key) {
 
 #define SMALL_AGAIN_COUNT_MAX (SMALL_COUNT_MAX / 2) /* well below the limit for small collections, so that a key does not change back and forth */
 #define SMALL_AGAIN_BYTES_MAX (SMALL_BYTES_MAX / 2)
+#define SMALL_AGAIN_TRAILERS_MAX (SMALL_BYTES_MAX / 4) /* more bytes for a hash with terms */
 #define PACKED_BYTES 15u /* of an element, besides its name and value */
 
 /* True if the element has one write and no increments. */
@@ -464,19 +485,25 @@ static bool is_plain(const struct field *field) {
     return is_in_run(field) || (form_of(field) & (FORM_PACKED | FORM_WRITE | FORM_COUNTED)) == (FORM_PACKED | FORM_WRITE);
 }
 
+/* True if no other part follows, except for inline terms. */
+static bool is_only_part(const struct part *part) {
+    const struct part *next = part->next;
+    return !next || (next->kind == KIND_TERM && !next->elements.count && !next->next);
+}
+
 /* True if the key fits into a small collection. This is checked after an element was removed or packed, not at each write. */
 static bool becomes_small(const struct key *key) {
     const struct part *part = key->parts;
     struct part_walk walk = {.part = part};
-    size_t bytes = 0;
-    if (!key->lighter || kind_is_remark(part->kind) || part->next || part->live > SMALL_AGAIN_COUNT_MAX || part->elements.count > SMALL_AGAIN_COUNT_MAX || !element_empty(&key->string))
+    size_t bytes = 0, bytes_max = SMALL_AGAIN_BYTES_MAX + (part->next ? SMALL_AGAIN_TRAILERS_MAX : 0);
+    if (!key->lighter || kind_is_remark(part->kind) || !is_only_part(part) || part->live > SMALL_AGAIN_COUNT_MAX || part->elements.count > SMALL_AGAIN_COUNT_MAX || !element_empty(&key->string))
         return false;
     for (const struct field *field; (field = part_next(&walk));) {
         struct view view;
-        if (!is_plain(field)) return false;
+        if (!is_plain(field) || packed_trailer(field).len > SMALL_TRAILER_MAX) return false;
         size_t size = is_in_run(field) ? PACKED_BYTES + field_name(field).len + field_element(field, &view)->siblings->len : packed_size(field);
         bytes += size;
-        if (field_name(field).len > SMALL_NAME_MAX || size > SMALL_ELEMENT_MAX || bytes > SMALL_AGAIN_BYTES_MAX) return false;
+        if (field_name(field).len > SMALL_NAME_MAX || size > SMALL_ELEMENT_MAX || bytes > bytes_max) return false;
     }
     return true;
 }
@@ -496,6 +523,7 @@ static void *small_from(struct shard *shard, const struct key *key) {
         if (small) small_put(&small, NULL, NULL, &write, &shard->account);
         else small = small_new(key_name(key), key_expiry_element(key, &expiry), part->kind, &write, &shard->account);
     }
+    if (part->next) inline_pack(shard, key, &small);
     return small;
 }
 
@@ -534,7 +562,7 @@ bool key_is_only_note(const struct key *key) {
     return form_of(key) == FORM_LOOSE && !key_live(key) && !key->expiry.sibling_count && key_part(key, KIND_NOTE);
 }
 
-bool key_may_count(const struct key *key) { return form_of(key) == FORM_LOOSE || form_of(key) & FORM_COUNTED; }
+bool key_may_count(const struct key *key) { return form_of(key) == FORM_LOOSE || (form_of(key) & FORM_COUNTED && !is_small(key)); }
 
 static void *pack_key(struct shard *shard, const struct key *key) {
     struct view string, expiry;
@@ -558,7 +586,14 @@ static bool renew_verdict(struct shard *shard, struct key *key) {
     return key->verdict != before;
 }
 
+static struct key *settle_small_terms(struct shard *shard, struct key *key, uint64_t hash) {
+    key = inline_trim_small(shard, key, hash);
+    bool has_only_terms = small_has_agenda(key) && !small_count(key);
+    return has_only_terms ? key_loosen(shard, key, (struct key_ref){key_name(key), hash}) : key;
+}
+
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
+    if (small_has_agenda(key)) key = settle_small_terms(shard, key, hash);
     if (packed_is_noted(key) && packed_has_slack(key) && !noted_is_gone(key)) /* the note has outlived the value or the expiry */
         key = key_loosen(shard, key, (struct key_ref){key_name(key), hash});
     bool live = key_live(key), renewed = form_of(key) == FORM_LOOSE && renew_verdict(shard, key);
@@ -586,7 +621,7 @@ static void fields_settle(struct shard *shard, struct key *key, const struct par
     struct field **changes = mem_alloc(table->count * sizeof *changes), *field;
     size_t count = 0, at = 0;
     while ((field = table_next(table, &at))) {
-        if (!field_empty(field) && !field_packs(field)) continue;
+        if (!field_empty(field) && !field_packs(field) && !inline_has_slack(field)) continue;
         changes[count++] = field;
     }
     while (count--) field_settle(shard, key, changes[count], field_hash(shard, changes[count], kind));

@@ -80,7 +80,7 @@ static size_t pack(const struct sibling *string, const struct sibling *note, con
     for (size_t i = 0; i < u->tag_count; i++) {
         uint64_t ahead = u->tags[i][1] - clock_of(string->clock);
         memcpy(at, &u->tags[i][0], 8);
-        at = varint_put(at + 8, ahead << 1 ^ -(ahead >> 63)); /* zigzag encoding */
+        at = varint_put(at + 8, zigzag(ahead));
     }
     return (size_t)(at - out);
 }

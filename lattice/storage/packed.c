@@ -109,10 +109,21 @@ static const uint8_t *skip_write(const void *packed) {
 const uint8_t *packed_write(const void *packed, struct sibling *out) { return take_write(packed_content(packed), out); }
 bool packed_has_holes(const void *packed) { return !packed_is_noted(packed) || noted_is_gone(packed); }
 
-size_t packed_size(const void *packed) {
+static size_t size_before_trailer(const void *packed) {
     const uint8_t *at = skip_write(packed);
     size_t len = form_of(packed) & FORM_COUNTED ? varint_take(&at) : form_of(packed) & FORM_NOTED ? noted_size(at) : 0;
     return (size_t)(at - (const uint8_t *)packed) + len;
+}
+
+size_t packed_size(const void *packed) {
+    size_t size = size_before_trailer(packed);
+    return packed_is_host(packed) ? size + 1 + ((const uint8_t *)packed)[size] : size;
+}
+
+struct bytes packed_trailer(const void *field) {
+    if (!packed_is_host(field)) return (struct bytes){0};
+    const uint8_t *at = (const uint8_t *)field + size_before_trailer(field);
+    return bytes_of(at + 1, *at);
 }
 
 struct dot packed_dot(const void *packed) {
@@ -275,6 +286,16 @@ struct bytes packed_lengthen(void **packed, size_t len, struct dot dot, struct m
     return bytes_of(item + to, len);
 }
 
+void *packed_set_trailer(void *field, struct bytes trailer, struct mem_account *account) {
+    size_t at = size_before_trailer(field), was = packed_size(field), size = trailer.len ? at + 1 + trailer.len : at;
+    uint8_t *item = size == was ? field : mem_retake(account, field, was, size);
+    *item = (uint8_t)(trailer.len ? *item | FORM_HOST : *item & ~FORM_HOST);
+    if (!trailer.len) return item;
+    item[at] = (uint8_t)trailer.len;
+    memcpy(item + at + 1, trailer.data, trailer.len);
+    return item;
+}
+
 void packed_free(void *packed, struct mem_account *account) { mem_give(account, packed, packed_size(packed)); }
 
 static void drop(void *packed, unsigned what) { *(uint8_t *)packed &= (uint8_t)~what; }
@@ -290,7 +311,7 @@ static void make_hole(uint8_t *at) {
 }
 
 void packed_drop_counts_if(void *packed, bool (*gone)(const struct increment *i, const void *arg), const void *arg) {
-    uint8_t *counts = (uint8_t *)packed + (skip_write(packed) - (const uint8_t *)packed), *end = (uint8_t *)packed + packed_size(packed);
+    uint8_t *counts = (uint8_t *)packed + (skip_write(packed) - (const uint8_t *)packed), *end = (uint8_t *)packed + size_before_trailer(packed);
     const uint8_t *at = counts;
     bool live = false, reset = !(form_of(packed) & FORM_COUNT);
     if (!(form_of(packed) & FORM_COUNTED)) return;

@@ -37,6 +37,7 @@ enum form {
     FORM_COUNT = 64,   /* and some are live. If this is clear, all are reset: read floor_n as n, and floor as total */
     FORM_HOLES = 128,  /* some counts were removed: their replica is 0 */
     FORM_NOTED = 128,  /* the same bit in a packed key without counts: a note follows the value (noted.h) */
+    FORM_HOST = 4,     /* in a field, which has no expiry: a length byte and a trailer follow (inline_terms.h) */
 };
 
 /* The first byte of a key or field in any form. */
@@ -71,6 +72,12 @@ static inline bool packed_is_noted(const void *item) { return (form_of(item) & (
 static inline bool packed_takes_note(const void *item) {
     return (form_of(item) & (FORM_PACKED | FORM_WRITE | FORM_COUNTED | FORM_NOTED)) == (FORM_PACKED | FORM_WRITE);
 }
+static inline bool packed_is_host(const void *item) {
+    return (form_of(item) & (FORM_PACKED | FORM_TIMED | FORM_HOST)) == (FORM_PACKED | FORM_HOST) && form_of(item) & (FORM_WRITTEN | FORM_COUNTED);
+}
+struct bytes packed_trailer(const void *field); /* empty unless it is a host */
+/* Returns the field's new address. packed_renew and packed_new leave a trailer out. */
+void *packed_set_trailer(void *field, struct bytes trailer, struct mem_account *account);
 /* Shows the write of an item that has bytes for one, even if it was removed. Returns what follows the value. */
 const uint8_t *packed_write(const void *packed, struct sibling *out);
 struct dot packed_dot(const void *packed); /* the dot of its write or of its first count, even if removed; 0 if it never had one */
@@ -80,7 +87,7 @@ bool packed_empty(const void *packed); /* all was removed, so the owner of the t
 bool packed_has_holes(const void *packed); /* for an item with FORM_HOLES or FORM_NOTED */
 static inline bool packed_has_slack(const void *packed) {
     unsigned form = form_of(packed), places = form & (FORM_TIMED | FORM_WRITTEN);
-    return (form & FORM_HOLES && packed_has_holes(packed)) || places << 1 != (form & (FORM_EXPIRY | FORM_WRITE));
+    return (form & FORM_HOLES && packed_has_holes(packed)) || places << 1 & ~form;
 }
 const uint8_t *packed_expiry(const void *packed); /* points to the time, EXPIRY_BYTES; NULL if there is none */
 

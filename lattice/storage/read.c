@@ -56,6 +56,7 @@ double field_score(const struct shard *shard, const struct field *field) {
 static bool is_small_of(const struct key *key, enum key_type type) { return is_small(key) && small_kind(key) == type_kind(type); }
 
 const char *key_encoding(const struct key *key, enum key_type type) {
+    if (small_has_agenda(key)) return "listpackex";
     return (type == KEY_HASH || type == KEY_ZSET || type == KEY_SET) && is_small_of(key, type) ? "listpack" : type_table[type].encoding;
 }
 
@@ -67,16 +68,23 @@ static bool is_shown(const struct key *key, enum key_type type, const struct fie
     return field_live(field) && !(agenda && agenda_hides(agenda, key, field));
 }
 
+static bool small_hides(const struct key *key, const struct field *field) {
+    return small_has_agenda(key) && field && agenda_hides(small_agenda(key), key, field);
+}
+
 uint64_t key_field_count(const struct key *key, enum key_type type) {
-    if (is_small_of(key, type)) return small_count(key);
+    if (is_small_of(key, type)) return small_count(key) - (small_has_agenda(key) ? agenda_ended(key) : 0);
     const struct part *part = key_part(key, type_kind(type));
     const struct agenda *agenda = agenda_for(key, type);
-    return part ? part->live - (agenda ? agenda_ended(agenda) : 0) : 0;
+    return part ? part->live - (agenda ? agenda_ended(key) : 0) : 0;
 }
 
 struct field *key_field(const struct shard *shard, const struct key *key, enum key_type type, struct bytes name) {
     shard_assert_held(shard);
-    if (is_small_of(key, type)) return small_find(key, name);
+    if (is_small_of(key, type)) {
+        struct field *field = small_find(key, name);
+        return small_hides(key, field) ? NULL : field;
+    }
     uint64_t hash = shard_field_hash(shard, type_kind(type), name);
     struct field *field = table_find(key_fields(key, type_kind(type)), hash, field_is_named, &name);
     if (!field && kind_has_runs(type_kind(type))) return order_find(key_order(key, type), name);
@@ -112,6 +120,7 @@ static struct field *small_at(const struct key *key, size_t *at) {
     const uint8_t *from = (const uint8_t *)key;
     struct small_walk walk = *at ? (struct small_walk){from + (*at & UINT32_MAX), from + (*at >> 32)} : small_walk(key);
     struct field *field = small_next(&walk);
+    while (small_hides(key, field)) field = small_next(&walk);
     *at = (size_t)(walk.end - from) << 32 | (size_t)(walk.at - from);
     return field;
 }
@@ -147,10 +156,18 @@ struct database_counts shard_database_counts(const struct shard *shard, unsigned
     return (struct database_counts){without(shard_key_count(shard), others.keys), without(shard_expiring_count(shard), others.expiring)};
 }
 
+static struct field *small_random(const struct key *key, enum key_type type, struct rng *rng) {
+    uint64_t count = key_field_count(key, type);
+    size_t at = 0;
+    if (count == small_count(key)) return ranked_at(small_order(key), rng_below(rng, count));
+    for (uint64_t skipped = count ? rng_below(rng, count) : 0; skipped; skipped--) small_at(key, &at);
+    return small_at(key, &at);
+}
+
 #define RANDOM_TRIES 32
 
 struct field *key_field_random(const struct key *key, enum key_type type, struct rng *rng) {
-    if (is_small_of(key, type)) return ranked_at(small_order(key), rng_below(rng, small_count(key)));
+    if (is_small_of(key, type)) return small_random(key, type, rng);
     const struct table *table = key_fields(key, type_kind(type));
     for (int i = 0; i < RANDOM_TRIES; i++) {
         struct field *field = table_random(table, rng);
@@ -182,7 +199,7 @@ uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum k
         struct small_walk walk = small_walk(key);
         /* The key may have become small since the scan began. Elements before the cursor were visited then. */
         for (struct field *field; (field = small_next(&walk));)
-            if (!cursor || table_tag(field_hash(shard, field, type_kind(type))) >= cursor) visit(field, arg);
+            if ((!cursor || table_tag(field_hash(shard, field, type_kind(type))) >= cursor) && !small_hides(key, field)) visit(field, arg);
         return TABLE_TAGS;
     }
     return table_scan(key_fields(key, type_kind(type)), cursor, want, visit_live, &v);

@@ -42,15 +42,24 @@ static void *move_in_order(struct relocator *r, void *item, void *arg) {
     return fresh;
 }
 
-enum stage { IN_TABLE, IN_ORDER };
+enum stage { IN_TABLE, IN_ORDER, IN_INDEX };
 
-static bool move_part(struct relocator *r, const struct key *key, struct owner o, struct key_cursor *c) {
+static bool move_agenda(struct relocator *r, struct loose_agenda *agenda, struct key_cursor *c) {
+    if (c->stage == IN_ORDER) {
+        if (!relocate_ranked(r, &agenda->ends.blocks, &c->at, relocate_plain, NULL)) return false;
+        c->stage = IN_INDEX;
+        c->at = 0;
+    }
+    return relocate_ranked(r, &agenda->index.blocks, &c->at, relocate_plain, NULL);
+}
+
+static bool move_part(struct relocator *r, struct owner o, struct key_cursor *c) {
     if (c->stage == IN_TABLE) {
         if (!relocate_table(r, &o.part->elements, &c->at, move_in_table, &o)) return false;
         c->stage = IN_ORDER;
         c->at = 0;
     }
-    if (o.part->kind == KIND_TERM) return relocate_ranked(r, &key_agenda(key)->ends.order, &c->at, relocate_plain, NULL);
+    if (o.part->kind == KIND_TERM) return move_agenda(r, part_agenda(o.part), c);
     return !kind_has_order(o.part->kind) || relocate_ranked(r, o.part->order, &c->at, move_in_order, &o);
 }
 
@@ -58,13 +67,15 @@ static void move_parts(const struct shard *shard, const struct key *key, struct 
     for (struct part *part = key->parts; part && !c->is_open; part = part->next) {
         if (part->kind < c->kind) continue;
         if (part->kind > c->kind) *c = (struct key_cursor){.key_hash = key->hash, .kind = part->kind};
-        c->is_open = !move_part(r, key, (struct owner){shard, part}, c);
+        c->is_open = !move_part(r, (struct owner){shard, part}, c);
     }
 }
 
 struct key *key_relocate(struct shard *shard, struct key *key, struct relocator *r, struct key_cursor *rest) {
     assert(!rest->is_open);
-    key = relocate(r, key);
+    void *moved = relocate(r, key);
+    if (small_has_agenda(moved)) small_set_agenda(&moved, relocate(r, small_agenda(moved)), &shard->account);
+    key = moved;
     if (form_of(key) != FORM_LOOSE) return key;
     move_element(r, &key->string);
     move_element(r, &key->expiry);

@@ -50,9 +50,6 @@ enum stamp_flags { STAMP_LOGICAL = 1, STAMP_REPLICA = 2, STAMP_NAME = 4, STAMP_F
 #define STAMP_MARKS_SHIFT (MARKS_SHIFT - 3) /* the marks of the clock stand above the flags */
 #define STAMP_BYTES_MAX (1 + 8 + 8 + 3 + 3 + 10 + 10)
 
-/* Zigzag: small numbers of either sign become small unsigned ones. */
-static uint64_t fold(uint64_t difference) { return difference << 1 ^ (uint64_t)((int64_t)difference >> 63); }
-static uint64_t unfold(uint64_t folded) { return folded >> 1 ^ (0 - (folded & 1)); }
 /* Moves the bits that count the entries of a millisecond to the lowest place. */
 static uint64_t turn(uint64_t half) { return half << (64 - TIMED_BITS) | half >> TIMED_BITS; }
 static uint64_t turn_back(uint64_t half) { return half >> (64 - TIMED_BITS) | half << TIMED_BITS; }
@@ -61,15 +58,15 @@ static size_t put_stamp(const struct run *run, const struct run_stamp *s, uint8_
     const struct run_stamp *first = &run->first;
     uint8_t *at = to + 1;
     *to = (uint8_t)(marks_of(s->clock) >> STAMP_MARKS_SHIFT);
-    at = varint_put(at, fold(dot_counter(s->dot) - dot_counter(first->dot)));
-    at = varint_put(at, fold((uint64_t)(clock_high(s->clock) - clock_high(first->clock))));
+    at = varint_put(at, zigzag(dot_counter(s->dot) - dot_counter(first->dot)));
+    at = varint_put(at, zigzag((uint64_t)(clock_high(s->clock) - clock_high(first->clock))));
     if (s->clock & UINT16_MAX) *to |= STAMP_LOGICAL, at = varint_put(at, s->clock & UINT16_MAX);
     if (dot_replica(s->dot) != dot_replica(first->dot)) *to |= STAMP_REPLICA, at = varint_put(at, dot_replica(s->dot));
     if (s->name != expected_name(run, s->dot, s->clock)) {
         uint64_t low = (uint64_t)s->name - (uint64_t)first->name;
         *to |= STAMP_NAME;
-        at = varint_put(at, fold((uint64_t)(s->name >> 64) - (uint64_t)(first->name >> 64)));
-        at = varint_put(at, run->timed ? turn(low) : fold(low));
+        at = varint_put(at, zigzag((uint64_t)(s->name >> 64) - (uint64_t)(first->name >> 64)));
+        at = varint_put(at, run->timed ? turn(low) : zigzag(low));
     }
     return (size_t)(at - to);
 }
@@ -77,13 +74,13 @@ static size_t put_stamp(const struct run *run, const struct run_stamp *s, uint8_
 static const uint8_t *take_stamp(const struct run *run, const uint8_t *at, struct run_stamp *out) {
     const struct run_stamp *first = &run->first;
     uint8_t flags = *at++;
-    uint64_t counter = dot_counter(first->dot) + unfold(varint_take(&at));
-    uint64_t ms = (first->clock >> LOGICAL_BITS) + unfold(varint_take(&at));
+    uint64_t counter = dot_counter(first->dot) + unzigzag(varint_take(&at));
+    uint64_t ms = (first->clock >> LOGICAL_BITS) + unzigzag(varint_take(&at));
     out->clock = (ms << LOGICAL_BITS & ~MARKS_MASK) | marks_of((uint64_t)flags << STAMP_MARKS_SHIFT) | (flags & STAMP_LOGICAL ? varint_take(&at) : 0);
     out->dot = dot_make(flags & STAMP_REPLICA ? (uint32_t)varint_take(&at) : dot_replica(first->dot), counter);
     if (flags & STAMP_NAME) {
-        uint64_t high = (uint64_t)(first->name >> 64) + unfold(varint_take(&at)), low = varint_take(&at);
-        out->name = (unsigned __int128)high << 64 | ((uint64_t)first->name + (run->timed ? turn_back(low) : unfold(low)));
+        uint64_t high = (uint64_t)(first->name >> 64) + unzigzag(varint_take(&at)), low = varint_take(&at);
+        out->name = (unsigned __int128)high << 64 | ((uint64_t)first->name + (run->timed ? turn_back(low) : unzigzag(low)));
     } else {
         out->name = expected_name(run, out->dot, out->clock);
     }

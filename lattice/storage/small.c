@@ -15,7 +15,7 @@ static void set_bytes(uint8_t *content, size_t bytes) {
 struct base {
     struct dot dot;
     uint64_t clock;
-    const uint8_t *end; /* the end of the collection */
+    const uint8_t *end; /* the end of the base */
 };
 
 static struct base base_at(const uint8_t *at) {
@@ -26,7 +26,15 @@ static struct base base_at(const uint8_t *at) {
     return base;
 }
 
-size_t small_size(const void *small) { return (size_t)(base_at(small_walk(small).end).end - (const uint8_t *)small); }
+static size_t agenda_bytes(const void *small) { return small_has_agenda(small) ? sizeof(void *) : 0; }
+
+struct agenda *small_agenda(const void *small) {
+    void *agenda;
+    memcpy(&agenda, base_at(small_walk(small).end).end, sizeof agenda);
+    return agenda;
+}
+
+size_t small_size(const void *small) { return (size_t)(base_at(small_walk(small).end).end - (const uint8_t *)small) + agenda_bytes(small); }
 void small_free(void *small, struct mem_account *account) { mem_give(account, small, small_size(small)); }
 
 /* ------------------------------------------------------------------ stamps */
@@ -34,10 +42,6 @@ void small_free(void *small, struct mem_account *account) { mem_give(account, sm
 #define STAMP_BYTES_MAX 24u
 #define SMALL_ELEMENT_SIZE_MAX (3 + SMALL_ELEMENT_MAX + STAMP_BYTES_MAX)
 _Static_assert(SMALL_ELEMENT_SIZE_MAX <= UINT8_MAX, "an element's size is one byte");
-
-/* Zigzag: small numbers of either sign become small unsigned ones. */
-static uint64_t fold(uint64_t difference) { return difference << 1 ^ (uint64_t)((int64_t)difference >> 63); }
-static uint64_t unfold(uint64_t folded) { return folded >> 1 ^ (0 - (folded & 1)); }
 
 /* Writes an element's dot and clock as differences from the base's. Milliseconds and the logical part of a clock are
  * separate numbers, because the logical part is 0 for most writes. */
@@ -48,23 +52,28 @@ static size_t put_stamp(uint8_t *to, const struct base *base, struct dot dot, ui
         *to = (uint8_t)later;
         return 1;
     }
-    at = varint_put(at, fold(dot_counter(dot) - dot_counter(base->dot)));
-    at = varint_put(at, fold((uint64_t)(clock_high(clock) - clock_high(base->clock))));
+    at = varint_put(at, zigzag(dot_counter(dot) - dot_counter(base->dot)));
+    at = varint_put(at, zigzag((uint64_t)(clock_high(clock) - clock_high(base->clock))));
     at = varint_put(at, clock_rest(clock));
     if (dot_replica(dot) != dot_replica(base->dot)) at = varint_put(at, dot_replica(dot));
     *at = (uint8_t)(STAMP_LONG | (at - to));
     return (size_t)(at - to) + 1;
 }
 
+static size_t stamp_len(const uint8_t *last) { return 1 + (*last & STAMP_LONG ? *last & (STAMP_LONG - 1u) : 0); }
+static bool is_host(const void *element) { return *small_stamp(element) & STAMP_LONG && small_stamp(element)[-1] & STAMP_NESTED; }
+/* The last byte of the stamp that has the dot and the clock. */
+static const uint8_t *own_stamp(const void *element) { return small_stamp(element) - is_host(element); }
+
 static void take_stamp(const uint8_t *element, const struct base *base, struct dot *dot, uint64_t *clock) {
-    const uint8_t *end = small_stamp(element), *at = end - (*end & (STAMP_LONG - 1));
+    const uint8_t *end = own_stamp(element), *at = end - (*end & (STAMP_LONG - 1));
     if (!(*end & STAMP_LONG)) {
         dot->v = base->dot.v + (*end & (STAMP_LONG - 1));
         *clock = base->clock;
         return;
     }
-    uint64_t counter = dot_counter(base->dot) + unfold(varint_take(&at));
-    uint64_t ms = (base->clock >> 16) + unfold(varint_take(&at));
+    uint64_t counter = dot_counter(base->dot) + unzigzag(varint_take(&at));
+    uint64_t ms = (base->clock >> 16) + unzigzag(varint_take(&at));
     *clock = clock_from(ms, varint_take(&at));
     *dot = dot_make(at < end ? (uint32_t)varint_take(&at) : dot_replica(base->dot), counter);
 }
@@ -73,15 +82,39 @@ static void take_stamp(const uint8_t *element, const struct base *base, struct d
 
 /* Compares the last byte first, because names such as field1 and field2 differ there. (Before an empty name is the byte of
  * its hash.) */
-void *small_find(const void *small, struct bytes name) {
+static inline void *find(const void *small, struct bytes name, bool hosts_too) {
     struct small_walk walk = small_walk(small);
     if (name.len > SMALL_NAME_MAX) return NULL;
     uint8_t first = (uint8_t)(2 * (name.len + 1)), last = name.len ? name.data[name.len - 1] : 0;
     for (const uint8_t *at = walk.at; at < walk.end; at += small_element_size(at)) {
         if (*at != first || (name.len && (at[2 + name.len] != last || memcmp(at + 3, name.data, name.len) != 0))) continue;
-        if (small_live(at)) return (void *)(uintptr_t)at;
+        if (small_live(at) || (hosts_too && is_host(at))) return (void *)(uintptr_t)at;
     }
     return NULL;
+}
+
+void *small_find(const void *small, struct bytes name) { return find(small, name, false); }
+void *small_find_host(const void *small, struct bytes name) { return find(small, name, true); }
+
+/* small_next, with removed hosts. */
+static const uint8_t *next_kept(struct small_walk *walk) {
+    while (walk->at < walk->end) {
+        const uint8_t *element = walk->at;
+        walk->at += small_element_size(element);
+        if (small_live(element) || is_host(element)) return element;
+    }
+    return NULL;
+}
+
+void *small_next_host(struct small_walk *walk) {
+    const uint8_t *element = next_kept(walk);
+    while (element && !is_host(element)) element = next_kept(walk);
+    return (void *)(uintptr_t)element;
+}
+
+struct bytes small_trailer(const void *element) {
+    const uint8_t *last = small_stamp(element);
+    return bytes_of(last + 1 - stamp_len(last), is_host(element) ? stamp_len(last) - 1 - stamp_len(last - 1) : 0);
 }
 
 const struct element *small_view(const void *small, const void *element, struct view *view) {
@@ -255,17 +288,59 @@ void *small_put(void **small, void *old, const void *before, const struct small_
     content[SMALL_COUNT_AT]++;
     set_bytes(content, (size_t)(all.end - all.at) - was + size_with(&stamp, w));
     *(uint8_t *)*small = (uint8_t)((form_of(*small) | FORM_WRITE) & ~(old ? (unsigned)FORM_HOLES : 0));
-    place = resize(small, place, was, size_with(&stamp, w), base.end, account);
+    place = resize(small, place, was, size_with(&stamp, w), base.end + agenda_bytes(*small), account);
     put_element(place, &stamp, w);
-    if (stamp.len == 1 || !all_are_written(*small, &base, place, w->clock)) return place;
+    if (stamp.len == 1 || small_has_agenda(*small) || !all_are_written(*small, &base, place, w->clock)) return place;
     struct base first = first_of(*small, &base, w);
     return rebase(small, place, &base, &first, account);
+}
+
+bool small_takes_trailer(const void *small, const void *element, size_t value_len, size_t trailer_len) {
+    struct small_walk all = small_walk(small);
+    struct small_write w = {.name = small_name(element), .value.len = value_len + trailer_len + 1};
+    return trailer_len <= SMALL_TRAILER_MAX && has_room(0, (size_t)(all.end - all.at) - small_element_size(element), &w);
+}
+
+/* Writes the element's stamp with another trailer, and returns its length. */
+static size_t put_host_stamp(uint8_t to[STAMP_LONG], const void *element, struct bytes trailer) {
+    const uint8_t *own = own_stamp(element);
+    size_t len = trailer.len + stamp_len(own);
+    assert(len < STAMP_LONG);
+    memcpy(to + trailer.len, own + 1 - stamp_len(own), stamp_len(own));
+    to[len - 1] &= STAMP_NESTED - 1;
+    if (trailer.len) {
+        memcpy(to, trailer.data, trailer.len);
+        to[len - 1] |= STAMP_NESTED;
+        to[len] = (uint8_t)(STAMP_LONG | len);
+        len++;
+    }
+    if (!small_live(element)) to[len - 1] |= STAMP_GONE;
+    return len;
+}
+
+void *small_set_trailer(void **small, void *element, struct bytes trailer, struct mem_account *account) {
+    struct small_walk all = small_walk(*small);
+    const uint8_t *end = (const uint8_t *)*small + small_size(*small);
+    uint8_t stamp[STAMP_LONG], *at = element;
+    size_t len = put_host_stamp(stamp, element, trailer), was = stamp_len(small_stamp(element)), before = small_element_size(element) - was;
+    assert(before + len <= UINT8_MAX);
+    if (!small_live(element) && !trailer.len) *(uint8_t *)*small |= FORM_HOLES;
+    at[1] = (uint8_t)(before + len);
+    set_bytes(content_of(*small), (size_t)(all.end - all.at) - was + len);
+    return (uint8_t *)memcpy(resize(small, at + before, was, len, end, account), stamp, len) - before;
+}
+
+void small_set_agenda(void **small, struct agenda *agenda, struct mem_account *account) {
+    size_t was = agenda_bytes(*small), len = agenda ? sizeof(void *) : 0;
+    uint8_t *form = *small, *end = form + small_size(*small);
+    *form = (uint8_t)(agenda ? *form | FORM_AGENDA : *form & ~FORM_AGENDA);
+    memcpy(resize(small, end - was, was, len, end, account), &agenda, len);
 }
 
 void small_drop(void *small, void *element) {
     assert(small_live(element));
     *(uint8_t *)(uintptr_t)small_stamp(element) |= STAMP_GONE;
-    *(uint8_t *)small |= FORM_HOLES;
+    if (!is_host(element)) *(uint8_t *)small |= FORM_HOLES;
     if (!--content_of(small)[SMALL_COUNT_AT]) *(uint8_t *)small &= (uint8_t)~FORM_WRITE;
 }
 
@@ -273,14 +348,14 @@ void *small_copy(const void *small, const struct element *expiry, struct mem_acc
     struct small_walk all = small_walk(small), walk = all;
     struct bytes name = packed_name(small);
     const uint8_t *content = packed_content(small), *element;
-    size_t before = (size_t)(all.at - content), bytes = 0, base = (size_t)(base_at(all.end).end - all.end);
-    while ((element = small_next(&walk))) bytes += small_element_size(element);
+    size_t before = (size_t)(all.at - content), bytes = 0, base = (size_t)(base_at(all.end).end - all.end) + agenda_bytes(small);
+    while ((element = next_kept(&walk))) bytes += small_element_size(element);
     uint8_t *copy = mem_take(account, packed_head_size(name, expiry) + before + bytes + base);
-    uint8_t *at = packed_put_head(copy, FORM_WRITTEN | FORM_WRITE, name, expiry);
+    uint8_t *at = packed_put_head(copy, FORM_WRITTEN | FORM_WRITE | (form_of(small) & FORM_AGENDA), name, expiry);
     memcpy(at, content, before);
     set_bytes(at, bytes);
     at += before;
-    for (walk = all; (element = small_next(&walk)); at += small_element_size(element)) memcpy(at, element, small_element_size(element));
+    for (walk = all; (element = next_kept(&walk)); at += small_element_size(element)) memcpy(at, element, small_element_size(element));
     memcpy(at, all.end, base);
     return copy;
 }

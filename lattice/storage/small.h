@@ -12,6 +12,9 @@
  * name and value. Elements of later writes take about 8 bytes more. When a command has written all elements anew, its first
  * write becomes the base.
  *
+ * A hash with terms (inline_terms.h) has the address of its agenda behind the base. The stamp of a host is a long one, whose n bytes are
+ * the trailer and then the usual stamp, with 128 added to its last byte. No other long stamp has that bit there.
+ *
  * Each element has one write and no increments. A key that needs more changes to the loose form: after concurrent writes,
  * HINCRBY, long values, or with many elements.
  *
@@ -40,12 +43,15 @@ static inline enum kind small_kind(const void *small) { /* all elements are of t
     const uint8_t *at = packed_content(small) + SMALL_KIND_AT;
     return (enum kind)varint_take(&at);
 }
+#define FORM_AGENDA FORM_COUNTED /* a small collection has no counts */
+static inline bool small_has_agenda(const void *key) { return (form_of(key) & (FORM_PACKED | FORM_AGENDA)) == FORM_AGENDA; }
+struct agenda *small_agenda(const void *small); /* it must have one. small_free does not free it, and small_copy shares it */
 size_t small_size(const void *small);
 void small_free(void *small, struct mem_account *account);
 
 /* ---------------------------------------------------------------- elements */
 
-enum small_stamp { STAMP_LONG = 64, STAMP_GONE = 128 };
+enum small_stamp { STAMP_LONG = 64, STAMP_GONE = 128, STAMP_NESTED = 128 };
 
 static inline size_t small_element_size(const void *element) { return ((const uint8_t *)element)[1]; }
 static inline struct bytes small_name(const void *element) { return bytes_of((const uint8_t *)element + 3, *(const uint8_t *)element / 2u - 1); }
@@ -81,6 +87,10 @@ static inline void *small_first(const void *small) {
     return small_next(&walk);
 }
 void *small_find(const void *small, struct bytes name); /* NULL if there is none */
+/* These two include removed elements that still have a trailer. */
+void *small_find_host(const void *small, struct bytes name);
+void *small_next_host(struct small_walk *walk);  /* skips elements without a trailer */
+struct bytes small_trailer(const void *element); /* empty if it has none */
 /* Shows the element as a struct element. If `small` is NULL, it has no dot and no clock. */
 const struct element *small_view(const void *small, const void *element, struct view *view);
 
@@ -105,7 +115,13 @@ void *small_new_all(struct bytes key_name, enum kind kind, const struct small_wr
  * are reused, or NULL. *small may become a new allocation. */
 void *small_put(void **small, void *old, const void *before, const struct small_write *write, struct mem_account *account);
 void small_drop(void *small, void *element); /* the collection stays where it is */
-/* Copies the collection without removed elements, and with this expiry, which may be the one of `small`. */
+#define SMALL_TRAILER_MAX 41u
+/* True if the element has room for a value and a trailer of these lengths. */
+bool small_takes_trailer(const void *small, const void *element, size_t value_len, size_t trailer_len);
+/* These two may move *small. Only a hash with an agenda has trailers; small_put leaves that of `old` out. */
+void *small_set_trailer(void **small, void *element, struct bytes trailer, struct mem_account *account); /* returns the element */
+void small_set_agenda(void **small, struct agenda *agenda, struct mem_account *account);                 /* NULL removes it */
+/* Copies the collection without removed elements, except hosts, and with this expiry, which may be the one of `small`. */
 void *small_copy(const void *small, const struct element *expiry, struct mem_account *account);
 
 #endif

@@ -132,6 +132,7 @@ struct handle {
     struct view view;
     struct in_run in;        /* `field` points here if the element is in a run */
     struct noted_field note; /* `field` points here for the note of a packed key */
+    struct shown_term term;  /* `field` points here for an inline term */
     uint64_t rank;           /* of a new list item, or RANK_UNKNOWN */
     uint64_t was_hash;       /* `was_` fields: the state before the change */
     bool was_live, was_expiring, was_timed;

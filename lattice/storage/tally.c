@@ -45,11 +45,28 @@ void tally_leave(struct tally *tally, const struct handle *handle, uint64_t hash
         if (increment_live(&e->increments[i])) drop_write(tally, e->increments[i].replica);
 }
 
+struct counting {
+    struct tally *tally;
+    struct mem_account *account;
+};
+
+static bool count_term(struct shard *shard, struct handle *handle, void *arg) {
+    const struct counting *c = arg;
+    if (kind_of(handle->field_hash) != KIND_TERM) return false;
+    add_element(c->tally, handle, handle_hash(shard, handle), c->account);
+    return true;
+}
+
 static struct tally *count_part(struct shard *shard, struct key *key, uint64_t key_hash, const struct part *part,
                                 struct mem_account *account) {
     struct tally *tally = mem_take(account, sizeof *tally);
     struct part_walk walk = {.part = part};
     *tally = (struct tally){.key_hash = key_hash, .kind = part->kind};
+    if (part->kind == KIND_TERM) { /* part_next would miss the inline ones */
+        key_each_from(shard, key, key_hash, &(struct element_name){key_hash, KIND_TERM}, NULL, count_term,
+                      &(struct counting){tally, account});
+        return tally;
+    }
     for (struct field *field; (field = part_next(&walk));) {
         struct handle handle;
         handle_field(shard, key, key_hash, part->kind, field, &handle);

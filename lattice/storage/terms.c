@@ -2,14 +2,11 @@
 
 #include "core/big_endian.h"
 #include "core/rng.h"
-#include "lattice/storage/state.h"
+#include "lattice/storage/inline_terms.h"
 #include "lattice/values/past.h"
 #include "lattice/values/revived.h"
 
-#define TIME_BYTES 6U
-#define TIE_BYTES 4U
-#define ENTRY_BYTES (TIME_BYTES + 2 * TIE_BYTES)
-#define TIME_NEVER ((UINT64_C(1) << 8 * TIME_BYTES) - 1)
+#define TIME_NEVER ((UINT64_C(1) << 8 * TERM_TIME_BYTES) - 1)
 #define NO_END INT64_MIN
 
 /* ------------------------------------------------------------------ entries */
@@ -26,9 +23,9 @@ static void put_number(struct buf *out, uint64_t number, unsigned bytes) {
 
 static void put_entry(struct buf *out, struct entry entry) {
     assert(entry.at_ms == EXPIRY_NEVER || (entry.at_ms > 0 && (uint64_t)entry.at_ms < TIME_NEVER));
-    put_number(out, entry.at_ms == EXPIRY_NEVER ? TIME_NEVER : (uint64_t)entry.at_ms, TIME_BYTES);
-    put_number(out, entry.root, TIE_BYTES);
-    put_number(out, entry.tie, TIE_BYTES);
+    put_number(out, entry.at_ms == EXPIRY_NEVER ? TIME_NEVER : (uint64_t)entry.at_ms, TERM_TIME_BYTES);
+    put_number(out, entry.root, TERM_TIE_BYTES);
+    put_number(out, entry.tie, TERM_TIE_BYTES);
 }
 
 struct entry_walk {
@@ -39,13 +36,13 @@ struct entry_walk {
 static bool next_entry(struct entry_walk *w, struct entry *out) {
     for (; w->sibling < w->term->sibling_count; w->sibling++, w->at = 0) {
         const struct sibling *s = &w->term->siblings[w->sibling];
-        if (s->len - w->at < ENTRY_BYTES) continue;
+        if (s->len - w->at < TERM_ENTRY_BYTES) continue;
         const uint8_t *at = s->data + w->at;
-        uint64_t time = take_big_endian(at, TIME_BYTES);
+        uint64_t time = take_big_endian(at, TERM_TIME_BYTES);
         out->at_ms = time == TIME_NEVER ? EXPIRY_NEVER : time ? (int64_t)time : 1;
-        out->root = (uint32_t)take_big_endian(at + TIME_BYTES, TIE_BYTES);
-        out->tie = (uint32_t)take_big_endian(at + TIME_BYTES + TIE_BYTES, TIE_BYTES);
-        w->at += ENTRY_BYTES;
+        out->root = (uint32_t)take_big_endian(at + TERM_TIME_BYTES, TERM_TIE_BYTES);
+        out->tie = (uint32_t)take_big_endian(at + TERM_TIME_BYTES + TERM_TIE_BYTES, TERM_TIE_BYTES);
+        w->at += TERM_ENTRY_BYTES;
         return true;
     }
     return false;
@@ -57,7 +54,7 @@ static bool next_entry(struct entry_walk *w, struct entry *out) {
 struct elements {
     const struct replicas *replicas;
     const struct element *value, *terms[TERM_SORTS];
-    uint64_t value_hash, term_hashes[TERM_SORTS];
+    struct trailer trailer;
     struct view views[TERM_SORTS + 1];
 };
 
@@ -67,34 +64,62 @@ void term_name(struct buf *out, struct bytes field, enum term_sort sort) {
     buf_put(out, &(uint8_t){(uint8_t)sort}, 1);
 }
 
-static const struct element *element_named(const struct key *key, uint64_t hash, struct bytes name, struct view *view) {
-    static const struct element nothing;
-    const struct field *field = table_find(key_fields(key, kind_of(hash)), hash, field_is_named, &name);
-    return field ? field_element(field, view) : &nothing;
+struct bytes term_name_in(uint8_t *room, struct bytes field, enum term_sort sort) {
+    if (field.len) memcpy(room, field.data, field.len);
+    room[field.len] = (uint8_t)sort;
+    return bytes_of(room, field.len + 1);
 }
 
-static void find_elements(const struct shard *shard, const struct key *key, struct bytes name, struct elements *e) {
-    struct buf term = {0};
+uint64_t term_hash(const struct shard *shard, struct bytes field, enum term_sort sort) {
+    uint8_t few[SMALL_NAME_MAX + 1], *room = field.len < sizeof few ? few : mem_alloc(field.len + 1);
+    uint64_t hash = shard_field_hash(shard, KIND_TERM, term_name_in(room, field, sort));
+    if (room != few) mem_free(room);
+    return hash;
+}
+
+struct term_ref {
+    struct bytes field;
+    enum term_sort sort;
+};
+
+static bool is_term_of(void *item, const void *arg) {
+    const struct term_ref *ref = arg;
+    struct bytes name = field_name(item);
+    return name.len && name.data[name.len - 1] == ref->sort && bytes_equal(term_field(name), ref->field);
+}
+
+struct field *term_separate(const struct shard *shard, const struct key *key, struct bytes field, enum term_sort sort) {
+    const struct table *table = key_fields(key, KIND_TERM);
+    return table->count ? table_find(table, term_hash(shard, field, sort), is_term_of, &(struct term_ref){field, sort}) : NULL;
+}
+
+/* `field` is NULL if the value is absent. */
+static void read_elements(const struct shard *shard, const struct key *key, const struct field *field, struct bytes name,
+                          struct elements *e) {
+    static const struct element nothing;
+    struct view *view = &e->views[TERM_SORTS];
     e->replicas = shard->config.replicas;
-    e->value_hash = shard_field_hash(shard, KIND_FIELD, name);
-    if (is_small(key)) {
-        const struct field *field = small_kind(key) == KIND_FIELD ? small_find(key, name) : NULL;
-        e->views[TERM_SORTS].element = (struct element){0};
-        e->value = field ? small_view(key, field, &e->views[TERM_SORTS]) : &e->views[TERM_SORTS].element;
-    } else {
-        e->value = element_named(key, e->value_hash, name, &e->views[TERM_SORTS]);
-    }
+    e->value = !field ? &nothing : is_small(key) ? small_view(key, field, view) : field_element(field, view);
+    inline_read(shard, key, field, &e->trailer);
     for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) {
-        term_name(&term, name, sort);
-        e->term_hashes[sort] = shard_field_hash(shard, KIND_TERM, buf_bytes(&term));
-        e->terms[sort] = element_named(key, e->term_hashes[sort], buf_bytes(&term), &e->views[sort]);
+        view = &e->views[sort];
+        view->one = term_sibling(&e->trailer.terms[sort]);
+        view->element = (struct element){.siblings = &view->one, .sibling_count = view->one.dot.v != 0};
+        const struct field *separate = view->one.dot.v ? NULL : term_separate(shard, key, name, sort);
+        e->terms[sort] = separate ? field_element(separate, view) : &view->element;
     }
-    buf_fini(&term);
+}
+
+/* Returns the field's hash. */
+static uint64_t find_elements(const struct shard *shard, const struct key *key, struct bytes name, struct elements *e) {
+    uint64_t hash = shard_field_hash(shard, KIND_FIELD, name);
+    read_elements(shard, key, inline_host(key, name, hash), name, e);
+    return hash;
 }
 
 /* Odd, since 0 stands for a field with only increments. */
-static uint32_t tie_of(const struct elements *e, const struct sibling *value) {
-    struct replica_id id = replicas_id(e->replicas, dot_replica(value->dot));
+uint32_t term_tie(const struct replicas *replicas, const struct sibling *value) {
+    struct replica_id id = replicas_id(replicas, dot_replica(value->dot));
     uint64_t state = clock_of(value->clock) ^ id.incarnation;
     state = rng_mix(&state) ^ id.node;
     return (uint32_t)rng_mix(&state) | 1U;
@@ -103,7 +128,7 @@ static uint32_t tie_of(const struct elements *e, const struct sibling *value) {
 /* The time is NO_END if no term is meant for this value. A revived value stands for the old field and the new one, so it takes any given
  * time. */
 static struct entry end_of_value(const struct elements *e, const struct sibling *value) {
-    uint32_t tie = tie_of(e, value);
+    uint32_t tie = term_tie(e->replicas, value);
     struct entry end = {NO_END, tie, tie}, one;
     for (struct entry_walk w = {.term = e->terms[TERM_CARRIED]}; next_entry(&w, &one);)
         if (one.tie == tie && (one.at_ms > end.at_ms || (one.at_ms == end.at_ms && one.root > end.root))) end = one;
@@ -160,11 +185,11 @@ static struct entry end_of_field(const struct elements *e) {
 
 struct field_life field_life(const struct shard *shard, const struct key *key, struct bytes name) {
     struct elements e;
-    find_elements(shard, key, name, &e);
-    struct field_life life = {.field_hash = e.value_hash, .is_live = element_live(e.value), .end_ms = EXPIRY_NEVER};
+    uint64_t hash = find_elements(shard, key, name, &e);
+    struct field_life life = {.field_hash = hash, .is_live = element_live(e.value), .end_ms = EXPIRY_NEVER};
     for (enum term_sort sort = 0; sort < TERM_SORTS && !life.term_hash; sort++) {
         if (!e.terms[sort]->sibling_count) continue;
-        life.term_hash = e.term_hashes[sort];
+        life.term_hash = term_hash(shard, name, sort);
         life.origin = dot_replica(element_newest(e.terms[sort], e.replicas)->dot);
     }
     if (!life.is_live || !life.term_hash) return life;
@@ -175,20 +200,22 @@ struct field_life field_life(const struct shard *shard, const struct key *key, s
     return life;
 }
 
+int64_t field_end(const struct shard *shard, const struct key *key, const struct field *field) {
+    struct elements e;
+    read_elements(shard, key, field, field_name(field), &e);
+    int64_t end_ms = element_live(e.value) ? end_of_field(&e).at_ms : NO_END;
+    return end_ms == NO_END ? EXPIRY_NEVER : end_ms;
+}
+
 uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name) {
     struct elements e;
     find_elements(shard, key, name, &e);
-    return e.value->sibling_count ? tie_of(&e, element_newest(e.value, e.replicas)) : 0;
+    return e.value->sibling_count ? term_tie(e.replicas, element_newest(e.value, e.replicas)) : 0;
 }
 
 int64_t field_expiry(const struct shard *shard, const struct key *key, const struct field *field) {
     shard_assert_held(shard);
-    return key_agenda(key) ? field_life(shard, key, field_name(field)).end_ms : EXPIRY_NEVER;
-}
-
-bool key_has_field_expiries(const struct key *key) {
-    const struct agenda *agenda = key_agenda(key);
-    return agenda && timeline_count(&agenda->ends) > agenda_ended(agenda);
+    return key_agenda(key) ? field_end(shard, key, field) : EXPIRY_NEVER;
 }
 
 void term_text(const struct shard *shard, const struct key *key, struct bytes name, enum term_sort sort, int64_t at_ms, struct buf *out) {
@@ -211,25 +238,11 @@ void term_text_of_new(const struct shard *shard, const struct key *key, struct b
     struct elements e;
     find_elements(shard, key, name, &e);
     assert(e.value->sibling_count == 1);
-    uint32_t tie = tie_of(&e, e.value->siblings);
+    uint32_t tie = term_tie(e.replicas, e.value->siblings);
     put_entry(out, (struct entry){at_ms, root ? *root : tie, tie});
 }
 
-/* ---------------------------------------------------------------- the agenda */
-
-bool agenda_look(const struct key *key, struct agenda *agenda, int64_t now_ms) {
-    uint64_t count = timeline_count(&agenda->ends);
-    bool is_step_back = now_ms < agenda->told_ms && now_ms >= agenda->told_ms - STEP_BACK_MS;
-    agenda->now_ms = is_step_back ? agenda->told_ms : now_ms;
-    return count && count == key_live_elements(key) && timeline_at(&agenda->ends, count - 1).at_ms <= agenda->now_ms;
-}
-
-uint64_t agenda_ended(const struct agenda *agenda) { return timeline_until(&agenda->ends, agenda->now_ms); }
-
-bool agenda_hides(const struct agenda *agenda, const struct key *key, const struct field *field) {
-    if (!timeline_count(&agenda->ends) || timeline_at(&agenda->ends, 0).at_ms > agenda->now_ms) return false;
-    return field_life(agenda->shard, key, field_name(field)).end_ms <= agenda->now_ms;
-}
+/* ------------------------------------------------------------------- changes */
 
 /* False if the element is neither a field of a hash nor a term of one. */
 static bool life_at(const struct shard *shard, const struct handle *handle, struct field_life *out) {
@@ -243,6 +256,12 @@ static bool life_at(const struct shard *shard, const struct handle *handle, stru
 
 void terms_begin_change(struct shard *shard, struct handle *handle) { (void)life_at(shard, handle, &shard->was_life); }
 
+/* The new agenda has the field's present end, but terms_end_change expects the one before the change. */
+void terms_loosened(struct shard *shard, const struct handle *handle) {
+    struct field_life is;
+    if (life_at(shard, handle, &is)) agenda_move(shard, handle->key, is.field_hash, is.end_ms, shard->was_life.end_ms);
+}
+
 static bool is_shown(const struct agenda *agenda, const struct field_life *life) { return life->is_live && life->end_ms > agenda->told_ms; }
 
 void terms_end_change(struct shard *shard, struct handle *handle) {
@@ -251,9 +270,8 @@ void terms_end_change(struct shard *shard, struct handle *handle) {
     struct field_life is;
     if (!life_at(shard, handle, &is)) return;
     bool same_end = was->end_ms == is.end_ms;
-    if (!same_end && life_is_timed(was)) timeline_remove(&agenda->ends, (struct moment){was->end_ms, is.field_hash}, &shard->aside);
-    if (!same_end && life_is_timed(&is)) timeline_add(&agenda->ends, (struct moment){is.end_ms, is.field_hash}, &shard->aside);
+    agenda_move(shard, handle->key, is.field_hash, was->end_ms, is.end_ms);
     handle->is_unseen = (!is_shown(agenda, was) && !is_shown(agenda, &is)) || (kind_of(handle->field_hash) == KIND_TERM && same_end);
     handle->field_ends = life_is_timed(&is);
-    if (!handle->is_same) shard->hooks->life_changed(shard, handle->key_hash, agenda, &is);
+    if (!handle->is_same) shard->hooks->life_changed(shard, handle->key, handle->key_hash, &is);
 }

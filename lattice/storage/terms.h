@@ -1,6 +1,6 @@
 /* Decides when a hash field expires. The result depends on the content alone, so nodes with equal writes agree.
  *
- * A **term** is a field's TTL, stored as a separate element (KIND_TERM). Its name is the field's, plus one byte for the sort:
+ * A **term** is a field's TTL, an element of its own (KIND_TERM). Its name is the field's, plus one byte for the sort:
  *
  *   TERM_GIVEN     HEXPIRE and HPERSIST write it. They leave the value alone, so they cannot bring a removed value back.
  *   TERM_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this term, too.
@@ -13,24 +13,19 @@
  * A field with only increments takes any given time. It takes a carried one only if each incrementing replica has carried one.
  * So does a field whose value has no term, if the value's writer has carried a later one: that replica has seen the value's removal.
  *
- * A hash with terms has an **agenda**: its fields that end, by time. So HLEN and EXISTS need not look at the fields.
+ * inline_terms.h says how terms are stored, and agenda.h how a hash finds the fields that have ended.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_TERMS_H
 #define ANNEAL_LATTICE_TERMS_H
 
 #include "lattice/storage/keys.h"
-#include "lattice/values/timeline.h"
 
 enum term_sort { TERM_GIVEN, TERM_CARRIED, TERM_SORTS };
 
-struct agenda {
-    const struct shard *shard;
-    struct timeline ends; /* (end, field hash) of live fields */
-    int64_t now_ms;       /* of the key's last lookup. Reads skip fields that had expired by then */
-    int64_t told_ms;      /* fields that end up to this time are held (cache/fields.h) */
-    int64_t next_ms;      /* the key's place in the schedule of cache/fields.h; 0: it has none */
-};
+#define TERM_TIME_BYTES 6U
+#define TERM_TIE_BYTES 4U
+#define TERM_ENTRY_BYTES (TERM_TIME_BYTES + 2 * TERM_TIE_BYTES)
 
 /* The lifetime of one field, by its terms. */
 struct field_life {
@@ -44,10 +39,16 @@ struct field_life {
 };
 
 struct field_life field_life(const struct shard *shard, const struct key *key, struct bytes name);
-uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name); /* of the winner; 0: there is none */
+int64_t field_end(const struct shard *shard, const struct key *key, const struct field *field); /* end_ms alone, which is quicker */
+uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name);        /* of the winner; 0: there is none */
 static inline bool life_is_timed(const struct field_life *life) { return life->end_ms != EXPIRY_NEVER; }
 
-void term_name(struct buf *out, struct bytes field, enum term_sort sort); /* replaces what `out` holds */
+void term_name(struct buf *out, struct bytes field, enum term_sort sort);          /* replaces what `out` holds */
+struct bytes term_name_in(uint8_t *room, struct bytes field, enum term_sort sort); /* `room` has one byte more than `field` */
+uint64_t term_hash(const struct shard *shard, struct bytes field, enum term_sort sort);
+/* NULL if the term is inline, or absent. */
+struct field *term_separate(const struct shard *shard, const struct key *key, struct bytes field, enum term_sort sort);
+uint32_t term_tie(const struct replicas *replicas, const struct sibling *value);
 static inline struct bytes term_field(struct bytes name) { return bytes_of(name.data, name.len - 1); }
 int64_t term_time(struct sibling term); /* for the value that won on its writer */
 /* Appends the text of a term that makes a live field expire at `at_ms`. A write replaces the older term of its replica, so the text also
@@ -57,14 +58,10 @@ void term_text(const struct shard *shard, const struct key *key, struct bytes na
 void term_text_of_new(const struct shard *shard, const struct key *key, struct bytes name, const uint32_t *root, int64_t at_ms,
                       struct buf *out);
 
-/* Sets the time for reads of the key's fields. True if the key is a hash whose fields have all ended. */
-bool agenda_look(const struct key *key, struct agenda *agenda, int64_t now_ms);
-uint64_t agenda_ended(const struct agenda *agenda); /* how many fields reads leave out */
-bool agenda_hides(const struct agenda *agenda, const struct key *key, const struct field *field);
-
 /* For handle_begin_change and handle_end_change, if the key has terms or is about to get one. */
 struct handle;
 void terms_begin_change(struct shard *shard, struct handle *handle);
+void terms_loosened(struct shard *shard, const struct handle *handle); /* the key has become loose during the change */
 void terms_end_change(struct shard *shard, struct handle *handle);
 
 #endif

@@ -3,29 +3,32 @@
 #include <stdlib.h>
 
 #include "lattice/storage/ghosts.h"
+#include "lattice/storage/inline_terms.h"
 
 struct in_order {
     struct shard *shard;
     enum kind kind; /* KIND_KEY: the items are keys; else fields of this kind */
     struct hashed {
         uint64_t hash;
-        void *item;       /* a key, a field, or a run */
-        uint16_t in_run; /* the place in the run, and 1 */
+        void *item;       /* a key, a field, a run, or the host of an inline term */
+        uint16_t within; /* the place in the run or the sort of the term, and 1 */
     } *items; /* the items whose hashes begin with one tag (core/table.h), sorted */
     size_t count, cap;
 };
 
+static void gather(struct in_order *o, struct hashed one) {
+    if (o->count == o->cap) o->items = mem_realloc(o->items, (o->cap = o->cap ? o->cap * 2 : 4) * sizeof *o->items);
+    o->items[o->count++] = one;
+}
+
 static void gather_item(void *item, void *arg) {
     struct in_order *o = arg;
+    const struct in_run *in = o->kind != KIND_KEY && is_in_run(item) ? item : NULL;
     uint64_t hash = o->kind == KIND_KEY ? key_hash(o->shard, item) : field_hash(o->shard, item, o->kind);
-    if (o->count == o->cap) o->items = mem_realloc(o->items, (o->cap = o->cap ? o->cap * 2 : 4) * sizeof *o->items);
-    o->items[o->count] = (struct hashed){.hash = hash, .item = item};
-    if (o->kind != KIND_KEY && is_in_run(item)) {
-        const struct in_run *in = item;
-        o->items[o->count] = (struct hashed){hash, in->run, (uint16_t)(in->place + 1)};
-    }
-    o->count++;
+    gather(o, in ? (struct hashed){hash, in->run, (uint16_t)(in->place + 1)} : (struct hashed){hash, item, 0});
 }
+
+static void gather_inline(struct inline_place place, void *o) { gather(o, (struct hashed){place.hash, place.host, (uint16_t)(place.sort + 1)}); }
 
 static int by_hash(const void *a, const void *b) {
     const struct hashed *x = a, *y = b;
@@ -67,6 +70,15 @@ static uint32_t next_keys(struct in_order *o, uint32_t tag) {
     return o->count ? table_tag(o->items[0].hash) + 1 : TABLE_TAGS;
 }
 
+/* Reads the next tag that has terms, inline or separate. */
+static uint32_t next_terms(struct in_order *o, const struct key *key, uint32_t tag) {
+    o->count = 0;
+    inline_scan(o->shard, key, tag, gather_inline, o);
+    merge_next(o, key_fields(key, KIND_TERM), tag);
+    sort_items(o);
+    return o->count && !is_small(key) ? table_tag(o->items[0].hash) + 1 : TABLE_TAGS;
+}
+
 /* A small collection is read at once. */
 static uint32_t small_in_order(struct in_order *o, const struct key *small) {
     struct small_walk walk = small_walk(small);
@@ -87,7 +99,8 @@ static bool fields_from(struct shard *shard, struct key *key, uint64_t hash, enu
     struct in_order o = {.shard = shard, .kind = kind};
     bool more = true;
     for (uint32_t tag = table_tag(from); more && tag < TABLE_TAGS;) {
-        if (is_small(key)) tag = small_in_order(&o, key);
+        if (kind == KIND_TERM) tag = next_terms(&o, key, tag);
+        else if (is_small(key)) tag = small_in_order(&o, key);
         else if (kind_has_runs(kind)) tag = part_in_order(&o, key_part(key, kind));
         else tag = next_in_order(&o, key_fields(key, kind), tag);
         for (size_t i = 0; i < o.count && more; i++) {
@@ -95,8 +108,10 @@ static bool fields_from(struct shard *shard, struct key *key, uint64_t hash, enu
             struct handle handle;
             handle_init(&handle, key, hash, o.items[i].hash);
             handle.field = o.items[i].item;
-            if (o.items[i].in_run) {
-                handle.in = in_run(o.items[i].item, o.items[i].in_run - 1u);
+            if (o.items[i].within && kind == KIND_TERM) {
+                inline_show(shard, &handle, o.items[i].item, o.items[i].within - 1u);
+            } else if (o.items[i].within) {
+                handle.in = in_run(o.items[i].item, o.items[i].within - 1u);
                 handle.field = (struct field *)&handle.in;
             }
             handle_refresh(&handle);
@@ -145,7 +160,8 @@ bool key_each_from(struct shard *shard, struct key *key, uint64_t hash, const st
         return (first == KIND_NOTE && handle.field_hash < start) || visit(shard, &handle, arg);
     }
     const struct start at = {start, name};
-    if (is_small(key)) return kind_from(shard, key, hash, small_kind(key), &at, visit, arg);
+    if (is_small(key) && !kind_from(shard, key, hash, small_kind(key), &at, visit, arg)) return false;
+    if (small_has_agenda(key)) return kind_from(shard, key, hash, KIND_TERM, &at, visit, arg);
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
         if (!kind_from(shard, key, hash, part->kind, &at, visit, arg)) return false;
     return true;

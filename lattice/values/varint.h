@@ -24,4 +24,8 @@ static inline uint64_t varint_take(const uint8_t **at) {
     return value;
 }
 
+/* Small differences of either sign become small unsigned numbers. */
+static inline uint64_t zigzag(uint64_t difference) { return difference << 1 ^ (uint64_t)((int64_t)difference >> 63); }
+static inline uint64_t unzigzag(uint64_t number) { return number >> 1 ^ (0 - (number & 1)); }
+
 #endif

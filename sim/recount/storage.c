@@ -1,6 +1,7 @@
 #include "sim/recount/storage.h"
 
 #include "lattice/storage/ghosts.h"
+#include "lattice/storage/inline_terms.h"
 
 struct recount {
     struct shard *shard;
@@ -9,6 +10,7 @@ struct recount {
     uint64_t cells[SHARD_CELLS];
     uint64_t bytes, pieces, live, elements, counted_bytes, expiring, timed;
     uint64_t parts_live;           /* of the present key */
+    uint64_t inline_terms, inline_timed, timed_fields, ends; /* of the present key; `ends` is a checksum */
     bool newest_seen[TYPE_AGES_MAX]; /* an element is as new as the cache says of its type */
 };
 
@@ -64,6 +66,22 @@ static void check_age(struct recount *r, const struct handle *handle) {
     }
 }
 
+static void check_inline_term(struct recount *r, const struct handle *handle) {
+    struct handle found;
+    bool is_found = handle_find(r->shard, handle->key, handle->key_hash, handle->field_hash, IN_NO_RUN, &found);
+    must(r, is_found && handle_is_inline(&found) && found.term.host == handle->term.host, "an inline term is not found by its hash");
+    r->inline_terms++;
+    r->inline_timed += element_is_timed(handle->element);
+    r->facts->inline_terms++;
+}
+
+static void count_end(struct recount *r, const struct handle *handle) {
+    struct field_life life = field_life(r->shard, handle->key, field_name(handle->field));
+    must(r, key_agenda(handle->key)->bound_ms <= life.end_ms, "a field ends before the bound of its agenda");
+    r->timed_fields += life_is_timed(&life);
+    r->ends += life_is_timed(&life) ? life.field_hash ^ (uint64_t)life.end_ms : 0;
+}
+
 static void check_element(struct shard *shard, struct handle *handle, void *arg) {
     struct recount *r = arg;
     const struct element *e = handle->element;
@@ -83,13 +101,16 @@ static void check_element(struct shard *shard, struct handle *handle, void *arg)
     }
     check_increments(r, handle);
     check_age(r, handle);
-    if (handle->field && is_in_run(handle->field)) r->facts->in_runs++;
+    if (kind_of(handle->field_hash) == KIND_FIELD && key_agenda(handle->key)) count_end(r, handle);
+    if (handle_is_inline(handle)) check_inline_term(r, handle);
+    else if (handle->field && is_in_run(handle->field)) r->facts->in_runs++;
     else if (handle->field && handle->loose) {
         add_piece(r, sizeof *handle->field + handle->field->name_len);
         must(r, e->sibling_count || e->increment_count, "a field is empty and still there");
         r->facts->loose++;
     } else if (handle->field && form_of(handle->key) == FORM_LOOSE) {
         add_packed(r, handle->field);
+        must(r, !inline_has_slack(handle->field), "a host keeps a place for what is gone");
     }
     if (handle->loose) add_loose(r, handle->loose);
 }
@@ -129,7 +150,7 @@ static void check_small(struct recount *r, const struct key *key) {
     const struct ranked *order = small_order(key);
     add_piece(r, small_size(key));
     must(r, order->count && order->count == small_count(key), "the count of elements in a small collection");
-    must(r, order->count == r->parts_live, "what is gone is still in a small collection");
+    must(r, order->count + r->inline_terms == r->parts_live, "what is gone is still in a small collection");
     for (uint64_t i = 0; i < order->count && kind_has_order(kind); i++) {
         struct view view;
         const struct field *field = ranked_at(order, i);
@@ -138,22 +159,30 @@ static void check_small(struct recount *r, const struct key *key) {
     r->facts->small++;
 }
 
+static bool uncount_end(const struct field *field, int64_t end_ms, void *arg) {
+    struct recount *r = arg;
+    r->ends -= field_hash(r->shard, field, KIND_FIELD) ^ (uint64_t)end_ms;
+    return true;
+}
+
 static void check_agenda(struct recount *r, const struct key *key) {
-    const struct agenda *agenda = key_agenda(key);
-    struct part_walk walk = {.part = key_part(key, KIND_FIELD)};
-    uint64_t timed = 0, sum = 0;
-    for (const struct field *field; walk.part && (field = part_next(&walk));) {
-        struct field_life life = field_life(r->shard, key, field_name(field));
-        timed += life_is_timed(&life);
-        sum += life_is_timed(&life) ? life.field_hash ^ (uint64_t)life.end_ms : 0;
+    const struct agenda agenda = *key_agenda(key);
+    int64_t next_ms = agenda_first_after(key, agenda.told_ms);
+    agenda_each_after(key, INT64_MIN, uncount_end, r);
+    *key_agenda(key) = agenda; /* a check must not tighten the bound */
+    must(r, r->timed_fields == agenda.timed && !r->ends, "the agenda of a hash");
+    must(r, (agenda.next_ms ? agenda.next_ms : EXPIRY_NEVER) <= next_ms, "a field ends before its hash is scheduled");
+    if (is_small(key)) {
+        add_piece(r, sizeof agenda);
+        must(r, r->inline_terms, "a small hash has an agenda and no terms");
+    } else {
+        must(r, pairs_count(&key_loose_agenda(key)->ends) == agenda.timed, "the ends in an agenda");
+        must(r, pairs_count(&key_loose_agenda(key)->index) == r->inline_terms, "the index of inline terms");
     }
-    for (uint64_t rank = 0; rank < timeline_count(&agenda->ends); rank++)
-        sum -= timeline_at(&agenda->ends, rank).hash ^ (uint64_t)timeline_at(&agenda->ends, rank).at_ms;
-    must(r, timed == timeline_count(&agenda->ends) && !sum, "the agenda of a hash");
 }
 
 static uint64_t check_part(struct recount *r, const struct part *part) {
-    uint64_t live = 0, timed = 0;
+    uint64_t live = part->kind == KIND_TERM ? r->inline_terms : 0, timed = part->kind == KIND_TERM ? r->inline_timed : 0;
     struct view view;
     struct part_walk walk = {.part = part};
     for (struct field *field; (field = part_next(&walk));) {
@@ -171,8 +200,9 @@ static uint64_t check_part(struct recount *r, const struct part *part) {
 
 static void check_key(struct recount *r, struct key *key) {
     struct shard *shard = r->shard;
-    r->parts_live = 0;
+    r->parts_live = r->inline_terms = r->inline_timed = r->timed_fields = r->ends = 0;
     key_each(shard, key, check_element, r);
+    if (key_agenda(key)) check_agenda(r, key);
     r->live += key_live(key);
     r->timed += lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
     struct type_ages ages = *shard->type_ages; /* they are being checked, so they must not change */
@@ -196,7 +226,6 @@ static void check_key(struct recount *r, struct key *key) {
         must(r, !part->tally || tally_is_right(shard, key, part), "the tally of a large collection");
         types += part_live(part);
     }
-    if (key_agenda(key)) check_agenda(r, key);
     must(r, live == r->parts_live, "the count of live elements at a key");
     r->expiring += key->expiry.sibling_count > 0;
     r->facts->leftovers += key->expiry.sibling_count && !key_live(key);

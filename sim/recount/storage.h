@@ -10,6 +10,7 @@
     X(loose, "keys and fields in loose form")                                                                                              \
     X(small, "keys that are small collections")                                                                                            \
     X(in_runs, "elements of lists and streams in runs")                                                                                    \
+    X(inline_terms, "expiries that are stored in their fields")                                                                            \
     X(concurrent, "elements with concurrent writes")                                                                                       \
     X(mixed_types, "keys of several types at once")                                                                                        \
     X(dead_increments, "increments that are reset and kept")                                                                               \

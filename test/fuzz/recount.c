@@ -67,11 +67,12 @@ static size_t note_bytes(const uint8_t *head) {
 /* Counts a packed key by the layout in packed.h. Removed elements take no place, but counts that were reset keep their old floors. */
 static void count_packed(struct count *c, const void *packed, struct bytes name) {
     struct view view;
-    unsigned form = form_of(packed);
+    size_t trailer = packed_trailer(packed).len;
+    unsigned form = form_of(packed) - (trailer ? FORM_HOST : 0);
     size_t bytes = 1 + varint_len(name.len) + name.len, counts = 0;
     CHECK(form & FORM_PACKED && (packed_is_noted(packed) || !(form & FORM_HOLES)));
     CHECK(!(form & FORM_TIMED) == !(form & FORM_EXPIRY) && !(form & FORM_WRITTEN) == !(form & FORM_WRITE));
-    const struct element *e = packed_view_expiry(packed, &view);
+    const struct element *e = trailer ? &(struct element){0} : packed_view_expiry(packed, &view);
     c->expiring += e->sibling_count;
     if (e->sibling_count) bytes += expiry_bytes(e->siblings);
     e = packed_view(packed, &view);
@@ -81,6 +82,7 @@ static void count_packed(struct count *c, const void *packed, struct bytes name)
     for (uint32_t i = 0; i < e->increment_count; i++) counts += count_bytes(&e->increments[i]);
     if (counts) bytes += varint_len(counts) + counts;
     if (packed_is_noted(packed)) bytes += note_bytes((const uint8_t *)packed + bytes);
+    if (trailer) bytes += 1 + trailer;
     bool reset = form & FORM_COUNTED && !(form & FORM_COUNT);
     CHECK(reset || packed_size(packed) == bytes);
     add_piece(c, packed_size(packed));
@@ -155,6 +157,10 @@ static void count_small(struct shard *shard, struct count *c, const struct key *
     CHECK(count && count == small_count(key) && count <= SMALL_COUNT_MAX);
     CHECK((size_t)(walk.end - first) <= SMALL_BYTES_MAX);
     size_t base = small_size(key) - (size_t)(walk.end - (const uint8_t *)key);
+    if (small_has_agenda(key)) {
+        base -= sizeof(void *);
+        add_piece(c, sizeof(struct agenda));
+    }
     CHECK(base >= 1 + 1 + 8 && base <= 3 + 7 + 8);
     c->expiring += expiry->sibling_count;
     add_piece(c, small_size(key));
@@ -212,7 +218,8 @@ static void count_loose(struct count *c, const struct shard *shard, const struct
     count_element_memory(c, &key->expiry);
     for (const struct part *part = key->parts; part; part = part->next) {
         CHECK(!part_is_empty(part));
-        CHECK(count_fields(c, &part->elements, part->kind) + count_in_runs(part) == part->live);
+        uint64_t inline_terms = part->kind == KIND_TERM ? pairs_count(&part_agenda(part)->index) : 0;
+        CHECK(count_fields(c, &part->elements, part->kind) + count_in_runs(part) + inline_terms == part->live);
         add_piece(c, part_size(part->kind));
         if (kind_has_order(part->kind)) count_order(c, shard, part);
     }

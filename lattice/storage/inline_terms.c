@@ -1,0 +1,398 @@
+#include "lattice/storage/inline_terms.h"
+
+#define HOST_VALUE_BYTES_MAX 4096U /* a longer value takes long to copy, and gains little */
+
+/* -------------------------------------------------------------------- hosts */
+
+static struct bytes trailer_of(const struct field *field) { return is_small(field) ? small_trailer(field) : packed_trailer(field); }
+static bool has_term(const struct field *field, enum term_sort sort) { return trailer_hash_byte(trailer_of(field), sort) != NO_TERM; }
+
+/* The write that the trailer refers to, even if it was removed. */
+static struct sibling value_of(const struct key *key, const struct field *host) {
+    struct view view;
+    struct sibling value = {0};
+    if (is_small(host)) return *small_view(key, host, &view)->siblings;
+    if (form_of(host) & FORM_WRITTEN) packed_write(host, &value);
+    return value;
+}
+
+static bool may_host(const struct key *key, const struct field *field) {
+    if (!field || form_of(field) == FORM_LOOSE) return false;
+    return is_small(field) ||
+           (packed_live(field) && packed_name(field).len <= SMALL_NAME_MAX && value_of(key, field).len <= HOST_VALUE_BYTES_MAX);
+}
+
+struct field *inline_host(const struct key *key, struct bytes name, uint64_t field_hash) {
+    if (!is_small(key)) return table_find(key_fields(key, KIND_FIELD), field_hash, field_is_named, &name);
+    return small_kind(key) == KIND_FIELD ? small_find_host(key, name) : NULL;
+}
+
+void inline_read(const struct shard *shard, const struct key *key, const struct field *host, struct trailer *out) {
+    struct bytes bytes = host ? trailer_of(host) : (struct bytes){0};
+    struct sibling value = bytes.len ? value_of(key, host) : (struct sibling){0};
+    trailer_decode(bytes, shard->config.replicas, &value, out);
+}
+
+static struct bytes encode(const struct shard *shard, const struct key *key, const struct field *host, const struct trailer *trailer,
+                           uint8_t room[TRAILER_BYTES_MAX]) {
+    struct sibling value = value_of(key, host);
+    return trailer_encode(trailer, shard->config.replicas, &value, room);
+}
+
+static struct field *store_packed(struct shard *shard, struct key *key, struct field *host, uint64_t hash, const struct trailer *trailer) {
+    uint8_t room[TRAILER_BYTES_MAX];
+    struct field *moved = packed_set_trailer(host, encode(shard, key, host, trailer, room), &shard->account);
+    if (moved != host) table_replace(&key_part(key, KIND_FIELD)->elements, hash, host, moved);
+    return moved;
+}
+
+static struct key *small_moved(struct shard *shard, uint64_t key_hash, const struct key *old, struct key *moved) {
+    if (moved != old) table_replace(shard_table(shard, key_name(moved)), key_hash, old, moved);
+    return moved;
+}
+
+static void add_agenda(struct shard *shard, void **small, struct agenda agenda) {
+    small_set_agenda(small, memcpy(mem_take(&shard->account, sizeof agenda), &agenda, sizeof agenda), &shard->account);
+}
+
+/* -------------------------------------------------------------------- terms */
+
+static enum term_sort sort_of(struct bytes name) { return name.data[name.len - 1]; }
+static bool is_term_name(struct bytes name) { return name.len && name.data[name.len - 1] < TERM_SORTS; }
+static uint64_t host_hash(const struct shard *shard, struct bytes name) { return shard_field_hash(shard, KIND_FIELD, term_field(name)); }
+
+static bool fits_inline(struct bytes name, const struct element *e) {
+    return is_term_name(name) && e->sibling_count == 1 && !e->increment_count && e->siblings->len == TERM_ENTRY_BYTES;
+}
+
+static struct inline_term term_from(const struct sibling *s, uint64_t hash) {
+    struct inline_term term = {.dot = s->dot, .clock = s->clock, .hash_byte = term_hash_byte(hash)};
+    memcpy(term.text, s->data, sizeof term.text);
+    return term;
+}
+
+static struct field *show(struct field *host, enum term_sort sort, const struct inline_term *term, struct shown_term *out) {
+    uint8_t room[SMALL_NAME_MAX + 1];
+    struct sibling one = term_sibling(term);
+    packed_put(out->bytes, term_name_in(room, field_name(host), sort), &(struct element){.siblings = &one, .sibling_count = 1}, NULL);
+    out->host = host;
+    return (struct field *)(void *)out->bytes;
+}
+
+/* ---------------------------------------------------------------- the index */
+
+/* An entry is (high bits of the term's hash, tag of the host | sort), about 5 bytes. Entries may be equal, so a search checks each host. */
+#define INDEX_BITS 22
+
+static struct pairs *index_of(const struct key *key) { return &key_loose_agenda(key)->index; }
+static int64_t index_key(uint64_t term_hash) { return (int64_t)(term_hash >> (64 - INDEX_BITS)); }
+
+static struct pair index_entry(uint64_t term_hash, uint64_t field_hash, enum term_sort sort) {
+    return (struct pair){index_key(term_hash), (uint64_t)table_tag(field_hash) * TERM_SORTS + sort};
+}
+
+struct search {
+    const struct shard *shard;
+    const uint64_t *hash; /* NULL: any */
+    inline_visit *visit;
+    void *arg;
+    struct pair entry;
+};
+
+static bool is_sought(const struct search *s, struct inline_place *place) {
+    int hash_byte = trailer_hash_byte(trailer_of(place->host), place->sort);
+    if (hash_byte == NO_TERM || (s->hash && hash_byte != term_hash_byte(*s->hash))) return false;
+    place->hash = term_hash(s->shard, field_name(place->host), place->sort);
+    return !s->hash || place->hash == *s->hash;
+}
+
+static void search_host(const struct search *s, struct field *host) {
+    for (struct inline_place place = {.host = host}; place.sort < TERM_SORTS; place.sort++)
+        if (is_sought(s, &place)) s->visit(place, s->arg);
+}
+
+static void search_all(const struct key *key, const struct search *s) {
+    struct small_walk walk = is_small(key) ? small_walk(key) : (struct small_walk){0};
+    struct field *host;
+    while ((host = small_next_host(&walk))) search_host(s, host);
+    for (size_t at = 0; (host = table_next(key_fields(key, KIND_FIELD), &at));) search_host(s, host);
+}
+
+static bool visit_if_indexed(void *field, const void *arg) {
+    const struct search *s = arg;
+    struct inline_place place = {.host = field, .sort = s->entry.value % TERM_SORTS};
+    if (is_sought(s, &place) && index_key(place.hash) == s->entry.key) s->visit(place, s->arg);
+    return false;
+}
+
+static void search_index(const struct key *key, uint64_t rank, int64_t last_key, struct search *s) {
+    while (pairs_next(index_of(key), &rank, &s->entry) && s->entry.key <= last_key)
+        field_with_tag(key, (uint32_t)(s->entry.value / TERM_SORTS), visit_if_indexed, s);
+}
+
+void inline_scan(const struct shard *shard, const struct key *key, uint32_t tag, inline_visit *visit, void *arg) {
+    const int64_t keys_of_tag = 1 << (INDEX_BITS - TABLE_TAG_BITS);
+    struct search s = {.shard = shard, .visit = visit, .arg = arg};
+    if (is_small(key)) {
+        search_all(key, &s);
+        return;
+    }
+    uint64_t rank = pairs_until(index_of(key), tag * keys_of_tag - 1);
+    if (rank < pairs_count(index_of(key))) search_index(key, rank, pairs_at(index_of(key), rank).key | (keys_of_tag - 1), &s);
+}
+
+struct each {
+    struct shard *shard;
+    struct key *key;
+    uint64_t key_hash;
+    void (*visit)(struct shard *, struct handle *, void *);
+    void *arg;
+};
+
+static void visit_handle(struct inline_place place, void *arg) {
+    const struct each *e = arg;
+    struct handle handle;
+    handle_init(&handle, e->key, e->key_hash, place.hash);
+    inline_show(e->shard, &handle, place.host, place.sort);
+    handle_refresh(&handle);
+    e->visit(e->shard, &handle, e->arg);
+}
+
+void inline_each(struct shard *shard, struct key *key, uint64_t key_hash, void (*visit)(struct shard *, struct handle *, void *),
+                 void *arg) {
+    search_all(key, &(struct search){.shard = shard, .visit = visit_handle, .arg = &(struct each){shard, key, key_hash, visit, arg}});
+}
+
+/* --------------------------------------------------- fields of loose hashes */
+
+/* Makes a separate item of a term, which `field` has hosted. */
+static struct field *separate(struct shard *shard, struct key *key, struct field *field, enum term_sort sort, const struct inline_term *t) {
+    struct shown_term shown;
+    size_t size = packed_size(show(field, sort, t, &shown));
+    struct field *item = memcpy(mem_take(&shard->account, size), shown.bytes, size);
+    uint64_t hash = field_hash(shard, item, KIND_TERM);
+    pairs_remove(index_of(key), index_entry(hash, field_hash(shard, field, KIND_FIELD), sort), &shard->aside);
+    table_insert(&key_part(key, KIND_TERM)->elements, hash, item, &shard->account);
+    return item;
+}
+
+static void separate_all(struct shard *shard, struct key *key, struct field *field, const struct trailer *trailer) {
+    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++)
+        if (trailer->terms[sort].dot.v) separate(shard, key, field, sort, &trailer->terms[sort]);
+}
+
+struct field *inline_restore(struct shard *shard, struct key *key, struct field *field, uint64_t field_hash,
+                             const struct trailer *trailer) {
+    if (may_host(key, field)) return store_packed(shard, key, field, field_hash, trailer);
+    separate_all(shard, key, field, trailer);
+    return packed_is_host(field) ? store_packed(shard, key, field, field_hash, &(struct trailer){0}) : field;
+}
+
+bool inline_has_slack(const struct field *field) {
+    return packed_is_host(field) && (!packed_live(field) || trailer_has_slack(packed_trailer(field)));
+}
+
+struct field *inline_trim(struct shard *shard, struct key *key, struct field *host, uint64_t field_hash) {
+    struct trailer trailer;
+    if (!inline_has_slack(host)) return host;
+    inline_read(shard, key, host, &trailer);
+    key->lighter = true;
+    return inline_restore(shard, key, host, field_hash, &trailer);
+}
+
+/* Returns the host's new address, or NULL if the term does not fit. */
+static struct field *put_in_loose(struct shard *shard, struct key *key, struct bytes name, uint64_t hash, const struct inline_term *term) {
+    uint64_t field_hash = host_hash(shard, name);
+    struct field *host = inline_host(key, term_field(name), field_hash);
+    struct trailer trailer;
+    if (!may_host(key, host)) return NULL;
+    inline_read(shard, key, host, &trailer);
+    trailer.terms[sort_of(name)] = *term;
+    part_make(shard, key, KIND_TERM);
+    pairs_add(index_of(key), index_entry(hash, field_hash, sort_of(name)), &shard->aside);
+    return store_packed(shard, key, host, field_hash, &trailer);
+}
+
+/* Returns the host's new address, or NULL if the term stays separate. */
+static struct field *adopt_term(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
+    struct table *table = &key_part(key, KIND_TERM)->elements;
+    struct view view;
+    const struct element *e = field_element(item, &view);
+    if (!fits_inline(field_name(item), e)) return NULL;
+    struct inline_term term = term_from(e->siblings, hash);
+    struct field *host = put_in_loose(shard, key, field_name(item), hash, &term);
+    if (!host) return NULL;
+    table_remove(table, hash, item, &shard->account);
+    if (!table->count) table_fini(table, &shard->account);
+    field_free(shard, item);
+    key->lighter = true;
+    return host;
+}
+
+void inline_adopt(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
+    if (kind_of(hash) == KIND_TERM) adopt_term(shard, key, item, hash);
+    for (enum term_sort sort = 0; kind_of(hash) == KIND_FIELD && sort < TERM_SORTS; sort++) {
+        struct field *term = term_separate(shard, key, field_name(item), sort);
+        struct field *host = term ? adopt_term(shard, key, term, field_hash(shard, term, KIND_TERM)) : NULL;
+        if (host) item = host;
+    }
+}
+
+/* ------------------------------------------------------------- small hashes */
+
+static struct field *put_in_small(struct shard *shard, struct handle *handle, const struct inline_term *term) {
+    struct bytes name = term_field(handle->field_name);
+    void *small = handle->key;
+    struct field *host = handle->field ? handle->term.host : small_find_host(small, name);
+    uint8_t room[TRAILER_BYTES_MAX];
+    struct trailer trailer;
+    if (!host) return NULL;
+    inline_read(shard, small, host, &trailer);
+    trailer.terms[sort_of(handle->field_name)] = *term;
+    struct bytes bytes = encode(shard, small, host, &trailer, room);
+    if (!small_takes_trailer(small, host, small_value(host).len, bytes.len)) return NULL;
+    if (!small_has_agenda(small)) {
+        add_agenda(shard, &small, agenda_empty(shard));
+        host = small_find_host(small, name);
+    }
+    host = small_set_trailer(&small, host, bytes, &shard->account);
+    if (handle->field) small_agenda(small)->has_slack = false; /* the removed term was this one */
+    handle->key = small_moved(shard, handle->key_hash, handle->key, small);
+    return host;
+}
+
+struct key *inline_trim_small(struct shard *shard, struct key *small, uint64_t key_hash) {
+    struct agenda *agenda = small_agenda(small);
+    if (!agenda->has_slack) return small;
+    struct small_walk walk = small_walk(small);
+    void *moved = small;
+    bool has_terms = false;
+    for (struct field *host; (host = small_next_host(&walk)); has_terms |= small_trailer(host).len > 0) {
+        uint8_t room[TRAILER_BYTES_MAX];
+        struct trailer trailer;
+        if (!trailer_has_slack(small_trailer(host))) continue;
+        inline_read(shard, moved, host, &trailer);
+        host = small_set_trailer(&moved, host, encode(shard, moved, host, &trailer, room), &shard->account);
+        walk = (struct small_walk){(const uint8_t *)host + small_element_size(host), small_walk(moved).end};
+    }
+    agenda->has_slack = false;
+    if (!has_terms) {
+        small_set_agenda(&moved, NULL, &shard->account);
+        mem_give(&shard->account, agenda, sizeof *agenda);
+    }
+    return small_moved(shard, key_hash, small, moved);
+}
+
+static void loosen_host(struct shard *shard, const struct key *small, struct field *host, struct key *loose) {
+    struct part *part = key_part(loose, KIND_TERM);
+    uint64_t hash = field_hash(shard, host, KIND_FIELD);
+    struct trailer trailer;
+    inline_read(shard, small, host, &trailer);
+    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) {
+        if (!trailer.terms[sort].dot.v) continue;
+        pairs_add(index_of(loose), index_entry(term_hash(shard, small_name(host), sort), hash, sort), &shard->aside);
+        part->live++;
+        part->timed += (trailer.terms[sort].clock & MARK_TIMED) != 0;
+    }
+    if (small_live(host))
+        store_packed(shard, loose, inline_host(loose, small_name(host), hash), hash, &trailer);
+    else
+        separate_all(shard, loose, host, &trailer);
+    agenda_move(shard, loose, hash, EXPIRY_NEVER, field_end(shard, small, host));
+}
+
+void inline_loosen(struct shard *shard, const struct key *small, struct key *loose) {
+    struct small_walk walk = small_walk(small);
+    struct agenda *agenda = small_agenda(small);
+    part_make(shard, loose, KIND_TERM);
+    agenda->timed = 0;
+    *key_agenda(loose) = *agenda;
+    for (struct field *host; (host = small_next_host(&walk));) loosen_host(shard, small, host, loose);
+    mem_give(&shard->account, agenda, sizeof *agenda);
+}
+
+void inline_pack(struct shard *shard, const struct key *loose, void **small) {
+    const struct field *field;
+    add_agenda(shard, small, *key_agenda(loose));
+    for (size_t at = 0; (field = table_next(key_fields(loose, KIND_FIELD), &at));)
+        small_set_trailer(small, small_find(*small, packed_name(field)), packed_trailer(field), &shard->account);
+}
+
+/* --------------------------------------------------------- handles of terms */
+
+void inline_show(const struct shard *shard, struct handle *handle, struct field *host, enum term_sort sort) {
+    struct trailer trailer;
+    inline_read(shard, handle->key, host, &trailer);
+    handle->field = show(host, sort, &trailer.terms[sort], &handle->term);
+}
+
+static void take_place(struct inline_place place, void *out) { *(struct inline_place *)out = place; }
+
+void inline_find(const struct shard *shard, struct handle *handle, struct bytes name) {
+    const struct key *key = handle->key;
+    struct inline_place place = {0};
+    struct search s = {.shard = shard, .hash = &handle->field_hash, .visit = take_place, .arg = &place};
+    if (!key_agenda(key)) return;
+    if (is_term_name(name)) {
+        place.host = inline_host(key, term_field(name), is_small(key) ? 0 : host_hash(shard, name));
+        place.sort = sort_of(name);
+    } else if (is_small(key)) {
+        search_all(key, &s);
+    } else {
+        search_index(key, pairs_until(index_of(key), index_key(*s.hash) - 1), index_key(*s.hash), &s);
+    }
+    if (place.host && has_term(place.host, place.sort)) inline_show(shard, handle, place.host, place.sort);
+}
+
+void inline_drop(struct shard *shard, struct handle *handle) {
+    struct bytes name = packed_name(handle->field);
+    trailer_drop(trailer_of(handle->term.host), sort_of(name));
+    packed_drop_write(handle->field);
+    if (is_small(handle->key))
+        small_agenda(handle->key)->has_slack = true;
+    else
+        pairs_remove(index_of(handle->key), index_entry(handle->field_hash, host_hash(shard, name), sort_of(name)), &shard->aside);
+}
+
+bool inline_put(struct shard *shard, struct handle *handle, const struct element *e) {
+    struct bytes name = handle->field_name;
+    if ((handle->field && !handle_is_inline(handle)) || !fits_inline(name, e)) return false;
+    struct inline_term term = term_from(e->siblings, handle->field_hash);
+    struct field *host =
+        is_small(handle->key) ? put_in_small(shard, handle, &term) : put_in_loose(shard, handle->key, name, handle->field_hash, &term);
+    if (!host) return false;
+    handle->field = show(host, sort_of(name), &term, &handle->term);
+    handle_refresh(handle);
+    return true;
+}
+
+/* The new part counts the term as it was before the change, which handle_end_change expects. */
+static void loosen_in_change(struct shard *shard, struct handle *handle) {
+    handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
+    struct part *part = part_make(shard, handle->key, KIND_TERM);
+    part->live += (uint32_t)handle->was_live - element_live(handle->element);
+    part->timed += (uint32_t)handle->was_timed - element_is_timed(handle->element);
+    terms_loosened(shard, handle);
+}
+
+void inline_take_out(struct shard *shard, struct handle *handle) {
+    struct bytes name = handle->field_name;
+    struct trailer trailer;
+    if (is_small(handle->key)) loosen_in_change(shard, handle);
+    if (!handle_is_inline(handle)) return;
+    uint64_t hash = host_hash(shard, name);
+    struct field *host = inline_host(handle->key, term_field(name), hash);
+    struct inline_term *term = &trailer.terms[sort_of(name)];
+    inline_read(shard, handle->key, host, &trailer);
+    if (term->dot.v) separate(shard, handle->key, host, sort_of(name), term);
+    *term = (struct inline_term){0};
+    if (host) store_packed(shard, handle->key, host, hash, &trailer);
+    handle->field = term_separate(shard, handle->key, term_field(name), sort_of(name));
+}
+
+void inline_settle(struct shard *shard, struct handle *handle) {
+    struct part *part = key_part(handle->key, KIND_TERM);
+    if (element_live(handle->element)) return;
+    inline_trim(shard, handle->key, handle->term.host, field_hash(shard, handle->term.host, KIND_FIELD));
+    if (part_is_empty(part)) part_free(shard, handle->key, part);
+}
