@@ -165,7 +165,7 @@ BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-li
 
 .DEFAULT_GOAL := programs
 .PHONY: lint-workflow release-builds quick-deps hunt test-gate link-again unit-pure unit-other unit-long programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
-.PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-groups sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-wan bench-watched bench-instructions bench-decided bench-deps bench-durable bench-footprint bench-gossip bench-groups bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-ssd bench-starts bench-timed bench-tls lint format install clean
+.PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-groups sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-wan bench-watched bench-instructions bench-decided bench-deps bench-durable bench-fields bench-footprint bench-gossip bench-groups bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-ssd bench-starts bench-timed bench-tls lint format install clean
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 20
 
@@ -262,7 +262,7 @@ test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
 LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters persist_archive_ends persist_keeper \
-              lattice_run core_ranked lattice_hll lattice_past persist_batches)
+              lattice_run core_ranked lattice_hll lattice_past persist_batches lattice_inline_terms)
 # These have no real timers, so make test runs them at a low priority beside the integration tests.
 PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
 # These wait longest, so they begin first. Otherwise they would run alone at the end.
@@ -374,6 +374,9 @@ bench-memory: $(BUILD)/test/bench/memory ## what a key costs in bytes and time; 
 
 bench-footprint: $(BUILD)/anneal-server ## resident bytes of keys with flags or a tag, and of threads
 	@$(PYTHON) -B test/bench/footprint.py
+
+bench-fields: bench-deps $(BUILD)/anneal-server ## bytes for the expiry of a field, beside Redis and Valkey; PEERS=redis FIELDS=500000
+	@$(PYTHON) -B test/bench/field_bytes.py
 
 bench-timed: $(BUILD)/test/bench/timed ## bytes of keys with an expiry
 	@$<

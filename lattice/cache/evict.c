@@ -199,7 +199,7 @@ static void take_one(struct shard *shard, struct handle *handle, void *arg) {
     struct slice *slice = arg;
     const struct element *e = handle->element;
     struct look l = {.sent_is_enough = slice->trust == TRUST_SENT, .trust = slice->trust};
-    if (is_beside(handle)) return;
+    if (is_beside(handle) && kind_of(handle->field_hash) != KIND_TERM) return; /* a term comes after its field has gone */
     look_at_element(shard, handle, &l);
     if (!l.count || l.unconfirmed || l.unfit) return;
     handle_begin_change(shard, handle);

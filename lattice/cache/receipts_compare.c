@@ -62,12 +62,9 @@ static bool is_removed(struct comparing *c, struct listed_element listed, const 
 
 /* Only HEXPIRE and HPERSIST count. Other writes of the field bring their own TTL. */
 static int64_t new_field_end(const struct comparing *c, const struct listed_element *listed, const struct handle *field) {
-    struct buf name = {0};
     struct handle term;
     if (kind_of(listed->field_hash) != KIND_FIELD || !key_agenda(c->key)) return listed->end_ms;
-    term_name(&name, field_name(field->field), TERM_GIVEN);
-    bool is_new = has_late_value(c, element_here(c, shard_field_hash(c->shard, KIND_TERM, buf_bytes(&name)), IN_NO_RUN, &term));
-    buf_fini(&name);
+    bool is_new = has_late_value(c, element_here(c, term_hash(c->shard, field_name(field->field), TERM_GIVEN), IN_NO_RUN, &term));
     struct listed_element writes = *listed;
     for (struct increment w; receipt_next_write(&writes, &w);) is_new &= w.gen || element_find(field->element, dot_make(w.replica, w.n));
     return is_new ? field_life(c->shard, c->key, field_name(field->field)).end_ms : listed->end_ms;

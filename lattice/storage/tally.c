@@ -142,7 +142,7 @@ struct chosen {
 
 static void note_name(void *field, void *arg) {
     struct chosen *c = arg;
-    c->seen++;
+    c->seen += packed_is_host(field) ? 2 : 1; /* its terms are visited, too */
     if (!field_live(field)) return;
     struct bytes name = field_name(field);
     buf_put(&c->names, &name.len, sizeof name.len);
@@ -187,24 +187,49 @@ static const struct part *first_of_large(const struct key *key) {
     return NULL;
 }
 
+struct slice {
+    struct shard *shard;
+    uint64_t key_hash;
+    void (*visit)(struct shard *, struct handle *, void *);
+    void *arg;
+};
+
+/* True if that has removed a field from a hash with terms. */
+static bool visit_named(const struct slice *s, enum kind kind, struct bytes name) {
+    struct key *key = shard_key_by_hash(s->shard, s->key_hash);
+    struct handle handle;
+    if (!key || !handle_find(s->shard, key, s->key_hash, shard_field_hash(s->shard, kind, name), name, &handle)) return false;
+    bool was_live = key_live(key);
+    handle.field_name = name;
+    s->visit(s->shard, &handle, s->arg);
+    bool may_leave_terms = kind == KIND_FIELD && !element_live(handle.element) && key_agenda(handle.key);
+    handle_settle(s->shard, &handle, was_live);
+    return may_leave_terms;
+}
+
+/* Terms without their fields are separate, so the key would grow if they stayed until the end. */
+static void visit_terms(const struct slice *s, struct bytes field) {
+    struct buf name = {0};
+    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) {
+        term_name(&name, field, sort);
+        visit_named(s, KIND_TERM, buf_bytes(&name));
+    }
+    buf_fini(&name);
+}
+
 bool key_each_some(struct shard *shard, struct key *key, uint64_t key_hash, size_t most,
                    void (*visit)(struct shard *, struct handle *, void *), void *arg) {
     const struct part *part = first_of_large(key);
     if (!part) return false;
+    const struct slice slice = {shard, key_hash, visit, arg};
     struct chosen chosen = {0};
     enum kind kind = part->kind;
     choose_some(part, most, &chosen);
     struct buf names = chosen.names;
-    for (size_t at = 0, len; key && at < names.len; at += sizeof len + len) {
+    for (size_t at = 0, len; at < names.len; at += sizeof len + len) {
         memcpy(&len, names.data + at, sizeof len);
         struct bytes name = bytes_of(names.data + at + sizeof len, len);
-        struct handle handle;
-        bool was_live = key_live(key);
-        if (!handle_find(shard, key, key_hash, shard_field_hash(shard, kind, name), name, &handle)) continue;
-        handle.field_name = name;
-        visit(shard, &handle, arg);
-        handle_settle(shard, &handle, was_live);
-        key = shard_key_by_hash(shard, key_hash);
+        if (visit_named(&slice, kind, name)) visit_terms(&slice, name);
     }
     buf_fini(&names);
     return true;

@@ -130,6 +130,7 @@ def test_expiries_of_fields_are_in_checkpoints_and_in_the_log():
         cluster.start(0)
         (say,), _ = clients_of(cluster)
         assert say("HPEXPIRETIME", "h", "FIELDS", 2, "a", "b") == [FAR, FAR - 1]
+        assert say("OBJECT", "ENCODING", "h", infotype="encoding") == b"listpackex"
 
 
 def test_the_first_clients_of_a_new_node_wait_for_the_format_level():

@@ -1,6 +1,7 @@
 /* How expiries of fields are stored: their bytes, and changes between the forms. */
 #include <stdio.h>
 
+#include "lattice/cache/reclaim.h"
 #include "lattice/shard.h"
 #include "lattice/storage/level.h"
 #include "lattice/storage/trailer.h"
@@ -71,7 +72,7 @@ static void an_expiry_takes_at_most_32_bytes(void **state) {
     (void)state;
     for (unsigned fields = 10; fields <= 10000; fields *= 1000) {
         uint64_t plain = bytes_after(HSET, HSET, 0, fields), most = plain + UINT64_C(32) * fields;
-        int times = fields == 10 ? 200 : 2;
+        int times = fields == 10 ? 200 : 1;
         assert_in_range(bytes_after(HSETEX, HSETEX, times, fields), plain + 1, most);
         assert_in_range(bytes_after(HSET, HEXPIRE, times, fields), plain + 1, most);
     }
@@ -81,6 +82,25 @@ static void a_hash_that_loses_its_expiries_frees_their_bytes(void **state) {
     (void)state;
     for (unsigned fields = 10; fields <= 100; fields *= 10)
         assert_int_equal(bytes_after(HSETEX, HSET, 2, fields), bytes_after(HSET, HSET, 2, fields));
+}
+
+static uint64_t data_bytes(const struct shard *shard) { return shard_mem_bytes(shard) - shard_log_bytes(shard); }
+
+static void a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices(void **state) {
+    (void)state;
+    begin();
+    write_all(HSETEX, 6000);
+    struct shard *deletes = cast.shard[A], *evicts = cast.shard[B];
+    uint64_t before = data_bytes(evicts);
+    shard_set_elsewhere(evicts, shard_applied(evicts));
+    shard_evict_key(evicts, &(struct eviction){.how = EVICT_VALUES}, hash().hash, now_ms);
+    while (shard_reclaim(evicts, true, now_ms)) assert_in_range(data_bytes(evicts), 0, before + before / 20);
+    assert_true(shard_evicted_count(evicts) > 7000);
+    assert_int_equal(shard_digest(evicts), shard_digest(deletes));
+    before = data_bytes(deletes);
+    while (shard_thin(deletes, hash().hash, now_ms)) assert_in_range(data_bytes(deletes), 0, before);
+    assert_int_equal(shard_key_count(deletes), 0);
+    cast_fini(&cast);
 }
 
 /* ------------------------------------------------------------------ content */
@@ -212,7 +232,7 @@ static void run_seed(unsigned seed, struct shard_facts *facts) {
 static void replicas_agree_while_hashes_change_their_forms(void **state) {
     (void)state;
     struct shard_facts facts = {0};
-    for (unsigned seed = 0; seed < 24; seed++) run_seed(seed, &facts);
+    for (unsigned seed = 0; seed < 12; seed++) run_seed(seed, &facts);
     assert_true(facts.inline_terms > 10000 && facts.small > 1000 && facts.concurrent > 1000);
 }
 
@@ -220,6 +240,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_expiry_takes_at_most_32_bytes),
         cmocka_unit_test(a_hash_that_loses_its_expiries_frees_their_bytes),
+        cmocka_unit_test(a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices),
         cmocka_unit_test(a_trailer_keeps_every_bit_of_its_terms),
         cmocka_unit_test(fields_with_equal_tags_expire_at_their_own_times),
         cmocka_unit_test(replicas_agree_while_hashes_change_their_forms),

@@ -244,7 +244,7 @@ static void subcommands_are_commands(void **state) {
     says(n, "OBJECT no a", "-ERR unknown subcommand 'no'. Try OBJECT HELP.\r\n");
     says(n, "object|encoding a", "-ERR unknown command 'object|encoding', with args beginning with: 'a' \r\n");
     says(n, "OBJECT HELP", "*6\r\n+OBJECT <subcommand> [<arg> ...]. Subcommands are:\r\n"
-                           "+ENCODING key -- Get the encoding of a value: int, embstr, raw, intset, listpack, hashtable, quicklist or skiplist\r\n"
+                           "+ENCODING key -- Get the encoding of a value: int, embstr, raw, intset, listpack, listpackex, hashtable, quicklist or skiplist\r\n"
                            "+FREQ key -- Get how often a key was used lately, from 0 to 31. Only nodes that may evict keys count that\r\n"
                            "+IDLETIME key -- Get the seconds since a client of this node used a key, but at most since the node began to note that\r\n"
                            "+REFCOUNT key -- Always 1: values are not shared\r\n+HELP -- List these subcommands\r\n");

@@ -176,7 +176,7 @@ static const struct command rows[] = {
      .events = {"copy_to", NULL, TELL_WHOLE}, .split = SPLIT_COPY},
     {"object", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "", "", "2.2.3", "Depends on subcommand.", "Ask how a key is stored"},
     {"object|encoding", object_encoding, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "2.2.3", "O(1)",
-     "Get the encoding of a value: int, embstr, raw, intset, listpack, hashtable, quicklist or skiplist", .only_looks = true,
+     "Get the encoding of a value: int, embstr, raw, intset, listpack, listpackex, hashtable, quicklist or skiplist", .only_looks = true,
      .on_leaf = ON_LEAF_UPSTREAM},
     {"object|freq", object_freq, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "4.0.0", "O(1)",
      "Get how often a key was used lately, from 0 to 31. Only nodes that may evict keys count that", .only_looks = true,
