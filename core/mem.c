@@ -31,7 +31,9 @@ void *mem_zero(size_t count, size_t size) {
     return must(calloc(count, size), count * size);
 }
 
+/* jemalloc takes its slow path for NULL, here and in free. */
 void *mem_realloc(void *old, size_t size) {
+    if (!old) return mem_alloc(size);
     if (is_replaced()) return port->resize(old, size ? size : 1);
     return must(realloc(old, size ? size : 1), size);
 }
@@ -41,8 +43,9 @@ void dallocx(void *old, int flags) __attribute__((weak)); /* jemalloc's */
 static _Thread_local bool compacts;
 
 void mem_free(void *old) {
+    if (!old) return;
     if (is_replaced()) port->free(old);
-    else if (__builtin_expect(compacts, false) && old) dallocx(old, PAST_THE_THREADS_CACHE);
+    else if (__builtin_expect(compacts, false)) dallocx(old, PAST_THE_THREADS_CACHE);
     else free(old);
 }
 

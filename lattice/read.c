@@ -20,38 +20,6 @@ static struct key *next_listed(const struct shard *shard, const struct table *ta
     return NULL;
 }
 
-/* Prefetches the shard's fields too: they span several cache lines, and most shards were last used hundreds of commands ago. */
-void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {
-    key_expect(shard, key_hash);
-    table_fetch(shard);
-    table_fetch(&shard->config.total);
-    table_fetch(&shard->told_quick);
-    table_fetch(&shard->context);
-    table_fetch(&shard->account);
-    table_fetch(&shard->aside.held);
-    table_fetch(&replication_of(shard)->log.bytes);
-    table_fetch(&replication_of(shard)->planned_resets.len);
-    table_fetch(&cache_of(shard)->told);
-    table_fetch(&cache_of(shard)->held.latest_ms);
-    table_fetch(&cache_of(shard)->doubts.count);
-    table_fetch(&cache_of(shard)->revoked.arrived_count);
-    table_fetch(&cache_of(shard)->watches_use);
-    if (!writes) return;
-    table_fetch(&shard->cells[cell_index(key_hash, KIND_STRING)]);
-    table_fetch(&shard->put_off);
-    table_fetch(&replication_of(shard)->log.newest);
-    table_fetch(&cache_of(shard)->held.keys.count);
-}
-
-const void *shard_guess(struct shard *shard, struct key_ref ref, bool writes) {
-    shard_assert_held(shard);
-    const struct heat *heat = &cache_of(shard)->heat;
-    if (writes && cache_of(shard)->watches_use && heat->gone) table_fetch(gone_place(heat, ref.hash));
-    table_fetch(shard->context.applied.at);
-    if (writes) table_fetch(replication_of(shard)->log.newest);
-    return key_guess(shard, ref);
-}
-
 #define RANDOM_TRIES 32
 
 struct key *shard_key_random(struct shard *shard, unsigned database, struct rng *rng, int64_t now_ms) {

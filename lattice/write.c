@@ -5,6 +5,7 @@
 #include "lattice/cache/partial.h"
 #include "lattice/values/position.h"
 #include "lattice/cache/shortcuts.h"
+#include "lattice/integer.h"
 #include "lattice/patch.h"
 #include "lattice/shard.h"
 
@@ -85,6 +86,19 @@ void shard_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_
     if (!shortcut_increase(shard, ref, by, now_ms))
         write_increase(shard, ref, key_for_part(shard, ref, KEY_STRING, now_ms), KIND_STRING_INC, (struct bytes){0}, by, now_ms);
     part_written(shard, ref, now_ms);
+}
+
+enum status shard_add_integer(struct shard *shard, struct key_ref ref, struct key *key, int64_t by, int64_t now_ms, int64_t *sum) {
+    int64_t value = 0;
+    if (key && shortcut_add_integer(shard, ref, key, by, now_ms, &value)) {
+        part_written(shard, ref, now_ms);
+    } else {
+        if (key && !key_integer(shard, key, &value)) return STATUS_ERR_INVALID;
+        if (__builtin_add_overflow(value, by, &value)) return STATUS_ERR_OVERFLOW;
+        shard_increase(shard, ref, fixed_from_i64(by), now_ms);
+    }
+    *sum = value;
+    return STATUS_OK;
 }
 
 /* ------------------------------------------------------------------ fields */

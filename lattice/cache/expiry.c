@@ -21,7 +21,7 @@ static void finish(struct pass *p, struct key *key, uint64_t hash) {
     if (stays) key_clear_expiry(p->shard, key, p->now_ms);
     else if (key_is_thick(p->shard, key)) reclaim_later(p->shard, hash, p->is_early ? LEAVES_EVICTED : LEAVES_EXPIRED);
     else (p->is_early ? key_evict : key_end)(p->shard, key, hash, p->now_ms);
-    held_changed(p->shard, shard_key_by_hash(p->shard, hash), hash); /* ghosts go without a word to held.c */
+    held_changed(p->shard, held_find(p->shard, hash) ? shard_key_by_hash(p->shard, hash) : NULL, hash); /* ghosts go without a word to held.c */
     p->removed += !stays && !is_copy;
     p->steps++;
 }
@@ -115,6 +115,7 @@ size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, s
     struct pass p = {shard, now_ms, grace_ms, 0, 0, false};
     uint64_t hash;
     cache_of(shard)->expired_ms = now_ms;
+    if (shard->may_mend) shard->may_mend = mend_is_due(shard);
     if (now_ms < cache_of(shard)->held.latest_ms) held_check_time(shard, now_ms);
     size_t read = 0, most = max < SIZE_MAX / TRIES_A_STEP ? max * TRIES_A_STEP : SIZE_MAX, hints = most, held = most;
     if (expiry_lacks_hints(shard, now_ms) && !has_backlog(shard, now_ms)) read = expiry_renew_hints(shard);

@@ -81,6 +81,7 @@ static void note_lost_end(struct shard *shard, uint64_t key_hash, const struct f
         fields_of(shard)->lost.len -= sizeof *last;
     if (life->is_live && !life->has_end && life_is_timed(was) && was->root && cache_of(shard)->held.has_members)
         buf_put(&fields_of(shard)->lost, &(struct lost_end){key_hash, life->field_hash, was->end_ms, was->root}, sizeof *last);
+    if (lost_count(shard)) shard->may_mend = true;
 }
 
 static bool find_endless(struct shard *shard, const struct lost_end *lost, struct handle *out) {

@@ -32,11 +32,11 @@ struct held_key {
 /* Part of a shard. Starts as HELD_EMPTY. */
 struct held_keys {
     struct sorted keys;       /* struct held_key */
+    int64_t latest_ms;        /* no key was held at a later time */
     struct due_heap waiting;  /* (ticket, key) */
     struct due_heap ripe;     /* (time, key): confirmed keys that another node is to remove first */
     int64_t ticket;           /* the last one issued */
     int64_t asked, confirmed; /* the highest tickets asked for, and confirmed */
-    int64_t latest_ms;        /* no key was held at a later time */
     int64_t doubt_ms;         /* see shard_set_company */
     int64_t spared_ms;        /* see shard_spare_expired */
     uint64_t bytes;

@@ -94,7 +94,9 @@ static struct doubt *last_doubt(struct doubts *d, uint64_t key_hash) {
     return d->count > d->sifted && d->items[d->count - 1].key_hash == key_hash ? &d->items[d->count - 1] : NULL;
 }
 
-static struct doubt *doubt(struct doubts *d, uint64_t key_hash) {
+static struct doubt *doubt(struct shard *shard, uint64_t key_hash) {
+    struct doubts *d = &cache_of(shard)->doubts;
+    shard->may_mend = true;
     if (last_doubt(d, key_hash)) return &d->items[d->count - 1];
     d->items = array_more(d->items, &d->count, &d->cap, sizeof *d->items);
     d->items[d->count - 1] = (struct doubt){.key_hash = key_hash, .lost_ms = NO_TIME};
@@ -102,7 +104,7 @@ static struct doubt *doubt(struct doubts *d, uint64_t key_hash) {
 }
 
 void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
-    struct doubt *one = doubt(&cache_of(shard)->doubts, key_hash);
+    struct doubt *one = doubt(shard, key_hash);
     if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
 }
 
@@ -119,7 +121,7 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* it did not count */
     if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return;                       /* it was a loser's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
-    struct doubt *one = doubt(&cache_of(shard)->doubts, key_hash);
+    struct doubt *one = doubt(shard, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
     if (is_weak && one->lost_dot.v && key && !lifetime_would_count(shard, key, expiry)) return; /* the one before it may cover more */
     one->lost_dot = expiry->dot;
@@ -155,9 +157,9 @@ void mend_joined(struct shard *shard, const struct handle *handle) {
                     marks_of(handle->element->siblings->clock) != MARK_WEAK;
     if (replaces && last && !last->lives_meet && (last->lost_ms == NO_TIME || last->lost_ms > clock_ms(shard->clock))) d->count--;
     if (key_has_expiry(handle->key) && may_lives_meet(shard, handle))
-        doubt(d, handle->key_hash)->lives_meet = true;
+        doubt(shard, handle->key_hash)->lives_meet = true;
     else if (is_odd)
-        doubt(d, handle->key_hash);
+        doubt(shard, handle->key_hash);
 }
 
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash) {
@@ -165,7 +167,7 @@ void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash)
     if (!key_live(key))
         d->count -= last_doubt(d, key_hash) && !key_has_values(shard, key_hash);
     else if (key_lacks_verdict(shard, key))
-        doubt(d, key_hash);
+        doubt(shard, key_hash);
 }
 
 static bool may_need_write(const struct shard *shard, const struct key *key, const struct doubt *one) {
@@ -237,6 +239,7 @@ void mend_may_be_whole(struct shard *shard, uint64_t key_hash) {
         d->items = array_more(d->items, &d->count, &d->cap, sizeof *d->items);
         memmove(&d->items[d->sifted + 1], &d->items[d->sifted], (d->count - 1 - d->sifted) * sizeof *one);
         d->items[d->sifted++] = *one;
+        shard->may_mend = true;
     }
     sorted_remove(&d->waiting, at, &shard->aside);
 }
@@ -440,7 +443,7 @@ static struct key *whole_key(struct shard *shard, uint64_t hash) {
 void mend_lacks_less(struct shard *shard, uint64_t key_hash) {
     const struct key *key = shard_level(shard) >= LEVEL_FAR_LINKS ? whole_key(shard, key_hash) : NULL;
     if (key && key_has_expiry(key) && (any_has_passed_at(key, clock_ms(shard->clock)) || expiries_are_left_over(key)))
-        doubt(&cache_of(shard)->doubts, key_hash)->lives_meet = true;
+        doubt(shard, key_hash)->lives_meet = true;
 }
 
 /* False if the key has a weak expiry that lasts as long. Also if this node has written a loser's expiry, which its next one would

@@ -146,6 +146,7 @@ static void compare(struct shard *shard, const struct receipt *r) {
     if (!chunk.len) return;
     pack_number(&cache_of(shard)->removals, r->ballot);
     pack_text(&cache_of(shard)->removals, buf_bytes(&chunk));
+    shard->may_mend = true;
     revival_make_due(shard);
     buf_fini(&chunk);
 }

@@ -66,6 +66,7 @@ void revival_make_due(struct shard *shard) {
 
 static void leave_for_later(struct shard *shard, struct revival one) {
     *MORE(&cache_of(shard)->revivals, item) = one;
+    shard->may_mend = true;
     revival_make_due(shard);
 }
 

@@ -191,6 +191,7 @@ static void look_later(struct shard *shard, const struct revocation *one) {
         r->arrived = mem_realloc(r->arrived, r->arrived_cap * sizeof *r->arrived);
     }
     r->arrived[r->arrived_count++] = (struct key_until){one->key_hash, one->until_ms};
+    shard->may_mend = true;
 }
 
 void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) {
@@ -202,7 +203,9 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
     if (one && (!revokes || !shard_is_whole(shard) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
 }
 
-bool shard_has_void(const struct shard *shard) { return cache_of(shard)->revoked.arrived_count | mend_is_due(shard); }
+bool shard_has_void(const struct shard *shard) {
+    return shard->may_mend && mend_is_due(shard);
+}
 
 /* How many elements were written before a clock, and how many later. */
 struct ages_around {

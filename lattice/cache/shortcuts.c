@@ -13,7 +13,7 @@ static bool skip_hooks(const struct shard *shard, struct key_ref ref) { return !
 static bool has_tags(const struct shard *shard) { return cache_of(shard)->sweep.has_tags; }
 
 /* Does what key_for_write does for a key that is absent or visible. False for all others, which need a removal first. */
-static bool choose_for(struct shard *shard, struct key_ref ref, const struct key *key, int64_t now_ms) {
+static inline bool choose_for(struct shard *shard, struct key_ref ref, const struct key *key, int64_t now_ms) {
     int64_t at_ms = key && key_live(key) ? key_expiry(key) : INT64_MIN;
     if ((key && at_ms <= now_ms) || key_lacks_values(shard, key, ref.hash) || held_find(shard, ref.hash)) return false;
     choose_marks(shard, at_ms, now_ms);
@@ -24,18 +24,12 @@ static struct sibling own_write(const struct shard *shard, uint64_t n, uint64_t 
     return (struct sibling){dot_make(self_of(shard), n), clock, (uint8_t *)(uintptr_t)value.data, (uint32_t)value.len};
 }
 
-static struct element only(struct sibling *write) { return (struct element){.siblings = write, .sibling_count = 1}; }
-
 /* The current write removes the sibling of a packed element. */
 static void see(struct shard *shard, const struct view *view) {
     if (view->element.sibling_count) see_and_remove(view->element.siblings->dot, &shard);
 }
 
 /* ----------------------------------------------------------------- strings */
-
-static bool open_string(struct shard *shard, struct key_ref ref, int64_t now_ms, struct plain *out) {
-    return skip_hooks(shard, ref) && plain_open(shard, ref, shard_key_by_ref(shard, ref), out) && choose_for(shard, ref, out->key, now_ms);
-}
 
 static void tell_expiry(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
     if (due_covers(&cache_of(shard)->due, at_ms)) expiry_hint(shard, at_ms, key_hash);
@@ -46,13 +40,15 @@ static void log_clear(struct shard *shard, const struct plain *plain, int64_t no
     uint64_t n = next_dot(shard, now_ms);
     see(shard, &plain->string);
     see(shard, &plain->expiry);
-    log_mutation(shard, n, plain->ref.hash, KIND_KEY, NO_FIELD);
+    log_key_write(shard, n, plain->ref.hash, KIND_KEY);
     shard_tell_gone(shard, plain->ref.hash);
 }
 
 bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, int64_t at_ms, int64_t now_ms) {
     struct plain plain;
-    if (value.len > PLAIN_BYTES_MAX || !open_string(shard, ref, now_ms, &plain) || plain.string.element.increment_count) return false;
+    if (value.len > PLAIN_BYTES_MAX || !skip_hooks(shard, ref) || !plain_open(shard, ref, shard_key_by_ref(shard, ref), PLAIN_BOTH, &plain))
+        return false;
+    if (plain.string.element.increment_count || !choose_for(shard, ref, plain.key, now_ms)) return false;
     bool clears = set_clears(plain.key);
     if (clears && has_tags(shard)) return false;
     if (clears) log_clear(shard, &plain, now_ms);
@@ -60,51 +56,53 @@ bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, i
     if (cache_of(shard)->marks && at_ms != EXPIRY_NEVER) cache_of(shard)->marks |= MARK_TIMED;
     uint64_t n = next_dot(shard, now_ms);
     struct sibling write = own_write(shard, n, marked_clock(shard, ref.hash), value);
-    struct element string = only(&write);
     if (!clears) see(shard, &plain.string);
-    log_mutation(shard, n, ref.hash, KIND_STRING, NO_FIELD);
+    log_key_write(shard, n, ref.hash, KIND_STRING);
     if (at_ms == EXPIRY_NEVER) {
-        plain_store(shard, &plain, &string, clears ? &(struct element){0} : NULL);
+        plain_set(shard, &plain, &write, NULL);
         return true;
     }
     uint64_t text = htobe64((uint64_t)at_ms), clock = shard->clock | (cache_of(shard)->marks ? MARK_OWN : 0);
     n = next_dot(shard, now_ms);
     struct sibling end = own_write(shard, n, clock, bytes_of(&text, EXPIRY_BYTES));
-    struct element expiry = only(&end);
-    log_mutation(shard, n, ref.hash, KIND_EXPIRY, NO_FIELD);
-    plain_store(shard, &plain, &string, &expiry);
+    log_key_write(shard, n, ref.hash, KIND_EXPIRY);
+    plain_set(shard, &plain, &write, &end);
     tell_expiry(shard, ref.hash, at_ms);
     return true;
 }
 
 bool shortcut_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock) {
     struct plain plain;
-    if (!key || at_ms == EXPIRY_NEVER || !skip_hooks(shard, ref) || !plain_open(shard, ref, key, &plain)) return false;
+    if (!key || at_ms == EXPIRY_NEVER || !skip_hooks(shard, ref) || !plain_open(shard, ref, key, PLAIN_EXPIRY, &plain)) return false;
     uint64_t text = htobe64((uint64_t)at_ms);
     struct sibling end = own_write(shard, n, clock, bytes_of(&text, EXPIRY_BYTES));
-    struct element expiry = only(&end);
     see(shard, &plain.expiry);
-    log_mutation(shard, n, ref.hash, KIND_EXPIRY, NO_FIELD);
-    plain_store(shard, &plain, NULL, &expiry);
+    log_key_write(shard, n, ref.hash, KIND_EXPIRY);
+    plain_expire(shard, &plain, &end);
     tell_expiry(shard, ref.hash, at_ms);
     return true;
 }
 
 /* Dead increments need later cleanup, so they take the slow path. */
+static bool increase(struct shard *shard, struct plain *plain, __int128 by, int64_t now_ms) {
+    const struct element *string = &plain->string.element;
+    if (string->increment_count == PACKED_COUNTS_MAX || element_has_dead(string)) return false;
+    if (!skip_hooks(shard, plain->ref) || !choose_for(shard, plain->ref, plain->key, now_ms)) return false;
+    uint64_t n = next_dot(shard, now_ms), clock = marked_clock(shard, plain->ref.hash);
+    log_key_write(shard, n, plain->ref.hash, KIND_STRING_INC);
+    plain_increase(shard, plain, n, clock, by);
+    return true;
+}
+
 bool shortcut_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_t now_ms) {
     struct plain plain;
-    struct increment counts[PACKED_COUNTS_MAX];
-    if (!open_string(shard, ref, now_ms, &plain)) return false;
-    struct element string = plain.string.element;
-    if (string.increment_count == PACKED_COUNTS_MAX || element_has_dead(&string)) return false;
-    for (uint32_t i = 0; i < string.increment_count; i++) counts[i] = string.increments[i];
-    string.increments = counts;
-    if (!element_increment(&string, self_of(shard))) element_place_increment(&string, &(struct increment){.replica = self_of(shard)});
-    uint64_t n = next_dot(shard, now_ms), clock = marked_clock(shard, ref.hash);
-    increment_increase(element_increment(&string, self_of(shard)), n, clock, by);
-    log_mutation(shard, n, ref.hash, KIND_STRING_INC, NO_FIELD);
-    plain_store(shard, &plain, &string, NULL);
-    return true;
+    return plain_open(shard, ref, shard_key_by_ref(shard, ref), PLAIN_STRING, &plain) && increase(shard, &plain, by, now_ms);
+}
+
+bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *key, int64_t by, int64_t now_ms, int64_t *sum) {
+    struct plain plain;
+    if (!plain_open(shard, ref, key, PLAIN_STRING, &plain) || !string_integer(shard, &plain.string.element, sum)) return false;
+    return !__builtin_add_overflow(*sum, by, sum) && increase(shard, &plain, fixed_from_i64(by), now_ms);
 }
 
 /* ------------------------------------------------------------- collections */

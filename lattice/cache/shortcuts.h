@@ -16,6 +16,8 @@ static inline bool set_clears(const struct key *key) { return key && (key_has_ex
 
 bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, int64_t at_ms, int64_t now_ms);
 bool shortcut_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_t now_ms);
+/* See shard_add_integer; `key` is not NULL. */
+bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *key, int64_t by, int64_t now_ms, int64_t *sum);
 /* For write_expiry, which has taken the dot. */
 bool shortcut_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock);
 /* See shard_begin_fields. */

@@ -22,34 +22,34 @@
 
 struct shard_cache {
     struct shard_replication replication;
-    const struct shard_listener *listener; /* NULL: there is none */
-    struct shares {                        /* memory last reported to config.total */
+    struct shares { /* memory last reported to config.total */
         uint64_t log, resets, stuck, ended;
     } shares;
-    uint64_t not_taken;      /* atomic: ~ of shard_set_taken, so that a new shard waits for nobody */
-    struct watched *watched; /* keys that clients watch, the tracker and the observer; NULL: none of them */
-    struct unread *unread;   /* unread entries of consumer groups; NULL: none are noted */
-    uint64_t told;           /* hash of the key last reported to the tracker; 0: none since the shard was locked */
+    uint64_t not_taken;    /* atomic: ~ of shard_set_taken, so that a new shard waits for nobody */
+    struct unread *unread; /* unread entries of consumer groups; NULL: none are noted */
     struct shed shed;
-    struct due_heap due;  /* when keys expire. shard_reset clears this and all that follows */
+    const struct shard_listener *listener; /* NULL: there is none */
+    struct watched *watched;               /* keys that clients watch, the tracker and the observer; NULL: none of them */
+    uint64_t told;                         /* hash of the key last reported to the tracker; 0: none since the shard was locked */
+    struct due_heap due;                   /* when keys expire. shard_reset clears this and all that follows */
+    uint64_t marks;                        /* of the current write: marks.h */
+    struct {
+        uint64_t key_hash, clock;
+    } begun;          /* the key that a client created last. All writes of that command get MARK_FIRST */
+    bool watches_use; /* the table of keys has notes for it */
+    struct heat heat;
+    struct sweep sweep;
+    struct held_keys held;
     uint32_t hints_tag;   /* keys from this tag on are still to be read for `due`; 0: none are */
     uint64_t expiry_work; /* see shard_expiry_work */
     int64_t expired_ms;   /* when shard_expire_due was called last */
-    struct held_keys held;
     struct expiring_fields fields;
     bool has_tickets; /* atomic: see shard_has_tickets */
     struct doubts doubts;
     struct revivals revivals;
     struct buf removals; /* that a merge has found, and that are not written yet (receipts.h) */
     struct buf strays;   /* hashes of keys for strays_remove */
-    uint64_t marks;      /* of the current write: marks.h */
-    struct {
-        uint64_t key_hash, clock;
-    } begun; /* the key that a client created last. All writes of that command get MARK_FIRST */
     struct revoked revoked;
-    struct sweep sweep;
-    struct heat heat;
-    bool watches_use; /* the table of keys has notes for it */
     struct uses uses;
     int64_t large_ms;              /* keys with many elements are not looked at for eviction before this time */
     struct buf leaving;            /* large keys that go in slices: reclaim.c */
@@ -64,9 +64,11 @@ static inline struct shard_cache *cache_of(const struct shard *shard) { return (
 
 extern const struct hooks cache_hooks;
 
+/* Code that adds to one of these lists also sets `may_mend`, since they are too scattered to be read for each command. */
 static inline bool mend_is_due(const struct shard *shard) {
-    return cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len | cache_of(shard)->revivals.item_count |
-           replication_of(shard)->remainders.found.count | cache_of(shard)->removals.len | cache_of(shard)->strays.len;
+    return cache_of(shard)->revoked.arrived_count | cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len |
+           cache_of(shard)->revivals.item_count | replication_of(shard)->remainders.found.count | cache_of(shard)->removals.len |
+           cache_of(shard)->strays.len;
 }
 
 /* Valid until another key is held or released. */

@@ -8,7 +8,9 @@ static bool lacks_stream(const struct key *key) { return key_field_count(key, KE
 void strays_note(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct buf *noted = &cache_of(shard)->strays;
     bool is_last = noted->len && !memcmp(noted->data + noted->len - sizeof key_hash, &key_hash, sizeof key_hash);
-    if (!is_last && lacks_stream(key)) buf_put(noted, &key_hash, sizeof key_hash);
+    if (is_last || !lacks_stream(key)) return;
+    buf_put(noted, &key_hash, sizeof key_hash);
+    shard->may_mend = true;
 }
 
 static bool has_only_consumers(const struct key *key) {

@@ -320,6 +320,12 @@ static void remove_key(struct shard *shard, struct parsed *p, struct unit *u, st
     remainders_key_removed(shard, u->key_hash, u->cause && (counts || elements_and_ghosts(shard) < before));
 }
 
+static void remove_superseded(struct shard *shard, const struct parsed *p, const struct unit *u, struct removal *removal) {
+    enum kind kind = kind_of(u->field_hash);
+    bool replaces = !kind_has_field(kind) && !(u->flags & (FLAG_PATCH | FLAG_EVICTED)) && unit_has_new_dot(shard, p, u);
+    if (!replaces || !remove_before_write(shard, (struct key_ref){u->key, u->key_hash}, kind, removal)) remove_from_unit(shard, u, removal);
+}
+
 static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *u) {
     if (u->flush) {
         apply_flush(shard, u);
@@ -329,7 +335,7 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
     if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
     if (u->field_hash == KIND_KEY) remove_key(shard, &d->parsed, u, &removal);
-    else if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
+    else if (!unit_only_adds(u)) remove_superseded(shard, &d->parsed, u, &removal);
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);
 }
@@ -378,8 +384,17 @@ static bool lacks_base(const struct shard *shard, const struct parsed *p) {
     return false;
 }
 
+/* These arrive while the delta is parsed. */
+static void prefetch_for_merge(const struct shard *shard) {
+    table_fetch(shard->context.applied.at);
+    table_fetch(shard->type_ages);
+    table_fetch(replication_of(shard)->log.newest);
+    table_fetch(replication_of(shard)->log.end);
+}
+
 static enum status read_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
     shard_assert_held(shard);
+    prefetch_for_merge(shard);
     struct delta d = {0};
     enum status status = STATUS_OK;
     table_fetch(shard->context.applied.at); /* these arrive while the delta is parsed */

@@ -174,11 +174,20 @@ static bool is_reset_unwritten(const struct shard *shard) {
     return vclock_get(&replication_of(shard)->dead_waiting_at, shard->config.self) > upto && vclock_get(&replication_of(shard)->forgotten, shard->config.self) <= upto;
 }
 
+static bool has_dead(const struct shard_replication *r) {
+    return r->dead_recent.cap || r->dead_waiting.cap || r->late_recent.cap || r->late_waiting.cap || r->dead_stuck.cap || r->stuck_unnamed || r->floors;
+}
+
 /* Forgets increments that died before `dead_waiting_at`, and have not changed since. All members have applied that. So no
  * member can send them again: each has applied the reset, and everything that it did before is applied here. */
 static void forget_dead(struct shard *shard, const struct vclock *among, bool expects_more) {
     struct shard_replication *r = replication_of(shard);
     if (is_reset_unwritten(shard)) return;
+    shard->told_quick = UINT64_MAX / 2; /* the shares change */
+    if (!has_dead(r)) {
+        vclock_fini(&r->dead_waiting_at);
+        return;
+    }
     struct forgetting f = {.applied = &shard->context.applied, .among = among, .expects_more = expects_more};
     sort_names(&r->dead_recent);
     if (!expects_more) {
@@ -190,7 +199,6 @@ static void forget_dead(struct shard *shard, const struct vclock *among, bool ex
     r->dead_recent = f.awaiting;
     vclock_fini(&r->dead_waiting_at);
     vclock_copy(&r->dead_waiting_at, &shard->context.applied);
-    shard->told_quick = UINT64_MAX / 2; /* the shares have changed */
 }
 
 const struct vclock *shard_resets_await(const struct shard *shard) {

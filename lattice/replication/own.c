@@ -20,11 +20,18 @@ void shard_write_at(struct shard *shard, uint64_t clock) {
     replication_of(shard)->clock_held = true;
 }
 
+static __attribute__((noinline)) uint64_t apply_next(struct context *c, uint32_t self) {
+    uint64_t n = vclock_get(&c->applied, self) + 1;
+    context_apply(c, self, n);
+    return n;
+}
+
 uint64_t next_dot(struct shard *shard, int64_t now_ms) {
     shard_assert_held(shard);
-    uint64_t n = vclock_get(&shard->context.applied, self_of(shard)) + 1;
+    struct context *c = &shard->context;
+    bool is_first = c->applied.count && c->applied.at->replica == self_of(shard);
+    uint64_t n = is_first && !c->extra_count ? ++c->applied.at->counter : apply_next(c, self_of(shard));
     assert(n < DOT_COUNTER_MAX);
-    context_apply(&shard->context, self_of(shard), n);
     if (!replication_of(shard)->clock_held) hlc_tick(&shard->clock, now_ms);
     if (replication_of(shard)->removed) replication_of(shard)->removed->count = 0;
     return n;
@@ -112,10 +119,24 @@ void shard_log_drop(struct shard *shard) {
     mem_free(oldest.flush);
 }
 
+static __attribute__((noinline)) void cut_log(struct shard *shard) {
+    for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
+}
+
 void shard_log_add(struct shard *shard, const struct record *record) {
     records_add(&replication_of(shard)->log, record, shard->config.self);
     if (record->cause) remainders_note_key(shard, record);
-    for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
+    if (log_is_long(shard)) cut_log(shard);
+}
+
+void log_key_write(struct shard *shard, uint64_t n, uint64_t key_hash, enum kind kind) {
+    struct shard_replication *r = replication_of(shard);
+    if (r->removed && r->removed->count) {
+        log_mutation(shard, n, key_hash, kind, (struct bytes){0});
+        return;
+    }
+    records_add_bare(&r->log, dot_make(self_of(shard), n), key_hash, kind);
+    if (log_is_long(shard)) cut_log(shard);
 }
 
 void shard_trim_log(struct shard *shard, uint64_t bytes) {

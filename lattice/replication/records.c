@@ -103,7 +103,7 @@ static size_t bytes_held(const struct record *record) {
     return record->flush ? sizeof *record->flush + context_bytes(&record->flush->seen) : 0;
 }
 
-static void add_chunk(struct records *r, size_t most) {
+static __attribute__((noinline)) void add_chunk(struct records *r, size_t most) {
     size_t size = sizeof(struct chunk) + most > CHUNK_BYTES ? sizeof(struct chunk) + most : CHUNK_BYTES;
     struct chunk *chunk = mem_alloc(size);
     *chunk = (struct chunk){.older = r->newest, .cap = (uint32_t)(size - sizeof *chunk)};
@@ -128,9 +128,16 @@ void records_add(struct records *r, const struct record *record, uint32_t self) 
     chunk->used += (uint32_t)len;
     if (dot_replica(record->dot) == self) chunk->own_last = dot_counter(record->dot);
     r->last = record->dot;
+    r->end = chunk->data + chunk->used;
     r->bytes += len + bytes_held(record);
     r->count++;
     r->flushes += record->flush != NULL;
+}
+
+/* Flattened, so that the compiler leaves out all that such a record lacks. */
+__attribute__((flatten)) void records_add_bare(struct records *r, struct dot dot, uint64_t key_hash, enum kind kind) {
+    assert(kind != KIND_FLUSH && !kind_has_field(kind));
+    records_add(r, &(struct record){.dot = dot, .key_hash = key_hash, .field_hash = kind & KIND_SHORT_MASK}, dot_replica(dot));
 }
 
 static void drop_chunk(struct records *r) {

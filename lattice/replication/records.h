@@ -16,6 +16,7 @@
 
 #include "core/bytes.h"
 #include "lattice/values/dot.h"
+#include "lattice/values/type.h"
 
 /* The writes that a FLUSHALL had seen, and removes on all nodes. */
 struct flush {
@@ -62,17 +63,19 @@ struct records_at {
 };
 #define RECORDS_MARKS 4u /* how many positions of readers of own records are remembered: the peers', the disk log's, the store's */
 struct records {
-    struct chunk *oldest, *newest;
+    struct chunk *oldest;
     size_t oldest_at; /* offset of the oldest record in its chunk ... */
     struct dot before; /* ... and the dot of the record before it */
-    struct dot last;  /* dot of the newest record */
-    uint64_t bytes;   /* memory of the records, and of what FLUSHALLs had seen */
-    size_t count, flushes; /* records, and FLUSHALLs among them */
     struct records_mark {
         uint64_t own; /* own records up to this counter are before `place`, later ones behind it */
         struct records_at place; /* if its chunk is NULL, this mark is free */
     } marks[RECORDS_MARKS];
     uint32_t next_mark;
+    struct chunk *newest;
+    const void *end;  /* of the newest record, only for prefetching */
+    struct dot last;  /* dot of the newest record */
+    uint64_t bytes;   /* memory of the records, and of what FLUSHALLs had seen */
+    size_t count, flushes; /* records, and FLUSHALLs among them */
 };
 
 /* Empties the log without reading its records. Returns false, and does nothing, if it is empty or has a FLUSHALL, whose memory its owner frees. */
@@ -80,6 +83,8 @@ bool records_drop_all(struct records *r);
 /* Appends a record. It copies `removed`, and takes over `flush`, which must not change any more. Initialise `struct
  * records` with {0}. */
 void records_add(struct records *r, const struct record *record, uint32_t self);
+/* The same for an own write that has only a dot, a key and a kind without fields. */
+void records_add_bare(struct records *r, struct dot dot, uint64_t key_hash, enum kind kind);
 /* Removes the oldest record and returns it without `removed`. The caller frees its `flush`. False if there is none. */
 bool records_pop(struct records *r, struct record *out);
 bool records_peek(const struct records *r, struct dot *out);

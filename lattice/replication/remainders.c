@@ -141,6 +141,11 @@ static void add_hash(struct shard *shard, struct sorted *set, uint64_t key_hash)
     if (!set->count || !sorted_has(set, key_hash)) sorted_add(set, &key_hash, &shard->aside);
 }
 
+static void add_found(struct shard *shard, uint64_t key_hash) {
+    add_hash(shard, &remainders_of(shard)->found, key_hash);
+    shard->may_mend = true;
+}
+
 void remainders_cells_leave(struct shard *shard) {
     struct remainders *r = remainders_of(shard);
     sorted_fini(&r->in_pull, &shard->aside);
@@ -221,14 +226,14 @@ void remainders_merge_ends(struct shard *shard, const struct context *theirs) {
     for (size_t i = 0; i < count; i++) {
         if (!is_remainder(shard, all[i].key_hash, all[i].by_answer ? theirs : NULL)) continue;
         if (all[i].removed == BY_EVICTION)
-            add_hash(shard, &r->found, all[i].key_hash);
+            add_found(shard, all[i].key_hash);
         else if (!unknown || all[unknown - 1].key_hash != all[i].key_hash)
             all[unknown++] = all[i];
     }
     if (unknown) ask_log(shard, all, unknown);
     for (size_t i = 0; i < unknown; i++) {
         bool may_go = r->cause == CAUSE_EVICTED || may_have_been_timed(shard, all[i].key_hash);
-        if (all[i].removed == BY_EVICTION || (all[i].removed == BY_UNKNOWN && may_go)) add_hash(shard, &r->found, all[i].key_hash);
+        if (all[i].removed == BY_EVICTION || (all[i].removed == BY_UNKNOWN && may_go)) add_found(shard, all[i].key_hash);
     }
     buf_fini(&r->suspects);
 }

@@ -72,8 +72,13 @@ struct shard_replication {
         struct drop_listener listener;
         bool sifts, has_dropped;
     } drops;
-    struct buf reserved;     /* reserved.h */
-    struct records log;      /* shard_reset clears this and all that follows */
+    struct buf reserved; /* reserved.h */
+    struct records log;  /* shard_reset clears this and all that follows */
+    bool clock_held;     /* all writes get the shard's clock until the lock is released: see shard_write_at */
+    uint32_t removed_cap;
+    struct dots *removed;      /* used by the current write */
+    struct buf planned_resets; /* of the thread that has the lock */
+    struct overtaken overtaken;
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
     /* Elements with dead increments, which are forgotten once all members have applied their resets. `dead_waiting`: they
      * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. The others died earlier, and were
@@ -90,13 +95,8 @@ struct shard_replication {
     struct floors *floors;
     uint64_t late_floor_bytes;
     struct refills refills;
-    struct overtaken overtaken;
     struct remainders remainders;
-    uint64_t last_patch;       /* counter of the last own write that was logged as a patch */
-    struct buf planned_resets; /* of the thread that has the lock */
-    bool clock_held;           /* all writes get the shard's clock until the lock is released: see shard_write_at */
-    struct dots *removed;      /* used by the current write */
-    uint32_t removed_cap;
+    uint64_t last_patch; /* counter of the last own write that was logged as a patch */
 };
 static inline struct shard_replication *replication_of(const struct shard *shard) { return (struct shard_replication *)shard; }
 
@@ -134,6 +134,7 @@ static inline void log_write(struct shard *shard, uint64_t n, uint64_t key_hash,
 static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_hash, uint64_t field_hash, struct bytes field) {
     log_write(shard, n, key_hash, field_hash, field, NULL);
 }
+void log_key_write(struct shard *shard, uint64_t n, uint64_t key_hash, enum kind kind); /* log_mutation for a kind without fields */
 
 /* delta.c: shard_write_delta, for a reader that may lack bases. */
 enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_t after, uint64_t *upto,

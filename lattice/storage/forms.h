@@ -111,6 +111,7 @@ struct field *field_loosen(struct shard *shard, struct table *table, struct fiel
  * key and all of its fields. */
 void field_settle(struct shard *shard, struct key *key, struct field *field, uint64_t hash);
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
+void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live); /* key_shape that neither moves nor frees it */
 void field_free(struct shard *shard, struct field *field);
 void key_free(struct shard *shard, struct key *key);
 

@@ -5,8 +5,9 @@
 void key_expect(const struct shard *shard, uint64_t key_hash) {
     const struct table seen = {.cap = __atomic_load_n(&shard->homes.cap, __ATOMIC_RELAXED)};
     uintptr_t slots = __atomic_load_n(&shard->homes.slots, __ATOMIC_RELAXED);
-    table_fetch((const void *)(slots + table_home(&seen, table_tag(key_hash)) * sizeof *seen.slots));
-    table_fetch(&shard->ghosts.partial.count);
+    uintptr_t home = slots + table_home(&seen, table_tag(key_hash)) * sizeof *seen.slots;
+    table_fetch((const void *)home);
+    table_fetch((const void *)(home + TABLE_NEAR / 2 * sizeof *seen.slots)); /* other keys may have pushed it into the next cache line */
 }
 
 static bool is_any(void *item, const void *arg) { return (void)item, (void)arg, true; }

@@ -592,13 +592,17 @@ static struct key *settle_small_terms(struct shard *shard, struct key *key, uint
     return has_only_terms ? key_loosen(shard, key, (struct key_ref){key_name(key), hash}) : key;
 }
 
+void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
+    bool live = key_live(key), renewed = form_of(key) == FORM_LOOSE && renew_verdict(shard, key);
+    count_live(shard, key, was_live, live);
+    if (!live || renewed || shard->tells_keys || shard->tells_all) shard->hooks->key_changed(shard, key, hash, was_live, renewed);
+}
+
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
     if (small_has_agenda(key)) key = settle_small_terms(shard, key, hash);
     if (packed_is_noted(key) && packed_has_slack(key) && !noted_is_gone(key)) /* the note has outlived the value or the expiry */
         key = key_loosen(shard, key, (struct key_ref){key_name(key), hash});
-    bool live = key_live(key), renewed = form_of(key) == FORM_LOOSE && renew_verdict(shard, key);
-    count_live(shard, key, was_live, live);
-    if (!live || renewed || shard->tells_keys || shard->tells_all) shard->hooks->key_changed(shard, key, hash, was_live, renewed);
+    key_recount(shard, key, hash, was_live);
     if (key_empty(key)) {
         struct table *table = shard_table(shard, key_name(key));
         table_remove(table, hash, key, &shard->account);

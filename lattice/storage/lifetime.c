@@ -28,8 +28,8 @@ static const struct sibling *winner_of(const struct shard *shard, const struct k
 }
 
 /* The winner, if a SET has written it; else NULL. */
-static const struct sibling *set_winner(const struct shard *shard, const struct key *key, struct view *view) {
-    const struct sibling *value = winner_of(shard, key, key_string_element(key, view));
+static const struct sibling *set_winner(const struct shard *shard, const struct key *key, const struct element *string) {
+    const struct sibling *value = winner_of(shard, key, string);
     return value && value->clock & MARK_FIRST ? value : NULL;
 }
 
@@ -40,24 +40,25 @@ static bool take_clock(struct write w, void *clock) {
 
 /* An expiry that is older than all writes of its key counts as left over from another one. The shard's clock can be behind those writes, if
  * they came while this node's time was wrong. */
-static uint64_t clock_after_writes(const struct shard *shard, const struct key *key) {
+static uint64_t clock_after_writes(const struct shard *shard, const struct key *key, const struct element *string) {
     uint64_t seen = 0;
-    each_write(key, take_clock, &seen);
+    if (each_write_of(string, take_clock, &seen)) each_write(key, take_clock, &seen);
     int64_t ahead_ms = clock_ms(seen) - clock_ms(shard->clock);
     return ahead_ms > 0 && ahead_ms <= CLOCK_AHEAD_MS_MAX ? seen : shard->clock;
 }
 
 uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key) {
     struct view view;
-    const struct sibling *value = set_winner(shard, key, &view);
-    if (!value) return clock_after_writes(shard, key);
+    const struct element *string = key_string_element(key, &view);
+    const struct sibling *value = set_winner(shard, key, string);
+    if (!value) return clock_after_writes(shard, key, string);
     if (clock_of(value->clock) == shard->clock && dot_replica(value->dot) == self_of(shard)) return shard->clock | MARK_OWN;
-    return (clock_after_writes(shard, key) & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
+    return (clock_after_writes(shard, key, string) & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
 }
 
 uint64_t lifetime_weak_clock(const struct shard *shard, const struct key *key, int64_t written_ms, bool covers) {
     struct view view;
-    const struct sibling *value = covers ? set_winner(shard, key, &view) : NULL;
+    const struct sibling *value = covers ? set_winner(shard, key, key_string_element(key, &view)) : NULL;
     return clock_of((uint64_t)written_ms << 16) | (value ? tie_of(shard, value) : 0) | (covers ? WEAK_COVERS : 0) | MARK_WEAK;
 }
 

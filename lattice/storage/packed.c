@@ -139,7 +139,7 @@ const uint8_t *packed_expiry(const void *packed) {
     return form_of(packed) & FORM_EXPIRY ? name.data + name.len : NULL;
 }
 
-static void take_counts(const uint8_t *at, bool reset, struct view *view) {
+static __attribute__((flatten, noinline)) void take_counts(const uint8_t *at, bool reset, struct view *view) {
     size_t len = varint_take(&at);
     view->element.increments = view->counts;
     for (const uint8_t *end = at + len; at < end;) {
@@ -149,7 +149,7 @@ static void take_counts(const uint8_t *at, bool reset, struct view *view) {
     }
 }
 
-const struct element *packed_view(const void *packed, struct view *view) {
+__attribute__((flatten)) const struct element *packed_view(const void *packed, struct view *view) {
     unsigned form = form_of(packed);
     const uint8_t *at = packed_content(packed);
     view->element = (struct element){.siblings = &view->one, .sibling_count = (form & FORM_WRITE) != 0};
@@ -268,6 +268,55 @@ bool packed_renew(void **packed, struct bytes name, const struct element *e, con
     *packed = packed_new(name, e, expiry, account);
     packed_free(old, account);
     return false;
+}
+
+static __attribute__((noinline)) void *rewrite(void *packed, struct sibling *write, struct sibling *expiry, struct mem_account *account) {
+    packed_renew(&packed, packed_name(packed), &ELEMENT_OF(write), &ELEMENT_OF(expiry), account);
+    return packed;
+}
+
+/* Flattened, so that the compiler leaves out the loops and the counts. */
+__attribute__((flatten)) void *packed_with_write(void *packed, const struct sibling *old, struct sibling *write, struct sibling *expiry, struct mem_account *account) {
+    const struct element string = {.siblings = write, .sibling_count = 1}, end = ELEMENT_OF(expiry);
+    if ((uint8_t *)packed + size_of(packed_name(packed), &string, &end) != old->data + old->len) return rewrite(packed, write, expiry, account);
+    put_rest(packed, &string, &end);
+    return packed;
+}
+
+/* Moves the item, with a gap of `len` bytes in place of those from `from` up to `to`. Returns the gap. */
+static __attribute__((noinline)) uint8_t *resize_part(void **packed, const uint8_t *from, const uint8_t *to, size_t len, struct mem_account *account) {
+    uint8_t *old = *packed;
+    size_t size = packed_size(old), before = (size_t)(from - old), behind = size - (size_t)(to - old);
+    uint8_t *fresh = memcpy(mem_take(account, before + len + behind), old, before);
+    if (behind) memcpy(fresh + before + len, to, behind);
+    mem_give(account, old, size);
+    *packed = fresh;
+    return fresh + before;
+}
+
+static uint8_t *make_gap(void **packed, const uint8_t *from, const uint8_t *to, size_t len, struct mem_account *account) {
+    return (size_t)(to - from) == len ? (uint8_t *)(uintptr_t)from : resize_part(packed, from, to, len, account);
+}
+
+__attribute__((flatten)) void *packed_with_expiry(void *packed, struct sibling *expiry, struct mem_account *account) {
+    struct bytes name = packed_name(packed);
+    unsigned form = form_of(packed);
+    put_expiry(make_gap(&packed, name.data + name.len, packed_content(packed), expiry_size(expiry), account), &form, &ELEMENT_OF(expiry));
+    *(uint8_t *)packed = (uint8_t)form;
+    return packed;
+}
+
+#define COUNT_BYTES_MAX (4 * 10 + 8 + 2 * 17) /* varints, clock, numbers */
+
+__attribute__((flatten)) void *packed_with_counts(void *packed, const struct element *e, struct mem_account *account) {
+    uint8_t counts[PACKED_COUNTS_MAX * COUNT_BYTES_MAX], *end = counts;
+    assert(e->increment_count <= PACKED_COUNTS_MAX);
+    for (uint32_t i = 0; i < e->increment_count; i++) end = put_count(end, &e->increments[i]);
+    const uint8_t *from = e->sibling_count ? e->siblings->data + e->siblings->len : packed_content(packed), *old = from;
+    size_t len = (size_t)(end - counts), old_len = form_of(packed) & FORM_COUNTED ? varint_take(&old) : 0;
+    memcpy(varint_put(make_gap(&packed, from, old + old_len, varint_len(len) + len, account), len), counts, len);
+    *(uint8_t *)packed |= FORM_COUNTED | FORM_COUNT;
+    return packed;
 }
 
 /* The allocator has sizes to spare, so it seldom copies. */

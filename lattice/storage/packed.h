@@ -96,6 +96,8 @@ const uint8_t *packed_expiry(const void *packed); /* points to the time, EXPIRY_
 static inline bool packed_takes_count(const struct increment *i) { return i->floor_n || !i->floor; }
 /* True if the packed form has room for the element. An expiry fits if it has one sibling. */
 bool packed_takes(const struct element *e);
+/* An element with this one sibling, or an empty one for NULL. */
+#define ELEMENT_OF(sibling) ((struct element){.siblings = (sibling), .sibling_count = (sibling) != NULL})
 /* `expiry` may be NULL. */
 void *packed_new(struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
 /* The same, in memory that the caller has. */
@@ -104,6 +106,12 @@ void packed_put(uint8_t *packed, struct bytes name, const struct element *e, con
  * allocation. `name` must be the name that it has. A value may point into *packed only if it is the one that lies there, and
  * the expiry does not change. */
 bool packed_renew(void **packed, struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
+/* Quicker ways of packed_renew, for a key without slack or a note. They return the key, which may have moved.
+ * packed_with_write replaces all of a key that has only the write `old`, and perhaps an expiry. `expiry` may be NULL. */
+void *packed_with_write(void *packed, const struct sibling *old, struct sibling *write, struct sibling *expiry, struct mem_account *account);
+void *packed_with_expiry(void *packed, struct sibling *expiry, struct mem_account *account);
+/* `e` is the key's view, in which the increments have changed. One of them is live. */
+void *packed_with_counts(void *packed, const struct element *e, struct mem_account *account);
 /* Makes the value of an item without counts longer, by zeros, and makes room for another dot. Its write must have been dropped.
  * The item may move. Returns the value. */
 struct bytes packed_lengthen(void **packed, size_t len, struct dot dot, struct mem_account *account);

@@ -2,54 +2,82 @@
 
 #include <assert.h>
 
-static uint64_t hash_of(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct element *e) {
-    return e->sibling_count || e->increment_count ? element_hash(e, shard->config.replicas, key_hash, field_hash) : 0;
+#include "lattice/values/element_hash.h"
+
+static void add_to_cell(struct shard *shard, uint64_t key_hash, uint64_t field_hash, uint64_t by) {
+    shard->cells[cell_index(key_hash, field_hash)] += by;
+    shard->touched = true;
 }
 
-/* Returns by how much the sum has changed. */
-static uint64_t count_change(struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct element *was,
-                             const struct element *is) {
-    uint64_t by = hash_of(shard, key_hash, field_hash, is) - hash_of(shard, key_hash, field_hash, was);
-    shard->cells[cell_index(key_hash, field_hash)] += by;
-    shard->elements += (uint64_t)element_live(is) - (uint64_t)element_live(was);
-    shard->touched = true;
+/* For an element without increments. `was` and `is` may be NULL. Returns by how much the sum has changed. */
+static inline uint64_t count_change(struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct sibling *was,
+                                    const struct sibling *is) {
+    uint64_t by = is ? sibling_hash(is, shard->config.replicas, key_hash, field_hash) : 0;
+    if (was) by -= sibling_hash(was, shard->config.replicas, key_hash, field_hash);
+    add_to_cell(shard, key_hash, field_hash, by);
+    shard->elements += (uint64_t)(is != NULL) - (uint64_t)(was != NULL);
     return by;
 }
 
 /* ------------------------------------------------------------- packed keys */
 
-bool plain_open(const struct shard *shard, struct key_ref ref, struct key *key, struct plain *out) {
-    out->ref = ref;
-    out->key = key;
-    out->string.element = out->expiry.element = (struct element){0};
-    if (!key) return true;
-    if (!key_is_plain(key) || !packed_live(key) || shard->put_off.key_hash == ref.hash) return false;
-    packed_view(key, &out->string);
-    if (key_has_expiry(key)) packed_view_expiry(key, &out->expiry);
-    return true;
+static const struct sibling *sibling_in(const struct view *view) { return view->element.sibling_count ? &view->one : NULL; }
+static int64_t time_of(const struct sibling *expiry) { return expiry ? expiry_time(expiry->data) : EXPIRY_NEVER; }
+
+static void count_expiry(struct shard *shard, const struct plain *plain, const struct sibling *is) {
+    const struct sibling *was = sibling_in(&plain->expiry);
+    count_change(shard, plain->ref.hash, KIND_EXPIRY, was, is);
+    if (!was != !is) shard->expiring += is ? 1 : UINT64_MAX;
+    count_timed(shard, plain->ref.name, time_of(was), time_of(is));
 }
 
-void plain_store(struct shard *shard, struct plain *plain, const struct element *string, const struct element *expiry) {
-    const struct element *old_string = &plain->string.element, *old_expiry = &plain->expiry.element;
-    struct key_ref ref = plain->ref;
-    void *old = plain->key, *key = old;
-    struct table *table = old ? shard_table(shard, ref.name) : table_make(shard, database_of(ref.name)); /* before its database counts */
-    if (string) count_change(shard, ref.hash, KIND_STRING, old_string, string);
-    if (expiry) {
-        count_change(shard, ref.hash, KIND_EXPIRY, old_expiry, expiry);
-        shard->expiring += (uint64_t)expiry->sibling_count - old_expiry->sibling_count;
-        count_timed(shard, ref.name, expiry_latest(old_expiry), expiry_latest(expiry));
+static void create(struct shard *shard, const struct plain *plain, const struct element *string, struct sibling *expiry) {
+    struct table *table = table_make(shard, database_of(plain->ref.name)); /* before its database counts */
+    if (expiry) count_expiry(shard, plain, expiry);
+    void *key = packed_new(plain->ref.name, string, &ELEMENT_OF(expiry), &shard->account);
+    table_insert(table, plain->ref.hash, key, &shard->account);
+    key_shape(shard, key, plain->ref.hash, false);
+}
+
+static inline void settle(struct shard *shard, const struct plain *plain, struct key *key) {
+    if (key != plain->key) table_replace(shard_table(shard, packed_name(key)), plain->ref.hash, plain->key, key);
+    if (shard->tells_keys) key_shape(shard, key, plain->ref.hash, true);
+}
+
+void plain_set(struct shard *shard, struct plain *plain, struct sibling *write, struct sibling *expiry) {
+    count_change(shard, plain->ref.hash, KIND_STRING, sibling_in(&plain->string), write);
+    if (!plain->key) {
+        create(shard, plain, &ELEMENT_OF(write), expiry);
+        return;
     }
-    if (!string) string = old_string;
-    if (!expiry) expiry = old_expiry;
-    if (!old) {
-        key = packed_new(ref.name, string, expiry, &shard->account);
-        table_insert(table, ref.hash, key, &shard->account);
-    } else if (!packed_renew(&key, ref.name, string, expiry, &shard->account)) {
-        table_replace(table, ref.hash, old, key);
-    }
-    plain->key = key;
-    if (!old || shard->tells_keys) key_shape(shard, key, ref.hash, old != NULL);
+    if (expiry || sibling_in(&plain->expiry)) count_expiry(shard, plain, expiry);
+    settle(shard, plain, packed_with_write(plain->key, &plain->string.one, write, expiry, &shard->account));
+}
+
+void plain_expire(struct shard *shard, struct plain *plain, struct sibling *expiry) {
+    count_expiry(shard, plain, expiry);
+    settle(shard, plain, packed_with_expiry(plain->key, expiry, &shard->account));
+}
+
+static struct increment *own_entry(const struct shard *shard, struct view *view) {
+    struct element *e = &view->element;
+    e->increments = view->counts;
+    if (!e->increment_count) view->counts[e->increment_count++] = (struct increment){.replica = self_of(shard)};
+    if (view->counts->replica == self_of(shard)) return view->counts;
+    if (!element_increment(e, self_of(shard))) element_place_increment(e, &(struct increment){.replica = self_of(shard)});
+    return element_increment(e, self_of(shard));
+}
+
+void plain_increase(struct shard *shard, struct plain *plain, uint64_t n, uint64_t clock, __int128 by) {
+    struct increment *own = own_entry(shard, &plain->string);
+    uint64_t hash = plain->ref.hash, was = increment_hash(own, shard->config.replicas, hash, KIND_STRING);
+    increment_increase(own, n, clock, by);
+    add_to_cell(shard, hash, KIND_STRING, increment_hash(own, shard->config.replicas, hash, KIND_STRING) - was);
+    shard->elements += !plain->key;
+    if (plain->key)
+        settle(shard, plain, packed_with_counts(plain->key, &plain->string.element, &shard->account));
+    else
+        create(shard, plain, &plain->string.element, NULL);
 }
 
 /* ------------------------------------------------------------- collections */
@@ -61,7 +89,7 @@ static bool has_ages(const struct shard *shard, uint64_t key_hash) {
 
 static uint64_t count_new(struct shard *shard, uint64_t key_hash, const struct plain_write *w) {
     struct sibling one = {w->dot, w->clock, (uint8_t *)(uintptr_t)w->value.data, (uint32_t)w->value.len};
-    return count_change(shard, key_hash, w->hash, &(struct element){0}, &(struct element){.siblings = &one, .sibling_count = 1});
+    return count_change(shard, key_hash, w->hash, NULL, &one);
 }
 
 static struct small_write small_write_of(const struct plain_write *w) {

@@ -16,10 +16,25 @@ struct plain {
 };
 #define PLAIN_BYTES_MAX 1023U /* handles hash longer strings lazily */
 
-/* `key` is what a lookup of `ref` returned. False: it has another form. */
-bool plain_open(const struct shard *shard, struct key_ref ref, struct key *key, struct plain *out);
-/* Replaces the string and the expiry, and settles the key. NULL: that element stays. The string is live, and both can be packed. */
-void plain_store(struct shard *shard, struct plain *plain, const struct element *string, const struct element *expiry);
+enum plain_views { PLAIN_STRING = 1, PLAIN_EXPIRY = 2, PLAIN_BOTH = 3 };
+/* `key` is what a lookup of `ref` returned. False: it has another form. Views that are not asked for stay empty. */
+static inline bool plain_open(const struct shard *shard, struct key_ref ref, struct key *key, enum plain_views views, struct plain *out) {
+    out->ref = ref;
+    out->key = key;
+    out->string.element = out->expiry.element = (struct element){0};
+    if (!key) return true;
+    if (!key_is_plain(key) || !packed_live(key) || packed_has_slack(key) || shard->put_off.key_hash == ref.hash) return false;
+    if (views & PLAIN_STRING) packed_view(key, &out->string);
+    if (views & PLAIN_EXPIRY && key_has_expiry(key)) packed_view_expiry(key, &out->expiry);
+    return true;
+}
+/* Each of the next three needs the views of what it changes, and settles the key. */
+void plain_set(struct shard *shard, struct plain *plain, struct sibling *write,
+               struct sibling *expiry);                                              /* no counter; `expiry` may be NULL */
+void plain_expire(struct shard *shard, struct plain *plain, struct sibling *expiry); /* the key exists */
+void plain_increase(struct shard *shard, struct plain *plain, uint64_t n, uint64_t clock, __int128 by); /* one more count fits */
+/* key_integer for a string's element. */
+bool string_integer(const struct shard *shard, const struct element *e, int64_t *out);
 
 /* A new element of a collection. */
 struct plain_write {

@@ -1,7 +1,7 @@
 /* Reads keys and fields for clients, without removed elements. */
 
 #include "lattice/values/score.h"
-#include "lattice/storage/state.h"
+#include "lattice/storage/plain.h"
 
 /* ----------------------------------------------------------------- reading */
 
@@ -23,12 +23,20 @@ struct bytes key_string(const struct shard *shard, const struct key *key, struct
     return type_table[KEY_STRING].read(e, shard->config.replicas, scratch);
 }
 
+static __attribute__((noinline)) bool text_integer(const struct shard *shard, const struct element *e, int64_t *out) {
+    struct scratch scratch;
+    return bytes_to_i64(type_table[KEY_STRING].read(e, shard->config.replicas, &scratch), out);
+}
+
+bool string_integer(const struct shard *shard, const struct element *e, int64_t *out) {
+    int64_t base = 0;
+    if (e->sibling_count > 1 || (e->sibling_count && !bytes_to_i64(bytes_of(e->siblings->data, e->siblings->len), &base))) return text_integer(shard, e, out);
+    return fixed_to_i64(fixed_add(fixed_from_i64(base), element_sum(e)), out);
+}
+
 bool key_integer(const struct shard *shard, const struct key *key, int64_t *out) {
     struct view view;
-    struct scratch scratch;
-    const struct element *e = key_string_element(key, &view);
-    if (!e->sibling_count) return fixed_to_i64(element_sum(e), out);
-    return bytes_to_i64(type_table[KEY_STRING].read(e, shard->config.replicas, &scratch), out);
+    return string_integer(shard, key_string_element(key, &view), out);
 }
 
 struct bytes field_value(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch) {

@@ -143,6 +143,19 @@ bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash
     return survives;
 }
 
+bool remove_before_write(struct shard *shard, struct key_ref ref, enum kind kind, struct removal *removal) {
+    if (shard->tells_all || !shard_is_whole(shard)) return false;
+    if (kind == KIND_STRING && shard_table(shard, ref.name)->notes) return false; /* a key that is freed loses its count of uses */
+    struct key *key = shard_key_by_ref(shard, ref);
+    struct handle handle;
+    if (!key || !key_is_plain(key) || !key_live(key)) return false;
+    if (!handle_find(shard, key, ref.hash, kind, IN_NO_RUN, &handle)) return true;
+    remove_from_element(shard, &handle, removal);
+    shard->hooks->removed(shard, key, ref.hash, false);
+    key_recount(shard, key, ref.hash, true);
+    return true;
+}
+
 struct scoped_removal {
     struct removal *removal;
     bool (*in_scope)(const struct handle *, const void *);

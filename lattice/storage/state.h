@@ -54,9 +54,9 @@ struct ghost_overflow {
 struct ghosts {
     struct sorted strings;      /* key hash, dot, hash */
     struct sorted others;       /* key hash, field hash, dot, hash */
-    struct sorted overflows;    /* struct ghost_overflow */
     uint64_t overflowed;        /* ghosts in `overflows` */
     struct sorted partial;      /* hashes of partial keys; entries may be stale */
+    struct sorted overflows;    /* struct ghost_overflow */
     uint64_t timed;             /* expiries among the ghosts */
     uint64_t learned;           /* ghosts that peers sent; read without the lock, so atomic */
     uint32_t *busy, busy_count; /* replicas with long counters (ghosts.c) */
@@ -66,13 +66,25 @@ struct ghosts {
 
 static inline uint64_t ghosts_count(const struct ghosts *g) { return g->strings.count + g->others.count + g->overflowed; }
 
-/* The storage layer of a shard: the first member of struct shard_replication, which is the first member of struct shard_cache. */
+/* The storage layer of a shard: the first member of struct shard_replication, which is the first member of struct shard_cache.
+ * In all three, the members that every command uses stand together, and shard_expect prefetches them. */
 struct shard {
     pthread_mutex_t lock;
-    uint64_t last_read;                /* atomic: see shard_is_hot */
-    uint64_t own_marked;               /* see shard_mark_own */
-    uint64_t own_bytes;                /* see shard_bytes_since_mark */
-    struct latch latch;                /* readers.h */
+    uint64_t last_read;  /* atomic: see shard_is_hot */
+    uint64_t own_marked; /* see shard_mark_own */
+    uint64_t own_bytes;  /* see shard_bytes_since_mark */
+    struct latch latch;  /* readers.h */
+    unsigned level;      /* atomic: see level.h */
+    bool slow;           /* atomic: see shard_set_slow */
+    bool tells_all;      /* the hooks want every change, with its hash */
+    bool may_mend;       /* false: no merge has left writes to be made (shard_has_void) */
+    uint64_t told_quick; /* the quick estimate of the memory when `told_bytes` was reported */
+    struct base *bases;  /* one for each other database that has had keys here */
+    struct homes {       /* atomic: the table that key_guess read last; may be stale */
+        uintptr_t slots;
+        uint32_t cap;
+    } homes;
+    struct shard_config config;
     uint64_t lock_waits, shared_reads; /* read without the lock, so atomic */
 #ifdef LOCKS_CHECKED
     const void *holder; /* address that identifies the thread that has the lock */
@@ -80,41 +92,32 @@ struct shard {
 #endif
     uint32_t index;
     uint32_t reclaims; /* atomic: see shard_count_reclaims */
-    bool slow;         /* atomic: see shard_set_slow */
-    unsigned level;    /* atomic: see level.h */
-    struct shard_config config;
-    void *allocation; /* the block that contains the shard */
+    void *allocation;  /* the block that contains the shard */
     const struct hooks *hooks;
-    bool tells_all; /* the hooks want every change, with its hash */
     struct type_ages *type_ages;
-    uint64_t told_bytes, told_quick; /* the memory last reported to config.total, and the quick estimate at that time */
-    struct base *bases;              /* one for each other database that has had keys here */
-    struct homes {                   /* atomic: the table that key_guess read last; may be stale */
-        uintptr_t slots;
-        uint32_t cap;
-    } homes;
+    uint64_t told_bytes; /* the memory last reported to config.total */
     struct spill *spill; /* cache/spill.h; NULL: no value goes to a file */
     uint64_t clock;
-    struct table keys;      /* of database 0. shard_reset clears this and all that follows */
-    uint64_t live;          /* keys that clients see, of all databases; read without the lock, so atomic */
-    uint64_t elements;      /* live elements */
-    uint64_t counted_bytes; /* the sum of field_counted_bytes */
-    uint64_t expiring;      /* keys with an expiry */
-    uint64_t timed;         /* of `expiring`, those without PERSIST */
-    struct hidden hidden;   /* of `live` and `timed`, the keys that are held */
-    struct hidden spilled;  /* visible keys that are entirely on the SSD */
-    bool tells_keys;        /* the hooks want every change of a key */
-    bool touched;           /* an element has changed since the hooks cleared this */
+    struct table keys; /* of database 0. shard_reset clears this and all that follows */
+    uint64_t elements; /* live elements */
+    bool tells_keys;   /* the hooks want every change of a key */
+    bool touched;      /* an element has changed since the hooks cleared this */
     struct context context;
-    uint64_t retired_writes; /* writes that the vector no longer lists */
     struct mem_account account;
+    struct mem_account aside;    /* memory of ghosts and of the upper layers */
+    struct element_name put_off; /* a long string whose hash is not in the sum of its cell yet; {0}: none */
+    struct ghosts ghosts;
+    uint64_t live;           /* keys that clients see, of all databases; read without the lock, so atomic */
+    uint64_t counted_bytes;  /* the sum of field_counted_bytes */
+    uint64_t expiring;       /* keys with an expiry */
+    uint64_t timed;          /* of `expiring`, those without PERSIST */
+    struct hidden hidden;    /* of `live` and `timed`, the keys that are held */
+    struct hidden spilled;   /* visible keys that are entirely on the SSD */
+    uint64_t retired_writes; /* writes that the vector no longer lists */
     struct shard_paths paths;
     uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */
-    struct element_name put_off; /* a long string whose hash is not in the sum of its cell yet; {0}: none */
     struct tally *tallies;
     struct graves graves;
-    struct ghosts ghosts;
-    struct mem_account aside;   /* memory of ghosts and of the upper layers */
     struct field_life was_life; /* of the field that is being changed, if its key has terms */
     struct buf doubted_notes;   /* used by the current merge: see note_may_be_removed */
 };

@@ -4,6 +4,7 @@
 #define XXH_INLINE_ALL /* with lengths and seeds that the compiler knows, a hash takes a third of the instructions */
 #include <xxhash.h>
 
+#include "lattice/values/element_hash.h"
 #include "lattice/values/hash.h"
 
 /* ------------------------------------------------------------ increments */
@@ -144,6 +145,7 @@ bool element_has_increments(const struct element *e) {
  * indexes, so nodes would differ. Therefore positive and negative values are summed separately: within each of the two sums
  * the order does not matter. */
 __int128 element_sum(const struct element *e) {
+    if (e->increment_count == 1) return fixed_add(increment_value(e->increments), 0);
     unsigned __int128 up = 0, down = 0;
     const unsigned __int128 most = ((unsigned __int128)1 << 127) - 1;
     for (uint32_t i = 0; i < e->increment_count; i++) {
@@ -231,25 +233,27 @@ void element_fini(struct element *e, struct mem_account *account) {
     *e = (struct element){0};
 }
 
+__attribute__((flatten)) uint64_t sibling_hash(const struct sibling *s, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
+    uint64_t content = sibling_is_patchable(s) ? patchable_head(s->data)->sum + dot_counter(s->dot)
+                                               : hash_content(bytes_of(s->data, s->len), dot_counter(s->dot));
+    struct replica_id id = replicas_id(replicas, dot_replica(s->dot));
+    uint64_t words[6] = {key_hash, field_hash, id.node, id.incarnation, s->clock, content};
+    return XXH3_64bits_withSeed(words, sizeof words, 1);
+}
+
+__attribute__((flatten)) uint64_t increment_hash(const struct increment *inc, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
+    if (!increment_live(inc)) return 0;
+    struct replica_id id = replicas_id(replicas, inc->replica);
+    __int128 value = increment_value(inc);
+    uint64_t words[7] = {key_hash, field_hash, id.node, id.incarnation, inc->n,
+                         (uint64_t)value, (uint64_t)((unsigned __int128)value >> 64)};
+    return XXH3_64bits_withSeed(words, sizeof words, 2);
+}
+
 /* A sum over the entries. So it does not depend on their order, which differs between nodes. */
-__attribute__((flatten)) uint64_t element_hash(const struct element *e, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
+uint64_t element_hash(const struct element *e, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
     uint64_t sum = 0;
-    for (uint32_t i = 0; i < e->sibling_count; i++) {
-        const struct sibling *s = &e->siblings[i];
-        struct replica_id id = replicas_id(replicas, dot_replica(s->dot));
-        uint64_t content = sibling_is_patchable(s) ? patchable_head(s->data)->sum + dot_counter(s->dot)
-                                                   : hash_content(bytes_of(s->data, s->len), dot_counter(s->dot));
-        uint64_t words[6] = {key_hash, field_hash, id.node, id.incarnation, s->clock, content};
-        sum += XXH3_64bits_withSeed(words, sizeof words, 1);
-    }
-    for (uint32_t i = 0; i < e->increment_count; i++) {
-        const struct increment *inc = &e->increments[i];
-        if (!increment_live(inc)) continue;
-        struct replica_id id = replicas_id(replicas, inc->replica);
-        __int128 value = increment_value(inc);
-        uint64_t words[7] = {key_hash, field_hash, id.node, id.incarnation, inc->n,
-                             (uint64_t)value, (uint64_t)((unsigned __int128)value >> 64)};
-        sum += XXH3_64bits_withSeed(words, sizeof words, 2);
-    }
+    for (uint32_t i = 0; i < e->sibling_count; i++) sum += sibling_hash(&e->siblings[i], replicas, key_hash, field_hash);
+    for (uint32_t i = 0; i < e->increment_count; i++) sum += increment_hash(&e->increments[i], replicas, key_hash, field_hash);
     return sum;
 }

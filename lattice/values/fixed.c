@@ -9,11 +9,14 @@ __int128 fixed_add(__int128 a, __int128 b) {
     return sum < -end ? -end : sum;
 }
 
+/* A division of 128 bits is slow. FIXED_ONE is 2^17 * 5^17, and an exact division by an odd number is a multiplication by its inverse. */
+#define FIVES_INVERSE UINT64_C(0xc75429d9e5c5200d)
+_Static_assert((uint64_t)(FIXED_ONE >> FIXED_DECIMALS) * FIVES_INVERSE == 1, "modulo 2^64");
+
 bool fixed_to_i64(__int128 value, int64_t *out) {
-    if (value % FIXED_ONE != 0) return false;
-    __int128 whole = value / FIXED_ONE;
-    if (whole > INT64_MAX || whole < INT64_MIN) return false;
-    *out = (int64_t)whole;
+    int64_t whole = (int64_t)((uint64_t)(value >> FIXED_DECIMALS) * FIVES_INVERSE);
+    if (fixed_from_i64(whole) != value) return false;
+    *out = whole;
     return true;
 }
 

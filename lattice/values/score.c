@@ -28,8 +28,7 @@ double score_unpack(struct bytes packed) {
     uint64_t bits = 0;
     double score;
     if (packed.len == 0 || packed.len > sizeof bits) return 0;
-    memcpy(&bits, packed.data, packed.len);
-    bits = le64toh(bits);
+    for (size_t i = packed.len; i--;) bits = bits << 8 | packed.data[i];
     if (packed.len < sizeof bits) return (double)((int64_t)(bits << (64 - 8 * packed.len)) >> (64 - 8 * packed.len));
     memcpy(&score, &bits, sizeof score);
     return isnan(score) ? 0 : score;

@@ -175,14 +175,22 @@ static void note_record(const struct shard *shard, const struct record *record) 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 #define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
 WRAPPED(records_add);
+WRAPPED(records_add_bare);
 WRAPPED(shard_reset);
 WRAPPED(shard_evict);
 WRAPPED(shard_cull_record);
 WRAPPED(shard_expire_early);
 
+static struct shard *shard_of_log(struct records *log) { return (void *)((char *)log - offsetof(struct shard_replication, log)); }
+
 void __wrap_records_add(struct records *log, const struct record *record, uint32_t self) {
-    if (dot_replica(record->dot) == self) note_record((void *)((char *)log - offsetof(struct shard_replication, log)), record);
+    if (dot_replica(record->dot) == self) note_record(shard_of_log(log), record);
     __real_records_add(log, record, self);
+}
+
+void __wrap_records_add_bare(struct records *log, struct dot dot, uint64_t key_hash, enum kind kind) {
+    note_record(shard_of_log(log), &(struct record){.dot = dot, .key_hash = key_hash, .field_hash = kind});
+    __real_records_add_bare(log, dot, key_hash, kind);
 }
 
 void __wrap_shard_reset(struct shard *shard, uint32_t self) {

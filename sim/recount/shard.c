@@ -24,5 +24,6 @@ static const char *check_log(const struct shard *shard) {
 const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
     const char *wrong = keys_recount(shard, facts);
     if (!wrong) wrong = check_hidden(shard);
+    if (!wrong && mend_is_due(shard) && !shard->may_mend) wrong = "repairs are due, and may_mend is not set";
     return wrong ? wrong : check_log(shard);
 }

@@ -1,5 +1,6 @@
 /* The shortcuts of writes (cache/shortcuts.h) against the long way, which a shard takes while a client watches one of its keys. */
 #include "lattice/cache/shortcuts.h"
+#include "lattice/integer.h"
 #include "test/unit/lattice_nodes.h"
 
 #define STEPS 400U
@@ -14,6 +15,8 @@ static void count_gone(void *arg, uint64_t key_hash) { (void)arg, told += key_ha
 
 /* Mostly short. Some are too long for a small collection or a run, and some for a shortcut. */
 static struct bytes some_value(void) {
+    static const char *const numbers[] = {"0", "-7", "1.5", "2.0", "01", "9223372036854775806"};
+    if (!rng_below(&rng, 3)) return bytes_str(numbers[rng_below(&rng, COUNT(numbers))]);
     static const char text[3000] = "values of several lengths";
     uint64_t most = rng_below(&rng, 40) ? 30 : rng_below(&rng, 4) ? 300 : sizeof text;
     return bytes_of(text, rng_below(&rng, most));
@@ -52,6 +55,18 @@ static bool may_be(int at, struct key_ref key, enum key_type type) {
     return !there || key_type(node[at], there) == type;
 }
 
+/* The result must fit the text that GET shows. */
+static void add_integer(int at, struct key_ref key) {
+    static struct scratch scratch;
+    struct key *there = shard_find(node[at], key, now);
+    int64_t by = (int64_t)rng_next(&rng), sum = 0, wanted = 0;
+    by >>= rng_below(&rng, 64);
+    bool is_integer = !there || bytes_to_i64(key_string(node[at], there, &scratch), &wanted);
+    enum status status = !is_integer ? STATUS_ERR_INVALID : __builtin_add_overflow(wanted, by, &wanted) ? STATUS_ERR_OVERFLOW : STATUS_OK;
+    assert_int_equal(shard_add_integer(node[at], key, there, by, now, &sum), status);
+    assert_int_equal(sum, status == STATUS_OK ? wanted : 0);
+}
+
 /* A key mostly keeps its type, so that lists and streams get long. */
 static void some_command(int at) {
     uint64_t number = rng_below(&rng, 7), what = rng_below(&rng, 12) ? number : rng_below(&rng, 7), other = rng_below(&rng, 10);
@@ -62,10 +77,12 @@ static void some_command(int at) {
         shard_expire(node[at], key, rng_below(&rng, 5) ? at_ms : EXPIRY_NEVER, now);
     else if (other == 2 && what < 5)
         shard_delete(node[at], key, now);
+    else if ((what == 1 || what == 2) && other > 6 && may_be(at, key, KEY_STRING))
+        add_integer(at, key);
     else if (what < 2)
         shard_set_until(node[at], key, some_value(), other % 2 ? at_ms : EXPIRY_NEVER, now);
     else if (what == 2)
-        shard_increase(node[at], key, FIXED_ONE * (int64_t)other, now);
+        shard_increase(node[at], key, FIXED_ONE / 2 * (int64_t)other, now);
     else if (what < 5)
         write_fields(at, key, what == 3 ? KEY_HASH : KEY_SET);
     else if (what == 6)
@@ -86,6 +103,8 @@ static uint64_t state_of(int at, uint64_t after) {
                          shard_key_count(node[at]),
                          shard_expiring_count(node[at]),
                          shard_log_bytes(node[at]),
+                         node[at]->account.pieces,
+                         shard_has_void(node[at]),
                          hash_content(buf_bytes(&message), 0),
                          shard_database_counts(node[at], 1).expiring,
                          told};
@@ -143,9 +162,30 @@ static void the_usual_writes_take_their_shortcuts(void **state) {
         assert_int_equal(shortcut_begin(node[A], named("hash"), KEY_HASH, words, 2, now), !again);
     }
     has_text(&cast, A, "n", "2");
+    assert_true(shortcut_add_integer(node[A], named("n"), stored(A, "n"), 3, now, &(int64_t){0}));
+    has_text(&cast, A, "n", "5");
+}
+
+#define SESSION_BYTES 700U /* no buffer has about this size */
+static size_t copies;
+static void count_copy(const void *freed, size_t size) { (void)freed, copies += size > SESSION_BYTES && size < SESSION_BYTES + 100; }
+
+static void a_refreshed_session_is_not_copied_on_either_node(void **state) {
+    (void)state;
+    static const char value[SESSION_BYTES];
+    shard_set_until(node[A], named("session"), bytes_of(value, sizeof value), now + 1000, now);
+    for (int i = 0; i < 5; i++) {
+        now++;
+        expire(A, "session", now + 1000);
+        push(A, B);
+        heap.before_free = count_copy; /* the first refresh may change the size of the key */
+    }
+    assert_int_equal(copies, 0);
+    assert_int_equal(key_expiry(stored(B, "session")), now + 1000);
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {CASE(a_shortcut_writes_what_the_long_way_writes), CASE(the_usual_writes_take_their_shortcuts)};
+    const struct CMUnitTest tests[] = {CASE(a_shortcut_writes_what_the_long_way_writes), CASE(the_usual_writes_take_their_shortcuts),
+                                       CASE(a_refreshed_session_is_not_copied_on_either_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

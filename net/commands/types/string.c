@@ -1,4 +1,5 @@
 /* Strings and counters. Conditions (NX, IFEQ, MSETNX) are checked on this node only. If one fails, nothing is written or replicated. */
+#include "lattice/integer.h"
 #include "net/commands/types/cache.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/types/compare.h"
@@ -364,17 +365,11 @@ static void cmd_append(struct call *call) {
 static void add_integer(struct call *call, int64_t by) {
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;
-    int64_t value = 0;
-    if (place.key && !key_integer(place.shard, place.key, &value)) {
-        reply_not_integer(call);
-        return;
-    }
-    if (__builtin_add_overflow(value, by, &value)) {
-        resp_error(call->out, "ERR increment or decrement would overflow");
-        return;
-    }
-    shard_increase(place.shard, place.ref, fixed_from_i64(by), call->now_ms);
-    resp_integer(call->out, value);
+    int64_t sum;
+    enum status status = shard_add_integer(place.shard, place.ref, place.key, by, call->now_ms, &sum);
+    if (status == STATUS_OK) resp_integer(call->out, sum);
+    else if (status == STATUS_ERR_INVALID) reply_not_integer(call);
+    else resp_error(call->out, "ERR increment or decrement would overflow");
 }
 
 static void cmd_incr(struct call *call) { add_integer(call, 1); }

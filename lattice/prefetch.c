@@ -1,0 +1,43 @@
+#include "lattice/prefetch.h"
+
+#include "lattice/cache/state.h"
+
+#define CACHE_LINE 64U
+/* With jemalloc a shard begins at the start of a cache line, so the compiler knows which lines the members from `first` to `last` have. */
+#define FETCH_MEMBERS(shard, first, last) fetch_lines(shard, offsetof(struct shard_cache, first), offsetof(struct shard_cache, last))
+static inline void fetch_lines(const struct shard *shard, size_t first, size_t last) {
+#pragma GCC unroll 8
+    for (size_t line = first / CACHE_LINE; line <= last / CACHE_LINE; line++) table_fetch((const char *)shard + line * CACHE_LINE);
+}
+
+/* Prefetches the shard's members too, since most shards were last used hundreds of commands ago. */
+void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {
+    FETCH_MEMBERS(shard, replication.shard.lock, replication.shard.config.total);
+    FETCH_MEMBERS(shard, replication.shard.clock, replication.shard.live);
+    FETCH_MEMBERS(shard, replication.log.newest, replication.overtaken.account.held);
+    FETCH_MEMBERS(shard, told, held.latest_ms);
+    if (writes) table_fetch(&shard->cells[cell_index(key_hash, KIND_STRING)]);
+    key_expect(shard, key_hash);
+}
+
+const void *shard_guess(struct shard *shard, struct key_ref ref, bool writes) {
+    shard_assert_held(shard);
+    const struct heat *heat = &cache_of(shard)->heat;
+    if (writes && cache_of(shard)->watches_use && heat->gone) table_fetch(gone_place(heat, ref.hash));
+    table_fetch(shard->context.applied.at);
+    if (writes) table_fetch(replication_of(shard)->log.newest);
+    if (writes) table_fetch(replication_of(shard)->log.end);
+    return key_guess(shard, ref);
+}
+
+void shard_expect_delta(const struct shard *shard, bool merges) {
+    FETCH_MEMBERS(shard, replication.shard.lock, replication.shard.timed);
+    FETCH_MEMBERS(shard, replication.shard.paths.resets_forgotten, replication.shard.paths.deltas_shared);
+    FETCH_MEMBERS(shard, replication.shard.doubted_notes, replication.dead_recent.count);
+    FETCH_MEMBERS(shard, replication.unlisted, replication.last_patch);
+    FETCH_MEMBERS(shard, watched, held.latest_ms);
+    if (!merges) return;
+    FETCH_MEMBERS(shard, fields.lost, doubts.sifted);
+    table_fetch(&cache_of(shard)->revoked.table.count);
+    table_fetch(&cache_of(shard)->uses.sharing);
+}
