@@ -1,6 +1,8 @@
 #include "net/routing/forward.h"
 
 #include "core/minmax.h"
+#include "core/pack_at.h"
+#include "core/rng.h"
 #include "net/clients/scripts.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
@@ -15,6 +17,7 @@
 
 #define BATCH_REQUESTS 1024U
 #define BATCH_BYTES (1U << 20)
+#define TIMED_ONE_IN 64U
 #define INPUT_SHARE 256U /* of maxmemory-clients */
 
 /* A client that has half-closed its connection still gets its replies, but must not pop an item. */
@@ -68,17 +71,18 @@ static struct bytes rules_to_send(const struct session *s, const struct command 
 }
 
 /* A script's commands need the user's rights, and the leader may not know the user. Revocations need its name. */
-static void put_user(struct session_routing *f, struct session *s, struct buf *out) {
-    bool is_free = login_is_free(&s->login) && bytes_equal(s->login.account->name, bytes_str(USER_DEFAULT));
-    if (!is_free && f->user != login_user(s)) {
+static struct bytes user_to_send(struct session *s, struct bytes *rules) {
+    struct session_routing *f = s->routing;
+    if (login_is_free(&s->login) && bytes_equal(s->login.account->name, bytes_str(USER_DEFAULT))) return *rules = (struct bytes){0};
+    if (f->user != login_user(s)) {
         user_drop(f->user);
         f->user = user_keep(s->login.user);
         f->rules.len = 0;
         user_put(f->user, 1U << USER_RIGHTS, &f->rules);
         restrictions_put_rules(s, &f->rules);
     }
-    pack_text(out, is_free ? (struct bytes){0} : s->login.account->name);
-    pack_text(out, is_free ? (struct bytes){0} : rules_to_send(s, f->last->command));
+    *rules = rules_to_send(s, f->last->command);
+    return s->login.account->name;
 }
 
 static struct forwarded *add_forwarded(struct session *s, const struct command *command) {
@@ -99,16 +103,36 @@ static unsigned flags_of(const struct session *s, const struct forward_options *
     return flags | (kind->is_part ? FORWARDED_PART : 0U) | (s->routing->is_remote ? (s->routing->remote.hops + 1) * FORWARDED_HOP : 0U);
 }
 
-static void put_flags(const struct session *s, const struct command *c, unsigned flags, struct buf *out) {
-    bool reports = forward_gets_reports(s);
+/* As for local commands, only the first quick ones and a sample of the others are timed. */
+static bool is_untimed(const struct session *s, const struct forward_options *kind) {
+    if (!kind->is_reported || kind->ticket || s->timing.follows_all || !(kind->command->flags & COMMAND_QUICK)) return false;
+    return s->counts->of[command_number(kind->command)].timed >= TIMED_ONE_IN && rng_mix(&s->worker->routing->draws) % TIMED_ONE_IN;
+}
+
+/* The fields up to `count` (protocol.h). */
+static void put_head(struct session *s, const struct forward_options *kind, struct forwarded *e) {
+    const struct command *c = kind->command;
+    bool reports = kind->is_reported || forward_gets_reports(s);
     struct bytes renames = reports && c && c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES) ? renames_packed(s) : (struct bytes){0};
-    if (reports) flags |= FORWARDED_REPORTS + (unsigned)s->import_mode * FORWARDED_IMPORT;
-    pack_number(out, flags | (renames.len ? FORWARDED_RENAMES : 0U));
-    if (!reports) return;
-    pack_number(out, (uint64_t)command_slower_us(s) + 1);
-    pack_text(out, bytes_str(s->timing.is_seen ? s->peer : ""));
-    pack_number(out, tracking_noloop(s));
-    if (renames.len) pack_text(out, renames);
+    struct bytes address = s->timing.is_seen ? bytes_str(s->peer) : (struct bytes){0}, rules, user = user_to_send(s, &rules);
+    unsigned flags = flags_of(s, kind, e->tracks) | (renames.len ? FORWARDED_RENAMES : 0U) | (is_untimed(s, kind) ? FORWARDED_UNTIMED : 0U);
+    uint8_t *at = pack_at_begin(&e->bytes, 14, address.len + renames.len + user.len + rules.len);
+    at = pack_number_at(at, e->sender->number);
+    at = pack_number_at(at, e->number);
+    at = pack_number_at(at, atomic_load_explicit(&s->database, memory_order_relaxed));
+    at = pack_number_at(at, reports ? flags | (FORWARDED_REPORTS + (unsigned)s->import_mode * FORWARDED_IMPORT) : flags);
+    if (reports) {
+        at = pack_number_at(at, (uint64_t)command_slower_us(s) + 1);
+        at = pack_text_at(at, address);
+        at = pack_number_at(at, tracking_noloop(s));
+    }
+    if (renames.len) at = pack_text_at(at, renames);
+    at = pack_number_at(at, s->request_tag);
+    at = pack_number_at(at, s->transaction ? s->transaction->watches_elsewhere : 0);
+    at = pack_text_at(at, user);
+    at = pack_text_at(at, rules);
+    at = pack_number_at(at, e->attached.libraries ? e->attached.libraries->hash : 0);
+    pack_at_end(&e->bytes, pack_number_at(at, e->attached.count));
 }
 
 static bool has_unsent_beside(const struct session_routing *f, const struct sender *c) {
@@ -151,24 +175,17 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     forward_queue(e);
     e->attached = *attached;
     *attached = (struct attached){0};
-    pack_number(&e->bytes, e->sender->number);
-    pack_number(&e->bytes, e->number);
-    pack_number(&e->bytes, atomic_load_explicit(&s->database, memory_order_relaxed));
-    put_flags(s, kind->command, flags_of(s, kind, e->tracks), &e->bytes);
-    pack_number(&e->bytes, s->request_tag);
-    pack_number(&e->bytes, s->transaction ? s->transaction->watches_elsewhere : 0);
-    put_user(s->routing, s, &e->bytes);
-    pack_number(&e->bytes, e->attached.libraries ? e->attached.libraries->hash : 0);
-    pack_number(&e->bytes, e->attached.count);
+    put_head(s, kind, e);
     for (size_t i = 0; i < e->attached.count; i++) pack_number(&e->bytes, e->attached.scripts[i]->hash);
 }
 
 void forward_put(struct session *s, size_t unnamed, const struct bytes *argv, size_t argc) {
     struct buf *out = &s->routing->last->bytes;
-    size_t before = out->len;
-    pack_number(out, unnamed);
-    pack_number(out, argc);
-    for (size_t i = 0; i < argc; i++) pack_text(out, argv[i]);
+    size_t before = out->len, text_bytes = 0;
+    for (size_t i = 0; i < argc; i++) text_bytes += argv[i].len;
+    uint8_t *at = pack_number_at(pack_number_at(pack_at_begin(out, 2 + argc, text_bytes), unnamed), argc);
+    for (size_t i = 0; i < argc; i++) at = pack_text_at(at, argv[i]);
+    pack_at_end(out, at);
     s->routing->bytes += out->len - before;
 }
 
@@ -309,7 +326,7 @@ static void put_reply(struct session *s, struct forwarded *e, struct buf *out) {
     reply_posts_run_queued(s->host);
     s->routing->saw_moves |= e->flags & REPLY_UNSETTLED;
     if (!e->ticket || !e->bytes.len || e->bytes.data[0] == '-') return;
-    buf_put_byte(&e->bytes, report_lookup(buf_bytes(&e->report))); /* forward_read takes it off again */
+    buf_put_byte(&e->bytes, report_lookup(forwarded_report(e))); /* forward_read takes it off again */
     hot_cache_fill(worker_hot_cache(s->worker), e->ticket, buf_bytes(&e->bytes), e->lasts_ms);
 }
 
@@ -346,7 +363,7 @@ const struct command *forward_take_reply(struct session *s, struct buf *out) {
     } else {
         enum report_of of = f->first->is_reported ? REPORT_OF_WHOLE : f->is_alone ? REPORT_OF_PART : REPORT_OF_LATE_PART;
         if (!s->closing) put_outcome(s, f->first, out);
-        if (f->first->sender) report_show(s, command, of, buf_bytes(&f->first->report));
+        if (f->first->sender) report_show(s, command, of, forwarded_report(f->first));
         drop_first(s);
     }
     if (!f->first) end_batch(s);
@@ -359,6 +376,7 @@ static void collect_first(struct session *s, struct buf *out) {
     uint64_t tag = f->first->request_tag, number = f->first->reply_number;
     bool is_dropped = f->first->is_muted || (number && number == f->failed_reply);
     size_t before = out->len;
+    if (f->first->next && forwarded_has_ended(f->first->next)) forwarded_prefetch(f->first->next, f->first->next->next);
     const struct command *c = forward_take_reply(s, out);
     if (c && out->len > before && out->data[before] == '-') {
         command_erred(s, c, bytes_of(out->data + before, out->len - before), true);

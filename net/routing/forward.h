@@ -63,6 +63,7 @@ static inline bool session_is_detached(const struct session *s) { return s->rout
 struct worker_routing {
     struct hot_cache *hot_cache; /* NULL until the thread reads from another group */
     struct request_pool pool;
+    uint64_t draws;       /* of the requests to time */
     struct fifo detached; /* sessions (detached.h) */
     size_t detached_count;
 };

@@ -87,6 +87,7 @@ struct forwarded *request_pool_take(struct request_pool *s) {
     if (!e) return mem_zero(1, sizeof *e);
     s->first = e->next;
     s->count--;
+    if (s->first) forwarded_prefetch(s->first, s->first->next);
     *e = (struct forwarded){.bytes = e->bytes, .report = e->report};
     return e;
 }

@@ -122,8 +122,9 @@ enum forwarded_flag {
     FORWARDED_PART = 8, /* part of a fan-out: applies to the serving group only */
     FORWARDED_HOP = 16, /* unit of the hop count, which rises when a node forwards the request again */
     FORWARDED_REPORTS = 256,
-    FORWARDED_RENAMES = 512, /* from format level 3 on: renames_packed (commands/engine/renames.h) follows `noloop` */
-    FORWARDED_IMPORT = 1024, /* from format level 3 on: unit of an `enum import_mode` */
+    FORWARDED_RENAMES = 512,  /* from format level 3 on: renames_packed (commands/engine/renames.h) follows `noloop` */
+    FORWARDED_UNTIMED = 1024, /* from format level 3 on: the request is not in the sample of timed ones (clients/counts.h) */
+    FORWARDED_IMPORT = 2048,  /* from format level 3 on: unit of an `enum import_mode` */
 };
 enum reply_flag { REPLY_CLOSES = 1, REPLY_UNSETTLED = 2, REPLY_IN_PIECES = 4 }; /* close the connection; slots are moving; see above */
 enum want { WANT_READ = 1, WANT_CHANGED = 2, WANT_ALL = 4 }; /* track keys that were read; send CHANGED too; track all keys */

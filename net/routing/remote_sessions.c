@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "core/minmax.h"
+#include "core/pack_at.h"
 #include "net/clients/scripts.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/renames.h"
@@ -22,16 +23,24 @@
 #define DOWNSTREAM_SHARE 16U /* replies in flight to one node may take 1/16 of maxmemory-clients */
 #define REMOTE_SHARE 64U     /* replies to one client, 1/64 */
 
-/* An unfinished request. Its strings point into its own allocation, or into the mailbox. */
+/* The client's state that a request carries. Most requests of a pipeline have the same. */
+struct head {
+    struct bytes packed; /* from `database` to `rules` */
+    uint64_t request_tag, watches, noloop;
+    unsigned database, flags;
+    int64_t slower_us;
+    struct bytes address, renames, user, rules;
+};
+
+/* An unfinished request. Its head and strings are in its own allocation, or in the message. */
 struct task {
     struct task *next;
     size_t bytes; /* size of the allocation */
-    uint64_t remote, number, request_tag, watches;
-    unsigned database, flags;
+    uint64_t remote, number;
+    const struct head *head;
     bool is_logged, was_killed;
-    int64_t slower_us;
-    uint64_t noloop;
-    struct bytes address, renames, user, rules, commands; /* commands: only those not yet started */
+    bool follows;          /* it has the head of the session's last request */
+    struct bytes commands; /* only those not yet started */
     struct attached attached;
 };
 
@@ -287,15 +296,15 @@ static void forget_user(struct remote *v) {
     buf_fini(&v->rules);
 }
 
-static void set_user(struct remote *v, const struct task *t) {
-    if (v->users && bytes_equal(buf_bytes(&v->user), t->user) && bytes_equal(buf_bytes(&v->rules), t->rules)) return;
+static void set_user(struct remote *v, const struct head *h) {
+    if (v->users && bytes_equal(buf_bytes(&v->user), h->user) && bytes_equal(buf_bytes(&v->rules), h->rules)) return;
     forget_user(v);
     users_init(v->users = mem_alloc(sizeof *v->users));
-    buf_put_bytes(&v->user, t->user);
-    buf_put_bytes(&v->rules, t->rules);
-    struct bytes rules = t->rules, second = restrictions_take_rules(&rules);
-    struct user *user = t->user.len ? user_of_rules(rules) : users_first_default();
-    struct account *account = users_set(v->users, t->user.len ? t->user : bytes_str(USER_DEFAULT), user);
+    buf_put_bytes(&v->user, h->user);
+    buf_put_bytes(&v->rules, h->rules);
+    struct bytes rules = h->rules, second = restrictions_take_rules(&rules);
+    struct user *user = h->user.len ? user_of_rules(rules) : users_first_default();
+    struct account *account = users_set(v->users, h->user.len ? h->user : bytes_str(USER_DEFAULT), user);
     login_borrow(v->session, account);
     account_drop(account);
     restrictions_set(v->session, second, (struct bytes){0});
@@ -412,28 +421,36 @@ static void put_dependencies(struct remote *v, bool is_relayed) {
     buf_fini(&items);
 }
 
+/* Packs the origin and the reply, and returns the latter. */
+static struct bytes pack_reply(const struct remote *v, struct bytes reply, struct buf *packed) {
+    const struct remote_request *r = v->request;
+    const struct session *s = v->session;
+    uint8_t *at = pack_at_begin(packed, 9, reply.len + r->posts.len + r->reads.len);
+    if (!is_share(v->downstream)) at = pack_number_at(at, v->downstream->origin); /* for the Raft log */
+    size_t start = (size_t)(at - packed->data);
+    at = pack_number_at(at, v->number);
+    at = pack_number_at(at, r->number);
+    at = pack_number_at(at, s->database);
+    at = pack_number_at(at, reply_flags(s) | (v->long_reply.bytes.len ? REPLY_IN_PIECES : 0U));
+    at = pack_text_at(at, reply);
+    at = pack_text_at(at, buf_bytes(&r->posts));
+    at = pack_text_at(at, buf_bytes(&r->reads));
+    pack_at_end(packed, pack_number_at(at, r->lasts_ms));
+    if (s->report) report_pack(s->report, packed);
+    return bytes_of(packed->data + start, packed->len - start);
+}
+
 static void put_reply(struct downstreams *peers, struct remote *v, const struct task *t) {
     struct session *s = v->session;
-    struct buf *packed = &peers->scratch->packed;
+    struct buf *packed = &peers->scratch->packed, *out = &v->downstream->out;
     bool is_relayed = s->routing->numbers != v->relayed;
-    s->closing |= v->downstream->out.len > s->host->out_bytes_max;
-    pack_number(packed, v->downstream->origin);
-    size_t at = packed->len;
-    pack_number(packed, v->number);
-    pack_number(packed, t->number);
-    pack_number(packed, s->database);
+    s->closing |= out->len > s->host->out_bytes_max;
     if (goes_in_pieces(peers, v, t)) begin_pieces(peers, v, t);
-    pack_number(packed, reply_flags(s) | (v->long_reply.bytes.len ? REPLY_IN_PIECES : 0U));
-    pack_text(packed, buf_bytes(&peers->scratch->reply));
-    pack_text(packed, buf_bytes(&v->request->posts));
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
-    pack_text(packed, buf_bytes(&v->request->reads));
-    if (v->request->reads.len && is_share(v->downstream)) buf_put_bytes(&v->downstream->reads, buf_bytes(&v->request->reads));
-    pack_number(packed, v->request->lasts_ms);
+    if (is_share(v->downstream)) buf_put_bytes(&v->downstream->reads, buf_bytes(&v->request->reads));
     if (s->dependencies) put_dependencies(v, is_relayed);
-    if (s->report) report_pack(s->report, packed);
-    pack_number(&v->downstream->out, ITEM_REPLY);
-    pack_text(&v->downstream->out, bytes_of(packed->data + at, packed->len - at));
+    struct bytes item = pack_reply(v, buf_bytes(&peers->scratch->reply), packed);
+    pack_at_end(out, pack_text_at(pack_number_at(pack_at_begin(out, 2, item.len), ITEM_REPLY), item));
     v->unread_bytes += peers->scratch->reply.len + v->request->report.records.len;
     report_clear(&v->request->report);
     if (v->downstream->wants && is_relayed) drop_copies(v);
@@ -445,39 +462,40 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     remote_request_fini(v->request);
 }
 
-static void prepare_report(struct remote *v, const struct task *t) {
+static void take_head(struct remote *v, const struct head *h) {
     struct session *s = v->session;
-    s->report = t->flags & FORWARDED_REPORTS ? &v->request->report : NULL;
-    s->noloop = t->noloop;
-    v->request->report.slower_us = t->slower_us;
-    v->request->report.is_monitored = t->address.len;
-    if (t->address.len) snprintf(s->peer, sizeof s->peer, "%.*s", (int)t->address.len, (const char *)t->address.data);
+    atomic_store_explicit(&s->resp3, h->flags & FORWARDED_RESP3, memory_order_relaxed);
+    atomic_store_explicit(&s->no_touch, h->flags & FORWARDED_NO_TOUCH, memory_order_relaxed);
+    s->import_mode = (uint8_t)(h->flags / FORWARDED_IMPORT);
+    s->request_tag = h->request_tag;
+    s->noloop = h->noloop;
+    s->report = h->flags & FORWARDED_REPORTS ? &v->request->report : NULL;
+    v->request->listener = v->downstream->listener;
+    v->request->tracks = h->flags & FORWARDED_TRACKS && (s->host->front || v->downstream->listener);
+    v->request->is_part = h->flags & FORWARDED_PART;
+    v->request->hops = h->flags % FORWARDED_REPORTS / FORWARDED_HOP;
+    v->request->report.slower_us = h->slower_us;
+    v->request->report.is_monitored = h->address.len;
+    v->request->report.is_untimed = h->flags & FORWARDED_UNTIMED;
+    if (h->address.len) snprintf(s->peer, sizeof s->peer, "%.*s", (int)h->address.len, (const char *)h->address.data);
     command_choose_timing(s);
+    set_user(v, h);
 }
 
 static void prepare(struct remote *v, struct task *t) {
     struct session *s = v->session;
-    atomic_store_explicit(&s->database, t->database, memory_order_relaxed);
-    atomic_store_explicit(&s->resp3, t->flags & FORWARDED_RESP3, memory_order_relaxed);
-    atomic_store_explicit(&s->no_touch, t->flags & FORWARDED_NO_TOUCH, memory_order_relaxed);
-    s->import_mode = (uint8_t)(t->flags / FORWARDED_IMPORT);
-    s->request_tag = t->request_tag;
-    v->request->listener = v->downstream->listener;
-    v->request->tracks = t->flags & FORWARDED_TRACKS && (s->host->front || v->downstream->listener);
+    if (!t->follows) take_head(v, t->head);
+    atomic_store_explicit(&s->database, t->head->database, memory_order_relaxed);
     if (v->request->tracks) atomic_store(&v->downstream->is_tracking, true);
-    v->request->is_part = t->flags & FORWARDED_PART;
-    v->request->hops = t->flags % FORWARDED_REPORTS / FORWARDED_HOP;
     v->request->number = t->number;
-    prepare_report(v, t);
-    if (t->renames.len) buf_set(&v->request->renames, t->renames);
+    if (t->head->renames.len) buf_set(&v->request->renames, t->head->renames);
     v->request->lasts_ms = 0;
     v->request->waiting_bytes = waiting_bytes(v->downstream);
     v->relayed = s->routing->numbers;
     v->parked_us = 0;
     v->request->attached = t->attached;
     t->attached = (struct attached){0};
-    set_user(v, t);
-    if (t->watches) return;
+    if (t->head->watches) return;
     if (s->transaction) transaction_discard(s);
     v->watches = 0;
 }
@@ -535,7 +553,7 @@ static bool goes_on(struct downstreams *peers, struct remote *v, const struct ta
 static bool has_lost_watch(const struct remote *v, const struct task *t, const struct command *next) {
     const struct session *s = v->session;
     bool is_exec = next && next->flags & COMMAND_EXECUTES, is_multi = t->commands.len && !transaction_is_open(s->transaction);
-    return (is_exec || is_multi) && (v->watches != t->watches || locate_watch_has_moved(s->host, s->transaction));
+    return (is_exec || is_multi) && (v->watches != t->head->watches || locate_watch_has_moved(s->host, s->transaction));
 }
 
 static void run_commands(struct downstreams *peers, struct remote *v, struct task *t) {
@@ -691,88 +709,109 @@ static struct bytes copy_to(uint8_t **at, struct bytes text) {
     return bytes_of(*at - text.len, text.len);
 }
 
-/* Copies a request that must wait, since the mailbox reuses its buffer. */
+static void read_head(struct unpacker *u, struct head *h) {
+    *h = (struct head){.packed = u->rest};
+    h->database = (unsigned)unpack_at_most(u, DATABASES_MAX - 1);
+    h->flags = (unsigned)unpack_at_most(u, (IMPORT_FINAL + 1) * FORWARDED_IMPORT - 1);
+    if (h->flags & FORWARDED_REPORTS) {
+        h->slower_us = (int64_t)(unpack_number(u) - 1);
+        h->address = unpack_text(u);
+        h->noloop = unpack_number(u);
+    }
+    if (h->flags & FORWARDED_RENAMES) h->renames = unpack_text(u);
+    h->request_tag = unpack_number(u);
+    h->watches = unpack_number(u);
+    h->user = unpack_text(u);
+    h->rules = unpack_text(u);
+    h->packed.len -= u->rest.len;
+}
+
+/* Copies a request that must wait, since its message does not last. */
 static void keep_task(struct downstreams *peers, struct remote *v, const struct task *t) {
-    size_t bytes = sizeof *t + t->address.len + t->renames.len + t->user.len + t->rules.len + t->commands.len;
+    size_t bytes = sizeof *t + sizeof *t->head + t->head->packed.len + t->commands.len;
     struct task *kept = mem_alloc(bytes);
-    uint8_t *at = (uint8_t *)(kept + 1);
+    struct head *head = (struct head *)(kept + 1);
+    uint8_t *at = (uint8_t *)(head + 1);
+    read_head(&(struct unpacker){copy_to(&at, t->head->packed), false}, head);
     *kept = *t;
     kept->bytes = bytes;
-    count_tasks(peers, peers->task_bytes + bytes);
-    kept->address = copy_to(&at, t->address);
-    kept->renames = copy_to(&at, t->renames);
-    kept->user = copy_to(&at, t->user);
-    kept->rules = copy_to(&at, t->rules);
+    kept->head = head;
     kept->commands = copy_to(&at, t->commands);
+    count_tasks(peers, peers->task_bytes + bytes);
     *v->end = kept;
     v->end = &kept->next;
 }
 
-/* `long_request` has the request's bytes if they came in pieces, and is NULL otherwise. */
-static struct task read_task(struct downstream *peer, struct unpacker *items, const struct buf *long_request) {
-    struct task t = {.is_logged = unpack_number(items)};
-    struct unpacker u = {long_request ? buf_bytes(long_request) : unpack_text(items), false};
-    t.remote = unpack_number(&u);
-    t.number = unpack_number(&u);
-    t.database = (unsigned)unpack_at_most(&u, DATABASES_MAX - 1);
-    t.flags = (unsigned)unpack_at_most(&u, (IMPORT_FINAL + 1) * FORWARDED_IMPORT - 1);
-    if (t.flags & FORWARDED_REPORTS) {
-        t.slower_us = (int64_t)(unpack_number(&u) - 1);
-        t.address = unpack_text(&u);
-        t.noloop = unpack_number(&u);
-    }
-    if (t.flags & FORWARDED_RENAMES) t.renames = unpack_text(&u);
-    t.was_killed = t.remote == peer->killed_remote && t.number == peer->killed_number;
-    t.request_tag = unpack_number(&u);
-    t.watches = unpack_number(&u);
-    t.user = unpack_text(&u);
-    t.rules = unpack_text(&u);
-    t.attached.libraries = codes_find(peer->codes, unpack_number(&u));
-    for (size_t left = unpack_count(&u); left; left--) attached_add(&t.attached, codes_find(peer->codes, unpack_number(&u)));
-    t.commands = u.rest;
-    if (u.bad || peer->stage < DOWNSTREAM_WELCOME) unpack_fail(items);
-    return t;
+/* Consecutive requests of one session. */
+struct tasks {
+    size_t count;
+    struct task at[PIPELINE_AHEAD];
+    struct head heads[PIPELINE_AHEAD];
+};
+
+static bool begins_with(struct bytes text, struct bytes front) {
+    return text.len >= front.len && memcmp(text.data, front.data, front.len) == 0;
 }
 
-/* If the next item is a REQUEST of this session, consumes its type and returns true. */
-static bool has_next_of(uint64_t remote, struct unpacker *items) {
+/* Adds the request that follows its session's number. False: it is malformed. */
+static bool read_task(const struct downstream *peer, uint64_t remote, bool is_logged, struct bytes request, struct tasks *all) {
+    struct task *t = &all->at[all->count];
+    struct unpacker u = {request, false};
+    *t = (struct task){.remote = remote, .number = unpack_number(&u), .is_logged = is_logged};
+    t->was_killed = remote == peer->killed_remote && t->number == peer->killed_number;
+    t->follows = all->count && begins_with(u.rest, t[-1].head->packed);
+    t->head = t->follows ? t[-1].head : &all->heads[all->count];
+    if (!t->follows) read_head(&(struct unpacker){u.rest, false}, &all->heads[all->count]);
+    all->count++;
+    if (u.rest.len <= t->head->packed.len) return false; /* a malformed head takes all */
+    u.rest = bytes_of(u.rest.data + t->head->packed.len, u.rest.len - t->head->packed.len);
+    uint64_t libraries = unpack_number(&u);
+    if (libraries) t->attached.libraries = codes_find(peer->codes, libraries);
+    for (size_t left = unpack_count(&u); left; left--) attached_add(&t->attached, codes_find(peer->codes, unpack_number(&u)));
+    t->commands = u.rest;
+    return !u.bad;
+}
+
+/* Reads one request at least. `long_request` has its bytes if they came in pieces, and is NULL otherwise. */
+static void read_tasks(const struct downstream *peer, struct unpacker *items, const struct buf *long_request, struct tasks *all) {
     struct unpacker u = *items;
-    if (!unpack_more(&u) || unpack_number(&u) != ITEM_REQUEST) return false;
-    struct unpacker next = u;
-    unpack_number(&u);
-    u.rest = unpack_text(&u);
-    if (unpack_number(&u) != remote || u.bad) return false;
-    *items = next;
-    return true;
+    all->count = 0;
+    do {
+        bool is_logged = unpack_number(&u);
+        struct unpacker request = {long_request ? buf_bytes(long_request) : unpack_text(&u), false};
+        uint64_t remote = unpack_number(&request);
+        if (all->count && remote != all->at->remote) return;
+        if (!read_task(peer, remote, is_logged, request.rest, all) || peer->stage < DOWNSTREAM_WELCOME) unpack_fail(&u);
+        *items = u;
+    } while (!long_request && all->count < PIPELINE_AHEAD && unpack_more(&u) && unpack_number(&u) == ITEM_REQUEST);
 }
 
-static void prefetch(struct downstreams *peers, struct session *s, const struct task *tasks, size_t count) {
-    atomic_store_explicit(&s->database, tasks->database, memory_order_relaxed);
-    peers->scratch->pipeline.writes = tasks->is_logged;
-    for (const struct task *t = tasks; t < tasks + count && t->database == tasks->database; t++) {
+static void prefetch(struct pipeline *pipeline, struct session *s, const struct tasks *all) {
+    unsigned database = all->at->head->database;
+    atomic_store_explicit(&s->database, database, memory_order_relaxed);
+    pipeline->writes = all->at->is_logged;
+    for (const struct task *t = all->at; t < all->at + all->count && t->head->database == database; t++) {
         struct unpacker u = {t->commands, false};
         unpack_number(&u);
         if (unpack_number(&u) < 2) continue;
         unpack_text(&u);
-        pipeline_add(&peers->scratch->pipeline, s, unpack_text(&u));
+        pipeline_add(pipeline, s, unpack_text(&u));
     }
-    pipeline_fetch(&peers->scratch->pipeline, s->host->node);
+    pipeline_fetch(pipeline, s->host->node);
 }
 
 static void take_requests(struct downstreams *peers, struct downstream *peer, struct unpacker *items, const struct buf *long_request) {
-    struct task tasks[PIPELINE_AHEAD];
-    size_t count = 0;
-    do tasks[count++] = read_task(peer, items, long_request);
-    while (!long_request && count < PIPELINE_AHEAD && has_next_of(tasks->remote, items));
+    struct tasks tasks;
+    read_tasks(peer, items, long_request, &tasks);
     struct remote *v =
-        items->bad || peer->stage != DOWNSTREAM_WELCOME || is_refused_as_busy(peer) ? NULL : remote_of(peers, peer, tasks->remote);
+        items->bad || peer->stage != DOWNSTREAM_WELCOME || is_refused_as_busy(peer) ? NULL : remote_of(peers, peer, tasks.at->remote);
     if (v && v->message != peer->messages) { /* a new batch: it comes in one message, after the client took all earlier replies */
         v->message = peer->messages;
         v->unblock = UNBLOCK_NONE;
         v->unread_bytes = 0;
     }
-    if (v && !v->first && count > 1) prefetch(peers, v->session, tasks, count);
-    for (struct task *t = tasks; t < tasks + count; t++) {
+    if (v && !v->first && tasks.count > 1) prefetch(&peers->scratch->pipeline, v->session, &tasks);
+    for (struct task *t = tasks.at; t < tasks.at + tasks.count; t++) {
         if (v && !peers->must_undo && (v->first || !run(peers, v, t)))
             keep_task(peers, v, t);
         else

@@ -89,7 +89,7 @@ struct downstreams {
     void (*follow_wants)(struct downstreams *peers);                   /* a downstream has changed its WANT, or has closed */
     void (*take_facts)(struct downstreams *peers, struct bytes facts); /* NULL at the leader */
     void (*take_await)(struct downstreams *peers, struct downstream *peer, struct unpacker *u); /* NULL at the leader */
-    /* Called after a logged request has run. `outcome` is its origin and its packed reply. */
+    /* Called after a logged request has run. At the leader, `outcome` is its origin and its packed reply. */
     void (*note_write)(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome);
     void (*free_state)(void *owner_state);
     /* Of an owner with shares, else NULL. `retire` gets a closed downstream, and calls downstream_free when its shares have ended. */

@@ -1,6 +1,7 @@
 #include "net/routing/route.h"
 
 #include "core/minmax.h"
+#include "core/pack_at.h"
 #include "core/queues.h"
 #include "core/sorted.h"
 #include "net/clients/events.h"
@@ -32,6 +33,7 @@ struct route {
     struct lineage lineage;
     uint64_t seen;
     struct table senders;
+    struct sender *last_sender; /* that had a reply; may be NULL */
     struct mem_account account;
     uint64_t sender_numbers, open_count; /* open_count: senders with open requests */
     struct sorted codes;                 /* hashes of the scripts sent on this line */
@@ -141,10 +143,10 @@ static void put_requests(struct route *r, struct forwarded *first) {
         if (e->was_killed) put_was_killed(r, e);
         e->sender->message = r->messages + 1;
         bool is_long = !e->later && e->sender->uploaded;
-        pack_number(&r->out, is_long ? ITEM_LONG_REQUEST : ITEM_REQUEST);
-        if (is_long) pack_number(&r->out, e->sender->number);
-        pack_number(&r->out, e->is_logged);
-        if (!is_long) pack_text(&r->out, buf_bytes(&e->bytes));
+        uint8_t *at = pack_number_at(pack_at_begin(&r->out, 3, is_long ? 0 : e->bytes.len), is_long ? ITEM_LONG_REQUEST : ITEM_REQUEST);
+        if (is_long) at = pack_number_at(at, e->sender->number);
+        at = pack_number_at(at, e->is_logged);
+        pack_at_end(&r->out, is_long ? at : pack_text_at(at, buf_bytes(&e->bytes)));
         if (e->unblock) put_unblock(r, e);
         atomic_store_explicit(&e->state, FORWARDED_SENT, memory_order_relaxed);
     }
@@ -268,6 +270,7 @@ static void drop_sender(struct sender *c) {
     struct route *r = c->route;
     pthread_mutex_lock(&r->lock);
     table_remove(&r->senders, remote_hash(c->number), c, &r->account);
+    r->last_sender = NULL;
     r->open_count -= c->open != NULL;
     fifo_remove(&r->queue, &c->queued);
     if (r->link.is_welcome) {
@@ -424,6 +427,8 @@ static void track(struct sender *c, struct unpacker reads) {
 }
 
 bool forwarded_admit_reply(struct host *h, struct forwarded *e, size_t len) {
+    _Static_assert(UNCOUNTED_BYTES <= RESP_SHORT_BYTES, "such a reply is never refused");
+    if (len <= UNCOUNTED_BYTES) return true;
     size_t most = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
     if (len > RESP_SHORT_BYTES && most && !e->writes && h->quota.bytes + len > most + QUOTA_OVERDRAFT_BYTES &&
         !e->sender->session->no_evict) {
@@ -431,7 +436,6 @@ bool forwarded_admit_reply(struct host *h, struct forwarded *e, size_t len) {
         atomic_fetch_add(&h->quota.shortages, len <= most);
         return false;
     }
-    if (len <= UNCOUNTED_BYTES) return true;
     atomic_fetch_add(&h->quota.bytes, len);
     e->counted += len;
     return true;
@@ -471,25 +475,42 @@ static void take_piece(struct route *r, struct unpacker *u) {
     join_pieces(r, c);
 }
 
+static void keep_report(struct forwarded *e, struct bytes report) {
+    e->short_report_len = report.len <= sizeof e->short_report ? (uint8_t)report.len : 0;
+    for (size_t i = 0; i < e->short_report_len; i++) e->short_report[i] = report.data[i];
+    if (!e->short_report_len) buf_set(&e->report, report);
+}
+
+static void take_posts(struct route *r, struct sender *awaiting, struct bytes posts) {
+    if (awaiting) message_queue_mark_writes(awaiting->session); /* it is parked until this reply */
+    if (awaiting && awaiting->open->holds_posts)
+        buf_set(&awaiting->open->posts, posts);
+    else
+        reply_posts_take(r->link.host, posts);
+}
+
+static struct sender *sender_of(struct route *r, uint64_t number) {
+    if (r->last_sender && r->last_sender->number == number) return r->last_sender;
+    return r->last_sender = table_find(&r->senders, remote_hash(number), has_number, &number);
+}
+
 static void take_reply(struct route *r, struct unpacker u) {
     uint64_t remote = unpack_number(&u), number = unpack_number(&u);
     unsigned database = (unsigned)unpack_at_most(&u, (uint64_t)config_integer(r->link.host->config, OPTION_DATABASES) - 1);
     unsigned flags = (unsigned)unpack_number(&u);
     struct bytes reply = unpack_text(&u), posts = unpack_text(&u), reads = unpack_text(&u);
-    struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
+    struct sender *c = sender_of(r, remote);
     bool is_awaited = c && c->open && c->open->number == number;
-    if (is_awaited && posts.len) message_queue_mark_writes(c->session); /* it is parked until this reply */
-    if (is_awaited && c->open->holds_posts && posts.len)
-        buf_set(&c->open->posts, posts);
-    else
-        reply_posts_take(r->link.host, posts);
+    if (posts.len) take_posts(r, is_awaited ? c : NULL, posts);
     if (!is_awaited) return;
+    if (c->open->later) forwarded_prefetch(c->open->later, c->open->later->later);
     track(c, (struct unpacker){reads, false});
     if (!(flags & REPLY_IN_PIECES)) keep_reply(r->link.host, c->open, reply);
     c->open->database = database;
     c->open->flags = flags;
-    c->open->lasts_ms = unpack_number(&u);
-    if (unpack_more(&u)) buf_set(&c->open->report, unpack_text(&u));
+    uint64_t lasts_ms = unpack_number(&u);
+    if (reads.len) c->open->lasts_ms = lasts_ms;
+    if (unpack_more(&u)) keep_report(c->open, unpack_text(&u));
     if (c->open->writes) c->wrote_on = r->link.line;
     if (flags & REPLY_IN_PIECES && !u.bad) {
         c->open->pieces.has_reply = true;
@@ -501,7 +522,7 @@ static void take_reply(struct route *r, struct unpacker u) {
 }
 
 static void take_pause(struct route *r, uint64_t remote) {
-    struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
+    struct sender *c = sender_of(r, remote);
     if (!c || !c->open) return;
     atomic_store(&c->open->is_paused, true);
     worker_add_ready(c->worker, c->session);
@@ -560,7 +581,7 @@ static void take_busy(struct route *r, struct unpacker *u) {
 
 static void take_killed(struct route *r, struct unpacker *u) {
     uint64_t remote = unpack_number(u), number = unpack_number(u);
-    const struct sender *c = table_find(&r->senders, remote_hash(remote), has_number, &remote);
+    const struct sender *c = sender_of(r, remote);
     for (struct forwarded *e = c ? c->open : NULL; e; e = e->later) e->was_killed |= e->number == number;
 }
 

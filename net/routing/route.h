@@ -17,25 +17,33 @@ struct command;
 /* Appends the reply of a deferred command (forward.h). It must take the replies of its `parts` requests. */
 typedef void deferred_finish(struct session *s, const struct command *command, struct bytes state, size_t parts, struct buf *out);
 
+/* The thread that reads the reply is not the client's. So the fields that it uses come first, and few cache lines move. */
 struct forwarded {
-    struct forwarded *next, *later; /* the client's next request; its next one to this destination */
-    struct sender *sender;          /* NULL: the command ran here, and its reply waits for its turn */
-    const struct command *command;  /* for statistics */
+    struct forwarded *later; /* the client's next request to this destination */
     uint64_t number;
+    struct buf bytes;                   /* the request, and then the reply */
     _Atomic enum forwarded_state state; /* from FORWARDED_REPLIED on, the client owns the request again */
-    atomic_bool is_paused;              /* waits for `resume` of its carrier */
-    enum unblock unblock;               /* guarded */
-    bool writes, blocks, tracks;
-    bool is_logged;   /* this request or a later one of its batch writes */
-    struct buf bytes; /* the request, and then the reply */
-    size_t counted;   /* bytes of a long reply charged to the quota (quota.h) */
-    struct attached attached;
-    uint64_t ticket;   /* for a hot copy of the reply (hot_copies.h); 0: none */
-    unsigned database; /* selected after the request has run */
-    unsigned flags;    /* enum reply_flag */
+    unsigned database;                  /* selected after the request has run */
+    unsigned flags;                     /* enum reply_flag */
+    bool writes, blocks;
+    uint8_t short_report_len, short_report[9]; /* in place of `report`, if that fits */
     uint64_t lasts_ms;
+    struct forwarded *next;        /* the client's next request */
+    struct sender *sender;         /* NULL: the command ran here, and its reply waits for its turn */
+    const struct command *command; /* for statistics */
+    enum unblock unblock;          /* guarded */
+    atomic_bool is_paused;         /* waits for `resume` of its carrier */
+    bool tracks;
+    bool is_logged;      /* this request or a later one of its batch writes */
+    bool is_muted;       /* the client wants no reply */
+    bool is_reported;    /* the request is a whole command, which its report counts */
+    bool was_killed;     /* guarded */
+    bool holds_posts;    /* its messages wait in `posts` for the earlier replies of other destinations */
+    bool keeps_database; /* its reply does not change the client's database */
+    size_t counted;      /* bytes of a long reply charged to the quota (quota.h) */
+    struct attached attached;
+    uint64_t ticket;                    /* for a hot copy of the reply (hot_copies.h); 0: none */
     uint64_t request_tag, reply_number; /* the session's, when the command was read */
-    bool is_muted;                      /* the client wants no reply */
     deferred_finish *finish;            /* NULL unless the command is deferred; `bytes` is then its state */
     size_t parts;
     struct arriving { /* a reply that comes in pieces; guarded */
@@ -43,14 +51,18 @@ struct forwarded {
         size_t received, total;
         bool has_reply, is_refused;
     } pieces;
-    struct buf report;
-    bool is_reported; /* the request is a whole command, which its report counts */
-    bool was_killed;  /* guarded */
-    bool holds_posts; /* its messages wait in `posts` for the earlier replies of other destinations */
-    struct buf posts;
-    bool keeps_database; /* its reply does not change the client's database */
-    void *held;          /* of a read that a leaf may answer itself (net/leaf/local_commands.h); else NULL */
+    struct buf report, posts;
+    void *held; /* of a read that a leaf may answer itself (net/leaf/local_commands.h); else NULL */
 };
+static inline struct bytes forwarded_report(const struct forwarded *e) {
+    return e->short_report_len ? bytes_of(e->short_report, e->short_report_len) : buf_bytes(&e->report);
+}
+/* For a walk over requests: prefetches the bytes of the next one, and the request after it, which may be NULL. */
+static inline void forwarded_prefetch(const struct forwarded *next, const struct forwarded *after) {
+    __builtin_prefetch(next->bytes.data, 1);
+    if (next->bytes.cap > LINE_BYTES) __builtin_prefetch(next->bytes.data + LINE_BYTES, 1);
+    __builtin_prefetch(after, 1);
+}
 /* Charges a reply to the quota. False: memory is short, so this long reply to a read must become an error. */
 bool forwarded_admit_reply(struct host *h, struct forwarded *e, size_t len);
 void forwarded_forget_pieces(struct host *h, struct forwarded *e);

@@ -48,6 +48,12 @@ bool routing_is_remote(const struct call *call) {
 
 /* ------------------------------------------------------------------- groups */
 
+/* Clients that have only used local keys are spared the lookup. */
+bool routing_seems_remote(const struct session *s, struct bytes key) {
+    const struct slot_map *map = session_has_forwarded(s) ? host_slot_map(s->host) : NULL;
+    return !slot_map_owns_all(map) && !slot_concerns_us(slot_map_word(map, slot_of(key)));
+}
+
 /* Clients differ in how they handle MOVED in a transaction, and a half-moved slot has no single owner. Both cases are forwarded. */
 static bool redirects(struct call *call, const struct key_groups *keys) {
     struct session *s = call->session;

@@ -32,8 +32,9 @@ void routing_end_command(struct session *s); /* the command has unlocked its sha
 
 /* Runs an admitted call where it belongs. A call that is forwarded has no reply yet. */
 void routing_run(struct call *call);
-bool routing_is_remote(const struct call *call);        /* a destination will run the call */
-bool routing_stores_elsewhere(const struct call *call); /* the call needs neither memory nor disk of this node */
+bool routing_seems_remote(const struct session *s, struct bytes key); /* a guess: the key is not worth a prefetch */
+bool routing_is_remote(const struct call *call);                      /* a destination will run the call */
+bool routing_stores_elsewhere(const struct call *call);               /* the call needs neither memory nor disk of this node */
 /* A step of the gate: a script, or a remote session at the Raft leader, may use only the kind of keys that it runs on. */
 enum verdict routing_admit(struct call *call);
 /* Steps of the gate that check again, with the shards locked, that the keys are still here (fence.h). A script in a thread of its own

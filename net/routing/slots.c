@@ -11,16 +11,28 @@ bool slot_is_wild(struct bytes pattern) {
     return memchr(pattern.data, '*', (size_t)(tag.data + tag.len - pattern.data));
 }
 
-/* The polynomial is x^16 + x^12 + x^5 + 1, so three shifts divide a whole byte. */
+/* The polynomial is x^16 + x^12 + x^5 + 1. So each bit of the quotient also flips those 4, 11 and 16 places below it, and a few shifts
+ * divide up to 64 bits at once. Each line has the square of the line before. */
+static uint64_t remainder_of(uint64_t bits) {
+    bits ^= bits >> 4 ^ bits >> 11 ^ bits >> 16;
+    bits ^= bits >> 8 ^ bits >> 22 ^ bits >> 32;
+    bits ^= bits >> 16 ^ bits >> 44;
+    bits ^= bits >> 32;
+    return (bits << 12 ^ bits << 5 ^ bits) & 0xffff;
+}
+
+/* Zeros in front do not change this CRC, so the odd bytes come first. */
 unsigned slot_of(struct bytes key) {
     struct bytes text = slot_hashed_part(key);
-    unsigned crc = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        unsigned byte = (crc >> 8 ^ text.data[i]) & 0xff;
-        byte ^= byte >> 4;
-        crc = crc << 8 ^ byte << 12 ^ byte << 5 ^ byte;
+    uint64_t bits = 0;
+    size_t at = 0;
+    for (; at < text.len % 8; at++) bits = bits << 8 | text.data[at];
+    uint64_t crc = at ? remainder_of(bits) : 0;
+    for (; at < text.len; at += 8) {
+        memcpy(&bits, text.data + at, sizeof bits);
+        crc = remainder_of(crc << 48 ^ (__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__ ? __builtin_bswap64(bits) : bits));
     }
-    return crc % SLOTS;
+    return (unsigned)crc % SLOTS;
 }
 
 unsigned slot_set_count(const struct slot_set *s) {

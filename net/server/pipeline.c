@@ -4,6 +4,7 @@
 #include "lattice/readers.h"
 #include "net/node/tier/tier.h"
 #include "net/clients/session.h"
+#include "net/routing/routing.h"
 
 #define NEAR_KEYS 50000u /* a node with fewer keys than this has them in the processor's cache, so prefetching does not help */
 
@@ -13,6 +14,7 @@ static bool is_repeated(struct bytes key, struct bytes last) { return key.data[k
 INLINED void pipeline_add(struct pipeline *p, struct session *s, struct bytes key) {
     unsigned database = session_database(s);
     if (unlikely(!key.len || database_has_head(key))) return;
+    if (s->routing && routing_seems_remote(s, key)) return;
     p->keys[p->count] = key.data;
     if (unlikely(database)) key = names_add(&s->names, database, key);
     if (p->count && is_repeated(key, p->refs[p->count - 1].name)) {

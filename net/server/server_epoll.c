@@ -83,6 +83,7 @@ struct connection {
     bool never_evicted, never_idle;
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
+    bool has_input; /* some has come during this pause */
     bool ended; /* the client has closed its side */
     bool awaits_reader; /* it is paused and held, and its requests are read */
     uint32_t read_ahead; /* see connection_read_ahead */
@@ -201,6 +202,7 @@ static bool takes_input(const struct connection *c) { return (!c->paused || c->a
 
 static void set_interest(struct connection *c) {
     uint32_t want = !takes_input(c) ? 0 : c->link.wants_write ? EPOLLOUT : EPOLLIN;
+    if (c->paused && !c->has_input) want |= c->interest & EPOLLIN; /* most clients are silent meanwhile, which saves two system calls */
     if (c->sent < c->out.len) want |= EPOLLOUT;
     if (c->ends) want |= EPOLLRDHUP;
     if (likely(want == c->interest)) return;
@@ -510,8 +512,9 @@ static void event(struct connection *c, uint32_t events) {
     if (unlikely(events & (EPOLLERR | EPOLLHUP) || (events & EPOLLRDHUP && c->ends))) {
         doom(c);
     } else {
+        c->has_input |= c->paused && events & EPOLLIN;
         if (events & (c->link.wants_write ? EPOLLOUT : EPOLLIN) && may_read(c)) receive(c);
-        if (events & EPOLLOUT) make_dirty(c);
+        if (events & EPOLLOUT || c->has_input) make_dirty(c);
     }
 }
 
@@ -1012,7 +1015,7 @@ bool connection_is_lost(const struct connection *c) { return c->doomed; }
 
 void connection_resume(struct connection *c) {
     if (!c->paused) return;
-    c->paused = c->ends = c->awaits_reader = false;
+    c->paused = c->has_input = c->ends = c->awaits_reader = false;
     make_dirty(c);
     resume_later(c);
 }

@@ -10,6 +10,7 @@
 #define QUEUED_BYTES_MAX (32U << 20)
 #define CHANGES_BYTES_MAX (1U << 20) /* beyond it, FLUSHED stands for them */
 #define KEPT_BYTES (16U << 10)
+#define KEPT_REPLY_BYTES (512U << 10) /* of all shares of a downstream */
 
 struct share {
     struct downstream peer; /* must be first: it is cast to `struct share` */
@@ -262,7 +263,7 @@ static void hand_in(const struct runners *all, struct share *share) {
         buf_put_bytes(&whole->out, buf_bytes(&peer->out));
     }
     buf_empty(&peer->stale, KEPT_BYTES);
-    buf_empty(&peer->out, KEPT_BYTES);
+    buf_empty(&peer->out, KEPT_REPLY_BYTES / all->count);
     buf_empty(&peer->reads, KEPT_BYTES);
 }
 

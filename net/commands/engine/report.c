@@ -1,6 +1,6 @@
 #include "net/commands/engine/report.h"
 
-#include "core/pack.h"
+#include "core/pack_at.h"
 #include "net/clients/session.h"
 #include "net/clients/slowlog.h"
 #include "net/commands/engine/dependencies.h"
@@ -11,7 +11,7 @@
 #define SLOW_BYTES_MAX (64U << 10)
 #define ERROR_BYTES_MAX 64U /* only the code is counted */
 
-enum record_kind { RECORD_RAN, RECORD_FAILED, RECORD_DENIED, RECORD_DEPENDENCIES };
+enum record_kind { RECORD_RAN, RECORD_FAILED, RECORD_DENIED, RECORD_DEPENDENCIES, RECORD_MISSED };
 enum lookup { LOOKED_IN_VAIN = 1, LOOKED_AND_FOUND = 2, QUICK_MISS = 4 };
 
 /* --------------------------------------------------------------- collecting */
@@ -36,6 +36,11 @@ void report_ran(struct command_report *r, const struct command_record *record) {
     pack_text(&r->records, record->lines);
     pack_arguments(&r->records, record->slow);
     slow_command_free(record->slow);
+    r->missed = 0;
+}
+
+void report_untimed(struct command_report *r) {
+    if (r->missed) pack_number(&r->records, RECORD_MISSED);
     r->missed = 0;
 }
 
@@ -76,8 +81,8 @@ static size_t packed_bytes(uint64_t number) {
 }
 
 void report_pack(const struct command_report *r, struct buf *out) {
-    pack_number(out, packed_bytes(r->looked[0]) + packed_bytes(r->looked[1]) + r->records.len);
-    for (int found = 0; found < 2; found++) pack_number(out, r->looked[found]);
+    uint8_t *at = pack_number_at(pack_at_begin(out, 3, 0), packed_bytes(r->looked[0]) + packed_bytes(r->looked[1]) + r->records.len);
+    pack_at_end(out, pack_number_at(pack_number_at(at, r->looked[0]), r->looked[1]));
     buf_put_bytes(out, buf_bytes(&r->records));
 }
 
@@ -164,7 +169,7 @@ static void pass_dependencies(struct session *s, struct bytes items) {
     if (s->dependencies) dependencies_unpack(s->dependencies, items, dependencies_tell);
 }
 
-/* The request was refused, or its reply was lost. */
+/* The request was not in the sample, was refused, or its reply was lost. */
 static void count_untimed(struct session *s, const struct command *command) {
     struct command_count *count = &s->counts->of[command_number(command)];
     count->timed_next += count_times_next(count);
@@ -180,8 +185,9 @@ void report_show(struct session *s, const struct command *command, enum report_o
         if (reads && !s->report) count_up(&s->counts->looked[found], keys);
     }
     while (unpack_more(&u)) {
-        enum record_kind kind = (enum record_kind)unpack_at_most(&u, RECORD_DEPENDENCIES);
+        enum record_kind kind = (enum record_kind)unpack_at_most(&u, RECORD_MISSED);
         if (kind == RECORD_RAN) is_counted |= show_ran(s, command, of, &u);
+        if (kind == RECORD_MISSED) count_up(&s->counts->of[command_number(command)].missed, 1);
         if (kind == RECORD_FAILED) show_failed(s, command, &u);
         if (kind == RECORD_DENIED) show_denied(s, command, &u);
         if (kind == RECORD_DEPENDENCIES) pass_dependencies(s, unpack_text(&u));

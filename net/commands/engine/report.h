@@ -4,6 +4,7 @@
  *   report := misses hits record*                                    packed as in core/pack.h
  *   record := RAN name is-quick microseconds missed lines count argument*     name: of a command in a transaction, else empty
  *           | FAILED name has-run error                              a command in a transaction
+ *           | MISSED                                                 in place of the RAN of an untimed read that missed
  *           | DENIED reason in-script object
  *           | DEPENDENCIES items                                     for a leaf (dependencies.h)
  *
@@ -16,6 +17,7 @@
 
 struct command_report {
     bool is_monitored;
+    bool is_untimed;            /* a quick command gets no RAN */
     int64_t slower_us;          /* slowlog-log-slower-than of the client's node */
     uint64_t looked[2], missed; /* as in counts.h */
     struct buf records;
@@ -38,6 +40,7 @@ int64_t command_slower_us(const struct session *s);                             
 void command_choose_timing(struct session *s);                                  /* sets session->timing */
 
 void report_ran(struct command_report *r, const struct command_record *record);
+void report_untimed(struct command_report *r);
 void report_failed(struct command_report *r, const struct command *queued, struct bytes error, bool has_run);
 void report_denied(struct command_report *r, enum denied reason, bool in_script, struct bytes object);
 void report_dependencies(struct command_report *r, struct bytes items);

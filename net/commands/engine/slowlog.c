@@ -17,7 +17,9 @@
 
 static int64_t clock_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
 
-INLINED int64_t command_slower_us(const struct session *s) {
+INLINED static bool is_untimed(const struct session *s) { return s->report && s->report->is_untimed; }
+
+int64_t command_slower_us(const struct session *s) {
     return s->report ? s->report->slower_us : config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
 }
 
@@ -28,7 +30,9 @@ INLINED void command_choose_timing(struct session *s) {
     s->timing.follows_all = s->timing.times_all || s->timing.is_seen || s->report;
 }
 
-void command_begins(struct session *s) { s->timing.timed_us = clock_us(s->host->node); }
+void command_begins(struct session *s) {
+    if (!is_untimed(s)) s->timing.timed_us = clock_us(s->host->node);
+}
 
 static struct slow_command *entry_of(const struct call *call) {
     struct bytes *argv = mem_alloc(call->argc * sizeof *argv);
@@ -100,6 +104,7 @@ void command_show(struct session *s, const struct command_record *r) {
 
 bool command_ended(struct call *call, bool quick) {
     struct session *s = call->session;
+    if (quick && is_untimed(s)) return report_untimed(s->report), false;
     bool is_exec = call->command->flags & COMMAND_EXECUTES; /* the commands of the transaction were timed one by one */
     int64_t slower_us = command_slower_us(s);
     int64_t began_us = s->timing.timed_us > call->mono_us && !is_exec ? s->timing.timed_us : call->mono_us;
