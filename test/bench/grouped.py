@@ -27,11 +27,13 @@ import spread
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../integration"))
 import groups  # noqa: E402
 from servers import NEWER, Server, free_port, until  # noqa: E402
+from spread import in_turns, ratio  # noqa: E402
 
 KEYS = [f"key:{n:012d}" for n in range(100_000)]
 VALUE = "v" * 64
 REPLIES = {"SET": b"+OK\r\n", "GET": f"${len(VALUE)}\r\n{VALUE}\r\n".encode()}
 CLIENTS = 48
+TURNS, TURN_COMMANDS = 10, 75_000  # of `forwarding`, in each round
 MOVED_KEYS = [f"cold:{n:012d}" for n in range(400_000)]
 WRITERS, WRITE_EVERY_S = 8, 0.02  # of each kind of client
 PROMPT_PERCENT: dict[str, list[float]] = collections.defaultdict(list)  # of the writes under 50 ms, in each round
@@ -114,11 +116,12 @@ class Grouped:
         return (cpu_s(self.cluster.nodes) - before) * 1e6 / (turns * CLIENTS * pipeline)
 
 
-def compare(title: str, rounds: int, measured: Callable[[], float], base: Callable[[], float]) -> None:
-    pairs = [(measured(), base()) for _ in range(rounds)]
-    ours, theirs = (statistics.median(column) for column in zip(*pairs))
-    ratios = sorted(a / b for a, b in pairs)
-    print(f"{title}: {ours:.2f} against {theirs:.2f} µs, {statistics.median(ratios):.2f} times ({ratios[0]:.2f} to {ratios[-1]:.2f})")
+def compare(title: str, turns: int, measured: Callable[[], float], base: Callable[[], float]) -> None:
+    ours: list[float] = []
+    theirs: list[float] = []
+    for costs, cost in in_turns([(ours, measured), (theirs, base)], turns):
+        costs.append(cost())
+    print(f"{title}: {statistics.median(ours):.2f} against {statistics.median(theirs):.2f} µs, ratio {ratio(ours, theirs)}")
 
 
 def share(_: int) -> None:
@@ -154,22 +157,22 @@ def writes(rounds: int) -> None:
 
 
 def forwarding(rounds: int) -> None:
-    def measure(title: str, op: str, keys: Sequence[str], local: Sequence[str]) -> None:
+    def measure(title: str, op: str, keys: Sequence[str], local: Sequence[str], turns: int = 2) -> None:
         port = two.cluster.ports[0]
         compare(
             f"two groups of {two.size}, P16, {title} against a local one",
-            rounds,
-            lambda: two.cost_us(op, [(port, keys)], 16, 150_000),
-            lambda: two.cost_us(op, [(port, local)], 16, 150_000),
+            rounds * turns,
+            lambda: two.cost_us(op, [(port, keys)], 16, TURN_COMMANDS),
+            lambda: two.cost_us(op, [(port, local)], 16, TURN_COMMANDS),
         )
 
     for size in 1, 3:
         with contextlib.ExitStack() as stack:
             two = Grouped(stack, 2, size)
             here, there = two.shares
-            measure("forwarded SET", "SET", there, here)
+            measure("forwarded SET", "SET", there, here, TURNS if size == 1 else 2)
             if size == 1:  # reads cost the other members nothing
-                measure("forwarded GET", "GET", there, here)
+                measure("forwarded GET", "GET", there, here, TURNS)
                 measure("GET of any key", "GET", KEYS, here)
                 measure("GET of a hot key", "GET", there[:1], here[:1])
 

@@ -37,6 +37,16 @@ def test_the_clients_of_one_node_use_all_threads(nodes, wires):
     assert nodes[1][0].info("groups")["groups_serving_threads"] == THREADS
 
 
+def test_reads_outside_the_timed_sample_are_counted(nodes, wires):
+    home = nodes[1][1]
+    wires[0].pipe(*[["SET", f"{THERE}seen{n}", 1] for n in range(300)])
+    home.config_resetstat()
+    for first in range(10):
+        wires[0].pipe(*[["GET", f"{THERE}seen{n}"] for n in range(first, 1000, 10)])
+    info = home.info("everything")
+    assert (info["cmdstat_get"]["calls"], info["keyspace_hits"], info["keyspace_misses"]) == (1000, 300, 700)
+
+
 def test_messages_of_transactions_keep_the_order_of_their_writes(wires):
     listener, *writers = wires
     listener.send(["SUBSCRIBE", "ranks"])

@@ -49,6 +49,13 @@ static void slots_are_those_of_redis(void **state) {
                  {"\xff\x80", 4727}};
     (void)state;
     for (size_t i = 0; i < sizeof known / sizeof *known; i++) assert_int_equal(slot_of(bytes_str(known[i].key)), known[i].slot);
+    uint8_t key[40];
+    for (unsigned len = 1, crc = 0; len <= sizeof key; len++) {
+        key[len - 1] = (uint8_t)(255 - 7 * len);
+        crc ^= (unsigned)key[len - 1] << 8;
+        for (int bit = 0; bit < 8; bit++) crc = crc << 1 ^ (crc & 0x8000 ? 0x1021U : 0U);
+        assert_int_equal(slot_of(bytes_of(key, len)), crc % SLOTS);
+    }
 }
 
 /* -------------------------------------------------------------- random maps */
