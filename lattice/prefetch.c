@@ -1,6 +1,6 @@
-#include "lattice/prefetch.h"
-
+/* Prefetches what a command needs of its shard, so that the cache misses overlap. */
 #include "lattice/cache/state.h"
+#include "lattice/shard.h"
 
 #define CACHE_LINE 64U
 /* With jemalloc a shard begins at the start of a cache line, so the compiler knows which lines the members from `first` to `last` have. */
@@ -28,16 +28,4 @@ const void *shard_guess(struct shard *shard, struct key_ref ref, bool writes) {
     if (writes) table_fetch(replication_of(shard)->log.newest);
     if (writes) table_fetch(replication_of(shard)->log.end);
     return key_guess(shard, ref);
-}
-
-void shard_expect_delta(const struct shard *shard, bool merges) {
-    FETCH_MEMBERS(shard, replication.shard.lock, replication.shard.timed);
-    FETCH_MEMBERS(shard, replication.shard.paths.resets_forgotten, replication.shard.paths.deltas_shared);
-    FETCH_MEMBERS(shard, replication.shard.doubted_notes, replication.dead_recent.count);
-    FETCH_MEMBERS(shard, replication.unlisted, replication.last_patch);
-    FETCH_MEMBERS(shard, watched, held.latest_ms);
-    if (!merges) return;
-    FETCH_MEMBERS(shard, fields.lost, doubts.sifted);
-    table_fetch(&cache_of(shard)->revoked.table.count);
-    table_fetch(&cache_of(shard)->uses.sharing);
 }

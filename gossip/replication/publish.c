@@ -14,7 +14,6 @@
 #include "gossip/members/bundles.h"
 #include "gossip/replication/grace.h"
 #include "gossip/replication/prefixes.h"
-#include "lattice/prefetch.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/resets.h"
@@ -181,11 +180,11 @@ static void put_off(struct gossip *g, uint32_t index) {
 }
 
 /* Most deltas have one write, so their time goes into cache misses. These overlap if they are asked for together. */
-static void prefetch(const struct gossip *g, uint32_t index, bool merges) {
+static void prefetch(const struct gossip *g, uint32_t index) {
     const struct shard_view *v = &g->replication->shards[index];
     __builtin_prefetch(&v->published);
     __builtin_prefetch(&v->not_before_us);
-    shard_expect_delta(g->config.shards[index], merges);
+    shard_expect(g->config.shards[index], 0, false);
 }
 
 /* Below format level 3, only their order keeps the messages of PUBLISH behind earlier writes. */
@@ -206,7 +205,7 @@ uint64_t publish_dirty(struct gossip *g) {
     g->replication->publish.turn = 0;
     for (uint32_t at = 0; at < g->config.shard_count; at += 64) {
         uint64_t bits = lanes_take_marks(&g->replication->publish.dirty, at / 64);
-        for (uint64_t rest = bits; rest; rest &= rest - 1) prefetch(g, at + (uint32_t)__builtin_ctzll(rest), false);
+        for (uint64_t rest = bits; rest; rest &= rest - 1) prefetch(g, at + (uint32_t)__builtin_ctzll(rest));
         for (; bits; bits &= bits - 1) {
             uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
             if (index < first || g->replication->publish.turn) {
@@ -261,7 +260,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
     uint32_t index;
     for (const uint8_t *begun = r->at; message_next_shard(g, r, &index); begun = r->at) {
         struct shard *shard = g->config.shards[index];
-        prefetch(g, index, true);
+        prefetch(g, index);
         g->stats.deltas_received++;
         if (is_late || !shard_view_enter(g, index)) {
             r->bad = shard_skip_delta(shard, r) != STATUS_OK;

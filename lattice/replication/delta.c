@@ -384,17 +384,8 @@ static bool lacks_base(const struct shard *shard, const struct parsed *p) {
     return false;
 }
 
-/* These arrive while the delta is parsed. */
-static void prefetch_for_merge(const struct shard *shard) {
-    table_fetch(shard->context.applied.at);
-    table_fetch(shard->type_ages);
-    table_fetch(replication_of(shard)->log.newest);
-    table_fetch(replication_of(shard)->log.end);
-}
-
 static enum status read_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
     shard_assert_held(shard);
-    prefetch_for_merge(shard);
     struct delta d = {0};
     enum status status = STATUS_OK;
     table_fetch(shard->context.applied.at); /* these arrive while the delta is parsed */

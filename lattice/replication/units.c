@@ -225,7 +225,6 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
 
 void units_expect(const struct shard *shard, const struct parsed *p, size_t from) {
     size_t to = p->unit_count - from < LOOK_AHEAD ? p->unit_count : from + LOOK_AHEAD;
-    for (size_t i = from; i < to; i++) table_fetch(&shard->cells[cell_index(p->units[i].key_hash, p->units[i].field_hash)]);
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
         for (size_t i = from; i < to; i++) shard_hint(shard, p->units[i].key_hash, step);
 }
