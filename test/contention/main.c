@@ -134,7 +134,7 @@ static bool passes(const struct example *e) {
 }
 
 static bool sends(const struct example *e, const struct command *c) {
-    const char *name = c->as ? strchr(c->name, '|') + 1 : c->name;
+    const char *bar = strchr(c->name, '|'), *name = c->as && bar ? bar + 1 : c->name;
     for (const char *line = e->request; *line; line = strchr(line, '\n') + 1)
         if (bytes_is(bytes_of(line, strcspn(line, " ")), name)) return e->plan.is_memcached == (c->as != NULL);
     return false;
