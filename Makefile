@@ -161,7 +161,7 @@ SHAKE := $(BUILD)/test/shake.so
 
 # Applications from Debian; those from npm are in test/applications/package.json.
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light php-memcached ruby-dalli
-BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
+BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux valgrind
 
 .DEFAULT_GOAL := programs
 .PHONY: lint-workflow release-builds quick-deps hunt test-gate link-again unit-pure unit-other unit-long programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
@@ -356,8 +356,8 @@ fuzz-deps: deps
 
 fuzz-build: $(FUZZ_BINARIES)
 
-bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/bench/users ## compare with redis, valkey, memcached; ROUNDS=3 ONLY=set,get,seen,users PEERS=redis RATE=10000 TIME=2
-	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) PEERS=$(PEERS) RATE=$(RATE) TIME=$(TIME) $(PYTHON) -B test/bench/bench.py
+bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/bench/users ## compare with redis, valkey, memcached; ROUNDS=6 ONLY=set,get,seen,users PEERS=redis BESIDE=another anneal-server RATE=10000 TIME=2 NODES=1 INSTRUCTIONS=no
+	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) PEERS=$(PEERS) BESIDE=$(BESIDE) RATE=$(RATE) TIME=$(TIME) NODES=$(NODES) INSTRUCTIONS=$(INSTRUCTIONS) $(PYTHON) -B test/bench/bench.py
 
 bench-deps: deps ## what bench needs besides
 	@sh test/deps/packages.sh $(BENCH_PACKAGES)
@@ -476,7 +476,7 @@ bench-instructions: $(BUILD)/anneal-server ## instructions of common commands, w
 	@sh test/deps/packages.sh valgrind
 	@$(PYTHON) -B test/bench/instructions.py $< $(BESIDE)
 
-bench-tls: $(BUILD)/anneal-server ## CPU for a command with TLS, beside Redis; memory for a client that has not logged in; ROUNDS=3
+bench-tls: $(BUILD)/anneal-server ## CPU for a command with TLS, beside Redis; memory for a client that has not logged in; ROUNDS=6
 	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) $(PYTHON) -B test/bench/tls.py
 
 bench-watched: $(BUILD)/anneal-server ## what /metrics and the page cost; used_memory beside the growth of the process

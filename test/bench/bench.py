@@ -1,4 +1,4 @@
-"""Compares servers in one run, in rounds (A B C A B C ...): bench.py, with ROUNDS, ONLY, PEERS, RATE and TIME from make."""
+"""Compares servers in one run, in turns: bench.py, with ROUNDS, ONLY, PEERS, BESIDE, RATE, TIME, NODES and INSTRUCTIONS from make."""
 import contextlib
 import itertools
 import os
@@ -7,9 +7,11 @@ import statistics
 import sys
 import time
 
+import counted
 import loads
 import report
 import servers
+import spread
 import uses
 
 ONLY = [*{**loads.RESP, **loads.OWN, **loads.MEMCACHE}, "mix", "ttl", "memory", "counters", "lists", "streams", "start", "replication",
@@ -17,9 +19,10 @@ ONLY = [*{**loads.RESP, **loads.OWN, **loads.MEMCACHE}, "mix", "ttl", "memory", 
 SETS = {"commands": ["set", "get", "incr", "lpush", "hset", "zadd", "xadd"], "keys": ["memory", "flags", "tags"], "users": list(uses.LOADS)}
 FILLED = {*loads.RESP, *loads.OWN, *loads.MEMCACHE, "mix", "memory", "start"}  # these need servers with a million keys
 OPS = {1: 60000, 16: 480000}
-TURNS = 5
+TURNS, GROUP_TURNS = 12, 5
+GROUPS = [("anneal", 2), ("anneal", 1), ("anneal", 9), ("redis", 1), ("redis", 2)]
 RESULTS = "test/bench/results"
-BOUND_S = 3600  # a run that takes longer has hung
+BOUND_S = 3600  # a round that takes longer has hung
 NOTES = [
     "servers pinned to CPU %s, load generators to CPU %s, everything on loopback" % (servers.SERVER_CPU,
                                                                                     servers.CLIENT_CPU),
@@ -37,7 +40,8 @@ NOTES = [
     "ycsb, sessions, limiter: Zipf keys, 100,000 values of 1,000 bytes, at a fixed rate; times count from when an operation was due;"
     " cpu is that of all servers for an operation",
     "burst: from before the first of 100,000 pipelined SETs until DBSIZE elsewhere counts all; lag: the part after their last ack",
-    "spread: least and greatest ratio within one round",
+    "ratio: the median of the ratios of single turns; spread: the least and greatest of them; more ROUNDS narrow the interval",
+    "instructions: of the whole process outside the kernel, by callgrind, in one more turn on a server of its own",
 ]
 
 
@@ -45,8 +49,8 @@ def progress(text):
     print("%s %s" % (time.strftime("%H:%M:%S"), text), file=sys.stderr, flush=True)
 
 
-def start_and_fill(figures, name, only):
-    server = servers.Server(name)
+def start_and_fill(figures, server, only):
+    name = server.name
     try:
         if "start" in only:
             figures.add("start", "ms", name, server.start_ms)
@@ -62,33 +66,50 @@ def start_and_fill(figures, name, only):
         raise
 
 
-def measure_commands(figures, group, only):
+def chosen_loads(only):
+    return [(op, pipeline, ops // TURNS) for op in ONLY if op in only for pipeline, ops in OPS.items()]
+
+
+def takes(server, op):
+    return op in (loads.MEMCACHE if server.protocol == "memcache" else [*loads.RESP, *loads.OWN, "mix"])
+
+
+def measure_command(figures, group, op, pipeline, ops):
     """The servers take short turns, since the speed of a shared machine changes within seconds."""
-    for op, (pipeline, ops), _, server in itertools.product([op for op in ONLY if op in only], OPS.items(), range(TURNS), group):
-        if op not in (loads.MEMCACHE if server.protocol == "memcache" else [*loads.RESP, *loads.OWN, "mix"]):
-            continue
-        result = loads.measure(server, op, pipeline, ops // TURNS)
-        figure = "%s P%d " % (op.upper(), pipeline)
-        figures.add(figure + "cpu", "us", server.name, result["cpu"])
+    figure = "%s P%d " % (op.upper(), pipeline)
+
+    def add_cpu(alone, us):
+        figures.add(figure + "cpu", "us", alone[0].name, us / loads.requests(op, ops))
+
+    for (server,) in servers.in_metered_turns([[s] for s in group if takes(s, op)], TURNS, add_cpu):
+        result = loads.measure(server, op, pipeline, ops)
         figures.add(figure + "ops", "/s", server.name, result["ops"])
         for rank in ("p50", "p99", "p99.9"):
             figures.add(figure + rank, "ms", server.name, result[rank])
 
 
-def measure_ttl(figures, name):
+def count_commands(figures, name, only):
+    with start_and_fill(report.Figures(), counted.Server(name), only) as server:
+        for op, pipeline, ops in chosen_loads(only):
+            if takes(server, op):
+                count = server.instructions(lambda: loads.measure(server, op, pipeline, ops))
+                figures.add("%s P%d instructions" % (op.upper(), pipeline), "/op", name, count / loads.requests(op, ops))
+
+
+def measure_ttl(figures, names):
     """GET where every key has a TTL, beside GET where none has, on fresh servers."""
-    for ttl_s, what in (0, "without"), (100000, "with"):
-        server = servers.Server(name)
-        try:
+    with contextlib.ExitStack() as stack:
+        group = []
+        for name, (ttl_s, what) in itertools.product(names, [(0, "without"), (100000, "with")]):
+            server = stack.enter_context(servers.Server(name))
             empty = server.rss()
             loads.fill(server, ttl_s=ttl_s)
             if ttl_s:
                 figures.add("memory with TTLs", "B/key", name, (server.rss() - empty) / loads.KEYS)
-            for pipeline, ops in OPS.items():
-                result = loads.measure(server, "get", pipeline, ops)
-                figures.add("GET P%d %s TTLs cpu" % (pipeline, what), "us", name, result["cpu"])
-        finally:
-            server.stop()
+            group.append((server, what))
+        for op, pipeline, ops in chosen_loads(["get"]):
+            for server, what in spread.in_turns(group, TURNS):
+                figures.add("GET P%d %s TTLs cpu" % (pipeline, what), "us", server.name, loads.measure(server, op, pipeline, ops)["cpu"])
 
 
 def measure_counters(figures, name):
@@ -136,16 +157,17 @@ def speaking_resp(peers):
 def measure_alone(figures, peers, only):
     """Servers without peers, started and filled anew in every round. One works at a time."""
     with contextlib.ExitStack() as stack:
-        group = [stack.enter_context(start_and_fill(figures, name, only)) for name in peers if FILLED & set(only)]
-        measure_commands(figures, group, only)
+        group = [stack.enter_context(start_and_fill(figures, servers.Server(name), only)) for name in peers if FILLED & set(only)]
+        for load in chosen_loads(only):
+            measure_command(figures, group, *load)
     if "flags" in only:
         for name in [n for n in ("anneal-memcached", "memcached") if n in peers or n.removesuffix("-memcached") in peers]:
             measure_extra(figures, name, "flags", loads.fill_flagged)
     if "tags" in only and "anneal" in peers:
         measure_extra(figures, "anneal", "a tag", loads.fill_tagged)
+    if "ttl" in only:
+        measure_ttl(figures, speaking_resp(peers))
     for name in speaking_resp(peers):
-        if "ttl" in only:
-            measure_ttl(figures, name)
         if "counters" in only:
             measure_counters(figures, name)
         if "lists" in only:
@@ -177,23 +199,27 @@ def await_link(group):
             loads.await_size(b, 1)
 
 
-def measure_group(figures, kind, nodes):
+def start_group(stack, kind, nodes):
     group, system = [], "%s x%d" % (kind, nodes)
     progress("  %s" % system)
-    try:
-        for _ in range(nodes):
-            group.append(servers.Server(kind, [s.port for s in (group if kind == "anneal" else group[:1])]))
-        await_link(group)
-        loads.fill(group[0])
-        for op in "set", "get":
-            for pipeline, ops in OPS.items():
-                replicated_load(figures, system, group, op, pipeline, ops)
-        if nodes == 2:
-            for figure, ms in zip(("burst", "lag"), loads.lag_ms(group[0], group[-1], "bst:")):
-                figures.add(figure, "ms", system, ms)
-    finally:
-        for server in group:
-            server.stop()
+    for _ in range(nodes):
+        group.append(stack.enter_context(servers.Server(kind, [s.port for s in (group if kind == "anneal" else group[:1])])))
+    await_link(group)
+    loads.fill(group[0])
+    uses.await_equal(group)
+    return system, group
+
+
+def measure_groups(figures, peers):
+    with contextlib.ExitStack() as stack:
+        groups = [start_group(stack, kind, nodes) for kind, nodes in GROUPS if kind in peers]
+        for op, (pipeline, ops) in itertools.product(["set", "get"], OPS.items()):
+            for system, group in spread.in_turns(groups, GROUP_TURNS):
+                replicated_load(figures, system, group, op, pipeline, ops // GROUP_TURNS)
+        for system, group in groups:
+            if len(group) == 2:
+                for figure, ms in zip(("burst", "lag"), loads.lag_ms(group[0], group[-1], "bst:")):
+                    figures.add(figure, "ms", system, ms)
 
 
 def less_lone(figures):
@@ -214,10 +240,10 @@ def options():
     if unknown:
         sys.exit("unknown: %s; ONLY=%s PEERS=%s" % (" ".join(unknown), ",".join([*ONLY, *SETS]), ",".join(servers.TABLE)))
     base = [] if {"redis-again", "anneal-memcached"} & set(peers) else ["anneal"]  # PEERS=redis,redis-again shows the noise
-    names = list(dict.fromkeys(base + peers))
+    names = list(dict.fromkeys(base + peers + ["anneal-beside"] * bool(os.environ.get("BESIDE"))))
     for name in [n for n in names if not servers.find(n)]:
         progress("%s is not on this machine: left out" % name)
-    return number_of("ROUNDS", 3), only, [n for n in names if servers.find(n)]
+    return number_of("ROUNDS", 6), only, [n for n in names if servers.find(n)]
 
 
 def number_of(name, otherwise):
@@ -240,27 +266,40 @@ def attempt(figures, system, step, *arguments):
         figures.notes.append("FAILED %s: %s" % (system, error))
 
 
+def count_instructions(figures, peers, only):
+    for name in peers:
+        signal.alarm(BOUND_S)
+        if (FILLED - {"memory", "start"}) & set(only):
+            progress("instructions of commands: " + name)
+            attempt(figures, "instructions of " + name, count_commands, name, only)
+        if set(uses.LOADS) & set(only) and speaking_resp([name]):
+            progress("instructions of applications: " + name)
+            attempt(figures, "instructions of " + name, uses.count_users, name, only)
+
+
 def main():
     rounds, only, peers = options()
     rate, seconds = number_of("RATE", 10000), number_of("TIME", 2)
+    sizes = [number_of("NODES", 1)] if os.environ.get("NODES") else [1, 3]
     signal.signal(signal.SIGALRM, give_up)
     signal.signal(signal.SIGTERM, give_up)
-    signal.alarm(BOUND_S)
     os.sched_setaffinity(0, {int(servers.CLIENT_CPU)})
     figures = report.Figures()
     figures.notes += [servers.version(name) for name in peers] + ["the fixed rate is %d a second, for %d s" % (rate, seconds)]
     figures.notes += NOTES + ["load of the machine before the run: %.1f %.1f %.1f" % os.getloadavg()]
-    groups = [("anneal", 2), ("anneal", 1), ("anneal", 9), ("redis", 1), ("redis", 2)]
     for number in range(rounds):
         progress("round %d of %d" % (number + 1, rounds))
+        signal.alarm(BOUND_S)
+        figures.round = number
         attempt(figures, "lone servers", measure_alone, peers, only)
-        for kind, nodes in groups if "replication" in only else []:
-            if kind in peers:
-                attempt(figures, "%s x%d" % (kind, nodes), measure_group, kind, nodes)
+        if "replication" in only:
+            attempt(figures, "servers with peers", measure_groups, peers)
         if {"seen", "replication"} & set(only):
             attempt(figures, "writes to a peer", uses.measure_seen, speaking_resp(peers))
         if set(uses.LOADS) & set(only):
-            attempt(figures, "loads of users", uses.measure_users, speaking_resp(peers), only, rate, seconds)
+            attempt(figures, "loads of users", uses.measure_users, speaking_resp(peers), only, rate, seconds, sizes)
+    if os.environ.get("INSTRUCTIONS") != "no":
+        count_instructions(figures, peers, only)
     less_lone(figures)
     report.write(figures, RESULTS)
     with open(RESULTS + "/report.txt") as f:

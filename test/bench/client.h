@@ -107,6 +107,13 @@ static inline void expect(struct bytes reply, const char *wanted) {
     if (!bytes_equal(reply, bytes_str(wanted))) give_up("a wrong reply", reply);
 }
 
+/* Prints a line of JSON. */
+static inline void print_times(const char *what, const uint64_t *took_us, size_t count) {
+    printf("{\"what\": \"%s\", \"times\": [", what);
+    for (size_t i = 0; i < count; i++) printf("%s%llu", i ? "," : "", (unsigned long long)took_us[i]);
+    puts("]}");
+}
+
 /* Prints a line of JSON. Sorts the times. */
 static inline void print_ranks(const char *what, uint64_t *took_us, size_t count) {
     qsort(took_us, count, sizeof *took_us, order_u64);

@@ -116,7 +116,7 @@ class Judged(report.Figures):
     def line(self, figure, a, b, least=None, most=None):
         ratio = self.ratio(figure, a, b)
         values = ["%s %s %s" % (s, report.number(statistics.median(self.samples[figure][s])), self.units[figure]) for s in (a, b)]
-        text = "%s: %s, ratio %.2f (spread %.2f-%.2f)" % ((figure, ", ".join(values)) + ratio)
+        text = "%s: %s, ratio %s" % (figure, ", ".join(values), ratio)
         if least is not None:
             text += ", target >= %g: %s" % (least, "ok" if ratio[0] >= least else "MISSED")
         if most is not None:

@@ -82,10 +82,14 @@ def prepared(server, op):
         yield
 
 
+def requests(op, ops):
+    return ops // 10 if op in COSTLY else ops
+
+
 def measure(server, op, pipeline, ops):
     """CPU per op, rate and latencies of one load on one server."""
     own = (MEMCACHE if server.protocol == "memcache" else OWN).get(op)
-    ops //= 10 if op in COSTLY else 1
+    ops = requests(op, ops)
     with prepared(server, op):
         before = server.cpu_us()
         result = own_load(server.port, own, pipeline, ops) if own else resp_load(server.port, op, pipeline, ops)

@@ -4,25 +4,33 @@ import os
 import statistics
 import subprocess
 
+import spread
+
 
 class Figures:
-    """Samples by figure and system, a sample a round; smaller is better unless the unit is a rate."""
+    """Samples by figure and system, a sample a turn; smaller is better unless the unit is a rate."""
 
     def __init__(self):
         self.samples, self.units, self.notes = {}, {}, []
+        self.round, self.rounds = 0, {}
 
     def add(self, figure, unit, system, value):
         self.units[figure] = unit
         self.samples.setdefault(figure, {}).setdefault(system, []).append(value)
+        self.rounds.setdefault(figure, {}).setdefault(system, []).append(self.round)
 
     def ratio(self, figure, a, b):
-        """Of medians; the spread is the least and greatest ratio of the two within one round."""
-        mine, other = self.samples[figure][a], self.samples[figure][b]
-        rounds = [x / y for x, y in zip(mine, other) if y > 0]
-        below = statistics.median(other)
-        if below <= 0 or not rounds:
-            return None
-        return statistics.median(mine) / below, min(rounds), max(rounds)
+        return spread.ratio(self.samples[figure][a], self.samples[figure][b], self.rounds[figure][a])
+
+    def beside_cpu(self, figure, a, b):
+        """The ratio of sums shows costs that are too rare to move a median."""
+        if not figure.endswith(" cpu"):
+            return ""
+        text = "; of the sums %.2f" % (sum(self.samples[figure][a]) / sum(self.samples[figure][b]))
+        counts = self.samples.get(figure.removesuffix("cpu") + "instructions", {})
+        if a in counts and b in counts:
+            text += "; instructions %.0f and %.0f, ratio %.2f" % (counts[a][0], counts[b][0], counts[a][0] / counts[b][0])
+        return text
 
     def lines(self):
         """One a figure and peer; the first system that has the figure is compared with each other one."""
@@ -32,14 +40,14 @@ class Figures:
             text = "%s: %s %s %s" % (figure, first, number(statistics.median(systems[first])), unit)
             for other in others:
                 ratio = self.ratio(figure, first, other)
-                spread = "ratio %.2f (spread %.2f-%.2f)" % ratio if ratio else "no ratio"
-                yield "%s, %s %s %s, %s" % (text, other, number(statistics.median(systems[other])), unit, spread)
+                verdict = "ratio %s%s" % (ratio, self.beside_cpu(figure, first, other)) if ratio else "no ratio"
+                yield "%s, %s %s %s, %s" % (text, other, number(statistics.median(systems[other])), unit, verdict)
             if not others:
                 yield text
 
     def table(self):
         names = list(dict.fromkeys(name for systems in self.samples.values() for name in systems))
-        rows = [["median of rounds", "unit"] + names]
+        rows = [["median", "unit"] + names]
         for figure, systems in self.samples.items():
             cells = [number(statistics.median(systems[n])) if n in systems else "-" for n in names]
             rows.append([figure, self.units[figure]] + cells)
@@ -58,11 +66,12 @@ def write(figures, folder):
     for old in os.listdir(folder):
         if old.endswith(".svg"):
             os.remove(os.path.join(folder, old))
+    lines = list(figures.lines())
     with open(os.path.join(folder, "figures.json"), "w") as f:
         json.dump({"notes": figures.notes, "units": figures.units, "samples": figures.samples,
-                   "lines": list(figures.lines())}, f, indent=1)
+                   "rounds": figures.rounds, "lines": lines}, f, indent=1)
     with open(os.path.join(folder, "report.txt"), "w") as f:
-        f.write("\n\n".join(["\n".join(figures.notes), figures.table(), "\n".join(figures.lines())]) + "\n")
+        f.write("\n\n".join(["\n".join(figures.notes), figures.table(), "\n".join(lines)]) + "\n")
     script = "".join(plot(figures, figure, folder) for figure in figures.samples)
     subprocess.run(["gnuplot"], input=script, text=True, timeout=60, check=False)
 

@@ -66,7 +66,7 @@ static void measure(struct trial *t, const struct way *way, size_t tries, struct
         took_us[i] = (uint64_t)(os_mono_us() - began_us);
         if (way->promises && !is_shown(t)) give_up("WAIT has counted a server that lacks the write", bytes_str(t->key));
     }
-    print_ranks(way->name, took_us + WARM_UP, tries);
+    print_times(way->name, took_us + WARM_UP, tries);
     mem_free(took_us);
 }
 

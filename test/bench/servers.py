@@ -52,6 +52,7 @@ def memcached(binary):
 # name: binaries (the first that exists is taken), command line, protocol; a name is a peer of PEERS=
 TABLE = {
     "anneal": ([ANNEAL], anneal, "resp"),
+    "anneal-beside": ([os.environ.get("BESIDE") or ANNEAL], anneal, "resp"),
     "redis": (["build/conda/redis/bin/redis-server", "redis-server"], redis_like, "resp"),
     "redis-again": (["build/conda/redis/bin/redis-server", "redis-server"], redis_like, "resp"),
     "redis-debian": (["redis-server"], redis_like, "resp"),
@@ -92,7 +93,8 @@ class Server:
         self.name, self.port, self.process = name, port or free_port(), None
         self.kept = folder is not None
         self.folder = folder or tempfile.mkdtemp(prefix="anneal-bench-")
-        command = ["setpriv", "--pdeathsig", "TERM", "taskset", "-c", cpus] + make(find(name))(self.port, self.folder, join) + list(options)
+        command = ["setpriv", "--pdeathsig", "TERM", "taskset", "-c", cpus] + self.wrapper()
+        command += make(find(name))(self.port, self.folder, join) + list(options)
         began = time.monotonic()
         try:
             with tempfile.TemporaryFile() as self.log:
@@ -108,6 +110,10 @@ class Server:
 
     def __exit__(self, *_):
         self.stop()
+
+    def wrapper(self):
+        """The command that the server runs under."""
+        return []
 
     def probe(self):
         """What is asked until it answers, and how the answer begins."""
@@ -155,3 +161,17 @@ class Server:
                 self.process.wait()
         if not self.kept:
             shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def in_metered_turns(groups, turns, add_cpu, rest_s=0):
+    """Yields groups of servers in turn. add_cpu(group, us) gets the CPU time from the start of a turn to that of the group's next one,
+    so that work which a server puts off counts too. The order is fixed, so that all turns leave equal time for it; the last one leaves rest_s."""
+    metered = [(group, []) for group in groups]
+    for group, readings in metered * turns:
+        readings.append(sum(server.cpu_us() for server in group))
+        yield group
+    time.sleep(rest_s)
+    for group, readings in metered:
+        readings.append(sum(server.cpu_us() for server in group))
+        for before, after in zip(readings, readings[1:]):
+            add_cpu(group, after - before)

@@ -1,4 +1,4 @@
-/* The loads of users, at a fixed rate: users PORT LOAD KEYS RATE SECONDS. Prints a line of JSON with the times, in microseconds.
+/* The loads of users, at a fixed rate: users PORT LOAD KEYS RATE MILLISECONDS. Prints a line of JSON with the times, in microseconds.
  * The loads "fill" and "fill-sessions" write the keys that the others need, as fast as they can.
  *
  * Operation n is due at n / RATE, whatever the server does. It takes a free connection, or waits for one. Its time counts from when it was due,
@@ -14,15 +14,7 @@
 #include "core/rng.h"
 #include "test/bench/client.h"
 
-enum {
-    CONNECTIONS = 50,
-    VALUE_BYTES = 1000,
-    NAME_BYTES = 16,
-    FILL_BATCH = 100,
-    KEYS_MAX = 10000000,
-    RATE_MAX = 1000000,
-    SECONDS_MAX = 600
-};
+enum { CONNECTIONS = 50, VALUE_BYTES = 1000, NAME_BYTES = 16, FILL_BATCH = 100, KEYS_MAX = 10000000, RATE_MAX = 1000000, MS_MAX = 600000 };
 #define SKEW 0.99
 #define SESSION_S "1800"
 
@@ -78,6 +70,7 @@ static void run_init(struct run *r, uint32_t keys) {
     r->limited = mem_zero(keys, sizeof *r->limited);
     rng_seed(&r->rng, 1);
     for (size_t i = 0; i < sizeof r->text; i++) r->text[i] = (char)('0' + rng_below(&r->rng, 64));
+    rng_seed(&r->rng, r->nonce); /* all runs have the same text, but each chooses other keys */
     for (uint32_t i = 0; i < keys; i++) r->weights[i] = (i ? r->weights[i - 1] : 0) + pow(i + 1, -SKEW);
 }
 
@@ -219,8 +212,8 @@ static void begin_operation(struct run *r, const struct load *load, int64_t due_
     send_step(r, c);
 }
 
-static void drive(struct run *r, const struct load *load, int64_t port, int64_t rate, int64_t seconds) {
-    size_t count = (size_t)(rate * seconds), begun = 0;
+static void drive(struct run *r, const struct load *load, int64_t port, int64_t rate, int64_t ms) {
+    size_t count = (size_t)((rate * ms + 999) / 1000), begun = 0;
     int epoll = connect_all(r, port);
     r->took_us = mem_alloc(count * sizeof *r->took_us);
     int64_t began_us = os_mono_us(), heard_us = began_us;
@@ -236,7 +229,7 @@ static void drive(struct run *r, const struct load *load, int64_t port, int64_t 
         if (ready > 0) heard_us = now_us;
         if (now_us - heard_us > CLIENT_PATIENCE_S * INT64_C(1000000)) give_up("the server does not reply", (struct bytes){0});
     }
-    print_ranks(load->name, r->took_us, count);
+    print_times(load->name, r->took_us, count);
     for (size_t i = 0; i < CONNECTIONS; i++) client_close(&r->connections[i].client);
     close(epoll);
     mem_free(r->took_us);
@@ -249,17 +242,17 @@ static const struct load *load_named(const char *name) {
 }
 
 int main(int argc, char **argv) {
-    static const char usage[] = "usage: users PORT fill|fill-sessions|a|b|c|f|sessions|limiter KEYS RATE SECONDS";
+    static const char usage[] = "usage: users PORT fill|fill-sessions|a|b|c|f|sessions|limiter KEYS RATE MILLISECONDS";
     static struct run run;
     if (argc != 6) give_up(usage, (struct bytes){0});
     int64_t port = number_upto(argv[1], UINT16_MAX), keys = number_upto(argv[3], KEYS_MAX);
-    int64_t rate = number_upto(argv[4], RATE_MAX), seconds = number_upto(argv[5], SECONDS_MAX);
+    int64_t rate = number_upto(argv[4], RATE_MAX), ms = number_upto(argv[5], MS_MAX);
     const struct load *load = load_named(argv[2]);
     bool sessions = strcmp(argv[2], "fill-sessions") == 0, fills = sessions || strcmp(argv[2], "fill") == 0;
-    if (!port || !keys || !rate || !seconds || !(load || fills)) give_up(usage, (struct bytes){0});
+    if (!port || !keys || !rate || !ms || !(load || fills)) give_up(usage, (struct bytes){0});
     run_init(&run, (uint32_t)keys);
     if (load)
-        drive(&run, load, port, rate, seconds);
+        drive(&run, load, port, rate, ms);
     else
         fill(&run, port, sessions);
     mem_free(run.weights);
