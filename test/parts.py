@@ -75,6 +75,7 @@ GATE = [
             differential("leaf", 10000),
             differential("import", 6000, " 7.0"),
             ("manual, links and options", f"{PYTEST} test/manual -k 'not commands_print and not page_that_is_wrong'"),
+            ("statistics of the benchmarks", f"{PYTEST} test/bench"),
             ("earlier releases", f"{MAKE} releases"),
             ("S3", f"{PYTEST} -n 3 --dist loadfile -m 's3 and {IN_GATE}' test/integration"),
             sanitizer_build("address", "anneal-sim"),
