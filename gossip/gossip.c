@@ -152,7 +152,8 @@ static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
  * often than every QUIET_US never wait. It waits longer than PROMPT_US, up to batch_us, only if they write more often than every BUSY_US.
  *
  * Idle time is a credit that pays for later waits, as in a token bucket. So a short pipeline does not delay the write behind it. */
-#define CREDIT_US 2000
+#define CREDIT_US 1000
+#define FRAME_US 200 /* each batch costs so much credit besides its wait, so a steady stream of small ones earns none */
 #define QUIET_US 100
 #define BUSY_US 25
 #define PROMPT_US 400
@@ -169,11 +170,11 @@ static int64_t wait_after(int64_t writes) {
     return writes ? earlier((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
-/* A time in the past is the credit that is left. The first write of a batch costs credit too, so a steady stream earns none. */
+/* A time in the past is the credit that is left. */
 static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
     if (g->replication->publish.turn) return g->now.mono_us; /* the batch goes on */
-    int64_t credit_us = earlier(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? wait_after(writes + 1) : 0);
-    return g->now.mono_us + (credit_us >= 0 ? -credit_us : earlier(wait_after(writes), g->config.batch_us));
+    int64_t credit_us = earlier(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(writes) : 0);
+    return g->now.mono_us + earlier(-credit_us, earlier(wait_after(writes), g->config.batch_us));
 }
 
 static void publish_at(struct gossip *g, struct now now) {

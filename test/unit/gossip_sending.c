@@ -17,7 +17,7 @@ static void publishes_batch(int count) {
     expect("all: deltas 0");
 }
 
-static void spends_its_credit(void) { publishes_batch(79); }
+static void spends_its_credit(void) { publishes_batch(32); }
 
 STORY(without_credit_the_next_batch_waits_the_longer_the_more_writes_the_last_one_had) {
     static const struct {
@@ -37,10 +37,10 @@ STORY(without_credit_the_next_batch_waits_the_longer_the_more_writes_the_last_on
 
 STORY(writes_between_short_pipelines_do_not_wait) {
     begin("a", SENT(DELTAS));
+    spends_its_credit();
     for (int ms = 0; ms < 20; ms++) {
         publishes_batch(20);
-        publishes_batch(1);
-        publishes_batch(1);
+        if (ms >= 2) publishes_batch(1); /* the credit is back */
         pass(1);
         expect("");
     }
@@ -48,7 +48,7 @@ STORY(writes_between_short_pipelines_do_not_wait) {
 
 STORY(a_stream_of_single_writes_earns_no_credit) {
     begin("a", SENT(DELTAS));
-    for (int i = 0; i < 50; i++, stage.now_us += 50) publishes_batch(1);
+    for (int i = 0; i < 50; i++, stage.now_us += 150) publishes_batch(1);
     publishes_batch(2);
     publishes(1, 1);
     pass(1);
