@@ -2,6 +2,7 @@
 import os
 import socket
 import tempfile
+import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -24,7 +25,14 @@ WAYS = {
     "HSETEX, HEXPIRE": ["HSETEX", "HEXPIRE"],
 }
 PLACES = "writer", "peer", "restarted"
+STARTING = threading.Lock()  # two servers that start at once could choose one port
 Bytes = tuple[float, float]  # for a field: by MEMORY USAGE, and resident
+
+
+def start(name: str, **more: object) -> servers.Server:
+    """The backlog of Redis and Valkey would count as resident."""
+    with STARTING:
+        return servers.Server(name, options=() if name == "anneal" else ("--repl-backlog-size", "16kb"), **more)
 
 
 def key_of(number: int) -> str:
@@ -53,8 +61,9 @@ def write_all(server: servers.Server, command: str, size: int) -> None:
 
 def await_peer(client: socket.socket) -> None:
     """Keeps the buffers for replication small, which would count as resident."""
-    if loads.ask(client, "WAIT", 1, 50000).strip() != b":1":
-        raise RuntimeError("the peer does not follow")
+    answer = loads.ask(client, "WAIT", 1, 50000)
+    if answer != b":1\r\n":
+        raise RuntimeError(f"the peer does not follow: {answer!r}")
 
 
 def bytes_of(server: servers.Server, empty: int, size: int) -> Bytes:
@@ -69,7 +78,7 @@ def bytes_of(server: servers.Server, empty: int, size: int) -> Bytes:
 def measure(name: str, size: int, commands: list[str]) -> Iterator[Bytes]:
     """Yields the bytes at each of PLACES."""
     with tempfile.TemporaryDirectory(prefix="anneal-bench-") as folder:
-        with servers.Server(name, folder=folder) as writer, servers.Server(name, [writer.port], cpus=servers.CLIENT_CPU) as peer:
+        with start(name, folder=folder) as writer, start(name, join=[writer.port], cpus=servers.CLIENT_CPU) as peer:
             time.sleep(SETTLE_S)
             empty = writer.rss(), peer.rss()
             for command in commands:
@@ -79,7 +88,7 @@ def measure(name: str, size: int, commands: list[str]) -> Iterator[Bytes]:
             yield bytes_of(peer, empty[1], size)
             with redis.Redis("127.0.0.1", writer.port, socket_timeout=60) as client:
                 client.save()
-        with servers.Server(name, folder=folder, patience_s=60) as restarted:
+        with start(name, folder=folder, patience_s=60) as restarted:
             time.sleep(SETTLE_S)
             yield bytes_of(restarted, empty[0], size)
 
