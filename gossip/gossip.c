@@ -177,6 +177,22 @@ static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
     return g->now.mono_us + earlier(-credit_us, earlier(wait_after(writes), g->config.batch_us));
 }
 
+/* Without members, a batch only trims the replication log. That costs as much for one write in a shard as for several, so a moderate load
+ * gets longer pauses. They end before the node hears of a peer (end_lazy_pause). */
+#define LAZY_US 100000
+#define LAZY_WRITE_US 50 /* at least, between two writes */
+static int64_t alone_us(struct gossip *g, int64_t writes) {
+    bool is_moderate = writes > 1 && writes * LAZY_WRITE_US < (g->pace.is_lazy ? LAZY_US : ALONE_US);
+    g->pace.is_lazy = is_moderate && !g->member_count && !*g->config.group;
+    return g->pace.is_lazy ? LAZY_US : ALONE_US;
+}
+
+static void end_lazy_pause(struct gossip *g) {
+    g->pace.is_lazy = false;
+    g->pace.not_before_us = g->now.mono_us;
+    publish_dirty(g);
+}
+
 static void publish_at(struct gossip *g, struct now now) {
     g->now = now;
     int64_t opens_us = window_opens_us(g);
@@ -185,7 +201,7 @@ static void publish_at(struct gossip *g, struct now now) {
         return;
     }
     int64_t writes = (int64_t)send_new(g);
-    g->pace.not_before_us = publish_has_peers(g) ? next_batch_us(g, writes) : now.mono_us + ALONE_US;
+    g->pace.not_before_us = publish_has_peers(g) ? next_batch_us(g, writes) : now.mono_us + alone_us(g, writes);
     relay_due(g);
 }
 
@@ -261,6 +277,7 @@ static int64_t while_paused(struct gossip *g) {
 int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct now now) {
     pthread_mutex_lock(&g->lock);
     g->now = gossip_now(g, now);
+    if (g->pace.is_lazy && event->kind != GOSSIP_TICK) end_lazy_pause(g);
     take_event(g, event);
     time_tick(g);
     expired_tick(g);
@@ -386,7 +403,7 @@ static bool takes_flush(struct gossip *g) {
     unsigned found = atomic_load_explicit(&g->pace.any_dirty, memory_order_relaxed);
     if (found != DIRTY_PLANNED) return found == DIRTY_NEW && atomic_compare_exchange_strong(&g->pace.any_dirty, &found, DIRTY_PLANNED);
     int64_t due_us = atomic_load_explicit(&g->pace.flush_us, memory_order_relaxed);
-    return look_at_clock(g).mono_us >= due_us && atomic_compare_exchange_strong(&g->pace.flush_us, &due_us, INT64_MAX);
+    return due_us != INT64_MAX && look_at_clock(g).mono_us >= due_us && atomic_compare_exchange_strong(&g->pace.flush_us, &due_us, INT64_MAX);
 }
 
 /* Wakes the thread of gossip only if that would sleep for too long. A client that writes all the time would else wake it with each command. */
@@ -400,7 +417,7 @@ void gossip_flush(struct gossip *g) {
             g->now = now;
             fetches_send(g);
             asks_send(g);
-            atomic_store_explicit(&g->pace.flush_us, g->pace.not_before_us, memory_order_relaxed);
+            atomic_store_explicit(&g->pace.flush_us, g->pace.is_lazy ? INT64_MAX : g->pace.not_before_us, memory_order_relaxed);
             sooner = due_after_flush(g) < g->pace.planned_us;
         }
         pthread_mutex_unlock(&g->lock);

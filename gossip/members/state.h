@@ -337,6 +337,7 @@ struct gossip {
         _Atomic int64_t flush_us; /* from then on, gossip_flush may send what is planned */
         LINE_GAP(behind);
         atomic_bool sleeping;
+        bool is_lazy;          /* see alone_us */
         int64_t not_before_us; /* new writes and messages of clients wait until then */
         int64_t events_until_us; /* until then, they also wait for the transport's events */
         int64_t planned_us;    /* when gossip_step wants to be called next */

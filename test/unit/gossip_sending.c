@@ -91,6 +91,27 @@ STORY(a_node_without_peers_keeps_no_log_and_looks_seldom) {
     assert_true(shard_remembers(shard_of('m', 1)));
 }
 
+static int64_t pause_ms_after(int count) {
+    for (int i = 0; i < count; i++) writes('m', 0, 1);
+    stage.now_us = g->pace.not_before_us > stage.now_us ? g->pace.not_before_us : stage.now_us;
+    tick();
+    return (g->pace.not_before_us - stage.now_us) / MS;
+}
+
+STORY(a_moderate_load_gets_longer_pauses_until_a_peer_appears) {
+    begin("", ~0u);
+    assert_int_equal(pause_ms_after(400), 20);
+    assert_int_equal(pause_ms_after(399), 100);
+    assert_int_equal(pause_ms_after(1999), 100);
+    assert_int_equal(pause_ms_after(2000), 20);
+    assert_int_equal(pause_ms_after(2), 100);
+    publishes(1, 1);
+    meet("a", "");
+    assert_int_equal(g->replication->shards[1].published, 1);
+    publishes(0, 1);
+    expect("all: deltas 0");
+}
+
 STORY(a_node_with_a_store_keeps_its_log_before_its_first_step) {
     config.stream_closed = is_closed;
     create(0);
@@ -531,6 +552,7 @@ int main(void) {
         cmocka_unit_test(sending_leaves_time_for_the_frames_that_arrive),
         cmocka_unit_test(without_credit_the_next_batch_waits_the_longer_the_more_writes_the_last_one_had),
         cmocka_unit_test(a_node_without_peers_keeps_no_log_and_looks_seldom),
+        cmocka_unit_test(a_moderate_load_gets_longer_pauses_until_a_peer_appears),
         cmocka_unit_test(a_node_with_a_store_keeps_its_log_before_its_first_step),
         cmocka_unit_test(deltas_share_messages_of_about_64_kilobytes),
         cmocka_unit_test(a_shard_without_new_writes_is_in_no_message),
