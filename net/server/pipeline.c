@@ -58,7 +58,10 @@ void pipeline_fetch(const struct pipeline *p, struct node *node) {
         shard_unlock(shard);
     }
     for (size_t i = 0; i < found; i++) table_fetch(keys[i]);
-    for (size_t i = 0; i < found; i++) table_fetch((const char *)keys[i] + 64);
+    for (size_t i = 0; i < found; i++) {
+        table_fetch((const char *)keys[i] + 64);
+        table_fetch((const char *)keys[i] + 96); /* a key may begin late in its line */
+    }
 }
 
 INLINED void pipeline_take(struct pipeline *p, struct call *call) {
