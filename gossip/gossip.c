@@ -281,7 +281,9 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     take_event(g, event);
     time_tick(g);
     expired_tick(g);
+    pull_slices_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g, event->kind);
+    next = earlier(next, g->replication->pulls.slices_us);
     next = earlier(next, lines_tick(g));
     queued_tick(g);
     if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
@@ -357,6 +359,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (taken) tokens_tick(g);
     if (taken && g->services->fill.runs) fill_tick(g), fetches_send(g);
     bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
+    sooner = sooner || (taken && g->replication->pulls.slices_us < g->pace.planned_us);
     sooner = sooner || (taken && fetch_answers_tick(g) < g->pace.planned_us);
     sooner = sooner || (taken && lines_tick(g) < g->pace.planned_us) || g->transfer.interrupted;
     pthread_mutex_unlock(&g->lock);

@@ -97,6 +97,7 @@ struct gossip_config {
     int64_t new_cluster_ms;   /* with nobody to join, it waits so long for members of an older cluster before it is sure */
     uint64_t message_bytes_max; /* memory for messages that arrive in parts, all together */
     uint64_t piece_bytes; /* longer answers to pulls are sent in pieces of about this size */
+    int64_t slice_pause_us; /* between the slices of a pull on a large shard */
     /* Wakes the thread that calls gossip_step, because there are writes to send. Called by any thread. May be NULL. */
     void (*wake)(void *arg);
     /* Threads that call gossip_dirty call gossip_flush soon after, so gossip_dirty need not wake the gossip thread. */
@@ -162,7 +163,7 @@ struct gossip_config {
 #define GOSSIP_CONFIG_DEFAULT                                                             \
     .cluster_name = "", .address = "", .join = "", .region = "", .group = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .join_follows_progress = true, .message_bytes_max = UINT64_C(5) << 28, \
-    .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
+    .piece_bytes = 4 << 20, .slice_pause_us = 200, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 
 struct gossip;
 struct gossip *gossip_new(const struct gossip_config *config);

@@ -1,17 +1,20 @@
 /* Reads messages into scratch shards, which only their creator sees. */
 #include "lattice/cache/mend.h"
-#include "lattice/replication/units.h"
-#include "lattice/shard.h"
+#include "lattice/merging_state.h"
+
+struct shard *shard_new_staging(const struct shard *shard) {
+    struct shard_config config = shard->config;
+    config.shared = false;
+    config.conflicts = NULL; /* not merged yet */
+    return shard_new(shard->index, &config);
+}
 
 enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, struct shard **gathered) {
     shard_assert_held(shard);
     struct parsed p = {0};
     bool good = read_wholes(shard, reader, &p, true) && !p.ghost_count; /* ghosts are in the last piece */
     if (good) {
-        struct shard_config config = shard->config;
-        config.shared = false;
-        config.conflicts = NULL; /* not merged yet */
-        if (!*gathered) *gathered = shard_new(shard->index, &config);
+        if (!*gathered) *gathered = shard_new_staging(shard);
         gathered_add(*gathered, &p);
         shard->paths.pieces++;
     }

@@ -1,6 +1,6 @@
 /* FLUSHALL and FLUSHDB. */
 #include "lattice/cache/writes.h"
-#include "lattice/shard.h"
+#include "lattice/merging.h"
 
 /* FLUSHALL is one write that carries this shard's context, and so removes all siblings. Increments need floors, which only
  * a DEL of their key carries. So keys with increments are deleted first, one by one. */
@@ -62,6 +62,7 @@ static void delete_databases(struct shard *shard, unsigned first, unsigned last,
 
 /* A context cannot leave out an unfinished copy (filling.h): a peer may still hide that by an expiry which this node has forgotten. */
 void shard_flush(struct shard *shard, int64_t now_ms) {
+    shard_finish_merge(shard);
     if (shard_has_unfinished(shard))
         delete_databases(shard, 0, DATABASES_MAX - 1, now_ms);
     else
@@ -71,6 +72,7 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
 /* All databases share the shard's context, so a context cannot select one of them. A flush by context is right only if no other database
  * has keys, even hidden ones (it rewrites revocations). Otherwise each key is deleted. */
 void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms) {
+    shard_finish_merge(shard);
     size_t count = base_keys(shard, database)->count;
     if (database && !count && !evicted_next_of(shard, database, database, &(uint64_t){0})) return;
     if (count + revoked_keys(shard) == shard_key_total(shard) && evicted_are_all_of(shard, database))

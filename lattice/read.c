@@ -1,6 +1,6 @@
 /* Client reads that span several features: they skip expired and purged keys. */
 #include "lattice/cache/state.h"
-#include "lattice/shard.h"
+#include "lattice/merging.h"
 
 /* True if KEYS, SCAN and RANDOMKEY show the key. */
 static bool is_listed(const struct shard *shard, const struct key *key, int64_t now_ms) {
@@ -64,6 +64,7 @@ uint32_t shard_key_scan(struct shard *shard, unsigned database, uint32_t cursor,
 
 bool shard_watch_broken(struct shard *shard, struct key_ref ref, const struct watch *watch, int64_t now_ms) {
     shard_assert_held(shard);
+    shard_merge_key(shard, ref.hash);
     fields_hold(shard, shard_key_by_ref(shard, ref), ref.hash, now_ms);
     uint64_t state = watched_state(shard, ref.hash);
     const struct key *key = shard_find(shard, ref, now_ms);

@@ -45,7 +45,7 @@ struct shard_contention shard_contention(const struct shard *shard) {
 }
 
 bool shard_read_changes_nothing(struct shard *shard, struct key_ref ref, bool any_size, int64_t now_ms, bool *exists) {
-    if (shard_has_void(shard) || !key_is_whole(shard, ref.hash)) return false;
+    if (replication_of(shard)->unmerged || shard_has_void(shard) || !key_is_whole(shard, ref.hash)) return false;
     const struct key *key = shard_key_by_ref(shard, ref);
     *exists = key != NULL;
     if (!key) return true;

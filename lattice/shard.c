@@ -7,6 +7,7 @@
 #include "core/patient.h"
 #include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
+#include "lattice/merging.h"
 
 /* --------------------------------------------------------------- life time */
 
@@ -97,6 +98,7 @@ void shard_free(struct shard *shard) {
 
 void shard_reset(struct shard *shard, uint32_t self) {
     shard_assert_held(shard);
+    shard_finish_merge(shard);
     purges_reset(shard);
     shard_clear(shard);
     memset(&shard->keys, 0, sizeof *shard - offsetof(struct shard, keys));
@@ -198,6 +200,7 @@ bool shard_remembers(const struct shard *shard) {
 
 bool shard_stable(struct shard *shard, const struct vclock *stable) {
     shard_assert_held(shard);
+    if (replication_of(shard)->unmerged) return false;
     bool confirmed = forget_stable(shard, stable, NULL);
     revoked_stable(shard, stable);
     remainders_stable(shard, stable);

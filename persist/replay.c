@@ -8,6 +8,8 @@
 #include "core/buf_taken.h"
 #include "core/mem.h"
 #include "lattice/cache/lacked.h"
+#include "lattice/merging.h"
+#include "lattice/replication/answer_slices.h"
 #include "lattice/replication/image.h"
 #include "persist/crc32c.h"
 
@@ -26,7 +28,7 @@ void replay_finish(struct wire_writer *w, struct buf *out) {
 }
 
 void replay_write_image(const struct replay *r, uint32_t index, struct buf *out, struct vclock *applied) {
-    shard_lock(r->shards[index]);
+    shard_lock_merged(r->shards[index]);
     replay_write_locked_image(r, index, out, applied);
     shard_unlock(r->shards[index]);
 }
@@ -70,13 +72,20 @@ static void note_rest(struct shard *shard, struct replay_slices *s, struct vcloc
     if (s->has_ghosts && has_spilled && shard_cut_to_values(shard, applied)) s->has_ghosts = false;
 }
 
-void replay_begin_locked_image(const struct replay *r, uint32_t index, struct replay_slices *s, struct vclock *applied) {
-    begin_slices(r, index, s);
-    replay_reserve(r->shards[index], &s->wire.body);
-    enum status status = shard_write_answer(r->shards[index], &s->wire, &(struct shard_summary){.omits_spilled = s->holds});
-    assert(status == STATUS_OK);
-    (void)status;
-    note_rest(r->shards[index], s, applied);
+/* A merge ends first. Waiting for it would not do, since gossip may have stopped. */
+bool replay_slice_memory(const struct replay *r, uint32_t index, struct replay_slices *s, size_t elements, struct vclock *applied) {
+    struct shard *shard = r->shards[index];
+    if (!s->is_begun) {
+        begin_slices(r, index, s);
+        s->image = image_begin(shard, &s->wire, elements, s->holds);
+    }
+    image_prepare(s->image);
+    shard_lock(shard);
+    replay_reserve(shard, &s->wire.body);
+    s->has_memory = !shard_merge_slice(shard) && image_go_on(s->image);
+    if (s->has_memory) note_rest(shard, s, applied);
+    else shard_unlock(shard);
+    return s->has_memory;
 }
 
 /* Returns true after the last value. A record that cannot be read is asked for, so that the node finds out what it has lost. */
@@ -104,18 +113,11 @@ static bool add_spilled(struct shard *shard, struct replay_slices *s) {
 
 bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_slices *s, size_t elements, struct buf *out, struct vclock *applied) {
     struct shard *shard = r->shards[index];
-    if (!s->is_begun) {
-        begin_slices(r, index, s);
-        s->image = image_begin(shard, &s->wire, elements, s->holds);
+    if (!s->is_begun || !s->has_memory) {
+        if (!replay_slice_memory(r, index, s, elements, applied)) return false;
+        shard_unlock(shard);
     }
     if (s->image) {
-        image_prepare(s->image);
-        shard_lock(shard);
-        replay_reserve(shard, &s->wire.body);
-        bool is_done = image_go_on(s->image);
-        if (is_done) note_rest(shard, s, applied);
-        shard_unlock(shard);
-        if (!is_done) return false;
         image_end(s->image);
         s->image = NULL;
     }
@@ -142,20 +144,29 @@ void replay_pieces_fini(struct replay_pieces *p) {
 
 #define LINK_BYTES 4u
 
-void replay_write_locked_piece(const struct replay *r, uint32_t index, struct replay_pieces *p, size_t bytes_max, struct buf *out) {
+static bool write_piece(const struct replay *r, uint32_t index, struct replay_pieces *p, size_t bytes_max, bool is_slice, struct buf *out) {
     struct wire_writer w;
-    bool first = !p->rest.len;
+    bool first = !p->rest.len, may_grow;
     size_t begun = out->len;
     wire_init(&w, r->replicas);
     wire_u64(&w, index + 1);
-    enum status status = shard_write_piece(r->shards[index], &w, &NOTHING, &p->rest, bytes_max);
-    assert(status == STATUS_OK);
-    (void)status;
-    replay_finish(&w, out);
+    enum status status = is_slice ? shard_write_slice(r->shards[index], &w, &NOTHING, &p->rest, bytes_max, &may_grow)
+                                  : shard_write_piece(r->shards[index], &w, &NOTHING, &p->rest, bytes_max);
+    assert(status == STATUS_OK || is_slice);
+    if (status == STATUS_OK) replay_finish(&w, out);
     wire_fini(&w);
-    if (first && !p->rest.len) return;
+    if (status != STATUS_OK || (first && !p->rest.len)) return status == STATUS_OK;
     for (unsigned i = 0; i < LINK_BYTES; i++) buf_put_byte(out, (uint8_t)(p->link >> (8 * i)));
     p->link = crc32c(0, bytes_of(out->data + begun, out->len - begun));
+    return true;
+}
+
+void replay_write_locked_piece(const struct replay *r, uint32_t index, struct replay_pieces *p, size_t bytes_max, struct buf *out) {
+    write_piece(r, index, p, bytes_max, false, out);
+}
+
+bool replay_write_short_piece(const struct replay *r, uint32_t index, struct replay_pieces *p, size_t bytes_max, struct buf *out) {
+    return write_piece(r, index, p, bytes_max, true, out);
 }
 
 #define DELTAS_BYTES_MAX ((size_t)1 << 30) /* leaves room in a record for one more value */
@@ -195,6 +206,13 @@ static void make_room(const struct replay_sink *s) {
     if (s->to.values && s->to.values->make_room) s->to.values->make_room(s->to.values->self);
 }
 
+static void lock_to_merge(const struct replay_sink *s, struct shard *shard) {
+    for (shard_lock(shard); shard_merge_slice(shard); shard_lock(shard)) {
+        shard_unlock(shard);
+        if (s->pause) s->pause();
+    }
+}
+
 struct filling {
     const struct replay_sink *sink;
     struct shard *shard;
@@ -204,13 +222,13 @@ static void pause_filling(void *filling) {
     const struct filling *f = filling;
     shard_unlock(f->shard);
     make_room(f->sink);
-    shard_lock(f->shard);
+    lock_to_merge(f->sink, f->shard);
 }
 
 static enum status fill(const struct replay_sink *s, struct wire_reader *reader, uint32_t index, bool image) {
     struct shard *shard = s->to.shards[index];
     if (!s->only_fills[index]) return image ? STATUS_OK : shard_skip_delta(shard, reader);
-    shard_lock(shard);
+    lock_to_merge(s, shard);
     enum status status = image ? shard_refill_from_image(shard, reader, pause_filling, &(struct filling){s, shard})
                                : shard_refill_from_delta(shard, reader, s->bases);
     shard_unlock(shard);
@@ -225,7 +243,7 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
     if (s->only_fills) return fill(s, reader, (uint32_t)(number - 1), image);
     struct shard *shard = s->to.shards[number - 1];
     struct vclock before = {0};
-    shard_lock(shard);
+    lock_to_merge(s, shard);
     if (s->changed || s->changing) vclock_copy(&before, shard_applied(shard));
     enum status status = image ? shard_read_last_piece(shard, reader, &NOTHING, gathered, s->now_ms)
                          : s->is_causal ? shard_offer_delta(shard, reader, s->now_ms)
@@ -333,7 +351,7 @@ void replay_read_values(const struct replay_sink *s, struct wire_reader *reader)
         if (number > s->to.shard_count) reader->bad = true;
         if (reader->bad) return;
         struct shard *shard = s->to.shards[number - 1];
-        shard_lock(shard);
+        lock_to_merge(s, shard);
         if (shard_read_held(shard, reader, key_hash, &lacked) != STATUS_OK) reader->bad = true;
         shard_unlock(shard);
         make_room(s);

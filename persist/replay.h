@@ -54,6 +54,7 @@ struct replay_slices {
     const struct replay_values *holds; /* not NULL while spilled values may follow */
     struct spilled_rest rest;
     bool is_begun;
+    bool has_memory; /* all that the shard has in memory is written */
     bool has_unread; /* a spilled value could not be read */
     bool has_ghosts; /* after the last slice: `applied` covers a ghost. It ends before values that are yet to come from peers */
 };
@@ -61,8 +62,9 @@ struct replay_slices {
 #define REPLAY_PAUSE_US 200         /* between two slices. Threads that wait for the shard would not get it otherwise */
 /* Writes the next slice, of so many elements. After the last one it does what replay_write_image does, and returns true. */
 bool replay_write_slice(const struct replay *r, uint32_t shard, struct replay_slices *s, size_t elements, struct buf *out, struct vclock *applied);
-/* Writes all that the locked shard has in memory as the first slice. *applied is set now, and not by the last one. */
-void replay_begin_locked_image(const struct replay *r, uint32_t shard, struct replay_slices *s, struct vclock *applied);
+/* Writes the next slice of what the shard has in memory. After the last one it sets *applied and returns true, and the shard stays locked.
+ * Unlock it, and go on with replay_write_slice. */
+bool replay_slice_memory(const struct replay *r, uint32_t shard, struct replay_slices *s, size_t elements, struct vclock *applied) MUST_CHECK;
 void replay_slices_fini(struct replay_slices *s); /* gives up an image that is under way */
 
 /* An image that is written or read in pieces. Starts as {0}. */
@@ -75,6 +77,9 @@ void replay_pieces_fini(struct replay_pieces *p);
 /* Appends the next piece, of about bytes_max bytes. If the first piece is also the last one, it is an image. Keep the
  * shard locked until all pieces are written. */
 void replay_write_locked_piece(const struct replay *r, uint32_t shard, struct replay_pieces *p, size_t bytes_max, struct buf *out);
+/* The same for a slice of the shard, which may be unlocked between pieces if it keeps its log (shard_keep_log). False: it has changed in
+ * ways that the log does not record, so begin again. */
+bool replay_write_short_piece(const struct replay *r, uint32_t shard, struct replay_pieces *p, size_t bytes_max, struct buf *out) MUST_CHECK;
 
 /* A message with this node's own writes to many shards. */
 struct replay_deltas {
@@ -119,6 +124,7 @@ struct replay_sink {
     void (*changing)(void *arg, uint32_t shard);
     void (*changed)(void *arg, uint32_t shard);
     void *arg;
+    void (*pause)(void); /* sleeps for REPLAY_PAUSE_US, while the merge of an answer ends; may be NULL */
 };
 void replay_read_image(const struct replay_sink *s, struct bytes payload);
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload);

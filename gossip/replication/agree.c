@@ -462,7 +462,7 @@ void audit_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         if (r->bad) return;
         struct shard_view *v = &g->replication->shards[s];
         shard_view_look(g, s);
-        if (v->vector_hash != vector || v->root == root || v->wants_everything) continue;
+        if (v->vector_hash != vector || v->root == root || v->wants_everything || v->slices.merge) continue;
         g->stats.audit_mismatches++;
         gossip_note(g, "audit: shard %u has the mutations of member %016llx but not its content; repairing", s,
                     (unsigned long long)from->id.node);

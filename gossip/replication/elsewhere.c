@@ -139,7 +139,7 @@ void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
     if (room_of_self(g) == NO_LIMIT) return;
     bool relied_on = is_relied_on(g, m);
     if (relied_on != m->replication->room.relied_on) look_again(g);
-    if (!relied_on || !shard_view_enter(g, shard)) return;
+    if (!relied_on || !shard_view_enter_merging(g, shard)) return;
     struct vclock whole = {0};
     if (has_only_some(g, m)) find_held(g, m, shard, &whole);
     shard_add_elsewhere(g->config.shards[shard], has_only_some(g, m) ? &whole : confirmed_by(g, m, shard));
@@ -273,7 +273,7 @@ static void tell_shards(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.relied_on = is_relied_on(g, g->members[i]);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct vclock held = {0};
-        if (!shard_view_enter(g, s)) continue;
+        if (!shard_view_enter_merging(g, s)) continue;
         if (gossip_company(g) != COMPANY_CUT_OFF) dot_set_fini(shard_dots_elsewhere(g->config.shards[s]));
         find_elsewhere(g, s, &held);
         (keeps ? shard_add_elsewhere : shard_set_elsewhere)(g->config.shards[s], &held);

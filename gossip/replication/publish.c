@@ -68,12 +68,14 @@ static bool hold(struct gossip *g, struct shard_view *v) {
 
 #define PATIENCE_US 2000 /* after so long, it looks again whether a slow script has the shard */
 
-bool shard_view_enter(struct gossip *g, uint32_t index) {
+bool shard_view_enter_merging(struct gossip *g, uint32_t index) {
     struct shard *shard = g->config.shards[index];
     bool locked = shard_try_lock(shard);
     while (!locked && !shard_is_slow(shard)) locked = shard_lock_until(shard, g->config.clock.now(g->config.clock.self).mono_us + PATIENCE_US);
     return locked;
 }
+
+bool shard_view_enter(struct gossip *g, uint32_t index) { return !g->replication->shards[index].slices.merge && shard_view_enter_merging(g, index); }
 
 static void send_after(struct gossip *g, uint32_t index, const struct vclock *applied, struct wire_writer *deltas) {
     struct wire_writer w;
@@ -118,7 +120,7 @@ static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
 static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writer *w) {
     struct shard *shard = g->config.shards[index];
     struct shard_view *v = &g->replication->shards[index];
-    if (!shard_view_enter(g, index)) {
+    if (!shard_view_enter_merging(g, index)) {
         v->not_before_us = g->now.mono_us + SLOW_MS * MS;
         v->held = hold(g, v);
         return 0;
@@ -144,7 +146,7 @@ static bool are_small(struct gossip *g, uint32_t index) {
     const struct shard_view *v = &g->replication->shards[index];
     struct wire_writer w;
     uint64_t upto;
-    if (v->not_before_us <= g->now.mono_us || v->held || !g->relay.region_count || !shard_view_enter(g, index)) return false;
+    if (v->not_before_us <= g->now.mono_us || v->held || !g->relay.region_count || !shard_view_enter_merging(g, index)) return false;
     wire_init(&w, g->config.replicas);
     w.body_bytes_max = LARGE_BYTES;
     bool small = shard_write_delta(g->config.shards[index], &w, v->published, &upto) == STATUS_OK;

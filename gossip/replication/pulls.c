@@ -11,7 +11,7 @@
 #include "gossip/members/bundles.h"
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/prefixes.h"
-#include "gossip/replication/replication.h"
+#include "gossip/replication/pull_slices.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/quiet.h"
 
@@ -42,7 +42,8 @@ static void pull_end(struct gossip *g, struct shard_view *v) {
     if (v->pull.token) g->replication->pulls.running--;
     shard_summary_fini(&v->pull.asked);
     vclock_fini(&v->pull.wanted);
-    if (v->pull.received) shard_free(v->pull.received);
+    if (v->pull.received) merge_free(v->pull.received);
+    fine_sums_free(v->pull.sums);
     buf_fini(&v->pull.rest);
     v->pull = (struct pull){0};
 }
@@ -57,6 +58,7 @@ void pulls_forget(struct gossip *g, struct member *m) {
 void pulls_forget_all(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) pull_end(g, &g->replication->shards[s]);
     for (uint32_t s = 0; s < g->config.shard_count; s++) early_drop(g, s);
+    pull_slices_forget(g);
 }
 
 void pulls_linked(struct gossip *g, struct member *m) {
@@ -82,16 +84,21 @@ static uint64_t next_token(struct gossip *g) { return mix(++g->transfer.message_
 
 static const struct shard_summary nothing;
 
-/* Asks for the next piece of a long answer, or again for the same one. If both copies arrive, only one is used. */
-static void pull_rest(struct gossip *g, uint32_t s, struct member *m) {
-    struct pull *p = &g->replication->shards[s].pull;
+static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s) {
+    struct shard_view *v = &g->replication->shards[s];
+    v->pull.asked_us = g->now.mono_us;
+    wire_u64(w, s + 1);
+    wire_u64(w, v->pull.token);
+    /* To get everything, it says that it has nothing. */
+    shard_write_summary(w, v->wants_everything || v->pull.rest.len ? &nothing : &v->pull.asked);
+    wire_bytes(w, buf_bytes(&v->pull.rest));
+}
+
+/* Also asks for the next piece of a long answer, or again for the same one. If both copies arrive, only one is used. */
+void pull_send(struct gossip *g, uint32_t shard, struct member *m) {
     struct wire_writer w;
-    p->asked_us = g->now.mono_us;
     message_begin(g, &w, MESSAGE_PULL);
-    wire_u64(&w, s + 1);
-    wire_u64(&w, p->token);
-    shard_write_summary(&w, &nothing);
-    wire_bytes(&w, buf_bytes(&p->rest));
+    write_pull(g, &w, shard);
     wire_u64(&w, 0);
     transfer_send(g, m, &w);
 }
@@ -112,34 +119,35 @@ static void pulls_expire(struct gossip *g) {
         struct shard_view *v = &g->replication->shards[s];
         if (!v->pull.token) continue;
         struct member *m = member_find(g, v->pull.peer);
-        if (m && m->up && is_awaited(g, m, &v->pull)) continue;
+        if (m && m->up && (v->pull.sums || is_awaited(g, m, &v->pull))) continue;
         if (m && m->up) raise_pull_timeout(g, m, v->pull.asked_us);
         g->stats.pulls_failed++;
         if (m && m->up && v->pull.received && v->pull.repeats++ < REPEATS_MAX)
-            pull_rest(g, s, m);
+            pull_send(g, s, m);
         else
             pull_end(g, v);
     }
 }
 
-/* Unlocks the shard, which the caller has locked. */
-static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s, const struct member *m) {
+/* Unlocks the shard, which the caller has locked. False: the pull is sent later. */
+static bool begin_pull(struct gossip *g, uint32_t s, const struct member *m) {
     struct shard_view *v = &g->replication->shards[s];
     struct shard *shard = g->config.shards[s];
     v->pull = (struct pull){.token = next_token(g), .peer = m->id, .asked_us = g->now.mono_us};
     vclock_copy(&v->pull.wanted, &m->replication->digests.latest[s]);
     g->replication->pulls.running++;
     g->stats.pulls_sent++;
-    if (v->wants_cells && v->refinement.bits) long_hold_begin(shard, 0);
-    if (v->wants_cells && v->refinement.bits)
+    bool is_fine = v->wants_cells && v->refinement.bits;
+    if (is_fine && shard_is_large(shard)) v->pull.sums = fine_sums_begin(shard, &v->refinement);
+    if (is_fine && !v->pull.sums) {
+        long_hold_begin(shard, 0);
         shard_summarise_finely(shard, &v->refinement, &v->pull.asked);
-    else
+    } else {
         shard_summarise(shard, v->wants_cells, &v->pull.asked);
+    }
     long_hold_unlock(shard);
-    wire_u64(w, s + 1);
-    wire_u64(w, v->pull.token);
-    shard_write_summary(w, v->wants_everything ? &nothing : &v->pull.asked); /* to get everything, it says that it has nothing */
-    wire_bytes(w, (struct bytes){0});
+    if (v->pull.sums) pull_slices_soon(g);
+    return !v->pull.sums;
 }
 
 static bool wants_pull(struct gossip *g, const struct member *m, uint32_t s, int64_t patience_us) {
@@ -178,10 +186,11 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
         if (!open && !g->own.joined && (room_of_self(g) != UINT64_MAX || gossip_spill_memory(g)))
             room_send(g, m, true); /* so that the answers fit */
+        g->replication->pulls.turn = s + 1;
+        if (!begin_pull(g, s, m)) continue;
         if (!open) message_begin(g, &w, MESSAGE_PULL);
         open = true;
-        write_pull(g, &w, s, m);
-        g->replication->pulls.turn = s + 1;
+        write_pull(g, &w, s);
     }
     if (!open) return;
     wire_u64(&w, 0);
@@ -191,7 +200,7 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
 /* Cancels a planned pull if deltas have closed the gap to all members. */
 static void check_behind(struct gossip *g, uint32_t s) {
     struct shard_view *v = &g->replication->shards[s];
-    if (!v->behind_since_us || v->pull.token || v->wants_everything) return;
+    if (!v->behind_since_us || v->pull.token || v->slices.merge || v->wants_everything) return;
     shard_view_look(g, s);
     for (uint32_t i = 0; i < g->member_count; i++)
         if (member_counts(g->members[i]) && is_ahead(g, g->members[i], s)) return;
@@ -266,6 +275,7 @@ int64_t pulls_tick(struct gossip *g) {
 void pull_request_fini(struct pull_request *request) {
     shard_summary_fini(&request->summary);
     buf_fini(&request->rest);
+    sliced_answer_free(request->sliced);
 }
 
 void pulls_begin(struct gossip *g, struct member *m) {
@@ -317,10 +327,8 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     requests_serve(g, from);
 }
 
-enum { ANSWER_NEEDS_CELLS, ANSWER_FOLLOWS, ANSWER_NEEDS_FINER, ANSWER_PIECE, ANSWER_FORMS };
-
 /* A piece must fit into the queues of both nodes. */
-static uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) {
+uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) {
     uint64_t memory = m->replication->room.spill_memory ? m->replication->room.spill_memory : room_of(m);
     return queues_limit_with(memory, QUEUE_PIECES, queues_limit(g->config.queues, QUEUE_PIECES, g->config.piece_bytes));
 }
@@ -328,61 +336,98 @@ static uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) 
 #define LARGE_ANSWER_BYTES 256u
 #define USE_BYTES_ABOUT 8u /* for each key, so the counts of a shard take about as much as the answer at most */
 
+bool answer_end(struct gossip *g, struct wire_writer *w, size_t form_at, const struct pull_request *request, enum status status) {
+    g->stats.pulls_answered++;
+    if (status != STATUS_OK) {
+        w->body.len = form_at;
+        wire_u64(w, ANSWER_NEEDS_CELLS);
+        return false;
+    }
+    if (request->rest.len) {
+        w->body.data[form_at] = ANSWER_PIECE; /* a form is one byte */
+        wire_bytes(w, buf_bytes(&request->rest));
+        return false;
+    }
+    return true;
+}
+
+static bool is_long(const struct pull_request *request) {
+    return request->rest.len || request->summary.has_cells || !request->summary.context.applied.count;
+}
+
+/* A smaller node gets large values only in the first piece, so that must not be short. */
+static bool goes_in_slices(const struct gossip *g, const struct pull_request *request) {
+    const struct shard *shard = g->config.shards[request->shard];
+    return shard_is_large(shard) && g->replication->shards[request->shard].slices.failures < SLICED_TRIES &&
+           (request->rest.len || (!request->summary.value_bytes && shard_answer_reads_all(shard, &request->summary)));
+}
+
 /* True if it has finished an answer that went beyond the replication log, or is large for its shard. The peer has then missed many uses of
  * keys, too. */
 static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request, uint64_t piece_bytes) {
     struct shard *shard = g->config.shards[request->shard];
     if (!shard_view_enter(g, request->shard)) return false; /* the peer retries after its timeout */
-    bool is_long = request->rest.len || request->summary.has_cells || !request->summary.context.applied.count;
+    struct shard_refinement finer;
+    bool was_long = is_long(request), needs_finer = !request->rest.len && shard_wants_finer(shard, &request->summary, &finer);
+    if (!needs_finer && goes_in_slices(g, request)) {
+        shard_unlock(shard);
+        pull_slices_answer(g, request);
+        return false;
+    }
     wire_u64(w, request->shard + 1);
     wire_u64(w, request->token);
     size_t before = w->body.len;
-    struct shard_refinement finer;
-    enum status status = STATUS_OK;
     call_before_send(g, request->shard);
-    if (is_long) long_hold_begin(shard, 0);
-    bool needs_finer = !request->rest.len && shard_wants_finer(shard, &request->summary, &finer);
+    if (was_long) long_hold_begin(shard, 0);
     wire_u64(w, needs_finer ? ANSWER_NEEDS_FINER : ANSWER_FOLLOWS);
-    if (!needs_finer) status = shard_write_piece(shard, w, &request->summary, &request->rest, piece_bytes);
+    enum status status = needs_finer ? STATUS_OK : shard_write_piece(shard, w, &request->summary, &request->rest, piece_bytes);
     long_hold_unlock(shard);
-    if (request->rest.len) {
-        w->body.data[before] = ANSWER_PIECE; /* a form is one byte */
-        wire_bytes(w, buf_bytes(&request->rest));
+    if (needs_finer) {
+        shard_write_refinement(w, &finer);
+        g->stats.pulls_answered++;
+        return false;
     }
-    if (needs_finer) shard_write_refinement(w, &finer);
-    if (status != STATUS_OK) {
-        w->body.len = before;
-        wire_u64(w, ANSWER_NEEDS_CELLS);
-    }
-    g->stats.pulls_answered++;
     bool is_large = w->body.len - before > LARGE_ANSWER_BYTES + USE_BYTES_ABOUT * shard_resident_count(shard);
-    return (is_long || is_large) && !needs_finer && status == STATUS_OK && !request->rest.len;
+    bool is_last = answer_end(g, w, before, request, status);
+    if (is_last && was_long) g->replication->shards[request->shard].slices.failures = 0;
+    return is_last && (was_long || is_large);
 }
 
-static bool has_room_for_answer(const struct gossip *g, const struct member *m) {
+bool has_room_for_answer(const struct gossip *g, const struct member *m) {
     uint64_t queued = m->transfer.outbox.bytes;
     return queued < REQUESTS_OUTBOX_BYTES && !flow_queued(m, TRAFFIC_ANSWERS) &&
            transfer_has_room(g, m, queued, piece_bytes_for(g, m) * 3 / 2);
 }
 
+/* Requests stay while pull_slices.c answers them, or merges into their shard. */
 void requests_serve(struct gossip *g, struct member *m) {
     struct member_pulls *p = &m->replication->pulls;
-    uint32_t served = 0;
+    uint32_t served = 0, kept = 0;
     while (served < p->request_count && m->up && has_room_for_answer(g, m)) {
         struct wire_writer w;
         uint32_t caught_up[REQUESTS_MAX], count = 0;
         message_begin(g, &w, MESSAGE_ANSWER);
+        size_t empty = w.body.len;
         for (; served < p->request_count && w.body.len < ANSWERS_BYTES; served++) {
-            if (write_answer(g, &w, &p->requests[served], piece_bytes_for(g, m))) caught_up[count++] = p->requests[served].shard;
-            pull_request_fini(&p->requests[served]);
+            struct pull_request *request = &p->requests[served];
+            if (!request->sliced && write_answer(g, &w, request, piece_bytes_for(g, m))) caught_up[count++] = request->shard;
+            if (request->sliced) pull_slices_soon(g);
+            if (request->sliced || g->replication->shards[request->shard].slices.merge)
+                p->requests[kept++] = *request;
+            else
+                pull_request_fini(request);
+        }
+        if (w.body.len == empty) {
+            wire_fini(&w);
+            continue;
         }
         wire_u64(&w, 0);
         transfer_send(g, m, &w);
         while (count) uses_send_all(g, m, caught_up[--count]);
     }
-    p->request_count -= served;
+    if (served > kept) memmove(p->requests + kept, p->requests + served, (p->request_count - served) * sizeof *p->requests);
+    p->request_count -= served - kept;
     flow_owe(g, m, TRAFFIC_ANSWERS, p->request_count);
-    if (served) memmove(p->requests, p->requests + served, p->request_count * sizeof *p->requests);
 }
 
 /* The member has writes of nodes that are gone, but lacks resets that the others have forgotten. It was never declared gone itself,
@@ -395,26 +440,35 @@ static void refuse_outdated(struct gossip *g, struct member *from) {
     if (from->up) members_send(g, from, false);
 }
 
+/* Pieces are parsed without the shard's lock. False: a slow script has it, and the pull has ended. */
+static bool prepare_reading(struct gossip *g, uint32_t s, struct glance *out) {
+    struct shard_view *v = &g->replication->shards[s];
+    struct shard *shard = g->config.shards[s];
+    if (!shard_view_enter(g, s)) return pull_end(g, v), false;
+    *out = shard_glance(shard);
+    shard_unlock(shard);
+    if (!v->pull.received) v->pull.received = merge_new(shard, (struct merge_listener){g->config.applied.changed, g->config.applied.self});
+    return true;
+}
+
 static bool read_piece(struct gossip *g, struct wire_reader *r, uint32_t s, struct member *from) {
     struct pull *p = &g->replication->shards[s].pull;
-    struct shard *shard = g->config.shards[s];
-    if (!shard_view_enter(g, s)) return pull_end(g, &g->replication->shards[s]), false;
-    long_hold_begin(shard, g->config.piece_bytes);
-    enum status status = shard_read_piece(shard, r, &p->received);
-    long_hold_unlock(shard);
+    struct glance glance;
+    if (!prepare_reading(g, s, &glance)) return false;
+    bool good = merge_read_piece(p->received, glance, r);
     struct bytes rest = wire_read_bytes(r);
-    if (status != STATUS_OK || r->bad || !rest.len) {
+    if (!good || r->bad || !rest.len) {
         pull_end(g, &g->replication->shards[s]);
         r->bad = true;
         return false;
     }
     g->stats.pieces_received++;
-    count_pieces(g, p, shard_mem_bytes(p->received));
+    count_pieces(g, p, merge_bytes(p->received));
     p->token = next_token(g);
     p->repeats = 0;
     p->rest.len = 0;
     buf_put_bytes(&p->rest, rest);
-    pull_rest(g, s, from);
+    pull_send(g, s, from);
     return true;
 }
 
@@ -437,13 +491,56 @@ static bool is_stuck(struct gossip *g, uint32_t s) {
     return v->wants_everything;
 }
 
+void pull_merged(struct gossip *g, uint32_t shard, bool is_far) {
+    shard_view_changed(g, shard);
+    early_apply(g, shard);
+    if (is_far && has_neighbours(g)) digests_soon(g); /* the region waits to pull from here */
+}
+
+/* Unlocks the shard, which the caller has locked. */
+static enum status begin_merge(struct gossip *g, const struct wire_reader *r, uint32_t s, struct member *from) {
+    struct pull *p = &g->replication->shards[s].pull;
+    struct shard *shard = g->config.shards[s];
+    uint64_t steps = sum_steps(g, shard);
+    if (!merge_is_sliced(p->received) && (p->rest.len || p->asked.has_cells)) long_hold_begin(shard, merge_bytes(p->received));
+    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
+    enum status status = merge_begin(p->received, r, g->now.wall_ms);
+    shard_set_prefix_sink(shard, (struct prefix_sink){0});
+    count_pieces(g, p, 0); /* before the shard counts them, or keys would be evicted for both */
+    if (status == STATUS_OK) stable_pulled(g, s, from);
+    if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);
+    if (shard_is_merging(shard)) pull_slices_merge(g, s, &p->received, member_has_flow(g, from));
+    long_hold_unlock(shard);
+    return status;
+}
+
+/* If the shard is busy, the node pulls again, also for the answers behind this one. */
+static bool read_last_piece(struct gossip *g, struct wire_reader *r, uint32_t s, struct member *from) {
+    struct shard_view *v = &g->replication->shards[s];
+    struct glance glance;
+    if (!prepare_reading(g, s, &glance)) return false;
+    bool good = merge_read_last_piece(v->pull.received, glance, r, &v->pull.asked);
+    if (good && (!shard_view_enter(g, s) || waits_for_command(g, s))) return pull_end(g, v), false;
+    enum status status = good ? begin_merge(g, r, s, from) : STATUS_ERR_MALFORMED;
+    pull_end(g, v);
+    if (status == STATUS_ERR_STALE) refuse_outdated(g, from);
+    if (status != STATUS_OK) {
+        r->bad = status != STATUS_ERR_STALE && status != STATUS_ERR_GAP;
+        return false;
+    }
+    g->stats.answers_received++;
+    v->wants_cells = v->wants_everything = false;
+    v->refinement = (struct shard_refinement){0};
+    if (!v->slices.merge) pull_merged(g, s, member_has_flow(g, from));
+    return true;
+}
+
 /* Returns false if the rest of the message cannot be read. */
 static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uint64_t token, struct member *from) {
     struct shard_view *v = &g->replication->shards[s];
-    struct shard *shard = g->config.shards[s];
     uint64_t form = wire_read_u64(r);
     struct shard_refinement finer = {0};
-    bool asked = v->pull.token == token && token && replica_id_compare(v->pull.peer, from->id) == 0;
+    bool asked = v->pull.token == token && token && !v->pull.sums && replica_id_compare(v->pull.peer, from->id) == 0;
     if (form >= ANSWER_FORMS) r->bad = true;
     if (form == ANSWER_NEEDS_FINER && !shard_read_refinement(r, &finer)) return false;
     if (r->bad) return false;
@@ -465,31 +562,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         shard_view_behind(g, s, v->wants_cells ? 0 : took_us);
         return true;
     }
-    if (!shard_view_enter(g, s) || waits_for_command(g, s))
-        return pull_end(g, v), false; /* it pulls again, also for the answers behind this one */
-    uint64_t steps = sum_steps(g, shard);
-    if (v->pull.received || v->pull.asked.has_cells) long_hold_begin(shard, v->pull.received ? g->config.piece_bytes : 0);
-    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
-    enum status status = shard_read_last_piece(shard, r, &v->pull.asked, v->pull.received, g->now.wall_ms);
-    shard_set_prefix_sink(shard, (struct prefix_sink){0});
-    count_pieces(g, &v->pull, 0); /* before the shard counts them, or keys would be evicted for both */
-    if (status == STATUS_OK && g->config.applied.changed) g->config.applied.changed(g->config.applied.self, s);
-    if (status == STATUS_OK) stable_pulled(g, s, from);
-    if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);
-    long_hold_unlock(shard);
-    pull_end(g, v);
-    if (status == STATUS_ERR_STALE) refuse_outdated(g, from);
-    if (status != STATUS_OK) {
-        r->bad = status != STATUS_ERR_STALE && status != STATUS_ERR_GAP;
-        return false;
-    }
-    g->stats.answers_received++;
-    v->wants_cells = v->wants_everything = false;
-    v->refinement = (struct shard_refinement){0};
-    shard_view_changed(g, s);
-    early_apply(g, s);
-    if (member_has_flow(g, from) && has_neighbours(g)) digests_soon(g); /* the region waits to pull from here */
-    return true;
+    return read_last_piece(g, r, s, from);
 }
 
 void answer_read(struct gossip *g, struct wire_reader *r, struct member *from) {

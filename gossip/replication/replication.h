@@ -9,7 +9,8 @@ struct pull_request {
     uint32_t shard;
     uint64_t token;
     struct shard_summary summary;
-    struct buf rest; /* the cursor of a long answer; empty: not begun */
+    struct buf rest;              /* the cursor of a long answer; empty: not begun */
+    struct sliced_answer *sliced; /* pull_slices.c answers it; NULL: pulls.c does */
 };
 #define REQUESTS_MAX 64
 
@@ -20,7 +21,8 @@ struct pull {
     int64_t asked_us;
     struct shard_summary asked;
     struct vclock wanted;   /* the peer's vector at that time */
-    struct shard *received; /* the pieces of a long answer so far; NULL: none */
+    struct fine_sums *sums; /* not NULL: the pull is sent when these are added up */
+    struct merge *received; /* the pieces of a long answer so far; NULL: none */
     uint64_t counted;       /* their memory: see queues_count */
     struct buf rest;        /* what to send to get the next piece */
     uint32_t repeats;       /* how often that piece was asked for again */
@@ -46,6 +48,13 @@ struct shard_view {
     struct replica_id differs_from;     /* the member that differed */
     struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
     struct pull pull;
+    struct {                  /* pull_slices.c */
+        struct merge *merge;  /* of an answer; NULL: none is under way */
+        uint64_t counted;     /* its memory: see queues_count */
+        bool is_far;          /* it came from another region */
+        int64_t keeps_log_us; /* until then, peers may ask for further pieces; 0: none does */
+        unsigned failures;    /* of answers in slices, since one has ended */
+    } slices;
     struct buf early; /* deltas that wait for a pull (early.c) */
 };
 
@@ -172,6 +181,8 @@ struct replication {
         uint32_t turn;      /* the shard that may pull first */
         size_t early_bytes; /* of all shards */
         int64_t next_us;
+        int64_t slices_us;                /* when pull_slices.c goes on */
+        uint32_t slice_turn, answer_turn; /* the shard and the member that it looks at first */
     } pulls;
     struct {                      /* stable.c. The two maps cover non-members whose writes are here. */
         struct vclock finished;   /* 1: no more writes of this replica can turn up */
@@ -280,6 +291,9 @@ static inline uint64_t mix(uint64_t a, uint64_t b) {
 uint64_t publish_dirty(struct gossip *g); /* returns how many writes there were */
 /* Locks a shard. False: a slow script has it, so come back later. */
 bool shard_view_enter(struct gossip *g, uint32_t index) MUST_CHECK;
+/* shard_view_enter also fails while an answer is being merged (lattice/merging.h). This does not. */
+bool shard_view_enter_merging(struct gossip *g, uint32_t index) MUST_CHECK;
+void pull_slices_tick(struct gossip *g);
 int64_t publish_held(struct gossip *g);      /* shards that are no longer held become dirty again; returns when to call next */
 void publish_hold_nothing(struct gossip *g); /* this node leaves: all writes can be sent at once */
 bool publish_has_peers(const struct gossip *g);

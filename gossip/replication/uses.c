@@ -5,6 +5,7 @@
  * A peer that is new, or was away, has missed them. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its disk has the keys and needs no such answer, so each new process also gets the counts of all shards. */
 #include "gossip/replication/replication.h"
+#include "lattice/merging.h"
 
 #define BUSY_MS 10
 #define STEP_SHARDS 64U
@@ -14,7 +15,7 @@ static bool tell_uses(struct gossip *g) {
     struct wire_writer w;
     bool open = false;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_has_uses(g->config.shards[s]) || !shard_view_enter(g, s)) continue;
+        if (!shard_has_uses(g->config.shards[s]) || !shard_view_enter_merging(g, s)) continue;
         if (!open) message_begin(g, &w, MESSAGE_USES);
         open = true;
         wire_u64(&w, s + 1);
@@ -81,6 +82,7 @@ void uses_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     (void)from;
     for (uint32_t s; message_next_shard(g, r, &s);) {
         struct bytes uses = wire_read_bytes(r);
+        if (!r->bad && g->replication->shards[s].slices.merge) merge_keep_uses(g->replication->shards[s].slices.merge, uses);
         if (r->bad || !shard_view_enter(g, s)) continue;
         shard_read_uses(g->config.shards[s], uses);
         shard_unlock(g->config.shards[s]);

@@ -66,7 +66,7 @@ static struct gossip *enter(struct parting *p) {
 
 /* Unlike the shard's view, this has the writes that were not sent yet. The view must do while a slow script has the shard. */
 static void copy_applied(struct gossip *g, uint32_t s, struct vclock *out) {
-    bool entered = shard_view_enter(g, s);
+    bool entered = shard_view_enter_merging(g, s);
     vclock_fini(out);
     vclock_copy(out, entered ? shard_applied(g->config.shards[s]) : &g->replication->shards[s].applied);
     if (entered) shard_unlock(g->config.shards[s]);
@@ -149,7 +149,7 @@ static uint64_t count_unconfirmed(const struct parting *p, uint32_t s, const str
 }
 
 static uint64_t without_expiring(struct gossip *g, uint32_t s, uint64_t own) {
-    if (!shard_view_enter(g, s)) return own;
+    if (!shard_view_enter_merging(g, s)) return own;
     uint64_t to_keep = shard_own_to_keep(g->config.shards[s]);
     shard_unlock(g->config.shards[s]);
     return to_keep < own ? to_keep : own;

@@ -59,6 +59,8 @@ static bool is_planned(const struct revivals *all, struct copy_source of) {
 
 bool revival_is_due(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->revivals.any, __ATOMIC_RELAXED); }
 
+uint64_t revival_key_hash(const struct shard *shard, size_t item) { return cache_of(shard)->revivals.items[item].of.key_hash; }
+
 void revival_make_due(struct shard *shard) {
     __atomic_store_n(&cache_of(shard)->revivals.any, true, __ATOMIC_RELAXED);
     if (shard->config.total) atomic_store(&shard->config.total->revives, true);

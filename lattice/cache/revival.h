@@ -54,6 +54,7 @@ bool revival_is_due(const struct shard *shard); /* any thread */
 
 enum revival_state { REVIVAL_NONE, REVIVAL_POSSIBLE, REVIVAL_DONE };
 enum revival_state revival_state_of(struct shard *shard, uint64_t key_hash);
+uint64_t revival_key_hash(const struct shard *shard, size_t item); /* the key that revival_write may change for this item */
 void revival_fini(struct shard *shard);
 
 #endif

@@ -8,7 +8,6 @@
 
 #define EPOCH_TICKS 16U
 #define ARRIVAL_TICKS 2U /* the least age at which eviction does not take a key for just used */
-#define USE_BYTES 9U
 #define UNTOLD_MAX 1024U
 #define OFTEN 8U        /* use count remembered for a key that has yet to arrive */
 #define LARGE_TIMES 16U /* a large key's size relative to its ghosts, which may take 1/16 of the memory */

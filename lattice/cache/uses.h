@@ -18,6 +18,8 @@
 
 #include "lattice/cache/features.h"
 
+#define USE_BYTES 9U
+
 struct handle;
 
 /* Part of a shard. Starts as {0}. */

@@ -4,31 +4,10 @@
  * in the answer. Then it adds what is new. README.md ("Catching up") has the rules. */
 #include <stdlib.h>
 
+#include "lattice/replication/answer.h"
 #include "lattice/replication/delta.h"
 #include "lattice/replication/image_read.h"
 #include "lattice/storage/ghosts.h"
-
-struct answer {
-    uint64_t scope, clock;
-    enum record_cause cause; /* of the evictions that it brings without records */
-    struct context context;
-    struct bytes mask;
-    struct wire_reader floors; /* `at` is NULL if it has none */
-    struct vclock compacted;   /* the replicas of which the sender has compact floors */
-    struct record *records;
-    size_t record_count, record_cap;
-    void *names; /* of elements that the records name by hashes */
-    struct parsed parsed;
-    struct shard *gathered; /* the content of the earlier pieces, and then of this one; NULL: there were none */
-    struct dot *sent; /* the dots of all siblings in the answer, sorted */
-    struct entry {
-        uint64_t key_hash, field_hash, n;
-        uint32_t replica;
-    } *entries; /* the increments in the answer, sorted */
-    size_t sent_count, sent_cap, entry_count, entry_cap;
-    const struct shard_summary *asked;
-    bool is_joined; /* the shard has its units already, and no others */
-};
 
 static const struct shard_summary nothing;
 
@@ -114,11 +93,11 @@ static bool parse_head(const struct shard *shard, struct wire_reader *r, struct 
     return !r->bad;
 }
 
-static bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
+bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
     return parse_head(shard, r, a) && read_wholes(shard, r, &a->parsed, a->gathered != NULL);
 }
 
-static void answer_fini(struct answer *a) {
+void answer_fini(struct answer *a) {
     context_fini(&a->context);
     vclock_fini(&a->compacted);
     parsed_fini(&a->parsed);
@@ -140,7 +119,7 @@ bool answer_skip_head(const struct shard *shard, struct wire_reader *r) {
 
 static bool is_any_increment(const struct increment *i, const void *arg) { return (void)i, (void)arg, true; }
 
-static void gathered_forget(struct shard *gathered, const struct unit *u) {
+void gathered_forget(struct shard *gathered, const struct unit *u) {
     struct removal all = {dot_is_any, NULL, is_any_increment, NULL};
     remove_from_unit(gathered, u, &all);
 }
@@ -181,8 +160,8 @@ static void pass_as_unit(const struct handle *handle, struct shard *to, void (*t
     mem_free(p.payloads);
 }
 
-static void add_gathered(struct shard *gathered, struct handle *handle, void *to) { (void)gathered, pass_as_unit(handle, to, unit_join); }
-static void gathered_comes(struct shard *gathered, struct handle *handle, void *to) { (void)gathered, pass_as_unit(handle, to, unit_comes); }
+void add_gathered(struct shard *gathered, struct handle *handle, void *to) { (void)gathered, pass_as_unit(handle, to, unit_join); }
+void gathered_comes(struct shard *gathered, struct handle *handle, void *to) { (void)gathered, pass_as_unit(handle, to, unit_comes); }
 
 static void refill_gathered(struct shard *gathered, struct key *key, struct shard *to) {
     struct wire_writer w;
@@ -207,18 +186,19 @@ static void reserve(struct shard *shard, unsigned database, size_t count) {
     if (count > table->count) table_reserve(table, count, &shard->account);
 }
 
+static void gathered_move_key(struct shard *gathered, struct key *key, uint64_t hash, struct shard *to) {
+    if (!key_is_whole(to, hash)) refill_gathered(gathered, key, to);
+    key_each(gathered, key, add_gathered, to);
+    gathered_forget(gathered, &(struct unit){.key_hash = hash, .field_hash = KIND_KEY});
+}
+
 /* Moves the content to the real shard. It goes key by key, so that little is in memory twice. */
 static void gathered_move(struct shard *gathered, struct shard *to) {
     size_t count;
     struct key **keys = keys_list(gathered, &count);
     reserve(to, 0, gathered->keys.count);
     for (const struct base *base = gathered->bases; base; base = base->next) reserve(to, base->database, base->keys.count);
-    while (count--) {
-        struct unit all = {.key_hash = key_hash(gathered, keys[count]), .field_hash = KIND_KEY};
-        if (!key_is_whole(to, all.key_hash)) refill_gathered(gathered, keys[count], to);
-        key_each(gathered, keys[count], add_gathered, to);
-        gathered_forget(gathered, &all);
-    }
+    while (count--) gathered_move_key(gathered, keys[count], key_hash(gathered, keys[count]), to);
     mem_free(keys);
 }
 
@@ -245,13 +225,17 @@ static void collect_parsed(struct answer *a) {
 
 static int by_dot(const void *a, const void *b) { return dot_compare(&((const struct ghost *)a)->dot, &((const struct ghost *)b)->dot); }
 
+static void sort_sent(struct answer *a) {
+    if (a->sent_count > 1) qsort(a->sent, a->sent_count, sizeof *a->sent, dot_compare);
+    if (a->entry_count > 1) qsort(a->entries, a->entry_count, sizeof *a->entries, by_entry);
+}
+
 static void collect_sent(struct answer *a) {
     struct key *key;
     if (!a->gathered) collect_parsed(a);
     for (struct keys_at at = {0}; a->gathered && (key = keys_next(a->gathered, &at));) key_each(a->gathered, key, note_sent, a);
     if (a->parsed.ghost_count) qsort(a->parsed.ghosts, a->parsed.ghost_count, sizeof *a->parsed.ghosts, by_dot);
-    if (a->sent_count) qsort(a->sent, a->sent_count, sizeof *a->sent, dot_compare);
-    if (a->entry_count) qsort(a->entries, a->entry_count, sizeof *a->entries, by_entry);
+    sort_sent(a);
 }
 
 static bool has_value(const struct answer *a, struct dot dot) {
@@ -326,6 +310,11 @@ static bool outlive_answer(const struct shard *shard, const struct tally *tally,
     return survivors_beyond(shard, tally, &a->context.applied, out);
 }
 
+static void ghosts_come(struct shard *shard, const struct parsed *p) {
+    for (size_t i = 0; i < p->ghost_count; i++)
+        if (ghost_is_value(&p->ghosts[i])) remainders_base_comes(shard, p->ghosts[i].key_hash, p->ghosts[i].dot);
+}
+
 /* Looks at the keys as they are before the merge, and takes the bases out of the records. */
 static void answer_comes(struct shard *shard, struct answer *a) {
     bool has_evicted = replication_of(shard)->remainders.cause;
@@ -334,8 +323,7 @@ static void answer_comes(struct shard *shard, struct answer *a) {
     for (size_t i = 0; !a->gathered && i < a->parsed.unit_count; i++) unit_comes(shard, &a->parsed, &a->parsed.units[i]);
     for (struct keys_at at = {0}; a->gathered && (key = keys_next(a->gathered, &at));)
         if (has_evicted || database_is_hidden(database_of(key_name(key)))) key_each(a->gathered, key, gathered_comes, shard);
-    for (size_t i = 0; has_evicted && i < a->parsed.ghost_count; i++)
-        if (ghost_is_value(&a->parsed.ghosts[i])) remainders_base_comes(shard, a->parsed.ghosts[i].key_hash, a->parsed.ghosts[i].dot);
+    if (has_evicted) ghosts_come(shard, &a->parsed);
     for (size_t i = 0; i < a->record_count; i++) {
         struct record one = a->records[i];
         if (one.cause == CAUSE_BASE) remainders_base_comes(shard, one.key_hash, one.dot);
@@ -346,16 +334,14 @@ static void answer_comes(struct shard *shard, struct answer *a) {
     if (a->cause) remainders_evictions_come(shard, &a->context, a->cause);
 }
 
-static void remove_unsent(struct shard *shard, struct answer *a) {
-    bool is_empty = !shard_key_total(shard) && !ghosts_count(&shard->ghosts);
-    if (!is_empty || a->parsed.ghost_count) collect_sent(a); /* add_ghosts needs it as well */
-    if (is_empty) return;
+/* `only` is the hash of one key, or NULL for all. */
+static void remove_unsent_of(struct shard *shard, struct answer *a, const uint64_t *only) {
     struct removal unsent = {is_unsent, a, is_forgotten, outlive_answer}, late = {is_learned_late, a, is_forgotten_late, NULL};
-    if (a->scope == SCOPE_ALL) remove_from_shard(shard, &unsent, NULL, NULL);
+    if (a->scope == SCOPE_ALL) remove_from_keys(shard, only, &unsent, NULL, NULL);
     if (a->scope == SCOPE_CELLS) {
-        remove_from_shard(shard, &unsent, in_mask, a);
+        remove_from_keys(shard, only, &unsent, in_mask, a);
         uint64_t before = shard->elements;
-        remove_from_shard(shard, &late, off_mask, a);
+        remove_from_keys(shard, only, &late, off_mask, a);
         shard->paths.learned_late += before - shard->elements;
     }
     a->names = records_find_names(shard, a->records, a->record_count);
@@ -364,6 +350,12 @@ static void remove_unsent(struct shard *shard, struct answer *a) {
         if (a->records[i].cause) shard->hooks->eviction_comes(shard, named.key_hash);
         remove_from_unit(shard, &named, &unsent);
     }
+}
+
+static void remove_unsent(struct shard *shard, struct answer *a) {
+    bool is_empty = !shard_key_total(shard) && !ghosts_count(&shard->ghosts);
+    if (!is_empty || a->parsed.ghost_count) collect_sent(a); /* add_ghosts needs it as well */
+    if (!is_empty) remove_unsent_of(shard, a, NULL);
 }
 
 /* True if adding the unit will make its key, if that does not exist yet. */
@@ -419,7 +411,7 @@ static bool is_last_delete(const struct answer *a, const struct record *r) {
     return true;
 }
 
-static void log_answer(struct shard *shard, const struct answer *a) {
+void log_answer(struct shard *shard, const struct answer *a) {
     for (size_t i = 0; i < a->record_count && a->scope == SCOPE_NAMED; i++) {
         struct dot dot = a->records[i].dot;
         if (dot_counter(dot) <= vclock_get(&shard->context.applied, dot_replica(dot))) continue;
@@ -467,41 +459,48 @@ enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, c
     return shard_read_last_piece(shard, reader, asked, NULL, now_ms);
 }
 
-static enum status merge(struct shard *shard, struct wire_reader *reader, struct answer a, int64_t now_ms) {
-    shard_assert_held(shard);
-    const struct shard_summary *asked = a.asked;
-    struct shard *gathered = a.gathered;
-    enum status status = STATUS_OK;
-    if (!parse_answer(shard, reader, &a) || context_claims_our_future(shard, &a.context)) {
-        status = STATUS_ERR_MALFORMED;
-        goto out;
-    }
-    if ((status = shard_judge_steps(shard, reader, &a.context)) != STATUS_OK) goto out;
-    if (gathered) gathered_add(gathered, &a.parsed);
-    bool may_refuse = asked->context.applied.count && shard_level(shard) < LEVEL_FAR_LINKS;
-    if (may_refuse && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed, increment_misses_reset))) {
-        status = STATUS_ERR_STALE;
-        goto out;
-    }
-    count_answer(shard, &a);
-    drops_begin(shard, asked->context.applied.count);
-    shard_observe(shard, a.clock, now_ms);
-    lean_guess_prefixes(shard, &a.parsed);
-    answer_comes(shard, &a);
-    if (!a.is_joined) remove_unsent(shard, &a);
-    if (a.floors.at) floors_merge(shard, a.floors, &a.context.applied);
-    if (gathered) gathered_move(gathered, shard);
-    else add_parsed(shard, &a.parsed);
-    add_ghosts(shard, &a);
+enum status answer_admit(struct shard *shard, const struct wire_reader *reader, struct answer *a, int64_t now_ms) {
+    assert(!replication_of(shard)->unmerged);
+    if (context_claims_our_future(shard, &a->context)) return STATUS_ERR_MALFORMED;
+    enum status status = shard_judge_steps(shard, reader, &a->context);
+    if (status != STATUS_OK) return status;
+    bool may_refuse = a->asked->context.applied.count && shard_level(shard) < LEVEL_FAR_LINKS && !a->lacks_counters;
+    if (may_refuse && (a->gathered ? is_gathered_void(shard, a->gathered) : parsed_is_void(shard, &a->parsed, increment_misses_reset)))
+        return STATUS_ERR_STALE;
+    count_answer(shard, a);
+    drops_begin(shard, a->asked->context.applied.count);
+    shard_observe(shard, a->clock, now_ms);
+    lean_guess_prefixes(shard, &a->parsed);
+    return STATUS_OK;
+}
+
+void answer_keys_end(struct shard *shard, const struct answer *a) {
     remove_with_notes(shard);
     shard->hooks->merge_ends(shard);
-    remainders_merge_ends(shard, &a.context);
+    remainders_merge_ends(shard, &a->context);
+}
+
+void answer_merge_all(struct shard *shard, struct answer *a, int64_t now_ms) {
+    answer_comes(shard, a);
+    if (!a->is_joined) remove_unsent(shard, a);
+    if (a->floors.at) floors_merge(shard, a->floors, &a->context.applied);
+    if (a->gathered) gathered_move(a->gathered, shard);
+    else add_parsed(shard, &a->parsed);
+    add_ghosts(shard, a);
+    answer_keys_end(shard, a);
     tables_trim(shard); /* room was made for keys that were removed before they came */
-    log_answer(shard, &a);
-    shard_join_context(shard, &a.context);
-    resets_join(shard, &a.parsed.resets);
+    log_answer(shard, a);
+    shard_join_context(shard, &a->context);
+    resets_join(shard, &a->parsed.resets);
     drops_end(shard, now_ms);
-out:
+}
+
+static enum status merge(struct shard *shard, struct wire_reader *reader, struct answer a, int64_t now_ms) {
+    shard_assert_held(shard);
+    bool good = parse_answer(shard, reader, &a);
+    if (good && a.gathered) gathered_add(a.gathered, &a.parsed);
+    enum status status = good ? answer_admit(shard, reader, &a, now_ms) : STATUS_ERR_MALFORMED;
+    if (status == STATUS_OK) answer_merge_all(shard, &a, now_ms);
     answer_fini(&a);
     return status;
 }
@@ -513,4 +512,50 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
 
 enum status answer_merge_head(struct shard *shard, struct wire_reader *r, int64_t now_ms) {
     return merge(shard, r, (struct answer){.asked = &nothing, .is_joined = true}, now_ms);
+}
+
+/* ------------------------------------------------------------ one key at a time */
+
+void answer_key_comes(struct shard *shard, const struct answer *part) {
+    if (part->has_evicted) ghosts_come(shard, &part->parsed);
+    for (size_t i = 0; i < part->record_count + part->base_count; i++) {
+        const struct record *one = &part->records[i];
+        if (one->cause == CAUSE_BASE && (part->has_evicted || !dot_counter(one->dot))) remainders_base_comes(shard, one->key_hash, one->dot);
+        if (one->cause && one->cause != CAUSE_BASE) remainders_eviction_comes(shard, one->key_hash, &part->context);
+    }
+    if (part->asked->has_cells) remainders_cells_come_to(shard, part->key_hash);
+    if (part->cause) remainders_evictions_come_to(shard, part->key_hash, &part->context, part->cause);
+}
+
+void answer_merge_key(struct shard *shard, struct answer *part) {
+    struct key *sent = shard_key_by_hash(part->gathered, part->key_hash);
+    bool is_here = shard_key_by_hash(shard, part->key_hash) || !key_is_whole(shard, part->key_hash);
+    if (sent && part->has_evicted && !database_is_hidden(database_of(key_name(sent)))) key_each(part->gathered, sent, gathered_comes, shard);
+    if (sent && (is_here || part->parsed.ghost_count)) key_each(part->gathered, sent, note_sent, part);
+    sort_sent(part);
+    if (is_here) remove_unsent_of(shard, part, &part->key_hash);
+    if (sent) gathered_move_key(part->gathered, sent, part->key_hash, shard);
+    add_ghosts(shard, part);
+}
+
+static bool removes_any(const struct removal *removal, const struct handle *here) {
+    const struct element *e = here->element;
+    bool any = false;
+    for (uint32_t i = 0; i < e->sibling_count; i++) any = any || removal->gone(e->siblings[i].dot, removal->arg);
+    for (uint32_t i = 0; i < e->increment_count; i++) any = any || removal->increment_gone(&e->increments[i], &(struct removal_place){here, removal->arg});
+    return any;
+}
+
+bool answer_removes(struct answer *part, const struct handle *here, bool is_named, struct removal *out) {
+    if (!is_named && part->scope == SCOPE_NAMED) return false;
+    bool is_sent = is_named || part->scope == SCOPE_ALL || in_mask(here, part);
+    *out = is_sent ? (struct removal){is_unsent, part, is_forgotten, NULL} : (struct removal){is_learned_late, part, is_forgotten_late, NULL};
+    part->sent_count = part->entry_count = 0;
+    if (!removes_any(out, here)) return false; /* whatever was sent */
+    struct key *key = shard_key_by_hash(part->gathered, here->key_hash);
+    struct handle sent;
+    if (key && handle_find(part->gathered, key, here->key_hash, here->field_hash, here->field ? field_name(here->field) : IN_NO_RUN, &sent))
+        note_sent(part->gathered, &sent, part);
+    sort_sent(part);
+    return removes_any(out, here);
 }

@@ -6,10 +6,12 @@
 #include <stdlib.h>
 
 #include "core/order.h"
+#include "lattice/replication/answer_slices.h"
 #include "lattice/replication/lean.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/ghost_search.h"
+#include "lattice/storage/ranges.h"
 
 static struct element_name name_of(const struct record *r) { return (struct element_name){r->key_hash, r->field_hash}; }
 
@@ -62,6 +64,7 @@ struct answer_writer {
     bool lists_all;           /* any value may have been a ghost when its piece was written */
     struct unit_marks *marks; /* NULL: none are wanted */
     size_t marks_end;         /* a piece is full when their list is so long */
+    uint64_t reads_left;      /* see write_counted */
 };
 
 static void mark(const struct answer_writer *a, struct unit_mark one) {
@@ -165,6 +168,18 @@ static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
     bool goes_on = write_element(shard, a, handle, &rest);
     mem_free(rest.siblings);
     return goes_on;
+}
+
+/* Ends the piece after so many elements, whether they were sent or not. */
+static bool write_counted(struct shard *shard, struct handle *handle, void *arg) {
+    struct answer_writer *a = arg;
+    if (compare_to_last(a, handle) <= 0) return write_whole(shard, handle, a);
+    if (!write_whole(shard, handle, a)) return false;
+    if (--a->reads_left) return true;
+    walk_stop_at(handle, &a->at, a->name);
+    a->siblings = 0;
+    a->full = true;
+    return false;
 }
 
 static bool write_recorded(struct shard *shard, struct answer_writer *a, const struct record *r) {
@@ -295,6 +310,7 @@ struct rest {
     const struct vclock *asker; /* not sent; writes that the asker is known to have */
     bool omits_spilled;       /* not sent; as in the summary */
     enum record_cause cause;  /* not sent; of the evictions that the asker may lack */
+    bool *may_grow;           /* not sent; see shard_write_slice. NULL: there are no slices */
 };
 
 static void rest_fini(struct rest *r) {
@@ -312,7 +328,7 @@ static enum status rest_begin(struct shard *shard, const struct shard_summary *a
     r->filled = replication_of(shard)->refills.count;
     r->value_bytes = asker->value_bytes;
     r->large_bytes = asker->large_bytes;
-    if (r->scope == SCOPE_CELLS) r->mask = mask_new(shard, asker);
+    if (r->scope == SCOPE_CELLS) r->mask = mask_new(shard, asker, NULL);
     vclock_copy(&r->first, r->scope == SCOPE_NAMED ? &asker->context.applied : &shard->context.applied);
     vclock_copy(&r->since, &r->first);
     return STATUS_OK;
@@ -407,6 +423,8 @@ static void write_records(struct wire_writer *w, const struct record *records, s
     }
 }
 
+static bool has_earlier_records(const struct rest *r) { return r->pass && !r->marks && !vclock_covers(&r->first, &r->since); }
+
 /* Writes the beginning of an answer. `records` are those of this pass. If it is not the first one, the log is read again
  * for all of them. */
 static void write_head(const struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
@@ -420,7 +438,7 @@ static void write_head(const struct shard *shard, struct wire_writer *w, const s
         floors_write(shard, w, r->asker);
     }
     if (r->mask.bits) wire_bytes(w, bytes_of(r->mask.bits, mask_bytes(&r->refinement)));
-    struct record *all = r->pass && !r->marks ? records_beyond(shard, &r->first, &count) : NULL;
+    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &count) : NULL;
     if (all) records = all;
     if (r->marks) count = 0;
     if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_FAR_LINKS) list_bases(shard, &r->first, records, count, &bases);
@@ -465,7 +483,7 @@ static void write_refilled_lean(struct shard *shard, struct wire_writer *w, uint
 
 /* The end of the last piece: ghosts, and the keys whose values have come back, since they may have been ghosts when their piece was written. */
 static void write_evicted(struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
-    struct record *all = r->pass && !r->marks ? records_beyond(shard, &r->first, &count) : NULL;
+    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &count) : NULL;
     const uint64_t *hashes;
     size_t refilled = 0;
     bool noted = refills_since(shard, r->filled, &hashes, &refilled), omits = r->left_out || r->large_bytes;
@@ -502,10 +520,12 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
                               .at = r->at, .name = by_names ? NULL : &r->name, .siblings = r->siblings, .again = r->pass > 0,
                               .lean_from = r->value_bytes && !r->pass ? units + r->value_bytes : 0, .large_bytes = r->large_bytes, .marks = r->marks};
     if (r->marks) a.marks_end = piece_end(r->marks->list.len, r->pass, r->marks->most * sizeof(struct unit_mark));
+    a.reads_left = shard_step_most(shard) / 2;
     if (by_names)
         write_named(shard, &a, records, count);
     else
-        shard_each_from(shard, &r->at, &r->name, write_whole, &a);
+        shard_each_from(shard, &r->at, &r->name, r->may_grow ? write_counted : write_whole, &a);
+    if (r->may_grow) *r->may_grow = !a.reads_left;
     r->left_out = r->left_out || a.left_out;
     if (begins && !a.full) write_evicted(shard, w, r, records, count);
     mem_free(names);
@@ -528,11 +548,11 @@ enum status shard_write_piece(struct shard *shard, struct wire_writer *w, const 
     return answer_write_slice(shard, w, asker, rest, bytes_max, NULL);
 }
 
-enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max,
-                               struct unit_marks *marks) {
+static enum status write_piece(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max, struct rest r) {
     shard_assert_held(shard);
     assert(bytes_max > 0);
-    struct rest r = {.marks = marks, .omits_spilled = shard->spill && asker->omits_spilled};
+    assert(!replication_of(shard)->unmerged);
+    r.omits_spilled = shard->spill && asker->omits_spilled;
     enum status status = rest->len ? rest_continue(shard, buf_bytes(rest), &r) : rest_begin(shard, asker, &r);
     r.mask.refinement = &r.refinement;
     r.asker = !rest->len ? &asker->context.applied : r.scope == SCOPE_NAMED ? &r.first : &(struct vclock){0};
@@ -542,6 +562,31 @@ enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const
     rest_fini(&r);
     return status;
 }
+
+enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max,
+                               struct unit_marks *marks) {
+    return write_piece(shard, w, asker, rest, bytes_max, (struct rest){.marks = marks});
+}
+
+enum status shard_write_slice(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max, bool *may_grow) {
+    *may_grow = false;
+    shard->paths.answer_slices++;
+    return write_piece(shard, w, asker, rest, bytes_max, (struct rest){.may_grow = may_grow});
+}
+
+/* The first pass counts as begun, so a second one follows, with what was written since `first`. */
+void answer_begin_with_sums(struct shard *shard, const struct shard_summary *asker, const uint32_t *fine, const struct vclock *first, struct buf *rest) {
+    struct rest r = {.scope = SCOPE_CELLS, .first = *first, .since = *first, .until = *first, .at = {0, KIND_KEY},
+                     .filled = replication_of(shard)->refills.count, .value_bytes = asker->value_bytes, .large_bytes = asker->large_bytes,
+                     .refinement = asker->refinement, .mask = mask_new(shard, asker, fine)};
+    refills_note(shard);
+    write_rest(shard, &r, rest);
+    mem_free(r.mask.bits);
+}
+
+bool shard_is_large(const struct shard *shard) { return elements_and_ghosts(shard) > 2 * shard_step_most(shard); }
+
+void shard_keep_log(struct shard *shard, bool keeps) { __atomic_fetch_add(&replication_of(shard)->images, keeps ? 1U : -1U, __ATOMIC_RELAXED); }
 
 void shard_write_key(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
     shard_assert_held(shard);

@@ -1,6 +1,7 @@
 /* Compares two copies of a shard when the log no longer has all missing writes. Each node has a sum of hashes for each cell
  * of the hash space, and only cells whose sums differ are sent. README.md ("Catching up") has the rules. */
 
+#include "lattice/replication/answer_slices.h"
 #include "lattice/replication/units.h"
 
 bool shard_flushed_since(const struct shard *shard, const struct vclock *since) {
@@ -17,6 +18,11 @@ enum scope answer_scope(const struct shard *shard, const struct shard_summary *a
     if (!theirs->count) return SCOPE_ALL;
     if (shard_flushed_since(shard, theirs)) return SCOPE_ALL;
     return vclock_covers(theirs, &replication_of(shard)->forgotten) ? SCOPE_NAMED : SCOPE_CELLS;
+}
+
+bool shard_answer_reads_all(const struct shard *shard, const struct shard_summary *asker) {
+    enum scope scope = answer_scope(shard, asker);
+    return scope == SCOPE_ALL || (scope == SCOPE_CELLS && asker->has_cells);
 }
 
 static bool bit_in(const uint8_t *mask, size_t at) { return mask[at / 8] >> (at % 8) & 1; }
@@ -41,16 +47,20 @@ void shard_summary_fini(struct shard_summary *summary) {
 
 static size_t refined_count(const struct shard_refinement *r, unsigned before) {
     size_t count = 0;
-    for (unsigned i = 0; i < before / 8; i++) count += (size_t)__builtin_popcount(r->cells[i]);
+    for (uint64_t word, i = 0; i < before / 64; i++) {
+        memcpy(&word, r->cells + 8 * i, sizeof word);
+        count += (size_t)__builtin_popcountll(word);
+    }
+    for (unsigned i = before / 64 * 8; i < before / 8; i++) count += (size_t)__builtin_popcount(r->cells[i]);
     return before % 8 ? count + (size_t)__builtin_popcount(r->cells[before / 8] & ((1u << (before % 8)) - 1)) : count;
 }
 
-static size_t parts_count(const struct shard_refinement *r) {
+size_t parts_count(const struct shard_refinement *r) {
     return r->bits ? refined_count(r, SHARD_CELLS) << r->bits : 0;
 }
 
 /* The number of the part that an element is in; false if its cell is not refined. */
-static bool cell_part(const struct shard_refinement *r, uint64_t key_hash, uint64_t field_hash, size_t *out) {
+bool cell_part(const struct shard_refinement *r, uint64_t key_hash, uint64_t field_hash, size_t *out) {
     unsigned cell = cell_index(key_hash, field_hash);
     if (!r->bits || !bit_in(r->cells, cell)) return false;
     uint64_t below = cell_bits(key_hash, field_hash) << 8 >> (64 - r->bits);
@@ -58,28 +68,16 @@ static bool cell_part(const struct shard_refinement *r, uint64_t key_hash, uint6
     return true;
 }
 
-struct part_sums {
-    const struct shard_refinement *refinement;
-    uint32_t *sums;
-};
-
-static uint32_t *sum_of_part(uint64_t key_hash, uint64_t field_hash, void *arg) {
-    const struct part_sums *p = arg;
-    size_t part;
-    return cell_part(p->refinement, key_hash, field_hash, &part) ? &p->sums[part] : NULL;
-}
-
-static uint32_t *sum_parts(struct shard *shard, const struct shard_refinement *r) {
-    struct part_sums p = {r, mem_zero(parts_count(r), sizeof *p.sums)};
-    shard_sum_hashes(shard, sum_of_part, &p);
-    return p.sums;
+static void sum_parts(struct shard *shard, const struct shard_refinement *refinement, struct shard_summary *out) {
+    struct fine_sums *sums = fine_sums_begin(shard, refinement);
+    while (!fine_sums_slice(sums)) continue;
+    fine_sums_ask(sums, out);
+    fine_sums_free(sums);
 }
 
 void shard_summarise_finely(struct shard *shard, const struct shard_refinement *refinement, struct shard_summary *out) {
     shard_summarise(shard, true, out);
-    if (!parts_count(refinement)) return;
-    out->refinement = *refinement;
-    out->fine = sum_parts(shard, refinement);
+    sum_parts(shard, refinement, out);
 }
 
 #define ELEMENTS_A_CELL_LEAST 4u /* with fewer elements, one more round trip costs more than it saves */
@@ -89,7 +87,8 @@ bool shard_wants_finer(struct shard *shard, const struct shard_summary *asker, s
     *out = (struct shard_refinement){0};
     if (!asker->has_cells || asker->refinement.bits) return false;
     uint64_t elements = shard->elements + shard_evicted_count(shard);
-    if (elements < ELEMENTS_A_CELL_LEAST * SHARD_CELLS || answer_scope(shard, asker) != SCOPE_CELLS) return false;
+    if ((elements < ELEMENTS_A_CELL_LEAST * SHARD_CELLS && !shard_is_large(shard)) || answer_scope(shard, asker) != SCOPE_CELLS) return false;
+    out->bits = 1;
     while (SHARD_CELLS << out->bits < elements && out->bits < SHARD_FINE_BITS_MOST) out->bits++;
     for (unsigned i = 0; i < SHARD_CELLS; i++)
         if (asker->cells[i] != shard_cells(shard)[i]) set_bit(out->cells, i);
@@ -192,24 +191,23 @@ static void mask_parts(const struct shard *shard, const struct shard_summary *as
     size_t per = (size_t)1 << asker->refinement.bits, first = 0;
     for (unsigned cell = 0; cell < SHARD_CELLS; cell++) {
         if (!bit_in(asker->refinement.cells, cell)) continue;
-        bool any = false;
-        for (size_t i = first; i < first + per; i++) any = any || asker->fine[i] != fine[i];
-        bool all = !any && cell_differs(shard, asker, cell);
+        bool all = !memcmp(asker->fine + first, fine + first, per * sizeof *fine) && cell_differs(shard, asker, cell);
         for (size_t i = first; i < first + per; i++)
-            if (all || asker->fine[i] != fine[i]) set_bit(mask->bits, SHARD_CELLS + i);
+            mask->bits[SHARD_CELLS_BYTES + i / 8] |= (uint8_t)((all | (asker->fine[i] != fine[i])) << (i % 8));
         first += per;
     }
 }
 
 /* Compares the asker's sums with the present state, which is what the answer has. */
-struct mask mask_new(struct shard *shard, const struct shard_summary *asker) {
+struct mask mask_new(struct shard *shard, const struct shard_summary *asker, const uint32_t *fine) {
     struct mask mask = {&asker->refinement, mem_zero(1, mask_bytes(&asker->refinement))};
     for (unsigned cell = 0; cell < SHARD_CELLS; cell++)
         if (!(asker->refinement.bits && bit_in(asker->refinement.cells, cell)) && cell_differs(shard, asker, cell))
             set_bit(mask.bits, cell);
     if (!asker->refinement.bits) return mask;
-    uint32_t *fine = sum_parts(shard, &asker->refinement);
-    mask_parts(shard, asker, fine, &mask);
-    mem_free(fine);
+    struct shard_summary own = {0};
+    if (!fine) sum_parts(shard, &asker->refinement, &own);
+    mask_parts(shard, asker, fine ? fine : own.fine, &mask);
+    mem_free(own.fine);
     return mask;
 }

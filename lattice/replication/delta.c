@@ -304,7 +304,7 @@ static bool outlive_flush(const struct shard *shard, const struct tally *tally, 
 static void apply_flush(struct shard *shard, struct unit *u) {
     struct removal removal = {dot_is_seen, &u->flush->seen, NULL, outlive_flush};
     shard->hooks->flushes(shard, true);
-    remove_from_shard(shard, &removal, NULL, NULL);
+    remove_from_keys(shard, NULL, &removal, NULL, NULL);
     shard->hooks->flushes(shard, false);
     context_merge(&shard->context, &u->flush->seen);
     shard->paths.flushes_heard++;

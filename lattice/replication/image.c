@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "core/pack.h"
+#include "lattice/replication/answer_slices.h"
 #include "lattice/replication/units.h"
 
 #define SLICE_BYTES (1U << 20)
@@ -28,6 +29,7 @@ struct image {
     struct unit_marks marks;
     struct shard_summary nothing;
     bool is_in_slices, is_done;
+    unsigned failures;
     struct {
         size_t units, filtered; /* a mark's `at` is the number of units before it */
         struct buf replacing;   /* marks */
@@ -40,7 +42,7 @@ struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t el
     struct image *image = mem_alloc(sizeof *image);
     *image = (struct image){.shard = shard, .to = to, .begin = to->body.len, .marks = {.most = elements}};
     image->nothing.omits_spilled = omits_spilled;
-    __atomic_fetch_add(&replication_of(shard)->images, 1, __ATOMIC_RELAXED);
+    shard_keep_log(shard, true);
     return image;
 }
 
@@ -56,6 +58,8 @@ bool image_go_on(struct image *image) {
     if (status != STATUS_OK) {
         image->to->body.len = image->begin;
         image->is_in_slices = false;
+        image->marks.list.len = 0;
+        if (shard_is_large(image->shard) && ++image->failures < SLICED_TRIES) return false;
         status = shard_write_answer(image->shard, image->to, &image->nothing);
         assert(status == STATUS_OK);
     }
@@ -125,7 +129,7 @@ static void put_together(struct image *image) {
  *
  *     slice := (key-hash field-hash unit)*          packed as core/pack.h says */
 
-static void release_log(const struct image *image) { __atomic_fetch_sub(&replication_of(image->shard)->images, 1, __ATOMIC_RELAXED); }
+static void release_log(const struct image *image) { shard_keep_log(image->shard, false); }
 
 /* Returns the length of the head, which only the last slice has, at its beginning. */
 static size_t take_units(struct image *image, struct buf *out) {

@@ -15,7 +15,7 @@ struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t el
 /* Takes the memory for the next slice. Call it without the lock, since that may copy all slices so far. */
 void image_prepare(struct image *image);
 /* Writes the next slice, with the shard locked. Returns true after the last one. If the shard was changed in ways that its replication log
- * does not record, as by FLUSHALL, all of it is written at once. */
+ * does not record, as by FLUSHALL, the image begins again. After a few tries all of it is written at once. */
 bool image_go_on(struct image *image) MUST_CHECK;
 /* Joins the slices and frees the image. Before the last slice it aborts, leaving the writer unusable. Needs no lock. */
 void image_end(struct image *image);

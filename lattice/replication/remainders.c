@@ -158,13 +158,21 @@ void remainders_note_key(struct shard *shard, const struct record *eviction) {
     if (r->in_pull.count < r->in_pull_most) add_hash(shard, &r->in_pull, eviction->key_hash);
 }
 
+void remainders_cells_come_to(struct shard *shard, uint64_t key_hash) {
+    const struct sorted *in_pull = &remainders_of(shard)->in_pull;
+    if (in_pull->count && sorted_has(in_pull, key_hash) && !key_has_values(shard, key_hash))
+        suspect(shard, (struct suspect){key_hash, BY_EVICTION, false});
+}
+
+void remainders_cells_end(struct shard *shard) {
+    sorted_fini(&remainders_of(shard)->in_pull, &shard->aside);
+    remainders_of(shard)->in_pull_most = 0;
+}
+
 void remainders_cells_come(struct shard *shard) {
-    struct remainders *r = remainders_of(shard);
     struct sorted_at at = {0};
-    for (const uint64_t *hash; (hash = sorted_next(&r->in_pull, &at)); at.at++)
-        if (!key_has_values(shard, *hash)) suspect(shard, (struct suspect){*hash, BY_EVICTION, false});
-    sorted_fini(&r->in_pull, &shard->aside);
-    r->in_pull_most = 0;
+    for (const uint64_t *hash; (hash = sorted_next(&remainders_of(shard)->in_pull, &at)); at.at++) remainders_cells_come_to(shard, *hash);
+    remainders_cells_end(shard);
 }
 
 void remainders_base_comes(struct shard *shard, uint64_t key_hash, struct dot base) {
@@ -188,24 +196,39 @@ void remainders_eviction_comes(struct shard *shard, uint64_t key_hash, const str
     if (!all_values(shard, key_hash, is_unseen, theirs)) suspect(shard, (struct suspect){key_hash, BY_EVICTION, true});
 }
 
-void remainders_evictions_come(struct shard *shard, const struct context *theirs, enum record_cause cause) {
-    struct ghost ghost;
-    struct keys_at at = {0};
+bool remainders_note_evictions(struct shard *shard, const struct context *theirs, enum record_cause cause) {
     VCLOCK_EACH(e, &theirs->applied) {
         if (e->counter > vclock_get(&shard->context.applied, e->replica)) note_eviction(shard, dot_make(e->replica, e->counter), cause);
     }
-    if (vclock_covers(&theirs->applied, &shard->context.applied)) return;
-    for (const struct key *key; (key = keys_next(shard, &at));) {
-        if (!key_has_fields(key) && !key_may_count(key)) continue;
-        uint64_t hash = key_hash(shard, key);
-        if (cause == CAUSE_EVICTED || may_have_been_timed(shard, hash)) remainders_eviction_comes(shard, hash, theirs);
-    }
+    return !vclock_covers(&theirs->applied, &shard->context.applied);
+}
+
+static void key_may_be_evicted(struct shard *shard, const struct key *key, const struct context *theirs, enum record_cause cause) {
+    if (!key_has_fields(key) && !key_may_count(key)) return;
+    uint64_t hash = key_hash(shard, key);
+    if (cause == CAUSE_EVICTED || may_have_been_timed(shard, hash)) remainders_eviction_comes(shard, hash, theirs);
+}
+
+static void ghosts_may_be_evicted(struct shard *shard, struct ghost_walk w, const struct context *theirs, enum record_cause cause) {
     uint64_t looked_at = 0; /* each look reads all ghosts of the key */
-    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);) {
+    for (struct ghost ghost; ghosts_next(shard, &w, &ghost);) {
         if (ghost.key_hash == looked_at || !kind_has_field(kind_of(ghost.field_hash))) continue;
         if ((cause == CAUSE_EVICTED || ghost.timed) && !context_has(theirs, ghost.dot))
             remainders_eviction_comes(shard, looked_at = ghost.key_hash, theirs);
     }
+}
+
+void remainders_evictions_come_to(struct shard *shard, uint64_t key_hash, const struct context *theirs, enum record_cause cause) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (key) key_may_be_evicted(shard, key, theirs, cause);
+    ghosts_may_be_evicted(shard, ghosts_of(shard, key_hash), theirs, cause);
+}
+
+void remainders_evictions_come(struct shard *shard, const struct context *theirs, enum record_cause cause) {
+    struct keys_at at = {0};
+    if (!remainders_note_evictions(shard, theirs, cause)) return;
+    for (const struct key *key; (key = keys_next(shard, &at));) key_may_be_evicted(shard, key, theirs, cause);
+    ghosts_may_be_evicted(shard, ghosts_all(), theirs, cause);
 }
 
 /* The suspects are sorted and unique. */

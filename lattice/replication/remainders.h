@@ -50,6 +50,12 @@ void remainders_cells_leave(struct shard *shard);
 void remainders_note_key(struct shard *shard, const struct record *eviction);
 void remainders_cells_come(struct shard *shard);
 void remainders_merge_ends(struct shard *shard, const struct context *theirs); /* NULL after a delta */
+/* The parts of remainders_evictions_come and remainders_cells_come, for a merge that goes key by key. The first returns false if the
+ * sender had all writes of this shard, so that no key can be a remainder. */
+bool remainders_note_evictions(struct shard *shard, const struct context *theirs, enum record_cause cause);
+void remainders_evictions_come_to(struct shard *shard, uint64_t key_hash, const struct context *theirs, enum record_cause cause);
+void remainders_cells_come_to(struct shard *shard, uint64_t key_hash);
+void remainders_cells_end(struct shard *shard);
 
 bool remainders_next(struct shard *shard, uint64_t *key_hash); /* takes a key that is to be evicted */
 void remainders_stable(struct shard *shard, const struct vclock *stable);

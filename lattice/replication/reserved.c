@@ -54,7 +54,9 @@ void shard_release(struct shard *shard, uint64_t key_hash) {
 
 const void *shard_reserver(const struct shard *shard, uint64_t key_hash) {
     const struct reservation *one = find(shard, key_hash);
-    return one ? one->owner : NULL;
+    const struct unmerged *unmerged = replication_of(shard)->unmerged;
+    if (one) return one->owner;
+    return unmerged && unmerged_has(unmerged, key_hash) ? unmerged : NULL;
 }
 
 struct waiting_write shard_waiting_write(const struct shard *shard, uint64_t key_hash) {
@@ -71,12 +73,13 @@ bool reserved_delays(struct shard *shard, uint64_t key_hash, struct waiting_writ
 bool shard_has_reserved(const struct shard *shard, const void *owner) {
     for (size_t i = 0; i < count_of(shard); i++)
         if (all_of(shard)[i].owner != owner) return true;
-    return false;
+    return replication_of(shard)->unmerged;
 }
 
 bool shard_ask_quiet(struct shard *shard, const void *owner, int64_t now_us) {
     struct reservations *r = head_of(shard);
     if (!shard_has_reserved(shard, owner)) return true;
+    if (!r) return false; /* a merge is under way */
     if (now_us >= r->asked_until_us) r->asked_since_us = now_us;
     r->asked_until_us = now_us + ASKED_US;
     return false;

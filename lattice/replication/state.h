@@ -61,6 +61,19 @@ struct planned_reset {
     struct dot step;
 };
 
+/* The keys into which an answer is still to be merged (lattice/merging.h). */
+struct unmerged {
+    uint64_t first;      /* those with this hash or a greater one, */
+    bool is_swept;       /* unless there are none, */
+    struct sorted early; /* and without these */
+    bool has_large;      /* and also the collection that is half merged: */
+    uint64_t large;
+};
+static inline bool unmerged_has(const struct unmerged *u, uint64_t key_hash) {
+    if (u->has_large && u->large == key_hash) return true;
+    return !u->is_swept && key_hash >= u->first && !(u->early.count && sorted_has(&u->early, key_hash));
+}
+
 struct shard_replication {
     struct shard shard;
     struct feed feed;
@@ -72,9 +85,10 @@ struct shard_replication {
         struct drop_listener listener;
         bool sifts, has_dropped;
     } drops;
-    struct buf reserved; /* reserved.h */
-    struct records log;  /* shard_reset clears this and all that follows */
-    bool clock_held;     /* all writes get the shard's clock until the lock is released: see shard_write_at */
+    struct unmerged *unmerged; /* NULL: no merge is under way */
+    struct buf reserved;       /* reserved.h */
+    struct records log;        /* shard_reset clears this and all that follows */
+    bool clock_held;           /* all writes get the shard's clock until the lock is released: see shard_write_at */
     uint32_t removed_cap;
     struct dots *removed;      /* used by the current write */
     struct buf planned_resets; /* of the thread that has the lock */

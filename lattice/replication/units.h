@@ -177,7 +177,12 @@ struct mask {
     const struct shard_refinement *refinement;
     uint8_t *bits; /* one for each cell, then one for each part */
 };
-struct mask mask_new(struct shard *shard, const struct shard_summary *asker); /* free `bits` */
+/* Free `bits`. `fine` has the shard's finer sums; NULL: they are added up now. */
+struct mask mask_new(struct shard *shard, const struct shard_summary *asker, const uint32_t *fine);
+size_t parts_count(const struct shard_refinement *r);
+bool cell_part(const struct shard_refinement *r, uint64_t key_hash, uint64_t field_hash, size_t *out);
+/* answer_write.c: sets *rest for an answer by cells whose finer sums began when the shard had applied `first`. */
+void answer_begin_with_sums(struct shard *shard, const struct shard_summary *asker, const uint32_t *fine, const struct vclock *first, struct buf *rest);
 size_t mask_bytes(const struct shard_refinement *r);
 bool mask_has(const struct mask *mask, uint64_t key_hash, uint64_t field_hash);
 

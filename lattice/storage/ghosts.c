@@ -407,10 +407,11 @@ size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_has
     return drop(shard, key_hash, &d);
 }
 
-void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
+void ghosts_drop_all_if(struct shard *shard, const uint64_t *only, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg) {
     struct dropping d = {KIND_KEY, in_scope, scope, gone, arg, KIND_KEY};
-    for (uint64_t hash = 0; ghosts_next_key(shard, hash, &hash);) {
+    if (only) drop(shard, *only, &d);
+    for (uint64_t hash = 0; !only && ghosts_next_key(shard, hash, &hash);) {
         drop(shard, hash, &d);
         if (!++hash) break;
     }

@@ -58,8 +58,8 @@ void ghosts_learn(struct shard *shard, const struct ghost *ghost);
 void ghost_arrived(struct shard *shard, const struct ghost *ghost, bool is_new); /* tells the hooks */
 /* Removes the ghosts of an element, or of a whole key (KIND_KEY), for which gone() is true; it is called once for each. Returns how many. */
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg);
-/* The same for all ghosts for which in_scope() is true. NULL: all are. */
-void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
+/* The same for all ghosts for which in_scope() is true. NULL: all are. `only` is the hash of a key, or NULL for all keys. */
+void ghosts_drop_all_if(struct shard *shard, const uint64_t *only, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg);
 /* Removes the ghosts of a key for which gone() is true, in one pass, and returns how many. */
 size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg);

@@ -164,6 +164,10 @@ bool shard_sweep(struct shard *shard, size_t most);
     X(answers_finer, "answers read: parts of cells that differ")                                                                           \
     X(answers_whole, "answers read: the whole shard")                                                                                      \
     X(answers_in_pieces, "answers that came in pieces")                                                                                    \
+    X(merge_slices, "slices of answers that were merged key by key")                                                                       \
+    X(keys_merged_early, "keys of such answers that a command needed before their turn")                                                   \
+    X(keys_merged_in_slices, "large collections of such answers")                                                                          \
+    X(answer_slices, "slices in which large shards were read for pieces")                                                                  \
     X(pieces, "pieces of answers, without the last ones")                                                                                  \
     X(learned_late, "writes that came after a pull, and that its answer removed")                                                          \
     X(flushes_heard, "FLUSHALLs of other nodes")                                                                                           \

@@ -174,27 +174,31 @@ static bool ghost_in_scope(const struct ghost *ghost, const void *arg) {
     return j->in_scope(&handle, j->scope);
 }
 
-void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_scope)(const struct handle *, const void *),
-                       const void *scope) {
+static void remove_from_listed(struct shard *shard, struct key *key, struct scoped_removal *j) {
+    bool was_live = key_live(key);
+    uint64_t hash = key_hash(shard, key);
+    if (j->in_scope)
+        key_each(shard, key, remove_in_scope, j);
+    else
+        remove_from_all_of(shard, key, hash, j->removal);
+    shard->hooks->removed(shard, key, hash, false);
+    key_settle(shard, key, hash, was_live);
+}
+
+void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal *removal,
+                      bool (*in_scope)(const struct handle *, const void *), const void *scope) {
     struct scoped_removal j = {removal, in_scope, scope};
-    size_t count;
-    struct key **keys = keys_list(shard, &count);
-    while (count--) {
-        bool was_live = key_live(keys[count]);
-        uint64_t hash = key_hash(shard, keys[count]);
-        if (in_scope)
-            key_each(shard, keys[count], remove_in_scope, &j);
-        else
-            remove_from_all_of(shard, keys[count], hash, removal);
-        shard->hooks->removed(shard, keys[count], hash, false);
-        key_settle(shard, keys[count], hash, was_live);
-    }
+    size_t count = 0;
+    struct key **keys = only ? NULL : keys_list(shard, &count), *one = only ? shard_key_by_hash(shard, *only) : NULL;
+    if (one) remove_from_listed(shard, one, &j);
+    while (count--) remove_from_listed(shard, keys[count], &j);
     mem_free(keys);
-    evicted_notes_may_be_removed(shard, ghosts_all(), removal);
-    struct ghost ghost;
-    for (struct ghost_walk w = ghosts_all(); shard->ghosts.timed && ghosts_next(shard, &w, &ghost);)
+    if (shard_is_whole(shard)) return;
+    struct ghost_walk w = only ? ghosts_of(shard, *only) : ghosts_all();
+    evicted_notes_may_be_removed(shard, w, removal);
+    for (struct ghost ghost; shard->ghosts.timed && ghosts_next(shard, &w, &ghost);)
         if (!in_scope || ghost_in_scope(&ghost, &j)) evicted_expiry_may_be_lost(shard, &ghost, removal, false);
-    ghosts_drop_all_if(shard, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
+    ghosts_drop_all_if(shard, only, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
 }
 
 bool dot_is_seen(struct dot dot, const void *arg) { return context_has(arg, dot); }
@@ -206,4 +210,4 @@ void key_drop_all(struct shard *shard, struct key *key, uint64_t key_hash, void 
     ghosts_drop_if(shard, key_hash, KIND_KEY, gone, arg);
 }
 
-void shard_drop_evicted(struct shard *shard) { ghosts_drop_all_if(shard, NULL, NULL, dot_is_any, NULL); }
+void shard_drop_evicted(struct shard *shard) { ghosts_drop_all_if(shard, NULL, NULL, NULL, dot_is_any, NULL); }

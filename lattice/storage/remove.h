@@ -23,10 +23,10 @@ struct removal_place {
 };
 
 /* Remove dots and increments: from an element or a whole key (KIND_KEY); from all elements for which in_scope() is true.
- * The first returns true if a part of the key has survived the removal of the whole. */
+ * The first returns true if a part of the key has survived the removal of the whole. `only` is the hash of a key, or NULL for all. */
 bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal);
-void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_scope)(const struct handle *, const void *),
-                       const void *scope);
+void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal *removal,
+                      bool (*in_scope)(const struct handle *, const void *), const void *scope);
 /* remove_from_key for a string or an expiry whose new value the caller adds next. The key keeps its memory for that value. False: nothing
  * was done, since the key is not packed, or a feature needs the general path. */
 bool remove_before_write(struct shard *shard, struct key_ref ref, enum kind kind, struct removal *removal);

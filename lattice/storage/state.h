@@ -306,9 +306,6 @@ static inline bool take_latest_clock(struct write w, void *clock) {
     if (clock_of(w.clock) > *(uint64_t *)clock) *(uint64_t *)clock = clock_of(w.clock);
     return true;
 }
-/* Adds the low bits of the hash of each element, here or evicted, to the sum that `sum_of` chooses for it. NULL: to none. */
-typedef uint32_t *sum_choice(uint64_t key_hash, uint64_t field_hash, void *arg);
-void shard_sum_hashes(struct shard *shard, sum_choice *sum_of, void *arg);
 /* Compares by key, then by kind, then by field. */
 int element_name_compare(const struct element_name *a, const struct element_name *b);
 

@@ -203,24 +203,3 @@ bool each_write(const struct key *key, write_visit *visit, void *arg) {
     }
     return more;
 }
-
-struct summing {
-    sum_choice *sum_of;
-    void *arg;
-};
-
-static void add_hash(struct shard *shard, struct handle *handle, void *arg) {
-    const struct summing *s = arg;
-    uint32_t *sum = s->sum_of(handle->key_hash, handle->field_hash, s->arg);
-    if (sum) *sum += (uint32_t)handle_hash(shard, handle);
-}
-
-void shard_sum_hashes(struct shard *shard, sum_choice *sum_of, void *arg) {
-    struct key *key;
-    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) key_each(shard, key, add_hash, &(struct summing){sum_of, arg});
-    struct ghost ghost;
-    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);) {
-        uint32_t *sum = sum_of(ghost.key_hash, ghost.field_hash, arg);
-        if (sum) *sum += (uint32_t)ghost.hash;
-    }
-}

@@ -17,6 +17,8 @@
 #define BUFFER_PART 16u
 #define SSD_PATIENCE_US 2000000
 
+static void let_clients_in(void) { nanosleep(&(struct timespec){.tv_nsec = REPLAY_PAUSE_US * 1000L}, NULL); }
+
 struct archiver {
     struct host *host;
     struct store store, past; /* `past` is that of restore-from; its submit is NULL if there is none */
@@ -173,6 +175,7 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     config.store = r->store;
     config.wake = waker.ring;
     config.wake_arg = waker.arg;
+    config.pause = let_clients_in;
     config.clock = node->clock;
     config.shards = node->shards;
     config.shard_count = node->shard_count;

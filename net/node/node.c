@@ -8,6 +8,7 @@
 #include "gossip/lines.h"
 #include "gossip/services/touched.h"
 #include "lattice/cache/ttls.h"
+#include "lattice/merging.h"
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
 #include "net/node/invalidations.h"
@@ -123,6 +124,10 @@ static void flush_log(void *self) {
 }
 static void keep_resetting(void *self) {
     struct keeper *keeper = ((struct node *)self)->keeper;
+    for (uint32_t i = 0; i < ((struct node *)self)->shard_count; i++) {
+        shard_lock_merged(((struct node *)self)->shards[i]);
+        shard_unlock(((struct node *)self)->shards[i]);
+    }
     salvage_before_reset(((struct node *)self)->salvage);
     if (keeper) keeper_reset_begin(keeper);
 }
@@ -495,6 +500,13 @@ bool node_wait(struct node *node, uint32_t shard) {
     return free;
 }
 
+bool node_enter(struct node *node, uint32_t shard) {
+    if (!node_enter_merging(node, shard)) return false;
+    if (!shard_is_merging(node->shards[shard])) return true;
+    node_unlock(node, shard);
+    return false;
+}
+
 bool node_open(struct node *node, uint32_t shard, unsigned reader) {
     bool opened = false;
     while (!opened && !shard_is_slow(node->shards[shard])) opened = shard_open(node->shards[shard], reader, patience(node));
@@ -514,12 +526,12 @@ static void leave(struct node *node, const uint32_t *shards, size_t count) {
 bool node_enter_several(struct node *node, const uint32_t *shards, size_t count) {
     size_t held = 0;
     if (!count) return true;
-    if (!node_enter(node, shards[held++])) return false;
+    if (!node_enter_merging(node, shards[held++])) return false;
     while (held < count && node_try_lock(node, shards[held])) held++;
     if (held == count) return true;
     leave(node, shards, held);
     if (!node_grow(node)) return false;
-    for (held = 0; held < count && node_enter(node, shards[held]);) held++;
+    for (held = 0; held < count && node_enter_merging(node, shards[held]);) held++;
     if (held < count) leave(node, shards, held);
     pthread_mutex_unlock(&node->growing);
     return held == count;

@@ -201,7 +201,7 @@ struct eviction room_eviction(struct node *node) { return eviction_of(node, atom
 
 /* Returns how many keys went. */
 static size_t evict_from(struct node *node, uint32_t shard, const struct eviction *how, struct rng *rng, uint64_t bytes) {
-    if (!node_enter(node, shard)) return 0;
+    if (!node_enter_merging(node, shard)) return 0;
     size_t evicted = shard_evict(node->shards[shard], how, rng, bytes, node_now(node).wall_ms);
     node_unlock(node, shard);
     if (how->how != EVICT_SPILL) atomic_fetch_add_explicit(&node->room.evicted, evicted, memory_order_relaxed);

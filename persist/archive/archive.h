@@ -104,6 +104,7 @@ struct archive_config {
     void *arg;
     void (*wake)(void *wake_arg); /* makes its thread call archive_step soon, for archive_hurry; may be NULL */
     void *wake_arg;
+    void (*pause)(void); /* sleeps for REPLAY_PAUSE_US between slices of a shard; may be NULL */
 };
 #define ARCHIVE_CONFIG_DEFAULT                                                                                              \
     .settings = {.segment_us = 500000, .rewrite_percent = 100, .rewrite_bytes_min = 64u << 20, .checkpoints = 2}, .segment_bytes = 8u << 20, \

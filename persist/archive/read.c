@@ -11,7 +11,7 @@
 #include "persist/archive/state.h"
 
 static struct replay_sink sink_of(struct archive *a, struct replay_counts *counts) {
-    return (struct replay_sink){.to = a->shards, .now_ms = a->now.wall_ms, .counts = counts, .changing = a->config.changing, .changed = a->config.changed,
+    return (struct replay_sink){.to = a->shards, .pause = a->config.pause, .now_ms = a->now.wall_ms, .counts = counts, .changing = a->config.changing, .changed = a->config.changed,
                                 .arg = a->config.arg, .bases = &a->reader.bases};
 }
 

@@ -48,7 +48,8 @@ static bool open_fetched(struct archive *a, struct fetch *f, enum object_kind ki
 
 static void read_values(struct archive *a, struct bytes body) {
     struct replay_counts counts = {0};
-    struct replay_sink sink = {.to = a->shards, .now_ms = a->now.wall_ms, .counts = &counts, .bases = &a->refill.bases};
+    struct replay_sink sink = {
+        .to = a->shards, .pause = a->config.pause, .now_ms = a->now.wall_ms, .counts = &counts, .bases = &a->refill.bases};
     enum object_record kind;
     struct bytes payload;
     bool bad;

@@ -194,10 +194,10 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     struct segment_image *one = &head->images[head->image_count++];
     *one = (struct segment_image){.shard = shard};
     size_t begun = object_record_begin(body, OBJECT_IMAGE);
-    struct replay_slices slices;
+    struct replay_slices slices = {0};
     if (archive_shard_is_large(a, shard)) mem_purge();
-    shard_lock(a->config.shards[shard]);
-    replay_begin_locked_image(&a->shards, shard, &slices, &one->applied);
+    while (!replay_slice_memory(&a->shards, shard, &slices, REPLAY_SLICE_ELEMENTS, &one->applied))
+        if (a->config.pause) a->config.pause();
     bool lacks_own = shard_lacks_own_beyond(a->config.shards[shard], head->upto[shard]);
     pthread_mutex_lock(&s->lock);
     bool ours = !atomic_load(&a->reset);

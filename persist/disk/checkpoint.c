@@ -83,6 +83,8 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
     k->healing = k->config.logs && keeper_failure(k) != STATUS_OK;
     k->image_shard = 0;
     k->image_synced = k->log_end = 0;
+    k->large.is_awaited = false;
+    large_images_drop(k); /* its pieces are in the old log */
     k->was_needed = atomic_exchange(&k->needs_checkpoint, false);
     if (!k->config.logs && now.mono_us >= k->log_until_us && wal_is_on(k)) temporary_log_stop(k);
     if (spills(k)) k->config.values->begin(k->config.values->replay.self);
@@ -111,10 +113,18 @@ static enum status continue_log_copy(struct keeper *k) {
     return journal_add_copy(k->image, k->log, at, k->log_copied - at);
 }
 
+/* wal_catch_up would log these images without a pause. It waits for one pass only, since shards may keep changing. */
+static bool awaits_large_images(struct keeper *k) {
+    if (!k->large.is_awaited && wal_log_changed(k, false)) large_images_begin(k);
+    k->large.is_awaited = k->large.left != 0;
+    return k->large.is_awaited;
+}
+
 static void continue_checkpoint(struct keeper *k, struct now now) {
     struct disk_port *disk = &k->config.disk;
     char name[KEEPER_NAME_BYTES];
     bool has_images = k->image_shard == k->config.shard_count;
+    if (has_images && !k->log_end && awaits_large_images(k)) return;
     enum status status = k->is_lazy ? journal_write(k->log) : STATUS_OK;
     if (status == STATUS_OK && has_images && !k->log_end) status = wal_catch_up(k);
     if (status != STATUS_OK) {

@@ -1,4 +1,5 @@
 /* Writes the image of a shard as records of a log or a checkpoint. */
+#include "lattice/merging.h"
 #include "persist/disk/keeper_state.h"
 
 static void follow_level(struct keeper *k) {
@@ -11,23 +12,25 @@ static size_t image_bytes_max(const struct keeper *k) {
     return bytes < k->config.image_bytes_max ? bytes : k->config.image_bytes_max;
 }
 
+void image_records_give(struct journal *to, const struct replay_pieces *pieces, struct buf *piece) {
+    journal_give(to, pieces->rest.len ? RECORD_PIECE : pieces->link ? RECORD_LAST_PIECE : RECORD_IMAGE, piece);
+}
+
 /* Writes an image of a shard. Clients decide how large a shard gets, so a large image is written in several records,
  * and each is written to the file before the next one is made, to save memory. */
 enum status image_records_write(struct keeper *k, struct journal *to, uint32_t index) {
     struct replay_pieces pieces = {0};
     struct buf piece = {0};
     enum status status = STATUS_OK;
-    shard_lock(k->config.shards[index]);
+    shard_lock_merged(k->config.shards[index]);
     if (to != k->log) follow_level(k);
     do {
         replay_write_locked_piece(&k->shards, index, &pieces, image_bytes_max(k), &piece);
-        journal_give(to, pieces.rest.len ? RECORD_PIECE : pieces.link ? RECORD_LAST_PIECE : RECORD_IMAGE, &piece);
+        image_records_give(to, &pieces, &piece);
         if (pieces.rest.len) status = journal_write(to);
     } while (pieces.rest.len && status == STATUS_OK);
-    if (to == k->log) {
-        k->unlogged[index].has_changes = false;
-        atomic_store(&k->unlogged[index].has_reset, false);
-    }
+    if (to == k->log) wal_note_imaged(k, index);
+    if (to == k->log && pieces.link) atomic_store(&k->large.is_broken, true);
     shard_unlock(k->config.shards[index]);
     replay_pieces_fini(&pieces);
     return status;

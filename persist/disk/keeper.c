@@ -77,6 +77,7 @@ void keeper_free(struct keeper *k) {
     journal_free(k->log);
     if (k->image) journal_free(k->image);
     replay_slices_fini(&k->slices);
+    large_images_drop(k);
     buf_fini(&k->cluster);
     buf_fini(&k->members);
     batches_fini(&k->batches);
@@ -177,7 +178,9 @@ bool keeper_secure(struct keeper *k, bool anew, bool may_save) {
 int64_t keeper_step(struct keeper *k, struct now now) {
     if (!k->config.logs && k->wal == WAL_ON && journal_status(k->log) != STATUS_OK) temporary_log_stop(k);
     wal_step(k, now);
-    return checkpoint_step(k, now);
+    large_images_step(k);
+    int64_t wait_us = checkpoint_step(k, now);
+    return k->large.left ? REPLAY_PAUSE_US : wait_us;
 }
 
 #define X(...) METRIC_ROW(struct keeper_recovery, __VA_ARGS__)

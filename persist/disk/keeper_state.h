@@ -22,6 +22,16 @@ struct unlogged {
     atomic_bool has_reset; /* of a counter. Later writes must not be logged without it (lattice/replication/resets.h) */
 };
 
+/* large_images.c. Only the thread that calls keeper_step uses it, but for `is_broken`. */
+struct large_images {
+    uint32_t shard, left; /* the one whose turn it is; how many are still to be looked at */
+    struct replay_pieces pieces;
+    unsigned failures;
+    bool keeps_log;
+    bool is_awaited;       /* by the checkpoint */
+    atomic_bool is_broken; /* a start would not read the next piece as a sequel of the last one */
+};
+
 struct keeper {
     struct keeper_config config;
     struct replay shards;
@@ -55,6 +65,7 @@ struct keeper {
 
     _Atomic uint64_t rewrite_percent, rewrite_bytes_min;
     int64_t sync_at_us, retry_at_us, hurry_at_us;
+    struct large_images large;
 
     /* The checkpoint that is being made. Used only by the thread that calls keeper_step. */
     struct journal *image;
@@ -94,7 +105,9 @@ void wal_gather(struct keeper *k);
 enum status wal_commit(struct keeper *k, bool sync); /* the writes of all threads */
 bool wal_owes_image(struct keeper *k, uint32_t index);
 void wal_log_image(struct keeper *k, uint32_t index);
-void wal_log_changed(struct keeper *k);
+bool wal_has_changed(struct keeper *k, uint32_t index);
+void wal_note_imaged(struct keeper *k, uint32_t index); /* the shard is still locked */
+bool wal_log_changed(struct keeper *k, bool large_too); /* true if it has left out a large shard */
 enum status wal_catch_up(struct keeper *k);
 bool wal_secure(struct keeper *k);
 void wal_step(struct keeper *k, struct now now);
@@ -110,8 +123,14 @@ enum status temporary_log_name(struct keeper *k);
 void temporary_log_stop(struct keeper *k);
 
 /* image_records.c */
+void image_records_give(struct journal *to, const struct replay_pieces *pieces, struct buf *piece);
 enum status image_records_write(struct keeper *k, struct journal *to, uint32_t index);
 enum status image_records_continue(struct keeper *k);
+
+/* large_images.c */
+void large_images_begin(struct keeper *k); /* a pass over all shards */
+void large_images_step(struct keeper *k);
+void large_images_drop(struct keeper *k); /* the image that is under way */
 
 /* checkpoint.c */
 int64_t checkpoint_step(struct keeper *k, struct now now);

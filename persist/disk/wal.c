@@ -6,6 +6,8 @@
  *
  * A **gather** stops the batches of all threads and logs their writes as one record. It serves whatever needs an order among threads:
  * checkpoints, WAITAOF, images, the backlog, and transactions that overlap. */
+#include "lattice/merging.h"
+#include "lattice/replication/answer_slices.h"
 #include "lattice/replication/resets.h"
 #include "persist/disk/keeper_state.h"
 
@@ -69,6 +71,14 @@ void keeper_changed(struct keeper *k, uint32_t shard) {
     set_bit(k->changed, &k->any_changed, shard);
     k->unlogged[shard].has_changes = true;
     note_resets(k, shard);
+}
+
+bool wal_has_changed(struct keeper *k, uint32_t index) { return has_bit(k->changed, index); }
+
+void wal_note_imaged(struct keeper *k, uint32_t index) {
+    take_bit(k->changed, index);
+    k->unlogged[index].has_changes = false;
+    atomic_store(&k->unlogged[index].has_reset, false);
 }
 
 uint64_t wal_unwritten_bytes_max(const struct keeper *k) { return queues_limit(k->config.queues, QUEUE_DISK, UNWRITTEN_BYTES); }
@@ -270,6 +280,7 @@ void keeper_reset(struct keeper *k) {
         batches_set_position(&k->batches, s, 0);
         shard_unlock(k->config.shards[s]);
     }
+    atomic_store(&k->large.is_broken, true);
     backlog_clear(&k->backlog, k->config.shard_count);
     if (wal_is_on(k)) journal_add(k->log, RECORD_RESET, (struct bytes){0});
     batches_resume(&k->batches);
@@ -277,20 +288,38 @@ void keeper_reset(struct keeper *k) {
     } /* commit has recorded the failure, and a new checkpoint will follow */
 }
 
-void wal_log_changed(struct keeper *k) {
-    if (!atomic_exchange(&k->any_changed, false)) return;
+/* It waits out a slow script, too. */
+static bool is_large(struct shard *shard) {
+    shard_lock(shard);
+    bool is = shard_is_merging(shard) || shard_is_large(shard);
+    shard_unlock(shard);
+    return is;
+}
+
+bool wal_log_changed(struct keeper *k, bool large_too) {
+    bool has_large = false;
+    if (!atomic_exchange(&k->any_changed, false)) return false;
     for (uint32_t at = 0; at < k->config.shard_count; at++) {
         if (!has_bit(k->changed, at)) continue;
-        await_script(k->config.shards[at]);
+        if (is_large(k->config.shards[at]) && !large_too && wal_is_on(k)) {
+            has_large = true;
+            continue;
+        }
         batches_stop(&k->batches);
         log_if_changed(k, at);
         batches_resume(&k->batches);
     }
+    if (has_large) atomic_store(&k->any_changed, true);
+    return has_large;
+}
+
+static void log_changed_soon(struct keeper *k) {
+    if (wal_log_changed(k, false) && !k->large.left) large_images_begin(k);
 }
 
 enum status keeper_close(struct keeper *k) {
     if (k->wal != WAL_ON) return STATUS_OK;
-    wal_log_changed(k);
+    wal_log_changed(k, true);
     return wal_commit(k, true);
 }
 
@@ -346,7 +375,7 @@ enum status wal_start(struct keeper *k, bool lose) {
 /* The images are of different moments: a key that was renamed between two of them is in neither. The log brings them all to this moment. */
 enum status wal_catch_up(struct keeper *k) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) await_script(k->config.shards[s]);
-    wal_log_changed(k);
+    wal_log_changed(k, true);
     batches_stop(&k->batches);
     gather_locked(k, true);
     k->log_end = journal_bytes(k->log);
@@ -371,11 +400,11 @@ void wal_step(struct keeper *k, struct now now) {
     if (backlog_bytes(&k->backlog)) wal_gather(k);
     if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
         k->hurry_at_us = now.mono_us + STEP_US;
-        wal_log_changed(k);
+        log_changed_soon(k);
     }
     if (k->wal == WAL_ON && now.mono_us >= k->sync_at_us) {
         k->sync_at_us = now.mono_us + SYNC_US;
-        wal_log_changed(k);
+        log_changed_soon(k);
         if (keeper_failure(k) == STATUS_OK && wal_commit(k, atomic_load(&k->sync) != SYNC_NO) != STATUS_OK)
             k->retry_at_us = now.mono_us + RETRY_US;
     }

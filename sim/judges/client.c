@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lattice/merging.h"
 #include "net/node/reclaim.h"
 #include "net/clients/accounts.h"
 #include "net/commands/engine/command.h"
@@ -346,6 +347,7 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
         struct bytes key = bytes_str(argv[i]);
         uint32_t shard = node_locate(node, database && key.len <= KEY_BYTES_MAX ? database_store(database, key, stored) : key, &ref);
         shard_lock(node->shards[shard]);
+        shard_merge_key(node->shards[shard], ref.hash); /* as the command would */
         bool is_only_spilled = node->tier && !shard_lacks_key(node->shards[shard], ref.hash);
         bool evicted = !blind && shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
         evicted = !is_only_spilled && (evicted || shard_expiry_is_unsure(node->shards[shard], ref));
@@ -416,6 +418,7 @@ bool client_lacks(struct run *r, uint32_t index, const char *key) {
     const struct node *node = world_node(r->world, index);
     struct shard *shard = node->shards[node_shard_of(node, bytes_str(key))];
     shard_lock(shard);
+    shard_merge_key(shard, journal_key(node, 0, key));
     bool lacks = shard_has_ghosts(shard, journal_key(node, 0, key));
     shard_unlock(shard);
     return lacks;
@@ -427,7 +430,7 @@ static void defragment(struct client *c, struct node *node, uint64_t seed) {
     for (uint32_t i = 0; i < node->shard_count && i < 8 && all.left > 0; i++) {
         struct shard *shard = node->shards[c->defrag_shard % node->shard_count];
         shard_lock(shard);
-        c->defrag_shard += shard_defrag(shard, &all, &c->defrag);
+        c->defrag_shard += shard_is_merging(shard) || shard_defrag(shard, &all, &c->defrag);
         shard_unlock(shard);
     }
 }

@@ -218,6 +218,7 @@ struct node_config node_config_of(struct sim_node *n) {
     config.gossip.region_batch_us = 5 * s->batch_us;
     config.gossip.batch_us = s->batch_us;
     config.gossip.piece_bytes = (uint64_t)s->piece_bytes;
+    if (s->large && !s->groups) config.gossip.slice_pause_us = 4000; /* so that commands come between slices */
     config.gossip.flushed_by_writers = s->writers;
     config.gossip.heartbeat_ms = s->heartbeat_ms;
     config.gossip.suspect_ms = s->heartbeat_ms * 7 / 2;

@@ -24,7 +24,7 @@ import servers
 
 BATCH = 500
 # Where a hold must have ended to count. Locks count unless they are known not to be those of shards.
-COUNTED = {"turn": r"run@server_epoll\.c", "lock": r"(?!gossip_|gather@|log_changed@|continue_image@|\S*@journal\.c)"}
+COUNTED = {"turn": r"run@server_epoll\.c", "lock": r"(?!gossip_|gather@|log_changed@|batches_resume@|continue_image@|\S*@journal\.c)"}
 Steps = Iterator[str]  # a scene yields the name of each step when it is over; "" for one that is not measured
 
 
@@ -84,6 +84,16 @@ class Pair:
     def add_peer(self) -> None:
         self.nodes.append(Watched(self.name, self.stack, [self.nodes[0].server.port], self.options))
         self.settle()
+
+    def partition(self, begins: bool) -> None:
+        """Cuts the peer off, which then also takes a write."""
+        peer = self.nodes[1].client
+        if self.name == "anneal":
+            peer.execute_command("DEBUG", "GOSSIP", "PAUSE" if begins else "RESUME")
+        else:
+            peer.execute_command("REPLICAOF", *(("NO", "ONE") if begins else ("127.0.0.1", self.nodes[0].server.port)))
+        if begins:
+            peer.incr("{big}partitions")
 
     def call(self, line: str) -> Any:
         return self.client.execute_command(*line.split())
@@ -167,6 +177,23 @@ def keys(prefix: str, where: str) -> Callable[[Pair, int], Steps]:
     return scene
 
 
+def catch_up(what: str, write: str) -> Callable[[Pair, int], Steps]:
+    """`write` is a command with # for a number and $ for a value. A tenth of the data is more than the replication log keeps."""
+    def scene(p: Pair, n: int) -> Steps:
+        p.repeat(write.replace("$", "1"), n)
+        yield ""
+        p.add_peer()
+        yield f"a peer joins: {what}"
+        for value, share, count in (("2", "a tenth", n // 10), ("3", "all", n)):
+            p.partition(True)
+            p.repeat(write.replace("$", value), count)
+            for node in p.nodes:
+                node.take()
+            p.partition(False)
+            yield f"  a partition heals: {share} rewritten"
+    return scene
+
+
 def expiry(prefix: str, where: str) -> Callable[[Pair, int], Steps]:
     def scene(p: Pair, n: int) -> Steps:
         p.add_peer()
@@ -215,6 +242,9 @@ SCENES = {
     "stream": collection("stream", "XADD {big}x * f #", "XTRIM {big}x MAXLEN 1"),
     "keys": keys("k", ""),
     "tag-keys": keys("{big}", ", in one shard"),
+    "catch-up-keys": catch_up("keys in one shard", "SET {big}# $ EX 1#000"),
+    "catch-up-hash": catch_up("one hash", "HSET {big}h f# $"),
+    "catch-up-zset": catch_up("one sorted set", "ZADD {big}z $# m#"),
     "expiry": expiry("k", ""),
     "tag-expiry": expiry("{big}", ", in one shard"),
     "eviction": eviction("k", ""),
@@ -225,7 +255,7 @@ SCENES = {
 
 def measure(name: str, scene: Callable[[Pair, int], Steps]) -> Iterator[tuple[str, str, list[str]]]:
     with contextlib.ExitStack() as stack:
-        pair = Pair(name, stack, ARGS.options.split() if name == "anneal" else [])
+        pair = Pair(name, stack, ["--enable-debug-command", "yes", *ARGS.options.split()] if name == "anneal" else [])
         for step in scene(pair, ARGS.size):
             pair.settle()
             taken = [node.take() for node in pair.nodes]

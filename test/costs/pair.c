@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "lattice/replication/state.h"
 #include "net/clients/worker.h"
 #include "net/memcached/client.h"
 #include "net/options.h"
@@ -125,7 +126,7 @@ void pair_open(void) {
 
 static bool is_done(const struct client *c) {
     if (c->session->wait.parked || sides[1].frames.len) return false;
-    return node_write_count(sides[0].node) == node_write_count(sides[1].node);
+    return gossip_paused(sides[0].node->gossip) || node_write_count(sides[0].node) == node_write_count(sides[1].node);
 }
 
 static void serve(const struct client *c, struct bytes *requests) {
@@ -175,5 +176,23 @@ struct cost pair_rest(int64_t ms) {
         }
         wait_for_gossip(earlier(until_us, earlier(sides[0].tick_due_us, sides[1].tick_due_us)));
     }
+    return longest;
+}
+
+void pair_partition(void) {
+    for (int i = 0; i < 2; i++) gossip_pause(sides[i].node->gossip, true);
+}
+
+struct cost pair_heal(int64_t ms) {
+    for (int s = 0; s < SHARDS; s++) {
+        struct shard *shard = sides[0].node->shards[s];
+        shard_lock(shard);
+        while (replication_of(shard)->log.count) shard_log_drop(shard);
+        shard_unlock(shard);
+    }
+    for (int i = 0; i < 2; i++) gossip_pause(sides[i].node->gossip, false);
+    struct cost longest = pair_rest(ms);
+    assert(gossip_digest(sides[0].node->gossip, -1) == gossip_digest(sides[1].node->gossip, -1));
+    memcpy(longest.of_turn, longest.of, sizeof longest.of);
     return longest;
 }

@@ -167,3 +167,38 @@ def test_a_full_node_evicts_one_large_collection_and_not_all_other_keys():
         for i in range(100):
             c.set(f"k{i}", "v" * 1000)
         assert (c.exists("large"), c.dbsize(), c.info("stats")["evicted_keys"]) == (0, 100, 1)
+
+
+@pytest.mark.long
+def test_clients_see_all_or_nothing_of_a_large_shard_that_catches_up():
+    keys = ["{t}%d" % i for i in range(1, 2 * MANY, 97)]
+
+    def write_edition(c, number):
+        c.eval("redis.call('DEL', KEYS[1]) for i = 1, ARGV[1] do redis.call('SET', '{t}' .. i, ARGV[2]) "
+               "redis.call('HSET', KEYS[1], ARGV[2] .. i, 1) end", 1, "{t}hash", 2 * MANY, number)
+
+    with Cluster(2, "--appendonly", "yes", "--gossip-log-bytes", "1mb") as cluster:
+        sender, asker = cs = connect(cluster)
+        write_edition(sender, 1)
+        agree(cs)
+        asker.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        write_edition(sender, 2)
+        asker.execute_command("DEBUG", "GOSSIP", "RESUME")
+        counted = []
+
+        def shows_new_edition():
+            counted.extend(c.incr("{t}count") for c in cs)
+            (edition,) = set(asker.mget(keys))
+            if edition == b"2":
+                assert asker.delete("{t}2") and asker.get("{t}3") == b"2"
+            assert asker.hlen("{t}hash") == 2 * MANY
+            return edition == b"2"
+
+        until(shows_new_edition, 60)
+        agree(cs)
+        assert asker.mget("{t}2", "{t}count") == [None, b"%d" % len(counted)]
+        digest = asker.execute_command("ANNEAL", "DIGEST")
+        for node in cluster.nodes:
+            node.stop()
+        cluster.start(1, "--join-patience-ms", "0")
+        assert redis.Redis("127.0.0.1", cluster.ports[1]).execute_command("ANNEAL", "DIGEST") == digest

@@ -694,7 +694,7 @@ static void a_cell_is_sent_whole_if_it_differs_and_none_of_its_parts_does(void *
     shard_summarise_finely(node[A], &(struct shard_refinement){.bits = 2, .cells = {0x07}}, &asked);
     asked.cells[0] = asked.cells[1] = asked.cells[3] = UINT64_C(1) << 32;
     asked.fine[4] = 1;
-    struct mask mask = mask_new(node[B], &asked);
+    struct mask mask = mask_new(node[B], &asked, NULL);
     const uint8_t expected[SHARD_CELLS_BYTES + 2] = {0x08, [SHARD_CELLS_BYTES] = 0x1f};
     assert_memory_equal(mask.bits, expected, sizeof expected);
     mem_free(mask.bits);

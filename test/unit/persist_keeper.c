@@ -1095,6 +1095,50 @@ static void hear_peer(struct world *w, struct world *peer, uint64_t *position) {
     buf_fini(&message);
 }
 
+enum { PULLED_KEYS = 20000 };
+
+static struct key_ref pulled_key(struct world *w, const int *number) { return shard_ref(w->shards[0], bytes_of(number, sizeof *number)); }
+
+/* Kills the node after so many steps, between which clients delete keys and the peer writes. True if the image was logged by then. */
+static bool log_large_image(int steps) {
+    struct world w, peer;
+    struct replay_counts counts = {0};
+    struct buf image = {0};
+    uint64_t position = PULLED_KEYS;
+    open_world(&peer, 1, SYNC_NO);
+    peer.incarnation = 100;
+    restart(&peer);
+    open_world(&w, 2, SYNC_EVERYSEC);
+    keeper_set_rewrite(w.keeper, 0, 0);
+    for (int i = 0; i < PULLED_KEYS; i++) shard_set(peer.shards[0], pulled_key(&w, &i), bytes_str("v"), false, w.now.wall_ms);
+    replay_write_image(&(struct replay){peer.shards, SHARDS, peer.replicas, NULL}, 0, &image, NULL);
+    replay_read_image(&(struct replay_sink){.to = {w.shards, SHARDS, w.replicas, NULL}, .counts = &counts}, buf_bytes(&image));
+    keeper_changed(w.keeper, 0);
+    for (int step = 0; step < steps; step++) {
+        keeper_step(w.keeper, w.now);
+        for (int i = 10 * step; i < 10 * step + 10; i++) assert_true(shard_delete(w.shards[0], pulled_key(&w, &i), w.now.wall_ms));
+        shard_set(peer.shards[0], pulled_key(&w, &(int){PULLED_KEYS + step}), bytes_str("v"), false, w.now.wall_ms);
+        hear_peer(&w, &peer, &position);
+        keeper_dirty(w.keeper, 0);
+        assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
+    }
+    bool is_logged = !keeper_lags(w.keeper, 0);
+    uint64_t before = digest(&w);
+    restart(&w);
+    assert_int_equal(shard_key_count(w.shards[0]), is_logged ? PULLED_KEYS - 9 * steps : 0);
+    assert_int_equal(digest(&w) == before, is_logged);
+    buf_fini(&image);
+    close_world(&w);
+    close_world(&peer);
+    return is_logged;
+}
+
+static void a_large_image_is_logged_in_steps_and_counts_only_as_a_whole(void **state) {
+    (void)state;
+    assert_false(log_large_image(2));
+    assert_true(log_large_image(8));
+}
+
 static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void **state) {
     (void)state;
     struct world w, peer;
@@ -1495,6 +1539,7 @@ int main(void) {
         cmocka_unit_test(an_incomplete_list_of_the_directory_ends_the_start),
         cmocka_unit_test(writes_during_a_start_over_come_back),
         cmocka_unit_test(a_type_that_is_not_known_comes_back),
+        cmocka_unit_test(a_large_image_is_logged_in_steps_and_counts_only_as_a_whole),
         cmocka_unit_test(a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it),
         cmocka_unit_test(a_file_that_is_removed_while_the_directory_is_listed_is_left_out),
         cmocka_unit_test(a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_start),

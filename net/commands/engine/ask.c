@@ -144,7 +144,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
         return;
     }
     bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
-    if (locks && !node_enter(call->node, index)) return; /* the command will wait for the slow script first */
+    if (locks && !node_enter_merging(call->node, index)) return; /* the command will wait for the slow script first */
     place.shard = call->node->shards[index];
     if (!place_peek(call, &place) && !place_is_revoked(call, &place)) look_at_missing(call, l, call->argv[use->at], index, &place);
     if (locks) node_unlock(call->node, index);

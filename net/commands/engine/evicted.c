@@ -145,7 +145,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     }
     if (m->pins) pin(call->node, m->pins, ref.hash);
     bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
-    if (m->pins || sorted_has(&m->replaced, ref.hash) || (locks && !node_enter(call->node, index))) return; /* the command will wait for the slow script first */
+    if (m->pins || sorted_has(&m->replaced, ref.hash) || (locks && !node_enter_merging(call->node, index))) return; /* the command will wait for the slow script first */
     struct shard *shard = call->node->shards[index];
     if (!call->session && call->node->tier) tier_read_now(call->node->tier, index, ref.hash); /* no client's thread runs it */
     enum lack lack = lack_of(call, use_need(use), shard, ref);

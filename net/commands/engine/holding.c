@@ -36,7 +36,7 @@ static void wait_for(struct holding *h, uint32_t shard) {
 static enum held lock_one(struct holding *h, uint32_t shard) {
     struct node *node = h->call->node;
     if (holds(h, shard)) return HELD;
-    bool locked = h->heavy ? node_enter(node, shard) : node_try_lock(node, shard);
+    bool locked = h->heavy ? node_enter_merging(node, shard) : node_try_lock(node, shard);
     if (!locked && !h->heavy) return HELD_NOT;
     if (!locked && !h->writes && !h->waits) return HELD_SLOW;
     if (!locked) wait_for(h, shard);

@@ -313,7 +313,7 @@ enum verdict monotonic_prepare(struct call *call, const struct description *d) {
 static enum verdict gather_key(struct call *waiter, const struct call *call, const struct key_use *use) {
     uint32_t shard = use_shard(call, use, &(struct key_ref){0});
     bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
-    if (locks && !node_enter(call->node, shard)) return GATE_RUN;
+    if (locks && !node_enter_merging(call->node, shard)) return GATE_RUN;
     struct look l = look_at(call, use);
     judge(&l);
     enum remedy remedy = remedy_of(&l);

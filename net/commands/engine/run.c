@@ -155,7 +155,7 @@ static INLINED void choose(struct call *calls, size_t count, bool group, unsigne
 static INLINED bool lock(struct call *calls, size_t count, bool group, struct command_locks *locks) {
     unsigned flags = flags_of(calls, count);
     choose(calls, count, group, flags, locks);
-    bool locked = likely(locks->count == 1) ? node_enter(calls->node, locks->index[0]) : node_enter_several(calls->node, locks->index, locks->count);
+    bool locked = likely(locks->count == 1) ? node_enter_merging(calls->node, locks->index[0]) : node_enter_several(calls->node, locks->index, locks->count);
     if (unlikely(!locked)) {
         command_chosen(locks);
         return false;

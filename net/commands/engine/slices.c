@@ -1,5 +1,6 @@
 #include "net/commands/engine/slices.h"
 
+#include "lattice/merging.h"
 #include "lattice/replication/quiet.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/steps.h"
@@ -169,6 +170,21 @@ bool call_thin_keys(struct call *call, uint64_t *removed) {
 
 static const struct wait_reason BUSY_KEY = {.name = "key in slices"};
 
+/* False if the key is large, and the call may wait for it. */
+static bool merge_key(const struct call *call, struct shard *shard, uint64_t hash, bool may_wait) {
+    if (!shard_is_merging(shard)) return true;
+    if (!may_wait) shard_merge_key(shard, hash);
+    if (may_wait && !shard_try_merge_key(shard, hash)) return false;
+    if (shard_has_void(shard)) shard_remove_void(shard, call->now_ms, gossip_removes_expired(call->node->gossip));
+    if (events_collected && call->session) command_notify_plainly(call);
+    return true;
+}
+
+void call_merge_key(const struct call *call, struct bytes key) {
+    struct place place = call_locate(call, key);
+    merge_key(call, place.shard, place.ref.hash, false);
+}
+
 static bool is_busy(const struct call *call, struct shard *shard, uint64_t hash) {
     const void *reserver = shard_reserver(shard, hash);
     return reserver ? reserver != call->session : shard_is_filling(shard, hash, call->now_ms);
@@ -187,29 +203,30 @@ static bool touches_busy(const struct call *call) {
     return busy;
 }
 
-static bool has_busy_key(const struct call *call, const struct description *d, bool locks) {
+static bool has_busy_key(const struct call *call, const struct description *d, bool locks, bool may_wait) {
     bool busy = false;
-    for (size_t i = 0; i < d->keys && !busy; i++) {
+    for (size_t i = 0; i < d->keys && !(busy && may_wait); i++) {
         struct key_ref ref;
         uint32_t index = use_shard(call, &d->at[i], &ref);
-        if (locks && !node_enter(call->node, index)) continue; /* the command will wait for the slow script first */
-        busy = is_busy(call, call->node->shards[index], ref.hash);
+        if (locks && !node_enter_merging(call->node, index)) continue; /* the command will wait for the slow script first */
+        busy |= !merge_key(call, call->node->shards[index], ref.hash, may_wait) || is_busy(call, call->node->shards[index], ref.hash);
         if (locks) node_unlock(call->node, index);
     }
     return busy;
 }
 
 enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t count) {
-    if (!waiter->session || waiter->in_transaction || slices_hurry(waiter)) return GATE_RUN;
+    if (waiter->in_transaction) return GATE_RUN;
+    bool may_wait = waiter->session && !slices_hurry(waiter);
     for (const struct call *call = calls; call < calls + count; call++) {
         struct description own = {.made = false};
         bool is_described = call->description;
         if (!is_described) description_make(call, &own);
         const struct description *d = is_described ? call_description(call) : &own;
         bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
-        bool busy = !(call->command->flags & COMMAND_ALONE) && has_busy_key(call, d, locks);
+        bool busy = !(call->command->flags & COMMAND_ALONE) && has_busy_key(call, d, locks, may_wait);
         description_fini(&own);
-        if (!busy && !touches_busy(call)) continue;
+        if (!may_wait || (!busy && !touches_busy(call))) continue;
         call_park(waiter, &BUSY_KEY, waiter->mono_us + LOOK_US);
         return GATE_WAIT;
     }
@@ -218,6 +235,6 @@ enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t c
 
 enum verdict busy_prepare(struct call *call, const struct description *d) {
     if (!call->in_transaction) return busy_gather(call, call, 1);
-    if (!has_busy_key(call, d, false)) return GATE_RUN;
+    if (!has_busy_key(call, d, false, false)) return GATE_RUN;
     return gate_refuse(call, "TRYAGAIN another command is copying or removing this large key. A script waits for that if KEYS has the key");
 }

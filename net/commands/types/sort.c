@@ -12,6 +12,7 @@
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/slices.h"
 
 struct item {
     struct bytes name;
@@ -137,6 +138,7 @@ static bool find_value(struct sort *s, struct bytes pattern, struct bytes name, 
     buf_put_bytes(&s->key, name);
     buf_put(&s->key, star + 1, (size_t)(keys.data + keys.len - star - 1));
     if (!call_has_late(s->call, buf_bytes(&s->key))) return s->lacks = true, false;
+    if (node_has_busy_keys(s->call->node, s->call->now_ms)) call_merge_key(s->call, buf_bytes(&s->key));
     struct place place = call_place(s->call, buf_bytes(&s->key));
     if (place.type != (field.data ? KEY_HASH : KEY_STRING) || key_is_purged(place.shard, place.key)) return false;
     if (!field.data) {
