@@ -211,7 +211,9 @@ static void ask_for_too_much(void) {
 static void a_process_without_memory_says_so_and_aborts(void **state) {
     (void)state;
     assert_int_equal(WTERMSIG(status_of(ask_for_too_much)), SIGABRT);
-    assert_string_equal(text_of("file"), "anneal: out of memory: 1152921504606846976 bytes were refused\n");
+    char *said = (char *)text_of("file"), *of_qemu = strstr(said, "qemu: uncaught target signal");
+    if (of_qemu) *of_qemu = 0;
+    assert_string_equal(said, "anneal: out of memory: 1152921504606846976 bytes were refused\n");
 }
 #endif
 
