@@ -113,8 +113,6 @@ SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands memcached node
 CLEARING = $(call once,CLEARING,$(if $(findstring x86_64,$(shell $(CC) -dumpmachine)),-mmemset-strategy=vector_loop:512:noalign$(comma)libcall:-1:noalign))
 WHOLE    = $(if $(LTO),$(LTO) -fno-plt $(if $(findstring clang,$(CC)),,$(CLEARING)))
 $(call obj,$(filter $(SERVING),$(NODE))): CFLAGS += $(if $(LTO),$(WHOLE) -ffat-lto-objects)
-# The functions that most requests run share a few pages, which saves TLB misses. gold and mold read no such script.
-HOT_FIRST = $(if $(and $(LTO),$(shell $(CC) $(LINK) -Wl,--version 2>&1 | grep '^GNU ld')),-ffunction-sections -Wl$(comma)-T$(comma)$(BUILD)/hot.ld)
 # Some linkers lose a wrapper in that step.
 $(call obj,net/script/strings.c): CFLAGS += -fno-lto
 # That link takes half a minute, so make run and make test go without it (QUICK_LINK=1). They leave a mark, and other targets link again.
@@ -559,12 +557,8 @@ $(addprefix $(BUILD)/test/bench/,cold seen users writers): $(BUILD)/%: $(BUILD)/
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(BUILD)/hot.ld: net/server/hot_functions.txt
-	@mkdir -p $(@D)
-	@{ echo 'SECTIONS { .text.hot : {'; sed -E '/^#/d; s/[^ ]+/*(.text.& .text.&.*)/g' $<; echo '} } INSERT BEFORE .text;'; } >$@
-
-$(BUILD)/anneal-server: $(call obj,$(NODE) net/main/main.c) $(BUILD)/hot.ld $(if $(QUICK_LINK),,$(if $(wildcard $(QUICKLY_LINKED)),link-again))
-	$(call run,link $@)$(CC) $(OPT) $(if $(QUICK_LINK),$(LDFLAGS),$(WHOLE) $(HOT_FIRST) $(filter-out -fno-lto,$(LDFLAGS))) $(NNG_LDFLAGS) $(filter %.o,$^) \
+$(BUILD)/anneal-server: $(call obj,$(NODE) net/main/main.c) $(if $(QUICK_LINK),,$(if $(wildcard $(QUICKLY_LINKED)),link-again))
+	$(call run,link $@)$(CC) $(OPT) $(if $(QUICK_LINK),$(LDFLAGS),$(WHOLE) $(filter-out -fno-lto,$(LDFLAGS))) $(NNG_LDFLAGS) $(filter %.o,$^) \
 	    -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
 	@$(if $(and $(QUICK_LINK),$(LTO)),touch,rm -f) $(QUICKLY_LINKED)
 	@$(if $(NNG_IS_WRAPPED),,echo "warning: built without the workarounds for nng: $(NNG_VERSION) is $(if $(NNG_SHARED),a shared library,untested)." \
