@@ -68,6 +68,7 @@ static void continue_sums(struct gossip *g, uint32_t s) {
     fine_sums_ask(p->sums, &p->asked);
     fine_sums_free(p->sums);
     p->sums = NULL;
+    p->scan_ms = (uint32_t)((g->now.mono_us - p->asked_us) / MS);
     struct member *m = member_find(g, p->peer);
     if (m && m->up && !atomic_load(&g->paused)) pull_send(g, s, m);
 }

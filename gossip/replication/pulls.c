@@ -104,9 +104,11 @@ void pull_send(struct gossip *g, uint32_t shard, struct member *m) {
 }
 
 #define REPEATS_MAX 8u
+#define SCANS_AWAITED 4 /* the sender may read its shard twice before its first piece, and may be slower */
 
 /* A member answers in order. While its answers to earlier pulls keep coming it is only slow, and asking again would add to its load. */
 static bool is_awaited(struct gossip *g, struct member *m, const struct pull *p) {
+    if (g->now.mono_us - p->asked_us < SCANS_AWAITED * (int64_t)p->scan_ms * MS) return true;
     if (member_has_flow(g, m)) return !flow_is_overdue(g, m, TRAFFIC_ANSWERS, p->asked_us, PULL_TIMEOUT_MS * MS);
     int64_t since = m->transfer.progress_us > p->asked_us ? m->transfer.progress_us : p->asked_us;
     const struct member_pulls *last = &m->replication->pulls;
@@ -291,10 +293,12 @@ void pulls_end(struct gossip *g, struct member *m) {
     *p = (struct member_pulls){.timeout_raised_us = p->timeout_raised_us};
 }
 
-static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard) {
+/* NULL if there is no room, or the pull repeats one whose slices are under way. */
+static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard, uint64_t token) {
     assert(p->requests); /* the member is present */
     for (uint32_t i = 0; i < p->request_count; i++) {
         if (p->requests[i].shard != shard) continue;
+        if (p->requests[i].sliced && p->requests[i].token == token) return NULL;
         pull_request_fini(&p->requests[i]);
         return &p->requests[i];
     }
@@ -316,7 +320,7 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         summary.value_bytes = value_bytes_for(g, from);
         summary.large_bytes = member_has_flow(g, from) ? LARGE_VALUE_BYTES : 0;
         struct bytes rest = wire_read_bytes(r);
-        struct pull_request *request = r->bad ? NULL : request_slot(&from->replication->pulls, s);
+        struct pull_request *request = r->bad ? NULL : request_slot(&from->replication->pulls, s, token);
         if (request) {
             *request = (struct pull_request){.shard = s, .token = token, .summary = summary};
             buf_put_bytes(&request->rest, rest);

@@ -26,6 +26,7 @@ struct pull {
     uint64_t counted;       /* their memory: see queues_count */
     struct buf rest;        /* what to send to get the next piece */
     uint32_t repeats;       /* how often that piece was asked for again */
+    uint32_t scan_ms;       /* how long the sums took here */
 };
 
 /* One shard, as gossip sees it. */
