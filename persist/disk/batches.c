@@ -65,7 +65,13 @@ static void tie(struct batches *b, uint32_t shard) {
     lanes_mark(&b->tied, shard);
 }
 
-/* A shard that was only read counts if it has unlogged writes: an acknowledged COPY must not outlast the write that it has copied. */
+/* Each commit begins with lane 0. */
+static void mark_for_all_threads(struct batches *b, uint32_t shard) {
+    atomic_fetch_or(lanes_at(&b->dirty, 0) + shard / 64, UINT64_C(1) << (shard % 64));
+}
+
+/* A shard that was only read counts if it has unlogged writes: an acknowledged COPY must not outlast the write that it has copied.
+ * Nor may any write outlast an earlier command that held all shards: SWAPDB writes one shard, but changes which keys all later writes mean. */
 void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count) {
     struct batches *b = &k->batches;
     if (!wal_is_on(k)) return;
@@ -76,6 +82,7 @@ void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t coun
         const struct logged *l = &b->logged[shards[i]];
         bool wrote = shard_wrote_since_mark(shard);
         if (wrote && written > 1) tie(b, shards[i]);
+        if (wrote && count == k->config.shard_count) mark_for_all_threads(b, shards[i]);
         if (wrote || l->position != shard_own(shard) || !sections_has_ended(&b->passes, l->claim)) lanes_mark(&b->dirty, shards[i]);
     }
     if (written > 1 && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);

@@ -156,7 +156,8 @@ static void append_directly(struct journal *j, uint16_t kind, struct buf *record
     enum status status = j->disk.append_shared(j->disk.self, j->file, buf_bytes(record));
     if (counted) queues_count(j->queues, QUEUE_DISK, &counted, 0);
     if (status == STATUS_OK) {
-        lanes_add(&j->direct_bytes, record->len);
+        /* Not lanes_add, which is relaxed: a sync that counts these bytes must find them in the file. */
+        atomic_fetch_add(lanes_at(&j->direct_bytes, lanes_own(&j->direct_bytes)), record->len);
     } else {
         pthread_mutex_lock(&j->lock);
         j->failed = status;

@@ -123,14 +123,18 @@ static void restart(void (*end)(struct disk_sim *)) {
     start();
 }
 
+static void set_key(struct shard *shard, const struct write *one) {
+    uintptr_t key = (uintptr_t)one;
+    shard_set(shard, shard_ref(shard, bytes_of(&key, sizeof key)), bytes_str("v"), false, 1);
+}
+
 static void run_write(const struct write *one) {
     size_t count = one->shards[0] == one->shards[1] ? 1 : 2;
-    uintptr_t key = (uintptr_t)one;
     for (size_t i = 0; i < count; i++) {
         struct shard *shard = w.shards[one->shards[i]];
         shard_lock(shard);
         shard_mark_own(shard);
-        shard_set(shard, shard_ref(shard, bytes_of(&key, sizeof key)), bytes_str("v"), false, 1);
+        set_key(shard, one);
     }
     if (count > 1) keeper_dirty_together(w.keeper, one->shards, count);
     while (count--) {
@@ -254,6 +258,48 @@ static void a_commit_logs_what_its_commands_have_read_and_what_background_thread
     close_world();
 }
 
+/* Holds the first shards, and writes the first of those. */
+static void run_wide_command(unsigned lane, uint32_t held, uint32_t written) {
+    uint32_t shards[SHARDS];
+    lane_of_thread = lane;
+    for (uint32_t s = 0; s < held; s++) {
+        shards[s] = s;
+        shard_lock(w.shards[s]);
+        shard_mark_own(w.shards[s]);
+    }
+    w.writes[lane][0] = (struct write){.shards = {0, written - 1}};
+    for (uint32_t s = 0; s < written; s++) set_key(w.shards[s], w.writes[lane]);
+    keeper_dirty_together(w.keeper, shards, held);
+    for (uint32_t s = 0; s < held; s++) shard_unlock(w.shards[s]);
+}
+
+/* Without a SWAPDB, the later write would come back in another database. */
+static void a_commit_logs_earlier_commands_that_held_all_shards(void **state) {
+    (void)state;
+    for (uint32_t written = 1; written <= 2; written++) {
+        open_world(1, SYNC_NO, false);
+        run_wide_command(1, SHARDS, written);
+        commit(write_in(2, 5, 5));
+        restart(disk_sim_kill);
+        assert_true(has_part(w.writes[1], 0));
+        check_writes();
+        close_world();
+    }
+}
+
+static void a_transaction_of_any_width_is_one_record(void **state) {
+    (void)state;
+    for (uint32_t width = 2; width <= SHARDS; width++) {
+        open_world(1, SYNC_NO, false);
+        run_wide_command(1, width, width);
+        commit(w.writes[1]);
+        restart(disk_sim_kill);
+        assert_int_equal(w.recovery.messages, 1);
+        check_writes();
+        close_world();
+    }
+}
+
 static void a_sync_covers_the_writes_of_all_threads(void **state) {
     (void)state;
     open_world(1, SYNC_NO, false);
@@ -359,6 +405,8 @@ int main(void) {
         cmocka_unit_test(a_write_waits_for_the_append_that_has_its_delta_or_the_one_before),
         cmocka_unit_test(a_commit_logs_the_whole_transactions_that_share_its_shards),
         cmocka_unit_test(a_commit_logs_what_its_commands_have_read_and_what_background_threads_have_written),
+        cmocka_unit_test(a_commit_logs_earlier_commands_that_held_all_shards),
+        cmocka_unit_test(a_transaction_of_any_width_is_one_record),
         cmocka_unit_test(a_sync_covers_the_writes_of_all_threads),
         cmocka_unit_test(a_new_log_does_not_part_the_pieces_of_an_image),
         cmocka_unit_test(acknowledged_writes_and_whole_transactions_survive_crashes_and_torn_appends),
