@@ -83,3 +83,21 @@ def test_a_client_that_reads_late_gets_its_earlier_replies_whole(cluster):
         assert all(replies.readline() == b"$1000000\r\n" and replies.readline() == value + b"\r\n" for _ in range(40))
         assert first_words(replies, 1) == ["-MISCONF"]
         assert a.get("before") == b"1"
+
+
+@pytest.mark.long
+def test_a_script_that_has_written_runs_to_its_end(cluster):
+    a = cluster.clients[0]
+    a.config_set("busy-reply-threshold", 600000)
+    pause = "redis.call('publish', 'begun', '') while redis.call('pubsub', 'numsub', 'go')[2] == 0 do end"
+    with a.pubsub() as listener:
+        listener.subscribe("begun")
+        assert listener.get_message(timeout=60)
+        replies = sent(cluster, f"""EVAL "redis.call('incr', 'n') {pause} redis.call('incr', 'n')" 1 n""")
+        assert listener.get_message(timeout=60)
+        with no_room(cluster):
+            assert first_words(sent(cluster, "SET other 1"), 1) == ["-MISCONF"]
+            listener.subscribe("go")
+            assert first_words(replies, 1) == ["-MISCONF"]
+            assert first_words(sent(cluster, """EVAL "redis.call('incr', 'n')" 1 n"""), 1) == ["-MISCONF"]
+    assert a.get("n") == b"2"

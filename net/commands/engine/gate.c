@@ -111,20 +111,25 @@ INLINED bool gate_disk_failed(struct call *call) {
     return failure != STATUS_OK;
 }
 
+/* Slices, and a script that has written, must not stop halfway. */
+static INLINED bool has_begun_writing(const struct call *call) {
+    return wait_must_end(&call->session->wait) || (call->holding && call->holding->writes);
+}
+
 static INLINED enum verdict admit_disk(struct call *call, unsigned flags) {
     size_t before = call->out->len;
-    if (!(flags & COMMAND_WRITE) || wait_must_end(&call->session->wait)) return GATE_RUN; /* slices must not stop halfway */
+    if (!(flags & COMMAND_WRITE) || has_begun_writing(call)) return GATE_RUN;
     if (likely(!gate_disk_failed(call))) return GATE_RUN;
     if (!routing_stores_elsewhere(call)) return GATE_REFUSE;
     call->out->len = before;
     return GATE_RUN;
 }
 
-/* Work that has begun must not stop halfway. The source of an import has acknowledged its writes already. */
+/* The source of an import has acknowledged its writes already. */
 static INLINED enum verdict admit_guarded(struct call *call, unsigned flags) {
     const struct session *s = call->session;
     if (likely(!(flags & COMMAND_WRITE) || !atomic_load_explicit(&s->host->write_guards.troubles, memory_order_relaxed))) return GATE_RUN;
-    if (s->imports || wait_must_end(&s->wait) || (call->holding && call->holding->writes)) return GATE_RUN;
+    if (s->imports || has_begun_writing(call)) return GATE_RUN;
     const char *refusal = write_guards_refusal(s->host);
     return refusal && !routing_stores_elsewhere(call) ? gate_refuse(call, refusal) : GATE_RUN;
 }
