@@ -17,9 +17,9 @@
 
 static int64_t clock_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
 
-INLINED static bool is_untimed(const struct session *s) { return s->report && s->report->is_untimed; }
+static bool is_untimed(const struct session *s) { return s->report && s->report->is_untimed; }
 
-int64_t command_slower_us(const struct session *s) {
+INLINED int64_t command_slower_us(const struct session *s) {
     return s->report ? s->report->slower_us : config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
 }
 
