@@ -230,10 +230,14 @@ static bool leave_for_later(struct room *room, uint64_t most, uint64_t bytes) {
     return late + bytes <= most / SLACK_PART && atomic_compare_exchange_strong(&room->late, &late, late + bytes);
 }
 
-/* Keys that go together share a lock, a sample and a delta, and their cache misses overlap. So a round also makes room for the next writes. */
-static uint64_t bytes_ahead(const struct node *node, uint32_t shard, uint64_t most) {
-    uint64_t part = max_u64(AHEAD_PART, shard_resident_count(node->shards[shard]) / AHEAD_KEYS);
-    return max_u64(min_u64(most / node->shard_count / part, AHEAD_BYTES), atomic_load_explicit(&node->memory.step, memory_order_relaxed));
+/* Keys that go together share a lock, a sample and a delta, and their cache misses overlap. So a round also makes room for the next writes.
+ * It takes only a small part of the keys that the policy allows, or the order among those would be lost. */
+static uint64_t bytes_ahead(const struct node *node, uint32_t shard, const struct eviction *how, uint64_t most) {
+    uint64_t keys = shard_resident_count(node->shards[shard]), step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
+    uint64_t allowed = how->expiring ? min_u64(keys, shard_expiring_count(node->shards[shard])) : keys;
+    if (!allowed || how->takes_watched) return step;
+    uint64_t part = max_u64(AHEAD_PART * keys / allowed, keys / AHEAD_KEYS);
+    return max_u64(min_u64(most / node->shard_count / part, AHEAD_BYTES), step);
 }
 
 struct search {
@@ -253,7 +257,7 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         how.takes_watched = vain >= VAIN_MOST && !spares && (how.how == EVICT_KEYS || how.how == EVICT_OLDEST);
-        size_t evicted = evict_from(node, shard, &how, rng, min_u64(over, AT_ONCE_BYTES) + bytes_ahead(node, shard, most));
+        size_t evicted = evict_from(node, shard, &how, rng, min_u64(over, AT_ONCE_BYTES) + bytes_ahead(node, shard, &how, most));
         keys += evicted;
         vain = evicted ? 0 : vain + 1;
         all += vain > SPARING_MOST;

@@ -83,6 +83,23 @@ def test_a_lone_node_deletes_keys_by_the_policy(lone, policy):
         assert sum(lone.exists(f"key:{i}") for i in range(29000, 30000)) > 900
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("watches", [False, True])
+def test_a_node_with_little_choice_does_not_evict_ahead(watches):
+    """Either few keys expire, or all of those are watched."""
+    with Cluster(1, "--shards", "1", "--maxmemory", "1gb", "--maxmemory-policy", "volatile-ttl") as cluster:
+        client, value = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=20), "x" * 2000
+        keys = [f"key:{i}" for i in range(600)]
+        for i, key in enumerate(keys):
+            client.set(key, value, ex=1000 * (i + 1) if watches or i < 12 else None)
+        if watches:
+            client.execute_command("WATCH", *keys)
+        client.config_set("maxmemory", used(client) + 10000)
+        while not evicted(client):
+            client.set(f"new:{client.dbsize()}", value)
+        assert evicted(client) <= 6
+
+
 @pytest.fixture
 def pair():
     """A node without a limit, and one that holds a fifth of its data."""
