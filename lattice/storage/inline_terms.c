@@ -57,6 +57,16 @@ static void add_agenda(struct shard *shard, void **small, struct agenda agenda) 
 
 /* -------------------------------------------------------------------- terms */
 
+uint64_t key_term_count(const struct key *key) {
+    const struct part *part = key_part(key, KIND_TERM);
+    if (!small_has_agenda(key)) return part ? part->live : 0;
+    struct small_walk walk = small_walk(key);
+    uint64_t count = 0;
+    for (const struct field *host; (host = small_next_host(&walk));)
+        for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) count += has_term(host, sort);
+    return count;
+}
+
 static enum term_sort sort_of(struct bytes name) { return name.data[name.len - 1]; }
 static bool is_term_name(struct bytes name) { return name.len && name.data[name.len - 1] < TERM_SORTS; }
 static uint64_t host_hash(const struct shard *shard, struct bytes name) { return shard_field_hash(shard, KIND_FIELD, term_field(name)); }

@@ -21,6 +21,7 @@
 /* The hash field with this name, even if it was removed; NULL if it has no bytes. */
 struct field *inline_host(const struct key *key, struct bytes name, uint64_t field_hash);
 void inline_read(const struct shard *shard, const struct key *key, const struct field *host, struct trailer *out); /* `host` may be NULL */
+uint64_t key_term_count(const struct key *key);                                                                    /* inline and separate */
 
 struct inline_place {
     struct field *host;

@@ -2,7 +2,9 @@
 #include <stdio.h>
 
 #include "lattice/cache/reclaim.h"
+#include "lattice/cache/uses.h"
 #include "lattice/shard.h"
+#include "lattice/storage/ghosts.h"
 #include "lattice/storage/level.h"
 #include "lattice/storage/trailer.h"
 #include "test/unit/lattice_cast.h"
@@ -93,7 +95,7 @@ static void a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices(
     struct shard *deletes = cast.shard[A], *evicts = cast.shard[B];
     uint64_t before = data_bytes(evicts);
     shard_set_elsewhere(evicts, shard_applied(evicts));
-    shard_evict_key(evicts, &(struct eviction){.how = EVICT_VALUES}, hash().hash, now_ms);
+    shard_evict_key(evicts, &(struct eviction){.how = EVICT_VALUES, .all_sizes = true}, hash().hash, now_ms);
     while (shard_reclaim(evicts, true, now_ms)) assert_in_range(data_bytes(evicts), 0, before + before / 20);
     assert_true(shard_evicted_count(evicts) > 7000);
     assert_int_equal(shard_digest(evicts), shard_digest(deletes));
@@ -101,6 +103,25 @@ static void a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices(
     while (shard_thin(deletes, hash().hash, now_ms)) assert_in_range(data_bytes(deletes), 0, before);
     assert_int_equal(shard_key_count(deletes), 0);
     cast_fini(&cast);
+}
+
+/* The ghost of a term is larger than the term. */
+static void eviction_counts_the_ghosts_of_terms(void **state) {
+    (void)state;
+    for (unsigned fields = 6000; fields >= 10; fields /= 600) {
+        begin();
+        write_all(HSETEX, fields);
+        write_all(HEXPIRE, fields);
+        struct shard *shard = cast.shard[B];
+        uint64_t before = data_bytes(shard), estimate = key_ghost_bytes(found_at(B));
+        shard_set_elsewhere(shard, shard_applied(shard));
+        shard_evict_key(shard, &(struct eviction){.how = EVICT_VALUES}, hash().hash, now_ms);
+        while (shard_reclaim(shard, true, now_ms)) {
+        }
+        assert_in_range(data_bytes(shard), 0, before);
+        assert_int_equal(estimate, 3 * fields * GHOST_OTHER_BYTES);
+        cast_fini(&cast);
+    }
 }
 
 /* ------------------------------------------------------------------ content */
@@ -241,6 +262,7 @@ int main(void) {
         cmocka_unit_test(an_expiry_takes_at_most_32_bytes),
         cmocka_unit_test(a_hash_that_loses_its_expiries_frees_their_bytes),
         cmocka_unit_test(a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices),
+        cmocka_unit_test(eviction_counts_the_ghosts_of_terms),
         cmocka_unit_test(a_trailer_keeps_every_bit_of_its_terms),
         cmocka_unit_test(fields_with_equal_tags_expire_at_their_own_times),
         cmocka_unit_test(replicas_agree_while_hashes_change_their_forms),
