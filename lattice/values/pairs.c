@@ -40,6 +40,7 @@ static bool has_room(const struct block *b, struct pair pair) {
 }
 
 static void add_block(struct pairs *p, uint64_t rank, const struct pair *sorted, size_t count, struct mem_account *account) {
+    assert(count);
     struct block head = {.base = sorted->key, .count = (uint8_t)count};
     uint64_t values = 0;
     for (size_t i = 0; i < count; i++) values |= sorted[i].value;
