@@ -105,7 +105,7 @@ bool shard_has_value(const struct shard *shard, uint64_t key_hash) {
 /* The replication log names the key of each recent write. Any older write may have changed this key. */
 void shard_key_history(const struct shard *shard, uint64_t key_hash, struct vclock *dots) {
     const struct shard_replication *r = replication_of(shard);
-    bool reads_log = r->log.count <= RECORDS_MAX;
+    bool reads_log = r->log.count <= RECORDS_MAX && !r->unmerged; /* `forgotten` rises when the merge ends */
     struct record record;
     VCLOCK_EACH(e, shard_applied(shard)) {
         vclock_raise(dots, e->replica, reads_log ? min_u64(e->counter, vclock_get(&r->forgotten, e->replica)) : e->counter);

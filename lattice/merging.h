@@ -4,6 +4,7 @@
  * needs it. So while shard_is_merging:
  *
  *   a command            calls shard_merge_key for each of its keys
+ *   internal keys        are merged already, and may be used
  *   deltas of own writes are built as always
  *   eviction             spares unmerged keys, which count as reserved (replication/reserved.h)
  *   all other work       waits, or calls shard_finish_merge

@@ -134,7 +134,7 @@ static bool enter(struct shared_users *s, bool now, int64_t now_us) {
     }
     bool reads_disk = atomic_load(&h->loading) && !atomic_load(&h->joining);
     return !reads_disk && now_us >= s->look_us && s->changes != atomic_load(&h->node->code.changes) &&
-           node_enter(h->node, h->node->code.shard);
+           node_enter_merging(h->node, h->node->code.shard);
 }
 
 void shared_users_follow(struct shared_users *s, bool now, struct session *by) {

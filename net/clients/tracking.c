@@ -331,7 +331,7 @@ void tracking_elsewhere_flushed(struct trackers *t) {
 
 bool tracking_keys_moved(struct trackers *t, uint32_t shard, bool (*has_moved)(const void *arg, struct bytes key), const void *arg) {
     if (!atomic_load(&t->clients)) return true;
-    if (!node_enter(t->host->node, shard)) return false;
+    if (!node_enter_merging(t->host->node, shard)) return false;
     uint64_t *hashes = mem_alloc((t->shards[shard].table.count + 1) * sizeof *hashes);
     size_t at = 0, count = 0;
     for (const struct read_key *key; (key = table_next(&t->shards[shard].table, &at));)

@@ -180,7 +180,7 @@ void waiters_wake(struct waiters *w) {
 
 bool waiters_try_wake(struct waiters *w) {
     for (uint32_t i = 0; i < w->shard_count; i++) {
-        if (!node_enter(w->shards[i].node, i)) return false;
+        if (!node_enter_merging(w->shards[i].node, i)) return false;
         wake_shard(&w->shards[i]);
         node_unlock(w->shards[i].node, i);
     }

@@ -2,6 +2,7 @@
 
 #include "core/big_endian.h"
 #include "lattice/cache/revoked.h"
+#include "lattice/merging.h"
 #include "net/node/node.h"
 
 static void join_purge(struct shard *shard, const struct express_copy *copy, int64_t now_ms) {
@@ -16,7 +17,8 @@ bool node_apply_invalidation(void *self, const struct express_copy *copy, bool *
     int64_t now_ms = node_now(node).wall_ms;
     bool revokes = copy->kind == EXPRESS_REVOKE;
     if (atomic_load(&node->refused) || copy->shard != (revokes ? node_shard_of(node, copy->name) : node->purges.shard)) return true;
-    if (atomic_load(&node->room.replays) || !node_enter(node, copy->shard)) return false;
+    if (atomic_load(&node->room.replays) || !node_enter_merging(node, copy->shard)) return false;
+    if (revokes) shard_merge_key(shard, shard_ref(shard, copy->name).hash);
     if (revokes)
         shard_join_revocation(shard, copy->name, (int64_t)copy->time, copy->stamp, now_ms);
     else

@@ -111,7 +111,7 @@ static void keep_changed(void *self, uint32_t shard) {
 static void finish_merge(struct node *node, uint32_t shard);
 /* Not for the store, whose streams come one by one, and so show parts of keys. */
 static void keep_pulled(void *self, uint32_t shard) {
-    if (((struct node *)self)->keeper) finish_merge(self, shard);
+    finish_merge(self, shard);
     keep_changed(self, shard);
 }
 static bool log_lags(void *self, uint32_t shard) {
@@ -552,8 +552,9 @@ static void keep_own_writes(struct node *node, uint32_t shard) {
 
 /* The log gets an image, from which a restart could not tell which writes the merge has called for (lattice/cache/revival.h). */
 static void finish_merge(struct node *node, uint32_t shard) {
-    locked(node, shard);
-    if (!shard_wrote_since_mark(node->shards[shard])) return;
+    if (node->keeper) locked(node, shard);
+    bool repairs = node->keeper && shard_wrote_since_mark(node->shards[shard]);
+    if (!repairs && !salvage_dropped_count(node->salvage)) return; /* a merge that drops increments writes in its last slice */
     gossip_dirty(node->gossip, shard);
     keep_own_writes(node, shard);
 }

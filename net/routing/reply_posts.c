@@ -68,7 +68,7 @@ static bool purge(struct host *h, const struct item *item) {
                         now.mono_us,
                         &(struct session){.host = h},
                         .holds_every_shard = true};
-    if (!node_enter(h->node, h->node->purges.shard)) return false;
+    if (!node_enter_merging(h->node, h->node->purges.shard)) return false;
     call.command->handler(&call);
     node_unlock(h->node, h->node->purges.shard);
     buf_fini(&unread);

@@ -1,6 +1,7 @@
 /*   record := time counters item      counters := (source counter)*, as one text */
 #include "net/slots/event_stream.h"
 
+#include "lattice/merging.h"
 #include "lattice/values/hash.h"
 #include "net/routing/event_backlog.h"
 #include "net/routing/expiry_events.h"
@@ -77,8 +78,9 @@ static void note_sent(struct event_stream *s, uint32_t shard) {
     pthread_mutex_unlock(&s->lock);
 }
 
+/* During a merge, the shard's vector covers writes whose events are yet to come. */
 void event_stream_note_sent(struct host *h, uint32_t shard) {
-    if (keeps_backlog(h)) note_sent(host_group(h)->events, shard);
+    if (keeps_backlog(h) && !shard_is_merging(h->node->shards[shard])) note_sent(host_group(h)->events, shard);
 }
 
 /* Some writes cause no event on this node, such as those that it has loaded. */

@@ -50,7 +50,7 @@ static bool join_in(struct node *node, enum book_kind home, struct bytes facts, 
     size_t bytes;
     if (!next_in(&u, home, &fact, &bytes)) return true;
     uint32_t index = home == BOOKS ? node->purges.shard : book_shard(node, home);
-    if (!node_enter(node, index)) return false;
+    if (!node_enter_merging(node, index)) return false;
     int64_t now_ms = node_now(node).wall_ms;
     struct book book = home == BOOKS ? (struct book){0} : book_open(node, home, now_ms);
     do {

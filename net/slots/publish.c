@@ -1,5 +1,6 @@
 /* Any thread may **learn** of newer claims (claims.h). The migration thread **publishes** them in the slot map, which routing reads. */
 #include "core/log.h"
+#include "lattice/merging.h"
 #include "net/routing/copy_index.h"
 #include "net/slots/group.h"
 #include "net/slots/plan.h"
@@ -122,10 +123,14 @@ static bool publish_range(struct slot_map *a, const struct slot_range *range) {
         shards[count++] = s;
     for (size_t i = 0; i < count && old & SLOT_FROZEN; i++) expire_catch_up(a->node, shards[i]); /* expired keys were not copied */
     if (!node_enter_several(a->node, shards, count)) return false;
-    note_thawed(a, range, word);
-    store_words(a, range, word);
+    bool is_due = true; /* expire_catch_up skips a shard that is merging */
+    for (size_t i = 0; i < count && old & SLOT_FROZEN; i++) is_due &= !shard_is_merging(a->node->shards[shards[i]]);
+    if (is_due) {
+        note_thawed(a, range, word);
+        store_words(a, range, word);
+    }
     while (count) node_unlock(a->node, shards[--count]);
-    return true;
+    return is_due;
 }
 
 static struct holders holders_of(struct slot_map *a, const struct map *map) {

@@ -202,3 +202,25 @@ def test_clients_see_all_or_nothing_of_a_large_shard_that_catches_up():
             node.stop()
         cluster.start(1, "--join-patience-ms", "0")
         assert redis.Redis("127.0.0.1", cluster.ports[1]).execute_command("ANNEAL", "DIGEST") == digest
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("policy", ["everysec", "always"])
+def test_writes_during_a_catch_up_survive_a_crash(policy):
+    fill = "for i = 1, ARGV[1] do redis.call('SET', '{t}' .. i, ARGV[2]) end"
+    with Cluster(2, "--appendonly", "yes", "--appendfsync", policy, "--gossip-log-bytes", "1mb") as cluster:
+        sender, asker = cs = connect(cluster)
+        sender.eval(fill, 1, "{t}", 2 * MANY, "old")
+        agree(cs)
+        asker.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        sender.eval(fill, 1, "{t}", 2 * MANY, "new")
+        asker.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: any(asker.get("{t}1") == b"new" for _ in range(1000)), 60)
+        writes = asker.pipeline(transaction=False).execute_command("DEBUG", "GOSSIP", "PAUSE")
+        writes.delete("{t}1").execute_command("REVOKE", "{t}2", "EX", 600).append("{t}3", "er").execute()
+        cluster.nodes[1].kill()
+        cluster.start(1)
+        agree(cs := connect(cluster))
+        for c in cs:
+            assert c.mget("{t}1", "{t}2", "{t}3", "{t}4") == [None, None, b"newer", b"new"]
+            assert c.dbsize() == 2 * MANY - 2

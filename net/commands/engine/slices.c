@@ -170,13 +170,17 @@ bool call_thin_keys(struct call *call, uint64_t *removed) {
 
 static const struct wait_reason BUSY_KEY = {.name = "key in slices"};
 
+static void after_merge(const struct call *call, struct shard *shard) {
+    if (shard_has_void(shard)) shard_remove_void(shard, call->now_ms, gossip_removes_expired(call->node->gossip));
+    if (events_collected && call->session) command_notify_plainly(call);
+}
+
 /* False if the key is large, and the call may wait for it. */
 static bool merge_key(const struct call *call, struct shard *shard, uint64_t hash, bool may_wait) {
     if (!shard_is_merging(shard)) return true;
     if (!may_wait) shard_merge_key(shard, hash);
     if (may_wait && !shard_try_merge_key(shard, hash)) return false;
-    if (shard_has_void(shard)) shard_remove_void(shard, call->now_ms, gossip_removes_expired(call->node->gossip));
-    if (events_collected && call->session) command_notify_plainly(call);
+    after_merge(call, shard);
     return true;
 }
 
@@ -233,8 +237,20 @@ enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t c
     return GATE_RUN;
 }
 
+/* In a transaction or script, KEYS and its kin must agree with the commands around them. */
+static void merge_listed_keys(const struct call *call) {
+    unsigned lists = COMMAND_EVERY_SHARD | COMMAND_READ;
+    if ((call->command->flags & lists) != lists || !call->holds_every_shard) return;
+    for (uint32_t i = 0; i < call->node->shard_count; i++) {
+        if (!shard_is_merging(call->node->shards[i])) continue;
+        shard_finish_merge(call->node->shards[i]);
+        after_merge(call, call->node->shards[i]);
+    }
+}
+
 enum verdict busy_prepare(struct call *call, const struct description *d) {
     if (!call->in_transaction) return busy_gather(call, call, 1);
+    merge_listed_keys(call);
     if (!has_busy_key(call, d, false, false)) return GATE_RUN;
     return gate_refuse(call, "TRYAGAIN another command is copying or removing this large key. A script waits for that if KEYS has the key");
 }

@@ -6,6 +6,7 @@
 #include "core/fifo.h"
 #include "core/minmax.h"
 #include "gossip/services/lost_writes.h"
+#include "lattice/merging.h"
 #include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
@@ -179,8 +180,9 @@ static void tell_removals(struct host *h) {
     struct buf changes = copy_index_take_changes(host_copy_index(h));
     for (size_t at = 0; at < changes.len; at += sizeof(struct copy_change)) {
         const struct copy_change *c = (const struct copy_change *)(changes.data + at);
-        if (!node_enter(h->node, c->shard)) continue;
-        monotonic_note_change(leaf_dependencies(((struct invalidations *)c->holder)->leaf), h->node, c->shard, c->key_hash);
+        if (!node_enter_merging(h->node, c->shard)) continue;
+        if (shard_try_merge_key(h->node->shards[c->shard], c->key_hash))
+            monotonic_note_change(leaf_dependencies(((struct invalidations *)c->holder)->leaf), h->node, c->shard, c->key_hash);
         node_unlock(h->node, c->shard);
     }
     buf_fini(&changes);

@@ -76,7 +76,7 @@ static void end_copies(struct migrator *m) {
         struct key_ref ref;
         uint32_t shard = node_locate(m->node, unpack_text(&u), &ref);
         if (claim_concerns(ranges_find(&m->map.claims, slot_of(database_shown(ref.name))), m->group)) continue; /* by a newer map */
-        if (!node_enter(m->node, shard)) return;
+        if (!node_enter_merging(m->node, shard)) return;
         shard_unrevoke(m->node->shards[shard], ref, node_now(m->node).wall_ms);
         node_unlock(m->node, shard);
     }
