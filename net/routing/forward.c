@@ -303,6 +303,7 @@ static void end_batch(struct session *s) {
     f->count = f->bytes = 0;
     f->kinds = KEYS_NONE;
     f->is_sent = f->is_alone = f->blocks = f->writes = f->holds_messages = f->defers_message = f->reads_several = false;
+    memset(f->read_slots, 0, sizeof f->read_slots);
 }
 
 static void put_own_reply(struct session *s, const struct forwarded *e, struct buf *out) {

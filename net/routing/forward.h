@@ -15,6 +15,8 @@
 #include "net/routing/route.h"
 #include "net/routing/routing.h"
 
+#define READ_SLOT_WORDS 16U
+
 struct session_routing {
     unsigned located_at; /* slot_map.changes when the command's keys were found to be local; 0: check them */
     bool is_remote;      /* the session serves a client of another node */
@@ -49,6 +51,8 @@ struct session_routing {
     struct fifo_link detached;
     const struct rule *watched_rule; /* at the first forwarded WATCH of the transaction; may be NULL */
     unsigned watched_slot;           /* of the forwarded WATCHes (cross_slot.c) */
+    /* A bit for each slot that the batch reads elsewhere. Several slots share one. */
+    uint64_t read_slots[READ_SLOT_WORDS];
 };
 
 static inline struct session_routing *session_routing(struct session *s) {

@@ -109,6 +109,7 @@ void forward_read(struct call *call, unsigned group, unsigned slot) {
     struct session *s = call->session;
     struct forward_options kind = {.destination = group};
     struct bytes copy = {0};
+    uint64_t *read = &session_routing(s)->read_slots[slot / 64 % READ_SLOT_WORDS], bit = UINT64_C(1) << (slot % 64);
     if (may_use_copy(call) && hot_cache_cares(worker_hot_cache(s->worker), slot)) {
         struct hot_cache *hot_cache = worker_hot_cache(s->worker);
         struct hot_lookup q = {question_of(call, hot_cache_scratch(hot_cache)),
@@ -116,10 +117,12 @@ void forward_read(struct call *call, unsigned group, unsigned slot) {
                                stamp_of(call, slot),
                                call->mono_us,
                                depends_on_value_alone,
-                               call->command};
+                               call->command,
+                               (*read & bit) != 0};
         copy = hot_cache_find(hot_cache, &q, &kind.ticket);
     }
     if (!copy.len) {
+        *read |= bit;
         forward_call(call, kind);
         return;
     }

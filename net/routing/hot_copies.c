@@ -90,6 +90,7 @@ struct bytes hot_cache_find(struct hot_cache *s, const struct hot_lookup *q, uin
     if (is_hot) slot_set_add(&s->wanted[0], q->slot);
     if (c && (q->now_us >= c->until_us || (is_its ? c->stamp != q->stamp : is_hot))) drop(s, cell);
     if (cell->copy && is_its) {
+        if (q->must_miss) return (struct bytes){0};
         s->hits += c->reply_len != 0;
         return bytes_of(c->bytes + c->question_len, c->reply_len);
     }

@@ -28,6 +28,7 @@ struct hot_lookup {
     int64_t now_us;
     bool (*may_keep)(const void *arg); /* asked only for a hot key */
     const void *arg;
+    bool must_miss; /* an earlier read of the pipeline may show a newer value than the copy */
 };
 
 struct hot_cache;

@@ -1,7 +1,7 @@
 /* Tells downstream nodes (remote_sessions.h) which keys their clients have read, and sends them keyspace events. */
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
-#include "net/routing/forward.h"
+#include "net/routing/remote_sessions.h"
 
 bool routing_tracks_reads(const struct session *s) { return s->routing && s->routing->remote.tracks; }
 
@@ -19,6 +19,7 @@ static void track_for_node(const struct call *call, const struct key_use *use, s
 void routing_report_reads(struct call *call, const struct description *d) {
     struct remote_request *request = &call->session->routing->remote;
     for (size_t i = 0; i < d->keys; i++) {
+        if (request->listener && request->reads.len >= TRACKED_READS_BYTES_MAX) return;
         if (request->listener) track_for_node(call, &d->at[i], request);
         pack_number(&request->reads, request->listener ? 0 : atomic_load_explicit(&call->session->database, memory_order_relaxed));
         pack_text(&request->reads, call->argv[d->at[i].at]);

@@ -453,7 +453,8 @@ static void put_reply(struct downstreams *peers, struct remote *v, const struct 
     pack_at_end(out, pack_text_at(pack_number_at(pack_at_begin(out, 2, item.len), ITEM_REPLY), item));
     v->unread_bytes += peers->scratch->reply.len + v->request->report.records.len;
     report_clear(&v->request->report);
-    if (v->downstream->wants && is_relayed) drop_copies(v);
+    bool has_unlisted_reads = v->request->listener && v->request->reads.len >= TRACKED_READS_BYTES_MAX;
+    if (v->downstream->wants && (is_relayed || has_unlisted_reads)) drop_copies(v);
     owe_commit(s);
     peers->served++;
     if (t->is_logged) peers->note_write(peers, v->downstream, s, buf_bytes(packed));

@@ -21,6 +21,9 @@
 #include "net/server/request.h"
 #include "persist/decided/raft_log.h"
 
+/* In a group, a request that lists so many bytes of read keys invalidates all of its node's copies instead of listing more. */
+#define TRACKED_READS_BYTES_MAX (8U << 20)
+
 /* SEALED: the HELLO waits for a Raft commit. LEAVING: new requests are ignored. LEFT: GOODBYE was sent, or the line has closed. */
 enum downstream_stage { DOWNSTREAM_OPEN, DOWNSTREAM_GREETED, DOWNSTREAM_SEALED, DOWNSTREAM_WELCOME, DOWNSTREAM_LEAVING, DOWNSTREAM_LEFT };
 

@@ -1,4 +1,6 @@
 """Forwarded commands run on all client threads of the node that has their keys."""
+import itertools
+
 import pytest
 from groups import grouped, key_in
 from servers import until
@@ -110,3 +112,39 @@ def test_a_get_does_not_overtake_an_mget_across_groups(wires, key):
         assert seen == sorted(seen)
         for _ in range(100):
             writer.reply()
+
+
+def test_a_hot_copy_does_not_overtake_another_read_of_its_key(nodes, wires, connect):  # noqa: F811
+    reader, writer, key = wires[0], connect(nodes[0].ports[0]), THERE + "growing"
+    home = nodes[1][1]
+    writer("SET", key, "x")
+    hits = home.info("groups")["groups_hot_copy_hits"]
+    until(lambda: reader.pipe(*[["GET", key]] * 30) and home.info("groups")["groups_hot_copy_hits"] > hits)
+    for n in range(100):
+        for _ in range(2):
+            reader.pipe(*[["GET", key]] * 30)
+        reader.send(*[["GETRANGE", key, 0, 1000 + 50 * n + i] for i in range(50)], ["GET", key])
+        writer("APPEND", key, "x")
+        seen = [reader.reply() for _ in range(51)]
+        assert seen == sorted(seen)
+
+
+def test_a_script_that_reads_too_many_tracked_keys_invalidates_all(wires):
+    reader, key = wires[0], THERE + "x" * 10000
+    script = "for i = 1, ARGV[1] do redis.call('EXISTS', KEYS[1]) end"
+    reader("CLIENT", "TRACKING", "ON")
+    reader("EVAL", script, 1, key, 10)
+    reader.invalidated()
+    reader.pushed.clear()
+    reader("EVAL", script, 1, key, 1000)
+    until(lambda: None in reader.invalidated())
+
+
+def test_a_script_behind_a_logged_write_can_be_killed_with_one_thread(connect):  # noqa: F811
+    with grouped("ab", "--threads", "1", "--busy-reply-threshold", "50", "--appendonly", "yes") as (cluster, _):
+        for port, tracking in itertools.product(cluster.ports, ["OFF", "ON"]):
+            looper, killer = connect(port), connect(port)
+            looper("CLIENT", "TRACKING", tracking)
+            looper.send(["SET", THERE, 1], ["EVAL", "while true do end", 1, THERE])
+            assert first_kill(killer) == "OK"
+            assert (looper.reply(), "killed by user" in looper.reply()) == ("OK", True)

@@ -24,6 +24,7 @@
 #include "net/routing/restrictions.h"
 #include "net/routing/script_kill.h"
 #include "net/options.h"
+#include "persist/disk/keeper.h"
 
 #define DRY_LOOKS_MOST 1000 /* a script that computes for long does not do so twice */
 #define LOAD_US 500000 /* a library has so long to register its functions */
@@ -314,10 +315,16 @@ static void leave_job(struct session *s, void *state) {
 
 static const struct wait_reason JOB = {.name = "script job", .state_bytes = sizeof(struct script_job *), .in_handler = true, .cancel = leave_job};
 
+/* The write-ahead log reads writes from their shards. So a later commit would wait for a slow script, and SCRIPT KILL behind it. */
+static void log_earlier_writes(const struct call *call) {
+    if (call->node->keeper && !call->in_transaction && !call->session->background) keeper_flush(call->node->keeper);
+}
+
 /* If there are too many threads already, the client tries again later. */
 static void begin_job(struct call *call) {
     struct session *s = call->session;
     struct script_job *j = job_new(call);
+    log_earlier_writes(call);
     if (s->host->ports.run(s->host->ports.arg, &j->job)) {
         *(struct script_job **)call_park(call, &JOB, INT64_MAX) = j;
     } else {
@@ -427,10 +434,12 @@ void call_script(struct call *call, const struct script_run *run) {
         resp_error(call->out, "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
         return;
     }
-    if (may_move(call) && !scripts_is_quick(scripts, run->hash)) {
+    bool is_quick = scripts_is_quick(scripts, run->hash);
+    if (!is_quick && may_move(call)) {
         begin_job(call);
         return;
     }
+    if (!is_quick) log_earlier_writes(call);
     struct vm_run described = describe(&e);
     bool heavy = run->history->writes && !e.reads_only;
     while (!run_once(&e, &described, heavy)) {
@@ -443,7 +452,7 @@ void call_script(struct call *call, const struct script_run *run) {
         else command_set_aside(call);
         return;
     }
-    if (call->session->background && !e.interpreter->running.slow) scripts_set_quick(scripts, run->hash, true);
+    if (!is_quick && !e.interpreter->running.slow) scripts_set_quick(scripts, run->hash, true);
     end_slow(&e);
 }
 
