@@ -2,19 +2,31 @@
 
 #include "core/thread_posix.h"
 #include "net/leaf/member/leaves.h"
+#include "net/server/clients.h"
 
 #define HAND_OVER_US (2 * SECOND_US)
 #define LOOK_US 5000
+
+struct leaves_threads {
+    struct stepper timer; /* must be first: leaves_thread_free frees both by it */
+    struct clients_work runners;
+};
 
 static int64_t step(void *app) {
     struct app *a = app;
     return us_until(a->node, leaves_step(a->host.leaves));
 }
 
+static void run(void *leaves, unsigned thread) { leaves_run(leaves, thread); }
+
 bool leaves_thread_open(struct app *a) {
-    a->leaves_thread = mem_zero(1, sizeof *a->leaves_thread);
+    struct thread_port ports[SERVER_THREADS_MAX];
+    struct leaves_threads *t = mem_zero(1, sizeof *t);
+    t->runners = (struct clients_work){.step = run, .arg = a->host.leaves};
+    a->leaves_thread = &t->timer;
     bell_init(&a->leaves_thread->bell);
-    leaves_serve(a->host.leaves, (struct waker){bell_wake, &a->leaves_thread->bell});
+    leaves_serve(a->host.leaves, (struct waker){bell_wake, &a->leaves_thread->bell}, ports, clients_ports(a->clients, ports));
+    clients_add_work(a->clients, &t->runners);
     return stepper_start(a->leaves_thread, step, a) || BUF_FAIL(&a->error, "cannot start a thread");
 }
 

@@ -1,4 +1,4 @@
-/* The thread in which a member serves its leaves (net/leaf/member/leaves.h). */
+/* Serves a member's leaves on its client threads, with one further thread as their timer (net/leaf/member/leaves.h). */
 #ifndef ANNEAL_NET_MAIN_LEAVES_POSIX_H
 #define ANNEAL_NET_MAIN_LEAVES_POSIX_H
 

@@ -7,7 +7,6 @@
 #include "core/cores_posix.h"
 #include "core/log.h"
 #include "core/os_posix.h"
-#include "net/leaf/member/leaves.h"
 #include "net/node/defrag.h"
 
 bool is_loopback(const char *host) {
@@ -35,7 +34,6 @@ static void on_wake(void *arg) { replicator_wake(((struct app *)arg)->replicator
 void wake_sessions(void *app) {
     struct app *a = app;
     if (a->clients) clients_wake(a->clients);
-    if (a->host.leaves && leaves_count(a->host.leaves)) leaves_wake(a->host.leaves);
 }
 static void on_note(void *arg, const char *text) {
     (void)arg;

@@ -33,13 +33,11 @@ struct copy_index {
     struct host *host;
     struct shard_follower follower;
     atomic_bool follows; /* a shard may have the follower */
-    atomic_bool has_changes;
     atomic_uint holder_count, leaf_count;
     _Atomic uint64_t asked_keys; /* a hash of ask-peers */
     struct lanes lock;           /* of the rest. A write to a key without copies locks only its own lane */
     struct hash_set entries;
     struct fifo holders;
-    struct buf changes; /* of struct copy_change */
     struct numbered *numbers;
     uint32_t number_count;
     unsigned flush_ticks;
@@ -91,17 +89,17 @@ void copy_index_join(struct copy_index *x, struct copy_holder *h) {
     unlock(x);
 }
 
-static void drop_changes(struct copy_index *x, const struct copy_holder *h) {
-    struct copy_change *changes = (struct copy_change *)x->changes.data;
+static void drop_changes(const struct copy_holder *h) {
+    struct copy_change *changes = (struct copy_change *)h->changes->list.data;
     size_t kept = 0;
-    for (size_t i = 0; i < x->changes.len / sizeof *changes; i++)
+    for (size_t i = 0; i < h->changes->list.len / sizeof *changes; i++)
         if (changes[i].holder != h) changes[kept++] = changes[i];
-    x->changes.len = kept * sizeof *changes;
+    h->changes->list.len = kept * sizeof *changes;
 }
 
 void copy_index_leave(struct copy_index *x, struct copy_holder *h) {
     lock(x);
-    drop_changes(x, h);
+    if (h->changes) drop_changes(h);
     drop_entries(x, h);
     fifo_remove(&x->holders, &h->link);
     x->holder_count--;
@@ -139,9 +137,9 @@ static bool change_entry(uint64_t entry, void *changing) {
     struct changing *c = changing;
     struct copy_index *x = c->index;
     struct copy_holder *h = c->change.holder = numbered_of(x, entry)->holder;
-    if (h && h->kind->has_changes && x->changes.len < CHANGES_MOST * sizeof c->change) {
-        buf_put(&x->changes, &c->change, sizeof c->change);
-        if (!atomic_exchange(&x->has_changes, true)) h->kind->has_changes(h);
+    if (h && h->kind->has_changes && h->changes->list.len < CHANGES_MOST * sizeof c->change) {
+        buf_put(&h->changes->list, &c->change, sizeof c->change);
+        if (!atomic_exchange(&h->changes->has_any, true)) h->kind->has_changes(h);
     }
     return invalidate_entry(entry, x);
 }
@@ -226,12 +224,12 @@ static void invalidate(struct copy_index *x, uint64_t id, bool (*remove)(uint64_
 
 void copy_index_invalidate(struct copy_index *x, uint64_t id) { invalidate(x, id, invalidate_entry, x); }
 
-struct buf copy_index_take_changes(struct copy_index *x) {
-    if (!atomic_load(&x->has_changes)) return (struct buf){0};
+struct buf copy_index_take_changes(struct copy_index *x, struct copy_changes *from) {
+    if (!atomic_load(&from->has_any)) return (struct buf){0};
     lock(x);
-    struct buf changes = x->changes;
-    x->changes = (struct buf){0};
-    atomic_store(&x->has_changes, false);
+    struct buf changes = from->list;
+    from->list = (struct buf){0};
+    atomic_store(&from->has_any, false);
     unlock(x);
     return changes;
 }
@@ -365,7 +363,6 @@ void copy_index_free(struct copy_index *x) {
     hash_set_fini(&x->entries);
     unlock(x);
     lanes_fini_lock(&x->lock);
-    buf_fini(&x->changes);
     mem_free(x->numbers);
     mem_free(x);
 }

@@ -24,9 +24,16 @@ struct copy_holder_kind {
     void (*has_changes)(struct copy_holder *h); /* only for leaves: copy_index_take_changes is due */
 };
 
-/* Set `kind`, and the rest to zero. */
+/* Shared by the leaves of one thread. */
+struct copy_changes {
+    struct buf list; /* of struct copy_change; guarded by the index's lock */
+    atomic_bool has_any;
+};
+
+/* Set `kind`, `changes` if the kind has has_changes, and the rest to zero. */
 struct copy_holder {
     const struct copy_holder_kind *kind;
+    struct copy_changes *changes;
     struct fifo_link link;
     uint32_t number;  /* in its entries; 0: it has none */
     uint32_t flushed; /* entries that flushes have removed lately */
@@ -54,8 +61,8 @@ struct copy_change {
     uint64_t key_hash;
     uint32_t shard;
 };
-/* Returns an array of those since the last call, or of the first 16,384. For the thread in which leaves leave. */
-struct buf copy_index_take_changes(struct copy_index *x);
+/* Returns an array of those since the last call, or of the first 16,384. For the thread in which these leaves leave. */
+struct buf copy_index_take_changes(struct copy_index *x, struct copy_changes *from);
 
 void copy_index_invalidate(struct copy_index *x, uint64_t id);
 enum copy_audience { COPIES_OF_LEAVES, COPIES_OF_NODES };

@@ -31,7 +31,7 @@ void downstream_copies_end(struct downstream *peer);
 
 struct copy_lines *copy_lines_new(struct host *host);
 void copy_lines_free(struct copy_lines *c);
-/* For the thread that fetches, with no lock held. So a COPY_FORGET never overtakes a later fetch. */
+/* One thread at a time, with no shard locked. No fetch may begin between copy_index_forget and its COPY_FORGET. */
 int64_t copy_lines_step(struct copy_lines *c, int64_t now_us); /* returns when it is due again */
 void copy_lines_forget(struct copy_lines *c, const uint64_t *ids, size_t count);
 /* For a locked route. */

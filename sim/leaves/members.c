@@ -2,6 +2,8 @@
 #include "net/leaf/member/leaves.h"
 #include "sim/leaves/edge.h"
 
+#define RUNNERS_MAX 3U
+
 /* As in Redis, the right to list keys shows all names. PURGE needs the right to write all keys. */
 #define RIGHTS "~page:* ~sess:* ~item:* %W~* &* +@all -keys -scan -randomkey"
 
@@ -32,7 +34,7 @@ static void prepare(struct edge *e, uint32_t index) {
     struct server *server = &e->trial->servers[index];
     struct bytes reply;
     if (!m->admin.session) {
-        leaves_serve(server->host.leaves, world_waker(e->trial->world, index, TRIAL_CLIENTS_PART));
+        leaves_serve(server->host.leaves, world_waker(e->trial->world, index, TRIAL_CLIENTS_PART), NULL, RUNNERS_MAX - index % RUNNERS_MAX);
         edge_connect(e, &m->admin, &server->worker);
     }
     if (!m->admin.session->wait.parked) words_put(&m->admin, "ACL SETUSER " EDGE_USER " on >" EDGE_PASSWORD " " RIGHTS);

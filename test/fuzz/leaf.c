@@ -188,7 +188,7 @@ static void begin(void) {
                "ACL SETUSER default >" SECRET "\r\n",
                "+OK\r\n+OK\r\n+OK\r\n");
     pass_time(0);
-    leaves_serve(hosts[MEMBER].host.leaves, (struct waker){0});
+    leaves_serve(hosts[MEMBER].host.leaves, (struct waker){0}, NULL, 1);
     upstream_drive(hosts[LEAF].host.upstream,
                    &(struct upstream_driver){.dial = dial, .write = write_wire, .close = close_wire, .arg = &wire});
     settle();

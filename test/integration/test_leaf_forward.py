@@ -1,4 +1,5 @@
 """Commands that a leaf forwards to its upstream."""
+import contextlib
 import os
 import resource
 import types
@@ -141,6 +142,27 @@ def test_a_script_that_holds_the_serving_thread_makes_others_busy_until_it_is_ki
         assert other.last(f"{family} KILL").startswith(b"NOPERM") and killer.last(f"{family} KILL") == OK
         assert b"killed" in [site.c.reply() for _ in range(3)][-1][0]
         assert other.all("GET miss", "INCR n") == [None, b":1"] and leaf.info()["upstream_connections"] == 1
+
+
+def test_all_threads_of_a_member_serve_leaves_and_a_slow_script_holds_only_one():
+    with members(1, "--threads", "3", "--busy-reply-threshold", "600000") as cluster, contextlib.ExitStack() as stack:
+        member = cluster.clients[0]
+        slow, *others = clients = [Client(stack.enter_context(Leaf(cluster.ports)).port) for _ in range(3)]
+        for c in clients:
+            c.write(*["INCR n"] * 500)
+        counts = [[int(c.reply()[1:]) for _ in range(500)] for c in clients]
+        assert all(own == sorted(own) for own in counts) and sorted(sum(counts, [])) == list(range(1, 1501))
+        assert member.info("leaves")["leaves_serving_threads"] == 3
+        assert [c.last("WATCH w") for c in others] == [OK] * 2
+        slow.write("MULTI", ["EVAL", SLOW + "redis.log(redis.LOG_WARNING, 'spins') while true do end", 1, "held"], "EXEC")
+        until(lambda: "spins" in cluster.nodes[0].output())
+        late = Client(stack.enter_context(Leaf(cluster.ports)).port)
+        assert [c.last("PUBLISH c m") for c in (*others, late)] == [b":0"] * 3
+        for c in others:
+            c.close()
+        member.config_set("busy-reply-threshold", 1)
+        until(lambda: late.last("SCRIPT KILL") == OK)
+        assert b"killed" in [slow.reply() for _ in range(3)][-1][0]
 
 
 @pytest.mark.parametrize("option", ["--client-query-buffer-limit", "--maxmemory-clients"])

@@ -127,7 +127,7 @@ static void step_member(void) {
 }
 
 static void attach(void) {
-    leaves_serve(p->host.leaves, (struct waker){0});
+    leaves_serve(p->host.leaves, (struct waker){0}, NULL, 1);
     talk(&a, "ANNEAL LEAF 1 raw", "+OK");
     step_member();
 }
@@ -144,7 +144,7 @@ static void has_ended_with(const char *words) {
 
 static void a_failed_login_makes_no_leaf_of_the_default_user(void **state) {
     (void)state;
-    leaves_serve(p->host.leaves, (struct waker){0});
+    leaves_serve(p->host.leaves, (struct waker){0}, NULL, 1);
     talk(&a, "AUTH edge secret; ANNEAL LEAF 1 raw edge", "-WRONGPASS ... -ERR this connection is not logged in...");
     talk(&a, "ACL SETUSER edge on >secret +@all; AUTH edge secret; ANNEAL LEAF 1 raw", "+OK +OK -ERR this connection is not logged in...");
     talk(&a, "ANNEAL LEAF 1 raw edge more; ANNEAL LEAF 1 raw edge", SYNTAX " +OK");

@@ -39,12 +39,18 @@ enum ticket_flag {
     TICKET_FLAGS = 256,
 };
 
+struct totals {
+    _Atomic uint64_t commands;
+    _Atomic int64_t threads, clients;
+};
+
+/* Of one runner. */
 struct service {
+    struct totals *totals;
     struct leaf_sessions *sessions;
     struct fifo sending; /* leaves with backlogs and room */
     struct buf item;
-    _Atomic uint64_t commands;
-    _Atomic int64_t clients;
+    bool has_served;
 };
 
 struct served_leaf {
@@ -193,6 +199,12 @@ static struct bytes fitting_reply(struct client *c, uint64_t ticket, struct byte
     return bytes_str("-ERR the command was done, but its reply exceeds maxmemory-clients\r\n");
 }
 
+static void count_command(struct service *v) {
+    if (!v->has_served) atomic_fetch_add(&v->totals->threads, 1);
+    v->has_served = true;
+    atomic_fetch_add_explicit(&v->totals->commands, 1, memory_order_relaxed);
+}
+
 static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
     struct client *c = client;
     if (ticket & (TICKET_UNWATCHES | TICKET_EXEC)) c->watches = 0;
@@ -201,7 +213,7 @@ static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
         note_failure(c, ticket, reply);
         return;
     }
-    atomic_fetch_add_explicit(&c->of->service->commands, 1, memory_order_relaxed);
+    count_command(c->of->service);
     if (c->slow_commands.len) send_text(c, COMMANDS_SLOW, buf_bytes(&c->slow_commands));
     buf_fini(&c->slow_commands);
     send_reply(c, c->failure.len ? buf_bytes(&c->failure) : fitting_reply(c, ticket, reply));
@@ -297,7 +309,7 @@ static struct client *client_new(struct served_leaf *l, uint64_t number) {
     struct client *c = mem_alloc(sizeof *c);
     *c = (struct client){l, number, .session = leaf_session_open(l->leaf, &OWNER, c)};
     table_insert(&l->clients, remote_hash(number), c, &l->account);
-    atomic_fetch_add(&l->service->clients, 1);
+    atomic_fetch_add(&l->service->totals->clients, 1);
     session_routing(leaf_session_client(c->session))->slow_commands = &c->slow_commands;
     restrict_client(c, bytes_str(""), bytes_str(""));
     follow_flow(c);
@@ -305,7 +317,7 @@ static struct client *client_new(struct served_leaf *l, uint64_t number) {
 }
 
 static void client_free(struct client *c) {
-    atomic_fetch_sub(&c->of->service->clients, 1);
+    atomic_fetch_sub(&c->of->service->totals->clients, 1);
     leaf_session_client(c->session)->routing->slow_commands = NULL;
     buf_fini(&c->slow_commands);
     leaf_session_close(c->session);
@@ -461,9 +473,15 @@ static int64_t step(void *service, int64_t now_us) {
     return due_us;
 }
 
-static void *open_service(struct host *h) {
+static void *open_totals(struct host *h) {
+    (void)h;
+    return mem_zero(1, sizeof(struct totals));
+}
+
+static void *open_service(struct host *h, struct leaf_runner *r) {
     struct service *v = mem_zero(1, sizeof *v);
-    v->sessions = leaf_sessions_new(h);
+    v->sessions = leaf_sessions_new(h, r);
+    v->totals = leaves_common(h->leaves, LEAF_COMMANDS);
     return v;
 }
 
@@ -474,7 +492,9 @@ static void close_service(void *service) {
     mem_free(v);
 }
 
-const struct member_service commands_member_service = {.open = open_service,
+const struct member_service commands_member_service = {.open_common = open_totals,
+                                                       .close_common = mem_free,
+                                                       .open = open_service,
                                                        .close = close_service,
                                                        .attach = attach,
                                                        .detach = detach,
@@ -484,11 +504,11 @@ const struct member_service commands_member_service = {.open = open_service,
                                                        .step = step,
                                                        .take_while_busy = take};
 
-struct leaf_sessions *leaf_sessions_of(const struct host *h) {
-    return ((struct service *)leaves_shared(h->leaves, LEAF_COMMANDS))->sessions;
+struct leaf_sessions *leaf_sessions_of(const struct leaf_runner *r) {
+    return ((struct service *)leaf_runner_shared(r, LEAF_COMMANDS))->sessions;
 }
 
 struct served_counts served_counts(const struct host *h) {
-    const struct service *v = h->leaves ? leaves_shared(h->leaves, LEAF_COMMANDS) : NULL;
-    return v ? (struct served_counts){v->commands, v->clients} : (struct served_counts){0};
+    const struct totals *v = h->leaves ? leaves_common(h->leaves, LEAF_COMMANDS) : NULL;
+    return v ? (struct served_counts){v->commands, v->threads, v->clients} : (struct served_counts){0};
 }

@@ -28,6 +28,7 @@ struct fetches {
     struct user *user;
     struct fifo queues;
     size_t open, open_uses;
+    bool is_busy;                    /* within take_while_busy */
     uint64_t first_tracked, tracked; /* for the next TRACKED */
 };
 
@@ -245,7 +246,7 @@ static void begin(struct fetches *all, struct fetch *f) {
     bool is_tracked = f->question.types && copy_index_add(host_copy_index(h), &all->invalidations.holder, f->question.id, most);
     if (!is_tracked || !may_be_copied(h, f))
         tell(all, COPY_UNCOPIED, f, bytes_str(""));
-    else if (!is_within_limits(all, f))
+    else if (all->is_busy || !is_within_limits(all, f))
         tell(all, COPY_FAILED, f, bytes_str(""));
     else
         enqueue(all, COMMAND_OF_FETCH, f);
@@ -307,18 +308,51 @@ static void take_items(struct fetches *all, struct unpacker *frame, struct copy_
     buf_fini(&unheld);
 }
 
-static void take(void *state, struct unpacker *frame) { take_items(state, frame, ((struct fetches *)state)->host->router->copy_lines); }
+/* Another group has one entry for all leaves. Without this lock, one runner's FORGET could follow another's fetch, and remove its entry. */
+static pthread_mutex_t *lines_lock(const struct host *h) { return leaves_common(h->leaves, LEAF_COPIES); }
 
-/* It takes no lock of a route. Other groups keep the forgotten ids, which costs an invalidation each. */
-static void take_while_busy(void *state, struct unpacker *frame) { take_items(state, frame, NULL); }
+static void take(void *state, struct unpacker *frame) {
+    struct fetches *all = state;
+    struct copy_lines *lines = all->host->router->copy_lines;
+    if (lines) pthread_mutex_lock(lines_lock(all->host));
+    take_items(all, frame, lines);
+    if (lines) pthread_mutex_unlock(lines_lock(all->host));
+}
+
+/* It must not wait for a route or lines_lock. So fetches fail, and other groups keep the forgotten ids, at an invalidation each. */
+static void take_while_busy(void *state, struct unpacker *frame) {
+    struct fetches *all = state;
+    all->is_busy = true;
+    take_items(all, frame, NULL);
+    all->is_busy = false;
+}
 
 /* -------------------------------------------------------------- the service */
 
-static void *open_service(struct host *h) { return h; }
+static void *open_lock(struct host *h) {
+    pthread_mutex_t *lock = mem_alloc(sizeof(pthread_mutex_t));
+    (void)h;
+    pthread_mutex_init(lock, NULL);
+    return lock;
+}
+
+static void close_lock(void *lock) {
+    pthread_mutex_destroy(lock);
+    mem_free(lock);
+}
+
+static void *open_service(struct host *h, struct leaf_runner *r) {
+    (void)r;
+    return h;
+}
 
 static int64_t step(void *host, int64_t now_us) {
     struct copy_lines *lines = ((struct host *)host)->router->copy_lines;
-    return lines ? copy_lines_step(lines, now_us) : INT64_MAX;
+    if (!lines) return INT64_MAX;
+    pthread_mutex_lock(lines_lock(host));
+    int64_t due_us = copy_lines_step(lines, now_us);
+    pthread_mutex_unlock(lines_lock(host));
+    return due_us;
 }
 
 static void *attach(void *host, struct leaf *leaf) {
@@ -340,7 +374,9 @@ static void detach(void *state) {
 
 static void heartbeat(void *state) { invalidations_tell_ages(&((struct fetches *)state)->invalidations); }
 
-const struct member_service copies_member_service = {.open = open_service,
+const struct member_service copies_member_service = {.open_common = open_lock,
+                                                     .close_common = close_lock,
+                                                     .open = open_service,
                                                      .attach = attach,
                                                      .detach = detach,
                                                      .take = take,

@@ -60,11 +60,11 @@ void invalidations_tell_ages(struct invalidations *v) {
     if (lines) copy_lines_each_age(lines, tell_age, &v->holder);
 }
 
-static void wake(struct copy_holder *holder) { leaves_wake(leaf_host(((struct invalidations *)holder)->leaf)->leaves); }
+static void wake(struct copy_holder *holder) { leaf_runner_wake(leaf_runner(((struct invalidations *)holder)->leaf)); }
 
 void invalidations_init(struct invalidations *v, struct leaf *leaf) {
     static const struct copy_holder_kind kind = {true, tell_invalid, tell_flushed, tell_suspect, tell_purged, wake};
-    *v = (struct invalidations){.holder.kind = &kind, .leaf = leaf};
+    *v = (struct invalidations){.holder = {.kind = &kind, .changes = leaf_runner_changes(leaf_runner(leaf))}, .leaf = leaf};
     copy_index_join(host_copy_index(leaf_host(leaf)), &v->holder);
 }
 

@@ -21,6 +21,7 @@
 #define POLL_US 100
 #define POLL_US_MAX 50000
 #define FIRST_ID (UINT64_C(1) << 62) /* above those of connections */
+#define IDS_A_RUNNER (UINT64_C(1) << 52)
 
 /* One allocation, with the arguments. */
 struct task {
@@ -50,13 +51,14 @@ struct leaf_session {
 
 struct leaf_sessions {
     struct host *host;
+    struct leaf_runner *runner;
     struct fifo runnable, stalled, served; /* stalled: their leaf has no room */
     struct fifo closed;                    /* by the link `runnable` */
     struct deadlines deadlines;
-    uint64_t opened;
+    uint64_t next_id;
 };
 
-static struct worker *worker_of(const struct leaf_sessions *all) { return leaves_worker(all->host->leaves); }
+static struct worker *worker_of(const struct leaf_sessions *all) { return leaf_runner_worker(all->runner); }
 
 static void charge(struct leaf_session *s, int64_t bytes) {
     s->charged += bytes;
@@ -68,7 +70,7 @@ static void schedule(struct leaf_session *s) {
 }
 
 static void wake(struct leaf_session *s) {
-    if (!s->all->runnable.first) leaves_wake(s->all->host->leaves);
+    if (!s->all->runnable.first) leaf_runner_wake(s->all->runner);
     schedule(s);
 }
 
@@ -81,6 +83,7 @@ static bool must_wait(struct leaf_session *s) {
 }
 
 static bool awaits_reader(struct session *client) { return client->for_leaf && must_wait(client->for_leaf); }
+static void step_aside(void *session) { leaf_runner_step_aside(((struct leaf_session *)session)->all->runner); }
 static bool is_turn_over(const void *session) { return ((const struct leaf_session *)session)->out.len >= TURN_BYTES; }
 
 /* ------------------------------------------------------------------ running */
@@ -262,6 +265,15 @@ static void free_closed(struct leaf_sessions *all) {
     while (all->closed.first) free_session(all->closed.first->item);
 }
 
+/* The end of a watch locks its shard, and a runner that waits for a slow script could not take SCRIPT KILL. */
+static void free_closed_without_waiting(struct leaf_sessions *all) {
+    for (struct fifo_link *link = all->closed.first, *next; link; link = next) {
+        struct leaf_session *s = link->item;
+        next = link->behind;
+        if (!s->client->transaction || s->client->wait.parked || !node_has_slow(all->host->node)) free_session(s);
+    }
+}
+
 static void schedule_due(struct leaf_sessions *all, int64_t now_us) {
     for (struct session *client; (client = worker_next_ready(worker_of(all)));) schedule(client->for_leaf);
     for (struct deadline *first; (first = deadlines_first(&all->deadlines)) && first->at_us <= now_us;) {
@@ -285,16 +297,18 @@ int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us) {
     static const struct outbox_receiver receiver = {on_message, on_full};
     struct worker *worker = worker_of(all);
     bool has_work = all->closed.first;
-    free_closed(all); /* first, since a client that has left must not pop an item */
+    free_closed_without_waiting(all); /* first, since a client that has left must not pop an item */
     schedule_due(all, now_us);
     has_work |= all->runnable.first != NULL;
     serve_runnable(all, now_us);
+    leaf_runner_come_back(all->runner);
     enum status commit = worker_commit(worker);
     while (all->served.first) deliver(fifo_remove(&all->served, all->served.first), commit);
     outboxes_deliver(&worker->outboxes, &receiver);
     if (has_work) worker_flush(worker);
     const struct deadline *first = deadlines_first(&all->deadlines);
-    return all->runnable.first ? now_us : first ? first->at_us : INT64_MAX;
+    if (all->runnable.first) return now_us;
+    return min_i64(first ? first->at_us : INT64_MAX, all->closed.first ? now_us + POLL_US_MAX : INT64_MAX);
 }
 
 static bool may_refuse(const struct leaf_session *s) {
@@ -339,9 +353,11 @@ void leaf_sessions_have_room(struct leaf_sessions *all, const struct leaf *leaf)
     }
 }
 
-struct leaf_sessions *leaf_sessions_new(struct host *h) {
+struct leaf_sessions *leaf_sessions_new(struct host *h, struct leaf_runner *r) {
     struct leaf_sessions *all = mem_zero(1, sizeof *all);
     all->host = h;
+    all->runner = r;
+    all->next_id = FIRST_ID + leaf_runner_number(r) * IDS_A_RUNNER;
     worker_of(all)->awaits_reader = awaits_reader;
     return all;
 }
@@ -359,7 +375,8 @@ static struct session *client_new(struct leaf_session *s) {
     *client = (struct session){w->host,
                                w,
                                .owner = s,
-                               .id = FIRST_ID + s->all->opened++,
+                               .id = s->all->next_id++,
+                               .takes_long = step_aside,
                                .authenticated = true,
                                .turn_over = is_turn_over,
                                .turn_over_arg = s,
@@ -376,7 +393,7 @@ static struct session *client_new(struct leaf_session *s) {
 
 struct leaf_session *leaf_session_open(struct leaf *leaf, const struct leaf_session_owner *owner, void *arg) {
     struct leaf_session *s = mem_alloc(sizeof *s);
-    *s = (struct leaf_session){.all = leaf_sessions_of(leaf_host(leaf)), .leaf = leaf, .owner = owner, .arg = arg, .end = &s->first};
+    *s = (struct leaf_session){.all = leaf_sessions_of(leaf_runner(leaf)), .leaf = leaf, .owner = owner, .arg = arg, .end = &s->first};
     s->client = client_new(s);
     charge(s, SESSION_BYTES);
     return s;
@@ -388,7 +405,7 @@ void leaf_session_close(struct leaf_session *s) {
     fifo_remove(&s->all->stalled, &s->stalled);
     fifo_remove(&s->all->runnable, &s->runnable);
     fifo_add(&s->all->closed, &s->runnable, s);
-    leaves_wake(s->all->host->leaves);
+    leaf_runner_wake(s->all->runner);
 }
 
 struct session *leaf_session_client(struct leaf_session *s) {

@@ -1,5 +1,5 @@
 /* An ordinary session that a service runs for a leaf. It is logged in as the leaf's user, and its commands pass the gate and routing like
- * those of any client. Only the serving thread (leaves.h) calls these functions. */
+ * those of any client. Only the leaf's runner (leaves.h) calls these functions. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAF_SESSION_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAF_SESSION_H
 
@@ -21,7 +21,7 @@ struct leaf_session_owner {
     void (*closes)(void *arg); /* the next reply is the last one before `lost` */
     /* Once for a request that blocks, after all earlier replies. The call has the arguments that its handler has kept. */
     void (*blocks)(void *arg, const struct call *call);
-    /* While a slow script holds the thread, requests get BUSY, or wait if this is NULL. True: it has appended another reply. */
+    /* While a slow script holds the runner, requests get BUSY, or wait if this is NULL. True: it has appended another reply. */
     bool (*while_busy)(void *arg, uint64_t ticket, struct call *call);
 };
 
@@ -44,9 +44,9 @@ void leaf_session_pause(struct leaf_session *s, bool is_paused);                
 void leaf_session_unblock(struct leaf_session *s, uint64_t ticket, bool with_error); /* CLIENT UNBLOCK, once that request blocks */
 
 /* The service LEAF_COMMANDS runs the sessions of all services. */
-struct leaf_sessions *leaf_sessions_new(struct host *h);
+struct leaf_sessions *leaf_sessions_new(struct host *h, struct leaf_runner *r);
 void leaf_sessions_free(struct leaf_sessions *all); /* all are closed */
-struct leaf_sessions *leaf_sessions_of(const struct host *h);
+struct leaf_sessions *leaf_sessions_of(const struct leaf_runner *r);
 void leaf_sessions_have_room(struct leaf_sessions *all, const struct leaf *leaf);
 void leaf_sessions_refuse(struct leaf_sessions *all, const char *busy); /* see leaves_script_is_busy */
 int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us);  /* returns when it is due again */

@@ -1,13 +1,10 @@
-/* The serving thread. It visits only the leaves that are due, and each other one every few seconds to see whether it is alive. */
+/* Assigns leaves to runners, keeps the runners' deadlines, and checks every few seconds whether each leaf is alive. */
 #include "core/minmax.h"
-#include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/leaves_private.h"
 
 #define CHECK_US (5 * SECOND_US)
 #define SILENT_US (30 * SECOND_US) /* a leaf sends a PING at least every second */
 #define IDLE_US (3600 * SECOND_US)
-#define BUSY_LOOK_US 5000
-#define LEAVES_A_STEP 64
 
 void leaves_open(struct host *h) {
     h->leaves = mem_zero(1, sizeof *h->leaves);
@@ -17,25 +14,35 @@ void leaves_open(struct host *h) {
 
 void leaves_close(struct host *h) {
     leaves_stop(h->leaves);
+    if (h->leaves->runners) {
+        SERVICES_EACH (i, close_common) member_services[i]->close_common(h->leaves->common[i]);
+    }
+    mem_free(h->leaves->runners);
     pthread_mutex_destroy(&h->leaves->lock);
     mem_free(h->leaves);
     h->leaves = NULL;
 }
 
-void leaves_serve(struct leaves *all, struct waker waker) {
-    all->waker = waker;
+void leaves_serve(struct leaves *all, struct waker timer, const struct thread_port *threads, unsigned count) {
+    const struct thread_port of_timer = {.wake = timer.ring, .arg = timer.arg};
+    assert(!all->runners);
+    all->timer = timer;
+    all->has_threads = threads;
+    all->runners = mem_zero(count, sizeof *all->runners);
+    for (unsigned i = 0; i < count; i++)
+        all->runners[i] = (struct leaf_runner){.all = all, .thread = threads ? threads[i] : of_timer, .due_us = INT64_MAX};
+    SERVICES_EACH (i, open_common) all->common[i] = member_services[i]->open_common(all->host);
+    all->runner_count = count;
     all->is_served = true;
 }
 
-struct worker *leaves_worker(struct leaves *all) {
-    return &all->worker;
+void leaves_stop(struct leaves *all) {
+    all->is_served = false;
+    for (unsigned i = 0; i < all->runner_count; i++) leaf_runner_stop(&all->runners[i]);
 }
-void *leaves_shared(const struct leaves *all, enum leaf_service service) { return all->shared[service]; }
-size_t leaves_count(const struct leaves *all) { return all->count; }
 
-void leaves_wake(struct leaves *all) {
-    if (all->is_open) waker_ring(&all->waker);
-}
+void *leaves_common(const struct leaves *all, enum leaf_service service) { return all->common[service]; }
+size_t leaves_count(const struct leaves *all) { return all->count; }
 
 void leaves_say_goodbye(struct leaves *all) {
     all->says_goodbye = true;
@@ -47,9 +54,10 @@ void leaves_say_goodbye(struct leaves *all) {
 /* --------------------------------------------------------------- the lists */
 
 static void unlock_as_due(struct leaves *all, struct leaf *leaf) {
-    fifo_add(&all->due, &leaf->due, leaf);
+    struct leaf_runner *r = leaf->runner; /* it may free the leaf */
+    fifo_add(&r->due, &leaf->due, leaf);
     pthread_mutex_unlock(&all->lock);
-    waker_ring(&all->waker);
+    leaf_runner_wake(r);
 }
 
 void leaves_make_due(struct leaf *leaf) {
@@ -57,26 +65,42 @@ void leaves_make_due(struct leaf *leaf) {
     unlock_as_due(leaf->all, leaf);
 }
 
+static size_t load_of(const struct leaf_runner *r) { return r->is_held ? SIZE_MAX : r->leaf_count; }
+
+/* Among equals, the connection's own thread saves a hand-over each way. */
+static struct leaf_runner *choose_runner(const struct leaves *all, unsigned own) {
+    struct leaf_runner *best = &all->runners[own < all->runner_count ? own : 0];
+    for (unsigned i = 0; i < all->runner_count; i++)
+        if (load_of(&all->runners[i]) < load_of(best)) best = &all->runners[i];
+    return best;
+}
+
 void leaves_add(struct leaf *leaf) {
     struct leaves *all = leaf->all;
     pthread_mutex_lock(&all->lock);
     leaf->check_us = leaf->since_us + CHECK_US;
     fifo_add(&all->connected, &leaf->connected, leaf);
+    leaf->runner = choose_runner(all, leaf->session->worker->number);
+    leaf->runner->leaf_count++;
     all->count++;
     all->past.connections++;
     unlock_as_due(all, leaf);
+    waker_ring(&all->timer);
 }
 
 void leaves_remove(struct leaf *leaf) {
     struct leaves *all = leaf->all;
     pthread_mutex_lock(&all->lock);
     fifo_remove(&all->connected, &leaf->connected);
+    leaf->runner->leaf_count--;
     all->count--;
     all->past.dropped += atomic_exchange(&leaf->has_failed, true);
     all->past.received_bytes += leaf->info.received_bytes;
     all->past.sent_bytes += leaf->info.sent_bytes;
     unlock_as_due(all, leaf);
 }
+
+/* --------------------------------------------------------------- the timer */
 
 /* Returns when the next leaf must be checked. */
 static int64_t drop_silent(struct leaves *all, int64_t now_us) {
@@ -93,122 +117,16 @@ static int64_t drop_silent(struct leaves *all, int64_t now_us) {
     return due_us;
 }
 
-/* ------------------------------------------------------------ the services */
-
-static void open_services(struct leaves *all) {
-    worker_init_aside(&all->worker, all->host);
-    all->worker.outboxes.wake = all->waker.ring;
-    all->worker.outboxes.arg = all->waker.arg;
-    all->is_open = true;
-    SERVICES_EACH (i, open) all->shared[i] = member_services[i]->open(all->host);
-}
-
-static void attach(struct leaf *leaf) {
-    if (!leaf->all->is_open) open_services(leaf->all);
-    SERVICES_EACH (i, attach) leaf->states[i] = member_services[i]->attach(leaf->all->shared[i], leaf);
-    leaf->is_attached = true;
-    leaf_ring(leaf);
-}
-
-static void detach(struct leaf *leaf) {
-    for (size_t i = LEAF_SERVICES; leaf->is_attached && i--;)
-        if (member_services[i] && member_services[i]->detach) member_services[i]->detach(leaf->states[i]);
-    leaf_free(leaf);
-}
-
-static void take_frames(struct leaf *leaf, struct unpacker frames, bool is_busy) {
-    while (unpack_more(&frames) && !leaf->has_failed) {
-        size_t i = unpack_number(&frames);
-        struct unpacker frame = {.rest = unpack_text(&frames)};
-        if (member_services[i] && member_services[i]->take)
-            (is_busy ? member_services[i]->take_while_busy : member_services[i]->take)(leaf->states[i], &frame);
-        else
-            unpack_fail(&frame);
-        if (frame.bad) leaf_refuse(leaf);
-    }
-}
-
-static void serve(struct leaf *leaf) {
-    if (!leaf->is_attached) attach(leaf);
-    pthread_mutex_lock(&leaf->lock);
-    struct buf inbox = leaf->inbox;
-    bool has_room = leaf_has_new_room(leaf);
-    leaf->inbox = (struct buf){0};
-    if (has_room) leaf->wants_room = false;
-    pthread_mutex_unlock(&leaf->lock);
-    if (inbox.len > LEAF_INBOX_BYTES) leaf_ring(leaf);
-    take_frames(leaf, (struct unpacker){.rest = buf_bytes(&inbox)}, false);
-    buf_fini(&inbox);
-    if (!has_room) return;
-    SERVICES_EACH (i, has_room) member_services[i]->has_room(leaf->states[i]);
-}
-
-static bool serve_next(struct leaves *all) {
-    pthread_mutex_lock(&all->lock);
-    struct leaf *leaf = all->due.first ? fifo_remove(&all->due, all->due.first) : NULL;
-    bool is_connected = leaf && leaf->connected.item;
-    pthread_mutex_unlock(&all->lock);
-    if (!leaf) return false;
-    if (is_connected)
-        serve(leaf);
-    else
-        detach(leaf);
-    return true;
-}
-
 int64_t leaves_step(struct leaves *all) {
-    int served = 0;
-    while (served < LEAVES_A_STEP && serve_next(all)) served++;
-    int64_t now_us = node_now(all->host->node).mono_us, due_us = drop_silent(all, now_us);
-    if (served == LEAVES_A_STEP) due_us = now_us;
-    if (!all->is_open) return due_us;
-    SERVICES_EACH (i, step) due_us = min_i64(due_us, member_services[i]->step(all->shared[i], now_us));
-    return due_us;
-}
-
-void leaves_stop(struct leaves *all) {
-    all->is_served = false;
-    while (serve_next(all)) {
+    int64_t now_us = node_now(all->host->node).mono_us, next_us = INT64_MAX;
+    for (unsigned i = 0; i < all->runner_count; i++) {
+        struct leaf_runner *r = &all->runners[i];
+        if (r->due_us <= now_us) {
+            r->due_us = INT64_MAX; /* its step sets the next one */
+            leaf_runner_wake(r);
+        }
+        if (!all->has_threads) leaves_run(all, i);
+        next_us = min_i64(next_us, r->due_us);
     }
-    if (!atomic_exchange(&all->is_open, false)) return;
-    for (size_t i = LEAF_SERVICES; i--;) {
-        if (member_services[i] && member_services[i]->close) member_services[i]->close(all->shared[i]);
-        all->shared[i] = NULL;
-    }
-    worker_fini(&all->worker);
-}
-
-/* ------------------------------------------------------------ slow scripts */
-
-static void serve_while_busy(struct leaf *leaf) {
-    struct buf taken = {0}, kept = {0};
-    pthread_mutex_lock(&leaf->lock);
-    for (struct unpacker frames = {.rest = buf_bytes(&leaf->inbox)}; unpack_more(&frames);) {
-        size_t i = unpack_number(&frames);
-        struct buf *to = member_services[i] && member_services[i]->take_while_busy ? &taken : &kept;
-        pack_number(to, i);
-        pack_text(to, unpack_text(&frames));
-    }
-    buf_fini(&leaf->inbox);
-    leaf->inbox = kept;
-    pthread_mutex_unlock(&leaf->lock);
-    if (taken.len) leaf_ring(leaf); /* ends a HOLD */
-    take_frames(leaf, (struct unpacker){.rest = buf_bytes(&taken)}, true);
-    buf_fini(&taken);
-}
-
-/* The leaves stay due. Other threads only append to that list. */
-void leaves_script_is_busy(const struct session *s, const char *busy, int64_t now_us) {
-    struct leaves *all = s->host->leaves;
-    if (!all || s->worker != &all->worker || now_us < all->busy_look_us) return;
-    pthread_mutex_lock(&all->lock);
-    for (const struct fifo_link *link = all->due.first; link; link = link->behind) {
-        struct leaf *leaf = link->item;
-        pthread_mutex_unlock(&all->lock);
-        if (leaf->is_attached) serve_while_busy(leaf);
-        pthread_mutex_lock(&all->lock);
-    }
-    pthread_mutex_unlock(&all->lock);
-    leaf_sessions_refuse(leaf_sessions_of(all->host), busy);
-    all->busy_look_us = node_now(all->host->node).mono_us + BUSY_LOOK_US;
+    return min_i64(next_us, drop_silent(all, now_us));
 }

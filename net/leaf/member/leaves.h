@@ -1,21 +1,25 @@
 /* The leaves of a member. A client's connection becomes a leaf's by ANNEAL LEAF, and carries frames from then on. Services, which
  * services.c lists, answer them. Sans-I/O.
  *
- * Threads: the connection's client thread reads and writes frames, and answers heartbeats. One **serving thread** runs the services of all
- * leaves. So a slow command delays neither invalidations nor heartbeats. */
+ * Threads: the connection's client thread reads and writes frames, and answers heartbeats. Each client thread has a **runner**, which
+ * runs the services of its share of the leaves. A slow script takes its runner aside, so it delays neither invalidations nor heartbeats. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAVES_H
 
 #include "net/clients/session.h"
+#include "net/clients/thread_port.h"
 #include "net/leaf/wire/frames.h"
 #include "net/node/mailbox.h"
 
 struct leaves; /* host->leaves */
 struct leaf;   /* one connection; it lives until all services have detached */
+struct leaf_runner;
 
-/* Called in the serving thread, with no lock held. Each function may be NULL. */
+/* Called by the leaf's runner, with no lock held. Each function may be NULL. */
 struct member_service {
-    void *(*open)(struct host *h); /* before the first leaf; returns the state that all leaves share */
+    void *(*open_common)(struct host *h); /* in leaves_serve; returns the state that all runners use at once */
+    void (*close_common)(void *common);
+    void *(*open)(struct host *h, struct leaf_runner *r); /* before a runner's first leaf; returns the state that its leaves share */
     void (*close)(void *shared);
     void *(*attach)(void *shared, struct leaf *leaf); /* returns the state for this leaf */
     void (*detach)(void *state);
@@ -33,13 +37,23 @@ void leaves_open(struct host *h);
 void leaves_close(struct host *h);
 const char *leaves_accept(struct session *s, struct bytes name); /* for ANNEAL LEAF; returns NULL, or its error */
 
-/* ------------------------------------------------------- the serving thread */
+/* ------------------------------------------------------------------ serving */
 
-void leaves_serve(struct leaves *all, struct waker waker); /* until then, ANNEAL LEAF is refused */
-int64_t leaves_step(struct leaves *all);                   /* returns when it is due again */
-void leaves_stop(struct leaves *all);                      /* after the clients' sessions are freed */
-struct worker *leaves_worker(struct leaves *all);
-/* A script calls this from busy-reply-threshold on. If it holds the serving thread, the requests that wait get the error `busy`,
+/* Makes `count` runners; until then, ANNEAL LEAF is refused. `timer` asks for leaves_step. Without `threads`, that also calls leaves_run. */
+void leaves_serve(struct leaves *all, struct waker timer, const struct thread_port *threads, unsigned count);
+int64_t leaves_step(struct leaves *all);              /* keeps the runners' deadlines, in one thread; returns when it is due again */
+void leaves_run(struct leaves *all, unsigned thread); /* in that thread, whenever it is woken */
+void leaves_stop(struct leaves *all);                 /* after the clients' sessions are freed, and their threads have ended */
+
+/* ---------------------------------------------------------- within a runner */
+
+struct worker *leaf_runner_worker(struct leaf_runner *r);
+struct copy_changes *leaf_runner_changes(struct leaf_runner *r);
+void *leaf_runner_shared(const struct leaf_runner *r, enum leaf_service service);
+unsigned leaf_runner_number(const struct leaf_runner *r);
+void leaf_runner_step_aside(struct leaf_runner *r); /* another thread serves the connections, until leaf_runner_come_back */
+void leaf_runner_come_back(struct leaf_runner *r);
+/* A script calls this from busy-reply-threshold on. If it holds a runner, the requests that wait there get the error `busy`,
  * except for SCRIPT KILL and FUNCTION KILL. */
 void leaves_script_is_busy(const struct session *s, const char *busy, int64_t now_us);
 
@@ -47,8 +61,9 @@ void leaves_script_is_busy(const struct session *s, const char *busy, int64_t no
 
 void leaves_say_goodbye(struct leaves *all); /* the leaves move on once they have their replies, and no new ones are accepted */
 size_t leaves_count(const struct leaves *all);
-void leaves_wake(struct leaves *all);
-void *leaves_shared(const struct leaves *all, enum leaf_service service); /* NULL: no leaf has come yet */
+void *leaves_common(const struct leaves *all, enum leaf_service service); /* NULL before leaves_serve */
+void leaf_runner_wake(struct leaf_runner *r);
+struct leaf_runner *leaf_runner(const struct leaf *leaf);
 void *leaf_state(const struct leaf *leaf, enum leaf_service service);
 struct host *leaf_host(const struct leaf *leaf);
 struct account *leaf_account(const struct leaf *leaf); /* a change of its rights ends the connection */

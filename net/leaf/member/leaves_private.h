@@ -1,28 +1,47 @@
-/* Shared by leaves.c (the serving thread), connection.c (a leaf's client thread) and roster.c. */
+/* Shared by leaves.c, runner.c, connection.c (a leaf's client thread) and roster.c. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 
 #include "net/leaf/member/leaves.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/wire/channel.h"
+#include "net/routing/copy_index.h"
+
+struct leaf_runner {
+    struct leaves *all;
+    struct thread_port thread;
+    void *shared[LEAF_SERVICES];
+    struct worker worker;
+    struct copy_changes changes;
+    int64_t busy_look_us; /* see leaves_script_is_busy */
+    bool is_open;         /* the worker and the services are */
+    atomic_bool is_woken, is_aside;
+    atomic_bool is_held;    /* by a slow request of its own */
+    _Atomic int64_t due_us; /* when leaves_step must wake it */
+
+    /* Guarded by the lock of `all`. */
+    struct fifo due; /* leaves with work */
+    size_t leaf_count;
+    LINE_GAP(behind);
+};
 
 struct leaves {
     struct host *host;
-    void *_Atomic shared[LEAF_SERVICES];
-    struct waker waker;
-    struct worker worker;
-    int64_t busy_look_us; /* see leaves_script_is_busy */
+    void *_Atomic common[LEAF_SERVICES];
+    struct waker timer;
+    struct leaf_runner *runners;
+    atomic_uint runner_count;
+    bool has_threads;
     atomic_bool is_served, says_goodbye;
-    atomic_bool is_open; /* the worker and the services are */
     atomic_size_t count;
     pthread_mutex_t lock;  /* guards the rest, and is taken before a leaf's */
     struct fifo connected; /* in the order of check_us */
-    struct fifo due;       /* leaves with work for the serving thread */
     struct leaves_status past;
 };
 
 struct leaf {
     struct leaves *all;
+    struct leaf_runner *runner;
     struct account *account;
     struct outbox *outbox;
     void *states[LEAF_SERVICES];
@@ -43,7 +62,7 @@ struct leaf {
 
     pthread_mutex_t lock; /* guards the rest, and is taken last */
     struct channel channel;
-    struct buf inbox; /* service and text of each frame for the serving thread */
+    struct buf inbox; /* service and text of each frame for its runner */
     size_t charged, arriving;
     bool wants_room;
     struct leaf_info info;
@@ -56,8 +75,9 @@ struct leaf {
     for (size_t i = 0; (i) < LEAF_SERVICES; (i)++)                                                                                         \
         if (member_services[i] && member_services[i]->function)
 
+void leaf_runner_stop(struct leaf_runner *r);
 void leaves_add(struct leaf *leaf);
-void leaves_remove(struct leaf *leaf); /* the serving thread then frees it */
+void leaves_remove(struct leaf *leaf); /* its runner then frees it */
 void leaves_make_due(struct leaf *leaf);
 void leaf_ring(struct leaf *leaf);   /* makes the connection's thread write */
 void leaf_refuse(struct leaf *leaf); /* leaf_fail, for bad input */

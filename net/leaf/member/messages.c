@@ -16,19 +16,25 @@
 #include "net/reply.h"
 
 #define BACKLOG_BYTES_MAX (16U << 20)
-#define OUTBOX_BYTES_MAX (64U << 20) /* that wait for the serving thread; leaves share these messages */
+#define OUTBOX_BYTES_MAX (64U << 20) /* that wait for the runner; leaves share these messages */
 #define SUBSCRIPTION_BYTES_MAX (16U << 20)
 #define FRAME_BYTES 16384U
 #define CHANGES_TOPIC 2U /* the topics of subscriptions are odd */
 #define EVENT_BITS 14U
 _Static_assert(EVENT_MISS == 1 << (EVENT_BITS - 1), "the last class");
 
+/* Of all runners. */
+struct totals {
+    atomic_size_t backlogs, backlog_bytes; /* of those that are not empty */
+    _Atomic uint32_t attached;
+    pthread_mutex_t lock;            /* guards the rest */
+    size_t event_counts[EVENT_BITS]; /* the leaves that want each class */
+};
+
 struct listeners {
     struct host *host;
+    struct totals *totals;
     struct fifo changed;
-    size_t backlogs, backlog_bytes; /* of those that are not empty */
-    uint32_t attached;
-    size_t event_counts[EVENT_BITS]; /* the leaves that want each class */
 };
 
 struct listener {
@@ -82,8 +88,8 @@ static void on_dropped(void *listener, struct bytes item) {
 }
 
 static void count_backlog(struct listener *l) {
-    l->all->backlog_bytes += l->backlog.bytes - l->counted;
-    l->all->backlogs += (size_t)((l->backlog.bytes > 0) - (l->counted > 0));
+    l->all->totals->backlog_bytes += l->backlog.bytes - l->counted;
+    l->all->totals->backlogs += (size_t)((l->backlog.bytes > 0) - (l->counted > 0));
     l->counted = l->backlog.bytes;
 }
 
@@ -91,7 +97,7 @@ static void count_backlog(struct listener *l) {
 static size_t backlog_limit(const struct listeners *all) {
     size_t own = host_outbox_limit(all->host, min_u64(all->host->out_limits[true].hard, BACKLOG_BYTES_MAX));
     size_t shared = (size_t)config_integer(all->host->config, OPTION_MAXMEMORY_CLIENTS) / 2;
-    return shared && all->backlog_bytes > shared ? min_u64(own, shared / all->backlogs) : own;
+    return shared && all->totals->backlog_bytes > shared ? min_u64(own, shared / max_u64(all->totals->backlogs, 1)) : own;
 }
 
 static void limit_backlog(struct listener *l) {
@@ -242,11 +248,14 @@ static void take_subscribers(struct listener *l, struct unpacker *u) {
 
 static void choose_events(struct listener *l, int64_t classes) {
     int64_t before = atomic_exchange(&l->event_classes, classes), of_all = 0;
+    if (before == classes) return;
+    pthread_mutex_lock(&l->all->totals->lock);
     for (unsigned bit = 0; bit < EVENT_BITS; bit++) {
-        l->all->event_counts[bit] += (size_t)((classes >> bit & 1) - (before >> bit & 1));
-        if (l->all->event_counts[bit]) of_all |= INT64_C(1) << bit;
+        l->all->totals->event_counts[bit] += (size_t)((classes >> bit & 1) - (before >> bit & 1));
+        if (l->all->totals->event_counts[bit]) of_all |= INT64_C(1) << bit;
     }
     events_choose_for_leaves(l->all->host->events, of_all);
+    pthread_mutex_unlock(&l->all->totals->lock);
 }
 
 static void take_prefixes(struct listener *l, struct unpacker *u) {
@@ -299,9 +308,23 @@ void messages_prepare_tracking(struct session *s, bool tracks, uint32_t writer) 
 
 /* ----------------------------------------------------------------- lifetime */
 
-static void *open_listeners(struct host *h) {
+static void *open_totals(struct host *h) {
+    struct totals *totals = mem_zero(1, sizeof *totals);
+    (void)h;
+    pthread_mutex_init(&totals->lock, NULL);
+    return totals;
+}
+
+static void close_totals(void *totals) {
+    pthread_mutex_destroy(&((struct totals *)totals)->lock);
+    mem_free(totals);
+}
+
+static void *open_listeners(struct host *h, struct leaf_runner *r) {
     struct listeners *all = mem_zero(1, sizeof *all);
+    (void)r;
     all->host = h;
+    all->totals = leaves_common(h->leaves, LEAF_MESSAGES);
     return all;
 }
 
@@ -309,7 +332,7 @@ static void *attach(void *shared, struct leaf *leaf) {
     struct listener *l = mem_zero(1, sizeof *l);
     l->all = shared;
     l->leaf = leaf;
-    l->writer_tag = (uint32_t)(l->all->host->run_id[1] + l->all->attached++) | UINT32_C(1) << 31;
+    l->writer_tag = (uint32_t)(l->all->host->run_id[1] + l->all->totals->attached++) | UINT32_C(1) << 31;
     return l;
 }
 
@@ -328,5 +351,12 @@ static void detach(void *state) {
     mem_free(l);
 }
 
-const struct member_service messages_member_service = {
-    .open = open_listeners, .close = mem_free, .attach = attach, .detach = detach, .take = take, .has_room = has_room, .step = step};
+const struct member_service messages_member_service = {.open_common = open_totals,
+                                                       .close_common = close_totals,
+                                                       .open = open_listeners,
+                                                       .close = mem_free,
+                                                       .attach = attach,
+                                                       .detach = detach,
+                                                       .take = take,
+                                                       .has_room = has_room,
+                                                       .step = step};

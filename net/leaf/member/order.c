@@ -23,6 +23,7 @@
 
 struct shared {
     struct host *host;
+    struct copy_changes *changes;
     struct fifo orders;
     struct gossip_reach reach;
     struct vclock *applied; /* at round_us */
@@ -176,8 +177,8 @@ static void end_round(struct shared *all) {
 }
 
 /* A client may have heard of a logout by an event or an invalidation, without a read. */
-static void tell_removals(struct host *h) {
-    struct buf changes = copy_index_take_changes(host_copy_index(h));
+static void tell_removals(struct host *h, struct copy_changes *from) {
+    struct buf changes = copy_index_take_changes(host_copy_index(h), from);
     for (size_t at = 0; at < changes.len; at += sizeof(struct copy_change)) {
         const struct copy_change *c = (const struct copy_change *)(changes.data + at);
         if (!node_enter_merging(h->node, c->shard)) continue;
@@ -191,7 +192,7 @@ static void tell_removals(struct host *h) {
 static int64_t step(void *shared, int64_t now_us) {
     struct shared *all = shared;
     const struct node *node = all->host->node;
-    tell_removals(all->host);
+    tell_removals(all->host, all->changes);
     if (!all->orders.first) return INT64_MAX;
     if (now_us < all->look_us) return all->look_us;
     struct gossip_reach before = all->reach;
@@ -242,9 +243,9 @@ static void detach(void *state) {
     mem_free(o);
 }
 
-static void *open_shared(struct host *h) {
+static void *open_shared(struct host *h, struct leaf_runner *r) {
     struct shared *all = mem_alloc(sizeof *all);
-    *all = (struct shared){h, .applied = mem_zero(h->node->shard_count, sizeof *all->applied)};
+    *all = (struct shared){h, leaf_runner_changes(r), .applied = mem_zero(h->node->shard_count, sizeof *all->applied)};
     return all;
 }
 
