@@ -7,6 +7,7 @@ import grouping
 import happenings
 import links
 import ssds
+import tenants
 import voting
 from apps import WITH_VOTERS
 from apps.sessions import REVOKED_S
@@ -92,6 +93,8 @@ class Plan:
             self.save = self.draw('save', None, '3600 1', '3600 1', '5 1') if None in self.logs else None
             self.splits_transactions = self.draw('split transactions', False, True)
             self.happenings += [grouping.plan_cancelled] * self.draw('cancel', 0, 1) + [grouping.all_crash_after_save] * bool(self.save)
+        elif not self.has_small_nodes:
+            self.happenings += [tenants.large_shard_catches_up]
         if self.voters:
             self.happenings += voting.draw(random.Random(f'{self.seed} voting'))
 
