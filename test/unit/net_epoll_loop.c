@@ -285,7 +285,7 @@ TEST(a_failing_socket_is_closed_unless_it_may_work_later) {
     fail_next("epoll_ctl", ENOMEM);
     call();
     fail_next("epoll_ctl", ENOMEM);
-    say(seen[0].caller, "pause;");
+    say(seen[0].caller, "block;");
     assert_ends("cocoocc");
     stop();
 }
@@ -494,7 +494,9 @@ TEST(a_client_that_yields_or_is_paused_goes_on_later) {
     settle();
     hear(a, "1"), hear(b, "2");
     say(b, "halt 0;");
-    assert_int_equal(say(a, "echo 3;block;pause;echo 4;"), 0);
+    assert_int_equal(say(a, "echo 3;block;"), 1); /* only the first input wakes the loop */
+    assert_int_equal(say(a, "pause;echo 4;"), 0);
+    assert_int_equal(seen[0].lines, 4);
     say(b, "resume 0;halt 0;resume 0;");
     hear(a, "3");
     say(b, "resume 0;");

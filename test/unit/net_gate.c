@@ -193,7 +193,8 @@ static void handlers_use_keys_as_their_rows_say(void **state) {
         size_t succeeded = 0;
         struct line l;
         if (!command_specs(c)->any || c->flags & COMMAND_CLIENT) continue;
-        for (size_t left = strchr(c->syntax, '[') || strchr(c->syntax, '(') ? CALLS : CALLS / 8; left; left--) {
+        size_t least = strchr(c->syntax, '[') || strchr(c->syntax, '(') ? CALLS : CALLS / 8;
+        for (size_t calls = 0; calls < (succeeded ? least : 4 * least); calls++) {
             draw_call(c, &l);
             if (command_arity_fits(c, l.argc)) succeeded += try_call(c, &l, &changes);
         }

@@ -72,7 +72,7 @@ TEST(an_application_that_has_filled_a_shard_blocks_no_other) {
     ask(a, "AUTH shop p");
     for (int i = 0; !strchr(ask(a, "SET {t}k%d v\nREVOKE {t}k%d EX 60", i, i), '-'); i++) assert_true(i < 16384);
     ask(a, "RESET");
-    live_s(2);
+    live_s(8); /* the shard goes in slices, and these nodes take ten steps a second */
     LOGS_OUT(a, "sess:{t}1");
     LOGS_OUT(b, "sess:{t}2");
     assert_int_equal(flood(b, "shop", 9), 0);
