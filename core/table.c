@@ -114,8 +114,9 @@ void table_replace(struct table *t, uint64_t hash, const void *old, void *fresh)
 }
 
 /* True if some item would be more than FAR_MAX slots away from its home in a table with only `cap` homes. This happens when items are
- * removed in the order of their hashes: the others all have homes near the end. Each removal before such an item would move many slots. */
-static bool crowds(const struct table *t, uint32_t cap) {
+ * removed in the order of their hashes: the others all have homes near the end. Each removal before such an item would move many slots.
+ * Otherwise it raises *spare until the items fit, which `resize` would find out by a pass over all slots for each try. */
+static bool crowds(const struct table *t, uint32_t cap, uint32_t *spare) {
     const struct table fewer = {.cap = cap};
     size_t next = 0;
     for (size_t at = 0; at < table_end(t); at++) {
@@ -124,6 +125,7 @@ static bool crowds(const struct table *t, uint32_t cap) {
         if (home > next) next = home;
         if (next++ - home > FAR_MAX) return true;
     }
+    while (next > (size_t)cap + *spare) *spare *= 2;
     return false;
 }
 
@@ -131,7 +133,8 @@ static bool crowds(const struct table *t, uint32_t cap) {
 static void shrink(struct table *t, struct mem_account *account) {
     uint64_t cap = t->count * 2 > CAP_MIN * 2 ? t->count * 2 : CAP_MIN * 2;
     bool is_power = (t->count & (t->count - 1)) == 0;
-    if (is_power && t->count < t->cap / 4 && cap < t->cap && !crowds(t, (uint32_t)cap)) resize(t, (uint32_t)cap, SPARE_MIN, account);
+    uint32_t spare = SPARE_MIN;
+    if (is_power && t->count < t->cap / 4 && cap < t->cap && !crowds(t, (uint32_t)cap, &spare)) resize(t, (uint32_t)cap, spare, account);
 }
 
 void table_remove(struct table *t, uint64_t hash, const void *item, struct mem_account *account) {
