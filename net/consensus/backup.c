@@ -2,6 +2,7 @@
 
 #include "core/buf_taken.h"
 #include "core/log.h"
+#include "core/minmax.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter.h"
 #include "net/options.h"
@@ -9,8 +10,9 @@
 
 #define LOOK_MS 100
 #define PROGRESS_MS 10000
-#define OBJECT_BYTES (8U << 20)    /* an object is closed at this size, except the first of a generation */
-#define OBJECT_WEIGHT (128U << 10) /* each counts as at least so many bytes, since a restore reads them one by one */
+#define OBJECT_BYTES (8U << 20)     /* an object is closed at this size, except the first of a generation */
+#define OBJECT_BYTES_MIN (3U << 20) /* with a small maxmemory */
+#define OBJECT_WEIGHT (128U << 10)  /* each counts as at least so many bytes, since a restore reads them one by one */
 
 struct backup {
     struct backup_config config;
@@ -235,6 +237,12 @@ static bool is_generation_long(const struct backup *b) {
 
 static bool is_held_up(const struct backup *b) { return !b->leadership && (b->awaited || b->is_too_large); }
 
+/* No limit counts an object, and its buffer takes up to three times its size while it grows. */
+static size_t object_bytes(const struct backup *b) {
+    uint64_t maxmemory = (uint64_t)option(b, OPTION_MAXMEMORY);
+    return maxmemory ? min_u64(max_u64(maxmemory / 64, OBJECT_BYTES_MIN), OBJECT_BYTES) : OBJECT_BYTES;
+}
+
 /* A leader that stops continues its generation after it has handed over, since the next one may be stopping, too. */
 static bool pack_object(struct backup *b, int64_t now_us) {
     uint64_t begun = atomic_load(&b->begun);
@@ -251,10 +259,10 @@ static bool pack_object(struct backup *b, int64_t now_us) {
     if (!is_due) b->awaited = 0;
     if (is_due && !awaits_snapshot(b, &view))
         begin_generation(b, &view, begun);
-    else if (b->leadership && !pack_log(b, view.commit, OBJECT_BYTES))
+    else if (b->leadership && !pack_log(b, view.commit, object_bytes(b)))
         b->leadership = 0;
     if (!b->leadership) buf_fini(&b->batches);
-    if (b->batches.len >= OBJECT_BYTES) b->next_us = now_us;
+    if (b->batches.len >= object_bytes(b)) b->next_us = now_us;
     if (!b->batches.len && (b->leadership || !leads)) atomic_store(&b->has_all, view.commit);
     if (b->number && b->batches.len && !b->parts.snapshot)
         b->later_bytes += b->batches.len > OBJECT_WEIGHT ? b->batches.len : OBJECT_WEIGHT;
