@@ -61,7 +61,8 @@ static struct downstream_copies *copies_of(struct downstream *peer) {
     c->most = (uint64_t)config_integer(c->worker->host->config, OPTION_LEAF_MAX_COPIES);
     pthread_mutex_init(&c->lock, NULL);
     copy_index_join(host_copy_index(c->worker->host), &c->holder);
-    return peer->copies = c;
+    peer->copies = c;
+    return c;
 }
 
 bool downstream_copies_add(struct downstream *peer, uint64_t id) {

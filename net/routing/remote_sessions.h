@@ -38,20 +38,20 @@ struct downstream {
     uint64_t origin, seen;
     struct lineage lineage;
     int64_t wanted_events;
-    unsigned wants; /* enum want */
     struct gossip_token token;
+    unsigned wants; /* enum want */
     enum downstream_stage stage;
     int64_t since_us;         /* when GREETED or LEAVING began */
     int64_t behind_us;        /* when BEHIND was last sent */
     struct session *listener; /* tracks keys for its node; may be NULL */
     bool has_failed;          /* the owner must close it, and send nothing more */
     bool is_full;             /* sessions must queue */
+    bool has_written;         /* since the last WROTE */
     struct fifo queue;        /* sessions waiting for room */
     size_t backlog;           /* bytes on the line and in other shares, before the current requests */
     size_t held_bytes;        /* taken from `out` by the owner, but not sent yet */
     uint64_t messages;
     struct long_replies long_replies;
-    bool has_written;                      /* since the last WROTE */
     struct buf awaits;                     /* the owner's AWAIT items that are not answered yet */
     uint64_t busy_at, unseen_busy;         /* `messages` at the first BUSY that is not answered yet; how many are not */
     uint64_t killed_remote, killed_number; /* of the last WAS_KILLED */

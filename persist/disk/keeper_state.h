@@ -32,14 +32,13 @@ struct large_images {
     atomic_bool is_broken; /* a start would not read the next piece as a sequel of the last one */
 };
 
-struct keeper {
+struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has one, and its members are grouped by thread
     struct keeper_config config;
     struct replay shards;
     struct journal *log;
     _Atomic uint64_t next_number; /* of the next file */
-    _Atomic uint64_t
-        found_bytes;             /* size of the logs of earlier processes; they count as part of the log until a checkpoint replaces them */
-    _Atomic uint64_t found_logs; /* and their number */
+    /* The logs of earlier processes count as part of the log, until a checkpoint replaces them. */
+    _Atomic uint64_t found_bytes, found_logs;
     _Atomic unsigned level;
     _Atomic enum { WAL_OFF, WAL_STARTING, WAL_ON } wal; /* with config.logs, always the last */
     _Atomic int64_t log_until_us;                       /* of a temporary log */
@@ -75,8 +74,8 @@ struct keeper {
     struct replay_slices slices; /* of that shard */
     unsigned image_level;        /* of its last header */
     uint64_t image_synced;       /* bytes of it that are synced */
-    uint64_t log_copied,
-        log_end;            /* the part of a starting log that the checkpoint still lacks. log_end is 0 until the images are written */
+    /* The part of a starting log that the checkpoint still lacks. log_end is 0 until the images are written. */
+    uint64_t log_copied, log_end;
     uint64_t image_counted; /* see queues_count */
     bool healing;
 
