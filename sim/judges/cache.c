@@ -42,6 +42,16 @@ static void ask(struct client *c, const char *line, struct buf *reply) {
     resp_client_data(c->cache_resp, &query, reply);
 }
 
+static uint64_t merged_early(const struct node *node) {
+    uint64_t keys = 0;
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        shard_lock(node->shards[i]);
+        keys += shard_paths(node->shards[i])->keys_merged_early;
+        shard_unlock(node->shards[i]);
+    }
+    return keys;
+}
+
 static void visit(void *arg) {
     struct visit *v = arg;
     struct client *c = &v->r->clients[v->index];
@@ -53,10 +63,16 @@ static void visit(void *arg) {
     c->tracks = true;
     snprintf(line, sizeof line, "GET m%u\r\n", v->key);
     client_hears(c);
+    uint64_t merged = merged_early(world_node(v->r->world, v->index));
     ask(c, line, &c->cache_reply);
     client_hurries(world_node(v->r->world, v->index), c->cacher, &c->cache_reply);
     if (client_lacks(v->r, v->index, key) && (v->r->swarm.rooms || v->r->swarm.caps)) return; /* the copy is compared when the value is back */
     v->differs = copy->len && !bytes_equal(buf_bytes(copy), buf_bytes(&c->cache_reply));
+    if (v->differs && merged != merged_early(world_node(v->r->world, v->index))) {
+        client_hears(c); /* the GET itself has merged the change, so the invalidation follows its reply */
+        v->differs = copy->len;
+        return;
+    }
     copy->len = 0;
     buf_put_bytes(copy, buf_bytes(&c->cache_reply));
 }
