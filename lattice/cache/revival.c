@@ -82,7 +82,7 @@ static void wait_for_record(struct shard *shard, struct revival *one) {
         *w = (struct waiting_revival){all->reads, one->id, one->of, one->copy.len, one->found.plan.len};
         memcpy(w->texts, one->copy.data, w->copy_len);
         memcpy(w->texts + w->copy_len, one->found.plan.data, w->plan_len);
-        all->read_bytes += waiting_bytes(w);
+        __atomic_fetch_add(&all->read_bytes, waiting_bytes(w), __ATOMIC_RELAXED); /* the tier reads it without the lock */
         all->reads = w;
     }
     buf_fini(&one->copy);
@@ -92,7 +92,7 @@ static void wait_for_record(struct shard *shard, struct revival *one) {
 static void drop_waiting(struct shard *shard, struct waiting_revival **link) {
     struct waiting_revival *w = *link;
     *link = w->next;
-    cache_of(shard)->revivals.read_bytes -= waiting_bytes(w);
+    __atomic_fetch_sub(&cache_of(shard)->revivals.read_bytes, waiting_bytes(w), __ATOMIC_RELAXED);
     mem_give(&shard->aside, w, waiting_bytes(w));
 }
 

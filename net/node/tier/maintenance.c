@@ -1,5 +1,6 @@
 /* The maintenance thread syncs and removes files, and chooses its next task: eviction, compaction or recovery (tasks.c). */
 #include "core/log.h"
+#include "lattice/cache/state.h"
 #include "net/node/tier/state.h"
 
 #define IDLE_MS 100
@@ -116,6 +117,13 @@ bool maintenance_needs_room(struct tier *t) {
     return room_evicts(t->node) && (is_tight(&s, 0) || is_crowded(t, 13));
 }
 
+/* A revival waits for a record that its merge then releases. So ask after the files were listed. */
+static bool awaits_dead_record(const struct tier *t) {
+    for (uint32_t i = 0; i < t->node->shard_count; i++)
+        if (__atomic_load_n(&cache_of(t->node->shards[i])->revivals.read_bytes, __ATOMIC_RELAXED)) return true;
+    return false;
+}
+
 /* Returns the bytes of the dead files that have to stay for now. */
 static uint64_t remove_dead(struct tier *t, int64_t now_us) {
     struct ssd_status s = ssd_status(t->ssd);
@@ -123,7 +131,7 @@ static uint64_t remove_dead(struct tier *t, int64_t now_us) {
     bool is_tried = now_us < t->remove_us, is_allowed = false;
     for (const struct ssd_file *f = files_of(t); f < files_of(t) + count_files(t); f++) {
         if (f->live_bytes || !may_go(f, is_tight(&s, 0)) || (t->task.kind && t->task.scan.file.number == f->number)) continue;
-        if (!is_tried) is_allowed = ssd_sync(t->ssd) == STATUS_OK && persistence_allows_removal(t);
+        if (!is_tried) is_allowed = ssd_sync(t->ssd) == STATUS_OK && persistence_allows_removal(t) && !awaits_dead_record(t);
         is_tried = true;
         if (!is_allowed || !ssd_remove(t->ssd, f->slot)) staying += f->bytes + 1;
     }
