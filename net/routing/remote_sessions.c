@@ -9,8 +9,10 @@
 #include "net/commands/engine/renames.h"
 #include "net/routing/codes.h"
 #include "net/routing/copy_lines.h"
+#include "net/routing/cross_rename.h"
 #include "net/routing/locate.h"
 #include "net/routing/restrictions.h"
+#include "net/routing/split_exec.h"
 #include "persist/disk/keeper.h"
 
 #define KEPT_BYTES (256U << 10)
@@ -76,6 +78,7 @@ struct remote {
     struct buf long_request;                                  /* the pieces that have come */
     enum unblock unblock;                                     /* for the batch's next command that blocks */
     struct remote_scratch *aside;                             /* NULL unless it has stepped aside */
+    bool has_left;                                            /* its client has; it ends after `first` */
 };
 
 static bool has_number(void *remote, const void *number) { return ((struct remote *)remote)->number == *(const uint64_t *)number; }
@@ -347,6 +350,15 @@ static void remote_free(struct downstreams *peers, struct remote *v) {
     while (v->first) drop_first(peers, v);
     forget_user(v);
     mem_free(v);
+}
+
+/* After a slot has moved, this node may run a command across groups for the client. It must not stop halfway (detached.h). */
+static void remote_end(struct downstreams *peers, struct remote *v) {
+    const struct session *s = v->session;
+    v->has_left = true;
+    if (routing_has_pending(s) && (cross_rename_has_begun(s) || split_exec_has_begun(s))) return;
+    table_remove(&v->downstream->remotes, remote_hash(v->number), v, &v->downstream->account);
+    remote_free(peers, v);
 }
 
 /* ------------------------------------------------------------- slow scripts */
@@ -633,7 +645,7 @@ static bool run(struct downstreams *peers, struct remote *v, struct task *t) {
 static void run_kept(struct downstreams *peers, struct remote *v) {
     peers->scratch->yield_us = 0;
     v->flow = FLOWING;
-    while (v->first && v->downstream->stage != DOWNSTREAM_WELCOME) drop_first(peers, v);
+    while (v->first && (v->has_left || v->downstream->stage != DOWNSTREAM_WELCOME)) drop_first(peers, v);
     while (v->first && !peers->must_undo && run(peers, v, v->first)) drop_first(peers, v);
     end_turn(peers);
 }
@@ -658,6 +670,7 @@ static void go_on(struct downstreams *peers, struct remote *v) {
     drop_first(peers, v);
     if (v->first) look_at_line(peers, v->downstream);
     run_kept(peers, v);
+    if (v->has_left) remote_end(peers, v);
 }
 
 static void run_queued(struct downstreams *peers, struct downstream *peer) {
@@ -871,8 +884,7 @@ static void take_news_of_remote(struct downstreams *peers, struct downstream *pe
         v->unread_bytes = 0;
         enqueue(v);
     } else if (v && item == ITEM_END) {
-        table_remove(&peer->remotes, remote_hash(number), v, &peer->account);
-        remote_free(peers, v);
+        remote_end(peers, v);
     }
 }
 
