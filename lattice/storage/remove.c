@@ -19,20 +19,37 @@ static void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk 
             note_may_be_removed(shard, ghost.key_hash, ghost.field_hash, ghost.dot);
 }
 
-static bool may_keep_value(const struct shard *shard, const struct key *key, uint64_t key_hash, const struct removal *removal) {
+struct scoped_removal {
+    struct removal *removal;
+    bool (*in_scope)(const struct handle *, const void *);
+    const void *scope;
+};
+
+static bool ghost_in_scope(const struct ghost *ghost, const void *arg) {
+    const struct scoped_removal *j = arg;
+    struct handle handle;
+    handle_init(&handle, NULL, ghost->key_hash, ghost->field_hash);
+    return j->in_scope(&handle, j->scope);
+}
+
+static bool ghost_goes(const struct ghost *ghost, const struct scoped_removal *j) {
+    return (!j->in_scope || ghost_in_scope(ghost, j)) && j->removal->gone(ghost->dot, j->removal->arg);
+}
+
+static bool may_keep_value(const struct shard *shard, const struct key *key, uint64_t key_hash, const struct scoped_removal *j) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (ghost_is_value(&ghost) && !removal->gone(ghost.dot, removal->arg)) return true;
+        if (ghost_is_value(&ghost) && !ghost_goes(&ghost, j)) return true;
     return key && key_live(key);
 }
 
 /* `is_alone`: only the expiry is removed. The hook gets no clock, and a dot only if the expiry applied to all surviving writes. */
-static void evicted_expiry_may_be_lost(struct shard *shard, const struct ghost *ghost, const struct removal *removal, bool is_alone) {
-    if (ghost->field_hash != KIND_EXPIRY || !removal->gone(ghost->dot, removal->arg)) return;
+static void evicted_expiry_may_be_lost(struct shard *shard, const struct ghost *ghost, const struct scoped_removal *j, bool is_alone) {
+    if (ghost->field_hash != KIND_EXPIRY || !ghost_goes(ghost, j)) return;
     const struct key *key = shard_key_by_hash(shard, ghost->key_hash);
     uint64_t text = htobe64((uint64_t)ghost->at_ms);
     struct sibling expiry = {is_alone && !ghost->learned ? ghost->dot : (struct dot){0}, 0, (uint8_t *)&text, EXPIRY_BYTES};
-    if (is_alone || may_keep_value(shard, key, ghost->key_hash, removal)) shard->hooks->expiry_lost(shard, key, ghost->key_hash, &expiry);
+    if (is_alone || may_keep_value(shard, key, ghost->key_hash, j)) shard->hooks->expiry_lost(shard, key, ghost->key_hash, &expiry);
 }
 
 static bool is_earlier_write(struct dot dot, const void *of_same_replica) {
@@ -124,7 +141,7 @@ bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash
     struct ghost ghost;
     if (shard->ghosts.timed && (field_hash == KIND_KEY || field_hash == KIND_EXPIRY))
         for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, KIND_EXPIRY, &ghost);)
-            evicted_expiry_may_be_lost(shard, &ghost, removal, field_hash == KIND_EXPIRY);
+            evicted_expiry_may_be_lost(shard, &ghost, &(struct scoped_removal){.removal = removal}, field_hash == KIND_EXPIRY);
     ghosts_drop_if(shard, key_hash, field_hash, removal->gone, removal->arg);
     struct key *key = shard_key_by_hash(shard, key_hash);
     if (!key) return false;
@@ -156,22 +173,9 @@ bool remove_before_write(struct shard *shard, struct key_ref ref, enum kind kind
     return true;
 }
 
-struct scoped_removal {
-    struct removal *removal;
-    bool (*in_scope)(const struct handle *, const void *);
-    const void *scope;
-};
-
 static void remove_in_scope(struct shard *shard, struct handle *handle, void *arg) {
     struct scoped_removal *j = arg;
     if (j->in_scope(handle, j->scope)) remove_from_element(shard, handle, j->removal);
-}
-
-static bool ghost_in_scope(const struct ghost *ghost, const void *arg) {
-    const struct scoped_removal *j = arg;
-    struct handle handle;
-    handle_init(&handle, NULL, ghost->key_hash, ghost->field_hash);
-    return j->in_scope(&handle, j->scope);
 }
 
 static void remove_from_listed(struct shard *shard, struct key *key, struct scoped_removal *j) {
@@ -196,8 +200,7 @@ void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal 
     if (shard_is_whole(shard)) return;
     struct ghost_walk w = only ? ghosts_of(shard, *only) : ghosts_all();
     evicted_notes_may_be_removed(shard, w, removal);
-    for (struct ghost ghost; shard->ghosts.timed && ghosts_next(shard, &w, &ghost);)
-        if (!in_scope || ghost_in_scope(&ghost, &j)) evicted_expiry_may_be_lost(shard, &ghost, removal, false);
+    for (struct ghost ghost; shard->ghosts.timed && ghosts_next(shard, &w, &ghost);) evicted_expiry_may_be_lost(shard, &ghost, &j, false);
     ghosts_drop_all_if(shard, only, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
 }
 
