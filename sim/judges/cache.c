@@ -65,8 +65,10 @@ static void visit(void *arg) {
     client_hears(c);
     uint64_t merged = merged_early(world_node(v->r->world, v->index));
     ask(c, line, &c->cache_reply);
+    bool awaits_merge = c->cacher->wait.parked && strcmp(c->cacher->wait.reason->name, "key in slices") == 0;
     client_hurries(world_node(v->r->world, v->index), c->cacher, &c->cache_reply);
     if (client_lacks(v->r, v->index, key) && (v->r->swarm.rooms || v->r->swarm.caps)) return; /* the copy is compared when the value is back */
+    if (awaits_merge) return; /* the node has not answered, so the copy is compared next time */
     v->differs = copy->len && !bytes_equal(buf_bytes(copy), buf_bytes(&c->cache_reply));
     if (v->differs && merged != merged_early(world_node(v->r->world, v->index))) {
         client_hears(c); /* the GET itself has merged the change, so the invalidation follows its reply */
