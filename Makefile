@@ -354,7 +354,7 @@ fuzz-deps: deps
 
 fuzz-build: $(FUZZ_BINARIES)
 
-bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/bench/users ## compare with redis, valkey, memcached; ROUNDS=6 ONLY=set,get,seen,users PEERS=redis BESIDE=another anneal-server RATE=10000 TIME=2 NODES=1 INSTRUCTIONS=no
+bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/bench/users ## compare with redis, valkey, memcached; ROUNDS=5 ONLY=set,get,seen,users PEERS=redis BESIDE=another anneal-server RATE=10000 TIME=2 NODES=1 INSTRUCTIONS=no
 	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) PEERS=$(PEERS) BESIDE=$(BESIDE) RATE=$(RATE) TIME=$(TIME) NODES=$(NODES) INSTRUCTIONS=$(INSTRUCTIONS) $(PYTHON) -B test/bench/bench.py
 
 bench-deps: deps ## what bench needs besides

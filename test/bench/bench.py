@@ -23,6 +23,8 @@ TURNS, GROUP_TURNS = 12, 5
 GROUPS = [("anneal", 2), ("anneal", 1), ("anneal", 9), ("redis", 1), ("redis", 2)]
 RESULTS = "test/bench/results"
 BOUND_S = 3600  # a round that takes longer has hung
+FURTHER_ROUNDS_S = 1800  # from the start of the run
+MAIN_FIGURES = r".* cpu|SET until .* p50"
 NOTES = [
     "servers pinned to CPU %s, load generators to CPU %s, everything on loopback" % (servers.SERVER_CPU,
                                                                                     servers.CLIENT_CPU),
@@ -243,7 +245,7 @@ def options():
     names = list(dict.fromkeys(base + peers + ["anneal-beside"] * bool(os.environ.get("BESIDE"))))
     for name in [n for n in names if not servers.find(n)]:
         progress("%s is not on this machine: left out" % name)
-    return number_of("ROUNDS", 6), only, [n for n in names if servers.find(n)]
+    return number_of("ROUNDS", 5), only, [n for n in names if servers.find(n)]
 
 
 def number_of(name, otherwise):
@@ -277,6 +279,18 @@ def count_instructions(figures, peers, only):
             attempt(figures, "instructions of " + name, uses.count_users, name, only)
 
 
+def enough_rounds(figures, least):
+    """Unless ROUNDS is given, further rounds follow until the main ratios tell 5 % apart."""
+    until = time.monotonic() + FURTHER_ROUNDS_S
+    for number in range(least):
+        progress("round %d of %d" % (number + 1, least))
+        yield number
+    while not os.environ.get("ROUNDS") and time.monotonic() < until and (wide := figures.too_wide(MAIN_FIGURES)):
+        number += 1
+        progress("round %d, since intervals are wider than 5 %%: %s" % (number + 1, "; ".join(wide[:3])))
+        yield number
+
+
 def main():
     rounds, only, peers = options()
     rate, seconds = number_of("RATE", 10000), number_of("TIME", 2)
@@ -287,8 +301,7 @@ def main():
     figures = report.Figures()
     figures.notes += [servers.version(name) for name in peers] + ["the fixed rate is %d a second, for %d s" % (rate, seconds)]
     figures.notes += NOTES + ["load of the machine before the run: %.1f %.1f %.1f" % os.getloadavg()]
-    for number in range(rounds):
-        progress("round %d of %d" % (number + 1, rounds))
+    for number in enough_rounds(figures, rounds):
         signal.alarm(BOUND_S)
         figures.round = number
         attempt(figures, "lone servers", measure_alone, peers, only)

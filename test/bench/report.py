@@ -1,6 +1,7 @@
 """Medians, ratios with spread, the table, JSON and plots."""
 import json
 import os
+import re
 import statistics
 import subprocess
 
@@ -21,6 +22,13 @@ class Figures:
 
     def ratio(self, figure, a, b):
         return spread.ratio(self.samples[figure][a], self.samples[figure][b], self.rounds[figure][a])
+
+    def too_wide(self, pattern):
+        """The figures of this pattern with a ratio that does not tell 5 % apart."""
+        def is_wide(figure, first, *others):
+            return any(ratio and not ratio.tells_5_percent_apart() for ratio in (self.ratio(figure, first, other) for other in others))
+
+        return [figure for figure, systems in self.samples.items() if re.fullmatch(pattern, figure) and is_wide(figure, *systems)]
 
     def beside_cpu(self, figure, a, b):
         """The ratio of sums shows costs that are too rare to move a median."""

@@ -2,6 +2,7 @@
 import collections
 import random
 
+import report
 import spread
 
 
@@ -37,3 +38,12 @@ def test_few_samples_claim_no_interval():
 def test_each_contestant_has_each_place_equally_often():
     places = collections.Counter((at % 3, name) for at, name in enumerate(spread.in_turns("abc", 6)))
     assert len(places) == 9 and set(places.values()) == {2}
+
+
+def test_only_wide_figures_ask_for_more_rounds():
+    figures = report.Figures()
+    for turn in range(10):
+        for figure, cost in ("steady cpu", 1), ("noisy cpu", 1 + turn), ("noisy p99", 1 + turn):
+            figures.add(figure, "us", "anneal", cost)
+            figures.add(figure, "us", "redis", 2)
+    assert figures.too_wide(".* cpu") == ["noisy cpu"]
