@@ -15,7 +15,7 @@ struct large_merge {
     struct buf next_name;
     uint64_t work;     /* of this walk */
     struct buf chosen; /* its elements: hash and name */
-    /* What hooks have noted for the end of the merge. Between slices it is kept here, or the half merged key would be repaired. */
+    /* Repairs that hooks have queued. They are kept here between slices, or the half merged key would be repaired. */
     struct buf doubts, findings[FINDINGS];
 };
 

@@ -6,7 +6,7 @@
 
 /* The checksum of a followed by b is crc32c(crc32c(0, a), b). */
 uint32_t crc32c(uint32_t crc, struct bytes bytes);
-/* What crc32c does on a processor without the instruction. */
+/* The table-driven fallback, for processors without CRC instructions. */
 uint32_t crc32c_portable(uint32_t crc, struct bytes bytes);
 
 #endif

@@ -121,7 +121,7 @@ static void count(const struct call *call, const struct command *c, const struct
     if (!atomic_load_explicit(is_logged, memory_order_relaxed) && !atomic_exchange(is_logged, true)) log_first(c, span, fate);
 }
 
-/* Such a transaction, as that of a rate limiter, needs no slot computed. */
+/* A transaction on one key, such as a rate limiter's, cannot span slots. */
 static bool has_one_key(const struct transaction *t) {
     if (t->watches || t->watches_elsewhere) return false;
     for (const struct queued *q = t->first; q; q = q->next)
