@@ -19,6 +19,7 @@
 #include "core/clock_posix.h"
 #include "core/mem.h"
 #include "core/thread_posix.h"
+#include "net/peers/keepalive.h"
 
 #define BACKLOG 511
 #define HEAD_BYTES 8u
@@ -177,10 +178,9 @@ static void end_the_late(struct inbound *in, int64_t at_ms) {
 }
 
 static void welcome(struct inbound *in, int fd) {
-    int one = 1;
     struct connection *c = mem_zero(1, sizeof *c);
     *c = (struct connection){.fd = fd, .place = in->count, .until_ms = now_ms() + in->config.stranger_ms};
-    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
+    keepalive_start(fd);
     in->connections[in->count++] = c;
     in->stranger_count++;
     count(in);

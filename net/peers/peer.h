@@ -14,7 +14,8 @@
  * itself must say, and prove, who sent it.
  *
  * Delivery. The frames of a link arrive in order and at most once. If a connection breaks, the frames that it had taken are lost without
- * an error. A link without a connection keeps its queue and dials again, for ever, so frames may arrive late.
+ * an error. A link without a connection keeps its queue and dials again, for ever, so frames may arrive late. A connection that
+ * has died silently is replaced (keepalive.h).
  *
  * Limits. The queue of a link holds send_frames_max frames and send_bytes_max bytes. When it is full, peers_send returns ERR_BUSY. The
  * queue of received frames holds recv_frames_max frames and about recv_bytes_max bytes. When it is full, nothing more is read, and TCP

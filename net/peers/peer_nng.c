@@ -40,10 +40,12 @@
 #include "core/clock_posix.h"
 #include "core/log.h"
 #include "core/mem.h"
+#include "core/minmax.h"
 #include "core/thread_posix.h"
 #include "net/peers/detours.h"
 #include "net/peers/endings_nng.h"
 #include "net/peers/inbound.h"
+#include "net/peers/keepalive.h"
 #include "net/peers/pub_limit_nng.h"
 
 /* The wait between two dials is random. Its limit begins with the first of these, and doubles up to the second. */
@@ -92,6 +94,7 @@ struct link {
     nng_pipe pipe;                 /* its connection; id 0: none */
     nng_dialer pub_dialer;         /* its dialler on the PUB socket, */
     nng_pipe pub_pipe;             /* and the connection of that */
+    int fd, pub_fd;                /* the sockets of both connections (keepalive.h) */
     bool broadcasts; /* otherwise it has no connection on the PUB socket */
     bool at_once;    /* its connection came right after it was dialled. Else the other dialler may only be waiting for its next try */
     bool open, closing, busy;
@@ -450,10 +453,11 @@ static bool misses_broadcast_port(struct link *l) {
 }
 
 /* A connection began or ended; `slot` is its field in the link. nng may report a new connection before the end of the old one. `lock` is held. */
-static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe_ev what) {
+static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe_ev what, int fd) {
     if (what == NNG_PIPE_EV_ADD_POST) {
         l->interrupted = l->interrupted || slot->id != 0;
         *slot = pipe;
+        *(slot == &l->pipe ? &l->fd : &l->pub_fd) = fd;
         if (slot == &l->pipe) l->at_once = mono_ms() - l->dialled_ms <= l->peers->config.detour_ms / 2;
         if (is_up(l)) l->disconnected_since_ms = l->remade = 0;
         if (l->pub_pipe.id) detours_reached(&l->peers->detours, l->pub_url);
@@ -469,17 +473,19 @@ static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe
 
 static void on_link(nng_pipe pipe, nng_pipe_ev what, void *arg) {
     struct link *l = arg;
+    int fd = what == NNG_PIPE_EV_ADD_POST ? keepalive_start_pipe(pipe) : -1;
     pthread_mutex_lock(&l->peers->lock);
-    pipe_changed(l, &l->pipe, pipe, what);
+    pipe_changed(l, &l->pipe, pipe, what, fd);
     pthread_mutex_unlock(&l->peers->lock);
 }
 
 static void on_pub_link(nng_pipe pipe, nng_pipe_ev what, void *arg) {
     struct peers *p = arg;
     int dialer = nng_dialer_id(nng_pipe_dialer(pipe));
+    int fd = what == NNG_PIPE_EV_ADD_POST ? keepalive_start_pipe(pipe) : -1;
     pthread_mutex_lock(&p->lock);
     for (struct link *l = p->links; l < p->links + PEER_LINKS; l++)
-        if (l->peers && l->broadcasts && !l->closing && nng_dialer_id(l->pub_dialer) == dialer) pipe_changed(l, &l->pub_pipe, pipe, what);
+        if (l->peers && l->broadcasts && !l->closing && nng_dialer_id(l->pub_dialer) == dialer) pipe_changed(l, &l->pub_pipe, pipe, what, fd);
     pthread_mutex_unlock(&p->lock);
 }
 
@@ -497,7 +503,6 @@ static int dial_with(struct link *l, nng_socket socket, const char *url, nng_dia
     int error = nng_dialer_create(&made, socket, url);
     if (error) return error;
     (void)nng_dialer_set_bool(made, NNG_OPT_TCP_NODELAY, true);
-    (void)nng_dialer_set_bool(made, NNG_OPT_TCP_KEEPALIVE, true);
     pthread_mutex_lock(&l->peers->lock);
     *dialer = made;
     l->dialled_ms = mono_ms();
@@ -639,19 +644,32 @@ static bool gives_up_broadcast_port(struct peers *p, struct link *l) {
     return due;
 }
 
+/* Lowers *sleep_ms if a connection may be dead before that. */
+static bool has_dead_connection(struct peers *p, struct link *l, int64_t *sleep_ms) {
+    pthread_mutex_lock(&p->lock);
+    int64_t left_ms = min_i64(l->pipe.id ? keepalive_left_ms(l->fd) : INT64_MAX, l->pub_pipe.id ? keepalive_left_ms(l->pub_fd) : INT64_MAX);
+    bool is_dead = l->open && !left_ms;
+    pthread_mutex_unlock(&p->lock);
+    if (left_ms) *sleep_ms = min_i64(*sleep_ms, left_ms);
+    if (is_dead) log_line(LOG_WARNING, "the connection to %s has carried nothing for %d s, and is dialled again", l->url, KEEPALIVE_DEAD_MS / 1000);
+    return is_dead;
+}
+
 /* The watchdog's thread. If a new dialler fails to start, the next round tries again. */
 static void *watch(void *arg) {
     struct peers *p = arg;
+    int64_t sleep_ms;
     do {
+        sleep_ms = p->config.watchdog_ms / 4 + 1;
         pthread_mutex_lock(&p->control);
         for (int i = 0; i < PEER_LINKS; i++) {
-            if (!gives_up_broadcast_port(p, &p->links[i]) && !needs_new_dialler(p, &p->links[i])) continue;
+            if (!gives_up_broadcast_port(p, &p->links[i]) && !needs_new_dialler(p, &p->links[i]) && !has_dead_connection(p, &p->links[i], &sleep_ms)) continue;
             nng_dialer_close(p->links[i].dialer);
             if (p->links[i].broadcasts) nng_dialer_close(p->links[i].pub_dialer);
             (void)link_connect(&p->links[i]);
         }
         pthread_mutex_unlock(&p->control);
-    } while (!bell_sleep(&p->stop, (p->config.watchdog_ms / 4 + 1) * INT64_C(1000)));
+    } while (!bell_sleep(&p->stop, sleep_ms * 1000));
     return NULL;
 }
 

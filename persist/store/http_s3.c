@@ -108,11 +108,15 @@ static void set_times(struct http *h, const struct http_request *r, const struct
     curl_easy_setopt(h->easy, CURLOPT_LOW_SPEED_LIMIT, 1024L);
     curl_easy_setopt(h->easy, CURLOPT_LOW_SPEED_TIME, stall_s);
     curl_easy_setopt(h->easy, CURLOPT_TCP_KEEPALIVE, 1L);
+    curl_easy_setopt(h->easy, CURLOPT_TCP_KEEPIDLE, 3L); /* else each dead connection of the pool would stall one request */
+    curl_easy_setopt(h->easy, CURLOPT_TCP_KEEPINTVL, 1L);
 }
 
 /* Redirects are not followed: the signature is only valid for the host that it names. */
 void http_prepare(struct http *h, const struct http_request *r, const struct store_settings *settings) {
+    bool was_unanswered = h->sends && !http_status(h); /* the pool's other connections may be dead, too */
     curl_easy_reset(h->easy);
+    curl_easy_setopt(h->easy, CURLOPT_FRESH_CONNECT, (long)was_unanswered);
     h->body = r->body;
     h->sent = 0;
     h->data = r->data;

@@ -154,13 +154,13 @@ static void a_silent_leaf_is_disconnected(void **state) {
     (void)state;
     attach();
     for (int i = 0; i < 3; i++) {
-        mono_us += 30 * SECOND_US;
+        mono_us += 7 * SECOND_US;
         step_member();
         assert_true(ping());
     }
-    mono_us += 31 * SECOND_US;
+    mono_us += 8 * SECOND_US;
     step_member();
-    has_ended_with("no heartbeat");
+    has_ended_with("sent nothing");
 }
 
 static void a_leaf_may_leave_16_mb_unread(void **state) {

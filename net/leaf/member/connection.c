@@ -198,6 +198,7 @@ static bool take_data(void *client, struct bytes *query, struct buf *out) {
     struct leaf *leaf = client;
     struct now now = node_now(leaf_host(leaf)->node);
     size_t before = query->len;
+    if (before) leaf->heard_us = now.mono_us;
     follow_user(leaf);
     for (struct frame frame; !leaf->has_failed && channel_read(&leaf->reader, query, &frame); leaf->reader.is_bad = frame.body.bad) {
         if (frame.service == LEAF_LINK)
@@ -235,7 +236,7 @@ static void *open_leaf(struct session *s) {
     struct account *account = account_keep(s->login.account);
     *leaf = (struct leaf){
         .all = s->host->leaves, .account = account, .outbox = s->outbox, .session = s, .user = user_keep(s->login.user), .info.id = s->id};
-    leaf->pinged_us = leaf->since_us = node_now(s->host->node).mono_us;
+    leaf->heard_us = leaf->pinged_us = leaf->since_us = node_now(s->host->node).mono_us;
     snprintf(leaf->info.name, sizeof leaf->info.name, "%.*s", (int)s->name.len, (const char *)s->name.data);
     snprintf(leaf->info.user, sizeof leaf->info.user, "%.*s", (int)account->name.len, (const char *)account->name.data);
     snprintf(leaf->info.address, sizeof leaf->info.address, "%s", s->peer);

@@ -2,8 +2,9 @@
 #include "core/minmax.h"
 #include "net/leaf/member/leaves_private.h"
 
-#define CHECK_US (5 * SECOND_US)
-#define SILENT_US (30 * SECOND_US) /* a leaf sends a PING at least every second */
+#define CHECK_US (2 * SECOND_US)
+#define DEAD_US (7 * SECOND_US)    /* without a byte; a leaf sends a PING at least every second */
+#define SILENT_US (30 * SECOND_US) /* without a PING, which may wait behind other bytes */
 #define IDLE_US (3600 * SECOND_US)
 
 void leaves_open(struct host *h) {
@@ -107,7 +108,10 @@ static int64_t drop_silent(struct leaves *all, int64_t now_us) {
     struct leaf *leaf;
     pthread_mutex_lock(&all->lock);
     while ((leaf = all->connected.first ? all->connected.first->item : NULL) && leaf->check_us <= now_us) {
-        if (now_us - leaf->pinged_us > SILENT_US) leaf_fail(leaf, "the leaf has sent no heartbeat for 30 seconds");
+        if (now_us - leaf->heard_us > DEAD_US)
+            leaf_fail(leaf, "the leaf has sent nothing for 7 seconds");
+        else if (now_us - leaf->pinged_us > SILENT_US)
+            leaf_fail(leaf, "the leaf has sent no heartbeat for 30 seconds");
         leaf->check_us = now_us + CHECK_US;
         fifo_remove(&all->connected, &leaf->connected);
         fifo_add(&all->connected, &leaf->connected, leaf);

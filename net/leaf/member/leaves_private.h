@@ -46,7 +46,7 @@ struct leaf {
     struct outbox *outbox;
     void *states[LEAF_SERVICES];
     int64_t since_us;
-    _Atomic int64_t pinged_us;
+    _Atomic int64_t pinged_us, heard_us;
     atomic_bool is_attached, has_failed, is_rung;
 
     /* Only the connection's thread uses these. */
