@@ -1,4 +1,4 @@
-/* Copies of revocations and purges, which reach other regions ahead of all deltas (services/express.c). */
+/* Copies of revocations and purges, which reach other nodes ahead of all deltas (services/express.c). */
 #ifndef ANNEAL_GOSSIP_EXPRESS_H
 #define ANNEAL_GOSSIP_EXPRESS_H
 

@@ -1,12 +1,12 @@
-/* Sends copies of revocations and purges to other regions, ahead of all deltas.
+/* Sends copies of revocations and purges to other nodes, ahead of all deltas.
  *
  *   EXPRESS := 1 from to copies           to one node of each other region; from and to are numbers in the sender's queue
- *            | 2 copies                   that node passes them on to its neighbours
- *            | 3 from to                  and acknowledges them
+ *            | 2 copies                   to the neighbours of that node, and of the writer
+ *            | 3 from to                  acknowledges form 1
  *   copies  := (kind, shard, dot, name, time, stamp)* 0
  *
- * A shard applies each node's writes in order. So a REVOKE waits if small writes alone overfill the link, or if its shard waits for a pull.
- * It cannot be merged early: the context would then say that the writes before it were seen and removed.
+ * A shard applies each node's writes in order. So a REVOKE waits if small writes alone overfill the link, or if its shard waits for a pull
+ * or merges one. It cannot be merged early: the context would then say that the writes before it were seen and removed.
  *
  * The receiver of a copy makes an equal write of its own instead, with the original end or clock. Of two revocations of a key the later end
  * counts, and of two purges the later clock. So the original changes nothing when it arrives, and neither does a repeated or late copy.
@@ -178,11 +178,30 @@ static int64_t send_to(struct gossip *g, struct member *m) {
     return repeat_us(m);
 }
 
+/* Neighbours get each copy once, since a pull makes up for a lost one. Returns when to call again. */
+static int64_t send_near(struct gossip *g) {
+    const struct express_queue *q = &g->services->express.own;
+    struct express_cursor *at = &g->services->express.near;
+    at->sent = has_neighbours(g) ? max_u64(at->sent, q->first) : q->end;
+    if (at->sent < q->end && g->now.mono_us >= at->next_us) {
+        at->next_us = g->now.mono_us + BATCH_MS * MS;
+        for (uint64_t first = at->sent; is_within(q, first, at->sent, WINDOW_BYTES) && !window_opens_us(g);) {
+            struct wire_writer w;
+            message_begin(g, &w, MESSAGE_EXPRESS);
+            wire_u64(&w, FORM_PASSED_ON);
+            for (uint64_t from = at->sent; is_within(q, from, at->sent, MESSAGE_BYTES); at->sent++) put_copy(&w, copy_at(q, at->sent));
+            wire_u64(&w, 0);
+            transfer_spread(g, &w);
+        }
+    }
+    return at->sent < q->end ? at->next_us : INT64_MAX;
+}
+
 int64_t express_send(struct gossip *g) {
     struct express *e = &g->services->express;
-    int64_t next_us = INT64_MAX;
-    if (!atomic_load(&e->has_own)) return next_us;
+    if (!atomic_load(&e->has_own)) return INT64_MAX;
     pthread_mutex_lock(&e->lock);
+    int64_t next_us = send_near(g);
     for (uint32_t i = 0; i < g->relay.region_count; i++) {
         struct member *m = member_of_node(g, g->relay.regions[i].target);
         if (m && m->present && m->up) next_us = min_i64(next_us, send_to(g, m));
@@ -203,9 +222,9 @@ static void tidy(struct gossip *g) {
     struct express *e = &g->services->express;
     bool any_far = false;
     for (uint32_t i = 0; i < g->known_count && !any_far; i++) any_far = is_far(g->known[i]);
-    atomic_store(&e->is_on, any_far && gossip_level(g) >= LEVEL_FAR_LINKS);
+    atomic_store(&e->is_on, (any_far || g->member_count) && gossip_level(g) >= LEVEL_FAR_LINKS);
     pthread_mutex_lock(&e->lock);
-    while (!is_empty(&e->own) && !is_needed(g, copy_at(&e->own, e->own.first))) mem_free(pop(&e->own));
+    while (e->own.first < e->near.sent && !is_needed(g, copy_at(&e->own, e->own.first))) mem_free(pop(&e->own));
     atomic_store(&e->has_own, !is_empty(&e->own));
     pthread_mutex_unlock(&e->lock);
     e->tidy_us = g->now.mono_us + TIDY_MS * MS;

@@ -12,20 +12,21 @@ struct express_queue {
     uint64_t put_bytes, dropped_bytes; /* since the start */
 };
 
-struct express {
-    atomic_bool is_on; /* there are other regions, and the format level allows copies */
-    atomic_bool has_own;
-    pthread_mutex_t lock; /* of `own`. It is taken last, so shards may be locked */
-    struct express_queue own, held;
-    int64_t tidy_us;
-};
-
 /* How far the own copies have gone to one member. */
 struct express_cursor {
     uint64_t sent, taken; /* numbers behind the last such copy */
     int64_t next_us;      /* no message leaves before */
     int64_t awaited_us;   /* since when an acknowledgement is awaited */
     unsigned repeats;
+};
+
+struct express {
+    atomic_bool is_on; /* there are other members, and the format level allows copies */
+    atomic_bool has_own;
+    pthread_mutex_t lock; /* of `own`. It is taken last, so shards may be locked */
+    struct express_queue own, held;
+    struct express_cursor near; /* of all neighbours, which acknowledge nothing */
+    int64_t tidy_us;
 };
 
 void express_init(struct gossip *g);
