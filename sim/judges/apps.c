@@ -275,6 +275,7 @@ static void await_members(struct run *r) {
 
 void apps_settle(struct run *r) {
     await_members(r);
+    world_end_slow_slices(r->world);
     for (int64_t us = 0; us < sweep_ms(r) * 1000 && !r->failed; us += TICK_US) {
         apps_tick(r);
         world_run(r->world, world_now_us(r->world) + TICK_US);

@@ -174,6 +174,7 @@ void world_mend(struct world *w);
 void world_isolate(struct world *w, uint32_t index);
 /* Ends all faults: links work, nodes that are down start, clocks are right. */
 void world_heal(struct world *w);
+void world_end_slow_slices(struct world *w);
 /* lost_power: the node's last crash was one of the whole machine, which loses what was not synced. has_rotted: bits on the node's disk
  * have flipped, or the disk was lost. */
 bool world_lost_power(const struct world *w, uint32_t index);
