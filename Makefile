@@ -589,7 +589,7 @@ $(BUILD)/anneal-sim: $(call obj,$(SIM))
 $(BUILD)/anneal-maelstrom: $(call obj,$(MAELSTROM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(BUILD)/test/bench/%: $(BUILD)/obj/test/bench/%.o $(call obj,$(CORE) net/resp/parser.c net/server/server_epoll.c net/server/greeter_epoll.c net/server/sockets_posix.c net/peers/peer_nng.c net/peers/detours.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
+$(BUILD)/test/bench/%: $(BUILD)/obj/test/bench/%.o $(call obj,$(CORE) net/resp/parser.c net/server/server_epoll.c net/server/greeter_epoll.c net/server/sockets_posix.c net/peers/peer_nng.c net/peers/detours.c net/peers/keepalive_nng.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(LDLIBS)
 

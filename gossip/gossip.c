@@ -37,9 +37,9 @@ static void equip_member(struct gossip *g, struct member *m) {
 static const struct listeners listeners = {
     .member = {[MEMBER_BEGINS] = {equip_member},
                [MEMBER_COMES] = {digests_begin, pulls_begin},
-               [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop},
+               [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop, asks_unlinked},
                [MEMBER_HAS_ROOM] = {requests_serve, wants_serve},
-               [MEMBER_CUT_OFF] = {pulls_forget, wants_drop},
+               [MEMBER_CUT_OFF] = {pulls_forget, wants_drop, asks_unlinked},
                [MEMBER_GOES] = {views_end, tokens_end, points_end, behind_end, pulls_end, receipts_end, holdings_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
     .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, receipts_start_over, holdings_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
@@ -522,7 +522,7 @@ static void fill_counts(struct gossip *g, const struct member *m, struct member_
 }
 
 static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us, struct member_info *out) {
-    *out = (struct member_info){.id = m->id, .status = member_status_of(g, m), .connected = m->up, .heard = member_is_heard(g, m),
+    *out = (struct member_info){.id = m->id, .status = member_status_of(g, m), .connected = member_has_link(g, m), .heard = member_is_heard(g, m),
                                 .silent_ms = (mono_us - m->heard_us) / MS,
                                 .digest_age_ms = m->beat_us ? (mono_us - m->beat_us) / MS : -1,
                                 .ack_us = m->ack_us, .outbox_bytes = transfer_queued(m),
@@ -592,7 +592,7 @@ size_t gossip_members(struct gossip *g, struct member_info *out, size_t max) {
 }
 
 static void fill_line(const struct gossip *g, const struct member *m, struct member_line *out) {
-    *out = (struct member_line){.id = m->id, .status = member_status_of(g, m), .connected = m->up, .round_trip_us = round_trip_us(m)};
+    *out = (struct member_line){.id = m->id, .status = member_status_of(g, m), .connected = member_has_link(g, m), .round_trip_us = round_trip_us(m)};
     out->has_spoken = m->last_message_us;
     address_show(m->address, out->address);
     memcpy(out->region, m->region, sizeof out->region);

@@ -389,6 +389,7 @@ struct question *gossip_ask(struct gossip *g, uint32_t shard, uint64_t key_hash,
 /* False: the question has not ended. *key is what a node has of the key, until gossip_ask_end, or empty. *by stands for what that node had then. */
 bool gossip_told(struct gossip *g, const struct question *question, struct bytes *key, struct gossip_token *by);
 bool gossip_told_open(struct gossip *g, struct bytes key, struct wire_reader *reader) MUST_CHECK; /* for shard_shown; call wire_close */
+void gossip_ask_stop(struct gossip *g, struct question *question); /* ends it with the answers so far */
 void gossip_ask_end(struct gossip *g, struct question *question);
 
 /* Returns a hash of one shard, or of all if `shard` is -1. It is equal on nodes that hold the same data. */

@@ -120,8 +120,9 @@ void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms
 /* ------------------------------------------------------------ replication */
 
 /* Makes a shard that shows the key as another node has sent it (shard_write_key), but without what was removed here. Only this thread uses it, and
- * frees it. NULL: the message is malformed. */
-struct shard *shard_shown(struct shard *shard, struct wire_reader *reader);
+ * frees it. NULL: the message is malformed. *is_ahead, if given: the sender has writes that this shard lacks. The key is then merged with
+ * this shard's copy. The sender's last dot may follow the key. */
+struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool *is_ahead);
 /* Reads over a delta without applying it. Needs no lock. */
 enum status shard_skip_delta(const struct shard *shard, struct wire_reader *reader) MUST_CHECK;
 /* Adds a piece to *gathered, a shard that holds the pieces so far. It is NULL before the first piece, and the caller frees

@@ -117,7 +117,8 @@ void member_make_absent(struct gossip *g, struct member *m) {
     buf_fini(&m->unreached);
     m->present = false;
     m->absence = (struct absence){.dial_us = g->now.mono_us};
-    m->beat_us = 0;
+    m->beat_us = m->unlinked_us = 0;
+    m->logged_indirect = false;
     members_tell(g, MEMBER_GOES, m);
     members_tell(g, MEMBER_MISSED, m);
 }

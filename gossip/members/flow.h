@@ -49,6 +49,9 @@ void flow_free(struct member *m);
 /* True if the answer to a request is not merely delayed: the member had nothing left to send `patience_us` after it was asked, or has
  * answered a request from after that time, or has fallen silent. */
 bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us);
+/* True if no probe has come back for so long, beyond the round trip. A full link delays echoes, but they keep coming. */
+bool flow_lacks_echo(const struct gossip *g, const struct member *m, int64_t patience_us);
+bool flow_has_had_echo(const struct member *m); /* on its present connection */
 /* The least time between two messages that only repeat a state, such as digests. It is 0 unless the link's queue is long. Else questions
  * that are repeated because answers are late would keep the link full. */
 int64_t flow_backoff_us(const struct member *m);

@@ -36,6 +36,7 @@ void probe_write(struct gossip *g, struct member *m, struct wire_writer *w) {
     write_stamp(w, &(struct stamp){f->id, (uint64_t)g->now.mono_us, (uint64_t)(control_us > requests_us ? control_us : requests_us),
                                    congestion_mark(&f->bulk), congestion_mark(&f->news)});
     f->probed_us = g->now.mono_us;
+    if (!f->awaits_echo_us) f->awaits_echo_us = g->now.mono_us;
     f->probed_news = f->news.sent;
     f->wants_probe = false;
 }
@@ -95,6 +96,7 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     f->least_trip_us += (sent_us - f->echoed_us) / CREEP_PART;
     if (!f->echoed_us || delays.round_trip_us < f->least_trip_us) f->least_trip_us = delays.round_trip_us;
     f->echoed_us = sent_us;
+    f->awaits_echo_us = sent_us < f->probed_us ? g->now.mono_us : 0;
     f->round_trip_us = from->ack_us = delays.round_trip_us;
     if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* it was set during a stall */
     congestion_confirm(&f->bulk, s.bulk, delays, g->now.mono_us);
@@ -133,6 +135,13 @@ static int64_t region_silence_us(const struct gossip *g, const struct member *m,
         if (g->members[i]->ack_us > slowest->ack_us && strcmp(g->members[i]->region, m->region) == 0) slowest = g->members[i];
     return member_silence_us(g, slowest, since_us);
 }
+
+bool flow_lacks_echo(const struct gossip *g, const struct member *m, int64_t patience_us) {
+    int64_t since_us = m->flow ? m->flow->awaits_echo_us : 0;
+    return since_us && g->now.mono_us - since_us >= patience_us && region_silence_us(g, m, since_us) >= patience_us;
+}
+
+bool flow_has_had_echo(const struct member *m) { return m->flow && m->flow->echoed_us; }
 
 /* A member that sends no echoes counts as silent, since this node does not reach it. */
 bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us) {

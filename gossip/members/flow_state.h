@@ -51,6 +51,7 @@ struct flow {
     int64_t round_trip_us;
     int64_t least_trip_us;        /* creeps up, in case the route has become longer */
     int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
+    int64_t awaits_echo_us;       /* since when a probe is out, and no echo has come; 0: none is out */
     uint64_t probed_news;         /* news.sent at that time */
     int64_t hears_us;             /* when the member last said that this node reaches it */
     bool wants_probe;

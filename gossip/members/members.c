@@ -756,33 +756,8 @@ static bool is_gone(struct gossip *g, const struct member *m) {
     return !m->unidentified || !joins_may_hide_node(g);
 }
 
-#define REDIAL_BEATS 2
-#define VAIN_DIALS_MAX 4
-
-/* True if a member sends something, but the link to it has no connection. The transport waits longer after each failure, so a new link
- * is faster. But the handshake with another region may stand in a long queue, so each further try there gets twice the time. */
-static bool is_dialled_in_vain(const struct gossip *g, const struct member *m) {
-    return !m->up && m->last_message_us - m->dialled_us >= (REDIAL_BEATS * g->config.heartbeat_ms * MS) << m->vain_dials;
-}
-
-/* After a partition, TCP may wait as long again before it repeats its segments. A new connection works at once. */
-static bool is_cut_off(struct gossip *g, const struct member *m) {
-    if (m->near || !m->last_message_us || gossip_level(g) < LEVEL_FAR_LINKS || member_is_heard(g, m)) return false;
-    if (!relay_pings(g, m)) return false; /* others are silent whenever their relay changes */
-    return m->up ? g->links.up_us[m->link] <= m->transfer.fresh_us : g->now.mono_us - m->dialled_us >= REDIAL_BEATS * g->config.heartbeat_ms * MS;
-}
-
-static void hang_up_silent(struct gossip *g, struct member *m) {
-    if (m->up) members_link(g, m->link, false);
-    member_hangup(g, m);
-}
-
 static void present_judge(struct gossip *g, struct member *m) {
-    bool is_vain = m->link >= 0 && is_dialled_in_vain(g, m);
-    m->vain_dials = m->up || m->near ? 0 : (m->vain_dials + is_vain) % VAIN_DIALS_MAX;
-    if (m->link >= 0 && (m->left || is_vain)) member_hangup(g, m);
-    if (m->link >= 0 && is_cut_off(g, m)) hang_up_silent(g, m);
-    if (!m->left) member_dial(g, m);
+    link_judge(g, m);
     /* The rest of a long message does not come, and others need the memory. */
     if (member_silence_us(g, m, m->transfer.progress_us) >= g->config.down_ms * MS) transfer_give_up(g, m);
     if (member_silence_us(g, m, m->heard_us) >= g->config.down_ms * MS) member_make_absent(g, m);

@@ -124,6 +124,8 @@ struct member {
     bool owes_greeting; /* the connection came during a pause */
     int64_t dialled_us;
     uint32_t vain_dials; /* in a row, while it was heard in another region */
+    int64_t unlinked_us; /* since when it does not answer directly; 0: it does (links.c) */
+    bool logged_indirect;
     struct {
         unsigned highest; /* the highest format level that it knows; 0: it has not told this node */
         enum origin origin;
@@ -494,6 +496,11 @@ void gossip_note(struct gossip *g, const char *format, ...) __attribute__((forma
 void member_note(struct gossip *g, const struct member *m, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void gossip_hurry(struct gossip *g); /* there is something to send. Any thread, with any locks held */
 void wake_sleeper(struct gossip *g); /* wakes the thread of gossip. Any thread */
+
+/* links.c: the direct link to a member. */
+void link_judge(struct gossip *g, struct member *m);                    /* at each heartbeat, for a present member */
+bool member_is_reached(const struct gossip *g, const struct member *m); /* it is up, and answers this node directly */
+bool member_has_link(const struct gossip *g, const struct member *m);   /* it is connected, and not just heard of through other nodes */
 
 /* time.c: one time for the cluster. */
 void time_start(struct gossip *g);

@@ -179,7 +179,8 @@ static bool waits_for_command(struct gossip *g, uint32_t s) {
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     struct wire_writer w;
     bool open = false;
-    if (!history_is_shared(g, m)) return;
+    bool is_silent = !member_has_link(g, m) && m->unlinked_us > m->last_message_us; /* a late echo alone may be a long queue */
+    if (is_silent || !history_is_shared(g, m)) return;
     for (uint32_t i = 0, first = g->replication->pulls.turn; i < g->config.shard_count; i++) {
         uint32_t s = (first + i) % g->config.shard_count;
         if (!wants_pull(g, m, s, patience_us)) continue;

@@ -1,4 +1,5 @@
 /* Counts the peers that have the writes of a client, for WAIT. Their receipts and their digests say so. A ghost does not count (written.c). */
+#include "core/minmax.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 #include "gossip/services/written.h"
@@ -14,17 +15,39 @@ uint32_t gossip_count_acked(struct gossip *g, const struct gossip_mark *marks, s
     return gossip_count_holders(g, &(struct awaited_writes){.marks = marks, .count = count, .near = near});
 }
 
+static bool holds(const struct gossip *g, const struct member *m, const struct awaited_writes *writes) {
+    bool all = member_may_hold(m) && m->beat_us && (m->near || !writes->near);
+    for (size_t k = 0; k < writes->count && all; k++) all = has_applied(g, m, &writes->marks[k]);
+    return all && written_is_held(g, m, writes);
+}
+
 uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *writes) {
     uint32_t acked = 0;
     pthread_mutex_lock(&g->lock);
-    for (uint32_t i = 0; i < g->member_count; i++) {
-        const struct member *m = g->members[i];
-        bool all = member_may_hold(m) && m->beat_us && (m->near || !writes->near);
-        for (size_t k = 0; k < writes->count && all; k++) all = has_applied(g, m, &writes->marks[k]);
-        acked += all && written_is_held(g, m, writes);
-    }
+    for (uint32_t i = 0; i < g->member_count; i++) acked += holds(g, g->members[i], writes);
     pthread_mutex_unlock(&g->lock);
     return acked;
+}
+
+static uint32_t count_equal(const char *const *names, uint32_t count, const char *name) {
+    uint32_t equal = 0;
+    for (uint32_t i = 0; i < count; i++) equal += strcmp(names[i], name) == 0;
+    return equal;
+}
+
+uint32_t gossip_count_in_each_region(struct gossip *g, const struct awaited_writes *writes) {
+    const char *regions[MEMBERS_MAX + 1] = {g->config.region}; /* one for each holder */
+    uint32_t holders = 1;
+    pthread_mutex_lock(&g->lock);
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (holds(g, g->members[i], writes)) regions[holders++] = g->members[i]->region;
+    uint64_t least = count_equal(regions, holders, g->config.region);
+    for (uint32_t i = 0; i < g->known_count && least; i++) {
+        const struct member *m = g->known[i];
+        if (member_may_hold(m) && !m->unidentified) least = min_u64(least, count_equal(regions, holders, m->region));
+    }
+    pthread_mutex_unlock(&g->lock);
+    return (uint32_t)least;
 }
 
 bool gossip_all_have_applied(struct gossip *g, const struct gossip_mark *marks, size_t count) {

@@ -1,11 +1,13 @@
 /* Asks other nodes for keys that this one does not have, because a client wants them at once (ask-peers).
  *
  *   ASK  := (number, shard + 1, key hash)* 0 [limit]
- *   TOLD := number point key       what the asked node has of it, which may be nothing, and its point (points.c)
+ *   TOLD := number point key [dot] what the asked node has of it, which may be nothing, and its point (points.c). A writer of the
+ *                                  key adds its last dot in that shard
  *         | 0 (number, has)* 0     for an ASK with a limit: all keys that are not sent. has: 1 if the key was too large
  *
  * Example: a client logs in on node A, and its next request comes to node B a moment before the login does. B has no such key, and asks all nodes that
- * can answer in time. The first one that has something ends the question, or else the last one that has nothing.
+ * can answer in time. Node C may answer first, with only the first of two writes. So an answer ends the question once the
+ * nodes that wrote its elements have answered, too. If no node has the key, the last answer ends it.
  *
  * The client sees their answer, which is not stored: the write itself will soon come by the usual way. Questions and answers may be lost, so the
  * client waits for a limited time only.
@@ -25,7 +27,7 @@ struct question {
     bool sent, ended;
     struct buf awaited; /* nodes that have not answered yet */
     uint64_t holder;   /* a node that has the key, and has not sent it; 0: none */
-    struct buf told;   /* the first message that has something of the key */
+    struct buf told;   /* the last message that has something of the key */
     struct gossip_token by; /* who sent it */
 };
 
@@ -68,6 +70,12 @@ bool gossip_told(struct gossip *g, const struct question *q, struct bytes *key, 
     return ended;
 }
 
+void gossip_ask_stop(struct gossip *g, struct question *q) {
+    pthread_mutex_lock(&g->services->asks.sent.lock);
+    q->ended = true;
+    pthread_mutex_unlock(&g->services->asks.sent.lock);
+}
+
 void gossip_ask_end(struct gossip *g, struct question *q) {
     pthread_mutex_lock(&g->services->asks.sent.lock);
     take_out(g, q);
@@ -84,8 +92,6 @@ bool gossip_told_open(struct gossip *g, struct bytes message, struct wire_reader
 }
 
 /* ------------------------------------------------------------------ messages */
-
-static bool is_asked(const struct gossip *g, const struct member *m) { return m->up && member_counts(m) && member_status_of(g, m) == MEMBER_UP; }
 
 static void finish_ask(struct gossip *g, struct member *m, struct wire_writer *w, uint64_t limit) {
     wire_u64(w, 0);
@@ -116,12 +122,12 @@ void asks_send(struct gossip *g) {
     bool ended = false;
     uint32_t far = 0;
     if (!atomic_load_explicit(&g->services->asks.waiting, memory_order_relaxed)) return;
-    for (uint32_t i = 0; i < g->member_count; i++) far += !g->members[i]->near && is_asked(g, g->members[i]);
+    for (uint32_t i = 0; i < g->member_count; i++) far += !g->members[i]->near && member_is_reached(g, g->members[i]);
     pthread_mutex_lock(&g->services->asks.sent.lock);
     atomic_store(&g->services->asks.waiting, false);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (!is_asked(g, m)) continue;
+        if (!member_is_reached(g, m)) continue;
         ask_member(g, m, 0, m->near || far == 1 ? 0 : FAR_KEY_BYTES);
         if (m->id.node) ask_member(g, m, m->id.node, 0);
     }
@@ -158,6 +164,8 @@ static bool write_told(struct gossip *g, struct wire_writer *w, const struct ask
     size_t before = w->body.len;
     if (tells) shard_write_key(shard, w, key->key_hash);
     else wire_u64(w, 0);
+    for (uint32_t i = 0; i < w->id_count; i++)
+        if (w->ids[i] == g->config.self_index) wire_dot(w, dot_make(w->ids[i], shard_own(shard)));
     if (entered) shard_unlock(shard);
     return w->body.data[before] != 0;
 }
@@ -194,25 +202,53 @@ void ask_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 struct answer {
     uint64_t number, point;
     bool has;
-    struct bytes told; /* empty: the key was not sent */
+    struct wire_reader *told; /* NULL: the key was not sent */
 };
+
+/* The dictionary of a TOLD names the writers of its key. */
+static void await_only_writers(struct gossip *g, struct question *q, const struct wire_reader *told) {
+    struct buf writers = {0};
+    for (uint32_t i = 0; i < told->id_count; i++) {
+        const struct member *m = member_find(g, replicas_id(g->config.replicas, told->ids[i]));
+        if (m && node_list_remove(&q->awaited, m->id.node)) node_list_add(&writers, m->id.node);
+    }
+    buf_fini(&q->awaited);
+    q->awaited = writers;
+    q->holder = 0;
+}
 
 /* Returns true if it ends its question. */
 static bool take_answer(struct gossip *g, const struct member *from, const struct answer *a) {
     struct question *q = requests_find(&g->services->asks.sent, request_id(a->number));
     if (!q || q->ended || !node_list_remove(&q->awaited, from->id.node)) return false;
-    if (a->told.len) {
-        buf_put_bytes(&q->told, a->told);
+    if (a->told) {
+        g->stats.asks_found += !q->told.len;
+        buf_set(&q->told, message_with(a->told)->bytes);
         q->by = (struct gossip_token){from->id, a->point};
-        g->stats.asks_found++;
-        return q->ended = true;
+        await_only_writers(g, q, a->told);
+    } else if (a->has && !q->holder) {
+        q->holder = from->id.node;
     }
-    if (a->has && !q->holder) q->holder = from->id.node;
     if (q->awaited.len) return false;
     if (!q->holder) return q->ended = true;
     take_out(g, q);
     add_unsent(g, q);
     return false;
+}
+
+/* A member that has lost its link counts as having nothing. The numbers are listed first, since an answer may change the table. */
+void asks_unlinked(struct gossip *g, struct member *m) {
+    struct requests *sent = &g->services->asks.sent;
+    size_t at = 0, count = 0;
+    bool ended = false;
+    if (m->up) return;
+    pthread_mutex_lock(&sent->lock);
+    uint64_t *numbers = mem_alloc((sent->table.count + 1) * sizeof *numbers);
+    for (const struct question *q; (q = table_next(&sent->table, &at));) numbers[count++] = q->number;
+    while (count--) ended |= take_answer(g, m, &(struct answer){.number = numbers[count]});
+    pthread_mutex_unlock(&sent->lock);
+    mem_free(numbers);
+    if (ended && g->config.acked) g->config.acked(g->config.arg);
 }
 
 static bool read_unsent(struct gossip *g, struct wire_reader *r, const struct member *from) {
@@ -227,7 +263,7 @@ static bool read_unsent(struct gossip *g, struct wire_reader *r, const struct me
 static bool read_key(struct gossip *g, struct wire_reader *r, const struct member *from, uint64_t number) {
     struct answer a = {.number = number, .point = wire_read_u64(r)};
     a.has = wire_read_u64(r) != 0;
-    if (a.has) a.told = message_with(r)->bytes;
+    if (a.has) a.told = r;
     return !r->bad && take_answer(g, from, &a);
 }
 

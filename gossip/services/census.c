@@ -36,7 +36,7 @@ enum status gossip_census(struct gossip *g, bool sharded, const struct bytes *ch
     pthread_mutex_lock(&g->lock);
     for (uint32_t i = 0, asked = 0; i < g->member_count && !atomic_load(&g->paused); i++) {
         struct member *m = g->members[i];
-        if (!m->up || member_status_of(g, m) != MEMBER_UP || !posts_concern(g, m)) continue;
+        if (!member_is_reached(g, m) || !posts_concern(g, m)) continue;
         members[asked++] = m;
         node_list_add(&c->awaited, m->id.node);
     }

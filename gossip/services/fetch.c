@@ -179,7 +179,7 @@ static struct asked *asked_of(const struct fetch *fetch, uint64_t node) {
     return NULL;
 }
 
-static bool may_ask(const struct member *m) { return m->up && member_counts(m); }
+static bool may_ask(const struct gossip *g, const struct member *m) { return member_has_link(g, m) && member_counts(m); }
 static bool stays_near(const struct gossip *g, const struct fetch *fetch) { return !fetch->wanted_us && g->services->fill.stays_near; }
 
 static bool is_better(const struct gossip *g, const struct fetch *fetch, const struct member *a, const struct member *b) {
@@ -191,7 +191,7 @@ static struct member *next_member(const struct gossip *g, const struct fetch *fe
     struct member *best = NULL;
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (!may_ask(m) || asked_of(fetch, m->id.node) || (!m->near && stays_near(g, fetch))) continue;
+        if (!may_ask(g, m) || asked_of(fetch, m->id.node) || (!m->near && stays_near(g, fetch))) continue;
         if (!best || (member_is_away(g, m) != member_is_away(g, best) ? member_is_away(g, best) : is_better(g, fetch, m, best))) best = m;
     }
     return best;
@@ -264,7 +264,7 @@ static uint64_t spared_bytes(const struct gossip *g) {
     if (!all_evict(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (may_ask(m) && !member_is_away(g, m) && room_of(m) > most) most = room_of(m);
+        if (may_ask(g, m) && !member_is_away(g, m) && room_of(m) > most) most = room_of(m);
     }
     return most;
 }
@@ -312,8 +312,8 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
         r.may_return |= twins_in_grace(a->g, m);
         if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, fetch, m))) continue;
         r.all_lack = false;
-        r.silent += reply == REPLY_NONE && may_ask(m) && (m->near || !stays_near(a->g, fetch));
-        r.removed += reply == REPLY_REMOVED && may_ask(m);
+        r.silent += reply == REPLY_NONE && may_ask(a->g, m) && (m->near || !stays_near(a->g, fetch));
+        r.removed += reply == REPLY_REMOVED && may_ask(a->g, m);
     }
     if (r.all_lack) count_unlisted(a, fetch, &r);
     return r;
@@ -321,7 +321,7 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
 
 static bool is_silent_and_far(struct gossip *g, const struct asked *asked) {
     const struct member *m = member_of_node(g, asked->node);
-    return asked->reply == REPLY_NONE && m && may_ask(m) && member_has_flow(g, m);
+    return asked->reply == REPLY_NONE && m && may_ask(g, m) && member_has_flow(g, m);
 }
 
 /* Members of other regions take turns, or each would send the value when a partition ends. Returns 0 if none of them is heard. */
@@ -341,7 +341,7 @@ static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
     uint64_t far_node = rechecks ? 0 : next_far_node(a->g, fetch);
     for (uint32_t i = 0; i < a->g->member_count; i++) {
         struct member *m = a->g->members[i];
-        const struct asked *asked = may_ask(m) ? asked_of(fetch, m->id.node) : NULL;
+        const struct asked *asked = may_ask(a->g, m) ? asked_of(fetch, m->id.node) : NULL;
         bool keeps = !a->spared_bytes || (member_has_flow(a->g, m) && !fetch->lacked.was_here) || room_of(m) > room_of_self(a->g);
         if (!asked || !(rechecks ? keeps : asked->reply == REPLY_NONE || asked->reply == REPLY_REMOVED)) continue;
         if (!rechecks && is_silent_and_far(a->g, asked)) {
@@ -382,7 +382,7 @@ static bool ask_more(struct asking *a, struct fetch *fetch, bool is_late) {
 /* After a partition, any member of a region may be heard first. It must not stay a second sender beside the usual one. */
 static bool change_sender(struct asking *a, struct fetch *fetch, struct member *m) {
     struct member *usual = fetch->wanted_us || fetch->has_changed_sender ? NULL : relay_target(a->g, m);
-    if (!usual || usual == m || !usual->present || !may_ask(usual) || !is_better(a->g, fetch, usual, m)) return false;
+    if (!usual || usual == m || !usual->present || !may_ask(a->g, usual) || !is_better(a->g, fetch, usual, m)) return false;
     const struct asked *asked = asked_of(fetch, usual->id.node);
     if (asked && asked->reply != REPLY_NONE) return false;
     write_question(a, m, fetch, WANT_NO_MORE);

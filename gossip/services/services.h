@@ -172,10 +172,6 @@ int64_t awaited_tick(struct gossip *g); /* returns when to call again */
 message_reader awaited_read;
 void awaited_free(struct gossip *g);
 
-static inline bool member_is_reached(const struct gossip *g, const struct member *m) {
-    return m->up && member_status_of(g, m) == MEMBER_UP;
-}
-
 /* posts.c: messages that clients publish. */
 /* False in the mesh for members of this node's group. Its own gossip brings them posts and censuses, as it does for members without a mesh. */
 static inline bool posts_concern(const struct gossip *g, const struct member *m) {
@@ -204,7 +200,7 @@ void fetches_free(struct gossip *g);
 int64_t fill_tick(struct gossip *g); /* returns when to call again */
 void fill_answered(struct gossip *g, uint64_t bytes_a_key);
 static inline bool member_answers(const struct gossip *g, const struct member *m) {
-    return m->up && member_counts(m) && !member_is_away(g, m);
+    return member_has_link(g, m) && member_counts(m) && !member_is_away(g, m);
 }
 void fill_soon(struct gossip *g); /* a pass begins without the pause after the last one */
 bool fill_has_room(const struct gossip *g);
@@ -228,6 +224,7 @@ void handover_free(struct gossip *g);
 /* asks.c: keys that this node does not have. */
 void asks_send(struct gossip *g);
 message_reader ask_read, told_read;
+member_listener asks_unlinked;
 
 /* trips.c: the round trip that waits follow. */
 void trips_tick(struct gossip *g);

@@ -16,7 +16,7 @@ void trips_tick(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         int64_t trip_us = m->near || m->ack_us ? round_trip_us(m) : UNMEASURED_MS * MS;
-        if (m->up && member_status_of(g, m) == MEMBER_UP && trip_us > slowest_us) slowest_us = trip_us;
+        if (member_is_reached(g, m) && trip_us > slowest_us) slowest_us = trip_us;
     }
     atomic_store_explicit(&g->services->trips.slowest_us, slowest_us, memory_order_relaxed);
 }

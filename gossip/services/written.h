@@ -27,6 +27,8 @@ struct awaited_writes {
 };
 /* How many peers have applied all writes up to the marks, and have had the values of the list. */
 uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *writes);
+/* The same for the region that has the fewest. This node counts in its own, and a region counts until all its members are gone. */
+uint32_t gossip_count_in_each_region(struct gossip *g, const struct awaited_writes *writes);
 /* True if no reachable peer lacks a write up to the marks. Ghosts count, and marks from before a resync are ignored. */
 bool gossip_all_have_applied(struct gossip *g, const struct gossip_mark *marks, size_t count);
 /* Asks the peers that have ghosts; `fetches`: they shall get the values. Returns after how many µs to ask again; 0: none was asked. */

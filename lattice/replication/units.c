@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "core/hlc.h"
+#include "core/recent.h"
 
 bool dot_is_our_future(const struct shard *shard, struct dot dot) {
     uint32_t self = shard->config.self;
@@ -220,6 +221,7 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     shard->hooks->joined(shard, &handle, u->flags & FLAG_UNTIL ? &u->until_ms : NULL);
     handle_settle(shard, &handle, was_live);
     if (made) key_note_partial(shard, u->key_hash);
+    if (made && u->dots_count && shard->config.new_keys) recent_note(shard->config.new_keys, u->key_hash, clock_ms(p->payloads[u->dots_at].clock));
     unit_arrived(shard, p, u);
 }
 

@@ -14,6 +14,7 @@
 #include "lattice/values/type.h"
 
 struct conflicts;
+struct recent;
 struct purges;
 struct shard;
 struct key;
@@ -36,6 +37,7 @@ struct shard_config {
     struct mem_total *total;     /* counts the memory of all shards of a node; may be NULL */
     struct purges *purges;       /* the purged tags of the node (purges.h); free it after the shards. NULL: no tag is ever purged */
     uint32_t large;              /* elements from which a collection has a tally (tally.h); 0: SHARD_LARGE */
+    struct recent *new_keys;     /* gets the keys that writes of peers have created, with the times of these writes; or NULL */
 };
 
 /* ------------------------------------------------------------------- reading */

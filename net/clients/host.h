@@ -56,6 +56,9 @@ struct host_ports {
 #define HOST_COUNTERS(X)                                                                                                         \
     X(total_connections_received, COUNTER, COUNT, "connections accepted from clients")                                           \
     X(total_error_replies, COUNTER, COUNT, "replies that were errors")                                                           \
+    X(revoked_writes, COUNTER, COUNT, "writes that had no effect because their key is revoked")                                  \
+    X(key_waits, COUNTER, COUNT, "commands that waited for a key, and forwarded batches that took 1 ms or more")                 \
+    X(key_wait_time, COUNTER, MICROSECONDS, "how long they waited in all")                                                       \
     X(protocol_errors, COUNTER, COUNT, "clients disconnected because their requests could not be read")                          \
     X(acl_access_denied_auth, COUNTER, COUNT, "attempts to log in with a wrong user or password")                                \
     X(acl_access_denied_cmd, COUNTER, COUNT, "commands refused because the user may not run them")                               \
@@ -141,7 +144,7 @@ struct host {
     _Atomic int64_t paused_until_us;
     atomic_bool paused_all;
     struct lanes commands; /* how many were run */
-    _Atomic uint8_t doctor_samples[384]; /* left in this second (net/doctor/signs.h) */
+    _Atomic uint8_t doctor_samples[416]; /* left in this second (net/doctor/signs.h) */
     LINE_GAP(before_counters);
 #define X(name, ...) _Atomic uint64_t name;
     HOST_COUNTERS(X)

@@ -11,10 +11,11 @@
 
 /* symbol, name (as Redis has it, where it has one), what it is about, for LATENCY DOCTOR */
 #define LATENCY_EVENTS(X)                                                                                                         \
-    X(COMMAND, "command", "commands that look at many keys or elements; SLOWLOG GET shows which")                                 \
+    X(COMMAND, "command", "commands that look at many keys or elements, or wait for keys; SLOWLOG GET shows which")               \
     X(FAST_COMMAND, "fast-command", "commands that should take microseconds; the machine may be busy, or short of memory")        \
     X(AOF_WRITE, "aof-write", "writing to the disk log; the disk may be busy, or appendfsync may be 'always' on a slow disk")     \
-    X(EXPIRE_CYCLE, "expire-cycle", "removing expired keys; very many may have expired at the same time")
+    X(EXPIRE_CYCLE, "expire-cycle", "removing expired keys; very many may have expired at the same time")                     \
+    X(KEY_WAIT, "key-wait", "waiting for keys of other nodes or of the SSD; SLOWLOG GET shows which")
 enum latency_event {
 #define X(symbol, name, about) LATENCY_##symbol,
     LATENCY_EVENTS(X)

@@ -5,6 +5,7 @@
 
 #include "core/hot.h"
 #include "gossip/services/written.h"
+#include "net/clients/lookahead.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
@@ -73,6 +74,7 @@ void session_fini(struct session *s) {
     if (s->outbox) outbox_close(s->outbox);
     if (s->outbox) outbox_drop(s->outbox);
     wait_end(s);
+    lookahead_free(s);
     transaction_discard(s);
     login_fini(s);
     buf_fini(&s->name);

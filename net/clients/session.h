@@ -64,6 +64,7 @@ struct session {
         bool times_all;   /* SLOWLOG wants to know how long each command took */
         bool is_seen;     /* clients that run MONITOR are told of each command */
         bool follows_all; /* one of these two, so the clock is read before and after each command */
+        atomic_bool was_slow; /* SLOWLOG has got an entry since this was cleared */
         int64_t timed_us; /* when it was read last for that */
     } timing;
     enum reply_mode reply_mode;
@@ -107,6 +108,8 @@ struct session {
         _Atomic uint64_t requests, requests_free, replies, memory; /* bytes that wait in the buffers of its connection */
     } shown;
     struct wait wait;
+    uint64_t position;           /* of the running request (lookahead.h) */
+    struct lookahead *lookahead; /* may be NULL */
     struct matcher *final_keys, *asked_keys; /* its references to the rules of final-deletes and ask-peers (config_matcher) */
     struct session *next, *prev; /* in the host's list */
     atomic_bool monitors; /* after MONITOR */

@@ -35,9 +35,14 @@ void slowlog_free(struct slowlog *log) {
     mem_free(log);
 }
 
+struct slow_command *slow_command_blank(size_t arg_count) {
+    struct slow_command *e = mem_zero(1, sizeof *e + arg_count * sizeof *e->args);
+    e->arg_count = arg_count;
+    return e;
+}
+
 struct slow_command *slow_command_new(const struct bytes *argv, size_t argc) {
-    struct slow_command *e = mem_zero(1, sizeof *e);
-    e->arg_count = argc > SLOWLOG_ARGS_MAX ? SLOWLOG_ARGS_MAX : argc;
+    struct slow_command *e = slow_command_blank(argc > SLOWLOG_ARGS_MAX ? SLOWLOG_ARGS_MAX : argc);
     for (size_t i = 0; i < e->arg_count; i++) {
         size_t shown = argv[i].len > SLOWLOG_ARG_BYTES_MAX ? SLOWLOG_ARG_BYTES_MAX : argv[i].len;
         if (argc > SLOWLOG_ARGS_MAX && i + 1 == SLOWLOG_ARGS_MAX) {

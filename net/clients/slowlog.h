@@ -13,10 +13,10 @@
 struct slow_command {
     uint64_t id;
     int64_t at_s, took_us; /* Unix time; microseconds */
-    struct buf args[SLOWLOG_ARGS_MAX];
-    size_t arg_count;
     struct buf peer, name; /* of the client */
     struct slow_command *older;
+    size_t arg_count;
+    struct buf args[];
 };
 
 struct slowlog;
@@ -25,6 +25,7 @@ void slowlog_free(struct slowlog *log);
 
 /* Copies the arguments. The log takes over the entry, and gives it an id. Then it drops the oldest entries beyond entries_max. */
 struct slow_command *slow_command_new(const struct bytes *argv, size_t argc);
+struct slow_command *slow_command_blank(size_t arg_count); /* with empty arguments */
 void slowlog_add(struct slowlog *log, struct slow_command *entry, uint64_t entries_max);
 void slow_command_free(struct slow_command *entry); /* that is in no log; NULL is allowed */
 void slowlog_reset(struct slowlog *log); /* ids go on */

@@ -113,7 +113,7 @@ void wait_end(struct session *s) {
     worker_drop_ready(s->worker, s);
     atomic_fetch_sub(&s->host->parked, 1);
     w->argv = NULL;
-    w->worked_us = 0;
+    w->worked_us = w->missed_us = 0;
     w->reason = NULL;
     w->parked = w->begun = w->hurries = w->is_early = w->is_routed = false;
 }

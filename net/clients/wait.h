@@ -44,6 +44,7 @@ struct wait_reason {
     bool must_end;
     /* The command waits on another node. CLIENT UNBLOCK only wakes the session, whose owner forwards it (wait_take_unblock). */
     bool is_elsewhere;
+    bool is_for_nodes; /* other nodes are to answer, so the misses of later requests start meanwhile (lookahead.h) */
     /* Both may be NULL, and are called with no shard locked. */
     void (*wake)(struct session *s, void *state);   /* the command is about to be tried again */
     void (*cancel)(struct session *s, void *state); /* the wait is over, with or without a reply: releases the state */
@@ -60,6 +61,7 @@ struct wait {
     int64_t deadline_us;              /* of the monotonic clock; INT64_MAX for none */
     int64_t due_us;                   /* when the command must be tried again at the latest; a reason may bring it forward */
     int64_t worked_us;                /* that another thread or node has spent on the command */
+    int64_t missed_us;                /* that it has waited for its keys */
     struct bytes *argv;               /* the copy of the arguments */
     size_t argc;
     struct kept_state *states;
@@ -71,9 +73,12 @@ struct wait {
 /* Parks the session, and copies the arguments unless they are the copy. Returns the reason's state, which is zero at first.
  * If the command has begun, a reason that is not in_handler only says when to try again. */
 void *wait_park(struct session *s, const struct wait_reason *reason, int64_t deadline_us, const struct bytes *argv, size_t argc);
-/* Returns a new state for a handler that is going to park for this reason, but works first. */
+/* Returns a new state for a command that may park for this reason, but works first. */
 void *wait_begin(struct session *s, const struct wait_reason *reason);
 static inline bool wait_must_end(const struct wait *w) { return w->reason && w->reason->must_end; }
+static inline void wait_note_miss(struct wait *w, int64_t waited_us) {
+    if (!w->begun && waited_us > w->missed_us) w->missed_us = waited_us;
+}
 /* Returns a state that lasts as long as the wait, for a command that is about to park for another reason. */
 void *wait_keep(struct session *s, const struct wait_reason *reason);
 /* For a command that restarts, here or elsewhere: ends all its states except that of `kept` (may be NULL). No shard may be locked. */

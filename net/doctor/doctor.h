@@ -16,7 +16,8 @@
     X(SHORT_WAITS, short_waits, "timeouts that are too short for the round trip")                                                          \
     X(VOTERS_IN_ONE_REGION, voters_in_one_region, "1 if decided keys would not survive the loss of one region")                            \
     X(MEMORY_LIMIT, memory_limit, "1 if maxmemory does not fit the container or machine")                                                  \
-    X(CROSS_SLOT, cross_slot, "kinds of requests whose keys span slots, and may get CROSSSLOT")
+    X(CROSS_SLOT, cross_slot, "kinds of requests whose keys span slots, and may get CROSSSLOT")                                            \
+    X(REVOKED_WRITES, revoked_writes, "key prefixes whose revoked keys clients keep writing")
 
 enum finding_kind {
 #define X(kind, name, help) FINDING_##kind,

@@ -19,7 +19,7 @@ static size_t count_fitting(const struct key_pattern *p, const struct key_list *
 
 static void widen(struct clue *c, const struct key_list *keys) {
     size_t fitting = c->needs_database ? 0 : count_fitting(&c->pattern, keys);
-    if (!fitting || fitting == keys->count || c->kind == FINDING_UNDONE_LOGOUTS) return;
+    if (!fitting || fitting == keys->count || c->kind == FINDING_UNDONE_LOGOUTS || c->kind == FINDING_REVOKED_WRITES) return;
     struct key_pattern wider = key_pattern_by_prefix(clue_key(c));
     if (count_fitting(&wider, keys) == keys->count)
         c->pattern = wider;
@@ -39,6 +39,7 @@ static struct clue *merge(struct clues *all, const struct clue *fresh) {
         of_kind += c->kind == fresh->kind;
         if (!covers(c, fresh)) continue;
         c->seen_us = max_i64(c->seen_us, fresh->seen_us);
+        c->count += fresh->count;
         c->needs_database |= fresh->needs_database;
         keep_key(c, clue_key(fresh));
         return c;

@@ -9,7 +9,7 @@
 #include "net/doctor/signs.h"
 
 #define CLUES_OF_A_KIND 12U
-#define CLUES_MAX 48U
+#define CLUES_MAX 60U
 
 struct clue {
     enum finding_kind kind;
@@ -18,6 +18,7 @@ struct clue {
     struct key_pattern pattern;
     bool needs_database; /* no pattern covers these keys and those that are used with them */
     int64_t seen_us;
+    uint64_t count; /* of sampled writes to revoked keys */
     size_t key_len;
     uint8_t key[128]; /* both ends of the last key, to tell whether a rule covers it. It is never shown */
 };

@@ -10,6 +10,7 @@
 #include "net/options.h"
 
 #define CLUE_US (INT64_C(25) * 3600 * 1000000) /* a nightly job keeps its finding */
+#define REVOKED_WRITES_US (INT64_C(600) * 1000000)
 #define TRIP_SAMPLES_MIN 3U
 #define SLOW_TICKS 16U
 #define DATA_TICKS 5U /* has no factor in common with SLOW_TICKS, so each shard gets its turn */
@@ -151,6 +152,7 @@ struct remedies {
 
 static bool is_over(const struct clue *c, const void *arg) {
     const struct remedies *r = arg;
+    if (c->kind == FINDING_REVOKED_WRITES) return r->now_us - c->seen_us > REVOKED_WRITES_US;
     if (r->now_us - c->seen_us > CLUE_US || (r->rule && rule_stored_kind(r->rule, c->database, clue_key(c)) == KEYS_DECIDED)) return true;
     if (c->kind == FINDING_UNDONE_LOGOUTS) return matcher_number(r->final_deletes, clue_key(c));
     return (c->remedy == REMEDY_SPLIT && r->splits) || (c->remedy == REMEDY_UPGRADE && r->is_upgraded);

@@ -5,6 +5,7 @@
 #include "net/options.h"
 
 #define VOTERS_WANTED 3U
+#define REVOKED_WRITES_LEAST 5U
 
 static bool matters(const struct facts *facts, const struct clue *c) {
     if (facts->accepts[c->kind]) return false;
@@ -13,7 +14,7 @@ static bool matters(const struct facts *facts, const struct clue *c) {
 
 static int option_for(const struct clue *c) {
     if (c->kind == FINDING_UNDONE_LOGOUTS) return OPTION_FINAL_DELETES;
-    if (c->remedy != REMEDY_DECIDE) return OPTION_COUNT;
+    if (c->remedy != REMEDY_DECIDE || c->kind == FINDING_REVOKED_WRITES) return OPTION_COUNT;
     return c->needs_database ? OPTION_DECIDED_DATABASES : OPTION_DECIDED_KEYS;
 }
 
@@ -114,4 +115,15 @@ void check_undone_logouts(const struct facts *facts, struct findings *out) {
 void check_cross_slot(const struct facts *facts, struct findings *out) {
     report(facts, out, "Requests span several slots with keys",
            "They get CROSSSLOT when these slots are in different groups. Give keys that are used together one {tag}.");
+}
+
+void check_revoked_writes(const struct facts *facts, struct findings *out) {
+    CLUES_EACH (c, &facts->clues) {
+        if (c->kind != out->kind || c->count < REVOKED_WRITES_LEAST) continue;
+        struct finding *f = findings_add(out, c->pattern.text, c->database);
+        put_use(c, "Clients keep writing revoked keys", &f->text);
+        buf_put_str(&f->text, "These writes have no effect, so a user may be unable to log in. Give each login a new id (in PHP, set "
+                              "session.use_strict_mode=1), and leave locks and indexes out of final-deletes with 'except'. "
+                              "REVOCATIONS lists the keys, and UNREVOKE frees them.");
+    }
 }

@@ -9,6 +9,7 @@
 #include "net/routing/forward_call.h"
 
 #define RELEASES_OF_A_LOCK 3U
+#define REQUEST_MS 5000
 
 /* ------------------------------------------------------ the keys of a request */
 
@@ -147,4 +148,17 @@ void sign_cross_slot(const struct call *call, struct bytes key, enum cross_slot_
     clue.pattern = key_pattern_by_prefix(key);
     list_request(&keys, call);
     evidence_add(evidence_of(call), clue, key, &keys);
+}
+
+/* ------------------------------------------------------------- revoked keys */
+
+/* A request that was running during the logout may still save its session, and a stale cookie may refresh it. Both are harmless. */
+void sign_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms) {
+    struct host *h = host_front(call->session->host);
+    struct clue clue = clue_of(call, FINDING_REVOKED_WRITES);
+    if (call->now_ms - revoked_ms < REQUEST_MS || !(call->command->flags & COMMAND_ADDS)) return;
+    if (h == call->session->host && !sign_is_sampled(call, SIGN_REVOKED_WRITE, key)) return; /* decided keys get no samples */
+    if (!key_pattern_by_topic(key, TOPIC_LOCK, &clue.pattern)) clue.pattern = key_pattern_by_prefix(key);
+    clue.count = 1;
+    evidence_add(host_evidence(h), clue, key, NULL);
 }

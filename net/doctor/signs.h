@@ -19,6 +19,7 @@ enum sign {
     SIGN_SCRIPT,
     SIGN_EXEC,
     SIGN_CROSS_SLOT,
+    SIGN_REVOKED_WRITE,
     SIGNS
 };
 #define SIGN_BUCKETS (sizeof((struct host *)0)->doctor_samples / SIGNS)
@@ -44,6 +45,8 @@ void sign_pop(const struct call *call, struct bytes key);                       
 void sign_consume(const struct call *call, struct bytes key);                           /* the client waits for items, or takes the last */
 void sign_script(const struct call *script);                                            /* it has written */
 void sign_exec(const struct call *exec);                                                /* before it runs */
+
+void sign_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms); /* it takes the sample itself */
 
 enum cross_slot_remedy { REMEDY_DECIDE, REMEDY_SPLIT, REMEDY_UPGRADE };
 /* A request would get CROSSSLOT across groups. `key` is one of its keys, or empty. */

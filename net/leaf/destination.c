@@ -119,7 +119,17 @@ static bool joins(const struct call *call) {
     return !plan_of(s->transaction).has_local && !(s->transaction->watches_elsewhere && requests_have_watch(s));
 }
 
+static bool prefetch(const struct call *call, const struct key_use *use) {
+    const struct command *c = call->command;
+    if (command_on_leaf(c) != ON_LEAF_COPY || c->flags & COMMAND_WRITE || call->in_transaction || call->session->transaction) return false;
+    return local_commands[LEAF_COPIES]->prefetch(upstream_state(call->session->host->upstream, LEAF_COPIES), call, use);
+}
+
 static void follow_options(struct host *h) { copies_follow_options(host_copies(h)); }
 
-const struct destination_kind leaf_destination = {
-    .carrier = &leaf_carrier, .put_down_error = forwarding_put_down_error, .follow_options = follow_options, .run = run, .joins = joins};
+const struct destination_kind leaf_destination = {.carrier = &leaf_carrier,
+                                                  .put_down_error = forwarding_put_down_error,
+                                                  .follow_options = follow_options,
+                                                  .run = run,
+                                                  .joins = joins,
+                                                  .prefetch = prefetch};

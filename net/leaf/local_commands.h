@@ -26,6 +26,7 @@ struct local_commands {
      * for the session to have it resumed again. LOCAL_FORWARD gives TRYAGAIN if the leaf is offline. */
     enum local_outcome (*resume)(void *state, void *handle, struct call *call);
     void (*release)(void *state, void *handle); /* once, also without `resume`. The session must not be woken afterwards */
+    bool (*prefetch)(void *state, const struct call *call, const struct key_use *use); /* see routing_prefetch */
 
     /* Before any command leaves, also one of a transaction. call->database is the selected one. */
     void (*forwards)(void *state, struct call *call);

@@ -4,6 +4,7 @@
  * A header that does not fit its opcode closes the connection, as in memcached. */
 #include "net/memcached/binary.h"
 
+#include "core/minmax.h"
 #include "net/server/pipeline.h"
 #include "net/server/request.h"
 
@@ -110,11 +111,31 @@ static void look_ahead(struct serving *v) {
     pipeline_fetch(ahead, v->client->session->host->node);
 }
 
+static struct call call_of(const struct binary_client *c, const struct packet *p, struct bytes argv[PACKET_ARGUMENTS]) {
+    argv[0] = bytes_str(p->form->name);
+    argv[1] = key_of(p);
+    argv[2] = bytes_of(p->header, head_bytes(p));
+    argv[3] = bytes_of(argv[1].data + argv[1].len, value_bytes(p));
+    return (struct call){.command = c->commands[packet_command(p->form, p->header)], .argv = argv, .argc = PACKET_ARGUMENTS};
+}
+
+/* A packet's position (lookahead.h) is the offset of its end. */
+static void start_misses(struct binary_client *c, struct bytes query) {
+    c->seen = max_u64(c->seen, c->taken + c->skips);
+    while (lookahead_is_wanted(c->session) && c->seen + PACKET_HEADER_BYTES <= c->taken + query.len) {
+        struct packet p = packet_at(query.data + (c->seen - c->taken));
+        struct bytes argv[PACKET_ARGUMENTS];
+        uint64_t end = c->seen + PACKET_HEADER_BYTES + p.body_bytes;
+        if (end > c->taken + query.len || check_header(c->session, &p) != PACKET_OK) return;
+        c->seen = end;
+        if (p.form->name && p.key_bytes) gate_look_ahead(c->session, call_of(c, &p, argv).command, argv, PACKET_ARGUMENTS, end);
+    }
+}
+
 static void run(struct serving *v, const struct packet *p) {
-    struct bytes key = key_of(p);
-    const struct bytes argv[PACKET_ARGUMENTS] = {bytes_str(p->form->name), key, bytes_of(p->header, head_bytes(p)),
-                                                 bytes_of(key.data + key.len, value_bytes(p))};
-    struct call call = {.command = v->client->commands[packet_command(p->form, p->header)], .argv = argv, .argc = PACKET_ARGUMENTS};
+    struct bytes argv[PACKET_ARGUMENTS];
+    struct call call = call_of(v->client, p, argv);
+    v->client->session->position = v->client->taken + v->at;
     v->client->session->request_tag = packet_tag(p->header);
     pipeline_take(&v->pipeline, &call);
     request_run(&v->turn, &call);
@@ -191,5 +212,7 @@ bool binary_take_data(struct binary_client *c, struct bytes *query, struct buf *
     }
     turn_end(&v.turn);
     if (v.at) *query = bytes_of(v.query.data + v.at, v.query.len - v.at);
+    c->taken += v.at;
+    if (c->session->wait.parked) start_misses(c, *query);
     return !c->session->closing;
 }

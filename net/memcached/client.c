@@ -24,7 +24,8 @@ struct client {
         enum memcached_command command;
         struct bytes name;
         int64_t exptime;
-    } retrieval;
+    } retrieval, seen_retrieval;
+    uint64_t taken, seen; /* offsets in the input: of the query, and of the place where start_misses goes on with seen_retrieval */
 };
 
 /* One turn of a client. */
@@ -110,6 +111,7 @@ static void look_at_keys(struct serving *v, struct bytes keys) {
 static void run(struct serving *v, enum memcached_command command, const struct bytes *argv, size_t argc, bool noreply) {
     struct call call = {.command = v->client->commands[command], .argv = argv, .argc = argc};
     if (noreply) v->client->session->reply_mode = REPLY_SKIPPING;
+    v->client->session->position = v->client->taken + v->at;
     pipeline_take(&v->pipeline, &call);
     request_run(&v->turn, &call);
 }
@@ -121,25 +123,37 @@ static void begin_retrieval(struct serving *v, const struct line *l, size_t next
     if (l->keys.len > 1 && memchr(l->keys.data + 1, ' ', l->keys.len - 1)) look_at_keys(v, l->keys);
 }
 
+struct retrieved {
+    struct bytes argv[3];
+    size_t argc; /* 0: the line has no more keys */
+    char digits[24];
+};
+
+/* Makes the call for the next key of `keys`, and returns how many bytes that takes. */
+static size_t take_key(struct retrieval *r, const uint8_t *keys, struct retrieved *out) {
+    struct bytes left = bytes_of(keys, r->keys);
+    out->argv[0] = r->name;
+    out->argv[1] = line_word(&left);
+    out->argc = !out->argv[1].len ? 0 : r->command == MC_GAT || r->command == MC_GATS ? 3 : 2;
+    if (out->argc == 3) out->argv[2] = bytes_of(out->digits, bytes_from_i64(r->exptime, out->digits));
+    size_t taken = out->argc ? r->keys - left.len : r->rest;
+    r->rest -= taken;
+    r->keys = left.len;
+    return taken;
+}
+
 /* Gets the next key, or ends the reply. An error ends it, too. */
 static void retrieve(struct serving *v) {
     struct retrieval *r = &v->client->retrieval;
-    struct bytes keys = bytes_of(v->query.data + v->at, r->keys), left = keys;
-    char digits[24];
-    struct bytes argv[3] = {r->name, line_word(&left)};
-    bool touches = r->command == MC_GAT || r->command == MC_GATS, erred = v->client->session->erred;
-    if (!argv[1].len || erred) {
-        if (!erred) reply_line(v, "END");
-        v->at += r->rest;
-        r->rest = 0;
-        return;
-    }
-    if (left.len && v->at >= v->pipeline.upto) look_at_keys(v, keys);
-    if (touches) argv[2] = bytes_of(digits, bytes_from_i64(r->exptime, digits));
-    run(v, r->command, argv, touches ? 3 : 2, false);
-    v->at += keys.len - left.len;
-    r->rest -= keys.len - left.len;
-    r->keys = left.len;
+    struct retrieved key;
+    bool erred = v->client->session->erred;
+    if (erred) r->keys = 0;
+    struct bytes keys = bytes_of(v->query.data + v->at, r->keys);
+    size_t taken = take_key(r, keys.data, &key);
+    if (r->keys && v->at >= v->pipeline.upto) look_at_keys(v, keys);
+    v->at += taken;
+    if (key.argc) run(v, r->command, key.argv, key.argc, false);
+    else if (!erred) reply_line(v, "END");
 }
 
 /* Refuses what the line announces. A set that is too large deletes the old value, which its client meant to replace. */
@@ -211,6 +225,36 @@ static void skip(struct serving *v) {
     v->client->skips -= bytes;
 }
 
+/* ------------------------------------------------------------------ misses */
+
+/* Returns false if the line has not arrived completely. Commands with a value are skipped. */
+static bool start_line(struct client *c, struct bytes left) {
+    struct line l;
+    const uint8_t *end = memchr(left.data, '\n', left.len);
+    if (!end) return false;
+    line_read(line_before(left, end), &l);
+    bool retrieves = !l.error && l.kind == LINE_RETRIEVAL;
+    c->seen += (size_t)((retrieves ? l.keys.data : end + 1) - left.data) + (l.has_value ? l.value_bytes + 2 : 0);
+    if (retrieves) c->seen_retrieval = (struct retrieval){l.keys.len, (size_t)(end + 1 - l.keys.data), l.command, l.argv[0], l.exptime};
+    if (!l.error && l.kind == LINE_CALL && !l.has_value) gate_look_ahead(c->session, c->commands[l.command], l.argv, l.argc, c->seen);
+    return true;
+}
+
+/* A call's position (lookahead.h) is the offset behind its line, or behind its key in a retrieval. */
+static void start_misses(struct client *c, struct bytes query) {
+    if (c->seen <= c->taken) {
+        c->seen = c->taken + c->skips;
+        c->seen_retrieval = c->retrieval;
+    }
+    while (lookahead_is_wanted(c->session) && c->seen < c->taken + query.len) {
+        struct bytes left = bytes_of(query.data + (c->seen - c->taken), c->taken + query.len - c->seen);
+        struct retrieved key = {.argc = 0};
+        if (c->seen_retrieval.rest) c->seen += take_key(&c->seen_retrieval, left.data, &key);
+        else if (!start_line(c, left)) return;
+        if (key.argc) gate_look_ahead(c->session, c->commands[c->seen_retrieval.command], key.argv, key.argc, c->seen);
+    }
+}
+
 /* ---------------------------------------------------------------- protocol */
 
 static bool take_data(void *client, struct bytes *query, struct buf *out) {
@@ -235,6 +279,8 @@ static bool take_data(void *client, struct bytes *query, struct buf *out) {
     }
     turn_end(&v.turn);
     if (v.at) *query = from(&v, v.at);
+    c->taken += v.at;
+    if (s->wait.parked) start_misses(c, *query);
     return !s->closing;
 }
 

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 
 #include "core/port.h"
+#include "core/recent.h"
 #include "gossip/gossip.h"
 #include "lattice/cache/purges.h"
 #include "net/node/budget.h"
@@ -108,6 +109,7 @@ struct node {
     LINE_GAP(before_polls);
 #define NODE_POLLS 512u
     _Atomic uint64_t polls[NODE_POLLS]; /* of stream consumers (commands/types/group_seen.c) */
+    struct recent new_keys, shown_keys; /* peers have created them; reads have found them on peers (commands/engine/ask.c) */
 };
 
 struct node *node_new(const struct node_config *config);

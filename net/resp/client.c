@@ -9,6 +9,7 @@
 struct resp_client {
     struct session *session;
     struct resp_parser parser;
+    uint64_t taken, seen; /* offsets in the connection's input: of the query, and behind the last request of start_misses */
     void *next; /* the client of session->next_protocol, which gets all calls from then on */
 };
 
@@ -16,6 +17,7 @@ struct resp_client *resp_client_new(struct session *s) {
     struct resp_client *c = mem_alloc(sizeof *c);
     c->session = s;
     c->next = NULL;
+    c->taken = c->seen = 0;
     resp_init(&c->parser, &s->host->limits);
     return c;
 }
@@ -90,6 +92,21 @@ static enum resp_result next_request(struct resp_client *c, struct ahead *a, str
     return RESP_COMMAND;
 }
 
+/* A request's position is the offset of its end. */
+static OUTLINED void start_misses(struct resp_client *c, struct bytes query) {
+    struct session *s = c->session;
+    struct resp_parser parser;
+    const struct bytes *argv;
+    size_t argc, at = c->seen > c->taken ? c->seen - c->taken : 0;
+    if (at >= query.len) return;
+    resp_init(&parser, &s->host->limits);
+    while (lookahead_is_wanted(s) && resp_next(&parser, bytes_of(query.data + at, query.len - at), &argv, &argc) == RESP_COMMAND) {
+        c->seen = c->taken + at + parser.start;
+        gate_look_ahead(s, renames_resolve(s, argv, argc), argv, argc, c->seen);
+    }
+    resp_fini(&parser);
+}
+
 static void *next_client(struct resp_client *c) {
     if (!c->next) c->next = c->session->next_protocol->open(c->session);
     c->session->yields = false;
@@ -108,6 +125,7 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
     while (parser->start < query->len && turn_goes_on(&turn)) {
         struct call call = {0};
         if ((r = next_request(c, &ahead, *query, &call)) != RESP_COMMAND) break;
+        s->position = c->taken + parser->start;
         if (unlikely(!call.command) && is_http(call.argv[0])) request_refuse(&turn, "Protocol error: HTTP is not spoken here");
         else request_run(&turn, &call);
     }
@@ -118,6 +136,8 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
     if (unlikely(!s->authenticated || parser->cap > IDLE_ARGS)) resp_shrink(parser);
     size_t taken = resp_take(parser);
     if (taken) *query = bytes_of(query->data + taken, query->len - taken);
+    c->taken += taken;
+    if (unlikely(s->wait.parked)) start_misses(c, *query);
     return !s->closing;
 }
 

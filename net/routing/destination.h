@@ -30,6 +30,7 @@ struct carrier {
 };
 
 /* Functions that take a link are called with its route locked (route.h). */
+struct key_use;
 struct destination_kind {
     enum line_port port;
     void (*open)(struct host *h);
@@ -60,6 +61,7 @@ struct destination_kind {
     const struct carrier *carrier;          /* in place of a route */
     void (*run)(struct call *call);         /* see routing_run */
     bool (*joins)(const struct call *call); /* see joining.h */
+    bool (*prefetch)(const struct call *call, const struct key_use *use);
 };
 extern const struct destination_kind slots_destination, consensus_destination;
 static inline const struct destination_kind *destination_kind(unsigned number) {

@@ -21,7 +21,7 @@
 #define INPUT_SHARE 256U /* of maxmemory-clients */
 
 /* A client that has half-closed its connection still gets its replies, but must not pop an item. */
-static const struct wait_reason REPLIES = {.name = "another node", .is_told = true, .outlasts_input = true};
+static const struct wait_reason REPLIES = {.name = "another node", .is_told = true, .outlasts_input = true, .is_for_nodes = true};
 static const struct wait_reason ITEMS = {.name = "items at another node", .is_told = true, .is_elsewhere = true};
 
 static const struct carrier *carrier_of(const struct session *s) {
@@ -89,6 +89,7 @@ static struct forwarded *add_forwarded(struct session *s, const struct command *
     struct session_routing *f = s->routing;
     struct forwarded *e = request_pool_take(&worker_routing(s->worker)->pool);
     e->command = command;
+    if (!f->first) atomic_store_explicit(&s->timing.was_slow, false, memory_order_relaxed);
     *(f->first ? &f->last->next : &f->first) = e;
     f->last = e;
     f->bytes += sizeof *e;
@@ -297,8 +298,24 @@ static void drop_first(struct session *s) {
     request_pool_put(&worker_routing(s->worker)->pool, e);
 }
 
+/* Only the client's own node times the batch. */
+void routing_begin_batch(const struct call *call) {
+    struct session *s = call->session;
+    struct batch_start *start = &s->routing->start;
+    const struct key_specs *specs = command_specs(call->command);
+    if (session_remote(s) || s->for_leaf || s->imports || s->routing->is_alone) return;
+    bool has_key = specs->any && specs->at->first == 1 && call->argc > 1;
+    start->command = call->command;
+    start->at_us = call->mono_us;
+    start->key_len = has_key ? min_u64(call->argv[1].len, sizeof start->key) : 0;
+    if (start->key_len) memcpy(start->key, call->argv[1].data, start->key_len);
+}
+
 static void end_batch(struct session *s) {
     struct session_routing *f = s->routing;
+    if (f->start.command && !f->blocks)
+        command_waited(s, f->start.command, bytes_of(f->start.key, f->start.key_len), node_now(s->host->node).mono_us - f->start.at_us);
+    f->start.command = NULL;
     if (f->holds_messages) outbox_pause(s->outbox, false);
     f->count = f->bytes = 0;
     f->kinds = KEYS_NONE;

@@ -31,7 +31,13 @@ struct session_routing {
     struct joining {
         enum { JOIN_HERE, JOIN_FORWARDED, JOIN_SPLIT, JOIN_DEFERRED } how;
         unsigned destination, slot;
-    } joining; /* target of the command about to join the batch */
+    } joining;                         /* target of the command about to join the batch */
+    struct batch_start {               /* for SLOWLOG */
+        const struct command *command; /* NULL: the batch is not timed */
+        int64_t at_us;
+        size_t key_len;
+        uint8_t key[128];
+    } start;
     bool is_sent, is_alone;
     bool blocks, writes;  /* true for any request of the batch */
     enum key_kinds kinds; /* of the keys of the batch */

@@ -70,6 +70,7 @@ struct remote {
     uint64_t relayed;               /* session_routing.numbers when the current request began */
     int64_t parked_us;
     struct task *first, **end;                                /* waiting requests, in order */
+    struct task *unseen;                                      /* by start_misses */
     enum { FLOWING, QUEUED, PAUSED, SENDING, YIELDING } flow; /* unless FLOWING, `first` has not started */
     struct fifo_link queued;                                  /* in its downstream's queue */
     uint64_t message;                                         /* number of the message that brought the current batch */
@@ -332,6 +333,7 @@ static struct remote *remote_of(struct downstreams *peers, struct downstream *pe
 static void drop_first(struct downstreams *peers, struct remote *v) {
     struct task *t = v->first;
     count_tasks(peers, peers->task_bytes - t->bytes);
+    if (v->unseen == t) v->unseen = t->next;
     if (!(v->first = t->next)) v->end = &v->first;
     attached_fini(&t->attached);
     mem_free(t);
@@ -500,7 +502,7 @@ static void prepare(struct remote *v, struct task *t) {
     if (!t->follows) take_head(v, t->head);
     atomic_store_explicit(&s->database, t->head->database, memory_order_relaxed);
     if (v->request->tracks) atomic_store(&v->downstream->is_tracking, true);
-    v->request->number = t->number;
+    s->position = v->request->number = t->number;
     if (t->head->renames.len) buf_set(&v->request->renames, t->head->renames);
     v->request->lasts_ms = 0;
     v->request->waiting_bytes = waiting_bytes(v->downstream);
@@ -513,16 +515,24 @@ static void prepare(struct remote *v, struct task *t) {
     v->watches = 0;
 }
 
-static void read_dependencies(struct session *s, struct unpacker *u) {
+/* False: the next command has none. */
+static bool take_dependencies(struct unpacker *u, struct bytes *items) {
     struct unpacker rest = *u;
+    if (unpack_number(&rest) != 0 || unpack_count(&rest) != 0) return false;
+    *items = unpack_text(&rest);
+    *u = rest;
+    return true;
+}
+
+static void read_dependencies(struct session *s, struct unpacker *u) {
     const struct host *h = s->host;
-    if (unpack_number(&rest) != 0 || unpack_count(&rest) != 0 || !host_slot_map(h)) return;
+    struct bytes items;
+    if (!host_slot_map(h) || !take_dependencies(u, &items)) return;
     if (!s->dependencies)
         s->dependencies = dependencies_new(&(struct dependencies_config){.seed = h->run_id[0],
                                                                          .group = dependency_group(host_slot_map(h)->names[GROUP_OWN].text),
                                                                          .source = dependency_source(gossip_self(node_wide(h->node)))});
-    dependencies_unpack(s->dependencies, unpack_text(&rest), dependencies_add);
-    *u = rest;
+    dependencies_unpack(s->dependencies, items, dependencies_add);
 }
 
 /* False: the request is malformed. */
@@ -605,6 +615,18 @@ static void try_unblock(struct remote *v) {
     v->unblock = UNBLOCK_NONE;
 }
 
+static void start_misses(struct downstreams *peers, struct remote *v) {
+    for (const struct task *t; (t = v->unseen) && lookahead_is_wanted(v->session); v->unseen = t->next) {
+        if (t == v->first) continue;
+        lookahead_of(v->session)->database = t->head->database;
+        for (struct unpacker u = {t->commands, false}; unpack_more(&u);) {
+            struct call call;
+            take_dependencies(&u, &(struct bytes){0});
+            if (read_call(peers, &u, &call)) gate_look_ahead(v->session, call.command, call.argv, call.argc, t->number);
+        }
+    }
+}
+
 /* A wait without `is_told` never wakes this thread, so the session polls, with backoff. */
 static void keep_parked(struct downstreams *peers, struct remote *v) {
     const struct wait *w = &v->session->wait;
@@ -617,6 +639,7 @@ static void keep_parked(struct downstreams *peers, struct remote *v) {
     }
     owe_commit(v->session);
     deadlines_set(&peers->deadlines, &v->due, due_us);
+    start_misses(peers, v);
     try_unblock(v);
 }
 
@@ -752,6 +775,7 @@ static void keep_task(struct downstreams *peers, struct remote *v, const struct 
     kept->head = head;
     kept->commands = copy_to(&at, t->commands);
     count_tasks(peers, peers->task_bytes + bytes);
+    if (!v->unseen) v->unseen = kept;
     *v->end = kept;
     v->end = &kept->next;
 }
@@ -832,6 +856,7 @@ static void take_requests(struct downstreams *peers, struct downstream *peer, st
             attached_fini(&t->attached);
     }
     end_turn(peers);
+    if (v) start_misses(peers, v);
 }
 
 static void take_piece(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {

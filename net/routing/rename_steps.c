@@ -307,7 +307,7 @@ static bool admits_peers(struct call *call, struct reserved *r, const struct pla
 }
 
 static enum step_result reserve_target(const struct call *call, struct renamed_keys *keys, const struct place *place) {
-    if (place_is_revoked(call, place)) return STEP_REVOKED;
+    if (place_refuses_write(call, place)) return STEP_REVOKED;
     if (!has_flag(call, STEP_FIRST) && !keys->stage.first) return STEP_AGAIN;
     keys->replaces = place_exists(call, place, NULL);
     if (keys->replaces && !has_flag(call, STEP_REPLACES)) return STEP_EXISTS;

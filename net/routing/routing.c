@@ -234,3 +234,5 @@ void routing_run(struct call *call) {
     else
         route(call);
 }
+
+bool routing_prefetch(const struct call *call, const struct key_use *use) { return call->session->host->router->sole->prefetch(call, use); }

@@ -7,6 +7,7 @@
 
 struct call;
 struct description;
+struct key_use;
 
 /* ----------------------------------------------------------------- the node */
 
@@ -32,9 +33,10 @@ void routing_end_command(struct session *s); /* the command has unlocked its sha
 
 /* Runs an admitted call where it belongs. A call that is forwarded has no reply yet. */
 void routing_run(struct call *call);
-bool routing_seems_remote(const struct session *s, struct bytes key); /* a guess: the key is not worth a prefetch */
-bool routing_is_remote(const struct call *call);                      /* a destination will run the call */
-bool routing_stores_elsewhere(const struct call *call);               /* the call needs neither memory nor disk of this node */
+bool routing_seems_remote(const struct session *s, struct bytes key);      /* a guess: the key is not worth a prefetch */
+bool routing_is_remote(const struct call *call);                           /* a destination will run the call */
+bool routing_stores_elsewhere(const struct call *call);                    /* the call needs neither memory nor disk of this node */
+bool routing_prefetch(const struct call *call, const struct key_use *use); /* on a leaf, see gate_look_ahead; true: a fetch has begun */
 /* A step of the gate: a script, or a remote session at the Raft leader, may use only the kind of keys that it runs on. */
 enum verdict routing_admit(struct call *call);
 /* Steps of the gate that check again, with the shards locked, that the keys are still here (fence.h). A script in a thread of its own
@@ -46,6 +48,7 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
 /* ----------------------------------------- a client with forwarded requests */
 
 bool routing_has_pending(const struct session *s);
+void routing_begin_batch(const struct call *call); /* the call has made the first pending request */
 size_t routing_pending_bytes(const struct session *s);
 uint32_t routing_batch_bytes(const struct host *h); /* the input that is worth reading for one batch */
 /* Replaces gate_admit while requests are pending. The call joins their batch or waits. */

@@ -164,6 +164,7 @@ static void keep_parked(struct client *client) {
     if (!client->parked_at) list_add(client);
     if (client->is_told && !client->session->wait.reason->outlasts_input) connection_close_with_client(client->connection);
     if (client->is_told) deadlines_set(&client->thread->deadlines, &client->due, client->session->wait.due_us);
+    connection_peek(client->connection, lookahead_is_wanted(client->session) ? routing_batch_bytes(client->session->host) : 0);
     tick_when_due(client);
 }
 

@@ -91,6 +91,12 @@ static __attribute__((noinline)) void sample_keys(struct session *s, const struc
     if (at != few) mem_free(at);
 }
 
+/* A read behind BLPOP expects the writes that came before the item, so answers from before that wait are of no use. */
+static OUTLINED void follow_lookahead(struct session *s, const struct command *c) {
+    if (!s->wait.parked) lookahead_end_request(s);
+    if (c && c->flags & COMMAND_WAITS && command_specs(c)->any) lookahead_free(s);
+}
+
 static INLINED void run(struct session *s, struct call *call, struct now now) {
     struct host *h = s->host;
     struct buf *out = call->out;
@@ -116,7 +122,9 @@ static INLINED void run(struct session *s, struct call *call, struct now now) {
     if (unlikely(s->tracking) && !s->wait.parked) end_caching(s, c);
     if (unlikely(hotkeys_due(&s->worker->hotkeys))) sample_keys(s, call, before);
     if (unlikely(is_error(out, before) || s->reply_mode != REPLY_ON) && !s->wait.parked) count_reply(s, out, before);
+    if (unlikely(s->lookahead)) follow_lookahead(s, c);
     if (unlikely(s->routing)) routing_end_command(s);
+    if (unlikely(s->routing) && !is_behind && routing_has_pending(s)) routing_begin_batch(call);
     if (unlikely(is_behind)) routing_hold_reply(s, out, before);
     session_unsettled(s, out, before, out->len);
 }
@@ -148,7 +156,7 @@ void request_run(struct turn *turn, struct call *call) {
     atomic_store_explicit(&turn->session->active_us, turn->now.mono_us, memory_order_relaxed);
     call->out = turn->out;
     run(turn->session, call, turn->now);
-    if (unlikely(wait_must_end(&turn->session->wait)) && !turn->session->wait.parked) wait_end(turn->session); /* its first slice was the last */
+    if (unlikely(turn->session->wait.reason) && !turn->session->wait.parked) wait_end(turn->session); /* after wait_begin, it has not had to park */
     turn->commands++;
 }
 

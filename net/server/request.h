@@ -14,12 +14,12 @@
  * - when the connection is about to close.
  *
  * Call request_retry for a parked session at its wait.due_us, and whenever it may be able to go on. It returns true once the command has
- * replied. */
+ * replied. Meanwhile, the protocol looks at the requests behind it (clients/lookahead.h). */
 #ifndef ANNEAL_NET_SERVER_REQUEST_H
 #define ANNEAL_NET_SERVER_REQUEST_H
 
-#include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/clients/lookahead.h"
+#include "net/commands/engine/gate.h"
 
 #define TURN_US 5000
 

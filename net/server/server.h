@@ -130,6 +130,8 @@ void connection_yield(struct connection *c);
 /* Stops reading from a connection, and calling ops.data for it, until connection_resume. ops.data must return as soon as it has paused its
  * connection. If the client closes its side meanwhile, the connection closes after it was resumed. A reset closes it at once. */
 void connection_pause(struct connection *c);
+/* A paused connection is still read, and passed to ops.data, until so many bytes of requests wait. */
+void connection_peek(struct connection *c, uint32_t bytes);
 /* For a paused connection whose replies come from elsewhere. True: so many wait for the client that no more should be made before
  * ops.has_read. Its requests are read meanwhile, since the client may send them all before it reads. */
 bool connection_await_reader(struct connection *c);

@@ -83,6 +83,7 @@ struct connection {
     bool never_evicted, never_idle;
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
+    uint32_t peek_bytes; /* see connection_peek */
     bool has_input; /* some has come during this pause */
     bool ended; /* the client has closed its side */
     bool awaits_reader; /* it is paused and held, and its requests are read */
@@ -198,7 +199,8 @@ static void doom(struct connection *c) {
     make_dirty(c);
 }
 
-static bool takes_input(const struct connection *c) { return (!c->paused || c->awaits_reader) && !c->closing && !c->full && !c->ended; }
+static bool is_halted(const struct connection *c) { return c->paused && !c->awaits_reader && c->query.len - c->handled >= c->peek_bytes; }
+static bool takes_input(const struct connection *c) { return !is_halted(c) && !c->closing && !c->full && !c->ended; }
 
 static void set_interest(struct connection *c) {
     uint32_t want = !takes_input(c) ? 0 : c->link.wants_write ? EPOLLOUT : EPOLLIN;
@@ -672,7 +674,7 @@ static OUTLINED void tick(struct thread *t) {
 static void resume(struct connection *c) {
     c->resumed = false;
     make_dirty(c);
-    if (c->doomed || c->closing || (c->paused && !c->awaits_reader)) return;
+    if (c->doomed || c->closing || is_halted(c)) return;
     if (c->query.len && !c->held) handle(c, &c->query);
     if (c->ended) end_of_input(c);
     if (has_pending(c)) receive(c);
@@ -998,6 +1000,8 @@ void connection_pause(struct connection *c) {
     c->paused = true;
     make_dirty(c);
 }
+
+void connection_peek(struct connection *c, uint32_t bytes) { c->peek_bytes = bytes; }
 
 bool connection_await_reader(struct connection *c) {
     if (unsent(c) <= ahead_bytes_max(c)) return false;

@@ -29,6 +29,7 @@ void connection_serve(struct connection *c) {
     while (!connection_is_lost(c)) {
         struct bytes left = buf_bytes(&c->query);
         bool has_switched = c->session->next_protocol; /* it writes without a request, and may leave input */
+        if (left.len && lookahead_is_wanted(c->session)) resp_client_data(c->resp, &left, &c->replies);
         if (c->session->wait.parked ? !request_retry(c->session, &c->replies) : !left.len && !has_switched) return;
         if (!left.len && !has_switched) continue;
         resp_client_data(c->resp, &left, &c->replies);

@@ -299,8 +299,10 @@ static uint64_t dump_database(struct run *r, uint32_t index) {
     char key[64];
     uint64_t sum = 0;
     buf_put_bytes(&keys, client_ask(r, index, 2, (const char *[]){"KEYS", "*"}));
+    client_let_ask(r, index, false);
     for (struct bytes rest = buf_bytes(&keys); next_text(&rest, key, sizeof key);)
         sum += hash_text(key, dump_key(r, index, key)) + dump_groups(r, index, key);
+    client_let_ask(r, index, true);
     buf_fini(&keys);
     return sum;
 }

@@ -556,6 +556,11 @@ void client_pop(struct run *r, uint32_t index) {
     if (request(q, argc, argv) && !c->waiter->wait.parked) answered(r, index);
 }
 
+void client_let_ask(struct run *r, uint32_t index, bool asks) {
+    struct node *node = world_node(r->world, index);
+    if (node) atomic_store(&node->asks, asks);
+}
+
 bool client_travels(struct run *r, uint32_t index, int argc, const char *const *argv) {
     struct client *c = &r->clients[index];
     struct request q = {r, index, .waiter = true};

@@ -322,6 +322,7 @@ void full_judge_refusal(struct run *r, uint32_t index, struct bytes reply); /* f
 void client_sets(struct client *c, const char *name, const char *value); /* an option; inside world_enter */
 void client_wait(struct run *r, uint32_t index); /* sends a write and a WAIT; the WAIT's reply is checked when it comes */
 void client_pop(struct run *r, uint32_t index);
+void client_let_ask(struct run *r, uint32_t index, bool asks); /* switches ask-peers, which would hide what the node itself has */
 bool client_travels(struct run *r, uint32_t index, int argc, const char *const *argv); /* for traveller.c, which gets the reply; false: it cannot */
 void clients_retry(struct run *r);               /* tries the WAITs again that have not been answered yet */
 /* Frees the clients of a node that is about to lose its memory. If it died, their memory is freed with the node's, and not here. */

@@ -29,19 +29,14 @@ static const char *counter_name(struct run *r, uint32_t index, char name[24]) {
     }
 }
 
-static void let_ask(struct run *r, uint32_t index, bool asks) {
-    struct node *node = world_node(r->world, index);
-    if (node) atomic_store(&node->asks, asks);
-}
-
 /* Reads without asking other nodes, which would hide a wrong answer of AWAIT. */
 static bool read_number(struct run *r, uint32_t index, const char *key, int64_t *out) {
     char text[64];
     client_ask(r, index, 1, (const char *[]){"MULTI"});
     client_ask(r, index, 2, (const char *[]){"GET", key});
-    let_ask(r, index, false);
+    client_let_ask(r, index, false);
     struct bytes reply = client_ask(r, index, 1, (const char *[]){"EXEC"});
-    let_ask(r, index, true);
+    client_let_ask(r, index, true);
     *out = 0;
     if (reply.data[0] != '*' || reply.data[1] == '-') return false; /* the session watches a key that has changed */
     if (next_text(&reply, text, sizeof text)) *out = atoll(text);
@@ -68,7 +63,9 @@ static void stay(struct run *r, uint32_t index, const char *key) {
     char value[24];
     bool deletes = t->value && rng_percent(world_rng(r->world), 30);
     snprintf(value, sizeof value, "%lld", (long long)++t->writes);
+    client_let_ask(r, index, false);
     struct bytes reply = deletes ? client_ask(r, index, 2, (const char *[]){"DEL", key}) : client_ask(r, index, 3, (const char *[]){"SET", key, value});
+    client_let_ask(r, index, true);
     if (reply.data[0] != (deletes ? ':' : '+')) {
         begin_anew(t);
         return;

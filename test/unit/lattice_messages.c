@@ -59,7 +59,7 @@ static bool is_read(enum sort sort, struct wire_reader *r) {
     if (sort == PIECE) status = shard_read_piece(node[A], r, &other);
     if (sort == VALUE) status = shard_read_key(node[A], r);
     if (sort == HELD) status = shard_read_held(node[A], r, named("k").hash, &(uint64_t){0});
-    if (sort == SHOWN && (other = shard_shown(node[A], r))) status = STATUS_OK;
+    if (sort == SHOWN && (other = shard_shown(node[A], r, NULL))) status = STATUS_OK;
     if (sort == REFINEMENT && shard_read_refinement(r, &summary.refinement)) status = STATUS_OK;
     if (sort == SUMMARY && shard_read_summary(r, &summary)) status = STATUS_OK;
     if (status == STATUS_OK) shard_summary_fini(&summary);

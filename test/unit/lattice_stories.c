@@ -44,7 +44,7 @@ static struct shard *shown_at(struct cast *c, int at, int from, const char *name
     wire_finish(&w, &message);
     wire_fini(&w);
     assert_int_equal(wire_open(&r, buf_bytes(&message), c->replicas[at]), STATUS_OK);
-    struct shard *shown = shard_shown(c->shard[at], &r);
+    struct shard *shown = shard_shown(c->shard[at], &r, NULL);
     assert_non_null(shown);
     wire_close(&r);
     buf_fini(&message);

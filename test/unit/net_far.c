@@ -5,16 +5,6 @@
 
 /* ------------------------------------------------------------------- waits */
 
-static void evict_all(void) {
-    struct rng rng;
-    rng_seed(&rng, 1);
-    for (uint32_t i = 0; i < p->node->shard_count; i++) {
-        shard_lock(p->node->shards[i]);
-        shard_evict(p->node->shards[i], &(struct eviction){.how = EVICT_VALUES, .all_sizes = true}, &rng, 1 << 20, mono_us / 1000);
-        shard_unlock(p->node->shards[i]);
-    }
-}
-
 static void waits_follow_the_round_trip_unless_they_are_set(void **state) {
     (void)state;
     talk(&a, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru; CONFIG GET evicted-reads-ms", "+OK [evicted-reads-ms 20]");
@@ -73,10 +63,10 @@ static void writes_take_effect_on_a_key_that_is_on_its_way(void **state) {
             if (is_lost) write_unheard(&d, "SET s v EX 50");
             if (!is_lost) answer(&d, "SET s v EX 50");
             answer(&a, rows[i][0]);
-            replies_within(is_lost ? 8 * TRIP_MS : WAY_MS + 15, rows[i][1], rows[i][2]);
+            replies_within(is_lost ? 8 * TRIP_MS : TRIP_MS + 5, rows[i][1], rows[i][2]);
             all_say("TTL s", rows[i][3]);
             answer(&d, "DEL s");
-            pass_ms(TRIP_MS);
+            pass_ms(TRIP_MS + 5);
         }
     }
 }

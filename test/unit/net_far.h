@@ -2,6 +2,7 @@
 #ifndef ANNEAL_TEST_NET_FAR_H
 #define ANNEAL_TEST_NET_FAR_H
 
+#include "core/log.h"
 #include "net/node/expire.h"
 #include "test/unit/net_talk.h"
 
@@ -10,9 +11,11 @@ enum { NODES = 3, WAY_MS = 75, TRIP_MS = 2 * WAY_MS, FLYING_MAX = 4096 };
 static struct site {
     struct place_to_be *place;
     int late_ms; /* so much longer take its frames */
+    bool cannot_reach[NODES];
     struct {
         int to;
         bool is_new, broadcasts;
+        bool is_dead; /* until it is dialled again */
     } links[16];
 } sites[NODES];
 
@@ -30,6 +33,7 @@ static inline enum status dial(void *self, int link, const char *address, bool b
     assert_in_range(link, 0, 15);
     site->links[link].to = address[1] - '0';
     site->links[link].is_new = true;
+    site->links[link].is_dead = false;
     site->links[link].broadcasts = broadcasts;
     return STATUS_OK;
 }
@@ -42,7 +46,7 @@ static inline void hangup(void *self, int link) {
 static inline enum status send_frame(void *self, int link, struct bytes frame) {
     const struct site *site = self;
     bool is_far = site == sites || site->links[link].to == 0;
-    if (is_far && is_cut) return STATUS_OK;
+    if ((is_far && is_cut) || site->links[link].is_dead || site->cannot_reach[site->links[link].to]) return STATUS_OK;
     assert_true(flying_count < FLYING_MAX);
     int64_t way_ms = (is_far ? WAY_MS : 0) + site->late_ms;
     flying[flying_count] = (struct flying){.to = site->links[link].to, .at_us = mono_us + way_ms * 1000};
@@ -56,11 +60,14 @@ static inline void broadcast(void *self, struct bytes frame) {
         if (((struct site *)self)->links[link].broadcasts) send_frame(self, link, frame);
 }
 
+static inline void log_note(void *arg, const char *text) { (void)arg, log_line(LOG_VERBOSE, "%s", text); }
+
 static inline void wire_up(struct node_config *node, struct config *options) {
     static const char *const addresses[NODES] = {"n0:1", "n1:1", "n2:1"};
     size_t index = node->node_id - 1;
     read_config_file(node, options);
     node->gossip.transport = (struct transport_port){dial, hangup, send_frame, broadcast, &sites[index]};
+    node->gossip.note = log_note;
     node->gossip.address = addresses[index];
     node->gossip.join = addresses[(index + 1) % NODES];
     node->gossip.region = index ? "west" : "east";
@@ -132,6 +139,16 @@ static inline void write_unheard(struct client *who, const char *commands) {
     answer(who, commands);
     pass_ms(30);
     is_cut = false;
+}
+
+static inline void evict_all(void) {
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (uint32_t i = 0; i < p->node->shard_count; i++) {
+        shard_lock(p->node->shards[i]);
+        shard_evict(p->node->shards[i], &(struct eviction){.how = EVICT_VALUES, .all_sizes = true}, &rng, 1 << 20, mono_us / 1000);
+        shard_unlock(p->node->shards[i]);
+    }
 }
 
 /* Lets time pass until the client a has its reply. */

@@ -73,6 +73,7 @@ static inline const char *answer(struct client *from, const char *commands) {
     if (from->session->wait.parked) request_retry(from->session, &from->out);
     for (const char *at = commands; *at; at++) buf_put_bytes(&from->query, *at == ';' ? bytes_str("\r\n") : bytes_of(at, 1));
     if (*commands) buf_put_str(&from->query, "\r\n");
+    if (lookahead_is_wanted(from->session)) send(from, "");
     while (from->query.len && !from->session->wait.parked && send(from, "") && from->session->yields) {}
     (void)worker_commit(from->session->worker);
     outboxes_deliver(&from->session->worker->outboxes, &(struct outbox_receiver){on_message, on_full});

@@ -1,76 +1,14 @@
 /* Judges ANNEAL DOCTOR in simulated clusters, whose frames are lost, repeated and reordered. SEEDS in the environment runs more of them.
  *
  * The judge goes by what users see: a logout was undone if the session is there in the end, and no client has logged in again. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-
-#include <cmocka.h>
+#include "test/unit/sim_cluster.h"
 
 #include "lattice/cache/writes.h"
 #include "net/doctor/doctor.h"
-#include "net/options.h"
-#include "sim/connection/connection.h"
-#include "sim/world/world.h"
 
-enum { NODES = 3, ROUNDS = 16, WORDS_MAX = 8 };
-#define SECOND INT64_C(1000000)
+enum { NODES = 3, ROUNDS = 16 };
 
-static struct world *world;
-static struct server {
-    struct host host;
-    struct worker worker;
-    struct connection client;
-} servers[NODES];
 static char key[32];
-static unsigned database;
-
-static void pass(int64_t us) { world_run(world, world_now_us(world) + us); }
-static unsigned draw(unsigned below) { return (unsigned)rng_below(world_rng(world), below); }
-
-#define ASK(index, ...) ask(index, (const char *[WORDS_MAX]){__VA_ARGS__})
-static const char *ask(unsigned index, const char *const *argv) {
-    static char text[2048];
-    struct server *s = &servers[index];
-    struct bytes reply;
-    size_t argc = 0;
-    while (argv[argc]) argc++;
-    connection_put(&s->client, argv, argc);
-    for (connection_serve(&s->client); !connection_reply(&s->client, &reply); connection_serve(&s->client)) pass(1000);
-    worker_flush(&s->worker);
-    assert_false(reply_begins(reply, "-"));
-    snprintf(text, sizeof text, "%.*s", (int)reply.len, (const char *)reply.data);
-    return text;
-}
-
-static void open_cluster(uint64_t seed, struct swarm *swarm) {
-    database = (unsigned)(seed % 3);
-    swarm->nodes = NODES;
-    swarm->shards = swarm->writers = 1;
-    swarm->log_bytes = swarm->waiting_bytes = swarm->piece_bytes = 1 << 20;
-    swarm->heartbeat_ms = swarm->batch_us = swarm->latency_us = 1000;
-    swarm->gone_ms = 86400000;
-    world = world_new(seed, swarm, &(struct world_ports){0});
-    pass(10 * SECOND);
-    for (unsigned i = 0; i < NODES; i++) {
-        host_init(&servers[i].host, world_node(world, i), options_new(), NULL);
-        worker_init(&servers[i].worker, &servers[i].host);
-        connection_open(&servers[i].client, &servers[i].worker, database);
-    }
-}
-
-static void close_cluster(void) {
-    for (struct server *s = servers; s < servers + NODES; s++) {
-        connection_close(&s->client);
-        worker_fini(&s->worker);
-        host_fini(&s->host);
-        config_free(s->host.config);
-    }
-    world_free(world);
-}
 
 static void settle(int seconds) {
     for (int i = 0; i < seconds; i++) {
@@ -103,7 +41,7 @@ static void remove_unasked(unsigned index, bool evicts) {
     struct node *node = world_node(world, index);
     uint8_t name[DATABASE_HEAD_BYTES + sizeof key];
     struct key_ref ref;
-    struct shard *shard = node->shards[node_locate(node, database ? database_store(database, bytes_str(key), name) : bytes_str(key), &ref)];
+    struct shard *shard = node->shards[node_locate(node, selected ? database_store(selected, bytes_str(key), name) : bytes_str(key), &ref)];
     shard_lock(shard);
     assert_non_null(shard_key_by_ref(shard, ref));
     (evicts ? key_evict : key_end)(shard, shard_key_by_ref(shard, ref), ref.hash, node_now(node).wall_ms);
@@ -152,7 +90,8 @@ static void undone_logouts_are_found_exactly_and_the_line_ends_them(void **state
     const char *seeds = getenv("SEEDS");
     (void)state;
     for (uint64_t seed = 1; seed <= (seeds ? strtoull(seeds, NULL, 10) : 8); seed++) {
-        struct swarm swarm = {.loss = 10, .duplicates = 10, .reorders = 20, .level = 3, .regions = (int64_t)seed & 2, .far_us = 20000};
+        struct swarm swarm = {
+            .nodes = NODES, .loss = 10, .duplicates = 10, .reorders = 20, .level = 3, .regions = (int64_t)seed & 2, .far_us = 20000};
         open_cluster(seed, &swarm);
         for (unsigned round = 0; round < ROUNDS; round++) {
             unsigned writer = draw(NODES), story = draw(STORIES);
@@ -179,7 +118,7 @@ static bool finds_new_login(unsigned number) {
 static void a_wait_is_short_exactly_if_it_misses_a_far_login(void **state) {
     (void)state;
     for (int is_far = 0; is_far < 2; is_far++) {
-        struct swarm swarm = {.regions = NODES, .far_us = is_far ? 75000 : 2000};
+        struct swarm swarm = {.nodes = NODES, .regions = NODES, .far_us = is_far ? 75000 : 2000};
         open_cluster(1, &swarm);
         ASK(0, "CONFIG", "SET", "ask-peers", "sess: 30");
         settle(5);

@@ -26,7 +26,7 @@ struct asking {
     bool has_asked_values;
 };
 
-static const struct wait_reason ACKS = {.name = "acks", .state_bytes = sizeof(struct asking), .in_handler = true};
+static const struct wait_reason ACKS = {.name = "acks", .state_bytes = sizeof(struct asking), .in_handler = true, .is_for_nodes = true};
 
 static bool take_mark(struct call *call, uint32_t index, void *marks) {
     ((struct gossip_mark *)marks)[index].counter = shard_own(call->node->shards[index]);
@@ -69,8 +69,9 @@ static void cmd_wait(struct call *call) {
         return;
     }
     if (!call_deadline(call, call->argv[2], now_us, &deadline_us)) return;
-    bool near = call->argc == 5 && bytes_is(call->argv[3], "region") && bytes_is(call->argv[4], "local");
-    if (call->argc > 3 && !near) {
+    bool by_region = call->argc == 5 && bytes_is(call->argv[3], "region");
+    bool near = by_region && bytes_is(call->argv[4], "local"), each = by_region && bytes_is(call->argv[4], "each");
+    if (call->argc > 3 && !near && !each) {
         if (call->argc == 5) reply_syntax(call);
         else reply_arity(call, call->command->name);
         return;
@@ -83,7 +84,7 @@ static void cmd_wait(struct call *call) {
     if (!asked && wanted > 0) gossip_expect_wait(gossip);
     session_list_writes(s);
     struct awaited_writes writes = {s->marks, s->marks ? call->node->shard_count : 0, s->written, near};
-    uint32_t acked = gossip_count_holders(gossip, &writes);
+    uint32_t acked = (each ? gossip_count_in_each_region : gossip_count_holders)(gossip, &writes);
     if (acked >= wanted || now_us >= deadline_us) {
         resp_integer(call->out, acked);
         return;
@@ -102,7 +103,7 @@ static void cmd_wait(struct call *call) {
 
 #define SEEN_MS 1000 /* what was read of another node should come here much sooner */
 
-static const struct wait_reason TOKEN = {.name = "token", .in_handler = true};
+static const struct wait_reason TOKEN = {.name = "token", .in_handler = true, .is_for_nodes = true};
 
 /* Returns true if this node has reached all that the client has seen of others (ask.c). It forgets the rest when the time is over. */
 static bool has_seen_only_ours(struct call *call, bool *over) {
@@ -388,7 +389,7 @@ static void anneal_upgrade(struct call *call) {
 
 static const struct command rows[] = {
     {"wait", cmd_wait, -3, COMMAND_CLIENT | COMMAND_ALONE | COMMAND_WAITS, NO_KEYS,
-     "-blocking @connection request_policy:all_shards response_policy:agg_min", "numreplicas timeout [REGION LOCAL]", "3.0.0", "O(1)",
+     "-blocking @connection request_policy:all_shards response_policy:agg_min", "numreplicas timeout [REGION (LOCAL | EACH)]", "3.0.0", "O(1)",
      "Wait until other nodes have applied what this client wrote", .fan_out = FAN_OUT_WRITES, .lost_reply = ":0\r\n"},
     {"anneal", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "readonly", "", "1.0.0", "Depends on subcommand.", "Look at the cluster"},
     {"anneal|await", anneal_await, 4, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "token timeout", "1.0.0", "O(1)",

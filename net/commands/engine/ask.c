@@ -3,24 +3,58 @@
  * All missing keys of a command are asked for at once. Its client is parked until each has an answer, or until the time is over (clients/wait.h).
  *
  * A plain read then runs on shards that show the keys as other nodes have them (shard_shown). This node's own shards do not change.
+ * A key that arrives meanwhile may have only the first of several writes, so the command still waits for the answer, and sees both merged.
+ * For the same reason, a key that a far peer has just created counts as missing, until an answer has brought nothing new.
  *
  * A write cannot use such a shard: GETDEL removes only what this node has applied, so the value would come back with its delta. If a peer has
- * the key, a write therefore waits until the key has arrived by the usual way, which it mostly has before the answer. So do transactions and
+ * the key, a write therefore waits until the peer's writes have arrived by the usual way, which it mostly has before the answer. So do transactions and
  * scripts, for the keys that they declare. When the time is over, they run without the key.
  *
  * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. */
-#include "net/clients/session.h"
+#include "gossip/trips.h"
+#include "net/clients/lookahead.h"
+#include "net/commands/engine/final.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
 
 #define LOOK_US 5000 /* and an eighth of the time so far: a key that arrives wakes no client */
+#define SHOWN_MS 10000 /* a request that has read a session saves it within this time */
+#define NEW_MS 500     /* plus a round trip: a lost packet is sent again within this time */
+#define FAR_TRIP_MS 10 /* with less, writes are faster than a browser */
 
 /* OBJECT and SORT_RO ask about more than the value, and SINTER combines keys. */
 static bool is_plain_read(const struct call *call, const struct description *d) {
     const struct command *c = call->command;
     bool plain = command_specs(c)->at->first == 1 && !c->describe;
     return (c->flags & (COMMAND_READ | COMMAND_WAITS)) == COMMAND_READ && plain && (c->split || (d->count == 1 && d->at->at == 1));
+}
+
+bool ask_is_new(const struct call *call, uint64_t key_hash) {
+    int64_t trip_ms = call->node->gossip ? gossip_trip_us(call->node->gossip) / 1000 : 0;
+    return trip_ms >= FAR_TRIP_MS && recent_has(&call->node->new_keys, key_hash, call->now_ms, NEW_MS + trip_ms);
+}
+
+static bool is_missed(const struct call *call, const struct place *place) {
+    return (!place_peek(call, place) || ask_is_new(call, place->ref.hash)) && !place_is_revoked(call, place);
+}
+
+/* SET does not depend on the old value. DEL does, since it removes only what is here, unless it also revokes the key. Most HSETs of an
+ * absent key make a new one. But if a read has just found the key on a peer, the new fields would hide the others until these arrive.
+ * A command of memcached asks if the command that it stands for does. */
+static bool asks_for(const struct call *call, const struct description *d, const struct key_use *use, uint64_t hash) {
+    const struct command *c = call->command;
+    bool is_blind = use_need(use) == NEEDS_NOTHING;
+    if (is_blind && !(use->flags & USE_DELETE)) return false;
+    if (call->in_transaction || c->flags & COMMAND_SCRIPT || use->flags & USE_ASKS || is_plain_read(call, d)) return true;
+    if (is_blind && call_final_ms(call, call->argv[use->at])) return false;
+    if (command_at(command_right(c))->asks && !(use->flags & USE_OW)) return true;
+    return recent_has(&call->node->shown_keys, hash, call->now_ms, SHOWN_MS);
+}
+
+static int64_t rule_of(const struct call *call, const struct key_use *use) {
+    struct session *s = call->session;
+    return matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), call->argv[use->at]);
 }
 
 /* Notes whose data the client has seen, for ANNEAL TOKEN. */
@@ -38,7 +72,7 @@ static void note_seen(struct session *s, const struct gossip_token *by) {
 
 struct missed_key {
     uint64_t hash;
-    int64_t rule_ms;
+    int64_t rule_ms, since_us;
     struct question *question;
     struct gossip_token by;
     bool is_coming;      /* a peer has it, and the command waits for it */
@@ -73,24 +107,36 @@ static void hasten(struct session *s, void *state) {
         if (key->is_coming) key->is_reached = gossip_reaches(s->host->node->gossip, &key->by, s->wait.deadline_us);
 }
 
-static const struct wait_reason PEERS = {.name = "ask-peers", .state_bytes = sizeof(struct asking), .wake = hasten, .cancel = end_asking};
+static const struct wait_reason PEERS = {.name = "ask-peers", .state_bytes = sizeof(struct asking), .is_for_nodes = true, .wake = hasten, .cancel = end_asking};
 
-/* Returns a new shard with the part of the answer that this node has not applied, or NULL. */
-static struct shard *open_answer(struct gossip *gossip, struct missed_key *key, struct shard *own) {
+/* Returns a new shard with the key as it is once the answer's writes have arrived. NULL: this node's shard is as good. */
+static struct shard *open_answer(const struct call *call, struct missed_key *key, const struct place *place) {
+    struct gossip *gossip = call->node->gossip;
     struct bytes told;
     struct wire_reader r;
+    bool is_ahead;
     if (!gossip_told(gossip, key->question, &told, &key->by) || !told.len || !gossip_told_open(gossip, told, &r)) return NULL;
-    struct shard *shown = shard_shown(own, &r);
+    struct shard *shown = shard_shown(place->shard, &r, &is_ahead);
     wire_close(&r);
-    return shown;
+    if (!shown || !place_peek(call, place) || (is_ahead && !shard_has_ghosts(place->shard, key->hash))) return shown;
+    recent_forget(&call->node->new_keys, key->hash);
+    shard_free(shown);
+    return NULL;
 }
 
 static bool is_coming(const struct call *call, struct missed_key *key, const struct place *place) {
-    struct shard *shown = open_answer(call->node->gossip, key, place->shard);
+    struct shard *shown = open_answer(call, key, place);
     if (!shown) return false;
     bool exists = shard_peek(shown, place->ref, call->now_ms);
     shard_free(shown);
     return exists;
+}
+
+struct question *ask_start_early(const struct call *call, const struct key_use *use, uint32_t shard, struct key_ref ref) {
+    struct place place = {.shard = call->node->shards[shard], .ref = ref};
+    int64_t rule_ms = asks_for(call, call_description(call), use, ref.hash) ? rule_of(call, use) : 0;
+    if (!rule_ms || !is_missed(call, &place)) return NULL;
+    return gossip_ask(call->node->gossip, shard, ref.hash, patience_of_ask_us(call->session->host, rule_ms));
 }
 
 /* ------------------------------------------------------------------ waiting */
@@ -104,49 +150,58 @@ struct look {
     struct mem_account account;
 };
 
-/* NULL: no rule fits the key, or its time is over. */
-static struct missed_key *ask(const struct call *call, struct look *l, struct bytes name, uint32_t shard, uint64_t hash) {
+static struct missed_key *keep(const struct call *call, struct look *l, struct missed_key fresh) {
     struct session *s = call->session;
-    int64_t rule_ms = matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), name);
-    if (!rule_ms) return NULL;
     if (!l->asking) {
-        l->asking = wait_keep(s, &PEERS);
+        l->asking = (s->wait.reason ? wait_keep : wait_begin)(s, &PEERS);
         l->asking->since_us = call->mono_us;
     }
-    int64_t left_us = l->asking->since_us + patience_of_ask_us(s->host, rule_ms) - call->mono_us;
-    if (left_us <= 0) return NULL;
     struct missed_key *key = mem_alloc(sizeof *key);
-    *key = (struct missed_key){.hash = hash, .rule_ms = rule_ms, .question = gossip_ask(call->node->gossip, shard, hash, left_us)};
-    table_insert(&l->asking->keys, hash, key, &l->asking->account);
+    *key = fresh;
+    table_insert(&l->asking->keys, key->hash, key, &l->asking->account);
     return key;
 }
 
-/* A new question always parks the client, since only the end of a wait frees it. */
-static void look_at_missing(const struct call *call, struct look *l, struct bytes name, uint32_t shard, const struct place *place) {
-    struct missed_key *known = l->asking ? find(l->asking, place->ref.hash) : NULL;
-    struct missed_key *key = known ? known : ask(call, l, name, shard, place->ref.hash);
-    struct bytes told;
-    if (!key) return;
-    bool ended = known && gossip_told(call->node->gossip, key->question, &told, &key->by);
-    key->is_coming = ended && l->needs_arrival && !key->is_reached && is_coming(call, key, place);
-    if (ended && !key->is_coming) return;
-    int64_t until_us = l->asking->since_us + (ended ? patience_of_arrival_us : patience_of_ask_us)(call->session->host, key->rule_ms);
-    if (until_us > l->until_us) l->until_us = until_us;
+/* NULL: the key was always here, no rule fits it, or its time is over. */
+static struct missed_key *ask(const struct call *call, const struct key_use *use, struct look *l, uint32_t shard, const struct place *place) {
+    struct missed_key key = {.hash = place->ref.hash, .since_us = l->asking ? l->asking->since_us : call->mono_us};
+    key.question = lookahead_take(call->session, key.hash, call->in_transaction, &key.since_us);
+    if (!key.question && !is_missed(call, place)) return NULL;
+    key.rule_ms = rule_of(call, use);
+    if (key.question) return keep(call, l, key);
+    int64_t left_us = key.since_us + patience_of_ask_us(call->session->host, key.rule_ms) - call->mono_us;
+    if (left_us <= 0) return NULL;
+    key.question = gossip_ask(call->node->gossip, shard, key.hash, left_us);
+    return keep(call, l, key);
 }
 
-/* SET does not depend on the old value. DEL does: it removes only what is here. */
-static void look_at_key(const struct call *call, const struct key_use *use, struct look *l) {
+static void look_at_missed(const struct call *call, struct look *l, struct missed_key *key, const struct place *place) {
+    const struct host *h = call->session->host;
+    struct bytes told;
+    int64_t until_us = key->since_us + patience_of_ask_us(h, key->rule_ms);
+    wait_note_miss(&call->session->wait, call->mono_us - key->since_us);
+    if (place_is_revoked(call, place)) return;
+    if (call->mono_us >= until_us) gossip_ask_stop(call->node->gossip, key->question);
+    bool ended = gossip_told(call->node->gossip, key->question, &told, &key->by);
+    key->is_coming = ended && l->needs_arrival && !key->is_reached && is_coming(call, key, place);
+    if (key->is_coming) until_us = key->since_us + patience_of_arrival_us(h, key->rule_ms);
+    if ((!ended || key->is_coming) && until_us > l->until_us) l->until_us = until_us;
+}
+
+static void look_at_key(const struct call *call, const struct description *d, const struct key_use *use, struct look *l) {
     struct place place = {0};
     uint32_t index = use_shard(call, use, &place.ref);
     if (sorted_has(&l->replaced, place.ref.hash)) return;
-    if (use_need(use) == NEEDS_NOTHING && !(use->flags & USE_DELETE)) {
+    struct missed_key *key = l->asking ? find(l->asking, place.ref.hash) : NULL;
+    if (!key && !asks_for(call, d, use, place.ref.hash)) {
         if (call->locks && use->flags & USE_OW) sorted_add(&l->replaced, &place.ref.hash, &l->account);
         return;
     }
     bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
     if (locks && !node_enter_merging(call->node, index)) return; /* the command will wait for the slow script first */
     place.shard = call->node->shards[index];
-    if (!place_peek(call, &place) && !place_is_revoked(call, &place)) look_at_missing(call, l, call->argv[use->at], index, &place);
+    if (!key) key = ask(call, use, l, index, &place);
+    if (key) look_at_missed(call, l, key, &place);
     if (locks) node_unlock(call->node, index);
 }
 
@@ -157,7 +212,7 @@ static enum verdict await(struct call *waiter, const struct call *calls, size_t 
         struct description own = {.made = false};
         if (!call->description) description_make(call, &own);
         const struct description *d = own.made ? &own : call_description(call);
-        for (size_t i = 0; i < d->keys && !(call->command->flags & COMMAND_ALONE); i++) look_at_key(call, &d->at[i], &l);
+        for (size_t i = 0; i < d->keys && !(call->command->flags & COMMAND_ALONE); i++) look_at_key(call, d, &d->at[i], &l);
         description_fini(&own);
     }
     sorted_fini(&l.replaced, &l.account);
@@ -183,10 +238,11 @@ static void show(struct call *call, const struct description *d, struct asking *
     for (size_t i = 0; i < d->keys; i++) {
         struct place place = use_locate(call, &d->at[i]);
         struct missed_key *key = find(a, place.ref.hash);
-        if (!key || key->shown || place_peek(call, &place) || place_is_revoked(call, &place)) continue;
-        key->shown = open_answer(call->node->gossip, key, place.shard);
+        if (!key || key->shown || place_is_revoked(call, &place)) continue;
+        key->shown = open_answer(call, key, &place);
         if (!key->shown) continue;
         note_seen(call->session, &key->by);
+        recent_note(&call->node->shown_keys, key->hash, call->now_ms);
         call->shown = a;
     }
 }
@@ -198,7 +254,7 @@ void ask_hide(struct call *call, uint32_t shard, uint64_t key_hash) {
     }
     struct asking *a = call->shown;
     if (!a->empty) {
-        a->empty = shard_shown(call->node->shards[shard], NULL);
+        a->empty = shard_shown(call->node->shards[shard], NULL, NULL);
         a->hidden = (struct sorted){.width = sizeof key_hash};
     }
     if (!sorted_has(&a->hidden, key_hash)) sorted_add(&a->hidden, &key_hash, &a->account);
@@ -226,10 +282,9 @@ void ask_finish(struct call *call, const struct description *d) {
     call->shown = NULL;
 }
 
-/* A command of memcached asks if the command that it stands for does. */
 enum verdict ask_prepare(struct call *call, const struct description *d) {
     if (!may_ask(call)) return GATE_RUN;
-    if (!is_plain_read(call, d)) return command_at(command_right(call->command))->asks ? ask_gather(call, call, 1) : GATE_RUN;
+    if (!is_plain_read(call, d)) return d->keys ? ask_gather(call, call, 1) : GATE_RUN;
     if (await(call, call, 1, false) != GATE_RUN) return GATE_WAIT;
     struct asking *a = wait_state(call->session, &PEERS);
     if (a) show(call, d, a);

@@ -286,6 +286,8 @@ void command_missed(const struct call *call, struct bytes key);
  * call to SLOWLOG, unless the call is `quick` and only a sample of its kind is timed. Clients that run MONITOR are told of it. */
 void command_begins(struct session *s);
 bool command_ended(struct call *call, bool quick); /* false: the call is not counted on this node */
+/* The client has waited for a batch of forwarded commands. SLOWLOG gets the first, unless it has one of them. `key` may be empty. */
+void command_waited(struct session *s, const struct command *first, struct bytes key, int64_t waited_us);
 void command_ran_in_script(const struct call *call); /* call it if session->timing.is_seen */
 /* Counts a reply that is an error, and begins at `before`. `ran`: false if the command was refused. The command may be unknown (NULL). */
 void command_erred(struct session *s, const struct command *c, struct bytes error, bool ran);
@@ -348,6 +350,7 @@ struct place call_place_in(const struct call *call, unsigned database, struct by
 /* Only finds the shard, for writes that need not know the old value: key stays NULL. */
 struct place call_locate(const struct call *call, struct bytes key);
 bool place_is_revoked(const struct call *call, const struct place *place);
+bool place_refuses_write(const struct call *call, const struct place *place); /* the same for a write, which is then counted */
 /* Counts a key that the command wants to read, for commands that are neither reads nor COMMAND_LOOKS. */
 void call_looked(const struct call *call, struct bytes key, bool found);
 /* Finds the key again after a write, which may have created, moved or freed it. */

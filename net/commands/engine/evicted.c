@@ -109,7 +109,8 @@ static void unpin_all(struct session *s, void *state) {
     sorted_fini(&v->pinned, &v->account);
 }
 
-static const struct wait_reason VALUES = {.name = "evicted values", .state_bytes = sizeof(struct awaited_values), .cancel = unpin_all};
+static const struct wait_reason VALUES = {.name = "evicted values", .state_bytes = sizeof(struct awaited_values), .is_for_nodes = true,
+                                          .cancel = unpin_all};
 
 static void pin(struct node *node, struct awaited_values *v, uint64_t hash) {
     v->pinned.width = sizeof hash;
@@ -193,13 +194,24 @@ static enum verdict await(struct call *waiter, const struct call *calls, size_t 
     struct awaited_values *v = m.coming || (m.strict && begun) ? park(waiter, m.coming_strict) : NULL;
     if (v) look_at_calls(calls, count, &(struct missing){.pins = v});
     if (v) return GATE_WAIT;
-    if (begun && (v = wait_state(waiter->session, &VALUES))) v->since_us = 0;
+    if (waiter->session && (v = wait_state(waiter->session, &VALUES))) {
+        wait_note_miss(&waiter->session->wait, waiter->mono_us - v->since_us);
+        if (begun) v->since_us = 0;
+    }
     return m.strict ? refuse(waiter) : GATE_RUN;
 }
 
 enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count) {
     if (waiter->in_transaction || (waiter->session && waiter->session->wait.begun)) return GATE_RUN; /* EXEC has done it; the script has begun */
     return await(waiter, calls, count);
+}
+
+bool evicted_start_early(const struct call *call, const struct key_use *use, uint32_t index, struct key_ref ref) {
+    struct shard *shard = call->node->shards[index];
+    if (use_need(use) == NEEDS_NOTHING || lack_of(call, use_need(use), shard, ref) == LACKS_NOTHING) return false;
+    if (shard_is_spilled(shard, ref.hash) || !patience_us(call, false)) return false;
+    if (call_description(call)->keys == 1 && partial_is_enough(call, use)) return false;
+    return node_fetch_optional(call->node, index, ref.hash, call->mono_us);
 }
 
 /* A command that has waited for values was admitted before, and its pinned keys may be what takes the room. */

@@ -47,6 +47,7 @@ enum key_flag {
     USE_ELSEWHERE = 1 << 21,  /* the key is in the database with the number `database`, not in the client's */
     USE_PATTERN = 1 << 22,    /* the argument has a *, and stands for keys that only the handler can name */
     USE_OVERRIDDEN = 1 << 23, /* a later option names another key instead; only COMMAND GETKEYS shows this one */
+    USE_ASKS = 1 << 24,       /* ask-peers covers this call */
 
     USE_SHOWN = USE_BLIND - 1,
     USE_WRITES = USE_UPDATE | USE_INSERT, /* writes a value, rather than only removing */

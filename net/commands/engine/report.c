@@ -90,8 +90,8 @@ void report_pack(const struct command_report *r, struct buf *out) {
 
 static struct slow_command *read_arguments(struct unpacker *u) {
     size_t count = unpack_at_most(u, SLOWLOG_ARGS_MAX);
-    struct slow_command *slow = count ? slow_command_new(NULL, 0) : NULL;
-    while (count--) buf_put_bytes(&slow->args[slow->arg_count++], unpack_text(u));
+    struct slow_command *slow = count ? slow_command_blank(count) : NULL;
+    for (size_t i = 0; i < count; i++) buf_put_bytes(&slow->args[i], unpack_text(u));
     return slow;
 }
 

@@ -8,6 +8,7 @@
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/owners.h"
 #include "net/commands/engine/steps.h"
+#include "net/doctor/signs.h"
 
 #define FULL_BYTES_LEAST (64u << 10)
 
@@ -88,6 +89,14 @@ bool place_is_revoked(const struct call *call, const struct place *place) {
     return !call->session || !call->session->import_mode || revoked_find(place->shard, place->ref.hash)->stamp;
 }
 
+bool place_refuses_write(const struct call *call, const struct place *place) {
+    if (!place_is_revoked(call, place)) return false;
+    if (!call->session) return true;
+    atomic_fetch_add_explicit(&host_front(call->session->host)->revoked_writes, 1, memory_order_relaxed);
+    sign_revoked_write(call, database_shown(place->ref.name), (int64_t)(revoked_find(place->shard, place->ref.hash)->stamp >> 16));
+    return true;
+}
+
 /* The source of an import may write a key again that it has deleted. A logout by a client holds, and the import counts the error. */
 static bool admits_import(struct call *call, const struct place *place) {
     if (!place_is_revoked(call, place)) return true;
@@ -104,7 +113,7 @@ enum verdict revoked_prepare(struct call *call, const struct description *d) {
         if (use->flags & USE_WRITES) shard_repeat_lift(place.shard, place.ref.hash, call->now_ms);
         if (use->flags & USE_WRITES && call->session && call->session->import_mode && !admits_import(call, &place)) return GATE_REFUSE;
         if (call->command->flags & COMMAND_SEES_REVOKED) continue;
-        if (!(use->flags & USE_WRITES) || !place_is_revoked(call, &place)) continue;
+        if (!(use->flags & USE_WRITES) || !place_refuses_write(call, &place)) continue;
         if (d->no_number) resp_null(call->out);
         else resp_integer(call->out, 0);
         return GATE_REFUSE;

@@ -3,6 +3,7 @@
 #include "lattice/readers.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/steps.h"
 
 static bool has_idle_time(const struct call *call, uint32_t shard) {
     const struct key_uses *uses = &call->session->host->key_uses;
@@ -12,8 +13,10 @@ static bool has_idle_time(const struct call *call, uint32_t shard) {
 static bool needs_no_step(const struct call *call, uint32_t index) {
     bool exists, any_size = call->command->shares == SHARES_ANY;
     if (!shard_read_changes_nothing(call->node->shards[index], call->first_ref, any_size, call->now_ms, &exists)) return false;
-    if (exists) return has_idle_time(call, index);
-    return !atomic_load_explicit(&call->node->asks, memory_order_relaxed) && !events_want(call->session->host, EVENT_MISS);
+    if (call->session->wait.reason || call->session->lookahead) return false; /* a peer's answer may be newer */
+    bool asks = atomic_load_explicit(&call->node->asks, memory_order_relaxed);
+    if (exists) return !(asks && ask_is_new(call, call->first_ref.hash)) && has_idle_time(call, index);
+    return !asks && !events_want(call->session->host, EVENT_MISS);
 }
 
 bool sharing_run(struct call *call, bool (*needs_preparing)(const struct call *call)) {

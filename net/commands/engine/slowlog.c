@@ -42,7 +42,8 @@ static struct slow_command *entry_of(const struct call *call) {
     return entry;
 }
 
-static void add(const struct session *s, struct slow_command *entry, int64_t took_us) {
+static void add(struct session *s, struct slow_command *entry, int64_t took_us) {
+    s->timing.was_slow = true;
     entry->at_s = (node_now(s->host->node).wall_ms - took_us / 1000) / 1000;
     entry->took_us = took_us;
     buf_put_str(&entry->peer, s->peer);
@@ -102,6 +103,21 @@ void command_show(struct session *s, const struct command_record *r) {
     if (r->lines.len) monitors_tell(&s->host->monitors, r->lines);
 }
 
+static void count_wait(struct host *h, int64_t waited_us) {
+    atomic_fetch_add_explicit(&h->key_waits, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&h->key_wait_time, (uint64_t)waited_us, memory_order_relaxed);
+    latency_took(h, LATENCY_KEY_WAIT, waited_us);
+}
+
+void command_waited(struct session *s, const struct command *first, struct bytes key, int64_t waited_us) {
+    int64_t slower_us = command_slower_us(s);
+    if (waited_us < EXACT_US) return; /* the counters are shared by all threads */
+    count_wait(s->host, waited_us);
+    if (slower_us < 0 || waited_us < slower_us || s->timing.was_slow) return;
+    struct bytes why = bytes_str("... (waited for another node)"), argv[] = {bytes_str(first->name), key.len ? key : why, why};
+    add(s, slow_command_new(argv, key.len ? 3 : 2), waited_us);
+}
+
 bool command_ended(struct call *call, bool quick) {
     struct session *s = call->session;
     if (quick && is_untimed(s)) return report_untimed(s->report), false;
@@ -110,9 +126,10 @@ bool command_ended(struct call *call, bool quick) {
     int64_t began_us = s->timing.timed_us > call->mono_us && !is_exec ? s->timing.timed_us : call->mono_us;
     s->timing.timed_us = clock_us(s->host->node);
     int64_t took_us = s->timing.timed_us > began_us ? s->timing.timed_us - began_us : 0;
-    struct command_record record = {call->command, quick, call->in_transaction, .took_us = took_us + s->wait.worked_us};
+    struct command_record record = {call->command, quick, call->in_transaction, .took_us = took_us + s->wait.worked_us + s->wait.missed_us};
     struct buf lines = {0};
-    s->wait.worked_us = 0;
+    if (s->wait.missed_us) count_wait(s->host, s->wait.missed_us);
+    s->wait.worked_us = s->wait.missed_us = 0;
     if (slower_us >= 0 && record.took_us >= slower_us && !is_exec && (!quick || s->timing.times_all)) record.slow = entry_of(call);
     if (s->timing.is_seen) put_lines(call, &lines);
     if (lines.len && (s->report || !routing_hold_monitor_lines(s, buf_bytes(&lines)))) record.lines = buf_bytes(&lines);

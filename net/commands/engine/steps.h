@@ -9,6 +9,7 @@ enum verdict evicted_prepare(struct call *call, const struct description *d);
 enum verdict ask_prepare(struct call *call, const struct description *d);
 struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash); /* the shard in which such a call finds a key */
 void ask_hide(struct call *call, uint32_t shard, uint64_t key_hash);                 /* sets call->shown, so that a read misses the key */
+bool ask_is_new(const struct call *call, uint64_t key_hash);                         /* it is asked for although it is here */
 void ask_finish(struct call *call, const struct description *d);
 enum verdict revoked_prepare(struct call *call, const struct description *d);
 /* Sets call->finals if keys of the call match final-deletes. The handler and final_finish must follow then. */
@@ -24,6 +25,9 @@ enum verdict busy_prepare(struct call *call, const struct description *d);
 enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t count);
 enum verdict ask_gather(struct call *waiter, const struct call *calls, size_t count);
 enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count);
+/* See gate_look_ahead. Only the key's shard is locked. NULL and false: the call will not wait for this key. */
+struct question *ask_start_early(const struct call *call, const struct key_use *use, uint32_t shard, struct key_ref ref);
+bool evicted_start_early(const struct call *call, const struct key_use *use, uint32_t shard, struct key_ref ref);
 
 /* True if this read-only transaction or script misses the value, so EXISTS and TTL in it must not find the key either. */
 bool evicted_is_absent(const struct call *call, const struct place *place);

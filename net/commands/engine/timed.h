@@ -15,7 +15,7 @@ static inline void command_timed(struct session *s, struct call *call, size_t be
     if (unlikely(timed)) command_begins(s);
     run(call);
     if (unlikely(s->wait.parked | call->is_reported)) return;
-    bool quick = command_was_quick(call, before);
+    bool quick = command_was_quick(call, before) && !s->wait.missed_us;
     if (unlikely(timed || !quick) && !command_ended(call, quick)) return;
     count_up(&count->calls, 1);
 }

@@ -95,8 +95,8 @@ static const struct command rows[] = {
     {"digest", cmd_digest, 2, COMMAND_READ, USES("RO access 1"), "fast", "key", "8.4.0", "O(N) for the length",
      "Get the hash of a string, for IFDEQ and IFDNE"},
     {"delex", cmd_delex, -2, COMMAND_WRITE, USES("RW delete variable_flags 1"), "fast", "key [" COMPARE_SYNTAX "]", "8.4.0",
-     "O(N) for the length", "Delete a key, if its string meets a condition", .describe = describe_delex},
+     "O(N) for the length", "Delete a key, if its string meets a condition", .describe = describe_delex, .asks = true},
     {"delifeq", cmd_delifeq, 3, COMMAND_WRITE, USES("RM delete 1"), "fast", "key value", "9.0.0", "O(N) for the length",
-     "Delete a key if it has this string"},
+     "Delete a key if it has this string", .asks = true},
 };
 COMMAND_TABLE(compare_commands, "string", rows);

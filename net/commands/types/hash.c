@@ -192,7 +192,7 @@ static const struct command rows[] = {
     {"hmget", cmd_hmget, -3, COMMAND_READ, USES("RO access 1"), "fast", "key field [field ...]", "2.0.0", "O(N) for N fields", "Get the values of many fields",
      PARTIAL(KEY_HASH, partial_named), .shares = SHARES_SMALL},
     {"hdel", cmd_hdel, -3, COMMAND_WRITE, USES("RW delete takes_named 1"), "fast", "key field [field ...]", "2.0.0", "O(N) for N fields", "Delete fields",
-     TELLS_TAKING("hdel"), PARTIAL(KEY_HASH, partial_exact)},
+     TELLS_TAKING("hdel"), PARTIAL(KEY_HASH, partial_exact), .asks = true},
     {"hlen", cmd_hlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "2.0.0", "O(1)", "Count the fields", .shares = SHARES_ANY},
     {"hexists", cmd_hexists, 3, COMMAND_READ | COMMAND_QUICK, USES("RO 1"), "fast", "key field", "2.0.0", "O(1)", "Check whether a field exists",
      PARTIAL(KEY_HASH, partial_exact), .shares = SHARES_ANY},

@@ -197,9 +197,9 @@ static void cmd_touch(struct call *call) {
 
 static const struct command rows[] = {
     {"del", cmd_del, -2, COMMAND_WRITE, USES("RM delete blind 1:-1,1,0"), "request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "1.0.0",
-     "O(N) for N keys", "Delete keys", .split = SPLIT_SUM},
+     "O(N) for N keys", "Delete keys", .split = SPLIT_SUM, .asks = true},
     {"unlink", cmd_del, -2, COMMAND_WRITE, USES("RM delete blind 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]",
-     "4.0.0", "O(N) for N keys", "Delete keys (as DEL)", .split = SPLIT_SUM},
+     "4.0.0", "O(N) for N keys", "Delete keys (as DEL)", .split = SPLIT_SUM, .asks = true},
     {"exists", cmd_exists, -2, COMMAND_READ, USES("RO exists 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "1.0.0",
      "O(N) for N keys", "Count how many of the keys exist", .split = SPLIT_SUM, .only_looks = true},
     {"touch", cmd_touch, -2, COMMAND_READ, USES("RO exists 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "3.2.1",

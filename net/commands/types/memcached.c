@@ -166,7 +166,7 @@ static enum item_outcome try_store(const struct call *call, const struct item_st
     struct place place = call_locate(call, call->argv[1]);
     struct cached item;
     bool extends = store->how == MC_APPEND || store->how == MC_PREPEND;
-    if (place_is_revoked(call, &place)) return store->compares ? ITEM_NOT_FOUND : ITEM_NOT_STORED;
+    if (place_refuses_write(call, &place)) return store->compares ? ITEM_NOT_FOUND : ITEM_NOT_STORED;
     if (store->how == MC_SET && !store->compares) return replace_item(call, &place, store, store->at_ms);
     item_find(call, &item);
     if (store->how == MC_ADD) return item.leased || item.place.type != KEY_NONE ? ITEM_NOT_STORED : replace_item(call, &place, store, store->at_ms);

@@ -69,7 +69,7 @@ static void cmd_copy(struct call *call) {
         return;
     }
     struct place from = call_place(call, call->argv[1]), to = call_place_in(call, database, call->argv[2]);
-    bool done = from.key && (replace || !to.key) && !place_is_revoked(call, &to);
+    bool done = from.key && (replace || !to.key) && !place_refuses_write(call, &to);
     if (done && !copy_key(call, &from, &to, false)) return;
     resp_integer(call->out, done);
 }
@@ -83,7 +83,7 @@ static void cmd_move(struct call *call) {
         return;
     }
     struct place from = call_place(call, call->argv[1]), to = call_place_in(call, database, call->argv[1]);
-    bool done = from.key && !to.key && !place_is_revoked(call, &to);
+    bool done = from.key && !to.key && !place_refuses_write(call, &to);
     if (done && !copy_key(call, &from, &to, true)) return;
     resp_integer(call->out, done);
 }
@@ -164,16 +164,16 @@ static void object_idletime(struct call *call) {
 static const struct command rows[] = {
     {"rename", cmd_rename, 3, COMMAND_WRITE | COMMAND_NO_NUMBER, USES("RW access delete takes_any 1;OW update 2"), "", "key newkey", "1.0.0",
      "O(N) for the size of the value", "Rename a key", .split = SPLIT_RENAME,
-     .events = {"rename_from", "rename_to", TELL_TAKES | TELL_PAIR | TELL_WHOLE}},
+     .events = {"rename_from", "rename_to", TELL_TAKES | TELL_PAIR | TELL_WHOLE}, .asks = true},
     {"renamenx", cmd_renamenx, 3, COMMAND_WRITE, USES("RW access delete takes_any 1;OW insert 2"), "fast", "key newkey", "1.0.0",
      "O(N) for the size of the value", "Rename a key unless the new name exists", .split = SPLIT_RENAME_NEW,
-     .events = {"rename_from", "rename_to", TELL_TAKES | TELL_PAIR | TELL_WHOLE}},
+     .events = {"rename_from", "rename_to", TELL_TAKES | TELL_PAIR | TELL_WHOLE}, .asks = true},
     {"move", cmd_move, 3, COMMAND_WRITE | COMMAND_SEES_REVOKED, USES("RW access update moves 1;OW insert moves unlisted 1"), "fast", "key db", "1.0.0",
      "O(N) for the size of the value", "Move a key to another database", .describe = describe_move,
-     .events = {"move_from", "move_to", TELL_TAKES | TELL_WHOLE | TELL_BY_FATE}},
+     .events = {"move_from", "move_to", TELL_TAKES | TELL_WHOLE | TELL_BY_FATE}, .asks = true},
     {"copy", cmd_copy, -3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS | COMMAND_SEES_REVOKED, USES("RO access 1;OW update 2"), "",
      "source destination [DB destination-db] [REPLACE]", "6.2.0", "O(N) for the size of the value", "Copy a key", .describe = describe_copy,
-     .events = {"copy_to", NULL, TELL_WHOLE}, .split = SPLIT_COPY},
+     .events = {"copy_to", NULL, TELL_WHOLE}, .split = SPLIT_COPY, .asks = true},
     {"object", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "", "", "2.2.3", "Depends on subcommand.", "Ask how a key is stored"},
     {"object|encoding", object_encoding, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "2.2.3", "O(1)",
      "Get the encoding of a value: int, embstr, raw, intset, listpack, listpackex, hashtable, quicklist or skiplist", .only_looks = true,

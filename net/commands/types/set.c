@@ -87,7 +87,7 @@ static const struct command rows[] = {
     {"sadd", cmd_sadd, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key member [member ...]", "1.0.0",
      "O(N) for N members given", "Add members to a set", PARTIAL(KEY_SET, partial_named)},
     {"srem", cmd_srem, -3, COMMAND_WRITE, USES("RW delete takes_named 1"), "fast", "key member [member ...]", "1.0.0", "O(N) for N members given",
-     "Remove members", TELLS_TAKING("srem"), PARTIAL(KEY_SET, partial_exact)},
+     "Remove members", TELLS_TAKING("srem"), PARTIAL(KEY_SET, partial_exact), .asks = true},
     {"smembers", cmd_smembers, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output_order", "key", "1.0.0", "O(N) for N members", "Get all members",
      .shares = SHARES_SMALL},
     {"sismember", cmd_sismember, 3, COMMAND_READ | COMMAND_QUICK, USES("RO 1"), "fast", "key member", "1.0.0", "O(1)", "Check whether a member exists",

@@ -153,6 +153,7 @@ static void describe_set(const struct call *call, struct description *d) {
     for (size_t i = 3; !good && i < call->argc; i++) compares |= compare_named(call->argv[i]) != COMPARE_NONE;
     d->at->flags = o.get ? USE_RW | USE_ACCESS | USE_UPDATE : (compares ? USE_RW : USE_OW) | USE_UPDATE;
     if (!good || !(o.get || o.lease || o.comparison)) d->at->flags |= good && (o.nx || o.xx || o.keep_ttl) ? USE_EXISTS : USE_BLIND;
+    if (good && (o.xx || o.keep_ttl || o.comparison)) d->at->flags |= USE_ASKS;
 }
 
 static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {

@@ -583,7 +583,7 @@ static const struct command rows[] = {
     {"zincrby", cmd_zincrby, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key increment member",
      "1.2.0", "O(log(N)) for N members", "Add to the score of a member", TELLS("zincr"), PARTIAL(KEY_ZSET, partial_named)},
     {"zrem", cmd_zrem, -3, COMMAND_WRITE, USES("RW delete takes_named 1"), "fast", "key member [member ...]", "1.2.0", "O(log(N)) for each member, of N",
-     "Remove members", TELLS_TAKING("zrem"), PARTIAL(KEY_ZSET, partial_exact)},
+     "Remove members", TELLS_TAKING("zrem"), PARTIAL(KEY_ZSET, partial_exact), .asks = true},
     {"zscore", cmd_zscore, 3, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key member", "1.2.0", "O(1)", "Get the score of a member",
      PARTIAL(KEY_ZSET, partial_named), .shares = SHARES_ANY},
     {"zmscore", cmd_zmscore, -3, COMMAND_READ, USES("RO access 1"), "fast", "key member [member ...]", "6.2.0", "O(N) for N members given",

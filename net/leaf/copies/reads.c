@@ -254,5 +254,20 @@ static enum local_outcome resume(void *state, void *handle, struct call *call) {
     return has_run ? LOCAL_ANSWERED : LOCAL_FORWARD;
 }
 
+static bool prefetch(void *state, const struct call *call, const struct key_use *use) {
+    struct copies *all = state;
+    struct key_ref ref;
+    if (!fetches_have_spare_room(all) || !copies_user_may(all, call)) return false;
+    uint32_t shard = use_shard(call, use, &ref);
+    copies_lock(all, shard);
+    struct copy *c = copy_find(all, shard, ref.hash);
+    bool has_it = c && (c->fetch || (call->now_ms < c->until_ms && is_fresh(all, c, time_of(all, call))));
+    bool begins = !has_it && may_copy(all, shard, call->argv[use->at]) && (c || (c = copy_add(all, shard, ref)));
+    if (begins) fetches_begin(all, c, FETCH_PLAIN);
+    copies_unlock(all, shard);
+    if (begins) fetches_flush(all);
+    return begins;
+}
+
 const struct local_commands copies_commands = {
-    .answer = answer, .hold = hold, .resume = resume, .release = release, .forwards = copies_note_forwarded};
+    .answer = answer, .hold = hold, .resume = resume, .release = release, .prefetch = prefetch, .forwards = copies_note_forwarded};

@@ -27,6 +27,7 @@
 struct task {
     struct task *next;
     struct leaf_request request;
+    uint64_t position;
     size_t bytes, reply_end;
     bool has_written, has_blocked;
     struct bytes argv[];
@@ -39,8 +40,9 @@ struct leaf_session {
     const struct leaf_session_owner *owner;
     void *arg;
     struct session *client;
-    struct task *first, *unanswered, *unbegun, **end; /* one list */
-    struct task *parked;                              /* NULL if the client only waits for forwarded requests */
+    struct task *first, *unanswered, *unbegun, *unseen, **end; /* one list; unseen: by start_misses */
+    uint64_t tasks;                                            /* so far */
+    struct task *parked;                                       /* NULL if the client only waits for forwarded requests */
     struct buf out;
     struct fifo_link runnable, stalled, served;
     int64_t charged, state_bytes, parked_us;
@@ -134,6 +136,8 @@ static void begin_task(struct leaf_session *s, struct turn *turn) {
     struct call call = {client->host->node, t->request.command, t->argv, t->request.argc, &s->out, .session = client};
     size_t before = s->out.len;
     s->unbegun = t->next;
+    if (s->unseen == t) s->unseen = t->next;
+    client->position = t->position;
     client->request_tag = t->request.request_tag;
     if (select_database(client, t->request.database, &s->out) && (!s->owner->admit || s->owner->admit(s->arg, t->request.ticket, &call)))
         request_run(turn, &call);
@@ -165,6 +169,14 @@ static void retry(struct leaf_session *s) {
     s->parked_us = 0;
 }
 
+static void start_misses(struct leaf_session *s) {
+    for (const struct task *t; (t = s->unseen) && lookahead_is_wanted(s->client); s->unseen = t->next) {
+        if (t->request.database >= DATABASES_MAX) continue;
+        lookahead_of(s->client)->database = t->request.database;
+        gate_look_ahead(s->client, t->request.command, t->argv, t->request.argc, t->position);
+    }
+}
+
 /* A wait without `is_told` does not wake this session, so it polls, with backoff. */
 static void keep_parked(struct leaf_session *s, int64_t now_us) {
     const struct wait *w = &s->client->wait;
@@ -185,6 +197,7 @@ static void serve(struct leaf_session *s, int64_t now_us) {
     if (client->wait.parked) retry(s);
     if (!client->wait.parked && s->unbegun && !must_wait(s)) run_turn(s);
     if (client->wait.parked) keep_parked(s, now_us);
+    start_misses(s);
     int64_t state_bytes = (int64_t)(client->transaction ? client->transaction->bytes : 0);
     charge(s, state_bytes - s->state_bytes);
     s->state_bytes = state_bytes;
@@ -321,7 +334,7 @@ static void refuse_tasks(struct leaf_session *s, const char *busy) {
     struct buf reply = {0};
     for (struct task *t; s->leaf && (t = s->first); drop_first(s)) {
         struct call call = {s->all->host->node, t->request.command, t->argv, t->request.argc, &reply, .session = s->client};
-        s->unanswered = s->unbegun = t->next;
+        s->unanswered = s->unbegun = s->unseen = t->next;
         reply.len = 0;
         if (!s->owner->while_busy(s->arg, t->request.ticket, &call)) resp_error(&reply, busy);
         s->owner->reply(s->arg, t->request.ticket, buf_bytes(&reply));
@@ -421,7 +434,7 @@ void leaf_session_add(struct leaf_session *s, const struct leaf_request *request
     size_t bytes = sizeof(struct task) + request->argc * sizeof(struct bytes);
     for (size_t i = 0; i < request->argc; i++) bytes += request->argv[i].len;
     struct task *t = mem_alloc(bytes);
-    *t = (struct task){.request = *request, .bytes = bytes};
+    *t = (struct task){.request = *request, .position = ++s->tasks, .bytes = bytes};
     uint8_t *at = (uint8_t *)&t->argv[request->argc];
     for (size_t i = 0; i < request->argc; at += request->argv[i++].len) {
         t->argv[i] = bytes_of(at, request->argv[i].len);
@@ -431,8 +444,9 @@ void leaf_session_add(struct leaf_session *s, const struct leaf_request *request
     s->end = &t->next;
     if (!s->unanswered) s->unanswered = t;
     if (!s->unbegun) s->unbegun = t;
+    if (!s->unseen) s->unseen = t;
     charge(s, (int64_t)bytes);
-    if (!s->client->wait.parked) wake(s);
+    if (!s->client->wait.parked || lookahead_is_wanted(s->client)) wake(s);
 }
 
 void leaf_session_pause(struct leaf_session *s, bool is_paused) {
