@@ -7,6 +7,7 @@ case $1 in
     0.0.1) commit=c0ae976 ;;
     0.1.0) commit=b70f733 ;;
     0.2.0) commit=f74675ce ;;
+    0.3.0) commit=64a174d5 ;;
     *.*.*) echo "release.sh: $1 is not an earlier version. net/docs/upgrading.md lists them" >&2; exit 2 ;;
     *) commit=$1 ;;
 esac
