@@ -1,11 +1,11 @@
-"""The clusters of kept/f74675ce. Each has a folder there, with the directories of its nodes (n0, n1, ...) and its object store."""
+"""The clusters in kept/COMMIT. Each has a folder there, with the directories of its nodes (n0, n1, ...) and its object store."""
 import pathlib
 import shutil
 
 from servers import Cluster, free_port
 from stores import on_directory
 
-KEPT = pathlib.Path(__file__).resolve().with_name("kept") / "f74675ce"
+KEPT = pathlib.Path(__file__).resolve().with_name("kept")
 KEY = "ab" * 32
 COMMON = ["--shards", "4", "--appendonly", "yes", "--acl-replicate", "yes",
           "--evicted-reads-ms", "60000", "--evicted-writes-ms", "60000", "--decided-timeout-ms", "60000"]
@@ -19,26 +19,33 @@ CLUSTERS = {
     "ssd": [SSD.split()],
     "ssd-encrypted": [SSD.split() + ["--ssd-key-file", "{key}"]],
     "groups": [["--group", "a"], ["--group", "b"]],
+    # From 64a174d5 on
+    "receipts": [["--groups", "2", "--group", name] for name in "aab"],
+    "regions": [["--region", "east"], ["--region", "west"]],
+    "restored-voters": [["--voter", "yes"]] * 3 + [[]],
+    "saved": [["--appendonly", "no", "--save", "3600 1"]],
+    "warm": [["--appendonly", "no", *SSD.split()]],
+    "cut-load": [[]],
 }
 
 
 class KeptCluster(Cluster):
     def __init__(self, name, *options, copied=(), has_store=False, **more):
-        """copied: the folders of the kept cluster that this one begins with."""
+        """copied: the kept folders that this one begins with."""
         self.name, self.copied, self.has_store = name, copied, has_store
         self.cluster_ports = [free_port() for _ in CLUSTERS[name]]
         super().__init__(len(CLUSTERS[name]), *COMMON, *options, memcached=True, awaits_level=False, **more)
 
-    def start(self, i):
+    def start(self, i, *options):
         """Does not wait until the node has loaded, since it may need the others for that."""
         home = pathlib.Path(self.dir)
         if not any(self.nodes):
             (home / "key").write_text(KEY)
             for folder in self.copied:
-                shutil.copytree(KEPT / self.name / folder, home / folder)
+                shutil.copytree(folder, home / folder.name)
         own = [word.format(node=home / f"n{i}", key=home / "key") for word in CLUSTERS[self.name][i]]
         own += on_directory(home / "store") * self.has_store
-        return super().start(i, *own, "--cluster-client-port", str(self.cluster_ports[i]), loaded=False)
+        return super().start(i, *own, *options, "--cluster-client-port", str(self.cluster_ports[i]), loaded=False)
 
     def restart(self):
         for node in self.nodes:

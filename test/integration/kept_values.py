@@ -1,6 +1,6 @@
-"""The values and users in the clusters of kept/f74675ce: the commands that wrote them, and what clients must see.
+"""The values and users in the clusters of kept/f74675ce and kept/64a174d5: the commands that wrote them, and what clients must see.
 
-The data never change, so neither do these. A later release gets values of its own."""
+The data never change, so neither do these. A later format gets values of its own."""
 import hashlib
 
 import kept_features as features

@@ -1,4 +1,4 @@
-"""Today's program opens the clusters that f74675ce wrote, on other ports and a year later."""
+"""Today's program opens the clusters that releases wrote, on other ports and a year later."""
 import calendar
 import contextlib
 import shutil
@@ -13,37 +13,40 @@ from servers import Cluster, until
 from stores import client_of, connect
 
 OPENED_AT = calendar.timegm((2028, 1, 1, 0, 0, 0))  # the revocations end in 2036
+LEVELS = {"f74675ce": 2, "64a174d5": 3}
+pytestmark = pytest.mark.parametrize("commit", LEVELS)
 from_each_place = pytest.mark.parametrize("place", ["disk", "store"])
 
 
 @contextlib.contextmanager
-def opened(name, place, *options):
-    """Yields a cluster that has only its disks or only its store, so that one cannot stand in for the other, and its clients."""
+def opened(commit, name, place, *options, at=OPENED_AT):
+    """Yields a cluster that has only its disks or only its store, so that one cannot stand in for the other, and its clients.
+    A place such as "n1" gives only that node its disk."""
     nodes = range(len(CLUSTERS[name]))
-    copied = ["store"] if place == "store" else [f"n{i}" for i in nodes]
-    clocks = dict.fromkeys(nodes, OPENED_AT - time.time())
+    copied = list((KEPT / commit / name).glob("n?" if place == "disk" else place))
+    clocks = dict.fromkeys(nodes, at - time.time())
     options += ("--shutdown-timeout", "0")  # the members that a store names never come
     with KeptCluster(name, *options, copied=copied, has_store=place == "store", clocks=clocks) as cluster:
         yield cluster, [connect(cluster, i) for i in nodes]
 
 
-def check(cluster):
+def check(commit, cluster):
     for i in range(len(cluster.nodes)):
-        assert connect(cluster, i).info()["format_level"] == 2  # a higher one would bar the way back
+        assert connect(cluster, i).info()["format_level"] == LEVELS[commit]  # a higher one would bar the way back
         values.check_values(cluster, i)
         values.check_users(cluster, i)
     values.check_tags(connect(cluster, 0))
 
 
 @from_each_place
-def test_a_node_has_its_values_and_users(place):
-    with opened("alone", place) as (cluster, _):
-        check(cluster)
+def test_a_node_has_its_values_and_users(commit, place):
+    with opened(commit, "alone", place) as (cluster, _):
+        check(commit, cluster)
 
 
 @pytest.mark.parametrize("name", ["alone", "ssd"])
-def test_all_is_there_after_an_upgrade_and_a_new_checkpoint(name):
-    with opened(name, "disk") as (cluster, (client,)):
+def test_all_is_there_after_an_upgrade_and_a_new_checkpoint(commit, name):
+    with opened(commit, name, "disk") as (cluster, (client,)):
         voters.retried(client.execute_command, "ANNEAL", "UPGRADE", errors=["has not answered"])
         voters.retried(client.save, errors=["in progress"])
         cluster.restart()
@@ -54,33 +57,33 @@ def test_all_is_there_after_an_upgrade_and_a_new_checkpoint(name):
 
 
 @from_each_place
-def test_voters_have_their_snapshot_and_the_log_behind_it(place):
-    with opened("voters", place) as (cluster, clients):
+def test_voters_have_their_snapshot_and_the_log_behind_it(commit, place):
+    with opened(commit, "voters", place) as (cluster, clients):
         voters.settled(clients, 3)
-        check(cluster)
+        check(commit, cluster)
 
 
 @pytest.mark.parametrize("name", ["ssd", "ssd-encrypted"])
-def test_cold_values_are_read_from_the_ssd(name):
-    with opened(name, "disk") as (cluster, (client,)):
-        check(cluster)
+def test_cold_values_are_read_from_the_ssd(commit, name):
+    with opened(commit, name, "disk") as (cluster, (client,)):
+        check(commit, cluster)
         assert client.info("ssd")["ssd_damaged"] == 0
 
 
 @from_each_place
-def test_groups_have_the_slots_and_keys_that_were_moved(place):
-    with opened("groups", place, "--groups", "2") as (cluster, clients):
+def test_groups_have_the_slots_and_keys_that_were_moved(commit, place):
+    with opened(commit, "groups", place, "--groups", "2") as (cluster, clients):
         groups.serve([groups.client(cluster, i) for i in range(2)], ["a", "b"])
         a, b = cluster.cluster_ports
         for port in a, b:
             until(lambda: owners(port) == [(0, 8191, b), (8192, 16383, a)])  # a new cluster gives the first half to a
-        check(cluster)
+        check(commit, cluster)
 
 
 def owners(port):
     return sorted((first, last, node[1]) for first, last, node, *_ in client_of(port).execute_command("CLUSTER", "SLOTS"))
 
 
-def test_an_aclfile_is_read(tmp_path):
-    with Cluster(1, "--aclfile", shutil.copy(KEPT / "users.acl", tmp_path)) as cluster:
+def test_an_aclfile_is_read(commit, tmp_path):
+    with Cluster(1, "--aclfile", shutil.copy(KEPT / commit / "users.acl", tmp_path)) as cluster:
         values.check_users(cluster, 0)

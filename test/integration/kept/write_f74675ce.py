@@ -24,7 +24,7 @@ UNUSED_PORTS = range(19400, 19500)
 
 def clients_of(cluster):
     clients = [connect(cluster, i) for i in range(len(cluster.nodes))]
-    servers.until(lambda: all(client.info()["format_level"] == 2 for client in clients))
+    servers.until(lambda: all(client.info()["format_level"] == client.info()["format_level_highest"] for client in clients))
     return clients
 
 
@@ -37,6 +37,10 @@ def finish(cluster, target):
         servers.until(lambda: not any(client.info().get("decided_store_behind_ms") for client in clients))
     for node in cluster.nodes:
         assert node.stop() == 0
+    keep(cluster, target)
+
+
+def keep(cluster, target):
     # store-site holds only for the path that the store has now.
     shutil.copytree(cluster.dir, target / cluster.name, ignore=shutil.ignore_patterns("log", "key", ".tmp", "store-site"))
 
