@@ -34,7 +34,7 @@ class Leaf(Server):
     """upstreams: ports or addresses. user, password: for the upstream. prefix: words in front of the command.
     Unless the options have upstream-timeout-ms, it is so long that a busy machine ends no connection."""
 
-    def __init__(self, upstreams, *options, user=None, password=None, online=True, memcached=False, prefix=()):
+    def __init__(self, upstreams, *options, user=None, password=None, online=True, memcached=False, prefix=(), binary=SERVER):
         port, directory = free_port(), tempfile.mkdtemp(prefix="anneal-test-")
         addresses = ",".join(one if isinstance(one, str) else f"127.0.0.1:{one}" for one in upstreams)
         self.memcached = free_port() if memcached else None
@@ -44,7 +44,7 @@ class Leaf(Server):
             with open(f"{directory}/password", "w") as f:
                 print(password, file=f)
         words = [word for name, value in usual.items() if value and name not in options for word in (name, value)]
-        command = [str(word) for word in (*prefix, SERVER, "--port", port, "--upstream", addresses, *words, *options)]
+        command = [str(word) for word in (*prefix, binary, "--port", port, "--upstream", addresses, *words, *options)]
         super().__init__(command, port, directory)
         self.client = connect(port, password=options[options.index("--requirepass") + 1] if "--requirepass" in options else None)
         with contextlib.ExitStack() as on_failure:

@@ -8,6 +8,8 @@ import redis
 from servers import ROOT, SERVER, Cluster, Server, free_port
 from stores import connect
 
+LAST = "64a174d5"  # the release before today's program
+LEVELS = {"f74675ce": 2, LAST: 3}  # the format level of a new cluster, for the releases that tell it
 PATIENT = ("--join-patience-ms", "60000")
 DEFAULT_WAIT = ("--new-cluster-ms", "6000")
 
@@ -19,6 +21,11 @@ def release(commit):
 
 def inspector_of(server):
     return os.path.join(os.path.dirname(server), "anneal-inspect")
+
+
+def page_at(port, path):
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", timeout=60) as f:
+        return f.read().decode()
 
 
 class Nodes(Cluster):
@@ -56,8 +63,7 @@ class Nodes(Cluster):
         return [connect(self, i) for i in range(len(self.nodes))]
 
     def page(self, i, path):
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.pages[i]}{path}", timeout=60) as f:
-            return f.read().decode()
+        return page_at(self.pages[i], path)
 
     def readiness(self, i):
         try:
@@ -67,6 +73,17 @@ class Nodes(Cluster):
             return error.read().decode()
         except OSError:
             return "no answer"
+
+
+class Mixed(Nodes):
+    """Each node has its own program from the start."""
+
+    def __init__(self, binaries, *options, **more):
+        self.binaries = binaries
+        super().__init__(None, len(binaries), *options, **more)
+
+    def start(self, i, *options, loaded=True, binary=None):
+        return super().start(i, *options, loaded=loaded, binary=binary or self.binaries[i])
 
 
 def level(client):

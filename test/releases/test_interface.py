@@ -1,4 +1,4 @@
-"""Today's program has every name that programs and scripts may have used with f74675ce."""
+"""Today's program has every name that programs and scripts may have used with f74675ce or a later release."""
 import os
 import re
 import subprocess
@@ -7,20 +7,23 @@ import groups
 import pytest
 import redis
 import voters
-from nodes import Nodes, inspector_of, release
-from servers import ROOT, SERVER, agree, connected, until
+from leaves import Leaf
+from nodes import LAST, LEVELS, Nodes, inspector_of, page_at, release
+from servers import ROOT, SERVER, agree, connected, free_port, until
 from stores import on_directory
 
-RELEASE = "f74675ce"
 ROUTES = ["/", "/page.css", "/page.js", "/state.json", "/history.json", "/metrics", "/healthz", "/readyz"]
+each_release = pytest.mark.parametrize("commit", LEVELS)
 
 
 def printed(*command):
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=True).stdout
 
 
-def flags(program):
-    return set(re.findall(r"--[a-z][a-z0-9-]+", printed(program, "--help")))
+def flags(*command):
+    """The backup tool prints its usage as an error."""
+    done = subprocess.run([*command, "--help"], capture_output=True, text=True, timeout=60)
+    return set(re.findall(r"--[a-z][a-z0-9-]+", done.stdout or done.stderr))
 
 
 def declared_by(server):
@@ -44,6 +47,12 @@ def metrics(page):
     return labels | set(re.findall(r"^# TYPE (\w+) (\w+)", page, re.M))
 
 
+def cause_error(client):
+    """The metrics about errors need one."""
+    with pytest.raises(redis.ResponseError):
+        client.execute_command("INCR")
+
+
 def served_by(server, folder):
     """INFO leaves out the features that are off, so these nodes have all of them."""
     options = ["--appendonly", "yes", "--voter", "yes", "--voters", "2", "--group", "a", *on_directory(folder / "store")]
@@ -54,12 +63,28 @@ def served_by(server, folder):
         until(lambda: groups.answers(client) and cluster.readiness(0) == "ok")
         voters.settled([client], 2)
         client.set("key", "value")
-        with pytest.raises(redis.ResponseError):  # the metrics about errors need one
-            client.incr("key")
+        cause_error(client)
         agree(cluster.clients())
         pages = {route: cluster.page(0, route) for route in ROUTES}
         return {"commands": set(client.execute_command("COMMAND LIST")), "options": set(client.config_get("*")),
                 "INFO": info_fields(client), "metrics": metrics(pages["/metrics"])}
+
+
+def served_at_level_3(server):
+    """The names of a leaf, of a member with a leaf and another region, and of the backup tool."""
+    http_port = free_port()
+    with Nodes(server, 2, own={0: ["--region", "east"], 1: ["--region", "west"]}) as cluster:
+        connected(cluster.clients())
+        member = cluster.clients()[0]
+        until(lambda: "region0" in member.info())
+        with Leaf(cluster.ports[:1], "--http-port", http_port, binary=server) as leaf:
+            cause_error(member)
+            cause_error(leaf.client)
+            pages = {route: page_at(http_port, route) for route in ROUTES}
+            rows = {name: set(member.execute_command("ANNEAL", name)[-1][::2]) for name in ("LEAVES", "NODES", "LAG")}
+            return {"INFO of a leaf": info_fields(leaf.client), "metrics of a leaf": metrics(pages["/metrics"]),
+                    "INFO": info_fields(member), "metrics": metrics(cluster.page(0, "/metrics")),
+                    "flags of a backup": flags(server, "--backup"), **rows}
 
 
 def check(then, now):
@@ -67,17 +92,24 @@ def check(then, now):
     assert {kind: names - now[kind] for kind, names in then.items() if names - now[kind]} == {}
 
 
-def test_flags_keywords_and_units_stay():
-    check(declared_by(release(RELEASE)), declared_by(SERVER))
+@each_release
+def test_flags_keywords_and_units_stay(commit):
+    check(declared_by(release(commit)), declared_by(SERVER))
 
 
-def test_commands_options_info_fields_metrics_and_routes_stay(tmp_path_factory):
-    check(served_by(release(RELEASE), tmp_path_factory.mktemp("then")), served_by(SERVER, tmp_path_factory.mktemp("now")))
+@each_release
+def test_commands_options_info_fields_metrics_and_routes_stay(commit, tmp_path_factory):
+    check(served_by(release(commit), tmp_path_factory.mktemp("then")), served_by(SERVER, tmp_path_factory.mktemp("now")))
 
 
-def test_make_targets_stay():
+def test_the_names_of_leaves_regions_and_backups_stay():
+    check(served_at_level_3(release(LAST)), served_at_level_3(SERVER))
+
+
+@each_release
+def test_make_targets_stay(commit):
     def targets(makefile, pattern):
         return {"targets": {name for names in re.findall(pattern, makefile, re.M) for name in names.split()}}
 
     with open(os.path.join(ROOT, "Makefile")) as f:
-        check(targets(printed("git", "show", f"{RELEASE}:Makefile"), r"^([a-z -]+):.*##"), targets(f.read(), r"^([a-z0-9 -]+):"))
+        check(targets(printed("git", "show", f"{commit}:Makefile"), r"^([a-z0-9 -]+):.*##"), targets(f.read(), r"^([a-z0-9 -]+):"))

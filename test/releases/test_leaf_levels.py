@@ -1,15 +1,15 @@
 """A leaf in front of a cluster that has a node of f74675ce."""
 from groups import client, key_in, serve
 from leaves import Leaf
-from nodes import release, upgrade
+from nodes import Mixed, release, upgrade
 from servers import SERVER, until
 from stores import connect
 from test_leaf_forward import OK, Client
-from test_third_level import TWO_GROUPS, Mixed
+from test_third_level import TWO_GROUPS
 
 
 def test_groups_refuse_a_leaf_until_the_upgrade():
-    with Mixed(release("f74675ce"), 2, "--groups", "2", "--appendonly", "yes", own=TWO_GROUPS) as cluster:
+    with Mixed([SERVER, release("f74675ce")], "--groups", "2", "--appendonly", "yes", own=TWO_GROUPS) as cluster:
         serve([client(cluster, 0), client(cluster, 1)], ["a", "b"])
         key = key_in(1, 2)
         assert Client(cluster.ports[1]).last(f"SET {key} 1") == OK
@@ -21,9 +21,9 @@ def test_groups_refuse_a_leaf_until_the_upgrade():
             until(lambda: Client(leaf.port).last(f"GET {key}") == b"1")
 
 
-def test_the_users_of_a_leaf_hold_on_a_leader_of_the_last_release():
+def test_the_users_of_a_leaf_hold_on_a_leader_of_f74675ce():
     options = "--voters", "1", "--decided-keys", "d:", "--appendonly", "yes"
-    with Mixed(release("f74675ce"), 2, *options, own={1: ["--voter", "yes"]}) as cluster:
+    with Mixed([SERVER, release("f74675ce")], *options, own={1: ["--voter", "yes"]}) as cluster:
         new, old = map(Client, cluster.ports)
         mine, other = "d:1", "d:2"
         until(lambda: new.last(f"SET {mine} 1") == OK)

@@ -1,14 +1,14 @@
 """RENAME and COPY across groups beside f74675ce, and after the upgrade."""
 from groups import client, key_in, serve
-from nodes import release, upgrade
+from nodes import Mixed, release, upgrade
 from servers import SERVER, until
 from test_cross_slot import counted
 from test_groups_across import connect, execute
-from test_third_level import TWO_GROUPS, Mixed, levels
+from test_third_level import TWO_GROUPS, levels
 
 
 def test_a_rename_across_groups_changes_nothing_below_level_3_and_names_the_upgrade():
-    with Mixed(release("f74675ce"), 2, "--groups", "2", "--appendonly", "yes", own=TWO_GROUPS) as cluster:
+    with Mixed([SERVER, release("f74675ce")], "--groups", "2", "--appendonly", "yes", own=TWO_GROUPS) as cluster:
         clients, a, b = [client(cluster, 0), client(cluster, 1)], key_in(0, 2), key_in(1, 2)
         serve(clients, ["a", "b"])
         new, old = connect(cluster, 0), connect(cluster, 1)

@@ -1,7 +1,7 @@
-"""Format level 3 beside f74675ce, which knows levels 1 and 2."""
+"""Format level 3 beside f74675ce, which knows levels 1 and 2. The upgrade of regions also covers later releases."""
 import pytest
 from loads import PageLoad
-from nodes import Nodes, is_upgraded, level, release, upgrade
+from nodes import LEVELS, Mixed, Nodes, is_upgraded, level, release, upgrade
 from servers import SERVER, agree, connected, until
 from stores import connect, on_directory
 
@@ -13,20 +13,13 @@ def old():
     return release("f74675ce")
 
 
-class Mixed(Nodes):
-    """Node 0 runs today's program from the start."""
-
-    def start(self, i, *options, loaded=True, binary=None):
-        return super().start(i, *options, loaded=loaded, binary=binary or (self.binary if i else SERVER))
-
-
 def levels(cluster):
     return {level(client) for client in cluster.clients()}
 
 
 @pytest.mark.parametrize("own", [None, TWO_GROUPS], ids=["no groups", "groups"])
 def test_a_new_cluster_of_both_releases_takes_level_2(old, own):
-    with Mixed(old, 2, own=own) as cluster:
+    with Mixed([SERVER, old], own=own) as cluster:
         until(lambda: levels(cluster) == {2})
         until(lambda: "runs an older release" in upgrade(connect(cluster, 0)))
         cluster.replace(1, SERVER)
@@ -54,22 +47,24 @@ def test_a_group_of_f74675ce_is_not_ready_in_an_upgraded_cluster(old):
         assert connect(cluster, 0).info()["unfit"] == "no"
 
 
-def test_two_regions_with_large_values_go_forth_and_back_and_are_upgraded_under_load(old, tmp_path):
+@pytest.mark.parametrize("commit", LEVELS)
+def test_two_regions_with_large_values_go_forth_and_back_and_are_upgraded_under_load(commit, tmp_path):
+    old = release(commit)
     regions = {i: ["--region", region] for i, region in enumerate(["east", "west"] * 2)}
     options = ["--appendonly", "yes", "--threads", "1", "--evicted-reads-ms", "60000", "--shutdown-timeout", "60", *on_directory(tmp_path)]
     with Nodes(old, 4, *options, own=regions) as cluster:
-        until(lambda: levels(cluster) == {2})
+        until(lambda: levels(cluster) == {LEVELS[commit]})
         with PageLoad(cluster) as load:
             for i, binary in [(0, SERVER), (1, SERVER), (2, SERVER), (3, SERVER), (1, old), (1, SERVER)]:
                 load.goes_on()
                 cluster.replace(i, binary)
                 connected(cluster.clients())
-                assert levels(cluster) == {2}
+                assert levels(cluster) == {LEVELS[commit]}
             load.goes_on()
             until(lambda: upgrade(connect(cluster, 0)) is None)
             until(lambda: all(map(is_upgraded, cluster.clients())))
             load.goes_on()
-            cluster.replace(3, SERVER)  # its log has both levels
+            cluster.replace(3, SERVER)  # its log has writes from before and after the upgrade
             load.goes_on()
         clients = cluster.clients()
         agree(clients)

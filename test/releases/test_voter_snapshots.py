@@ -1,19 +1,19 @@
-"""Voters of f74675ce and of today read each other's snapshots: from a leader, from their file and from the store."""
+"""Voters of a release and of today read each other's snapshots: from a leader, from their file and from the store."""
 
 import os
 import shutil
 
 import pytest
-from nodes import Nodes, level, release
+from nodes import LEVELS, Nodes, level, release
 from servers import SERVER, until
 from stores import connect
 from test_decided_stored import in_store
 from voters import PATIENT, node_of, retried, settled
 
 
-@pytest.mark.parametrize("writer", ["today's", "f74675ce"])
-def test_the_other_release_reads_a_large_snapshot(writer, tmp_path):
-    old = release("f74675ce")
+@pytest.mark.parametrize("commit, writer", [(commit, "today's") for commit in LEVELS] + [("f74675ce", "earlier")])
+def test_the_other_release_reads_a_large_snapshot(commit, writer, tmp_path):
+    old = release(commit)
     first, second = (SERVER, old) if writer == "today's" else (old, SERVER)
     options = "--voters", "1", "--decided-keys", "q:", *PATIENT, *in_store(tmp_path)
     with Nodes(old, 2, *options, own={0: ["--voter", "yes"]}) as cluster:
@@ -28,7 +28,7 @@ def test_the_other_release_reads_a_large_snapshot(writer, tmp_path):
 
         def check(i):
             settled([connect(cluster, i)], 1)
-            assert level(connect(cluster, i)) == 2
+            assert level(connect(cluster, i)) == LEVELS[commit]
             assert connect(cluster, i).mget(values) == list(values.values())
 
         retried(c.execute_command, "ANNEAL", "VOTER", "REPLACE", *map(node_of, cluster.clients()))
