@@ -39,7 +39,8 @@ def all_kinds(fuzzers):
     races = itertools.repeat(Trial(f"{IN_BUILD}{PYTHON} -m pytest -q -p no:cacheprovider -m hunt test/integration"))
     return [
         Kind("sim", 30, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("lives", 40, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce"))], lives, has_tally=True),
+        Kind("lives", 40, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5"))], lives,
+             has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
         Kind("fuzz", 16, ["fuzz-deps", "fuzz-build"], fuzz, is_cpu_bound=True),
         Kind("differential", 4, [SERVER], differential),

@@ -161,7 +161,7 @@ def pages_outlast_a_cut(life: Any, leaf: Leaf) -> None:
 
 
 class Edge(threading.Thread):
-    """The leaves start with the members, which refuse them until an upgrade."""
+    """The leaves start with the members, which refuse them while they run a release before 0.3.0."""
 
     def __init__(self, life: Any) -> None:
         super().__init__(daemon=True)

@@ -236,7 +236,12 @@ def replace_program(life, nodes, program, for_good=False):
 
 def upgrade(life, rng):
     replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program, for_good=True)
-    life.expect_level('1' if life.plan.begins_at_level_1 else '2')
+    life.expect_level(str(life.plan.first_level))
+    if life.plan.rises_to_level_3:
+        raise_level(life, rng)
+
+
+def raise_level(life, rng):
     node = rng.choice(life.nodes)
     life.repeat(lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
     life.expect_level(info(node)['format_level_highest'])

@@ -67,13 +67,18 @@ class Machine(Node):
         words += ['--group', self.group, '--groups', str(len(set(self.plan.founders)) or 1)] * bool(self.group)
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
         words += ['--save', self.plan.save] * self.saves
-        words += ['--split-transactions', 'yes'] * (self.plan.splits_transactions and self.program == self.cluster.program)
+        words += ['--split-transactions', 'yes'] * (self.plan.splits_transactions and not self.awaits_level_3)
         if self.has_tls:
             words += ['--tls-port', str(self.tls_port), *self.cluster.authority.server_options()]
         if not self.joins_by_name:
             return words
         words[words.index('--join') + 1] = SERVICE
         return servers.with_hosts(self.cluster.dir) + words
+
+    @property
+    def awaits_level_3(self):
+        """Whether it runs a release before 0.3.0, which the upgrade will replace."""
+        return self.plan.rises_to_level_3 and self.program != self.cluster.program
 
     @property
     def joins_by_name(self):
@@ -85,7 +90,7 @@ class Machine(Node):
 
     @property
     def has_tls(self):
-        return bool(self.tls_port) and self.program == self.cluster.program
+        return bool(self.tls_port) and not self.awaits_level_3
 
     @property
     def has_ssd(self):
@@ -99,12 +104,12 @@ class Machine(Node):
         return start
 
     def note_peak(self):
-        """Call it before the process ends. Earlier releases have no bound."""
+        """Call it before the process ends. Releases before 0.3.0 have no bound."""
         with open(f'/proc/{self.server.pid()}/status') as f:
             peak_bytes = int(re.search(r'VmHWM:\s*(\d+)', f.read())[1]) << 10
         words = self.command()
         limits = [int(value) for name, value in zip(words, words[1:]) if name == '--maxmemory']
-        if limits and self.program == self.cluster.program:
+        if limits and not self.awaits_level_3:
             self.start_.peak = peak_bytes // (10 if os.environ.get('SAN') else 1), limits[-1]
 
     def member_states(self):
@@ -130,7 +135,7 @@ class Machine(Node):
         start = self.start_
         self.note_outage('stop')
         self.note_peak()
-        writes_on = has_left and self.program != self.cluster.program  # earlier releases take writes after ANNEAL LEAVE
+        writes_on = has_left and self.awaits_level_3  # releases before 0.3.0 take writes after ANNEAL LEAVE
         super().stop(may_lose_writes=writes_on)
         hands_over = has_left or not self.policy  # a node with a log may keep its writes there
         if servers.knows_levels(self.program) and hands_over and not writes_on:
@@ -178,7 +183,7 @@ class Life:
         self.edge = Edge(self) if plan.has_leaves else None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
         self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
-        self.newest_since = math.inf if plan.upgrade else -math.inf
+        self.newest_since = math.inf if plan.rises_to_level_3 else -math.inf
 
     # ------------------------------------------------------- for happenings
 
@@ -452,7 +457,7 @@ class Life:
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
         self.begin_applications(apps.ALWAYS)
         self.use_level_2()
-        if not self.plan.upgrade:
+        if not self.plan.rises_to_level_3:
             self.use_level_3()
         self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
         if self.plan.has_links:
@@ -461,7 +466,7 @@ class Life:
             self.share_users()
         if self.edge:
             self.edge.begin()
-            if not self.plan.upgrade:
+            if not self.plan.rises_to_level_3:
                 self.edge.begin_faults()
         self.go_on(2)
         self.sync()

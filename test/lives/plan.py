@@ -15,6 +15,8 @@ from limits import DEFAULT_READS_WAIT_S, READS_WAIT_S
 
 OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
 LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they begin with groups, and some with regions
+LEVEL_3_RELEASE = '64a174d5'  # takes the place of either in half of the lives
+LEVELS = {OLD_RELEASE: 1, LEVEL_2_RELEASE: 2, LEVEL_3_RELEASE: 3}
 ROOMY_SSD, SMALL_SSD = '256mb', '4mb'
 AMPLE_BYTES = 512 << 20
 
@@ -43,7 +45,7 @@ class Plan:
         self.shards = self.draw('shards', 4, 32, 256)
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
         self.happenings = happenings.draw(random.Random(f'{seed} happenings'), self.upgrade)
-        self.shares_users = self.draw('users', False, True) and may_upgrade  # earlier releases have none
+        self.shares_users = self.draw('users', False, True) and has_level_3
         self.by_name = self.draw('join', False, True) and not is_old
         self.has_defaults = self.draw('defaults', False, False, False, True)
         self.retire_after_ms = None if is_old else self.draw('retire', None, None, 100, 1000)
@@ -76,11 +78,13 @@ class Plan:
         self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE
         if self.founders:
             self.first_release = LEVEL_2_RELEASE
+        self.first_release = self.draw('starts at 0.3.0', self.first_release, LEVEL_3_RELEASE)
+        self.first_level = LEVELS[self.first_release]
         self.has_links = bool(self.regions) and has_network and not is_old
         if self.has_links:
             self.draw_links()
         self.save, self.splits_transactions = None, False
-        self.from_redis = self.draw('from Redis', False, False, True) and has_level_3 and not self.upgrade
+        self.from_redis = self.draw('from Redis', False, False, True) and has_level_3 and not self.rises_to_level_3
         self.imports = self.from_redis and self.draw('live import', False, True)
         self.has_leaves = has_level_3 and (self.draw('leaves', False, False, True) if leaves is None else leaves)
         self.leaves_use_tls = self.has_leaves and self.draw('TLS of leaves', False, True)
@@ -148,11 +152,15 @@ class Plan:
 
     @property
     def begins_at_level_1(self):
-        return self.upgrade and self.first_release == OLD_RELEASE
+        return self.upgrade and self.first_level == 1
+
+    @property
+    def rises_to_level_3(self):
+        return self.upgrade and self.first_level < 3
 
     @property
     def has_groups_at_level_2(self):
-        return not self.has_level_3 or (self.upgrade and bool(self.founders))
+        return not self.has_level_3 or (self.rises_to_level_3 and bool(self.founders))
 
     @property
     def has_small_nodes(self):
@@ -185,11 +193,12 @@ class Plan:
                 '256-shards': self.shards == 256 or '--shards' in self.left_at_default(), 'split-transactions': self.splits_transactions,
                 'plan-cancelled': 'plan_cancelled' in names, 'rule-change': 'rule_changes' in names,
                 'voters-restart': 'voters_restart_in_turn' in names, 'from-redis': self.from_redis, 'leaves': self.has_leaves,
-                'upgrade-from-level-2': self.upgrade and not self.begins_at_level_1}
+                'upgrade-from-level-2': self.upgrade and self.first_level == 2,
+                'upgrade-from-level-3': self.upgrade and self.first_level == 3}
 
     def excuses(self):
         """Whether the life has each of the excuses that skip a check, or make the load gentler."""
-        return {'gentler-with-groups': self.has_groups, 'features-after-upgrade': self.upgrade}
+        return {'gentler-with-groups': self.has_groups, 'features-after-upgrade': self.rises_to_level_3}
 
     def server_options(self, directory):
         """Beside those that every node of test/stress has."""

@@ -611,16 +611,18 @@ def test_each_life_with_groups_has_a_move_under_a_fault():
 @pytest.mark.parametrize('first, others', [
     ('groups', 'save 256-shards default-options eviction split-transactions plan-cancelled'),
     ('voters', 'eviction ssd groups upgrade upgrade-from-level-2'), ('rule-change', 'eviction ssd groups upgrade save'),
-    ('voters-restart', 'eviction ssd groups upgrade')])
+    ('voters-restart', 'eviction ssd groups upgrade'), ('upgrade-from-level-3', 'groups voters regions leaves')])
 def test_groups_and_voters_are_drawn_beside_other_features(first, others):
     lives = [features for seed in range(300) if (features := Plan(seed).features())[first]]
     assert [name for name in others.split() if not any(features[name] for features in lives)] == []
 
 
-def test_groups_with_voters_are_upgraded_from_level_2_while_slots_move():
-    plans = [plan for plan in map(Plan, range(500)) if plan.upgrade and plan.founders]
+@pytest.mark.parametrize('level', [2, 3])
+def test_groups_with_voters_are_upgraded_while_slots_move(level):
+    plans = [plan for plan in map(Plan, range(1000)) if plan.upgrade and plan.founders]
     assert not any(plan.begins_at_level_1 for plan in plans)
-    assert {'upgrade+moves', 'upgrade_after_going_back+moves'} <= {plan.happenings[0].__name__ for plan in plans if plan.voters}
+    ways = {plan.happenings[0].__name__ for plan in plans if plan.voters and plan.first_level == level}
+    assert {'upgrade+moves', 'upgrade_after_going_back+moves'} <= ways
 
 
 def test_groups_crash_with_nothing_but_save_and_keep_the_default_shards():
