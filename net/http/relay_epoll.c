@@ -38,6 +38,8 @@ static void end(struct relay *r, struct passage *p) {
     size_t at = 0;
     while (r->passages[at] != p) at++;
     for (r->count--; at < r->count; at++) r->passages[at] = r->passages[at + 1];
+    epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->link.fd, NULL); /* close alone may leave them there (peers/keepalive.h) */
+    epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->inner, NULL);
     r->listener.kind->close(&p->link, p->sent < p->len);
     close(p->inner);
     mem_free(p);

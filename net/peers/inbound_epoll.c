@@ -78,6 +78,7 @@ static void end(struct inbound *in, struct connection *c) {
     in->connections[c->place] = in->connections[--in->count];
     in->connections[c->place]->place = c->place;
     is_known(in, c);
+    epoll_ctl(in->epoll, EPOLL_CTL_DEL, c->fd, NULL); /* close alone may leave it there (keepalive.h) */
     close(c->fd);
     nng_msg_free(c->frame);
     mem_free(c);

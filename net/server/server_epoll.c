@@ -250,6 +250,7 @@ static OUTLINED void destroy(struct connection *c) {
     if (c->resumed) unlist_resumed(c);
     list_remove(c);
     if (c->over_ms) c->thread->over--;
+    epoll_ctl(c->thread->epoll, EPOLL_CTL_DEL, c->link.fd, NULL); /* close alone may leave it there (peers/keepalive.h) */
     c->kind->close(&c->link, c->sent < c->out.len || c->why == CONNECTION_EVICTED);
     buf_fini(&c->query);
     buf_fini(&c->out);

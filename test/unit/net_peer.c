@@ -23,6 +23,7 @@
 #include "core/clock_posix.h"
 #include "net/peers/endings_nng.h"
 #include "net/peers/peer.h"
+#include "test/unit/held_socket.h"
 
 #define PATIENCE_MS 60000 /* only guards against a hang */
 #define UNTIL(condition) for (int naps = 0; !(condition); nap_ms(1)) assert_true(naps++ < PATIENCE_MS)
@@ -518,6 +519,19 @@ static void strangers_take_few_files_and_keep_no_peer_out(void **state) {
 }
 
 /* Connections that never send a frame of the cluster. */
+static void a_connection_ends_once_although_its_socket_is_held(void **state) {
+    (void)state;
+    struct peers *b = open_with(small());
+    int fd = raw_dial(b);
+    await_inbound(b, 1);
+    int held = hold_other_end(fd);
+    close(fd);
+    await_inbound(b, 0);
+    still_alive(b);
+    peers_close(b);
+    assert_int_equal(close(held), 0);
+}
+
 static void a_strangers_time_ends(void **state) {
     static const uint8_t greeting[] = {0, 'S', 'P', 0, 0, 0x50, 0, 0};
     (void)state;
@@ -955,6 +969,7 @@ int main(void) {
         cmocka_unit_test(absurd_lengths_end_only_their_connection),
         cmocka_unit_test(strangers_do_not_stop_the_listener),
         cmocka_unit_test(strangers_take_few_files_and_keep_no_peer_out),
+        cmocka_unit_test(a_connection_ends_once_although_its_socket_is_held),
         cmocka_unit_test(a_strangers_time_ends),
         cmocka_unit_test(a_dialler_that_was_reset_is_made_anew),
         cmocka_unit_test(threads_that_send_at_once_lose_nothing),

@@ -26,6 +26,7 @@
 #include "core/mem.h"
 #include "net/server/server.h"
 #include "test/unit/net_listen.h"
+#include "test/unit/held_socket.h"
 
 #define WAITING 4096
 #define PATIENCE_MS 60000 /* only guards against a hang */
@@ -267,6 +268,21 @@ static void a_paused_connection_waits_and_goes_on(void **state) {
     expect(fd, "+RESUMED\r\n+RESUMED\r\n+PONG\r\n");
     close(fd);
     stop();
+}
+
+static void a_connection_ends_once_although_its_socket_is_held(void **state) {
+    (void)state;
+    start((struct server_options){0});
+    int held[20];
+    for (int i = 0; i < 20; i++) {
+        int fd = dial();
+        say(fd, "PING\n");
+        expect(fd, "+PONG\r\n");
+        held[i] = hold_other_end(fd);
+        close(fd);
+    }
+    stop();
+    for (int i = 0; i < 20; i++) assert_int_equal(close(held[i]), 0);
 }
 
 static void a_paused_client_may_shut_down_its_side(void **state) {
@@ -769,6 +785,7 @@ int main(void) {
         cmocka_unit_test(a_missing_address_must_be_marked),
         cmocka_unit_test(a_list_of_addresses_is_checked),
         cmocka_unit_test(a_paused_connection_waits_and_goes_on),
+        cmocka_unit_test(a_connection_ends_once_although_its_socket_is_held),
         cmocka_unit_test(a_paused_client_may_shut_down_its_side),
         cmocka_unit_test(a_paused_client_may_have_sent_more_than_one_request_may_be),
         cmocka_unit_test(a_paused_client_that_resets_is_forgotten),
