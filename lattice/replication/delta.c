@@ -334,8 +334,10 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
     struct superseded s = {d->origin, u->n, u->removed_count ? d->parsed.removed_dots + u->removed_at : NULL, u->removed_count};
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
     if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
+    uint64_t elements = shard->elements;
     if (u->field_hash == KIND_KEY) remove_key(shard, &d->parsed, u, &removal);
     else if (!unit_only_adds(u)) remove_superseded(shard, &d->parsed, u, &removal);
+    if (shard->elements < elements) d->parsed.replaced_hash = u->key_hash;
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);
 }

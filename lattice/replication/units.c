@@ -221,7 +221,8 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     shard->hooks->joined(shard, &handle, u->flags & FLAG_UNTIL ? &u->until_ms : NULL);
     handle_settle(shard, &handle, was_live);
     if (made) key_note_partial(shard, u->key_hash);
-    if (made && u->dots_count && shard->config.new_keys) recent_note(shard->config.new_keys, u->key_hash, clock_ms(p->payloads[u->dots_at].clock));
+    if (made && u->dots_count && u->key_hash != p->replaced_hash && shard->config.new_keys)
+        recent_note(shard->config.new_keys, u->key_hash, clock_ms(p->payloads[u->dots_at].clock));
     unit_arrived(shard, p, u);
 }
 

@@ -68,6 +68,7 @@ struct parsed {
     struct parsed_range *ranges;
     size_t splice_count, splice_cap, range_count, range_cap;
     struct vclock resets;
+    uint64_t replaced_hash; /* the last key of which a delta has removed something */
     bool has_patchables;
     bool is_fetched;
     bool has_survivors;  /* see unit.is_survived */

@@ -42,11 +42,15 @@ static void a_key_that_a_peer_has_just_created_is_asked_for_once(void **state) {
     talk(&a, "GET other; GET s2", "v");
     replies_in(TRIP_MS + 5, "GET s1", "bert anna");
     talk(&a, "GET s2", "bert");
-    pass_ms(500);
+    pass_ms(2000);
     talk(&a, "GET s3", "cleo");
-    answer(&d, "SET s3 dora");
-    pass_ms(WAY_MS + 30);
-    talk(&a, "GET s3", "dora");
+    static const char *const saves[] = {"SET s3 dora", "SETEX s3 99 dora", "SETEX s3 99 dora",
+                                        "SETEX s3 99 x; SETEX s2 99 x; SETEX s3 99 dora"};
+    for (size_t i = 0; i < 2 * sizeof saves / sizeof *saves; i++) {
+        answer(i % 2 ? &d : &e, saves[i / 2]);
+        pass_ms(WAY_MS + 30);
+        talk(&a, "GET s3", "dora");
+    }
 }
 
 static void the_writers_answer_counts_although_another_comes_first(void **state) {

@@ -20,7 +20,7 @@
 
 #define LOOK_US 5000 /* and an eighth of the time so far: a key that arrives wakes no client */
 #define SHOWN_MS 10000 /* a request that has read a session saves it within this time */
-#define NEW_MS 500     /* plus a round trip: a lost packet is sent again within this time */
+#define NEW_MS 2000    /* plus a round trip: enough for a login of many commands, and a lost packet */
 #define FAR_TRIP_MS 10 /* with less, writes are faster than a browser */
 
 /* OBJECT and SORT_RO ask about more than the value, and SINTER combines keys. */
