@@ -24,9 +24,9 @@ class Aws(http.server.ThreadingHTTPServer):
     proof = "first+proof"  # the token that STS and the container's agent want
     role_is_down = False
 
-    def __init__(self, handler=None):
-        super().__init__(("127.0.0.1", 0), handler or Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+    def __init__(self, handler=None, host="127.0.0.1"):
+        super().__init__((host, 0), handler or Handler)
+        self.url = f"http://{host}:{self.server_port}"
         self.objects, self.left, self.expired, self.lock = {}, {}, [], threading.Lock()
         self.issued = 0
         self.requests = []  # to the bucket: (time, method, path)

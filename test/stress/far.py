@@ -84,9 +84,10 @@ class Regions(contextlib.ExitStack):
         self.network.tune_tcp(self.bytes_per_s)
         self.set_links()
 
-    def set_links(self, cut_off=None, among=None):
-        """`cut_off`: a region that loses all packets. `among`: regions between which packets pass at once."""
-        self.network.set_rules({(i, j): Rule(blocked=cut_off in (a, b), delay_s=self.one_way_s, link=Link(b, self.bytes_per_s, QUEUE_S))
+    def set_links(self, cut_off=None, among=None, loss=0.0):
+        """`cut_off`: a region, or a node's number, that loses all packets from and to other regions.
+        `among`: regions between which packets pass at once. `loss`: the share of packets that is lost between regions."""
+        self.network.set_rules({(i, j): Rule(cut_off in (a, b, i, j), loss, self.one_way_s, link=Link(b, self.bytes_per_s, QUEUE_S))
                                 for (i, a), (j, b) in itertools.permutations(enumerate(self.regions), 2)
                                 if a != b and not {a, b} <= set(among or ())})
 

@@ -4,7 +4,8 @@ Each node gets a network namespace without a name, which is gone when nobody is 
 A process of ours reads what one device sends and writes it to another: late, twice, in another order, or not at
 all, by the rule for that pair in that direction. Needs root and /dev/net/tun; no bridge, no tc, nothing to tidy up.
 
-A rule may lead through a Link, which has a bandwidth and a queue. The nodes' own TCP then meets what it meets between regions."""
+A rule may lead through a Link, which has a bandwidth and a queue. The nodes' own TCP then meets what it meets between regions.
+Single connections can be silenced, as by a NAT gateway that has lost its table."""
 import collections
 import contextlib
 import ctypes
@@ -27,6 +28,9 @@ PACKETS_HELD_MAX = 20000  # beyond: lost, as in any switch
 # One direction of a line. All rules whose links have one name share its bandwidth and its queue, first in, first out.
 # A packet that would wait for more than `queue_s` is lost. Bytes include the headers of IP and TCP.
 Link = collections.namedtuple('Link', 'name bytes_per_s queue_s')
+# One end of a TCP connection. `node` and `peer` are numbers of nodes.
+Socket = collections.namedtuple('Socket', 'node port peer peer_port')
+TCP, SYN, ESTABLISHED, LISTEN = 6, 0x02, '01', '0A'
 
 
 def checked(result, what):
@@ -91,6 +95,25 @@ class Namespaces:
         with self.lock:
             self.orders.send(rules)
 
+    def sockets(self, i, state=ESTABLISHED):
+        """Those of a node. Connections on its loopback are left out."""
+        with self.inside(i), open('/proc/thread-self/net/tcp') as f:
+            rows = [line.replace(':', ' ').split()[1:6] for line in f][1:]
+        return {Socket(i, int(port, 16), struct.pack('=I', int(peer, 16))[3] - 1, int(peer_port, 16))
+                for own, port, peer, peer_port, its_state in rows if its_state == state and (own != peer or state == LISTEN)}
+
+    def dialled(self, i, peers):
+        listening = {s.port for s in self.sockets(i, LISTEN)}
+        return {s for s in self.sockets(i) if s.peer in peers and s.port not in listening}
+
+    def silence(self, sockets):
+        """These connections lose all packets from now on, so neither end gets a reset. New ones work. Returns both ends of each."""
+        ends = set(sockets) | set(map(other_end, sockets))
+        with self.lock:
+            self.orders.send(ends)
+        self.carried()  # its answer shows that the switch has the order
+        return ends
+
     def carried(self):
         """The bytes that have arrived through each link so far, by its name."""
         with self.lock:
@@ -128,7 +151,7 @@ def switch(devices, orders, not_ours, seed):
     not_ours.close()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     rng, rules, held, count = random.Random(seed), {}, [], 0
-    busy_until, carried = {}, collections.Counter()
+    busy_until, carried, silenced = {}, collections.Counter(), set()
     with contextlib.suppress(OSError):
         os.nice(-10)  # a real network does not slow down when the nodes are busy
     poll = select.poll()
@@ -142,6 +165,8 @@ def switch(devices, orders, not_ours, seed):
                     order = orders.recv()
                     if order is None:
                         orders.send(carried)
+                    elif isinstance(order, set):
+                        silenced |= order
                     else:
                         rules = order
                 except (EOFError, ConnectionError, KeyboardInterrupt):
@@ -150,7 +175,7 @@ def switch(devices, orders, not_ours, seed):
             from_, now = devices.index(fd), time.monotonic()
             for packet in packets(fd):
                 to = packet[19] - 1 if packet[0] >> 4 == 4 else len(devices)
-                if to >= len(devices):
+                if to >= len(devices) or silenced and is_silenced(silenced, from_, to, packet):
                     continue
                 rule = rules.get((from_, to))
                 if not rule:
@@ -167,6 +192,20 @@ def switch(devices, orders, not_ours, seed):
             deliver(devices[to], packet)
             if link:
                 carried[link.name] += len(packet)
+
+
+def other_end(s):
+    return Socket(s.peer, s.peer_port, s.node, s.port)
+
+
+def is_silenced(silenced, from_, to, packet):
+    if packet[9] != TCP:
+        return False
+    port, peer_port, flags = struct.unpack_from('!HH9xB', packet, 4 * (packet[0] & 15))
+    sender = Socket(from_, port, to, peer_port)
+    if flags & SYN:  # a new connection may get the ports of a dead one
+        silenced -= {sender, other_end(sender)}
+    return sender in silenced
 
 
 def enqueue(busy_until, link, size, now):
