@@ -3,6 +3,7 @@
     run.py                    all of them
     run.py bullmq express     some
     run.py decided            those on decided keys
+    run.py sessions           session libraries in three regions; needs root
     run.py --redis            on one redis-server and one memcached in place of the nodes: does the application itself work?"""
 import argparse
 import contextlib
@@ -22,12 +23,16 @@ sys.path.insert(0, os.path.join(ROOT, "test", "integration"))
 from certificates import Authority  # noqa: E402
 from decided import trials  # noqa: E402
 from servers import PATIENCE, Cluster, Server, connected, free_port, until  # noqa: E402
+from sessions import libraries, stories  # noqa: E402
+from network import make_network  # noqa: E402
 
 os.environ["NODE_PATH"] = os.path.join(ROOT, "build", "applications", "node_modules")
 INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["ruby"], ".php": ["php"]}
 FROM_CONDA = {"redis_py_cache": os.path.join(ROOT, "build", "conda", "redis-py", "bin", "python")}  # Debian's library is too old
 HELPERS = "run", "story", "shop"
 LIMIT_S = 100 * PATIENCE
+SESSIONS = {"sessions_" + name: library for name, library in libraries.LIBRARIES.items()}
+GROUPS = {"decided": trials.TRIALS, "sessions": SESSIONS}
 
 
 def programs():
@@ -121,13 +126,30 @@ def run_trial(name, trial, on_redis):
     return True
 
 
+def run_sessions(names, on_redis):
+    """Prints what the users of each session library saw, and yields whether that was right."""
+    network, why_not = make_network(1, 0)
+    network.close()
+    for name in names:
+        if why_not:
+            print(f"{name} is skipped: this machine allows no network namespaces with /dev/net/tun: {why_not}")
+            continue
+        began = time.monotonic()
+        try:
+            print(f"{name}: {stories.run(SESSIONS[name], on_redis)} ({time.monotonic() - began:.1f} s)", flush=True)
+            yield True
+        except Exception:
+            print(f"{name} FAILED: {traceback.format_exc()}", flush=True)
+            yield False
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*")
     parser.add_argument("--redis", action="store_true")
     args, known = parser.parse_args(), programs()
-    every = [*known, *trials.TRIALS]
-    names = [name for word in args.names or every for name in (trials.TRIALS if word == "decided" else [word])]
+    every = [*known, *trials.TRIALS, *SESSIONS]
+    names = [name for word in args.names or every for name in GROUPS.get(word, [word])]
     if not set(every) >= set(names):
         parser.error("there are " + ", ".join(every))
     chosen = {name: known[name] for name in names if name in known}
@@ -137,6 +159,7 @@ def main():
     with one_redis() if args.redis else nodes() as ports:
         results = [run(name, program, ports) for name, program in chosen.items()]
     results += [run_trial(name, trials.TRIALS[name], args.redis) for name in names if name in trials.TRIALS]
+    results += run_sessions([name for name in names if name in SESSIONS], args.redis)
     print(f"{sum(results)} passed, {len(results) - sum(results)} failed")
     return not all(results)
 

@@ -178,6 +178,13 @@ class Server:
         os.kill(self.pid(), signal.SIGKILL)
         self.process.wait(20 * PATIENCE)
 
+    def kill_group(self):
+        """Also the workers that it has forked. `timeout` leads their process group."""
+        if self.process.poll() is None:
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait(20 * PATIENCE)
+        self.log.close()
+
     def stop(self):
         """Ends it as an operator would; its exit code."""
         if self.process.poll() is None:

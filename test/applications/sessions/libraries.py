@@ -1,0 +1,59 @@
+"""The session libraries. Their options, ACLs and settings are read from the manual, so the manual is what is tested."""
+import dataclasses
+import pathlib
+import re
+
+from pages import ROOT
+
+PAGE, SITES = ROOT / "net/docs/session-libraries.md", pathlib.Path(__file__).resolve().parent / "sites"
+
+
+@dataclasses.dataclass
+class Library:
+    name: str
+    title: str  # of its row
+    site: str
+    refreshed_by: str = "/"  # the request that extends a session
+    has_lock: bool = False  # that holds across regions
+    has_index: bool = False
+    is_proxy: bool = False  # it has no guests, keeps its ids, and deletes a session that it does not find
+
+    def __post_init__(self):
+        row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
+        cells = [re.findall("`(.+?)`", cell.replace(r"\|", "|")) for cell in row.split(" | ")]
+        _, self.options, (self.acl,), self.settings = cells
+        self.ini = self.settings if self.site == "phpredis.php" else []
+        source = (SITES / self.site).read_text()
+        unused = [setting for setting in self.settings if setting not in source and setting not in self.ini]
+        assert not unused, f"{self.site} lacks settings that {PAGE.name} names: {unused}"
+        assert ("replayed" in row) == ("import replay" in source), f"{PAGE.name} must say whether {self.title} is replayed"
+
+    def command(self, port, ca_file):
+        site = SITES / self.site
+        ini = ["-d" + setting for setting in (*self.ini, "openssl.cafile=" + ca_file)]
+        return {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".php": ["php", *ini, "-S", f"127.0.0.1:{port}"],
+                ".ru": ["puma", "-e", "production", "-t", "16", "-b", f"tcp://127.0.0.1:{port}"]}[site.suffix] + [str(site)]
+
+
+LIBRARIES = {library.name: library for library in [
+    Library("express", "Express", "express.js"),
+    Library("django", "Django", "django_cache.py", refreshed_by="/cart?ms=0"),
+    Library("php", "PHP", "phpredis.php"),
+    Library("php_locks", "PHP with locks", "phpredis.php", has_lock=True),
+    Library("laravel", "Laravel", "laravel.php"),
+    Library("rack", "Rack", "rack.ru"),
+    Library("spring", "Spring Session", "spring.py"),
+    Library("spring_indexed", "Spring Session, indexed", "spring_indexed.py", has_index=True),
+    Library("aspnet", "ASP.NET Core", "aspnet.py"),
+    Library("oauth2_proxy", "oauth2-proxy", "oauth2_proxy.py", refreshed_by="/cart?ms=0", is_proxy=True),
+]}
+assert PAGE.read_text().count("\n| **") == len(LIBRARIES), f"a row of {PAGE.name} has no site"
+
+
+def options(libraries):
+    """By name. The rules of several libraries follow each other in one value."""
+    values = {}
+    for line in dict.fromkeys(line for library in libraries for line in library.options):
+        name, value = line.split(" ", 1)
+        values.setdefault(name, []).append(value)
+    return {name: " ".join(rules) for name, rules in values.items()}
