@@ -158,7 +158,8 @@ SLOW_SYNC := $(BUILD)/test/integration/slow_sync.so
 SHAKE := $(BUILD)/test/shake.so
 
 # Applications from Debian; those from npm are in test/applications/package.json.
-APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light php-memcached ruby-dalli
+APPLICATION_PACKAGES := python3-celery python3-rq ruby-sidekiq nginx-light php-memcached ruby-dalli
+SESSION_PACKAGES := haproxy python3-django python3-django-redis php-cli php-laravel-framework php-redis puma ruby-connection-pool ruby-redis-rack
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux valgrind
 
 .DEFAULT_GOAL := programs
@@ -206,7 +207,7 @@ test: quick-deps ## build, and run the tests that matter most: five minutes; SAN
 test-gate: deps ## the fixed list that .ci/run runs after make test: lint, seeds, long tests, earlier releases, S3, sanitizers
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --gate
 
-hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races or ONLY=known
+hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions or ONLY=known
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/hunt/hunt.py --time '$(or $(TIME),20m)' $(if $(ONLY),--only '$(ONLY)') --jobs $(JOBS) --fuzzers $(FUZZ_TARGETS)
 
 test-page: deps ## the page of http-port in Chromium, which is installed for that (300 MB); pictures in build/page
@@ -334,10 +335,14 @@ differential: all ## random commands to Redis 7.0, 7.4, a current Redis and Valk
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_users.py $(or $(USERS),10000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_import.py $(or $(IMPORT),40000) $(SEED)
 
-applications: deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express
+.PHONY: session-deps bench-sessions
+session-deps: deps
+	@sh test/deps/packages.sh $(SESSION_PACKAGES)
+	@sh test/deps/node.sh test/applications build/applications
+
+applications: session-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,sessions
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@sh test/deps/packages.sh $(APPLICATION_PACKAGES)
-	@sh test/deps/node.sh test/applications build/applications
 	@sh test/deps/conda.sh build/conda/redis-py 'redis-py>=5.1' || [ $$? = 77 ]
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/applications/run.py $(subst $(comma), ,$(ONLY))
 
@@ -365,7 +370,7 @@ bench-deps: deps ## what bench needs besides
 .PHONY: newest-redis
 newest-redis:
 	@[ -x build/conda/redis/bin/redis-server ] || sh test/deps/conda.sh build/conda/redis redis-server || echo "bench with Debian's Redis, which is not the newest"
-$(addprefix bench-,deps decided durable full groups moving pauses ping tls wan): | newest-redis
+$(addprefix bench-,deps decided durable full groups moving pauses ping sessions tls wan): | newest-redis
 
 bench-memory: $(BUILD)/test/bench/memory ## what a key costs in bytes and time; MEMORY_ARGS="keys name value cut"
 	@$< $(MEMORY_ARGS)
@@ -445,6 +450,10 @@ bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle
 
 bench-wan: $(if $(BINARY),,$(BUILD)/anneal-server) ## logouts, catch-up, joins and leaves over far and full links, beside Redis; needs root; ONLY=idle,full,catch-up,join,leaves MBIT=5,50 TIME=20 BINARY=... WAN_ARGS=--help
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/wan.py $(if $(ONLY),--only $(ONLY)) $(if $(MBIT),--mbit $(MBIT)) $(if $(TIME),--seconds $(TIME)) $(WAN_ARGS)
+
+bench-sessions: session-deps ## session libraries in three regions while links and nodes fail, beside Redis; needs root; ONLY=calm,loss,dead,partition,kill,restart TIME=30 BINARY=... SESSIONS_ARGS=--help
+	@$(if $(BINARY),,$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server)
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B -u test/bench/session_store.py $(if $(ONLY),--only $(ONLY)) $(if $(TIME),--seconds $(TIME)) $(SESSIONS_ARGS)
 
 bench-maelstrom: $(BUILD)/anneal-maelstrom ## messages for each request of Maelstrom's broadcast, with 25 nodes that are 100 ms apart
 	@$(PYTHON) -B test/maelstrom/cost.py --binary $<

@@ -11,6 +11,8 @@ IN_BUILD = f"BUILD={BUILD} SAN={SAN} " * (BUILD != "build")
 SERVER = f"{BUILD}/anneal-server"
 SEEDS_AT_ONCE, STRESS_S, FUZZ_S = 20, 20, 10
 DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_leaf": 20000, "_users": 500}
+SHORT_SESSIONS = "--systems anneal --seconds 6 --sessions 6000 --may-skip"
+SESSION_LIBRARIES = "django,php,aspnet", "laravel,spring,oauth2_proxy", "php_locks,rack,spring_indexed"
 
 # runs: how many seeds the command tries.
 Trial = collections.namedtuple("Trial", "command runs", defaults=(1,))
@@ -37,12 +39,15 @@ def all_kinds(fuzzers):
     differential = (Trial(f"{IN_BUILD}PYTHONHASHSEED=0 {PYTHON} test/integration/differential{name}.py {DIFFERENTIALS[name]} {seed}")
                     for seed, name in zip(new_seeds(), in_turn(DIFFERENTIALS)))
     races = itertools.repeat(Trial(f"{IN_BUILD}{PYTHON} -m pytest -q -p no:cacheprovider -m hunt test/integration"))
+    sessions = (Trial(f"{IN_BUILD}{PYTHON} test/bench/session_store.py {SHORT_SESSIONS} --libraries {libraries} --seed {seed}")
+                for seed, libraries in zip(new_seeds(), in_turn(SESSION_LIBRARIES)))
     return [
-        Kind("sim", 30, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("lives", 40, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5"))], lives,
+        Kind("sim", 28, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
+        Kind("lives", 36, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5"))], lives,
              has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
         Kind("fuzz", 16, ["fuzz-deps", "fuzz-build"], fuzz, is_cpu_bound=True),
         Kind("differential", 4, [SERVER], differential),
         Kind("races", 2, ["all"], races),
+        Kind("sessions", 6, [SERVER, "session-deps"], sessions),
     ]
