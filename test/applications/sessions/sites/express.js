@@ -8,7 +8,7 @@ const session = require("express-session");
 const { RedisStore } = require("connect-redis");
 const { createClient } = require("redis");
 
-const client = createClient({ url: process.env.STORE_URL, socket: { ca: readFileSync(process.env.STORE_CA) }, maintNotifications: "disabled" });
+const client = createClient({ url: process.env.STORE_URL, socket: { ca: readFileSync(process.env.STORE_CA) } });
 client.on("error", error => console.error(error.message));
 const app = express();
 app.use(session({ store: new RedisStore({ client }), secret: "apple", resave: false, saveUninitialized: false }));
