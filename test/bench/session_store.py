@@ -2,6 +2,7 @@
 The exit code says whether anneal's users got what they are promised. No time counts for that."""
 import argparse
 import concurrent.futures
+import functools
 import math
 import os
 import pathlib
@@ -78,9 +79,13 @@ def killed_relay(store, users, seconds):
 
 
 def rolling_restart(store, users, seconds):
+    def drain_and_stop(i, server):
+        websites.set_ready(store, i, False)
+        return server.stop()
+
     ends = time.monotonic() + seconds
     for i in store.nodes:
-        restart(store, users, i, servers.Server.stop, RESTART_S)
+        restart(store, users, i, functools.partial(drain_and_stop, i), RESTART_S)
     time.sleep(max(0, ends - time.monotonic()))
 
 

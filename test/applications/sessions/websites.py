@@ -25,7 +25,6 @@ listen store
     option srvtcpka
     srvtcpka-idle 2s
     srvtcpka-intvl 1s
-    default-server tcp-ut 5s
 """
 
 
@@ -44,7 +43,7 @@ def port_of(store, library):
 def start(store):
     """The store's servers too."""
     def start_region(region, machine):
-        backends = [f"    server n{i} {store.network.host(i)}:{TLS_PORT}\n" for i in store.nodes_for(region)]
+        backends = [f"    server n{i} {store.network.host(i)}:{TLS_PORT} tcp-ut 5s\n" for i in store.nodes_for(region)]
         store.write(f"{region}.cfg", BALANCER + "".join(backends))
         store.run(machine, f"haproxy-{region}", ["/usr/sbin/haproxy", "-f", f"{region}.cfg"], TLS_PORT)
         for library in store.libraries:
