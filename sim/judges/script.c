@@ -37,7 +37,7 @@ struct bytes script_reads(struct run *r, uint32_t index, const char *string) {
  * has failed. */
 static int64_t call_library(struct run *r, uint32_t index) {
     struct bytes reply = client_ask(r, index, 3, (const char *[]){"FCALL", "version", "0"});
-    if (reply.data[0] != ':') return reply.len && memcmp(reply.data, NOT_FOUND, strlen(NOT_FOUND)) == 0 ? 0 : -1;
+    if (reply.data[0] != ':') return reply.len >= strlen(NOT_FOUND) && memcmp(reply.data, NOT_FOUND, strlen(NOT_FOUND)) == 0 ? 0 : -1;
     int64_t number = strtoll((const char *)reply.data + 1, NULL, 10);
     if (number < 1 || number > r->library_version) run_fail(r, index, "a library of version %lld was never loaded", (long long)number);
     return number;
