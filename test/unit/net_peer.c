@@ -518,7 +518,6 @@ static void strangers_take_few_files_and_keep_no_peer_out(void **state) {
     }
 }
 
-/* Connections that never send a frame of the cluster. */
 static void a_connection_ends_once_although_its_socket_is_held(void **state) {
     (void)state;
     struct peers *b = open_with(small());
@@ -532,6 +531,7 @@ static void a_connection_ends_once_although_its_socket_is_held(void **state) {
     assert_int_equal(close(held), 0);
 }
 
+/* Connections that never send a frame of the cluster. */
 static void a_strangers_time_ends(void **state) {
     static const uint8_t greeting[] = {0, 'S', 'P', 0, 0, 0x50, 0, 0};
     (void)state;

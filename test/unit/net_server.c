@@ -280,6 +280,8 @@ static void a_connection_ends_once_although_its_socket_is_held(void **state) {
         expect(fd, "+PONG\r\n");
         held[i] = hold_other_end(fd);
         close(fd);
+        UNTIL(app.sessions == 0);
+        await_round(); /* an event for the closed connection would come now */
     }
     stop();
     for (int i = 0; i < 20; i++) assert_int_equal(close(held[i]), 0);
