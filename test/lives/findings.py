@@ -1,6 +1,7 @@
 """Judges the findings of ANNEAL DOCTOR by the log files, which have those of every process.
 
-The applications decide their locks and queues, and make their logouts final. So only a plan's options give cause for a finding."""
+The applications decide their locks and queues, and make their logouts final. So only a plan's options give cause for a finding,
+and backups.py, which writes revoked keys to see that they stay revoked."""
 import re
 
 
@@ -8,7 +9,8 @@ def causes(plan):
     """Words of the findings that the plan allows."""
     allowed = {'saves no writes': not plan.store and not all(plan.logs),
                'voters. Without it': plan.voters and plan.regions > 1,
-               'evicted-reads-ms waits': any(plan.limits) and plan.has_links}
+               'evicted-reads-ms waits': any(plan.limits) and plan.has_links,
+               'writing revoked keys like banned:*': True}
     return [words for words, has_cause in allowed.items() if has_cause]
 
 

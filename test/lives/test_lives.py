@@ -900,6 +900,8 @@ def test_a_full_node_may_lack_values_only_while_articles_overload_its_link(tale,
 
 @pytest.mark.parametrize('text, store, faults', [('saves no writes', False, []), ('saves no writes', True, ['finding without a cause']),
                                                  ('locks like page:*', False, ['finding without a cause']),
+                                                 ('writing revoked keys like banned:*', False, []),
+                                                 ('writing revoked keys like session:*', False, ['finding without a cause']),
                                                  ('page:7 saves no writes', False, ['key in a finding'])])
 def test_a_finding_needs_a_cause_and_shows_no_key(text, store, faults):
     plan = types.SimpleNamespace(store=store, logs=[None], voters=0, limits=[0])
