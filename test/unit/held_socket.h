@@ -8,6 +8,7 @@ static inline int hold_other_end(int fd) {
     struct sockaddr_in own = {0}, peer = {0};
     if (getsockname(fd, (struct sockaddr *)&own, &(socklen_t){sizeof own})) return -1;
     for (int other = 0; other < 4096; other++)
-        if (!getpeername(other, (struct sockaddr *)&peer, &(socklen_t){sizeof peer}) && peer.sin_port == own.sin_port) return fcntl(other, F_DUPFD, 0);
+        if (!getpeername(other, (struct sockaddr *)&peer, &(socklen_t){sizeof peer}) && peer.sin_port == own.sin_port)
+            return fcntl(other, F_DUPFD, 0);
     return -1;
 }
