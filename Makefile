@@ -384,10 +384,8 @@ bench-fields: bench-deps $(BUILD)/anneal-server ## bytes for the expiry of a fie
 bench-timed: $(BUILD)/test/bench/timed ## bytes of keys with an expiry
 	@$<
 
-bench-hits: $(BUILD)/test/bench/hits ## hit ratios of eviction beside Redis's and the best published ones; HITS_ARGS="requests keys room"
-	@sh test/deps/packages.sh gnuplot-nox
-	@$< $(HITS_ARGS) | tee build/hits.txt
-	@gnuplot test/bench/hits.gnuplot && echo "a plot of this is in build/hits.png"
+bench-hits: $(if $(BINARY),,$(BUILD)/anneal-server) ## hit ratios and logouts of full servers, beside Redis; TRACES="FILE..." ONLY=traces,loads,visits HITS_ARGS="requests keys room" BINARY=...
+	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/hits.py $(HITS_ARGS) $(if $(ONLY),--only $(ONLY)) --traces $(TRACES)
 
 bench-ranked: $(BUILD)/test/bench/ranked ## the order of sorted sets beside a skip list like that of Redis; RANKED_ARGS=items
 	@$< $(RANKED_ARGS)
@@ -558,7 +556,7 @@ $(SIM_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(filter-out sim/main.c,$(
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
 
-$(addprefix $(BUILD)/test/bench/,memory ranked repair hits timed): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
+$(addprefix $(BUILD)/test/bench/,memory ranked repair timed): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 

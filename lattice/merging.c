@@ -198,9 +198,9 @@ void shard_finish_merge(struct shard *shard) {
     while (merge_of(shard)) slice(merge_of(shard));
 }
 
-/* There is room for about two counts a key. */
+/* There is room for about two counts a key, with their ages. */
 void merge_keep_uses(struct merge *m, struct bytes uses) {
-    if (uses.len >= USE_BYTES && m->uses.len <= 2 * m->keys * USE_BYTES) buf_put(&m->uses, uses.data, uses.len / USE_BYTES * USE_BYTES);
+    if (uses.len >= USE_BYTES && m->uses.len <= 4 * m->keys * USE_BYTES) buf_put(&m->uses, uses.data, uses.len / USE_BYTES * USE_BYTES);
 }
 
 bool merge_uses_slice(struct merge *m) {

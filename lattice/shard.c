@@ -122,7 +122,6 @@ void shard_write_as(struct shard *shard, uint32_t self) {
 static __attribute__((noinline, cold)) void close_to_readers(struct shard *shard) {
     uint64_t reads = latch_close(&shard->latch);
     __atomic_store_n(&shard->shared_reads, shard->shared_reads + reads, __ATOMIC_RELAXED);
-    if (cache_of(shard)->watches_use) heat_pass(&cache_of(shard)->heat, shard, reads);
 }
 
 static inline void acquired(struct shard *shard) {

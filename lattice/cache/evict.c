@@ -1,7 +1,4 @@
-/* Makes room in a shard that is full: the coldest keys become ghosts (ghosts.h), or are deleted.
- *
- * To find a cold key, it looks at SAMPLES neighbours in the tables, beginning anywhere. A table has the order of the hashes, so neighbours
- * have nothing in common. How cold they are is in neighbouring cells, too (heat.h). So it reads few cache lines, and not the keys.
+/* Makes room in a shard that is full: the coldest keys (candidates.h) become ghosts (ghosts.h), or are deleted.
  *
  * A key gets no ghosts if no other node has one of its values yet, or if they would take more memory than the key. Increments get none
  * either: their key stays as a partial one. */
@@ -9,15 +6,13 @@
 
 #include "core/minmax.h"
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/candidates.h"
 #include "lattice/cache/oldest.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/cache/writes.h"
 
-#define SAMPLES 32u
-#define SAMPLES_MOST (SAMPLES + DATABASES_MAX) /* each database has one at least */
 #define TOGETHER 8U /* keys that go from one sample, at most */
 #define SAMPLES_EACH 24U /* more for each further key. With 16, test/bench/hits.c has fewer hits than with a sample for each key */
-#define SLOTS_MOST 1024u /* that are read for one sample */
 #define PART_MOST 32u /* of a shard, such a part goes at a time. Else a small shard would also lose keys that are used */
 #define MANY_ELEMENTS 256u
 #define ELEMENTS_A_MS 1000u /* after a look at many elements in vain, a shard looks at no such key for some twenty times as long */
@@ -125,18 +120,11 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
     handle_end_change(shard, handle);
 }
 
-/* key_expiry, also if the expiry is evicted and a peer has written to the key since. */
-static int64_t end_of(const struct shard *shard, const struct key *key) {
-    bool may_lack = !key_has_expiry(key) && evicted_expiries(shard);
-    int64_t evicted_ms = may_lack ? ghosts_expiry(shard, key_hash(shard, key), &(uint32_t){0}) : INT64_MIN;
-    return evicted_ms == INT64_MIN ? key_expiry(key) : evicted_ms;
-}
-
 /* Of ghosts, the latest expiry counts. That is right for a key that only seems an orphan, since its expiry is evicted. And concurrent
  * strings are fetched before their expiry is used. */
 static bool ghosts_keep_lifetime(const struct shard *shard, const struct key *key) {
     struct view view;
-    if (key_verdict(key) == VERDICT_ORPHAN) return end_of(shard, key) != EXPIRY_OF_ORPHAN;
+    if (key_verdict(key) == VERDICT_ORPHAN) return key_full_expiry(shard, key) != EXPIRY_OF_ORPHAN;
     return !key_verdict(key) || (key_verdict(key) >= VERDICT_SIBLING && key_string_element(key, &view)->sibling_count > 1);
 }
 
@@ -231,7 +219,7 @@ bool evict_slice(struct shard *shard, uint64_t hash) {
 /* False if nothing has gone. A thick key is hidden by an expiry first, so that no node shows a part of it. */
 static bool begin_slices(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, bool to_ghosts, int64_t now_ms) {
     if (to_ghosts && !take_slice(shard, key, hash, how->trust)) return false;
-    if (!to_ghosts && end_of(shard, key) > now_ms) {
+    if (!to_ghosts && key_full_expiry(shard, key) > now_ms) {
         struct buf name = {0};
         buf_put_bytes(&name, key_name(key));
         give_expiry(shard, (struct key_ref){buf_bytes(&name), hash}, key, now_ms, now_ms);
@@ -278,6 +266,10 @@ bool eviction_spares(const struct shard *shard, const struct eviction *how, uint
     return (!how->takes_watched && watched_has(shard, hash)) || shard_reserver(shard, hash) || (how->is_pinned && how->is_pinned(how->arg, hash));
 }
 
+static void note_eviction(struct shard *shard, const struct key *key, uint64_t hash) {
+    if (cache_of(shard)->watches_use) heat_evicted(&cache_of(shard)->heat, hash, *uses_note(shard, key, hash));
+}
+
 /* ---------------------------------------------------------------- spilling */
 
 /* A third of the memory at least, since each read of the key costs a read of the disk. */
@@ -288,7 +280,7 @@ static bool is_worth_spilling(uint64_t frees, uint64_t takes) { return 3 * (take
 static bool may_spill(const struct shard *shard, const struct eviction *how, const struct key *key, uint64_t hash, int64_t now_ms) {
     if ((how->news->is_full && !spill_has_copy(shard, hash)) || !may_have_ghosts(shard, key) || key_agenda(key)) return false;
     if (key_mem_bytes(key, 2) > shard->spill->port->key_bytes_max) return false;
-    if (end_of(shard, key) <= now_ms && cache_of(shard)->expired_ms && (!held_find(shard, hash) || watched_is_observed(shard))) return false;
+    if (key_full_expiry(shard, key) <= now_ms && cache_of(shard)->expired_ms && (!held_find(shard, hash) || watched_is_observed(shard))) return false;
     if (how->all_sizes || !key_is_whole(shard, hash)) return true;
     return is_worth_spilling(key_mem_bytes(key, 2), key_ghost_bytes(key)) &&
            !(now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS);
@@ -308,7 +300,7 @@ static bool spill(struct shard *shard, const struct eviction *how, struct key *k
         how->news->is_full = true;
         return false;
     }
-    heat_evicted(&cache_of(shard)->heat, hash);
+    note_eviction(shard, key, hash);
     bool is_warm = shard_key_uses(shard, key) > 1;
     make_ghosts(shard, key, hash, &l);
     spill_end(shard, is_warm);
@@ -318,7 +310,7 @@ static bool spill(struct shard *shard, const struct eviction *how, struct key *k
 void shard_spill_unused(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key = shard_key_by_hash(shard, key_hash);
-    if (key && shard_key_uses(shard, key) <= 1 && !eviction_spares(shard, how, key_hash)) spill(shard, how, key, key_hash, now_ms);
+    if (key && shard_key_uses(shard, key) <= 0 && !eviction_spares(shard, how, key_hash)) spill(shard, how, key, key_hash, now_ms);
 }
 
 size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64_t now_ms) {
@@ -342,7 +334,7 @@ size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64
 static bool is_known_cold(struct shard *shard, const struct eviction *how, const struct key *key) {
     bool is_heard = cache_of(shard)->uses.sharing.hears && !shard->spill && !key_is_large(key);
     unsigned warm = how->notes_cold ? how->notes_cold : is_heard ? how->spares : 0;
-    return warm && shard_key_uses(shard, key) < (int)warm;
+    return warm && !(cache_of(shard)->watches_use && heat_is_warm(&cache_of(shard)->heat, *uses_note(shard, key, key_hash(shard, key)), warm));
 }
 
 static bool make_go_hashed(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
@@ -354,7 +346,7 @@ static bool make_go_hashed(struct shard *shard, const struct eviction *how, stru
     if (end_lease(shard, how, key, hash, now_ms)) return true;
     enum fate fate = fate_of(shard, how, key, &look, now_ms);
     if (fate == FATE_STAYS) return false;
-    heat_evicted(&cache_of(shard)->heat, hash);
+    note_eviction(shard, key, hash);
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
     bool is_cold = fate == FATE_GHOSTS && is_known_cold(shard, how, key);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
@@ -422,112 +414,6 @@ int shard_key_uses(struct shard *shard, const struct key *key) {
     return table->notes ? (int)heat_count(*table_note(table, key_hash(shard, key), key)) : -1;
 }
 
-struct candidate {
-    struct key *key;
-    uint64_t worth; /* of keeping it; the least goes first */
-};
-
-#define FRESH_TICKS 2u
-#define FRESH_COUNT 12u
-#define YOUNG_TICKS (HEAT_TICKS / 2)
-
-/* How often it was used lately. A key that was used a moment ago counts as used often, since it has had no time to be. Of
- * equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. But the oldest
- * spills, since a few old values would keep all pages of the allocator while the index of spilled keys needs them. And where
- * uses of peers count, a young key goes last, since its next use may not have been heard yet. */
-static unsigned worth_of_use(unsigned count, unsigned age, unsigned oldest_goes_below) {
-    if (age < FRESH_TICKS) return (FRESH_COUNT + count) * (HEAT_TICK_MAX + 1) - age;
-    return count * (HEAT_TICK_MAX + 1) + (age < oldest_goes_below ? HEAT_TICK_MAX - age : age);
-}
-
-/* Replaces the note of each candidate by its worth. */
-static void rate_by_use(const struct shard_cache *cache, bool spills, struct candidate *found, size_t count) {
-    unsigned oldest_goes_below = spills ? HEAT_TICK_MAX + 1 : cache->uses.sharing.hears ? YOUNG_TICKS : 0;
-    for (struct candidate *c = found; c < found + count; c++)
-        c->worth = worth_of_use(heat_count((uint16_t)c->worth), heat_age(&cache->heat, (uint16_t)c->worth), oldest_goes_below);
-}
-
-static uint64_t worth_without_note(const struct shard *shard, const struct eviction *how, const struct key *key, struct rng *rng) {
-    if (how->by == EVICT_TTL) return (uint64_t)end_of(shard, key);
-    return how->by == EVICT_RANDOM ? rng_next(rng) : rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
-}
-
-/* Lists the keys of these slots, with their notes as their worth. */
-static size_t list_slots(const struct table *t, size_t from, size_t to, struct candidate *found) {
-    const uint64_t *slots = t->slots;
-    const uint16_t *notes = t->notes;
-    struct candidate *next = found;
-    for (size_t at = from; at < to; at++) {
-        uint64_t slot = slots[at];
-        *next = (struct candidate){table_slot_item(slot), notes ? notes[at] : 0};
-        next += slot != 0; /* without a branch, which the processor could not predict */
-    }
-    return (size_t)(next - found);
-}
-
-static size_t keep_expiring(const struct shard *shard, struct candidate *found, size_t count) {
-    size_t kept = 0;
-    for (size_t i = 0; i < count; i++) table_fetch(found[i].key);
-    for (size_t i = 0; i < count; i++)
-        if (end_of(shard, found[i].key) != EXPIRY_NEVER) found[kept++] = found[i];
-    return kept;
-}
-
-/* Adds up to `most` neighbours, from a random slot on. */
-static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found, size_t most) {
-    if (!t->count) return 0;
-    size_t end = table_end(t), at = rng_below(rng, end), count = 0;
-    for (size_t left = min_u64(end, SLOTS_MOST); left && count < most;) {
-        size_t slots = min_u64(most - count, min_u64(left, end - at)), listed = list_slots(t, at, at + slots, found + count);
-        count += how->expiring ? keep_expiring(shard, found + count, listed) : listed;
-        at = at + slots < end ? at + slots : 0;
-        left -= slots;
-    }
-    if (how->by == EVICT_UNUSED && t->notes) rate_by_use(cache_of(shard), how->how == EVICT_SPILL, found, count);
-    else for (size_t i = 0; i < count; i++) found[i].worth = worth_without_note(shard, how, found[i].key, rng);
-    return count;
-}
-
-/* Where few keys expire, a sample may have none. The hints name some. */
-static size_t sample_hints(const struct shard *shard, struct rng *rng, struct candidate *found) {
-    const struct due_heap *hints = &cache_of(shard)->due;
-    size_t count = 0, from = hints->count ? (size_t)rng_below(rng, hints->count) : 0;
-    for (size_t i = 0; i < hints->count && i < SAMPLES && !count; i++) {
-        struct key *key = shard_key_by_hash(shard, hints->items[(from + i) % hints->count].key_hash);
-        if (key && end_of(shard, key) != EXPIRY_NEVER && !database_is_hidden(database_of(key_name(key)))) found[count++] = (struct candidate){key, 0};
-    }
-    return count;
-}
-
-/* Each database has its share of the sample. The node's own settings always stay. */
-static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, size_t samples, struct candidate *found) {
-    uint64_t all = shard->keys.count;
-    if (how->expiring && !shard->timed && !evicted_expiries(shard)) return 0;
-    for (const struct base *base = shard->bases; base; base = base->next) all += base->database < DATABASES_MAX ? base->keys.count : 0;
-    if (!all) return 0;
-    size_t count = sample(shard, &shard->keys, how, rng, found, (shard->keys.count * samples + all - 1) / all);
-    for (const struct base *base = shard->bases; base; base = base->next)
-        if (base->database < DATABASES_MAX)
-            count += sample(shard, &base->keys, how, rng, found + count, (base->keys.count * samples + all - 1) / all);
-    return count || !how->expiring ? count : sample_hints(shard, rng, found);
-}
-
-/* Moves the `wanted` candidates that are worth least to the front, in the order of their worth. */
-static void sort_worst(struct candidate *found, size_t count, size_t wanted) {
-    for (size_t i = 1; i < count; i++) {
-        if (i >= wanted && found[i].worth >= found[wanted - 1].worth) continue;
-        size_t at = min_u64(i, wanted - 1);
-        struct candidate worse = found[i];
-        found[i] = found[at];
-        for (; at && found[at - 1].worth > worse.worth; at--) found[at] = found[at - 1];
-        found[at] = worse;
-    }
-}
-
-static bool is_too_warm(const struct eviction *how, const struct candidate *c) {
-    return how->spares && how->by == EVICT_UNUSED && c->worth >= (uint64_t)how->spares * (HEAT_TICK_MAX + 1);
-}
-
 static bool may_delete_ghosts(const struct shard *shard, const struct eviction *how, uint64_t hash, int64_t *expiry) {
     uint32_t origin;
     *expiry = how->expiring ? ghosts_expiry(shard, hash, &origin) : 0;
@@ -580,9 +466,9 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
     if (count < wanted) count += shard_lacked_keys(shard, 0, hashes + count, wanted - count);
     for (size_t i = 0; i < count; i++)
         if (!shard_key_by_hash(shard, hashes[i]) && may_delete_ghosts(shard, how, hashes[i], &(int64_t){0})) oldest_offer(&oldest, shard, NULL, hashes[i]);
-    for (size_t left = choose(shard, how, rng, SAMPLES, found); left-- && count <= SAMPLES;) {
+    for (size_t left = candidates_sample(shard, how, rng, SAMPLES, found); left-- && count <= SAMPLES;) {
         struct key *key = found[left].key;
-        if (is_too_warm(how, &found[left]) || !key_live(key) || eviction_spares(shard, how, key_hash(shard, key))) continue;
+        if (candidate_is_spared(shard, how, &found[left]) || !key_live(key) || eviction_spares(shard, how, key_hash(shard, key))) continue;
         oldest_offer(&oldest, shard, key, key_hash(shard, key));
         count++;
     }
@@ -604,10 +490,10 @@ static uint64_t data_bytes(const struct shard *shard) {
 static size_t evict_together(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t aim, int64_t now_ms) {
     struct candidate found[SAMPLES_MOST + (TOGETHER - 1) * SAMPLES_EACH];
     uint64_t hashes[TOGETHER], more = min_u64(TOGETHER - 1, (data_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1));
-    size_t count = choose(shard, how, rng, SAMPLES + more * SAMPLES_EACH, found), evicted = 0;
+    size_t count = candidates_sample(shard, how, rng, SAMPLES + more * SAMPLES_EACH, found), evicted = 0;
     size_t chosen = count ? 1 + min_u64(more, sub_or_zero(count, SAMPLES) / SAMPLES_EACH) : 0;
-    sort_worst(found, count, chosen);
-    while (chosen && is_too_warm(how, &found[chosen - 1])) chosen--;
+    candidates_sort(found, count, chosen);
+    while (chosen && candidate_is_spared(shard, how, &found[chosen - 1])) chosen--;
     for (size_t i = 0; i < chosen; i++) table_fetch(found[i].key);
     for (size_t i = 0; i < chosen; i++) {
         hashes[i] = key_hash(shard, found[i].key);
@@ -624,20 +510,21 @@ static size_t evict_together(struct shard *shard, const struct eviction *how, st
 /* For when the coldest keys have to stay: tries all of one sample. */
 static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
     struct candidate found[SAMPLES_MOST];
-    size_t count = choose(shard, how, rng, SAMPLES, found);
-    sort_worst(found, count, count);
-    for (size_t i = 0; i < count && !is_too_warm(how, &found[i]); i++)
+    size_t count = candidates_sample(shard, how, rng, SAMPLES, found);
+    candidates_sort(found, count, count);
+    for (size_t i = 0; i < count && !candidate_is_spared(shard, how, &found[i]); i++)
         if (make_go(shard, how, found[i].key, now_ms)) return true;
     return false;
 }
 
 /* The index of spilled keys takes memory, too. */
 static size_t evict_colder(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t aim, int64_t now_ms) {
+    if (how->culls && how->culls_first && spill_cull_any(shard, how, now_ms)) return 1;
     if (!how->culls || (how->spares && how->spares < how->culls)) return evict_together(shard, how, rng, aim, now_ms);
     struct eviction sparing = *how;
     sparing.spares = how->culls;
     size_t evicted = evict_together(shard, &sparing, rng, aim, now_ms);
-    return evicted ? evicted : spill_cull_any(shard, how, rng, now_ms) ? 1 : evict_together(shard, how, rng, aim, now_ms);
+    return evicted ? evicted : spill_cull_any(shard, how, now_ms) ? 1 : evict_together(shard, how, rng, aim, now_ms);
 }
 
 #define KEYS_MOST 512u /* in one call */
@@ -655,8 +542,8 @@ size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *
         else if (how->how == EVICT_OLDEST) some = evicted * GHOST_STRING_BYTES < before - aim && delete_oldest(shard, how, rng, now_ms);
         else if (!(some = evict_colder(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
     }
-    if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !(cache_of(shard)->uses.sharing.tells || cache_of(shard)->uses.sharing.hears)) return evicted;
-    uses_pass(shard, before - data_bytes(shard));
+    if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !cache_of(shard)->watches_use) return evicted;
+    uses_pass(shard, before - data_bytes(shard), how->expiring);
     if (how->how == EVICT_SHARED && how->by == EVICT_UNUSED) delete_unused(shard, how, false, now_ms);
     return evicted;
 }
@@ -664,8 +551,8 @@ size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *
 void shard_watch_use(struct shard *shard, bool on) {
     shard_assert_held(shard);
     cache_of(shard)->watches_use = on;
-    if (on) heat_fit(&cache_of(shard)->heat, shard_key_total(shard), &shard->aside);
-    else heat_fini(&cache_of(shard)->heat, &shard->aside);
+    if (on) heat_fit(&cache_of(shard)->heat, shard);
+    else heat_fini(&cache_of(shard)->heat, &shard->aside), shard_share_uses(shard, (struct sharing){0});
     table_set_notes(&shard->keys, on, &shard->account);
     for (struct base *base = shard->bases; base; base = base->next) table_set_notes(&base->keys, on, &shard->account);
 }

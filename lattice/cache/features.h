@@ -38,7 +38,7 @@ void shard_confirm_tickets(struct shard *shard);
  * key is absent. A write that does not depend on the old value replaces it, as it would replace the value. */
 
 enum evict_by {
-    EVICT_UNUSED, /* LFU; a key that returns soon after its eviction counts as hotter (heat.h) */
+    EVICT_UNUSED, /* LRU or LFU (heat.h) */
     EVICT_RANDOM,
     EVICT_TTL, /* those that expire first */
 };
@@ -70,7 +70,8 @@ struct eviction {
     enum evict_trust trust;
     bool expiring;               /* only keys that expire */
     bool all_sizes;              /* also keys that take less memory than their ghosts, for tests */
-    unsigned spares;             /* keys with this use count stay, since another shard may have colder ones; 0: none do */
+    unsigned spares;             /* keys this warm stay (heat_is_warm), since another shard may have colder ones; 0: none do */
+    uint32_t idleness_min;       /* keys that are less idle stay */
     bool own_only;               /* for EVICT_UNSHARED: only writes of this node count */
     bool takes_watched;          /* also keys under WATCH, whose transactions then fail */
     unsigned notes_cold;         /* below this use count, a key's ghosts count as unused at once */
@@ -80,6 +81,7 @@ struct eviction {
     bool replays;                /* replaying the write-ahead log or the object store, so nothing may be written */
     const struct vclock *stored; /* if set, exactly these writes count as held elsewhere. No client waits, so large keys go at once */
     unsigned culls;              /* spilled keys go before in-memory keys with this use count; 0: they stay */
+    bool culls_first;            /* with `culls`: before all in-memory keys, since the index of spilled keys fills the node */
     struct spill_news *news;     /* for EVICT_SPILL */
     /* For EVICT_GHOSTS: asks for the value of a key that is in use, and keeps it. False, or NULL: it may go. */
     bool (*fetches)(void *arg, uint64_t key_hash);
@@ -89,6 +91,9 @@ struct eviction {
 /* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if it finds nothing that may go. The resets that a deleted
  * counter leaves count as free. */
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms);
+#define EVICT_SAMPLES 32U /* keys that are compared to evict one */
+/* For EVICT_UNUSED: the greatest idleness (heat.h) in a sample of keys, whose size is added to *seen. 0: none of them may go. */
+uint32_t shard_idleness(struct shard *shard, const struct eviction *how, struct rng *rng, size_t *seen);
 /* Evicts the values of some expired keys that are held, if other nodes have them. Returns how many. */
 size_t shard_evict_held(struct shard *shard, struct rng *rng, int64_t now_ms);
 /* For DEBUG EVICT: evicts all values that other nodes have. Returns how many keys stay because no other node has them yet. */
@@ -113,7 +118,7 @@ void shard_share_uses(struct shard *shard, struct sharing sharing);
 bool shard_has_uses(const struct shard *shard); /* needs no lock */
 void shard_write_uses(struct shard *shard, struct wire_writer *writer);
 size_t shard_write_all_uses(struct shard *shard,
-                            struct wire_writer *writer); /* of all keys used more than once lately; returns the bytes */
+                            struct wire_writer *writer); /* of all keys used recently or often; returns the bytes */
 void shard_read_uses(struct shard *shard, struct bytes uses);
 /* `held` covers the writes that another member has; values with later dots are not evicted. `set` replaces the vector, `add` joins it. */
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held);

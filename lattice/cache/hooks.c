@@ -49,6 +49,7 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
     if (cache_of(shard)->watched && live != was_live && !lives_as_ghost(shard, hash, live)) watched_lives(shard, key, hash, live);
     if (has_new_verdict) expiry_note_due(shard, key, hash);
     if (cache_of(shard)->held.keys.count) held_part_changed(shard, key, hash);
+    if (cache_of(shard)->watches_use && was_live && !live) uses_ended(shard, key, hash);
     if (shard->spill && !(live && was_live)) spill_review(shard, hash);
     if (!live && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key, hash);
 }
@@ -58,7 +59,7 @@ static void removed(struct shard *shard, const struct key *key, uint64_t hash, b
     if (key_has_fields(key)) strays_note(shard, key, hash);
     if (by_delete) shard_tell_gone(shard, hash);
     if (by_delete && cache_of(shard)->uses.sharing.hears)
-        heat_evicted(&cache_of(shard)->heat, hash); /* in a full cluster, most deletes are evictions */
+        heat_set_gone(&cache_of(shard)->heat, hash, GONE_SETTLED); /* in a full cluster, most deletes are evictions */
 }
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
@@ -120,7 +121,7 @@ static void refills(struct shard *shard, uint64_t hash, bool begins) {
     if (cache_of(shard)->watched) watched_hush(shard, begins);
     if (cache_of(shard)->watched && !begins) watched_refilled(shard, hash);
     if (shard->spill) spill_refills(shard, hash, begins);
-    if (key) key_used(shard, key, hash); /* so that it stays until a client has read it */
+    if (key && cache_of(shard)->watches_use) uses_refilled(shard, key, hash); /* so that it stays until a client has read it */
     if (key) mend_may_be_whole(shard, hash);
     if (key) mend_lacks_less(shard, hash);
 }

@@ -5,7 +5,6 @@
 #include "lattice/storage/ghost_search.h"
 
 #define PROBATION_PART 16U /* of the keys in memory */
-#define PROBATION_USES 2U  /* one for the read-back, one for the command that caused it */
 
 struct known_sum {
     uint64_t key_hash, sum;
@@ -172,7 +171,7 @@ struct key *spill_next_on_probation(struct shard *shard) {
     struct spill *s = shard->spill;
     while ((s->probation.len - s->probation_at) / sizeof(uint64_t) > shard_key_total(shard) / PROBATION_PART) {
         struct key *key = shard_key_by_hash(shard, spill_take_from_probation(s));
-        if (key && shard_key_uses(shard, key) <= (int)PROBATION_USES) return key;
+        if (key && shard_key_uses(shard, key) <= (heat_is_lru(&cache_of(shard)->heat) ? 0 : 1)) return key;
     }
     return NULL;
 }

@@ -1,10 +1,12 @@
 /* A shard's records on the SSD are read back, moved, given up, and found again after a restart. */
+#include "lattice/cache/oldest.h"
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
 
-#define CULL_LOOKS 32U
+#define CULL_LOOKS 64U
+#define CULL_CHOICE 4U
 #define SWEEP_LOOKS 64U /* entries in one call, of which one is read back at most */
 
 static struct spill_entry *entry_at(const struct shard *shard, struct spilled_key key) {
@@ -52,11 +54,7 @@ static void read_back(struct shard *shard, const struct spill_record *record) {
 /* A key that returns right after spilling skips probation. */
 static void put_on_probation(struct shard *shard, uint64_t key_hash) {
     struct spill *s = shard->spill;
-    const struct key *key = shard_key_by_hash(shard, key_hash);
-    if (heat_comes_back(&cache_of(shard)->heat, key_hash)) {
-        for (unsigned i = 0; key && i < USES_OF_BACK; i++) key_used(shard, key, key_hash);
-        return;
-    }
+    if (heat_gone(&cache_of(shard)->heat, key_hash) != GONE_UNKNOWN) return;
     buf_put(&s->probation, &key_hash, sizeof key_hash);
     while ((s->probation.len - s->probation_at) / sizeof key_hash > shard_key_total(shard) + 1) spill_take_from_probation(s);
 }
@@ -164,17 +162,21 @@ static void delete_spilled(struct shard *shard, struct spilled_key key, const st
     key_evict(shard, shard_key_by_hash(shard, key.key_hash), key.key_hash, now_ms);
 }
 
+/* True if the key may go. A key that was read is spared once. */
+static bool takes_turn(struct shard *shard, struct spill_entry *e, const struct eviction *how) {
+    uint32_t origin;
+    if (e->is_resident || e->is_wanted || eviction_spares(shard, how, e->key_hash)) return false;
+    bool was_used = ghosts_set_wanted(shard, e->key_hash, false) || e->was_read;
+    e->was_read = false;
+    if (was_used && how->by == EVICT_UNUSED) return false;
+    return !how->expiring || evicted_due(shard, e->key_hash, shard_key_by_hash(shard, e->key_hash), &origin) != EXPIRY_NEVER;
+}
+
 bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct spill_record *record, const struct eviction *how,
                        int64_t now_ms) {
     shard_assert_held(shard);
     struct spill_entry *e = entry_at(shard, key);
-    if (!e || e->is_resident || e->is_wanted || eviction_spares(shard, how, key.key_hash)) return false;
-    bool was_used = ghosts_set_wanted(shard, key.key_hash, false) || e->was_read;
-    e->was_read = false;
-    if (was_used && how->by == EVICT_UNUSED) return false;
-    struct key *here = shard_key_by_hash(shard, key.key_hash);
-    uint32_t origin;
-    if (how->expiring && evicted_due(shard, key.key_hash, here, &origin) == EXPIRY_NEVER) return false;
+    if (!e || !takes_turn(shard, e, how)) return false;
     bool may_lack = how->how == EVICT_VALUES || how->how == EVICT_UNSHARED;
     if (may_lack && is_all_elsewhere(shard, key.key_hash))
         lose(shard, key.key_hash);
@@ -183,25 +185,21 @@ bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct
     return !spill_find(shard, key.key_hash);
 }
 
-static bool is_used(struct shard *shard, const struct spill_entry *e) {
-    if (e->was_read || ghosts_set_wanted(shard, e->key_hash, true)) return true;
-    ghosts_set_wanted(shard, e->key_hash, false);
-    return false;
-}
-
-/* Keys that were read stay for as long as warm ones in memory do. */
-bool spill_cull_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
+/* A CLOCK hand spares the keys that were read since it last came by. Of the next few others, the least recently written one goes. */
+bool spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now_ms) {
     const struct sorted *entries = &shard->spill->entries;
-    uint64_t from = rng_next(rng);
-    for (unsigned looks = 0; looks < CULL_LOOKS && looks <= entries->count; looks++) {
-        struct sorted_at at = sorted_find(entries, from);
-        const struct spill_entry *e = sorted_next(entries, &at);
-        from = e ? e->key_hash + 1 : 0;
-        if (e && !(how->spares && is_used(shard, e)) &&
-            shard_cull_record(shard, (struct spilled_key){e->key_hash, e->place}, NULL, how, now_ms))
-            return true;
+    uint64_t *hand = &cache_of(shard)->uses.hand;
+    struct oldest oldest = {0};
+    for (unsigned looks = 0, offers = 0; looks < CULL_LOOKS && looks <= entries->count && offers < CULL_CHOICE; looks++) {
+        struct sorted_at at = sorted_find(entries, *hand);
+        struct spill_entry *e = sorted_next(entries, &at);
+        *hand = e ? e->key_hash + 1 : 0;
+        if (!e || !takes_turn(shard, e, how)) continue;
+        oldest_offer(&oldest, shard, NULL, e->key_hash);
+        offers++;
     }
-    return false;
+    if (!oldest.is_found) return false;
+    return shard_cull_record(shard, (struct spilled_key){oldest.hash, spill_find(shard, oldest.hash)->place}, NULL, how, now_ms);
 }
 
 /* ---------------------------------------------------------- after a restart */

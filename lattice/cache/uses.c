@@ -1,5 +1,6 @@
 #include "lattice/cache/uses.h"
 
+#include "core/minmax.h"
 #include "lattice/cache/arrival.h"
 #include "lattice/cache/copied.h"
 #include "lattice/cache/state.h"
@@ -9,6 +10,7 @@
 
 #define EPOCH_TICKS 16U
 #define ARRIVAL_TICKS 2U /* the least age at which eviction does not take a key for just used */
+#define REPEATS_A_COUNT 16U /* for LRU: one request may use its key several times, which does not make the key popular */
 #define UNTOLD_MAX 1024U
 #define OFTEN 8U        /* use count remembered for a key that has yet to arrive */
 #define LARGE_TIMES 16U /* a large key's size relative to its ghosts, which may take 1/16 of the memory */
@@ -26,12 +28,29 @@ void shard_share_uses(struct shard *shard, struct sharing sharing) {
     shard_assert_held(shard);
     struct heat *heat = &cache_of(shard)->heat;
     bool begins = cache_of(shard)->watches_use && sharing.repeats && !cache_of(shard)->uses.sharing.repeats;
-    for (unsigned ticks = begins ? EPOCH_TICKS - heat->tick % EPOCH_TICKS : 0; ticks; ticks--)
-        heat_tick(heat, shard); /* each next use is told */
+    if (begins) heat_advance(heat, shard, EPOCH_TICKS - heat->tick % EPOCH_TICKS); /* each next use is told */
     /* The CLOCK hand was idle while a larger node existed, so all evicted keys would look used. */
     if (cache_of(shard)->watches_use && sharing.hears && !cache_of(shard)->uses.sharing.hears && !shard->spill)
         ghosts_set_all_unwanted(shard);
     cache_of(shard)->uses.sharing = cache_of(shard)->watches_use ? sharing : (struct sharing){0};
+}
+
+uint16_t *uses_note(struct shard *shard, const struct key *key, uint64_t hash) {
+    struct heat *heat = &cache_of(shard)->heat;
+    const struct table *table = shard_table(shard, key_name(key));
+    if (heat_lag(heat) || !table->notes) heat_sync(heat, shard);
+    return table_note(table, hash, key);
+}
+
+/* A key that comes from a peer or the SSD counts as used only when a client has found it. */
+void uses_refilled(struct shard *shard, const struct key *key, uint64_t hash) {
+    uint16_t *note = uses_note(shard, key, hash);
+    *note = heat_note(&cache_of(shard)->heat, 0, heat_count(*note));
+}
+
+void uses_ended(struct shard *shard, const struct key *key, uint64_t hash) {
+    const struct table *table = shard_table(shard, key_name(key));
+    if (table->notes) heat_key_ends(&cache_of(shard)->heat, *table_note(table, hash, key));
 }
 
 /* ------------------------------------------------------------------ telling */
@@ -48,22 +67,54 @@ static void tell(struct uses *uses, uint64_t hash, unsigned count) {
     __atomic_store_n(&uses->any, true, __ATOMIC_RELAXED);
 }
 
-/* Peers count a new key as used once. So each use that doubles the count is reported at once. */
-void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
+static void count_first_use(struct shard *shard, uint16_t *note, uint64_t hash) {
+    struct heat *heat = &cache_of(shard)->heat;
+    *note = heat_note(heat, 0, heat_missed(heat, hash));
+    heat_follow(heat, shard);
+}
+
+static void count_further_use(struct shard *shard, uint16_t *note, uint64_t hash) {
     struct shard_cache *cache = cache_of(shard);
-    struct table *table = shard_table(shard, key_name(key));
-    if (!table->notes) table_set_notes(table, true, &shard->account);
-    uint16_t *note = table_note(table, hash, key);
-    unsigned count = heat_count(*note) + 1;
-    bool doubles = count <= HEAT_COUNT_MAX && !(count & (count - 1));
-    bool repeats = cache->uses.sharing.repeats && heat_age(&cache->heat, *note) > cache->heat.tick % EPOCH_TICKS;
-    if (cache->uses.sharing.tells && count > 1 && (doubles || repeats)) tell(&cache->uses, hash, count);
-    heat_use(&cache->heat, shard, note);
+    struct heat *heat = &cache->heat;
+    unsigned age = heat_age(heat, *note), count = heat_count(*note) + 1;
+    if (!age && heat_is_lru(heat) && rng_mix(&cache->uses.random) % REPEATS_A_COUNT) return;
+    if (cache->uses.sharing.tells) {
+        bool doubles = count <= HEAT_COUNT_MAX && !(count & (count - 1));
+        if (doubles || (cache->uses.sharing.repeats && age > heat->tick % EPOCH_TICKS)) tell(&cache->uses, hash, count);
+    }
+    *note = heat_note(heat, 0, count < HEAT_COUNT_MAX ? count : HEAT_COUNT_MAX);
+    heat->credit += age < HEAT_TICKS ? age : HEAT_TICKS;
+    if (heat->credit > heat->credit_max) heat_sync(heat, shard);
+}
+
+void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
+    uint16_t *note = uses_note(shard, key, hash);
+    if (heat_count(*note)) {
+        count_further_use(shard, note, hash);
+        return;
+    }
+    count_first_use(shard, note, hash);
+    if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, hash, heat_count(*note));
+}
+
+/* Peers hear the first use of a new key as its write. */
+void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
+    const struct key *key = shard_key_by_ref(shard, ref);
+    if (!key) return;
+    uint16_t *note = uses_note(shard, key, ref.hash);
+    if (!heat_count(*note))
+        count_first_use(shard, note, ref.hash);
+    else if (!only_if_new)
+        count_further_use(shard, note, ref.hash);
 }
 
 void shard_copy_used(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     const struct key *key = shard_peek(shard, ref, now_ms);
-    for (unsigned i = 0; key && i < OFTEN; i++) key_used(shard, key, ref.hash);
+    if (key && cache_of(shard)->watches_use) {
+        uint16_t *note = uses_note(shard, key, ref.hash);
+        *note = heat_note(&cache_of(shard)->heat, 0, (unsigned)min_u64(heat_count(*note) + OFTEN, HEAT_COUNT_MAX));
+        if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, ref.hash, heat_count(*note));
+    }
     if (key || key_is_whole(shard, ref.hash)) return;
     ghosts_set_wanted(shard, ref.hash, true);
     if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, ref.hash, OFTEN);
@@ -72,18 +123,18 @@ void shard_copy_used(struct shard *shard, struct key_ref ref, int64_t now_ms) {
 void shard_key_arrived(struct shard *shard, struct key_ref ref, unsigned uses) {
     struct shard_cache *cache = cache_of(shard);
     const struct key *key = cache->watches_use ? shard_key_by_ref(shard, ref) : NULL;
-    struct table *table = key ? shard_table(shard, ref.name) : NULL;
-    if (!table || !table->notes) return;
+    if (!key) return;
+    uint16_t *note = uses_note(shard, key, ref.hash);
     if (uses > HEAT_COUNT_MAX) uses = HEAT_COUNT_MAX;
-    *table_note(table, ref.hash, key) = heat_note(&cache->heat, ARRIVAL_TICKS, uses ? uses : 1);
+    *note = heat_note(&cache->heat, ARRIVAL_TICKS, uses ? uses : 1);
     if (cache->uses.sharing.tells && uses > 1) tell(&cache->uses, ref.hash, uses);
 }
 
-/* In a small shard each use makes a tick, so no key is younger than 1. */
 bool uses_is_hottest(const struct shard *shard, const struct key *key, uint64_t hash) {
     const struct table *table = shard_table(shard, key_name(key));
     uint16_t note = table->notes ? *table_note(table, hash, key) : 0;
-    return heat_count(note) == HEAT_COUNT_MAX && heat_age(&cache_of(shard)->heat, note) <= 1;
+    const struct heat *heat = &cache_of(shard)->heat;
+    return heat_count(note) == HEAT_COUNT_MAX && !heat_age(heat, note) && !heat_lag(heat);
 }
 
 bool shard_has_uses(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->uses.any, __ATOMIC_RELAXED); }
@@ -97,9 +148,13 @@ void shard_write_uses(struct shard *shard, struct wire_writer *writer) {
 }
 
 static void put_table(const struct shard *shard, const struct table *table, struct buf *out) {
-    for (size_t at = 0; table->notes && at < table_end(table); at++)
-        if (table->slots[at] && heat_count(table->notes[at]) > 1)
-            put_use(out, key_hash(shard, table_slot_item(table->slots[at])), heat_count(table->notes[at]));
+    for (size_t at = 0; table->notes && at < table_end(table); at++) {
+        if (!table->slots[at]) continue;
+        unsigned count = heat_count(table->notes[at]), age = heat_age(&cache_of(shard)->heat, table->notes[at]);
+        if (count < (age < HEAT_TICKS / 2 ? 1 : 2)) continue;
+        put_use(out, key_hash(shard, table_slot_item(table->slots[at])), count);
+        if (age) put_use(out, age, 0);
+    }
 }
 
 size_t shard_write_all_uses(struct shard *shard, struct wire_writer *writer) {
@@ -115,15 +170,13 @@ size_t shard_write_all_uses(struct shard *shard, struct wire_writer *writer) {
 
 /* ------------------------------------------------------------------ hearing */
 
-/* The key was used at least `count` times lately. Its age stays unless it is new, or this node would never tell of its own uses. */
-static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsigned count) {
+/* The key was used `age` ticks ago, and at least `count` times lately. All nodes hear that, so this one need not tell of it again. */
+static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsigned count, uint64_t age) {
     const struct heat *heat = &cache_of(shard)->heat;
-    struct table *table = shard_table(shard, key_name(key));
     if (!cache_of(shard)->uses.sharing.of_large && key_is_large(key)) return;
-    table_set_notes(table, true, &shard->account); /* the first key makes the table */
-    uint16_t *note = table_note(table, hash, key);
-    unsigned had = heat_count(*note);
-    if (count > had) *note = heat_note(heat, had ? heat_age(heat, *note) : 0, count < HEAT_COUNT_MAX ? count : HEAT_COUNT_MAX);
+    uint16_t *note = uses_note(shard, key, hash);
+    age = min_u64(age, heat_count(*note) ? heat_age(heat, *note) : HEAT_TICK_MAX / 2);
+    *note = heat_note(heat, (unsigned)age, (unsigned)max_u64(heat_count(*note), min_u64(count, HEAT_COUNT_MAX)));
 }
 
 /* The writer tells of its further uses, since most commands find a key before they change it. */
@@ -131,33 +184,48 @@ void uses_written(struct shard *shard, const struct handle *handle) {
     if (handle->field_hash == KIND_EXPIRY || !element_live(handle->element)) return;
     struct heat *heat = &cache_of(shard)->heat;
     uint64_t hash = handle->key_hash;
-    bool is_expected = heat_is_expected(heat, hash);
-    warm(shard, handle->key, hash, is_expected ? OFTEN : heat_comes_back(heat, hash) ? USES_OF_BACK : 1);
-    if (is_expected) heat_evicted(heat, hash); /* or the key could never cool down */
+    bool is_expected = heat_gone(heat, hash) == GONE_EXPECTED;
+    warm(shard, handle->key, hash, is_expected ? OFTEN : heat_missed(heat, hash) > 1 ? 2 : 1, 0);
+    if (is_expected) heat_set_gone(heat, hash, GONE_SETTLED); /* or the key could never cool down */
+    heat_follow(heat, shard);
+}
+
+struct use {
+    uint64_t number;
+    unsigned count;
+};
+
+/* {0} beyond the end. */
+static struct use use_at(struct bytes uses, size_t at) {
+    uint64_t number;
+    if (at + USE_BYTES > uses.len) return (struct use){0};
+    memcpy(&number, uses.data + at, sizeof number);
+    return (struct use){le64toh(number), uses.data[at + sizeof number]};
 }
 
 void shard_read_uses(struct shard *shard, struct bytes uses) {
     shard_assert_held(shard);
-    for (size_t at = 0; cache_of(shard)->uses.sharing.hears && at + USE_BYTES <= uses.len; at += USE_BYTES) {
-        uint64_t hash;
-        memcpy(&hash, uses.data + at, sizeof hash);
-        hash = le64toh(hash);
+    for (size_t at = 0; cache_of(shard)->uses.sharing.hears && at < uses.len; at += USE_BYTES) {
+        struct use use = use_at(uses, at), next = use_at(uses, at + USE_BYTES);
+        if (!use.count) continue;
+        uint64_t hash = use.number;
         const struct key *key = shard_key_by_hash(shard, hash);
-        if (key) warm(shard, key, hash, uses.data[at + sizeof hash]);
-        if (!key && uses.data[at + sizeof hash] >= OFTEN) heat_expect(&cache_of(shard)->heat, hash);
+        if (key) warm(shard, key, hash, use.count, next.count ? 0 : next.number);
+        if (!key && use.count >= OFTEN) heat_set_gone(&cache_of(shard)->heat, hash, GONE_EXPECTED);
         if (!key || key_is_partial(shard, hash)) ghosts_set_wanted(shard, hash, true);
     }
 }
 
 /* ----------------------------------------------------------------- the hand */
 
-/* Eviction also advances the LFU time. Otherwise a quiet node would report uses too seldom for its peers' CLOCK hands. */
-void uses_pass(struct shard *shard, uint64_t bytes) {
-    struct uses *uses = &cache_of(shard)->uses;
-    uint64_t part = (bytes << ROUND_BITS) / (2 * (shard->account.held + shard->aside.held + bytes));
-    for (uses->time += part * HEAT_TICKS; uses->time >> ROUND_BITS; uses->time -= 1U << ROUND_BITS)
-        heat_tick(&cache_of(shard)->heat, shard);
-    uses->way = part << (64 - ROUND_BITS);
+/* New keys alone would make too few ticks where large values replace each other among many small keys, or where few keys have a TTL. */
+void uses_pass(struct shard *shard, uint64_t bytes, bool expiring) {
+    struct heat *heat = &cache_of(shard)->heat;
+    uint64_t part = (bytes << ROUND_BITS) / (2 * (shard->account.held + shard->aside.held + bytes)), keys = shard_key_total(shard) + 1;
+    uint64_t speed = expiring ? max_u64(1, keys / (shard->timed + evicted_expiries(shard) + 1)) : 1;
+    cache_of(shard)->uses.way = part << (64 - ROUND_BITS);
+    heat->credit += (int64_t)((min_u64(part * speed, 1U << ROUND_BITS) * keys * HEAT_TICKS) >> ROUND_BITS);
+    heat_sync(heat, shard);
 }
 
 bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash) {
@@ -168,7 +236,7 @@ bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash) {
         uses->way -= hurries ? 0 : step;
         uses->hand += step;
         /* Among few ghosts, the hand comes round before a peer can tell its uses again. */
-        if (hurries && ghosts_count(&shard->ghosts) <= HURRIED_MAX && heat_is_expected(&cache_of(shard)->heat, *key_hash)) {
+        if (hurries && ghosts_count(&shard->ghosts) <= HURRIED_MAX && heat_gone(&cache_of(shard)->heat, *key_hash) == GONE_EXPECTED) {
             if (spared >= HURRIED_MAX) break;
             continue;
         }

@@ -12,6 +12,10 @@
  * Uses may be heard before their key is here, or while it is a ghost. If they are many, the key arrives warm.
  * Uses that are lost on the way make a key seem colder, and do no other harm.
  *
+ *   use := hash:8 count:1 [age:8 0:1]
+ *
+ * Without an age, the use has just happened. Nodes of 0.3.0 take an age for the hash of an unknown key.
+ *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_USES_H
 #define ANNEAL_LATTICE_CACHE_USES_H
@@ -29,18 +33,22 @@ struct uses {
     struct buf untold; /* for each use the key's hash, and its count */
     uint64_t hand;     /* the CLOCK hand, as a key hash */
     uint64_t way;      /* how far the hand must advance */
-    uint64_t time;     /* the part of a round that has not become a tick yet */
+    uint64_t random;
 };
 
+/* Call these only while the shard counts uses. */
+uint16_t *uses_note(struct shard *shard, const struct key *key, uint64_t hash); /* heat.h */
+void uses_refilled(struct shard *shard, const struct key *key, uint64_t hash);
+void uses_ended(struct shard *shard, const struct key *key, uint64_t hash);
 void uses_found(struct shard *shard, const struct key *key, uint64_t hash); /* by a client of this node */
 void uses_written(struct shard *shard, const struct handle *handle);        /* by a peer */
-/* True if another use would hardly change the key's LFU state, and would not be reported to peers. */
+/* True if another use would hardly change the key's note, and would not be reported to peers. */
 bool uses_is_hottest(const struct shard *shard, const struct key *key, uint64_t hash);
 /* About the memory that the ghosts of the key would take. */
 uint64_t key_ghost_bytes(const struct key *key);
 bool key_is_large(const struct key *key);
-/* Advances the LFU time and the CLOCK hand's range in proportion to `bytes` evicted. */
-void uses_pass(struct shard *shard, uint64_t bytes);
+/* Advances heat.h's time and the CLOCK hand's range in proportion to `bytes` evicted. `expiring`: only keys with a TTL could go. */
+void uses_pass(struct shard *shard, uint64_t bytes, bool expiring);
 /* Moves the hand to the next evicted key that no peer has used. False: none is in range. `hurries` ignores the range, for when ghosts take
  * too much memory. */
 bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash);

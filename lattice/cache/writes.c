@@ -8,16 +8,6 @@
 #include "lattice/cache/shortcuts.h"
 #include "lattice/values/score.h"
 
-void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
-    struct table *table = shard_table(shard, ref.name);
-    struct key *key = shard_key_by_ref(shard, ref);
-    if (!key) return;
-    table_set_notes(table, true, &shard->account); /* the first key makes the table */
-    bool is_new = !heat_count(*table_note(table, ref.hash, key));
-    int uses = !is_new ? !only_if_new : heat_comes_back(&cache_of(shard)->heat, ref.hash) ? USES_OF_BACK : 1;
-    while (uses--) uses_found(shard, key, ref.hash);
-}
-
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key = shard_key_by_ref(shard, ref);
@@ -32,7 +22,10 @@ struct key *shard_peek_hash(struct shard *shard, uint64_t key_hash, int64_t now_
 
 struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_peek(shard, ref, now_ms);
-    if (key) key_used(shard, key, ref.hash);
+    if (key)
+        key_used(shard, key, ref.hash);
+    else if (cache_of(shard)->watches_use)
+        heat_missed(&cache_of(shard)->heat, ref.hash); /* an evicted session never comes back under its name */
     return key;
 }
 

@@ -58,7 +58,7 @@ static bool expire_shard(struct node *node, uint32_t index, struct now now, bool
     bool knows_time = gossip_removes_expired(node->gossip);
     int64_t next_ms = INT64_MAX, now_ms = gossip_now(node->gossip, now).wall_ms;
     int64_t sure_ms = knows_time ? now_ms : gossip_earliest_ms(node->gossip, now.mono_us);
-    room_watch_use(node, shard);
+    room_watch_use(node, index);
     shard_sweep_purged(shard, sure_ms);
     shard_set_company(shard, gossip_expired_wait(node->gossip) != EXPIRED_WAIT_FOR_NOBODY, now_ms - sure_ms);
     uint64_t before = shard_expiry_work(shard);

@@ -312,7 +312,7 @@ static struct node *make(const struct node_config *config) {
     node->conflicts = conflicts_new();
     purges_init(&node->purges, node_shard_of(node, bytes_str(PURGES_KEY)));
     struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
-                                 &node->purges, config->large, &node->new_keys};
+                                 &node->purges, config->large, &node->new_keys, &node->room.heat};
     node->shards = mem_zero(config->shards, sizeof *node->shards);
     node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);

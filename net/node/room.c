@@ -27,10 +27,10 @@
 #define WARM_USES ROOM_WARM_USES
 #define HOT_USES ROOM_HOT_USES
 _Static_assert(HOT_USES == HEAT_COUNT_MAX / 2, "half of the greatest count");
+#define COMPARING_MOST 2U   /* shards in a row that were the coldest in vain, before any is tried */
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row with only hot keys, before any key goes */
 
-/* LRU and LFU are the same here: test/bench/hits.c shows that this finds more keys than either of Redis's. */
 static bool goes_by_use(uint32_t policy) {
     return policy == ROOM_ALLKEYS_LRU || policy == ROOM_VOLATILE_LRU || policy == ROOM_ALLKEYS_LFU || policy == ROOM_VOLATILE_LFU;
 }
@@ -75,7 +75,7 @@ static uint64_t spare_for(const struct node *node, uint64_t most) {
 static void watch_use_now(struct node *node) {
     for (uint32_t i = 0; i < node->shard_count && watches_use(node); i++) {
         if (!shard_try_lock(node->shards[i])) continue;
-        room_watch_use(node, node->shards[i]);
+        room_watch_use(node, i);
         shard_unlock(node->shards[i]);
     }
 }
@@ -91,6 +91,7 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     if (most && !atomic_load(&node->room.most)) atomic_store(&node->room.heard_us, node_now(node).mono_us);
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
+    atomic_store(&node->room.heat.is_lru, policy == ROOM_ALLKEYS_LRU || policy == ROOM_VOLATILE_LRU);
     queues_set_maxmemory(&node->queues, most);
     purges_limit(&node->purges, policy == ROOM_NOEVICTION ? 0 : most / 8);
     say_whether_it_fills(node, most);
@@ -115,13 +116,16 @@ bool room_evicts(const struct node *node) { return atomic_load(&node->room.most)
 static bool keeps_all_values(const struct node *node) { return node->tier || node->archive; }
 
 /* Uses are shared where some node deletes keys: where all evict, and while the larger nodes are away. */
-void room_watch_use(struct node *node, struct shard *shard) {
+void room_watch_use(struct node *node, uint32_t index) {
+    struct shard *shard = node->shards[index];
     if (!atomic_load_explicit(&node->room.watched, memory_order_relaxed)) return;
     unsigned traits = gossip_company_traits(node->gossip);
     enum company company = gossip_company(node->gossip);
     bool tells = (traits & (COMPANY_ALL_EVICT | COMPANY_UNMET) || company == COMPANY_CUT_OFF) && traits & COMPANY_PEERS && gossip_level(node->gossip) > LEVEL_FIRST;
     bool fills_up = node_mem_about(node) > atomic_load(&node->room.most) / 2;
     bool hears = company != COMPANY_ALONE && (company != COMPANY_HEARD || traits & COMPANY_UNMET); /* a new member may be no larger */
+    /* Hash tags may put most keys into one shard, which a random choice seldom finds. */
+    if (shard_resident_count(shard) > 2 * shard_resident_count(node->shards[atomic_load(&node->room.coldest)])) atomic_store(&node->room.coldest, index);
     shard_watch_use(shard, watches_use(node));
     shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up, .hears = hears,
                                              .of_large = company == COMPANY_CUT_OFF || keeps_all_values(node)});
@@ -214,6 +218,45 @@ static uint32_t any_shard(const struct node *node, struct rng *rng) {
     return shard_resident_count(node->shards[a]) >= shard_resident_count(node->shards[b]) ? a : b;
 }
 
+static uint32_t any_shard_with_spilled(const struct node *node, struct rng *rng) {
+    uint32_t a = (uint32_t)rng_below(rng, node->shard_count), b = (uint32_t)rng_below(rng, node->shard_count);
+    return shard_key_count(node->shards[a]) >= shard_key_count(node->shards[b]) ? a : b;
+}
+
+static uint32_t idleness_in(struct node *node, uint32_t shard, const struct eviction *how, struct rng *rng, size_t *seen) {
+    if (!node_enter_merging(node, shard)) return 0;
+    uint32_t idleness = shard_idleness(node->shards[shard], how, rng, seen);
+    node_unlock(node, shard);
+    return idleness;
+}
+
+/* A shard may have too few keys for a sample, or only hot ones. So the last winner competes with a whole sample from other shards.
+ * Sets how->idleness_min, in case the winner's cold keys cannot go. */
+static uint32_t coldest_shard(struct node *node, struct eviction *how, struct rng *rng) {
+    uint32_t last = atomic_load_explicit(&node->room.coldest, memory_order_relaxed), first = (uint32_t)rng_below(rng, node->shard_count);
+    uint32_t best = last, most = idleness_in(node, last, how, rng, &(size_t){0}), second = 0;
+    size_t seen = 0;
+    for (uint32_t i = 0, looks = 0; i < node->shard_count && looks < EVICT_SAMPLES && seen < EVICT_SAMPLES; i++) {
+        uint32_t shard = (first + i) % node->shard_count;
+        if (shard == last || !shard_resident_count(node->shards[shard])) continue;
+        uint32_t idleness = idleness_in(node, shard, how, rng, &seen);
+        looks++;
+        second = (uint32_t)max_u64(second, min_u64(idleness, most));
+        if (idleness > most) best = shard, most = idleness;
+    }
+    how->idleness_min = second / 2;
+    if (!most) best = any_shard(node, rng);
+    if (best != last) atomic_store_explicit(&node->room.coldest, best, memory_order_relaxed);
+    return best;
+}
+
+static uint32_t next_shard(struct node *node, struct eviction *how, uint32_t vain, struct rng *rng) {
+    if (how->culls && how->culls_first) return any_shard_with_spilled(node, rng);
+    if (how->by != EVICT_UNUSED || how->how == EVICT_OLDEST || vain >= COMPARING_MOST) return any_shard(node, rng);
+    if (vain) atomic_store_explicit(&node->room.coldest, any_shard(node, rng), memory_order_relaxed);
+    return coldest_shard(node, how, rng);
+}
+
 /* By how much the node has to shrink. Without evictions, all bookkeeping counts. */
 static uint64_t bytes_over(const struct node *node, uint64_t most) {
     uint64_t used = node_mem_about(node);
@@ -253,7 +296,8 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
     while ((over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
         if (!how.replays && node_reclaim(node, true)) continue;
-        uint32_t shard = vain < SPARING_MOST ? any_shard(node, rng) : first++ % node->shard_count;
+        how.idleness_min = 0;
+        uint32_t shard = vain < SPARING_MOST ? next_shard(node, &how, vain, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         how.takes_watched = vain >= VAIN_MOST && !spares && (how.how == EVICT_KEYS || how.how == EVICT_OLDEST);
@@ -445,6 +489,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     struct rng rng;
     if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
     how.culls = !node->tier ? 0 : atomic_load(&node->room.spill.is_refused) ? HOT_USES : WARM_USES;
+    how.culls_first = how.culls == WARM_USES && atomic_load(&node->memory.records) > atomic_load(&node->room.heat.keys);
     how.own_only = company != COMPANY_ALONE && now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST && how.own_only) evict_without_uses(node, most, how, &rng);

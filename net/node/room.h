@@ -23,6 +23,7 @@
 
 #include "core/lanes.h"
 #include "core/sorted.h"
+#include "lattice/cache/heat.h"
 #include "lattice/shard.h"
 #include "net/node/room_shedding.h"
 #include "net/node/oom.h"
@@ -63,6 +64,9 @@ struct room {
     int64_t warned_us;        /* see room_warns */
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
     uint64_t loading_spare;   /* so much beyond maxmemory may be loaded (room_loading.h). The simulator lowers it */
+    _Atomic uint32_t coldest; /* the shard that has had the coldest keys lately */
+    LINE_GAP(before_heat);
+    struct heat_policy heat;
     struct loading *loading;
     struct shedding shedding;
     struct {                  /* hashes of keys that stay, since clients wait for them. `lock` is taken last */
@@ -108,7 +112,7 @@ bool room_warns(struct node *node);
 /* Call it after messages of peers, and about every 100 ms. It makes room, keeps the budget, and says whether evicted values may come back. */
 void room_follow(struct node *node);
 /* Tells a shard, which is locked, whether and how it must remember the uses of keys. Call it about every 100 ms. */
-void room_watch_use(struct node *node, struct shard *shard);
+void room_watch_use(struct node *node, uint32_t shard);
 /* A key is not evicted until it was unpinned as often as it was pinned. Shards may be locked. */
 void room_pin(struct room *room, uint64_t key_hash);
 void room_unpin(struct room *room, uint64_t key_hash);

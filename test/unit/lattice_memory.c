@@ -479,13 +479,13 @@ static void of_some_ghosts_the_one_that_expires_first_is_deleted(void **state) {
     }
 }
 
-static void keys_that_are_used_least_go_first_and_of_these_the_youngest(void **state) {
+static void keys_go_by_their_age_divided_by_the_weight_of_their_uses(void **state) {
     (void)state;
     static const struct {
         unsigned age, count;
-    } order[] = {{2, 0}, {900, 0}, {2, 1}, {5, 1}, {3, 11}, {1, 0}, {0, 0}, {3, 12}, {1, 9}, {3, 30}}; /* a use a moment ago counts 12 times */
-    shard_watch_use(node[A], true);
+    } order[] = {{900, 0}, {900, 1}, {100, 0}, {900, 5}, {400, 1}, {900, 9}, {100, 1}, {900, 31}, {0, 1}, {0, 31}};
     fill(COUNT(order));
+    shard_watch_use(node[A], true);
     for (int i = 0; i < (int)COUNT(order); i++)
         *table_note(&node[A]->keys, named(nth(i)).hash, stored(A, nth(i))) = heat_note(&cache_of(node[A])->heat, order[i].age, order[i].count);
     for (int i = 0; i < (int)COUNT(order); i++) {
@@ -516,7 +516,7 @@ static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state
     set(A, "back", "v");
     assert_int_equal(uses_of("back"), 3);
     give_back(B, A, "filled");
-    assert_int_equal(uses_of("filled"), 1); /* its client has not read it yet */
+    assert_int_equal(uses_of("filled"), 0); /* its client has not read it yet */
     assert_null(shard_recount(node[A], &(struct shard_facts){0}));
     shard_watch_use(node[A], false);
     assert_int_equal(uses_of("k0"), -1);
@@ -532,7 +532,11 @@ static void counts_of_uses_are_halved_in_all_databases(void **state) {
     use("k", 20);
     use(in_database(1, "k"), 12);
     for (int round = 1; round <= 2; round++) {
-        for (unsigned i = 0; i < HEAT_TICKS * 20; i++) heat_tick(heat, node[A]);
+        for (unsigned i = 0; i <= HEAT_TICK_MAX; i++) {
+            heat_advance(heat, node[A], 1);
+            uses_refilled(node[A], stored(A, "k"), named("k").hash); /* recent, but not used */
+            uses_refilled(node[A], stored(A, in_database(1, "k")), named(in_database(1, "k")).hash);
+        }
         assert_in_range(uses_of("k"), 18 >> round, 20 >> round);
         assert_in_range(uses_of(in_database(1, "k")), 10 >> round, 12 >> round);
     }
@@ -541,16 +545,27 @@ static void counts_of_uses_are_halved_in_all_databases(void **state) {
 
 static void the_memory_for_evicted_keys_follows_the_number_of_keys(void **state) {
     (void)state;
-    static const unsigned steps[][2] = {{0, 64}, {64, 64}, {65, 128}, {1024, 1024}, {256, 1024}, {128, 128}};
-    struct heat heat = {0};
-    struct mem_account account = {0};
+    static const int steps[][2] = {{0, 16}, {16, 16}, {17, 32}, {1024, 1024}, {256, 1024}, {128, 128}};
+    struct heat *heat = &cache_of(node[A])->heat;
     for (size_t i = 0; i < COUNT(steps); i++) {
-        heat_fit(&heat, steps[i][0], &account);
-        assert_int_equal(account.bytes, steps[i][1]);
-        assert_int_equal(heat_comes_back(&heat, 0xa5), i && steps[i][1] == steps[i - 1][1]);
-        heat_evicted(&heat, 0xa5);
+        for (int key = 0; key < 1024; key++) shard_delete(node[A], named(nth(key)), now);
+        fill(steps[i][0]);
+        shard_watch_use(node[A], true);
+        assert_int_equal(node[A]->aside.bytes, steps[i][1]);
+        assert_int_equal(heat_gone(heat, 0xa5) != GONE_UNKNOWN, i && steps[i][1] == steps[i - 1][1]);
+        heat_set_gone(heat, 0xa5, GONE_SETTLED);
     }
-    heat_fini(&heat, &account);
+}
+
+static void an_old_key_never_seems_new_again(void **state) {
+    (void)state;
+    struct heat *heat = &cache_of(node[A])->heat;
+    fill(50);
+    shard_watch_use(node[A], true);
+    for (int step = 0; step < 2000; step++) {
+        heat_advance(heat, node[A], step < 2 ? 512 : (uint32_t)rng_below(&rng, 700));
+        for (int i = 0; step && i < 50; i++) assert_true(heat_age(heat, *uses_note(node[A], stored(A, nth(i)), named(nth(i)).hash)) >= 1024);
+    }
 }
 
 static void no_more_is_evicted_than_was_asked_and_at_most_a_small_part(void **state) {
@@ -714,10 +729,11 @@ int main(void) {
         CASE(a_key_stays_if_its_ghosts_would_not_be_smaller),
         CASE(keys_that_expire_first_go_first),
         CASE(of_some_ghosts_the_one_that_expires_first_is_deleted),
-        CASE(keys_that_are_used_least_go_first_and_of_these_the_youngest),
+        CASE(keys_go_by_their_age_divided_by_the_weight_of_their_uses),
         CASE(uses_are_counted_and_a_key_that_comes_back_counts_twice),
         CASE(counts_of_uses_are_halved_in_all_databases),
         CASE(the_memory_for_evicted_keys_follows_the_number_of_keys),
+        CASE(an_old_key_never_seems_new_again),
         CASE(no_more_is_evicted_than_was_asked_and_at_most_a_small_part),
         CASE(a_key_that_is_chosen_twice_is_evicted_once),
         CASE(a_key_of_which_only_a_part_comes_back_stays_hidden),

@@ -41,7 +41,7 @@ static void hears_of_use(int at, const char *key) {
 }
 
 static void pass_ticks(int at, unsigned ticks) {
-    while (ticks--) heat_tick(&cache_of(node[at])->heat, node[at]);
+    heat_advance(&cache_of(node[at])->heat, node[at], ticks);
 }
 
 static void evict_down_to(int at, uint64_t keys) {
@@ -92,6 +92,27 @@ static void a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read(void **st
     for (int i = 0; i < 10; i++) assert_true(exists(A, nth(i)));
 }
 
+static void a_node_that_joins_learns_when_keys_were_used(void **state) {
+    (void)state;
+    struct wire_writer w;
+    for (int i = 0; i < 400; i++) set(B, nth(i), "v");
+    push(B, A);
+    share(B, (struct sharing){0});
+    for (int i = 40; i < 400; i++) use(B, nth(i), 3);
+    pass_ticks(B, 200);
+    for (int i = 0; i < 40; i++) use(B, nth(i), 1);
+    share(A, (struct sharing){.hears = true});
+    wire_init(&w, cast.replicas[B]);
+    shard_write_all_uses(node[B], &w);
+    struct buf message = finished(&w);
+    struct wire_reader r = opened(A, &message);
+    shard_read_uses(node[A], wire_read_bytes(&r));
+    wire_close(&r);
+    buf_fini(&message);
+    evict_down_to(A, 100);
+    for (int i = 0; i < 40; i++) assert_true(exists(A, nth(i)));
+}
+
 static void a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch(void **state) {
     (void)state;
     for (int repeats = 0; repeats < 2; repeats++, start_again()) {
@@ -99,7 +120,7 @@ static void a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch(void 
         share(A, (struct sharing){.tells = true, .repeats = repeats});
         for (int count = 1; count <= 40; count++) {
             use(A, "k0", 1);
-            assert_int_equal(tell_uses(A, B), count == 2 || count == 4 || count == 8 || count == 16);
+            assert_int_equal(tell_uses(A, B), count == 1 || count == 2 || count == 4 || count == 8 || count == 16);
         }
         pass_ticks(A, 16);
         use(A, "k0", 5);
@@ -238,6 +259,7 @@ int main(void) {
         CASE(a_hot_key_arrives_warm_after_its_uses),
         CASE(a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read),
         CASE(a_key_that_only_the_clients_of_a_peer_read_stays),
+        CASE(a_node_that_joins_learns_when_keys_were_used),
         CASE(a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch),
         CASE(uses_that_nobody_collects_take_a_bounded_memory),
         CASE(uses_of_peers_count_for_a_large_key_only_where_it_would_be_deleted),

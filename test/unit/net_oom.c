@@ -414,12 +414,13 @@ TEST(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round
 
 TEST(a_full_node_without_a_majority_keeps_a_prolonged_session_whole) {
     open_all(LIMITED, LIMITED, LIMITED);
+    store(a, 0, 400, 1000);
     ask(b, "HSET session user 7\nEXPIRE session 2");
     live_ms(500);
     a->cut_off = true;
     ask(b, "EXPIRE session 999");
     live_ms(5000);
-    store(a, 0, 500, 1000);
+    store(a, 400, 500, 1000);
     for (int i = 5; i < 10; i++) {
         for (int use = 0; use < 30; use++) ask(a, "HSET session seen 1");
         store(a, i * 100, i * 100 + 100, 1000);

@@ -35,6 +35,7 @@ struct copy {
     bool is_marked_stale : 1; /* by STALE or a soft purge */
     bool is_read : 1;         /* since this leaf last wrote the key */
     bool is_used : 1;         /* since the last USED */
+    bool was_used : 1;        /* since copies last cooled down */
     bool refetches : 1;       /* at the next INVALID */
     bool is_unreachable : 1;  /* by its last answer */
     bool has_id : 1;
@@ -160,7 +161,13 @@ struct copies {
         struct copy_cursor at;
         unsigned pass;
         int64_t due_us;
-    } checks, uses;
+    } checks;
+    struct {
+        struct copy_cursor at;
+        int64_t due_us, cooled_us;
+        uint64_t sent_bytes; /* in this sweep */
+        bool cools;          /* this sweep does */
+    } uses;
 };
 
 static inline bool copies_are_online(const struct copies *all) { return upstream_stage(all->host->upstream) == UPSTREAM_ONLINE; }

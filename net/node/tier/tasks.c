@@ -1,5 +1,9 @@
 /* The maintenance thread's long tasks, each in short steps. A step ends early at a shard that a slow script holds. */
+#include "lattice/cache/spill_state.h"
 #include "net/node/tier/state.h"
+
+#define FEW_FILES 4U
+#define CLOCK_PART 128U /* of a shard's keys go in one pass */
 
 #define STEP_BYTES (1U << 20)
 #define STEP_MOVES 1024U
@@ -59,15 +63,25 @@ static uint64_t read_and_cull(struct tier *t, const struct buf *keys) {
     return evicted;
 }
 
+/* Small values on a large SSD fill the index first. The oldest file may then also have the newest keys. */
+static bool has_few_files(struct tier *t) {
+    struct ssd_status s = ssd_status(t->ssd);
+    return (uint64_t)s.live_bytes < FEW_FILES * s.file_bytes && s.used_bytes < s.limit_bytes / 2;
+}
+
 static bool evict(struct tier *t) {
     struct node *node = t->node;
     struct eviction how = room_eviction(node);
     struct buf keys = {0};
     uint64_t evicted = 0;
+    bool by_clock = has_few_files(t);
     if (!node_enter(node, t->task.shard)) return false;
     struct shard *shard = node->shards[t->task.shard];
-    shard_list_records(shard, is_in_file, &t->task.scan.file, &keys);
     bool reads = shard_cull_needs_record(shard, &how);
+    if (by_clock && !reads)
+        for (uint64_t left = shard_key_count(shard) / CLOCK_PART + 1; left--;) evicted += spill_cull_any(shard, &how, node_now(node).wall_ms);
+    else
+        shard_list_records(shard, is_in_file, &t->task.scan.file, &keys);
     for (size_t i = 0; !reads && i < count_keys(&keys); i++)
         evicted += shard_cull_record(shard, keys_in(&keys)[i], NULL, &how, node_now(node).wall_ms);
     if (node_unlock(node, t->task.shard)) node_flush(node);
@@ -76,7 +90,7 @@ static bool evict(struct tier *t) {
     atomic_fetch_add(&t->evicted, evicted);
     atomic_fetch_add(&node->room.evicted, evicted);
     if (evicted) t->vain_evictions = 0;
-    if (next_shard(t) || !maintenance_needs_room(t)) task_end(t);
+    if (next_shard(t) || (!by_clock && !maintenance_needs_room(t))) task_end(t);
     return true;
 }
 
