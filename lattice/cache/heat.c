@@ -13,9 +13,8 @@
 #define AGE_MOST 1024u   /* older notes are set back to this age, so that they never seem new again */
 _Static_assert(AGE_MOST + 2 * SWEEP_TICKS - 1 <= HEAT_TICK_MAX, "ages do not wrap between two visits");
 #define HALVING_SWEEPS 4u
-#define AGE_ARRIVED 16u /* of keys that peers wrote: what clients of this node use stays longer */
-#define AGE_FRESH 2u
-#define UNUSED_WEIGHT (HEAT_UNIT / 8)
+#define AGE_FRESH 2u                  /* a younger key was used a moment ago */
+#define UNUSED_WEIGHT (HEAT_UNIT / 8) /* of keys that peers wrote: what clients of this node use stays longer */
 #define WARM_IDLENESS (HEAT_TICKS / 2 * HEAT_UNIT)
 #define SYNC_PART 64u /* of a tick, a shard keeps so much to itself, since threads share the policy */
 #define GONE_BITS_MIN 4u
@@ -76,7 +75,7 @@ bool heat_is_warm(const struct heat *h, uint16_t note, unsigned uses) {
 
 /* Each tick has its part of the table. So a table that nobody uses cools down like the others. */
 static void sweep(const struct heat *h, struct shard *shard, struct table *keys, uint32_t ticks) {
-    keys->fresh = heat_note(h, AGE_ARRIVED, 0);
+    keys->fresh = heat_note(h, AGE_FRESH, 0);
     if (!keys->notes) table_set_notes(keys, true, &shard->account); /* the first key makes the table */
     if (!keys->notes || !ticks) return;
     uint64_t end = table_end(keys), from = (h->tick - ticks) % (SWEEP_TICKS * HALVING_SWEEPS);

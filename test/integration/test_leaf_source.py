@@ -457,7 +457,7 @@ def test_a_reported_use_warms_the_key_in_its_group():
         key = groups.key_in(1, 2).encode()
         clients[1].set(key, 1)
         before = clients[1].object("freq", key)
-        with raw_leaf(cluster.ports[0], bytes([2, 0, len(key)]) + key):  # a real leaf reports only every half minute
+        with raw_leaf(cluster.ports[0], bytes([2, 0, len(key)]) + key):
             until(lambda: clients[1].object("freq", key) > before + 1)
 
 

@@ -511,8 +511,10 @@ static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state
     push(A, B);
     share_all(A);
     assert_int_equal(evict_all_by(A, (struct eviction){.expiring = true}), 2);
+    cache_of(node[A])->heat.own.is_lru = true; /* LFU gives some more */
     set(A, "back", "v");
     assert_int_equal(uses_of("back"), 2);
+    heat_advance(&cache_of(node[A])->heat, node[A], 1);
     set(A, "back", "v");
     assert_int_equal(uses_of("back"), 3);
     give_back(B, A, "filled");
@@ -540,7 +542,7 @@ static void counts_of_uses_are_halved_in_all_databases(void **state) {
         assert_in_range(uses_of("k"), 18 >> round, 20 >> round);
         assert_in_range(uses_of(in_database(1, "k")), 10 >> round, 12 >> round);
     }
-    assert_int_equal(node[A]->keys.fresh, heat_note(heat, 16, 0));
+    assert_int_equal(node[A]->keys.fresh, heat_note(heat, 2, 0));
 }
 
 static void the_memory_for_evicted_keys_follows_the_number_of_keys(void **state) {

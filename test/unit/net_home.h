@@ -33,6 +33,7 @@ static struct home {
 static struct host_traffic traffic; /* what the server would report */
 static struct process_usage usage = {.os = "none"};
 static _Atomic uint64_t entropy_given;
+static uint32_t home_shards = 4;
 
 static inline struct now home_now(void *self) {
     struct home *h = self;
@@ -69,7 +70,7 @@ static inline void home_broadcast(void *h, struct bytes frame) {
 /* options: lines of a config file. Other nodes join node 1. */
 static inline struct home *open_home_in(int number, const char *region, const char *options) {
     struct home *h = memset(&homes[number], 0, sizeof *h);
-    struct node_config config = {.clock = {home_now, home_entropy, h}, .shards = 4, .cluster_name = "c", .node_id = (uint64_t)number,
+    struct node_config config = {.clock = {home_now, home_entropy, h}, .shards = home_shards, .cluster_name = "c", .node_id = (uint64_t)number,
                                  .log_bytes_max = 1 << 20, .gossip = {GOSSIP_CONFIG_DEFAULT}};
     snprintf(h->address, sizeof h->address, "n%d", number);
     config.gossip.address = h->address;

@@ -1,0 +1,173 @@
+/* Full nodes follow a working set that moves: users log in, load some pages, and leave without a logout (lattice/cache/heat.h). */
+#define _GNU_SOURCE
+#include "test/unit/net_home.h"
+
+#define FULL(policy) "maxmemory 1200000\nmaxmemory-policy " policy "\n"
+enum { LOGINS = 20, PAGES = 5, LARGE = 1100, SMALL = 600 }; /* among equal peers, only large values become ghosts */
+
+static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];
+
+static void step(void) {
+    static unsigned steps;
+    clock_us += 20000;
+    steps++;
+    for (int pass = 0; pass < 2; pass++)
+        for (struct home *h = a; h <= c && h->node; h++) {
+            step_home(h);
+            room_follow(h->node);
+            node_flush(h->node);
+            if (pass && steps % 5 == 0) node_expire(h->node, 0, 1);
+        }
+}
+
+static void open_all(uint32_t shards, const char *first, const char *second, const char *third) {
+    const char *options[] = {first, second, third};
+    home_shards = shards;
+    for (int i = 0; i < 3 && options[i]; i++) ask(open_home(i + 1, options[i]), "CONFIG SET evicted-reads-ms 1000");
+    for (int i = 0; i < 200; i++) step();
+}
+
+static int close_all(void **state) {
+    (void)state;
+    for (struct home *h = a; h <= c && h->node; h++) close_home(h);
+    return 0;
+}
+
+static const char *reply_of(struct home *h) {
+    while (h->session->wait.parked) {
+        step();
+        h->out.len = 0;
+        request_retry(h->session, &h->out);
+        buf_put_byte(&h->out, 0);
+    }
+    return (char *)h->out.data;
+}
+
+static void store(struct home *h, const char *prefix, int number, int bytes, const char *expiry) {
+    ask(h, "SET %s%d x%0*d %s", prefix, number, bytes, 0, expiry);
+    assert_string_equal(reply_of(h), "+OK\r\n");
+}
+
+/* True if the node has the value in its own memory. */
+static bool hits(struct home *h, const char *prefix, int number) {
+    ask(h, "STRLEN %s%d", prefix, number);
+    bool has_waited = h->session->wait.parked;
+    return strcmp(reply_of(h), ":0\r\n") != 0 && !has_waited;
+}
+
+/* Users log in on node a. Returns the misses of their pages. */
+static int visit(struct home *reader, const char *prefix, int bytes, void (*each_turn)(void)) {
+    int misses = 0, users = 3 * 1200000 / bytes;
+    for (int first = 0; first < users; first += LOGINS) {
+        for (int user = first - 1; user >= 0 && user >= first - PAGES * LOGINS; user--) misses += !hits(reader, prefix, user);
+        for (int user = first; user < first + LOGINS; user++) store(a, prefix, user, bytes, "EX 1800");
+        if (each_turn) each_turn();
+        step();
+    }
+    assert_true(node_mem_about(a->node) < 1300000);
+    return misses;
+}
+
+TEST(no_user_is_logged_out_during_a_visit) {
+    static const char *const policies[] = {FULL("volatile-lru"), FULL("allkeys-lru"), FULL("volatile-lfu"), FULL("allkeys-lfu")};
+    for (size_t i = 0; i < sizeof policies / sizeof *policies; i++) {
+        open_all(i % 3 ? 4 : 256, policies[i], NULL, NULL);
+        assert_int_equal(visit(a, "s", LARGE, NULL), 0);
+        close_all(NULL);
+    }
+}
+
+static void read_regulars(struct home *h) {
+    for (int i = 0; i < 20; i++) assert_true(hits(h, "regular", i));
+}
+static void regulars_on_a(void) { read_regulars(a); }
+static void regulars_on_c(void) { read_regulars(c); }
+
+static void store_regulars(int bytes) {
+    for (int i = 0; i < 20; i++) store(a, "regular", i, bytes, "EX 1800");
+    step();
+}
+
+TEST(sessions_that_only_an_equal_peer_reads_stay) {
+    for (int bytes = SMALL; bytes <= LARGE; bytes += LARGE - SMALL) {
+        open_all(16, FULL("volatile-lru"), FULL("volatile-lru"), FULL("volatile-lru"));
+        store_regulars(bytes);
+        assert_int_equal(visit(b, "s", bytes, regulars_on_c), 0);
+        close_all(NULL);
+    }
+}
+
+static void write_on_larger_node(void) {
+    static int next;
+    for (int i = 0; i < LOGINS; i++) store(b, "other", next++, LARGE, "");
+}
+
+TEST(active_sessions_stay_in_memory_before_a_larger_node) {
+    open_all(16, FULL("allkeys-lru"), "", NULL);
+    assert_int_equal(visit(a, "s", LARGE, write_on_larger_node), 0);
+}
+
+TEST(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards) {
+    open_all(256, FULL("allkeys-lru"), NULL, NULL);
+    store_regulars(LARGE);
+    assert_int_equal(visit(a, "{tenant}", LARGE, regulars_on_a), 0);
+}
+
+TEST(few_sessions_keep_their_order_among_many_keys_without_a_ttl) {
+    open_all(4, FULL("volatile-lru"), NULL, NULL);
+    for (int i = 0; node_mem_about(a->node) < 800000; i++) store(a, "setting", i, 1, "");
+    assert_int_equal(visit(a, "s", LARGE, NULL), 0);
+}
+
+TEST(hot_keys_and_locks_do_not_make_other_keys_old) {
+    open_all(4, FULL("allkeys-lru"), NULL, NULL);
+    for (int i = 0; i < 900; i++) store(a, "s", i, LARGE, "");
+    uint32_t tick = a->node->room.heat.tick;
+    for (int i = 0; i < 20000; i++) ask(a, "SET lock%d 1\nSTRLEN s%d\nDEL lock%d", i, i % 100, i);
+    assert_in_range(a->node->room.heat.tick - tick, 0, HEAT_TICKS / 2);
+}
+
+/* Reads a page, and stores it after a miss. */
+static bool serve(const char *prefix, int number) {
+    if (hits(a, prefix, number)) return true;
+    store(a, prefix, number, LARGE, "");
+    if (number % LOGINS == 0) step();
+    return false;
+}
+
+TEST(lru_keeps_popular_pages_among_single_reads_and_then_follows_a_new_working_set) {
+    struct rng rng;
+    int found = 0;
+    rng_seed(&rng, 1);
+    open_all(4, FULL("allkeys-lru"), NULL, NULL);
+    for (int i = 0; i < 8000; i++) {
+        serve("once", i);
+        found += serve("popular", (int)rng_below(&rng, 600)) && i >= 7000;
+    }
+    assert_in_range(found, 850, 1000); /* exact LRU finds about 600 */
+    for (int i = 0; i < 700 * 5; i++) serve("new", i % 700);
+    for (int i = 0; i < 700; i++) assert_true(serve("new", i));
+}
+
+TEST(lfu_keeps_hot_pages_through_a_scan) {
+    open_all(256, FULL("allkeys-lfu"), NULL, NULL);
+    for (int i = 0; i < 20 * 40; i++) serve("regular", i % 20);
+    for (int i = 0; i < 5000; i++) serve("once", i);
+    read_regulars(a);
+}
+
+#define CASE(name) cmocka_unit_test_teardown(name, close_all)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        CASE(no_user_is_logged_out_during_a_visit),
+        CASE(sessions_that_only_an_equal_peer_reads_stay),
+        CASE(active_sessions_stay_in_memory_before_a_larger_node),
+        CASE(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards),
+        CASE(few_sessions_keep_their_order_among_many_keys_without_a_ttl),
+        CASE(hot_keys_and_locks_do_not_make_other_keys_old),
+        CASE(lru_keeps_popular_pages_among_single_reads_and_then_follows_a_new_working_set),
+        CASE(lfu_keeps_hot_pages_through_a_scan),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
