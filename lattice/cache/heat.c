@@ -24,7 +24,8 @@ _Static_assert(AGE_MOST + 2 * SWEEP_TICKS - 1 <= HEAT_TICK_MAX, "ages do not wra
 #define GAIN 48        /* a miss changes the slope by up to GAIN / keys of its size */
 #define DECAY_PART 256 /* an eviction lowers the slope by this part of a miss. Without misses, the policy so returns to LRU */
 #define SHARE_PART 4   /* once_share is a mean over as many evictions as this part of the keys */
-#define BIMODAL_PART 6u
+#define BIMODAL_PART 16u
+#define BIMODAL_PART_OF_LOOP 2u
 
 struct rules {
     unsigned count_max; /* further uses add no weight */
@@ -155,7 +156,8 @@ unsigned heat_missed(struct heat *h, uint64_t hash) {
         h->missed[gone]++;
         heat_set_gone(h, hash, GONE_SETTLED);
     }
-    return heat_is_lru(h) || (hash + h->tick) % BIMODAL_PART ? 2 : rules_of(h)->count_max;
+    bool is_loop = LOAD(h->policy->once_share) < ONE / 3; /* nearly all evicted keys had come back before */
+    return heat_is_lru(h) || (hash + h->tick) % (is_loop ? BIMODAL_PART_OF_LOOP : BIMODAL_PART) ? 2 : rules_of(h)->count_max;
 }
 
 /* -------------------------------------------------------------------- memory */
