@@ -110,6 +110,7 @@
     X(bookkeeping_log_bytes, GAUGE, BYTES, "the replication log, from which a member catches up") \
     X(bookkeeping_resets_bytes, GAUGE, BYTES, "deleted and overwritten counters that not all members have confirmed") \
     X(bookkeeping_revocations_bytes, GAUGE, BYTES, "revoked keys, also those of final-deletes")   \
+    X(keys_in_memory, GAUGE, COUNT, "keys of all databases that are at least partly in memory. DBSIZE also counts those that are evicted or on the SSD") \
     X(evicted_values, GAUGE, COUNT, "values that were evicted here, and that other nodes keep")
 
 #define PERSISTENCE(X)                                                                                             \
@@ -385,6 +386,7 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->bookkeeping_log_bytes = (int64_t)logs;
     s->bookkeeping_resets_bytes = (int64_t)atomic_load(&h->node->memory.reset_bytes);
     s->bookkeeping_revocations_bytes = (int64_t)atomic_load(&h->node->memory.revoked_bytes);
+    s->keys_in_memory = (int64_t)databases_count_resident(h->node);
     s->evicted_values = (int64_t)atomic_load(&h->node->memory.ghosts);
     take_human(s->used_memory_human, s->used_memory);
     take_human(s->used_memory_peak_human, s->used_memory_peak);

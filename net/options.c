@@ -95,7 +95,7 @@ const struct config_foreign redis_options[] = {
     IDLE("cluster-node-timeout"), IDLE("cluster-port"), IDLE("cluster-replica-no-failover"),
     IDLE("cluster-replica-validity-factor"), IDLE("cluster-slave-no-failover"),
     IDLE("cluster-slave-validity-factor"), IDLE("crash-log-enabled"), IDLE("crash-memcheck-enabled"),
-    IDLE("disable-thp"), IDLE("dynamic-hz"),
+    IDLE("dynamic-hz"),
     FIXED("hash-max-listpack-entries", "32"), IDLE("hash-max-listpack-value"), FIXED("hash-max-ziplist-entries", "32"), IDLE("hash-max-ziplist-value"),
     IDLE("hll-sparse-max-bytes"), FIXED("hz", "10"), IDLE("ignore-warnings"), IDLE("io-threads"), IDLE("io-threads-do-reads"),
     IDLE("jemalloc-bg-thread"), IDLE("latency-tracking"), IDLE("latency-tracking-info-percentiles"),

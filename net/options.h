@@ -68,7 +68,7 @@
       "to 1.25 times as much and 32 MB, beside maxmemory-clients; 0: no limit")                                                                      \
     X("maxmemory-policy", MAXMEMORY_POLICY, CONFIG_CHOICE, CONFIG_LIVE, "noeviction", 0, 0,                                                          \
       "volatile-lru|volatile-lfu|volatile-random|volatile-ttl|allkeys-lru|allkeys-lfu|allkeys-random|noeviction",                                    \
-      "which keys are evicted at maxmemory; allkeys: any key, volatile: only keys with a TTL; lru and lfu (the same here): least used first, ttl: "  \
+      "which keys are evicted at maxmemory; allkeys: any key, volatile: only keys with a TTL; lru: longest idle first, lfu: least used first, ttl: " \
       "nearest expiry first; noeviction: writes that need memory are errors")                                                                        \
     X("activedefrag", ACTIVEDEFRAG, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 1, "",                                                                       \
       "defragment memory by moving values; near maxmemory this runs as fast as writes need it, whatever the active-defrag options say")              \
@@ -140,6 +140,8 @@
     X("logfile", LOGFILE, CONFIG_STRING, 0, "", 0, 0, "", "file for log messages; empty: standard error")                                            \
     X("loglevel", LOGLEVEL, CONFIG_CHOICE, CONFIG_LIVE, "notice", 0, 0, "debug|verbose|notice|warning|nothing",                                      \
       "log messages of this level and above")                                                                                                        \
+    X("disable-thp", DISABLE_THP, CONFIG_BOOL, 0, "yes", 0, 0, "",                                                                                   \
+      "turn transparent huge pages off for this process; with them, it can take much more memory than maxmemory")                                    \
     X("daemonize", DAEMONIZE, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                                        \
       "run in the background; the command returns when the data are loaded and clients are served")                                                  \
     X("supervised", SUPERVISED, CONFIG_CHOICE, 0, "auto", 0, 0, "no|systemd|auto",                                                                   \

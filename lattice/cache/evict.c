@@ -7,6 +7,7 @@
 #include "core/minmax.h"
 #include "lattice/cache/awaited.h"
 #include "lattice/cache/candidates.h"
+#include "lattice/cache/evicted_keys.h"
 #include "lattice/cache/oldest.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/cache/writes.h"
@@ -140,14 +141,14 @@ static void make_ghosts(struct shard *shard, struct key *key, uint64_t hash, str
     bool was_live = key_live(key), was_held = held_find(shard, hash);
     l->ghosts = l->count > 2 ? mem_alloc(l->count * sizeof *l->ghosts) : few;
     l->count = 0;
-    if (cache_of(shard)->watched) watched_hush(shard, true);
+    evicted_begin_change(shard, l->spills ? NULL : key, hash);
     key_each(shard, key, take_element, l);
     for (size_t i = 0; l->counts && i < l->count; i++) ghosts_add(shard, &l->ghosts[i]); /* first, since the rest must not look whole */
     if (l->counts) key_note_partial(shard, hash);
     key_settle(shard, key, hash, was_live);
     for (size_t i = 0; !l->counts && i < l->count; i++) ghosts_add(shard, &l->ghosts[i]);
     if (l->counts && key_lacks_verdict(shard, key = shard_key_by_hash(shard, hash))) key_renew_verdict(shard, key, hash);
-    if (cache_of(shard)->watched) watched_hush(shard, false);
+    evicted_end_change(shard, hash);
     if (l->ghosts != few) mem_free(l->ghosts);
     l->ghosts = NULL;
     if (was_held) expiry_hint(shard, cache_of(shard)->expired_ms, hash);
@@ -203,9 +204,9 @@ static void take_one(struct shard *shard, struct handle *handle, void *arg) {
 
 static bool take_slice(struct shard *shard, struct key *key, uint64_t hash, enum evict_trust trust) {
     struct slice slice = {trust, 0};
-    if (cache_of(shard)->watched) watched_hush(shard, true);
+    evicted_begin_change(shard, key, hash);
     key_each_some(shard, key, hash, shard_slice(shard), take_one, &slice);
-    if (cache_of(shard)->watched) watched_hush(shard, false);
+    evicted_end_change(shard, hash);
     shard->paths.slices++;
     return slice.taken;
 }
@@ -249,12 +250,13 @@ enum fate { FATE_STAYS, FATE_GHOSTS, FATE_DELETED };
 static enum fate fate_of(struct shard *shard, const struct eviction *how, struct key *key, struct look *l, int64_t now_ms) {
     bool deletes = how->how == EVICT_KEYS || how->how == EVICT_SHARED;
     bool worth = how->how != EVICT_KEYS && may_have_ghosts(shard, key) &&
-                 (how->all_sizes || (deletes ? key_is_large(key) : key_ghost_bytes(key) < key_mem_bytes(key, 2)));
+                 (how->all_sizes || (deletes ? key_is_large(key) : key_ghost_bytes(key) + evicted_name_bytes(shard, key) < key_mem_bytes(key, 2)));
     if (!worth && how->how != EVICT_UNSHARED && !(deletes && how->keeps_counters)) return deletes && key_live(key) ? FATE_DELETED : FATE_STAYS;
     if (!how->stored && goes_in_slices(shard, key)) look_at_large(shard, key, l);
     else if (now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS) return FATE_STAYS;
     else key_each(shard, key, look_at_element, l);
     if (how->replays && (l->has_patchable || shed_is_patched(shard, key_hash(shard, key)))) return FATE_STAYS;
+    l->takes += evicted_name_bytes(shard, key);
     if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
     bool is_kept = how->keeps_counters && (l->counts || l->counts_some);
     if (key_live(key) && !is_kept && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;

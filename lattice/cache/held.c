@@ -1,6 +1,7 @@
 #include "lattice/cache/held.h"
 
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/evicted_keys.h"
 #include "lattice/cache/state.h"
 
 #define SAMPLES 8U /* elements by which the size of a large key is estimated */
@@ -28,7 +29,8 @@ static void describe(struct held_key *one, const struct key *key, int64_t now_ms
     one->bytes = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
     one->database = key ? (uint8_t)database_of(key_name(key)) : 0;
     one->hidden = is_hidden(key, now_ms);
-    one->timed = one->hidden && lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
+    bool is_only_expiry = key && !key_live(key) && key_has_expiry(key); /* as when the value is evicted */
+    one->timed = (one->hidden || is_only_expiry) && lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
 }
 
 /* A retired writer removes nothing, and each step that retires others may give the key a new ticket. */
@@ -58,6 +60,7 @@ void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int
     count(shard, &one, 1);
     sorted_add(&cache_of(shard)->held.keys, &one, &shard->aside);
     shard->tells_keys = true;
+    evicted_recount(shard, key_hash);
     if (shard->spill) spill_review(shard, key_hash);
     if (now_ms > cache_of(shard)->held.latest_ms) cache_of(shard)->held.latest_ms = now_ms;
 }
@@ -69,6 +72,7 @@ static void release(struct shard *shard, const struct held_key *one, const struc
     count(shard, one, UINT64_MAX);
     if (is_back && cache_of(shard)->watched) watched_lives(shard, key, hash, true);
     sorted_remove(&h->keys, sorted_find(&h->keys, hash), &shard->aside);
+    evicted_recount(shard, hash);
     if (is_back && cache_of(shard)->watched) watched_shown(shard, key, hash);
     if (shard->spill) spill_review(shard, hash);
     if (h->keys.count) return;

@@ -26,7 +26,7 @@ struct held_key {
     uint8_t database;
     uint8_t parts; /* elements changed since the expiry last did; saturates */
     bool hidden;   /* it has a value that clients would see if it had not expired. Else only an expiry or a ghost is left */
-    bool timed;    /* it is hidden, and counted among the keys that expire */
+    bool timed;    /* it is hidden or has no value here, and is counted among the keys that expire */
 };
 
 /* Part of a shard. Starts as HELD_EMPTY. */

@@ -1,5 +1,7 @@
 /* Forwards changes from storage and merges (storage/hooks.h) to the features. */
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/evicted_keys.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/receipts.h"
 #include "lattice/cache/strays.h"
@@ -39,8 +41,9 @@ static void element_changed(struct shard *shard, const struct handle *handle, ui
         field_changed(shard, handle);
 }
 
-/* Clients see no creation or removal of a key while its values are in flight. */
+/* Clients see no creation or removal of a key while its values are evicted or in flight. */
 static bool lives_as_ghost(const struct shard *shard, uint64_t hash, bool live) {
+    if (live && !shard_is_whole(shard) && lacked_any(shard, hash, (struct dot){0}) && !held_find(shard, hash)) return true;
     return watched_awaited(shard, hash) || (partial_is_open(shard, hash, NULL) && (live || key_is_partial(shard, hash)));
 }
 
@@ -48,8 +51,9 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
     bool live = key_live(key);
     if (cache_of(shard)->watched && live != was_live && !lives_as_ghost(shard, hash, live)) watched_lives(shard, key, hash, live);
     if (has_new_verdict) expiry_note_due(shard, key, hash);
-    if (cache_of(shard)->held.keys.count) held_part_changed(shard, key, hash);
     if (cache_of(shard)->watches_use && was_live && !live) uses_ended(shard, key, hash);
+    if (cache_of(shard)->held.keys.count && !watched_keeps_held(shard, hash)) held_part_changed(shard, key, hash);
+    if (!shard_is_whole(shard)) evicted_recount(shard, hash);
     if (shard->spill && !(live && was_live)) spill_review(shard, hash);
     if (!live && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key, hash);
 }
@@ -93,13 +97,16 @@ static void learned(struct shard *shard, const struct bare_write *write) {
         listener->added(listener->arg, hash, awaited[i], is_named ? dot_replica(write->dot) : self_of(shard));
     if (write->kind == KIND_EXPIRY) held_expiry_changes(shard, hash);
     held_part_changed(shard, shard_key_by_hash(shard, hash), hash);
+    evicted_recount(shard, hash);
     /* A review walks over all ghosts of the key, and only an expiry can change its result. */
     if (shard->spill && write->kind == KIND_EXPIRY) spill_review(shard, hash);
 }
 
-static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind) {
+static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind, int64_t was_due) {
+    evicted_recount(shard, hash);
     if (cache_of(shard)->watched) watched_outdates_copies(shard, hash);
-    if ((shard->spill || shard->tells_all) && cache_of(shard)->watched && kind != KIND_KEY) watched_ghosts_go(shard, hash, kind);
+    if ((shard->spill || shard->tells_all) && cache_of(shard)->watched && kind != KIND_KEY) watched_ghosts_go(shard, hash, kind, was_due);
+    if (cache_of(shard)->watched) watched_refilled(shard, hash);
     if (shard->spill) spill_review(shard, hash);
     mend_may_be_whole(shard, hash);
     if (kind != KIND_KEY) mend_lacks_less(shard, hash);
@@ -118,8 +125,10 @@ static void flushes(struct shard *shard, bool begins) {
 
 static void refills(struct shard *shard, uint64_t hash, bool begins) {
     const struct key *key = begins ? NULL : shard_key_by_hash(shard, hash);
-    if (cache_of(shard)->watched) watched_hush(shard, begins);
-    if (cache_of(shard)->watched && !begins) watched_refilled(shard, hash);
+    if (begins)
+        evicted_begin_change(shard, NULL, hash);
+    else
+        evicted_end_change(shard, hash);
     if (shard->spill) spill_refills(shard, hash, begins);
     if (key && cache_of(shard)->watches_use) uses_refilled(shard, key, hash); /* so that it stays until a client has read it */
     if (key) mend_may_be_whole(shard, hash);

@@ -1,5 +1,7 @@
 #include "lattice/cache/oldest.h"
 
+#include "lattice/cache/awaited.h"
+#include "lattice/cache/evicted_keys.h"
 #include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 
@@ -68,7 +70,8 @@ static uint64_t residue_of(struct shard *shard, struct key *key, uint64_t cap) {
     if (key_may_count(key) && !is_many(key)) key_each(shard, key, note_counter, &counts);
     if (counts) key_each(shard, key, add_value_bytes, &values);
     if (counts) bytes = bytes > values ? bytes - values : 0;
-    if (!counts && key_ghost_bytes(key) < bytes) bytes = key_ghost_bytes(key);
+    uint64_t evicted = counts ? bytes : key_ghost_bytes(key) + evicted_name_bytes(shard, key);
+    if (evicted < bytes) bytes = evicted;
     return bytes < cap ? bytes : cap;
 }
 
@@ -91,5 +94,5 @@ uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slot
         if (base->database < DATABASES_MAX) bytes += residue_in(shard, &base->keys, rng, slots, cap);
     if (bytes > shard->account.held) bytes = shard->account.held;
     return bytes + (shard->ghosts.strings.count + shard->ghosts.overflowed) * GHOST_STRING_BYTES +
-           shard->ghosts.others.count * GHOST_OTHER_BYTES;
+           shard->ghosts.others.count * GHOST_OTHER_BYTES + watched_names_bytes(shard);
 }

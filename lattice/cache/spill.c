@@ -1,4 +1,4 @@
-/* The index of a shard's records, and the keys that DBSIZE counts by it. */
+/* The index of a shard's records, and the keys that are counted by it. */
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"

@@ -19,7 +19,7 @@ struct spill {
     } sweep;
 };
 
-/* COUNTED: DBSIZE counts the key by its entry, and TIMED as one that expires. READ: since the last shard_cull_record. */
+/* COUNTED: shard_key_count counts the key by its entry, and TIMED as one that expires. READ: since the last shard_cull_record. */
 struct spill_entry {
     uint64_t key_hash;
     uint64_t place : SPILL_PLACE_BITS, database : 7, is_counted : 1, is_timed : 1, is_resident : 1, is_wanted : 1, was_read : 1;

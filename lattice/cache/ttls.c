@@ -1,6 +1,7 @@
 #include "lattice/cache/ttls.h"
 
 #include "core/minmax.h"
+#include "lattice/cache/evicted_keys.h"
 #include "lattice/cache/state.h"
 
 #define LOOKS 8U /* keys that are read for each sample */
@@ -17,15 +18,14 @@ static void add(struct sample *s, int64_t at_ms, int64_t now_ms) {
     s->count++;
 }
 
-/* The hints find the few keys that expire among many others, and those on the SSD. */
+/* The hints find the few keys that expire among many others, and those that are not in memory. */
 static struct sample sample_hints(const struct shard *shard, unsigned database, size_t looks, int64_t now_ms) {
     const struct due_heap *hints = &cache_of(shard)->due;
     struct sample s = {0};
     for (size_t i = 0; i < hints->count; i += hints->count / max_u64(looks, 1) + 1) {
         uint64_t hash = hints->items[i].key_hash;
         const struct key *key = shard_key_by_hash(shard, hash);
-        const struct spill_entry *spilled = shard->spill ? spill_find(shard, hash) : NULL;
-        if (key ? database_of(key_name(key)) == database : spilled && spilled->database == database)
+        if (key ? database_of(key_name(key)) == database : evicted_is_of(shard, hash, database))
             add(&s, expiry_due(shard, key, hash, NULL), now_ms);
     }
     return s;

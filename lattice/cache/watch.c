@@ -32,6 +32,7 @@ struct watched {
     const struct shard_observer *observer; /* NULL: there is none */
     const struct shard_follower *follower; /* NULL: there is none */
     uint64_t outdated;                     /* the follower has heard of this key, and no copy was made since */
+    uint64_t ended;                        /* this key, whose name is unknown, has lost ghosts since the shard was locked */
     bool flushes;  /* the tracker will be told that all keys change */
 };
 
@@ -131,10 +132,18 @@ static void tell(struct shard *shard, struct key_ref key) {
     tell_tracker(shard, key);
 }
 
+/* A tracker of prefixes would miss the removal of these keys, so it is told that all have changed. */
+static void forget_names(struct shard *shard) {
+    awaited_fini(&cache_of(shard)->watched->awaited);
+    tell(shard, (struct key_ref){0});
+    shard->told_quick = UINT64_MAX / 2; /* the quick estimate of the memory leaves names out */
+}
+
 void shard_observe_changes(struct shard *shard, const struct shard_observer *observer) {
     shard_assert_held(shard);
     begin_watching(shard);
     cache_of(shard)->watched->observer = observer;
+    if (!observer && watched_names_bytes(shard)) forget_names(shard);
     free_if_unused(shard);
 }
 
@@ -199,11 +208,14 @@ void watched_hidden(struct shard *shard, const struct key *key, uint64_t key_has
 void watched_shown(struct shard *shard, const struct key *key, uint64_t key_hash) { tell(shard, (struct key_ref){key_name(key), key_hash}); }
 
 void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash, bool lives) {
+    if (lives && cache_of(shard)->watched->ended == key_hash) /* an overwritten key is not new */
+        show(shard, (struct shard_change){.key = {key_name(key), key_hash}, .kind = CHANGE_ENDS});
     show(shard, (struct shard_change){.key = {key_name(key), key_hash}, .kind = lives ? CHANGE_BEGINS : CHANGE_ENDS, .lives = lives});
 }
 
 void watched_unlocks(struct shard *shard) {
     cache_of(shard)->told = 0;
+    if (cache_of(shard)->watched) cache_of(shard)->watched->ended = 0;
     if (cache_of(shard)->watched && cache_of(shard)->watched->observer) cache_of(shard)->watched->observer->unlocks(cache_of(shard)->watched->observer->arg);
 }
 
@@ -230,7 +242,7 @@ void watched_evicts(struct shard *shard, uint64_t key_hash) {
     if (!watched_is_observed(shard)) return;
     const struct key *key = shard_key_by_hash(shard, key_hash);
     const struct awaited_key *awaited = watched_awaited(shard, key_hash);
-    if (key || awaited) show(shard, (struct shard_change){.key = key ? (struct key_ref){key_name(key), key_hash} : awaited->ref, .kind = CHANGE_EVICTED});
+    if (key || awaited) show(shard, (struct shard_change){.key = key ? (struct key_ref){key_name(key), key_hash} : awaited_ref(awaited), .kind = CHANGE_EVICTED});
 }
 
 void watched_ends(struct shard *shard, struct key_ref ref) {
@@ -250,6 +262,16 @@ const struct awaited_key *watched_awaited(const struct shard *shard, uint64_t ke
 
 uint64_t watched_names_bytes(const struct shard *shard) { return cache_of(shard)->watched ? cache_of(shard)->watched->awaited.account.held : 0; }
 
+void watched_keep_name(struct shard *shard, struct key_ref ref) {
+    struct awaited_keys *all = &cache_of(shard)->watched->awaited;
+    if (!awaited_find(all, ref.hash)) awaited_add(all, ref)->has_expired = held_is_hidden(shard, ref.hash);
+}
+
+bool watched_keeps_held(const struct shard *shard, uint64_t key_hash) {
+    const struct awaited_key *one = watched_awaited(shard, key_hash);
+    return one && one->has_expired && cache_of(shard)->watched->hushed;
+}
+
 void watched_ghost_comes(struct shard *shard, const struct bare_write *write) {
     struct watched *w = cache_of(shard)->watched;
     struct key_ref ref = write->key;
@@ -257,14 +279,21 @@ void watched_ghost_comes(struct shard *shard, const struct bare_write *write) {
     struct watched_key *key = find(shard, ref.hash);
     if (key) key->state++;
     if (!w->tracker && !w->observer) return;
-    if (!awaited_find(&w->awaited, ref.hash)) awaited_add(&w->awaited, ref)->has_expired = held_is_hidden(shard, ref.hash);
+    watched_keep_name(shard, ref);
     tell(shard, ref);
     if (!(here && key_live(here)) && !lacked_any(shard, ref.hash, write->dot))
         show(shard, (struct shard_change){.key = ref, .kind = CHANGE_BEGINS, .lives = true});
     show(shard, (struct shard_change){.key = ref, .kind = CHANGE_ELEMENT, .type = type_of_kind(write->kind), .by = 1, .lives = true});
 }
 
-void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind) {
+static void note_unnamed_end(struct shard *shard, uint64_t key_hash) {
+    struct watched *w = cache_of(shard)->watched;
+    if (!w->observer || w->flushes || held_find(shard, key_hash)) return;
+    w->ended = key_hash;
+    if (!cache_of(shard)->told) cache_of(shard)->told = TOLD_OF_NO_KEY;
+}
+
+void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind, int64_t was_due) {
     struct watched *w = cache_of(shard)->watched;
     struct watched_key *watched = find(shard, key_hash);
     struct awaited_key *one = awaited_find(&w->awaited, key_hash);
@@ -272,35 +301,40 @@ void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind) {
     if (watched && !held_find(shard, key_hash)) watched->state++;
     if (!one && w->tracker && !w->flushes && key_hash != cache_of(shard)->told)
         w->tracker->changed(w->tracker->arg, shard->index, (struct key_ref){.hash = key_hash});
+    if (!one) note_unnamed_end(shard, key_hash);
     if (!one) return;
-    if (!one->has_expired) tell(shard, one->ref);
-    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ELEMENT, .type = type_of_kind(kind), .by = 1});
+    if (!one->has_expired) tell(shard, awaited_ref(one));
+    show(shard, (struct shard_change){.key = awaited_ref(one), .kind = CHANGE_ELEMENT, .type = type_of_kind(kind), .by = 1});
     if (lacked_any(shard, key_hash, (struct dot){0})) return;
-    if (!key || !key_live(key)) show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ENDS});
+    if (was_due != INT64_MIN && !key) show(shard, (struct shard_change){.key = awaited_ref(one), .kind = CHANGE_EXPIRY, .was_due = was_due});
+    if (!key || !key_live(key)) show(shard, (struct shard_change){.key = awaited_ref(one), .kind = CHANGE_ENDS});
     awaited_remove(&w->awaited, one);
 }
 
 void watched_ghosts_expire(struct shard *shard, uint64_t key_hash) {
     struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
     if (!one || one->has_expired) return;
-    tell(shard, one->ref);
-    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_EXPIRED,
+    tell(shard, awaited_ref(one));
+    show(shard, (struct shard_change){.key = awaited_ref(one), .kind = CHANGE_EXPIRED,
                                       .was_due = expiry_due(shard, shard_key_by_hash(shard, key_hash), key_hash, NULL)});
-    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ENDS});
+    show(shard, (struct shard_change){.key = awaited_ref(one), .kind = CHANGE_ENDS});
     one->has_expired = true;
 }
 
 void watched_ghosts_prolonged(struct shard *shard, uint64_t key_hash) {
     struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
     if (!one || !one->has_expired) return;
-    tell(shard, one->ref);
-    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_BEGINS, .lives = true});
+    tell(shard, awaited_ref(one));
+    show(shard, (struct shard_change){.key = awaited_ref(one), .kind = CHANGE_BEGINS, .lives = true});
     one->has_expired = false;
+    if (!cache_of(shard)->watched->hushed) watched_refilled(shard, key_hash);
 }
 
+/* An expired key keeps its entry until its expiry is back too, or it would expire again then. */
 void watched_refilled(struct shard *shard, uint64_t key_hash) {
     struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
-    if (one && !lacked_any(shard, key_hash, (struct dot){0})) awaited_remove(&cache_of(shard)->watched->awaited, one);
+    if (one && (one->has_expired ? key_is_whole(shard, key_hash) : !lacked_any(shard, key_hash, (struct dot){0})))
+        awaited_remove(&cache_of(shard)->watched->awaited, one);
 }
 
 void watched_reset(struct shard *shard) {
@@ -331,5 +365,6 @@ void shard_listen(struct shard *shard, const struct shard_listener *listener) {
 }
 
 void shard_tell_gone(const struct shard *shard, uint64_t key_hash) {
+    if (cache_of(shard)->watched) cache_of(shard)->watched->ended = 0; /* after a DEL, the key is new */
     if (cache_of(shard)->listener) cache_of(shard)->listener->gone(cache_of(shard)->listener->arg, key_hash);
 }

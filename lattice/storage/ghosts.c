@@ -12,14 +12,16 @@
 /* A ghost's dot shares a word with its flags and its database. A counter that is too long for that needs the bits of the replica's index, so the
  * word then has a place in the list `busy`.
  *
- *   word := learned:1 timed:1 unwanted:1 database:7 (0 index:20 counter:33 | 1 place:15 counter:38) */
+ *   word := learned:1 timed:1 unwanted:1 database:7 counted:1 (0 index:20 counter:32 | 1 place:14 counter:38) */
 #define GHOST_LEARNED (UINT64_C(1) << 63)
 #define GHOST_TIMED (UINT64_C(1) << 62)
 #define GHOST_UNWANTED (UINT64_C(1) << 61)
 #define GHOST_DATABASE_SHIFT 54u
 #define GHOST_DATABASE_MAX 127u
-#define GHOST_BUSY (UINT64_C(1) << 53)
-#define SHORT_COUNTER_BITS 33u
+#define GHOST_COUNTS_KEY (UINT64_C(1) << 53) /* at the key's first ghost in `strings` or in `others` */
+#define GHOST_COUNTS_EXPIRY GHOST_TIMED      /* at its first expiry, since only values are timed */
+#define GHOST_BUSY (UINT64_C(1) << 52)
+#define SHORT_COUNTER_BITS 32u
 #define BUSY_MAX (GHOST_BUSY >> GHOST_COUNTER_BITS)
 _Static_assert(DATABASES_MAX <= GHOST_DATABASE_MAX && (uint64_t)REPLICAS_MAX << SHORT_COUNTER_BITS < GHOST_BUSY, "a word has room for them");
 
@@ -35,7 +37,7 @@ static uint64_t pack_dot(struct ghosts *g, struct dot dot) {
     if (!(dot_counter(dot) >> SHORT_COUNTER_BITS)) return (uint64_t)dot_replica(dot) << SHORT_COUNTER_BITS | dot_counter(dot);
     uint32_t at = busy_place(g, dot_replica(dot));
     if (at == g->busy_count) {
-        assert(at < BUSY_MAX); /* each of them has written to this shard 8 billion times */
+        assert(at < BUSY_MAX); /* each of them has written to this shard 4 billion times */
         g->busy = mem_realloc(g->busy, ++g->busy_count * sizeof *g->busy);
         g->busy[at] = dot_replica(dot);
     }
@@ -64,6 +66,7 @@ static struct ghost ghost_from(const struct ghosts *all, const void *record, boo
                       .database = (uint8_t)(words[2] >> GHOST_DATABASE_SHIFT & GHOST_DATABASE_MAX)};
     if (kind_of(words[1]) != KIND_EXPIRY) return g;
     g.field_hash = KIND_EXPIRY;
+    g.timed = false;
     g.at_ms = words[1] >> 3 == TIME_NEVER ? EXPIRY_NEVER : (int64_t)(words[1] >> 3);
     return g;
 }
@@ -280,6 +283,30 @@ void ghosts_set_learned(struct shard *shard, uint64_t key_hash, bool learned) {
     if (learned && shard->config.total) atomic_fetch_add_explicit(&shard->config.total->learned, changed, memory_order_relaxed);
 }
 
+static void add_to_count(struct hidden *counts, uint64_t flag, uint64_t more) {
+    uint64_t *count = flag == GHOST_COUNTS_KEY ? &counts->keys : &counts->timed;
+    __atomic_store_n(count, *count + more, __ATOMIC_RELAXED);
+}
+
+static void set_counted(struct shard *shard, uint64_t *flags, uint64_t flag, bool counts) {
+    if (!(*flags & flag) != counts) return;
+    unsigned database = *flags >> GHOST_DATABASE_SHIFT & GHOST_DATABASE_MAX;
+    *flags ^= flag;
+    table_make(shard, database);
+    add_to_count(&shard->evicted, flag, counts ? 1 : UINT64_MAX);
+    if (database) add_to_count(&base_find(shard, database)->evicted, flag, counts ? 1 : UINT64_MAX);
+}
+
+void ghosts_set_counted(struct shard *shard, uint64_t key_hash, bool counts_key, bool counts_expiry) {
+    const struct sorted *strings = &shard->ghosts.strings, *others = &shard->ghosts.others;
+    struct sorted_at at = sorted_find(others, key_hash);
+    void *string = sorted_get(strings, key_hash), *other = sorted_with(others, at, key_hash);
+    void *expiry = shard->ghosts.timed ? sorted_with(others, sorted_seek(others, at, key_hash, KIND_SHORT_MASK, KIND_EXPIRY), key_hash) : NULL;
+    if (string) set_counted(shard, flags_of(strings, string), GHOST_COUNTS_KEY, counts_key);
+    if (other) set_counted(shard, flags_of(others, other), GHOST_COUNTS_KEY, counts_key && !string);
+    if (expiry) set_counted(shard, flags_of(others, expiry), GHOST_COUNTS_EXPIRY, counts_expiry);
+}
+
 static uint32_t others_most(const struct shard *shard) { return shard_large(shard) < OTHERS_MOST ? shard_large(shard) : OTHERS_MOST; }
 
 static bool overflows(const struct shard *shard, uint64_t key_hash) {
@@ -297,6 +324,7 @@ static void add_to_overflow(struct shard *shard, uint64_t key_hash, const uint64
 
 void ghosts_add(struct shard *shard, const struct ghost *g) {
     uint64_t dot = pack_dot(&shard->ghosts, g->dot) | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0) | (uint64_t)g->database << GHOST_DATABASE_SHIFT;
+    if (g->field_hash == KIND_EXPIRY) dot &= ~GHOST_COUNTS_EXPIRY;
     uint64_t words[4] = {g->key_hash, dot, g->hash};
     bool others = g->field_hash != KIND_STRING;
     if (others) words[1] = word_of(g), words[2] = dot, words[3] = g->hash;
@@ -329,6 +357,9 @@ static bool take_record(const void *record, void *arg) {
     struct taking *t = arg;
     struct ghost g = t->overflow ? ghost_from_overflow(&t->shard->ghosts, t->overflow->key_hash, record) : ghost_from(&t->shard->ghosts, record, t->others);
     if (!t->gone(&g, t->arg)) return false;
+    uint64_t flags = ((const uint64_t *)record)[t->others && !t->overflow ? 2 : 1];
+    set_counted(t->shard, &flags, GHOST_COUNTS_KEY, false);
+    if (g.field_hash == KIND_EXPIRY) set_counted(t->shard, &flags, GHOST_COUNTS_EXPIRY, false);
     t->shard->ghosts.timed -= g.field_hash == KIND_EXPIRY;
     if (g.learned) count_learned(&t->shard->ghosts, (uint64_t)-1);
     *cell_of(t->shard, &g) -= g.hash;
@@ -385,19 +416,22 @@ struct dropping {
     bool (*gone)(struct dot dot, const void *arg);
     const void *arg;
     enum kind kind; /* for the hook */
+    int64_t was_due; /* for the hook */
 };
 
 static bool is_dropped(const struct ghost *ghost, void *arg) {
     struct dropping *d = arg;
     bool goes = (d->element == KIND_KEY || ghost->field_hash == d->element) && (!d->in_scope || d->in_scope(ghost, d->scope)) && d->gone(ghost->dot, d->arg);
     if (goes && ghost_is_value(ghost)) d->kind = kind_of(ghost->field_hash);
+    if (goes && ghost->field_hash == KIND_EXPIRY && ghost->at_ms > d->was_due) d->was_due = ghost->at_ms;
     return goes;
 }
 
 static size_t drop(struct shard *shard, uint64_t key_hash, struct dropping *d) {
     d->kind = KIND_KEY;
+    d->was_due = INT64_MIN;
     size_t count = take(shard, key_hash, d->element, is_dropped, d);
-    if (count) shard->hooks->ghosts_removed(shard, key_hash, d->kind);
+    if (count) shard->hooks->ghosts_removed(shard, key_hash, d->kind, d->was_due);
     return count;
 }
 
@@ -409,7 +443,7 @@ size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_has
 
 void ghosts_drop_all_if(struct shard *shard, const uint64_t *only, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg) {
-    struct dropping d = {KIND_KEY, in_scope, scope, gone, arg, KIND_KEY};
+    struct dropping d = {KIND_KEY, in_scope, scope, gone, arg, KIND_KEY, INT64_MIN};
     if (only) drop(shard, *only, &d);
     for (uint64_t hash = 0; !only && ghosts_next_key(shard, hash, &hash);) {
         drop(shard, hash, &d);

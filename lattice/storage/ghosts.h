@@ -66,6 +66,8 @@ size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const
 /* Notes whether clients of other nodes use an evicted key, and returns what was noted before. A key that was just evicted counts as used. */
 bool ghosts_set_wanted(struct shard *shard, uint64_t key_hash, bool wanted);
 void ghosts_set_all_unwanted(struct shard *shard);
+/* Says whether the shard's count `evicted` includes the key, and its evicted expiry. Call it again after ghosts of the key were removed. */
+void ghosts_set_counted(struct shard *shard, uint64_t key_hash, bool counts_key, bool counts_expiry);
 /* Finds the evicted key with the least hash from `from` on. False: there is none. */
 bool ghosts_next_key(const struct shard *shard, uint64_t from, uint64_t *key_hash);
 

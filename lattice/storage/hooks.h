@@ -36,7 +36,7 @@ struct bare_write {
 
 struct hooks {
     /* To keep plain writes fast, element_changed is skipped for strings and for removals that leave no dead increments, unless `tells_all`
-     * is set. key_changed is skipped for live keys with an unchanged verdict, unless `tells_keys` is set. */
+     * is set. key_changed is skipped for live, whole keys with an unchanged verdict, unless `tells_keys` is set. */
     void (*element_changed)(struct shard *shard, const struct handle *handle, uint64_t hash_by);
     void (*key_changed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool was_live, bool has_new_verdict);
     /* A field or one of its terms has changed, at a key with terms. */
@@ -59,8 +59,9 @@ struct hooks {
     void (*needs_base)(struct shard *shard, uint64_t key_hash); /* a replayed patch needs this string, which may be spilled */
     void (*misses_patch)(struct shard *shard, uint64_t key_hash, bool is_due); /* its base or earlier deltas are missing */
     bool (*is_shed)(const struct shard *shard, uint64_t key_hash);             /* loading drops this key, so it blocks no delta */
-    /* A write has removed ghosts. `kind` is that of one of their values; KIND_KEY: they were all expiries and notes. */
-    void (*ghosts_removed)(struct shard *shard, uint64_t key_hash, enum kind kind);
+    /* A write has removed ghosts. `kind` is that of one of their values; KIND_KEY: they were all expiries and notes. `was_due` is
+     * the latest of the expiries, or INT64_MIN. */
+    void (*ghosts_removed)(struct shard *shard, uint64_t key_hash, enum kind kind, int64_t was_due);
     void (*folds)(struct shard *shard, bool begins); /* the next change of an element leaves its value as it is (replication/fold.c) */
     void (*merge_ends)(struct shard *shard);
 };

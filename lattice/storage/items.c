@@ -595,7 +595,8 @@ static struct key *settle_small_terms(struct shard *shard, struct key *key, uint
 void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
     bool live = key_live(key), renewed = form_of(key) == FORM_LOOSE && renew_verdict(shard, key);
     count_live(shard, key, was_live, live);
-    if (!live || renewed || shard->tells_keys || shard->tells_all) shard->hooks->key_changed(shard, key, hash, was_live, renewed);
+    bool may_have_ghosts = !shard_is_whole(shard) && (!was_live || key_is_partial(shard, hash));
+    if (!live || renewed || may_have_ghosts || shard->tells_keys || shard->tells_all) shard->hooks->key_changed(shard, key, hash, was_live, renewed);
 }
 
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {

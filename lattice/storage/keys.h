@@ -103,7 +103,7 @@ int64_t field_expiry(const struct shard *shard, const struct key *key, const str
 bool key_has_field_expiries(const struct key *key);                       /* ignores expired fields */
 double field_score(const struct shard *shard, const struct field *field); /* of a member of a sorted set */
 
-uint64_t shard_key_count(const struct shard *shard);      /* of all databases; needs no lock */
+uint64_t shard_key_count(const struct shard *shard);      /* in memory or on the SSD, of all databases; needs no lock */
 uint64_t shard_resident_count(const struct shard *shard); /* without keys on the SSD; needs no lock */
 uint64_t shard_expiring_count(const struct shard *shard); /* keys with a time to live; needs no lock */
 struct database_counts {
@@ -112,7 +112,7 @@ struct database_counts {
 struct database_ttls { /* estimates: cache/ttls.h */
     uint64_t mean_ms, timed_hashes;
 };
-struct database_counts shard_database_counts(const struct shard *shard, unsigned database); /* needs no lock */
+struct database_counts shard_database_counts(const struct shard *shard, unsigned database); /* with evicted keys; needs no lock */
 struct keys_at {                                                                            /* a cursor over the keys of all databases */
     const struct base *base;                                                                /* NULL: database 0 */
     size_t slot;

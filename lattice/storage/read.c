@@ -155,13 +155,14 @@ uint64_t shard_resident_count(const struct shard *shard) { return shown(&shard->
 struct database_counts shard_database_counts(const struct shard *shard, unsigned database) {
     struct database_counts others = {0};
     for (const struct base *base = __atomic_load_n(&shard->bases, __ATOMIC_ACQUIRE); base; base = base->next) {
-        struct database_counts counts = {shown(&base->live, &base->hidden.keys, &base->spilled.keys), shown(&base->timed, &base->hidden.timed, &base->spilled.timed)};
+        struct database_counts counts = {shown(&base->live, &base->hidden.keys, &base->evicted.keys), shown(&base->timed, &base->hidden.timed, &base->evicted.timed)};
         if (base->database == database) return counts;
         others.keys += counts.keys;
         others.expiring += counts.expiring;
     }
     if (database) return (struct database_counts){0};
-    return (struct database_counts){without(shard_key_count(shard), others.keys), without(shard_expiring_count(shard), others.expiring)};
+    return (struct database_counts){without(shown(&shard->live, &shard->hidden.keys, &shard->evicted.keys), others.keys),
+                                    without(shown(&shard->timed, &shard->hidden.timed, &shard->evicted.timed), others.expiring)};
 }
 
 static struct field *small_random(const struct key *key, enum key_type type, struct rng *rng) {

@@ -72,5 +72,7 @@ void storage_clear(struct shard *shard) {
         table_fini(&base->keys, &shard->account);
         __atomic_store_n(&base->live, 0, __ATOMIC_RELAXED);
         __atomic_store_n(&base->timed, 0, __ATOMIC_RELAXED);
+        __atomic_store_n(&base->evicted.keys, 0, __ATOMIC_RELAXED);
+        __atomic_store_n(&base->evicted.timed, 0, __ATOMIC_RELAXED);
     }
 }

@@ -41,7 +41,7 @@ struct base {
     unsigned database;
     struct table keys;
     uint64_t live, timed; /* this database's share of the shard's counts */
-    struct hidden hidden, spilled;
+    struct hidden hidden, spilled, evicted;
 };
 
 /* The overflow ghosts of a large collection. Its expiries, and at least one ghost, stay in `others`. */
@@ -113,6 +113,7 @@ struct shard {
     uint64_t timed;          /* of `expiring`, those without PERSIST */
     struct hidden hidden;    /* of `live` and `timed`, the keys that are held */
     struct hidden spilled;   /* visible keys that are entirely on the SSD */
+    struct hidden evicted;   /* keys and expiries that only ghosts stand for, including `spilled` */
     uint64_t retired_writes; /* writes that the vector no longer lists */
     struct shard_paths paths;
     uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */

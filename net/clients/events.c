@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "net/clients/evicted_names.h"
 #include "net/clients/host.h"
 #include "net/clients/pubsub_leaves.h"
 #include "net/options.h"
@@ -12,6 +13,7 @@ struct events {
     struct shard_observer observer;
     pthread_mutex_t switching; /* held while the shards begin or end to tell of changes; taken before their locks */
     bool on;
+    struct evicted_names names; /* guarded by `switching` */
     _Atomic int64_t of_leaves;
 };
 
@@ -51,6 +53,7 @@ static void on_changed(void *arg, const struct shard_change *change) {
     event->sum += change->by;
     switch (change->kind) {
     case CHANGE_ELEMENT:
+        if (event->type == KEY_STRING && event->added && !change->lives) break; /* counters of the replaced key go last */
         if (change->type != KEY_GROUP || event->type == KEY_NONE) event->type = change->type;
         *(change->lives ? &event->added : &event->removed) = true;
         break;
@@ -217,7 +220,14 @@ void events_choose(struct events *e) {
         shard_observe_changes(node->shards[i], on ? &e->observer : NULL);
         shard_unlock(node->shards[i]);
     }
+    if (!on) evicted_names_fini(&e->names, e->host->node);
     e->on = on;
+    pthread_mutex_unlock(&e->switching);
+}
+
+void events_tick(struct events *e) {
+    if (pthread_mutex_trylock(&e->switching) != 0) return;
+    if (e->on) evicted_names_tick(&e->names, e->host->node);
     pthread_mutex_unlock(&e->switching);
 }
 
@@ -242,6 +252,7 @@ void events_free(struct events *e) {
         shard_observe_changes(node->shards[i], NULL);
         shard_unlock(node->shards[i]);
     }
+    evicted_names_fini(&e->names, e->host->node);
     pthread_mutex_destroy(&e->switching);
     mem_free(e);
 }

@@ -58,6 +58,7 @@ struct events *events_new(struct host *host);
 void events_free(struct events *e);
 /* Call it when the option may have changed. No shard may be locked. */
 void events_choose(struct events *e);
+void events_tick(struct events *e); /* about every 100 ms. No shard may be locked */
 void events_choose_for_leaves(struct events *e, int64_t classes); /* the union of their options. No shard may be locked */
 /* The stored name: see lattice/values/database.h. */
 static inline struct bytes event_key(const struct key_event *event) { return bytes_of(event->name, event->name_len); }

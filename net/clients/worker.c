@@ -1,6 +1,7 @@
 #include "net/clients/worker.h"
 
 #include "net/clients/accounts.h"
+#include "net/clients/events.h"
 #include "net/clients/scripts.h"
 #include "net/clients/session.h"
 #include "net/options.h"
@@ -191,5 +192,6 @@ void worker_tick(struct worker *w) {
     atomic_store_explicit(&w->alive_us, now_us, memory_order_relaxed);
     hotkeys_cool(&w->hotkeys, now_us);
     accounts_follow_cluster(w->host, false);
+    if (w->number == 0 && !atomic_load(&w->host->loading)) events_tick(w->host->events);
     routing_tick(w);
 }

@@ -111,13 +111,9 @@ static void note_session(struct key *key, void *found) {
 /* Looks at the first keys of each database, which are in the order of their hashes. */
 static bool shows_sessions(struct shard *shard, int64_t now_ms) {
     bool found = false;
-    uint64_t left = shard_key_count(shard);
-    if (!left || !shard_try_lock_closed(shard)) return false;
-    for (unsigned i = 0; i < DATABASES_MAX && left; i++) {
-        uint64_t keys = shard_database_counts(shard, i).keys;
-        if (keys) shard_key_scan(shard, i, 0, KEYS_A_SHARD, now_ms, note_session, &found);
-        left = sub_or_zero(left, keys);
-    }
+    if (!shard_key_count(shard) || !shard_try_lock_closed(shard)) return false;
+    for (unsigned i = 0; i < DATABASES_MAX; i++)
+        if (shard_database_counts(shard, i).keys) shard_key_scan(shard, i, 0, KEYS_A_SHARD, now_ms, note_session, &found);
     shard_unlock(shard);
     return found;
 }

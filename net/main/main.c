@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
 
@@ -415,6 +416,13 @@ static bool open_log(struct app *a) {
     return opened;
 }
 
+/* The kernel would fill the holes of the heap, which the allocator has given back, to make huge pages. */
+static void disable_huge_pages(void) {
+    if (prctl(PR_SET_THP_DISABLE, 1UL, 0UL, 0UL, 0UL) == 0) return;
+    log_line(LOG_WARNING, "cannot disable transparent huge pages: %s. If /sys/kernel/mm/transparent_hugepage/enabled is 'always', set it to 'madvise'",
+             strerror(errno));
+}
+
 static int run_main(int argc, char **argv) {
     struct app a = {.config = options_new()};
     if (argc == 2 && (!strcmp(argv[1], "--help") || !strcmp(argv[1], "-h"))) return help(&a);
@@ -426,6 +434,7 @@ static int run_main(int argc, char **argv) {
     if (!load_options(&a, argc, argv)) return complain(&a);
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
     if (!open_log(&a)) return complain(&a);
+    if (config_bool(a.config, OPTION_DISABLE_THP)) disable_huge_pages();
     if (!strings_hash_all_bytes())
         log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");
     if (tls_is_wanted(a.config)) tls_reuse_buffers();

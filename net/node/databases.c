@@ -52,15 +52,18 @@ void databases_swap(struct node *node, unsigned a, unsigned b, int64_t now_ms) {
     use(&node->databases, &order);
 }
 
-uint64_t databases_count_keys(const struct node *node) {
+static uint64_t count_shown(const struct node *node, uint64_t (*count)(const struct shard *shard)) {
     uint64_t keys = 0, hidden = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         const struct shard *shard = node->shards[i];
-        keys += shard_key_count(shard);
+        keys += count(shard);
         hidden += shard_database_counts(shard, DATABASE_SETTINGS).keys + shard_database_counts(shard, DATABASE_REVOKED).keys;
     }
     return sub_or_zero(keys, hidden);
 }
+
+uint64_t databases_count_keys(const struct node *node) { return count_shown(node, shard_key_count); }
+uint64_t databases_count_resident(const struct node *node) { return count_shown(node, shard_resident_count); }
 
 void databases_flush(struct node *node, uint32_t index, int64_t now_ms) {
     struct shard *shard = node->shards[index];

@@ -25,7 +25,8 @@ void databases_look(struct node *node, uint32_t shard);
 void databases_swap(struct node *node, unsigned a, unsigned b, int64_t now_ms);
 /* FLUSHALL of one shard, which is locked. The list stays. */
 void databases_flush(struct node *node, uint32_t shard, int64_t now_ms);
-uint64_t databases_count_keys(const struct node *node); /* of clients; it takes no lock */
+uint64_t databases_count_keys(const struct node *node); /* of clients, in memory or on the SSD; it takes no lock */
+uint64_t databases_count_resident(const struct node *node); /* only those in memory */
 /* For transactions, which may select several databases. */
 struct database_order databases_order(const struct databases *databases);
 static inline unsigned databases_stored(const struct databases *databases, unsigned selected) {

@@ -178,6 +178,7 @@ bool oom_limit_resets(struct node *node, uint64_t most) {
     if (!over) return true;
     int64_t now_us = node_now(node).mono_us;
     if (!since_us) atomic_store(&s->resets_us, since_us = now_us);
+    if (now_us < atomic_load(&node->room.oversized.resets_us)) return false;
     bool is_urgent = over > oom_overdraft(most) || now_us - since_us >= oom_patience_us(node);
     if ((!is_urgent && now_us - since_us < RESETS_US) || now_us < atomic_load(&s->again_us)) return false;
     struct eviction how = room_eviction(node);

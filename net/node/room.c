@@ -85,6 +85,8 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->room.spare, in_steps ? SPARE_ALL : 0); /* until the shards have the memory to remember uses */
     atomic_store(&node->memory.step, step_for(node, most));
     atomic_store(&node->room.late, 0);
+    atomic_store(&node->room.oversized.staying_bytes, 0);
+    atomic_store(&node->room.oversized.again_us, 0);
     atomic_store(&node->room.again_us, 0);
     atomic_store(&node->room.oom.surplus, 0);
     atomic_store(&node->memory.is_rough, !most);
@@ -261,6 +263,7 @@ static uint32_t next_shard(struct node *node, struct eviction *how, uint32_t vai
 static uint64_t bytes_over(const struct node *node, uint64_t most) {
     uint64_t used = node_mem_about(node);
     most += atomic_load_explicit(&node->room.spare, memory_order_relaxed) + atomic_load_explicit(&node->room.late, memory_order_relaxed);
+    most += atomic_load_explicit(&node->room.oversized.staying_bytes, memory_order_relaxed);
     if (used > most && atomic_load_explicit(&node->room.policy, memory_order_relaxed) != ROOM_NOEVICTION) most += budget_excess(node);
     return used > most ? used - most : 0;
 }
@@ -295,7 +298,8 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
     unsigned spares = how.spares;
     while ((over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
-        if (!how.replays && node_reclaim(node, true)) continue;
+        if (!how.replays && (oversized_evict(node) || node_reclaim(node, true))) continue;
+        if (!bytes_over(node, most)) continue; /* another thread has freed a large key meanwhile */
         how.idleness_min = 0;
         uint32_t shard = vain < SPARING_MOST ? next_shard(node, &how, vain, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
@@ -609,7 +613,7 @@ static bool note_room(struct room *room) {
 }
 
 static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
-    while (node_mem_about(node) > most && node_reclaim(node, true)) continue;
+    while (node_mem_about(node) > most && (oversized_evict(node) || node_reclaim(node, true))) continue;
     budget_keep(node);
     if (node->tier && room_spill(node) == ROOM_SPILL_DONE) return true;
     if (spill_is_coming(node)) return await_spill(node, most, policy);
@@ -633,7 +637,7 @@ bool room_make(struct node *node) {
     if (atomic_load(&node->room.replays)) return true; /* a delete would take only the writes that are loaded so far; room_loading.c makes room */
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     bool fits = fit_data(node, most, policy);
-    return (policy == ROOM_NOEVICTION || oom_limit_resets(node, most)) && fits;
+    return (policy == ROOM_NOEVICTION || oom_limit_resets(node, most)) && fits && !atomic_load(&node->room.oversized.staying_bytes);
 }
 
 bool room_shrinks(const struct node *node) {
@@ -679,6 +683,8 @@ enum room_admits room_admits(const struct node *node) {
     bool takes_any = atomic_load(&node->room.policy) > ROOM_VOLATILE_TTL, is_smaller = company == COMPANY_HEARD || company == COMPANY_CUT_OFF;
     if (room_evicts(node) && oom_is_below_floor(node) && (is_smaller || (takes_any && (company != COMPANY_ALONE || node->tier)))) return ROOM_TAKES;
     if (room_evicts(node) && takes_any && node_has_slow(node)) return ROOM_TAKES;
+    if (atomic_load(&node->room.oversized.staying_bytes) && node_mem_about(node) > atomic_load(&node->room.most))
+        return atomic_load(&node->room.oversized.is_exempt) ? ROOM_REFUSES : ROOM_WAITS;
     if (room_is_coming(node)) return ROOM_WAITS;
     return oom_resets_are_overdue(node) || is_over_limit(node) ? ROOM_REFUSES : ROOM_TAKES;
 }
@@ -687,6 +693,7 @@ enum room_admits room_admits(const struct node *node) {
 
 bool room_is_short(const struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
+    if (atomic_load(&node->room.oversized.staying_bytes)) return atomic_load(&node->room.oversized.is_exempt);
     return most && bytes_over(node, most) && !room_is_coming(node);
 }
 
@@ -721,6 +728,6 @@ void room_follow(struct node *node) {
     if (used <= most) budget_keep(node), oom_limit_resets(node, most);
     if (used <= most - most / 8) oom_end(&room->oom);
     if (used <= most && atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) atomic_store(&room->spill.had_room, true);
-    if (used <= most) note_room(room);
+    if (used <= most) note_room(room), oversized_evict(node); /* notes that such a key has gone */
     say_whether_it_fills(node, most);
 }

@@ -27,6 +27,7 @@
 #include "lattice/shard.h"
 #include "net/node/room_shedding.h"
 #include "net/node/oom.h"
+#include "net/node/oversized.h"
 #include "persist/replay.h"
 
 /* In the order of the choices of maxmemory-policy. */
@@ -48,6 +49,7 @@ struct room {
     _Atomic int64_t tried_us; /* when the last round was */
     _Atomic uint64_t tried_bytes; /* the memory after the last long search. If it grows much, the next one does not wait */
     struct oom oom;
+    struct oversized oversized;
     _Atomic int64_t heard_us; /* until then, peers may not have told which keys they use */
     _Atomic unsigned followed; /* the company and its traits that the shards were told of */
     struct {

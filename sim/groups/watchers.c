@@ -151,8 +151,7 @@ void watchers_check(struct trial *t) {
     enum upset upset = (enum upset)trial_draw(t, t->swarm->voters ? UPSETS : UPSET_ELECTION);
     unsigned database = upset == UPSET_ELECTION ? DATABASES : upset == UPSET_RULE ? RULE_DATABASE : trial_draw(t, DATABASES);
     uint32_t home = trial_draw(t, t->nodes), writer = (home + 1) % t->nodes;
-    bool drops_values = (t->swarm->rooms || t->swarm->caps) && !t->has_lifted_limits;
-    if (t->has_failed || !has_level(t) || excuse(EXCUSE_EVENTS_UNJUDGED, drops_values)) return;
+    if (t->has_failed || !has_level(t)) return;
     services_await_leader(t);
     for (uint32_t i = 0; i < t->nodes; i++) server_set_events(t, i, "Exs");
     if (upset == UPSET_RULE && trial_draw(t, 2)) change_rule(t);

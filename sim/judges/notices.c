@@ -63,6 +63,17 @@ static void ask(struct client *c, const char *line) {
     resp_client_data(c->noticer_resp, &query, &c->noticer_reply);
 }
 
+/* A GET of such a key might wait, and its reply would be taken for that of the next key. */
+static bool is_evicted(struct node *node, uint64_t number) {
+    char key[32];
+    (void)snprintf(key, sizeof key, "note:%llu", (unsigned long long)number);
+    struct shard *shard = node->shards[node_shard_of(node, bytes_str(key))];
+    shard_lock(shard);
+    bool has_ghosts = shard_has_ghosts(shard, shard_ref(shard, bytes_str(key)).hash);
+    shard_unlock(shard);
+    return has_ghosts;
+}
+
 static void read_key(void *arg) {
     const struct reading_now *q = arg;
     struct client *c = &q->r->clients[q->index];
@@ -79,7 +90,7 @@ static void read_key(void *arg) {
     }
     client_hears(c);
     struct reading *reading = &q->reader->of[q->number % NOTICES];
-    if (!q->number || reading->number == q->number) return;
+    if (!q->number || reading->number == q->number || is_evicted(c->host.node, q->number)) return;
     (void)snprintf(line, sizeof line, "GET note:%llu\r\n", (unsigned long long)q->number);
     ask(c, line);
     if (c->noticer_reply.data[0] == '$') *reading = (struct reading){.number = q->number};
@@ -110,7 +121,6 @@ static void write_key(struct run *r, struct notices *n, uint32_t index, int64_t 
 void notices_act(struct run *r, struct notices *n, uint32_t index, int64_t life_ms) {
     struct rng *rng = world_rng(r->world);
     if (excuse(EXCUSE_TTL_OWN_CLOCK, !knows_the_time(r, index))) return;
-    if (excuse(EXCUSE_EVENTS_UNJUDGED, swarm_limit(&r->swarm, index))) return;
     if (n->last < 3 || rng_percent(rng, 25)) {
         write_key(r, n, index, life_ms);
     } else {

@@ -1,6 +1,8 @@
 #include "sim/recount/shard.h"
 
+#include "lattice/cache/awaited.h"
 #include "lattice/cache/state.h"
+#include "lattice/storage/ghosts.h"
 
 static const char *check_hidden(const struct shard *shard) {
     uint64_t count = 0;
@@ -11,6 +13,24 @@ static const char *check_hidden(const struct shard *shard) {
         count++;
     }
     return count == shard->hidden.keys ? NULL : "the count of hidden keys";
+}
+
+static const char *check_evicted(const struct shard *shard) {
+    struct hidden counts = {0};
+    bool has_names = false;
+    for (uint64_t hash = 0; ghosts_next_key(shard, hash, &hash);) {
+        const struct key *key = shard_key_by_hash(shard, hash);
+        const struct awaited_key *named = watched_awaited(shard, hash);
+        bool lives = key && key_live(key), exists = (lives || ghosts_have_value(shard, hash)) && !held_find(shard, hash);
+        int64_t at_ms = ghosts_expiry(shard, hash, &(uint32_t){0});
+        counts.keys += exists && !lives;
+        counts.timed += exists && at_ms != INT64_MIN && at_ms != EXPIRY_NEVER && !(key && key_has_expiry(key));
+        has_names |= named && (named->has_expired || ghosts_have_value(shard, hash));
+        if (!++hash) break;
+    }
+    if (!has_names && watched_names_bytes(shard)) return "a name is kept of a key that is not evicted";
+    if (counts.timed != shard->evicted.timed) return "the count of evicted keys that expire";
+    return counts.keys == shard->evicted.keys ? NULL : "the count of evicted keys";
 }
 
 static const char *check_log(const struct shard *shard) {
@@ -24,6 +44,7 @@ static const char *check_log(const struct shard *shard) {
 const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
     const char *wrong = keys_recount(shard, facts);
     if (!wrong) wrong = check_hidden(shard);
+    if (!wrong) wrong = check_evicted(shard);
     if (!wrong && mend_is_due(shard) && !shard->may_mend) wrong = "repairs are due, and may_mend is not set";
     return wrong ? wrong : check_log(shard);
 }

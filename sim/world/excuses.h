@@ -32,7 +32,6 @@
     X(APP_AFTER_DEL)                                                                                                                       \
     X(SESSION_OUTLIVES)                                                                                                                    \
     X(APPEND_OTHER_EXPIRY)                                                                                                                 \
-    X(EVENTS_UNJUDGED)                                                                                                                     \
     X(EVENTS_TIME_STEP)                                                                                                                    \
     X(REVOKE_WRONG_CLOCK)                                                                                                                  \
     X(PURGE_WRONG_CLOCK)                                                                                                                   \

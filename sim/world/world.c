@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "net/clients/events.h"
+#include "net/clients/tracking.h"
 #include "net/node/room_loading.h"
 #include "net/node/mesh.h"
 #include "sim/world/world_state.h"
@@ -117,6 +118,7 @@ static bool runs(struct sim_node *n, uint64_t *ends, void (*code)(void *arg), vo
     if (memory_run(n->memory, code, arg)) return true;
     n->world->deaths++;
     events_take(); /* they are in a variable of the thread, which all nodes share here */
+    tracking_runs(NULL);
     bool dark = node_is_dark(n);
     ++*(dark ? &n->world->stats.blackouts : ends);
     if (n->world->verbose && dark) printf("%10lld n%u ends during a disk operation%s\n", (long long)n->world->now_us, n->index, n->dark_power ? ", with its machine" : "");

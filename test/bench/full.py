@@ -136,7 +136,7 @@ def mixed_on(name, most, args, model):
     print("    by phase (warm-up, down, up, ...): " + ", ".join(f"{p.hit_percent:.1f} of {p.requests}" for p in phases))
     print(f"    refused writes, of {warm.writes + tally.writes}: {errors(warm.refused + tally.refused)}")
     print(f"    failed reads: {errors(warm.failed_reads + tally.failed_reads)}")
-    print("    keys in the end: " + ", ".join(str(end.get("db0", {}).get("keys", 0)) for end in ends))
+    print("    keys in the end: " + ", ".join(str(end.get("keys_in_memory", end.get("db0", {}).get("keys", 0))) for end in ends))
     print("    " + growth(name, nodes.peak_rss, most), flush=True)
     return tally.hit_percent(*aside.KINDS), phases
 

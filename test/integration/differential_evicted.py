@@ -13,7 +13,7 @@ import sys
 import time
 
 from differential import CHECKS, Connection, Difference, Transaction, explain, is_error, judge, lag, must
-from evicted_grammar import DATABASES, OF_HELD_KEYS, SEVERAL, Rounds, Step, several_of, values, words
+from evicted_grammar import DATABASES, SEVERAL, Rounds, Step, several_of, values, words
 from grammar import SCRIPTS
 from servers import PATIENCE, Cluster, until
 
@@ -36,10 +36,10 @@ def number_in_info(connection, section, name):
 class Small:
     """A client of the small node. Before each of its commands, the large node gets the client's writes and the small one evicts."""
 
-    peers, of_held_keys = 1, OF_HELD_KEYS
+    peers = 1
 
-    def __init__(self, port, large, evicts):
-        self.client, self.control, self.large = Connection(port), Connection(port), large
+    def __init__(self, port, evicts):
+        self.client, self.control = Connection(port), Connection(port)
         self.eviction = [b"DEBUG", b"EVICT"] if evicts else [b"EXISTS", b"no such key"]
         self.wait, self.waited = [b"WAIT", b"%d" % self.peers, b"20000"], b":%d" % self.peers
         self.in_transaction = False
@@ -58,7 +58,7 @@ class Small:
     def ask(self, *command):
         self.evict()
         name = command[0].upper()
-        reply = (self.large if name in self.of_held_keys else self.client).ask(*command)
+        reply = self.client.ask(*command)
         if name == b"EXEC" or name in (b"MULTI", b"DISCARD") and not is_error(reply):
             self.in_transaction = name == b"MULTI"
         return reply
@@ -87,7 +87,7 @@ class Sides:
 
     def __init__(self, cluster, evicts):
         self.large, self.waiter = Connection(cluster.ports[-1]), Connection(cluster.ports[0])
-        self.small = self.new_small(cluster.ports[0], self.large, evicts)
+        self.small = self.new_small(cluster.ports[0], evicts)
         self.redis = {who: Connection(cluster.redis.port) for who in ("small", "large", "waiter")}
         self.allowed = {}
 
@@ -156,8 +156,8 @@ class Sides:
         judge(command, self.small.ask(*command), self.redis["small"].ask(*command), self.allowed, [])
 
     def held_keys(self):
-        """Some of the keys of the client's database that are in the small node's memory."""
-        return [self.small.client.ask(b"RANDOMKEY")] if self.small.client.ask(b"DBSIZE") != b":0" else []
+        """How many keys are in the small node's memory."""
+        return number_in_info(self.small.control, b"memory", b"keys_in_memory")
 
 
 # ------------------------------------------------------------------- clients that wait
@@ -208,7 +208,7 @@ def check_that_all_is_evicted(r, sides):
         sides.stock("small", [[b"SELECT", database], *itertools.chain(*values(r))])
         sides.small.evict()
         held = sides.held_keys()
-        must(held == [], words(b"RANDOMKEY"), held, "(the small node still holds these keys of database %s)" % database.decode())
+        must(not held, words(b"DEBUG EVICT"), held, "(the small node still holds keys of database %s)" % database.decode())
 
 
 def difference_in(connect, protocol, steps):

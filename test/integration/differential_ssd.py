@@ -14,12 +14,10 @@ LISTINGS = "DBSIZE\nKEYS *\nSCAN 0 COUNT 100000 [TYPE type]"
 
 
 class Alone(Small):
-    peers, of_held_keys = 0, ()
+    peers = 0
 
 
 class ListingRounds(Rounds):
-    left_out = ()
-
     def __init__(self, r):
         super().__init__(r)
         self.lines += lines(LISTINGS) * 6

@@ -10,7 +10,6 @@ from grammar import ALL_KEYS, KEYS, POOLS, WAITS, Generator, parse, without_scri
 Step = collections.namedtuple("Step", "who command is_stock", defaults=[False])
 
 DATABASES = [b"0", b"1", b"2", b"15"]
-OF_HELD_KEYS = {b"DBSIZE", b"RANDOMKEY"}  # these show only the keys that a node holds
 # Runs several commands, and returns their replies. ARGV has the number of words of each command, and then these words.
 SEVERAL = (b"local replies, at = {}, 1 while at <= #ARGV do local words = tonumber(ARGV[at]) "
            b"replies[#replies + 1] = redis.pcall(unpack(ARGV, at + 1, at + words)) at = at + words + 1 end return replies")
@@ -100,8 +99,6 @@ def several_of(command):
 
 
 class Rounds(Generator):
-    left_out = OF_HELD_KEYS
-
     def __init__(self, r):
         super().__init__(r)
         self.lines += lines(FREQUENT) * 4 + lines("FLUSHDB") * 20  # grammar.RARE lets one FLUSHDB in 20 pass
@@ -113,7 +110,7 @@ class Rounds(Generator):
     def is_comparable(self, command):
         """OBJECT FREQ tells how an eviction policy counts, which differs from Redis by design."""
         inner = [word.upper() for word in without_script(command)]
-        return inner[0] not in self.left_out and inner[:2] != [b"OBJECT", b"FREQ"]
+        return inner[:2] != [b"OBJECT", b"FREQ"]
 
     def single(self, wrong):
         return next(filter(self.is_comparable, iter(lambda: Generator.command(self, wrong), None)))

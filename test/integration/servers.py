@@ -94,6 +94,10 @@ def digest(client):
     return client.execute_command("ANNEAL", "DIGEST")
 
 
+def keys_in_memory(client):
+    return int(client.info("memory")["keys_in_memory"])
+
+
 def connected(clients):
     """All nodes hear all others; clients: one of each."""
     until(lambda: all(c.info("replication")["peers_up"] == len(clients) - 1 for c in clients))

@@ -11,7 +11,7 @@ import redis
 from certificates import Authority
 from groups import client, grouped, plan, settle
 from made_up_aws import Aws
-from servers import SERVER, Cluster, connected, free_port, until
+from servers import SERVER, Cluster, connected, free_port, keys_in_memory, until
 from test_export import FAR_MS, INSPECT, LIBRARY, run, state_in
 from test_store_memory import CACHE, OPTIONS, on_bucket
 from voters import voting
@@ -142,7 +142,7 @@ def test_through_a_node_that_evicts_and_while_its_peer_is_down(path):
         connected([large, small])
         write_pages(large)
         tool("backup", path, cluster.ports[1])
-        assert restored_pages(path) == PAGES and small.dbsize() < len(PAGES)
+        assert restored_pages(path) == PAGES and keys_in_memory(small) < len(PAGES)
         cluster.nodes[1].kill()
         tool("backup", path, cluster.ports[0], "--patience", 0, fails_with="unreachable")
         assert call(INSPECT, path, "verify")[0] == 0

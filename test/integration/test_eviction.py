@@ -4,7 +4,7 @@ import subprocess
 import pytest
 import redis
 
-from servers import Cluster, agree, connected, until
+from servers import Cluster, agree, connected, keys_in_memory, until
 
 VALUE = "x" * 200
 
@@ -117,8 +117,8 @@ def pair():
 
 def test_a_small_node_serves_all_data_of_a_large_one(pair):
     large, small = pair
-    assert large.dbsize() == 15000 and small.dbsize() < 6000
-    assert small.info("memory")["evicted_values"] == 15000 - small.dbsize()
+    assert large.dbsize() == 15000 and keys_in_memory(small) < 6000
+    assert small.info("memory")["evicted_values"] == 15000 - keys_in_memory(small)
     for i in range(0, 15000, 13):
         assert small.get(f"key:{i}") == f"{i}:{VALUE}".encode()
     assert small.mget([f"key:{i}" for i in range(20)]) == [f"{i}:{VALUE}".encode() for i in range(20)]
@@ -170,7 +170,7 @@ def test_without_the_other_node_evicted_values_are_missed_and_not_lost(pair):
 def test_a_node_that_has_room_again_gets_all_values(pair):
     _, small = pair
     small.config_set("maxmemory", "0")
-    until(lambda: small.dbsize() == 15000)
+    until(lambda: keys_in_memory(small) == 15000)
 
 
 def test_memory_usage_says_what_a_key_takes(lone):

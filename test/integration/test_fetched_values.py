@@ -4,7 +4,7 @@ import os
 import pytest
 import redis
 
-from servers import Cluster, agree, connected, until
+from servers import Cluster, agree, connected, keys_in_memory, until
 
 pytestmark = pytest.mark.long
 
@@ -26,7 +26,7 @@ def test_fetched_values_and_their_patches_survive_a_kill():
         distant.save()
         assert distant.info("all")["evicted_values"] == len(pages)
         distant.config_set("maxmemory", "100mb")
-        until(lambda: distant.dbsize() == len(pages))
+        until(lambda: keys_in_memory(distant) == len(pages))
         near.append("page:0", "more")
         pages["page:0"] += b"more"
         agree([near, distant])

@@ -152,7 +152,7 @@ def test_a_route_turns_to_the_node_with_all_keys_and_a_scan_goes_on():
         until(lambda: target_of(clients, 0, (1, 2)) == 2, 60)
         for at in range(30):
             clients[0].mset({f"{THERE}{at}:{n}": "x" * 1000 for n in range(100)})
-        assert clients[0].dbsize() == 3300 > int(clients[1].info("keyspace")["db0"]["keys"])
+        assert clients[0].dbsize() == 3300 > int(clients[1].info("memory")["keys_in_memory"])
         assert found.union(scan) == early
 
 

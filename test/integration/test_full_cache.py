@@ -13,7 +13,7 @@ import urllib.request
 import pytest
 import redis
 
-from servers import PATIENCE, Cluster, agree, connected, free_port, freeze, until
+from servers import PATIENCE, Cluster, agree, connected, free_port, freeze, keys_in_memory, until
 
 MB = 1 << 20
 LARGE = 0
@@ -220,11 +220,11 @@ def test_nodes_that_fill_up_with_counters_stay_full():
         sizes = []
         for turn in range(100):
             count_views(cache.clients[0], turn)
-            sizes.append(cache.clients[0].dbsize())
+            sizes.append(keys_in_memory(cache.clients[0]))
         assert max(sizes) < 40_000
         assert min(sizes[sizes.index(max(sizes)):]) > max(sizes) / 2
         agree(cache.clients)
-        assert cache.clients[1].dbsize() > max(sizes) / 2
+        assert keys_in_memory(cache.clients[1]) > max(sizes) / 2
 
 
 @pytest.mark.parametrize("reader, writer", [(0, 1), (1, 0)])
@@ -280,7 +280,8 @@ def test_cold_keys_go_before_hot_ones_whatever_their_type_and_database(hot_db, c
             assert not lost_pages(hot, range(100), "hot"), f"in turn {turn}"
             for_each(cold, range(200 * turn, 200 * turn + 200), write)
             cold.wait(1, PATIENT_MS)
-        assert hot.dbsize() == 100 and cold.dbsize() < 10_000
+        hot.config_set("evicted-reads-ms", 0)  # only values in memory are found
+        assert not lost_pages(hot, range(100), "hot") and hot.dbsize() == 100 and cold.dbsize() < 10_000
         keeps_limit(hot)
 
 
@@ -292,7 +293,7 @@ def test_a_small_node_serves_more_than_it_holds_in_any_database(swapped):
             cache.clients[1].swapdb(1, 0)
         agree(cache.clients)
         large, small = (cache.client(i, db=0 if swapped else 1) for i in (0, 1))
-        assert large.dbsize() == 3000 and small.dbsize() < 1100
+        assert large.dbsize() == 3000 and keys_in_memory(small) < 1100
         assert not lost_pages(small, range(3000))
         keeps_limit(small)
 
@@ -477,7 +478,7 @@ def test_a_consumer_that_waits_for_an_evicted_stream_gets_the_next_entry(pair):
     pair.evict()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         waiting = pool.submit(pair.small.xreadgroup, "workers", "one", {"jobs": ">"}, block=PATIENT_MS)
-        until(lambda: field(pair.small, "blocked_clients") and pair.small.dbsize())
+        until(lambda: field(pair.small, "blocked_clients") and keys_in_memory(pair.small))
         pair.evict()
         entry = pair.large.xadd("jobs", {"job": "2"})
         assert waiting.result() == [["jobs", [(entry, {"job": "2"})]]]
@@ -625,7 +626,7 @@ def test_a_large_node_is_ready_when_it_has_the_values():
             cache.nodes[i].kill()
             cache.start(i, "--join-patience-ms", "60000", loaded=False)
             until(lambda: cache.is_ready(i))
-            assert cache.clients[i].dbsize() == len(PAGES)
+            assert keys_in_memory(cache.clients[i]) == len(PAGES)
 
 
 def test_large_nodes_that_restart_in_turn_lose_no_value():
@@ -636,7 +637,7 @@ def test_large_nodes_that_restart_in_turn_lose_no_value():
             assert cache.nodes[i].stop() == 0
             cache.start(i, "--join-patience-ms", "60000", loaded=False)
             until(lambda: cache.is_ready(i))
-        until(lambda: cache.clients[1].dbsize() == len(PAGES))
+        until(lambda: keys_in_memory(cache.clients[1]) == len(PAGES))
         assert not lost_pages(cache.clients[0], PAGES)
 
 
@@ -651,7 +652,7 @@ def test_a_node_that_stops_hands_over_the_values_that_only_it_has(room):
         agree(cache.clients)
         small.config_set("maxmemory", room)
         assert cache.nodes[0].stop() == 0
-        assert small.dbsize() == len(PAGES) and not lost_pages(small, PAGES)
+        assert keys_in_memory(small) == len(PAGES) and not lost_pages(small, PAGES)
         assert LOST not in cache.nodes[0].output()
 
 
@@ -664,7 +665,7 @@ def test_a_node_leaves_only_when_a_peer_with_room_has_its_values(room):
         small.config_set("maxmemory", room)
         assert large.execute_command("ANNEAL", "LEAVE")
         cache.nodes[0].kill()
-        assert small.dbsize() == len(PAGES) and not lost_pages(small, PAGES)
+        assert keys_in_memory(small) == len(PAGES) and not lost_pages(small, PAGES)
 
 
 def test_a_node_that_stops_logs_how_many_values_no_peer_has_room_for():
@@ -675,7 +676,7 @@ def test_a_node_that_stops_logs_how_many_values_no_peer_has_room_for():
         keeps_limit(small)
         assert cache.nodes[0].stop() == 0
         said = re.search(rf"(\d+) {LOST}|{LOST}\D*(\d+)", cache.nodes[0].output())
-        assert said and int(said[1] or said[2]) == pytest.approx(len(PAGES) - small.dbsize(), rel=0.05)
+        assert said and int(said[1] or said[2]) == pytest.approx(len(PAGES) - keys_in_memory(small), rel=0.05)
 
 
 # ------------------------------------------------------------------ the limit holds for the process

@@ -86,3 +86,12 @@ def test_a_key_of_memcached_may_be_called_noreply(cluster):
     with socket.create_connection(("127.0.0.1", cluster.memcached[0]), 60) as s:
         s.sendall(b"delete noreply\r\nversion\r\n")
         assert s.makefile("rb").readline() == b"NOT_FOUND\r\n"
+
+
+def test_transparent_huge_pages_are_disabled_by_default(cluster):
+    def is_enabled(pid):
+        with open(f"/proc/{pid}/status") as status:
+            return "THP_enabled:\t1" in status.read()
+
+    with Cluster(1, "--disable-thp", "no") as allowed:
+        assert not is_enabled(cluster.nodes[0].pid()) and is_enabled(allowed.nodes[0].pid()) == is_enabled("self")

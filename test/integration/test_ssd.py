@@ -11,7 +11,7 @@ import redis
 
 import groups
 import stores
-from servers import SERVER, Cluster, Server, connected, free_port, hosts_are_private, until
+from servers import SERVER, Cluster, Server, connected, free_port, hosts_are_private, keys_in_memory, until
 
 MB = 1 << 20
 MEMORY = 2 * MB
@@ -482,7 +482,7 @@ def test_the_store_has_the_values_that_an_edge_has_evicted(tmp_path):
         edge.bgsave()
         stores.checkpointed(large)
         values = change(edge, values)
-        assert edge.dbsize() < len(values)
+        assert keys_in_memory(edge) < len(values)
         stores.flushed(edge, large)
         check(restored(cluster, []), values)
 

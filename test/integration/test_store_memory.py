@@ -9,7 +9,7 @@ import time
 import pytest
 
 from made_up_aws import Aws
-from servers import CLOCK, Cluster, agree, connected
+from servers import CLOCK, Cluster, agree, connected, keys_in_memory
 from stores import checkpointed, connect, flushed, on_directory, store_info, until, wipe
 
 pytestmark = pytest.mark.long
@@ -132,7 +132,7 @@ def test_a_store_that_fits_comes_back_whole_although_deletes_are_read_late(tmp_p
         flushed(deleter)
         cluster.own[0] = CACHE
         small = restored(cluster, 0)
-        assert small.dbsize() == len(range(0, PAGES, 8))
+        assert keys_in_memory(small) == len(range(0, PAGES, 8))
         assert_within_bound(small)
 
 

@@ -113,7 +113,8 @@ TEST(a_backup_deletes_no_key_that_a_forgotten_member_brings_back) {
     live_s(3);
     for (int i = 0; i < 50; i++) ask(b, "SADD A%d %0300d", i + 1, i);
     live_s(3);
-    assert_string_equal(ask(a, "DEBUG EVICT\nDBSIZE"), ":0\r\n:0\r\n");
+    assert_string_equal(ask(a, "DEBUG EVICT"), ":0\r\n");
+    assert_int_equal(info(a, "keys_in_memory"), 0);
     ask(b, "SADD A1 half-there\nSADD A0 whole");
     live_s(1);
     b->cut_off = true;

@@ -336,7 +336,7 @@ TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_li
     ask(b, "SADD set %0300d %0300d", 1, 2);
     live_ms(3000);
     assert_string_equal(ask(a, "DEBUG EVICT"), ":0\r\n");
-    assert_string_equal(ask(a, "DBSIZE"), ":0\r\n");
+    assert_int_equal(info(a, "keys_in_memory"), 0);
     ask(b, "SADD set late");
     live_ms(100);
     b->cut_off = true;

@@ -31,7 +31,8 @@ static void fill(struct home *h, int first, int last) {
 
 static void drop_values(void) {
     live_ms(3000);
-    assert_string_equal(ask(a, "DEBUG EVICT\nDBSIZE"), ":0\r\n:0\r\n");
+    assert_string_equal(ask(a, "DEBUG EVICT"), ":0\r\n");
+    assert_int_equal(info(a, "keys_in_memory"), 0);
 }
 
 /* --------------------------------------------------------------------- a kill */

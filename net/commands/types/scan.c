@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "gossip/services/holders.h"
+#include "lattice/cache/evicted_keys.h"
 #include "net/routing/routing.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
@@ -249,23 +250,31 @@ static void cmd_keys(struct call *call) {
     buf_fini(&scan.found.replies);
 }
 
-#define DRAWS_ON_SSD 8u /* after so many keys that have gone meanwhile, it takes one in memory */
+#define DRAWS_EVICTED 8u /* after so many keys that have gone meanwhile, it takes one in memory */
 
 struct draw {
     struct rng rng;
     struct scan *scan;
 };
 
+static bool awaits_name(const struct scan *scan) { return met_keys_wait(&scan->met) || unnamed_count(&scan->unnamed); }
+
 static bool draw_key(struct call *call, uint32_t index, void *arg) {
     struct draw *draw = arg;
     struct shard *shard = call->node->shards[index];
     struct found *found = &draw->scan->found;
-    uint64_t spilled = found->seen < DRAWS_ON_SSD ? shard_spilled_count(shard, call->database) : 0;
-    bool is_in_memory = !spilled || rng_below(&draw->rng, shard_database_counts(shard, call->database).keys) >= spilled;
-    struct key *key = is_in_memory ? shard_key_random(shard, call->database, &draw->rng, call->now_ms) : NULL;
+    bool may_wait = found->seen < DRAWS_EVICTED;
+    uint64_t keys = shard_database_counts(shard, call->database).keys, spilled = may_wait ? shard_spilled_count(shard, call->database) : 0;
+    uint64_t evicted = may_wait ? evicted_key_count(shard, call->database) : 0, pick = evicted ? rng_below(&draw->rng, keys) : 0;
+    if (pick >= spilled && pick < evicted && unnamed_draw(&draw->scan->unnamed, call, index, &draw->rng)) {
+        found->seen++;
+        return false;
+    }
+    struct key *key = pick >= spilled ? shard_key_random(shard, call->database, &draw->rng, call->now_ms) : NULL;
     if (key) list_key(shard, key, found);
     if (!found->count && spilled) found->seen += met_keys_draw(&draw->scan->met, call, index, &draw->rng);
-    return !found->count && !met_keys_wait(&draw->scan->met);
+    if (!found->count && !spilled && keys && may_wait) found->seen += unnamed_draw(&draw->scan->unnamed, call, index, &draw->rng);
+    return !found->count && !awaits_name(draw->scan);
 }
 
 /* Chooses a shard, with a probability by its number of keys, and then one of its keys. If all keys of the shard have expired, the next
@@ -275,7 +284,7 @@ static void draw_once(struct call *call, struct draw *draw) {
     uint32_t first = 0, shards = call->node->shard_count;
     for (; first < shards - 1 && pick >= (here = shard_database_counts(call->node->shards[first], call->database).keys); first++) pick -= here;
     if (keys) call_each_shard(call, first, draw_key, draw);
-    if (keys && !draw->scan->found.count && !met_keys_wait(&draw->scan->met)) call_each_shard(call, 0, draw_key, draw);
+    if (keys && !draw->scan->found.count && !awaits_name(draw->scan)) call_each_shard(call, 0, draw_key, draw);
 }
 
 static void cmd_randomkey(struct call *call) {
@@ -285,7 +294,7 @@ static void cmd_randomkey(struct call *call) {
     do {
         if (!has_met_all(call, &scan)) return;
         if (!scan.found.count) draw_once(call, &draw);
-    } while (met_keys_wait(&scan.met));
+    } while (awaits_name(&scan));
     if (!scan.found.count) resp_null(call->out);
     put_found(call, &scan.found);
     buf_fini(&scan.found.replies);

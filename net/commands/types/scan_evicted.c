@@ -41,6 +41,21 @@ size_t unnamed_add(struct unnamed_keys *u, const struct call *call, uint32_t ind
     return unnamed_count(u) - before;
 }
 
+static bool add_next(struct unnamed_keys *u, const struct call *call, uint32_t index, uint32_t cursor) {
+    struct shard *shard = call->node->shards[index];
+    uint64_t hash;
+    for (bool has_one = first_evicted(call, shard, cursor, &hash); has_one; has_one = next_evicted(shard, &hash)) {
+        if (!shard_may_be_evicted(shard, call->database, hash, call->now_ms) || shard_is_spilled(shard, hash)) continue;
+        buf_put(&u->keys, &(struct key_name){.hash = hash, .shard = index}, sizeof(struct key_name));
+        return true;
+    }
+    return false;
+}
+
+bool unnamed_draw(struct unnamed_keys *u, const struct call *call, uint32_t index, struct rng *rng) {
+    return add_next(u, call, index, table_tag(rng_next(rng))) || add_next(u, call, index, 0);
+}
+
 static void end_poll(struct unnamed_keys *u, struct node *node) {
     if (u->poll) key_names_end(node->gossip, u->poll);
     u->poll = NULL;

@@ -1,4 +1,4 @@
-/* Evicted keys that SCAN and KEYS meet. Peers send their names, so no value is fetched. A key that no reachable member has is left out, as
+/* Evicted keys that SCAN, KEYS and RANDOMKEY meet. Peers send their names, so no value is fetched. A key that no reachable member has is left out, as
  * GET misses it. */
 #ifndef ANNEAL_NET_COMMANDS_TYPES_SCAN_EVICTED_H
 #define ANNEAL_NET_COMMANDS_TYPES_SCAN_EVICTED_H
@@ -20,6 +20,8 @@ size_t unnamed_count(const struct unnamed_keys *u);
 /* These two need the shard locked. The first returns the tag before which it has at most about `want` evicted keys. */
 uint32_t unnamed_find_end(const struct call *call, uint32_t index, uint32_t cursor, size_t want);
 size_t unnamed_add(struct unnamed_keys *u, const struct call *call, uint32_t index, uint32_t cursor, uint32_t end); /* returns how many */
+/* Adds a random key of the call's database. The shard is locked. False: it has none. */
+bool unnamed_draw(struct unnamed_keys *u, const struct call *call, uint32_t index, struct rng *rng);
 /* Visits some keys, and adds those to `met` that only their values can name. False: the client has to wait for the names. */
 bool unnamed_visit_some(struct unnamed_keys *u, struct call *call, bool pauses, struct met_keys *met, unnamed_visit *visit, void *arg);
 void unnamed_fini(struct unnamed_keys *u, struct node *node);

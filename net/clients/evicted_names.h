@@ -1,0 +1,24 @@
+/* Asks peers for the names of evicted keys that keyspace events need (lattice/cache/evicted_keys.h). A node lacks them after it has joined or
+ * restarted, and if events were turned on after the eviction.
+ *
+ * Threads: one at a time, with no shard locked. */
+#ifndef ANNEAL_NET_CLIENTS_EVICTED_NAMES_H
+#define ANNEAL_NET_CLIENTS_EVICTED_NAMES_H
+
+#include "net/node/node.h"
+
+/* A pass over all evicted keys. Starts as {0}. */
+struct evicted_names {
+    uint32_t next_shard;
+    uint64_t next_hash;
+    uint64_t learned; /* ghosts that the node had got from others when the pass began */
+    bool has_missed;  /* some key of this pass got no answer */
+    int64_t asked_us, pause_us;
+    struct buf keys; /* struct key_name */
+    struct key_names_poll *poll;
+};
+
+void evicted_names_tick(struct evicted_names *n, struct node *node);
+void evicted_names_fini(struct evicted_names *n, struct node *node); /* leaves it as {0} */
+
+#endif

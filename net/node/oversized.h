@@ -1,0 +1,29 @@
+/* A key that alone fills maxmemory is evicted first, since all other keys would go for it in vain.
+ *
+ * Such a key may have to stay for a moment: a client is reading it, or a larger peer has yet to confirm it. Its memory then evicts no other
+ * key, and writes wait, for the node's patience at most (oom.h). If the policy exempts the key, writes are refused until it is deleted.
+ *
+ * Threads: any, with no shard locked. */
+#ifndef ANNEAL_NET_NODE_OVERSIZED_H
+#define ANNEAL_NET_NODE_OVERSIZED_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Part of a node's room. Starts as {0}. */
+struct oversized {
+    _Atomic uint64_t staying_bytes;
+    atomic_bool is_exempt;
+    _Atomic int64_t since_us;        /* since when a key stays; 0: none does */
+    _Atomic int64_t again_us;        /* the next search is not before this time, */
+    _Atomic uint64_t searched_bytes; /* unless the large shards differ much from this size */
+    _Atomic int64_t resets_us;       /* until then, the resets that such a key has left of its counters evict no other key */
+    _Atomic int64_t warns_us;
+};
+
+struct node;
+/* Call it before other keys are evicted. True: the node has less to evict now. */
+bool oversized_evict(struct node *node);
+
+#endif
