@@ -69,6 +69,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     lost_writes_init(g);
     pthread_mutex_init(&g->services->key_names.polls.lock, NULL);
     receipts_init(g);
+    written_init(g);
     struct clock_port *clock = &g->config.clock;
     rng_seed(&g->rng, clock->entropy(clock->self));
     uint64_t prefix[2] = {clock->entropy(clock->self), clock->entropy(clock->self)};

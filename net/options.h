@@ -82,13 +82,13 @@
       "the least CPU time for defragmentation in the background, in percent of one thread")                                                          \
     X("active-defrag-cycle-max", ACTIVE_DEFRAG_CYCLE_MAX, CONFIG_INTEGER, CONFIG_LIVE, "25", 1, 99, "",                                              \
       "the most CPU time for defragmentation in the background, in percent of one thread")                                                           \
-    X("evict-everywhere", EVICT_EVERYWHERE, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 1, "",                                                               \
-      "when ghosts and counters alone fill an evicting node, it deletes the oldest keys, on larger nodes too; no: it refuses writes, and grows "     \
-      "with those of its peers")                                                                                                                     \
+    X("evict-everywhere", EVICT_EVERYWHERE, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 1, "",                                                                \
+      "yes: a full node may delete keys that a larger peer, or one with a volatile- policy, would keep; no: it refuses writes, and grows "           \
+      "with those of its peers. An explicit no also stops a lone node from deleting keys while it loads")                                            \
     X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "20", 0, 60000, "",                                           \
       "how long a read waits for a value that this node has evicted; auto: 20, and more if other nodes are far; 0: no command waits")                \
     X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "3000", 0, 60000, "",                                       \
-      "how long a write, transaction or script waits for an evicted value before it is refused, or for room before unconfirmed values are evicted;"  \
+      "how long a write, transaction or script waits for an evicted value, or for a larger peer to confirm values, before it is refused;"            \
       " at least evicted-reads-ms; auto: 3000, and more if other nodes are far")                                                                     \
     X("ssd-dir", SSD_DIR, CONFIG_STRING, 0, "", 0, 0, "",                                                                                            \
       "a directory for cold values, which a full node moves there before maxmemory-policy applies; it needs maxmemory and ssd-max-size")             \
@@ -156,7 +156,7 @@
       "z sorted sets, t streams, x expired, e evicted, A all these, n new keys, m missing keys; empty: none")                                        \
     X("doctor-accept", DOCTOR_ACCEPT, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0,                                             \
       "merged_locks|merged_queues|undone_logouts|unsaved_data|unloaded_files|short_waits|voters_in_one_region|memory_limit|cross_slot|"              \
-      "revoked_writes",                                                                                                                              \
+      "revoked_writes|small_member",                                                                                                                 \
       "kinds of findings that ANNEAL DOCTOR, the log file, the dashboard and the metrics leave out, such as: merged_queues unsaved_data")            \
     X("slowlog-max-len", SLOWLOG_MAX_LEN, CONFIG_INTEGER, CONFIG_LIVE, "128", 0, INT64_MAX, "", "how many commands SLOWLOG keeps")                   \
     X("busy-reply-threshold", BUSY_REPLY_THRESHOLD, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_CLAMPED, "5000", 0, INT64_MAX / 1000, "",                   \

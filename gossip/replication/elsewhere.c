@@ -2,17 +2,18 @@
  *
  *   ROOM := maxmemory asks short pass (node maxmemory)*
  *
- *   maxmemory   of the sender, the least that it ever was; UINT64_MAX: it never had a limit
+ *   maxmemory   of the sender, the least since it last had all values; UINT64_MAX: no limit
  *   asks        1: the receiver shall answer unless it evicts, and so tells all soon; 2: it shall answer in any case
  *   short       1 if the sender is too small for the data
  *   pass        see below. The list is of members that the sender does not reach. Releases of format level 1 ignore both
  *   node 0      stands for the memory of a sender that spills. Its maxmemory includes its files
+ *   the sender  is in its own list if it has a volatile- policy. Releases before 0.4.0 ignore that
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
  * with a lower one. A node drops values that a node before it has applied. Only the largest nodes drop what any other has applied,
  * so values that fit nowhere go first where there is most room. Nodes that evict tell their maxmemory every second, and the others answer.
- * maxmemory may change while a node runs. So that the order never reverses, others judge a node by its lowest maxmemory ever, and the node
- * judges itself by its highest.
+ * maxmemory may change while a node runs. So that the order never reverses, others judge a node by its lowest maxmemory, and the node
+ * judges itself by its highest. A raised maxmemory counts for the others once the node has all values again, and so relies on none of them.
  *
  * A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then keep their values,
  * until it has asked them for all that it lacks (services/fill.c). Its digests have the number of that **pass** while it learns no new
@@ -20,11 +21,15 @@
  *
  * Between regions new ghosts may come all the time, so passes do not count there.
  * This node asks members with ghosts which values they have had (holdings.c). */
+#include "gossip/replication/elsewhere.h"
+
 #include "gossip/replication/holdings.h"
 #include "gossip/replication/logged.h"
 
 #define ELSEWHERE_MS 1000
 #define COMPANY_MS 50
+#define NEEDS_HOLDER_MS 1000
+#define RAISED_MS 3000 /* by then, the shards rely on no member that is smaller now */
 #define NO_LIMIT UINT64_MAX
 
 enum { ASKS_NOT, ASKS_UNLIMITED, ASKS_ANY };
@@ -60,6 +65,18 @@ enum company gossip_company(const struct gossip *g) {
 }
 unsigned gossip_company_traits(const struct gossip *g) {
     return atomic_load_explicit(&g->replication->elsewhere.traits, memory_order_relaxed);
+}
+
+bool gossip_reaches_larger(const struct gossip *g) {
+    return atomic_load_explicit(&g->replication->elsewhere.reaches_larger, memory_order_relaxed) && room_of_self(g) != NO_LIMIT;
+}
+
+uint32_t gossip_small_neighbours(const struct gossip *g) { return atomic_load(&g->replication->elsewhere.small_neighbours); }
+void gossip_evicts_only_expiring(struct gossip *g, bool is_volatile) { atomic_store(&g->replication->elsewhere.is_volatile, is_volatile); }
+bool gossip_has_volatile_peer(const struct gossip *g) { return atomic_load(&g->replication->elsewhere.has_volatile_peer); }
+
+void gossip_needs_holder(struct gossip *g, int64_t now_us) {
+    atomic_store(&g->replication->elsewhere.needs_holder_us, now_us + NEEDS_HOLDER_MS * MS);
 }
 
 /* ----------------------------------------------------------------- the members */
@@ -119,6 +136,11 @@ static bool is_relied_on(const struct gossip *g, const struct member *m) {
 
 bool elsewhere_counts(const struct gossip *g, const struct member *m) { return room_of_self(g) != NO_LIMIT && is_relied_on(g, m); }
 
+bool elsewhere_awaits(const struct gossip *g, const struct member *m) {
+    const struct elsewhere *e = &g->replication->elsewhere;
+    return g->now.mono_us < atomic_load(&e->needs_holder_us) && room_of(m) >= e->largest_heard;
+}
+
 /* A node that reaches no larger one deletes what it cannot evict. So it does not wait for write-ahead logs. */
 static const struct vclock *confirmed_by(const struct gossip *g, const struct member *m, uint32_t shard) {
     return gossip_company(g) == COMPANY_HEARD ? logged_by(m, shard) : &m->replication->digests.latest[shard];
@@ -157,6 +179,25 @@ static void find_elsewhere(const struct gossip *g, uint32_t shard, struct vclock
     }
 }
 
+static void compare_members(struct gossip *g) {
+    struct elsewhere *e = &g->replication->elsewhere;
+    bool reaches_larger = false, has_volatile = false;
+    uint32_t neighbours = 0;
+    e->largest_heard = 0;
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        if (!member_may_hold(m)) continue;
+        has_volatile |= m->replication->room.is_volatile;
+        if (member_is_away(g, m) || !m->up) continue;
+        reaches_larger |= room_of(m) > room_of_self(g);
+        neighbours += m->near && room_of(m) <= room_of_self(g);
+        if (room_of(m) > e->largest_heard) e->largest_heard = room_of(m);
+    }
+    atomic_store(&e->reaches_larger, reaches_larger);
+    atomic_store(&e->has_volatile_peer, has_volatile);
+    atomic_store(&e->small_neighbours, neighbours);
+}
+
 /* A member that has not told its maxmemory counts as unlimited. A node that has just started may not know yet who has more room: it deletes
  * nothing for good until it has joined. */
 static void find_company(struct gossip *g) {
@@ -175,6 +216,7 @@ static void find_company(struct gossip *g) {
         if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
             traits |= COMPANY_BACKED;
     }
+    compare_members(g);
     if (gone && !larger) traits |= COMPANY_GONE;
     if ((larger || gone) && !g->replication->elsewhere.has_met_larger) traits |= COMPANY_UNMET;
     enum company company = larger_heard          ? COMPANY_HEARD
@@ -210,6 +252,10 @@ static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, c
     if (gossip_spill_memory(g)) {
         wire_u64(w, 0);
         wire_u64(w, gossip_spill_memory(g));
+    }
+    if (atomic_load(&g->replication->elsewhere.is_volatile)) {
+        wire_u64(w, g->config.self.node);
+        wire_u64(w, 0);
     }
     for (uint32_t i = 0, told = 0; i < g->known_count && told < TOLD_MAX; i++) {
         const struct member *m = g->known[i];
@@ -256,10 +302,12 @@ void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (!from->replication->room.is_current && room_of_self(g) != NO_LIMIT) look_again(g), from->replication->room.is_current = true;
     from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
+    from->replication->room.is_volatile = false;
     while (!r->bad && r->at != r->end) {
         uint64_t node = wire_read_u64(r);
         struct member *m = member_of_node(g, node);
         bytes = wire_read_u64(r);
+        if (!r->bad && node == from->id.node) from->replication->room.is_volatile = true;
         if (!r->bad && !node) from->replication->room.spill_memory = bytes;
         if (!r->bad && !node && room_of(from) == NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_spiller, true);
         if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_room(g, m, bytes);
@@ -282,8 +330,26 @@ static void tell_shards(struct gossip *g) {
     }
 }
 
+/* Peers that judged this node by its old limit would go on deleting keys for which it has room. */
+static void follow_raised_limit(struct gossip *g) {
+    struct elsewhere *e = &g->replication->elsewhere;
+    uint64_t least = atomic_load(&e->least_bytes), bytes = room_of_self(g);
+    bool is_raised = least && least < bytes && g->config.memory && !atomic_load(&g->config.memory->ghosts);
+    if (!is_raised || !e->raised_us) e->raised_us = is_raised ? g->now.mono_us : 0;
+    if (!is_raised || g->now.mono_us - e->raised_us < RAISED_MS * MS) return;
+    atomic_store(&e->has_met_limit, true);
+    atomic_compare_exchange_strong(&e->least_bytes, &least, bytes);
+    if (room_of_self(g) < bytes) atomic_store(&e->least_bytes, room_of_self(g)); /* another thread has lowered it meanwhile */
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (bytes == NO_LIMIT) m->replication->room.is_current = false;
+        if (m->up && !gossip_paused(g)) room_send(g, m, false);
+    }
+}
+
 int64_t elsewhere_tick(struct gossip *g) {
     struct elsewhere *e = &g->replication->elsewhere;
+    follow_raised_limit(g);
     if (room_of_self(g) == NO_LIMIT) return INT64_MAX;
     if (g->now.mono_us >= e->company_us) {
         e->company_us = g->now.mono_us + COMPANY_MS * MS;

@@ -8,7 +8,7 @@
  * that stops must ask. An answer stays true, so answers are joined, and their order does not matter. Questions leave out what is known.
  *
  * A node that evicts makes a **survey** after each digest of such a member: it asks for all writes that are here. Its questions are
- * numbered, so that it knows when all are answered. */
+ * numbered, so that it knows when all are answered. A full member fetches no value by itself, so it is told to while writers wait. */
 #include "gossip/replication/holdings.h"
 
 #include "core/minmax.h"
@@ -119,7 +119,6 @@ uint64_t holdings_applied(const struct member *m, uint32_t shard) {
     return m->replication->holdings ? m->replication->holdings->shards[shard].applied : 0;
 }
 
-bool holdings_are_surveyed(const struct member *m) { return m->replication->holdings && m->replication->holdings->survey.rounds > 1; }
 bool member_is_full(const struct member *m) { return m->replication->holdings && m->replication->holdings->is_full; }
 
 static void forget_dots(const struct gossip *g, struct holdings *h) {
@@ -280,7 +279,7 @@ static int64_t pause_us(const struct member *m, size_t ranges) { return (int64_t
 static void ask_next(struct gossip *g, struct member *m, struct survey *v) {
     struct wire_writer w;
     size_t ranges = 0;
-    begin_query(g, &w, v->number + 1, QUERY_ASKS);
+    begin_query(g, &w, v->number + 1, member_is_full(m) && elsewhere_awaits(g, m) ? QUERY_FETCHES : QUERY_ASKS);
     while (v->shard < g->config.shard_count && ranges < SURVEY_RANGES) ranges += survey_shard(g, m, &w, SURVEY_RANGES - ranges);
     end_query(g, m, &w, ranges);
     v->number += ranges > 0;
@@ -308,7 +307,7 @@ static int64_t survey(struct gossip *g, struct member *m, struct survey *v) {
     }
     bool begins = !v->shard && !v->dot.v;
     if (begins && !v->is_due) return INT64_MAX;
-    int64_t due_us = is_relaxed(g, v) ? v->asked_us + RELAXED_TIMES * (v->next_us - v->asked_us) : v->next_us;
+    int64_t due_us = is_relaxed(g, v) && !elsewhere_awaits(g, m) ? v->asked_us + RELAXED_TIMES * (v->next_us - v->asked_us) : v->next_us;
     if (g->now.mono_us < due_us) return due_us;
     if (begins) v->is_due = false;
     ask_next(g, m, v);

@@ -19,7 +19,6 @@ void holdings_find_gaps(const struct gossip *g, const struct member *m, uint32_t
 void holdings_join(const struct member *m, uint32_t shard, const struct vclock *upto /* NULL: all */, struct vclock *whole,
                    struct dot_set *dots);
 uint64_t holdings_applied(const struct member *m, uint32_t shard); /* writes of this node, by the member's answers */
-bool holdings_are_surveyed(const struct member *m);                /* it has answered for all that is here */
 bool member_is_full(const struct member *m);                       /* by its last answer, it has no room for more values */
 
 enum query { QUERY_ASKS, QUERY_OFFERS, QUERY_FETCHES, QUERIES }; /* OFFERS: the member fetches what it lacks if it has room */
@@ -51,6 +50,7 @@ node_listener holdings_start_over;
 
 /* elsewhere.c: true if this node evicts, and may drop the values that the member has. */
 bool elsewhere_counts(const struct gossip *g, const struct member *m);
+bool elsewhere_awaits(const struct gossip *g, const struct member *m); /* writers wait until the member has their values */
 void elsewhere_joined(struct gossip *g); /* clients may write at once, so eviction needs the peers' sizes now */
 
 #endif

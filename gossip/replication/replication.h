@@ -109,8 +109,9 @@ struct member_replication {
     struct {                        /* elsewhere.c */
         bool known;                 /* it has sent its maxmemory */
         uint64_t spill_memory;      /* see gossip_spills */
-        uint64_t bytes;             /* its lowest maxmemory ever; UINT64_MAX: no limit */
+        uint64_t bytes;             /* the maxmemory that it tells; UINT64_MAX: no limit */
         int64_t too_small_until_us; /* it has said lately that it is too small for the data */
+        bool is_volatile;           /* it evicts only keys with a TTL */
         bool relied_on;             /* the shards were last told that they may drop what it has */
         bool is_current;            /* it has told its maxmemory since this node has one */
         uint64_t pass;              /* its last pass that has asked this node */
@@ -242,6 +243,11 @@ struct replication {
         atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
         bool has_met_larger;         /* see COMPANY_UNMET */
         atomic_bool too_small;       /* see gossip_too_small */
+        atomic_bool is_volatile, has_volatile_peer, reaches_larger; /* see elsewhere.h */
+        _Atomic uint32_t small_neighbours;
+        _Atomic int64_t needs_holder_us; /* until when */
+        uint64_t largest_heard;          /* the highest maxmemory among the members that are heard */
+        int64_t raised_us;               /* since when maxmemory is above least_bytes, with all values here; 0: it is not */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
     struct expired {                   /* expired.c */

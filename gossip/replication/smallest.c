@@ -3,7 +3,7 @@
 #include "gossip/replication/holdings.h"
 
 #define QUOTA_PART 8U
-#define QUOTA_BYTES_LEAST (1U << 20) /* a member reports its lowest maxmemory ever, which may have been a mistake */
+#define QUOTA_BYTES_LEAST (1U << 20) /* a member may report an earlier maxmemory, which may have been a mistake */
 
 void smallest_limits_revocations(struct gossip *g) {
     uint64_t least = UINT64_MAX;

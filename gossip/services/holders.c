@@ -7,16 +7,12 @@
 #define LOOK_MS 20
 #define UNLIMITED (UINT32_C(1) << 31) /* beside the index of a replica */
 
-enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, LAGGING = 8, CUT = 16, FILLS = 32 };
-
-static bool lags(const struct gossip *g, const struct member *m) {
-    return !m->near && holdings_are_partial(g, m) && holdings_are_surveyed(m);
-}
+enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, CUT = 8, FILLS = 16 };
 
 void holders_tick(struct gossip *g) {
     struct holders *h = &g->services->holders;
     if (!ghosts_travel(g) || g->now.mono_us < h->next_us) return;
-    unsigned traits = ALL_FAR | (all_evict(g) ? ALL_EVICT : 0), larger = 0, lagging = 0;
+    unsigned traits = ALL_FAR | (all_evict(g) ? ALL_EVICT : 0);
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         bool is_heard = member_answers(g, m) && member_may_hold(m), is_unlimited = room_of(m) == UINT64_MAX;
@@ -24,14 +20,12 @@ void holders_tick(struct gossip *g) {
         if (!is_heard) continue;
         if (m->near) traits &= ~(unsigned)ALL_FAR;
         if (is_unlimited && m->replication->told.joined && !m->replication->digests.lacks_values) traits |= BACKED;
-        larger += room_of(m) > room_of_self(g);
-        lagging += room_of(m) > room_of_self(g) && lags(g, m);
     }
     for (uint32_t i = 0; i < g->known_count; i++)
         if (!g->known[i]->near && member_may_hold(g->known[i]) && !member_answers(g, g->known[i])) traits |= CUT;
     if (g->own.stance.fills && g->own.joined) traits |= FILLS;
     atomic_store(&h->count, g->member_count);
-    atomic_store(&h->traits, traits | (larger && lagging == larger ? LAGGING : 0));
+    atomic_store(&h->traits, traits);
     h->next_us = g->now.mono_us + LOOK_MS * MS;
 }
 
@@ -61,4 +55,9 @@ bool gossip_is_cut_from_holders(const struct gossip *g, const struct shard *shar
 bool gossip_gets_ghosts(const struct gossip *g) { return ghosts_travel(g); }
 bool gossip_gets_all_values(const struct gossip *g) { return has_trait(g, FILLS); }
 bool gossip_peers_are_far(const struct gossip *g) { return has_trait(g, ALL_FAR); }
-bool gossip_holders_lag(const struct gossip *g) { return has_trait(g, LAGGING); }
+
+bool gossip_may_evict_unsent(const struct gossip *g) {
+    enum company company = gossip_company(g);
+    if (company == COMPANY_LARGEST) return !(gossip_company_traits(g) & COMPANY_PEERS) || gossip_peers_are_far(g);
+    return company == COMPANY_HEARD || company == COMPANY_CUT_OFF;
+}

@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "gossip/replication/elsewhere.h"
+
 struct gossip;
 struct shard;
 
@@ -20,7 +22,7 @@ bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash);
 bool gossip_value_is_away(struct gossip *g, uint64_t key_hash);
 /* True if no peer of this region is heard, so a write that was sent may have arrived only as a ghost. */
 bool gossip_peers_are_far(const struct gossip *g);
-/* True if all larger members that are heard are far and lack values, and have said which. Waiting for them may then never make room. */
-bool gossip_holders_lag(const struct gossip *g);
+/* For a node that evicts: true if it has a larger member, or hears none in its region. Its peers may then lack a value that it deletes. */
+bool gossip_may_evict_unsent(const struct gossip *g);
 
 #endif

@@ -130,8 +130,10 @@ struct services {
     struct handover handover;
     struct listing { /* written.c */
         atomic_bool lists;
-        uint64_t *unlisted; /* for each shard: own writes up to this counter may be in no list */
-        uint32_t shards;    /* for which that is known */
+        uint64_t *unlisted;              /* for each shard: own writes up to this counter may be in no list */
+        uint32_t shards;                 /* for which that is known */
+        pthread_mutex_t lock;            /* guards the sets below, and is taken last */
+        struct dot_set *_Atomic evicted; /* for each shard: own writes that were evicted unconfirmed; NULL: none so far */
     } written;
     struct holders { /* holders.c */
         _Atomic uint32_t heard[MEMBERS_MAX], count, traits;
@@ -211,6 +213,7 @@ void fetched_log(struct gossip *g, struct bytes message, bool is_mail);
 
 /* written.c, queries.c, holders.c: ghosts do not count as copies. */
 struct awaited_writes;
+void written_init(struct gossip *g);
 bool written_is_held(const struct gossip *g, const struct member *m,
                      const struct awaited_writes *writes); /* of writes that it has applied */
 node_listener written_tick, written_free, holders_tick;

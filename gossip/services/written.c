@@ -6,37 +6,88 @@
  * A list that is full drops the writes that all members have had. If too many are left, it joins the closest ones of each shard. WAIT then
  * also needs the values in between.
  *
- * A small node that is full could keep only the last values of a client that has written more than its maxmemory. WAIT needs just these there. */
+ * A small node that is full could keep only the last values of a client that has written more than its maxmemory. WAIT needs just these there.
+ *
+ * A peer confirms a write once it has applied the delete of its key, although it never got the value. So the node remembers which writes
+ * eviction has given up, and a node that may do so lists writes too. */
 #include "gossip/services/written.h"
 
 #include "gossip/members/bundles.h"
 #include "gossip/replication/holdings.h"
+#include "gossip/services/holders.h"
 #include "gossip/services/services.h"
 
 #define LISTED_LEAST 32U
-#define LISTED_MOST 2048U /* besides one for each shard */
+#define LISTED_MOST 2048U       /* besides one for each shard */
+#define EVICTED_RANGES_MOST 32U /* for each shard. Beyond that, the oldest two are joined */
 #define ASK_MS 40
 #define ASK_RANGE_US 250
 
 struct written {
     uint32_t count, cap, taken;
     bool has_earlier, has_dropped;
-    uint64_t bytes, taken_bytes; /* of all large values so far */
+    bool has_evicted;               /* among the dropped writes */
+    bool is_answered, was_answered; /* written_answered came after the last write; before it */
+    uint64_t bytes, taken_bytes;    /* of all large values so far */
     struct listed {
         struct dot_range dots;
         uint32_t shard;
-        uint64_t bytes; /* of the list after the last of these writes */
+        bool is_answered; /* these come first in the list */
+        uint64_t bytes;   /* of the list after the last of these writes */
     } at[];
 };
+
+/* ----------------------------------------------------------- evicted writes */
+
+static void join_oldest(struct dot_set *set) {
+    if (dot_replica(set->at[0].first) == dot_replica(set->at[1].first)) set->at[1].first = set->at[0].first;
+    memmove(set->at, set->at + 1, --set->count * sizeof *set->at);
+}
+
+void gossip_note_evicted(struct gossip *g, uint32_t shard, const struct dot_set *dots) {
+    struct listing *l = &g->services->written;
+    pthread_mutex_lock(&l->lock);
+    if (!l->evicted) l->evicted = mem_zero(g->config.shard_count, sizeof(struct dot_set));
+    DOT_SET_EACH (range, dots) {
+        dot_set_add(&l->evicted[shard], *range);
+        if (l->evicted[shard].count > EVICTED_RANGES_MOST) join_oldest(&l->evicted[shard]);
+    }
+    pthread_mutex_unlock(&l->lock);
+}
+
+static bool is_evicted(const struct gossip *g, const struct listed *write) {
+    struct listing *l = &g->services->written;
+    if (write->is_answered || !l->evicted) return false;
+    pthread_mutex_lock(&l->lock);
+    bool overlaps = dot_set_overlaps(&l->evicted[write->shard], write->dots);
+    pthread_mutex_unlock(&l->lock);
+    return overlaps;
+}
+
+void written_answered(struct written *list) {
+    if (list) list->is_answered = true;
+}
+
+static void mark_answered(struct written *w) {
+    for (uint32_t i = w->count; i-- && !w->at[i].is_answered;) w->at[i].is_answered = true;
+    w->is_answered = w->has_evicted = false;
+    w->was_answered = true;
+}
 
 /* ------------------------------------------------------------------ listing */
 
 bool gossip_lists_writes(const struct gossip *g) { return atomic_load_explicit(&g->services->written.lists, memory_order_relaxed); }
 
+static bool may_evict_writes(const struct gossip *g) {
+    if (g->services->written.evicted) return true;
+    if (room_of_self(g) == UINT64_MAX || !gossip_may_evict_unsent(g) || gossip_company_traits(g) & COMPANY_UNMET) return false;
+    return gossip_company(g) != COMPANY_LARGEST || (g->config.memory && atomic_load(&g->config.memory->bytes) > room_of_self(g) / 2);
+}
+
 /* A shard's lock orders the flag and the counter: a write that has not seen the one is covered by the other. */
 void written_tick(struct gossip *g) {
     struct listing *l = &g->services->written;
-    if (!l->unlisted && !holdings_any_partial(g) && !ghosts_travel(g)) return;
+    if (!l->unlisted && !holdings_any_partial(g) && !ghosts_travel(g) && !may_evict_writes(g)) return;
     if (!l->unlisted) {
         l->unlisted = mem_zero(g->config.shard_count, sizeof *l->unlisted);
         atomic_store(&l->lists, true);
@@ -47,7 +98,15 @@ void written_tick(struct gossip *g) {
     }
 }
 
-void written_free(struct gossip *g) { mem_free(g->services->written.unlisted); }
+void written_init(struct gossip *g) { pthread_mutex_init(&g->services->written.lock, NULL); }
+
+void written_free(struct gossip *g) {
+    struct listing *l = &g->services->written;
+    for (uint32_t i = 0; l->evicted && i < g->config.shard_count; i++) dot_set_fini(&l->evicted[i]);
+    mem_free(l->evicted);
+    mem_free(l->unlisted);
+    pthread_mutex_destroy(&l->lock);
+}
 
 static struct written *with_room(struct written *w, uint32_t cap) {
     w = mem_realloc(w, sizeof *w + cap * sizeof *w->at);
@@ -67,7 +126,7 @@ static void join_close(const struct gossip *g, struct written *w, uint64_t gap) 
     for (uint32_t i = 0; i < w->count; i++) {
         struct listed next = w->at[i];
         struct listed *last = latest[next.shard] ? &w->at[latest[next.shard] - 1] : NULL;
-        struct dot_range *before = last && (gap || last->bytes == next.bytes) ? &last->dots : NULL;
+        struct dot_range *before = last && last->is_answered == next.is_answered && (gap || last->bytes == next.bytes) ? &last->dots : NULL;
         if (before && dot_replica(before->first) != dot_replica(next.dots.first)) { /* this node has started over */
             if (next.dots.first.v > before->first.v) *last = next;
         } else if (before && next.dots.first.v <= before->last.v + 1 + gap && before->first.v <= next.dots.last.v + 1 + gap) {
@@ -105,8 +164,12 @@ static bool all_have_had(const struct gossip *g, const struct written *w, const 
 static void drop_confirmed(struct gossip *g, struct written *w) {
     uint32_t kept = 0;
     if (pthread_mutex_trylock(&g->lock) != 0) return;
-    for (uint32_t i = 0; i < w->count; i++)
-        if (is_current(g, &w->at[i]) && !all_have_had(g, w, &w->at[i])) w->at[kept++] = w->at[i];
+    for (uint32_t i = 0; i < w->count; i++) {
+        if (is_current(g, &w->at[i]) && !all_have_had(g, w, &w->at[i]))
+            w->at[kept++] = w->at[i];
+        else
+            w->has_evicted = w->has_evicted || is_evicted(g, &w->at[i]);
+    }
     w->has_dropped = w->has_dropped || kept < w->count;
     w->count = kept;
     for (uint32_t i = 0; i < g->member_count; i++)
@@ -123,6 +186,7 @@ static struct written *make_room(struct gossip *g, struct written *w) {
 }
 
 static void add(struct gossip *g, struct written **list, struct listed next) {
+    if ((*list)->is_answered) mark_answered(*list);
     if ((*list)->count == (*list)->cap) *list = make_room(g, *list);
     (*list)->at[(*list)->count++] = next;
 }
@@ -130,7 +194,7 @@ static void add(struct gossip *g, struct written **list, struct listed next) {
 void written_note(struct gossip *g, struct written **list, uint32_t shard) {
     uint64_t bytes = shard_bytes_since_mark(g->config.shards[shard]);
     if (bytes >= LARGE_VALUE_BYTES) (*list)->bytes += bytes;
-    add(g, list, (struct listed){shard_dots_since_mark(g->config.shards[shard]), shard, (*list)->bytes});
+    add(g, list, (struct listed){shard_dots_since_mark(g->config.shards[shard]), shard, false, (*list)->bytes});
 }
 
 void written_take(struct gossip *g, struct written **list, struct written *from) {
@@ -140,7 +204,8 @@ void written_take(struct gossip *g, struct written **list, struct written *from)
     (*list)->bytes += from->bytes - from->taken_bytes;
     from->taken_bytes = from->bytes;
     for (; from->taken < from->count; from->taken++)
-        add(g, list, (struct listed){from->at[from->taken].dots, from->at[from->taken].shard, (*list)->bytes});
+        add(g, list, (struct listed){from->at[from->taken].dots, from->at[from->taken].shard, false, (*list)->bytes});
+    (*list)->has_evicted |= from->has_evicted;
 }
 
 /* ------------------------------------------------------------------ waiting */
@@ -156,8 +221,19 @@ static bool next_awaited(const struct gossip *g, const struct awaited_writes *a,
     if ((a->list && !a->list->has_earlier) || *at == listed + a->count) return false;
     const struct gossip_mark *mark = &a->marks[(*at)++ - listed];
     bool is_less = a->list && mark->shard < l->shards && l->unlisted[mark->shard] < mark->counter;
-    *out = (struct listed){dots_after(g->config.self_index, 0, is_less ? l->unlisted[mark->shard] : mark->counter), mark->shard, 0};
+    *out = (struct listed){dots_after(g->config.self_index, 0, is_less ? l->unlisted[mark->shard] : mark->counter), mark->shard,
+                           a->list && a->list->was_answered, 0};
     return true;
+}
+
+bool gossip_has_evicted(struct gossip *g, const struct awaited_writes *writes) {
+    struct listed l;
+    bool has_evicted = writes->list && writes->list->has_evicted;
+    if (!g->services->written.evicted) return false;
+    pthread_mutex_lock(&g->lock);
+    for (size_t at = 0; !has_evicted && next_awaited(g, writes, &at, &l) && !l.is_answered;) has_evicted = is_evicted(g, &l);
+    pthread_mutex_unlock(&g->lock);
+    return has_evicted;
 }
 
 /* A member that came after writes were dropped from the list gets these with its first copy. */

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct dot_set;
 struct gossip;
 struct gossip_mark;
 struct written; /* free it with mem_free */
@@ -25,6 +26,12 @@ struct awaited_writes {
     const struct written *list;
     bool near;
 };
+/* Eviction gives up these writes, which peers may lack. Shards may be locked. */
+void gossip_note_evicted(struct gossip *g, uint32_t shard, const struct dot_set *dots);
+/* True if that has happened to one of the writes, so no peer may be counted. */
+bool gossip_has_evicted(struct gossip *g, const struct awaited_writes *writes);
+/* WAIT has confirmed the writes so far, or reported their loss. From the next write on, gossip_has_evicted ignores them. NULL is allowed. */
+void written_answered(struct written *list);
 /* How many peers have applied all writes up to the marks, and have had the values of the list. */
 uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *writes);
 /* The same for the region that has the fewest. This node counts in its own, and a region counts until all its members are gone. */

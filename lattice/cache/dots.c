@@ -58,6 +58,11 @@ bool dot_set_covers(const struct dot_set *set, struct dot_range range) {
     return i < set->count && set->at[i].first.v <= range.first.v;
 }
 
+bool dot_set_overlaps(const struct dot_set *set, struct dot_range range) {
+    uint32_t i = place_of(set, range.first.v);
+    return range.first.v <= range.last.v && i < set->count && set->at[i].first.v <= range.last.v;
+}
+
 static bool has(const struct dot_set *set, struct dot dot) { return dot_set_covers(set, (struct dot_range){dot, dot}); }
 
 uint64_t dot_set_size(const struct dot_set *set) {
@@ -141,7 +146,43 @@ bool dot_is_elsewhere(const struct shard *shard, struct dot dot) {
     return dot_counter(dot) <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(dot)) || has(&cache_of(shard)->dots_elsewhere, dot);
 }
 
+static struct dot_range beyond_elsewhere(const struct shard *shard, struct dot_range own) {
+    uint64_t whole = vclock_get(&cache_of(shard)->elsewhere, shard->config.self);
+    return whole < dot_counter(own.first) ? own : dots_after(shard->config.self, whole, dot_counter(own.last));
+}
+
+bool shard_has_unconfirmed(const struct shard *shard, struct dot_range dots) {
+    return dot_replica(dots.first) == shard->config.self &&
+           !dot_set_covers(&cache_of(shard)->dots_elsewhere, beyond_elsewhere(shard, dots));
+}
+
 /* ------------------------------------------------------------------ one key */
+
+static void add_unconfirmed(const struct shard *shard, struct dot first, struct dot last, struct dot_set *out) {
+    if (dot_replica(first) != shard->config.self) return;
+    dot_set_add_except(out, beyond_elsewhere(shard, (struct dot_range){first, last}), &cache_of(shard)->dots_elsewhere);
+}
+
+static void add_unconfirmed_of(struct shard *shard, struct handle *handle, void *out) {
+    const struct element *e = handle->element;
+    for (uint32_t i = 0; i < e->sibling_count; i++) add_unconfirmed(shard, e->siblings[i].dot, e->siblings[i].dot, out);
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        struct dot dot = dot_make(e->increments[i].replica, e->increments[i].n);
+        if (increment_live(&e->increments[i])) add_unconfirmed(shard, dot, dot, out);
+    }
+}
+
+void shard_find_unconfirmed(struct shard *shard, uint64_t key_hash, struct dot_set *out) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    const struct tally *tally = key ? tally_next(key, NULL) : NULL;
+    struct ghost ghost;
+    if (key && !tally) key_each(shard, key, add_unconfirmed_of, out);
+    for (; tally; tally = tally_next(key, tally))
+        for (const struct writer *w = tally->writers; w < tally->writers + tally->writer_count; w++)
+            if (w->writes) add_unconfirmed(shard, dot_make(w->replica, 1), dot_make(w->replica, w->newest), out);
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); shard->spill && ghosts_next(shard, &w, &ghost);)
+        add_unconfirmed(shard, ghost.dot, ghost.dot, out);
+}
 
 bool shard_ghosts_are_by(const struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg) {
     struct ghost ghost;
@@ -170,9 +211,8 @@ bool shard_values_are_by(struct shard *shard, uint64_t key_hash, writer_test *te
     return t.all;
 }
 
-uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash, uint64_t *elements) {
+uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    uint64_t live = key && key_has_fields(key) ? key_live_elements(key) : 1;
-    *elements = live ? live : 1;
-    return key && live ? key_mem_bytes(key, 8) : 0;
+    bool live = key && (!key_has_fields(key) || key_live_elements(key));
+    return live ? key_mem_bytes(key, 8) : 0;
 }

@@ -28,6 +28,7 @@ void dot_set_add(struct dot_set *set, struct dot_range range);
 void dot_set_add_except(struct dot_set *set, struct dot_range range, const struct dot_set *except);
 void dot_set_join(struct dot_set *into, const struct dot_set *from);
 bool dot_set_covers(const struct dot_set *set, struct dot_range range);
+bool dot_set_overlaps(const struct dot_set *set, struct dot_range range);
 uint64_t dot_set_size(const struct dot_set *set); /* in dots */
 void dot_set_fini(struct dot_set *set);
 
@@ -43,13 +44,16 @@ uint64_t shard_bytes_since_mark(const struct shard *shard); /* of their values. 
 
 /* Values that other members have, besides those of shard_set_elsewhere. The caller may change the set. */
 struct dot_set *shard_dots_elsewhere(struct shard *shard);
-bool dot_is_elsewhere(const struct shard *shard, struct dot dot); /* by the vector or the set */
+bool dot_is_elsewhere(const struct shard *shard, struct dot dot);             /* by the vector or the set */
+bool shard_has_unconfirmed(const struct shard *shard, struct dot_range dots); /* they are this process's, and not all are elsewhere */
+/* Adds this process's writes to the key that are not elsewhere. For a large key, it also adds the shard's earlier ones. */
+void shard_find_unconfirmed(struct shard *shard, uint64_t key_hash, struct dot_set *out);
 
 /* True if test() holds for the writer of each ghost of the key, or of each value that is here. */
 typedef bool writer_test(const void *arg, uint32_t replica, bool is_learned);
 bool shard_ghosts_are_by(const struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg);
 bool shard_values_are_by(struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg);
-/* About how much memory the key takes; 0: it is not in memory. *elements is at least 1. */
-uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash, uint64_t *elements);
+/* About how much memory the key takes; 0: it is not in memory. */
+uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash);
 
 #endif

@@ -43,7 +43,6 @@ struct look {
     enum evict_trust trust; /* likewise */
     bool own_only;       /* likewise */
     const struct vclock *stored; /* likewise */
-    uint32_t unshared_bytes;     /* likewise */
     bool unshared;       /* no other node is known to have some write that a client made */
     bool unconfirmed;    /* or some value that would become a ghost */
     bool unfit;          /* a ghost has no room for some dot or time */
@@ -88,7 +87,7 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
         bool there = is_elsewhere(shard, l, s->dot);
         size_t bytes = s->len + (handle->field ? field_name(handle->field).len : 0);
-        l->unshared = l->unshared || (!there && bytes >= l->unshared_bytes && counts_for(shard, l, dot_replica(s->dot)) && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
+        l->unshared = l->unshared || (!there && counts_for(shard, l, dot_replica(s->dot)) && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
         if (e->increment_count) continue;
         l->unconfirmed = l->unconfirmed || !there;
         l->unfit = l->unfit || !ghost_takes_dot(s->dot) || (is_expiry && !ghost_takes_time(expiry_time(s->data)));
@@ -160,17 +159,15 @@ static bool goes_in_slices(const struct shard *shard, const struct key *key) {
     return shard->tallies && tally_next(key, NULL) && key_live_elements(key) > shard_large(shard);
 }
 
-/* look_at_element for all elements, by their tallies. The expiry and the notes stay until the key is no longer large. Tallies have no
- * lengths, so the mean one is compared with `unshared_bytes`. */
+/* look_at_element for all elements, by their tallies. The expiry and the notes stay until the key is no longer large. */
 static void look_at_large(const struct shard *shard, const struct key *key, struct look *l) {
     uint64_t elements = key_live_elements(key), counting = 0;
-    bool is_long = !l->unshared_bytes || key_mem_bytes(key, SAMPLES) / elements >= l->unshared_bytes;
     for (const struct tally *tally = tally_next(key, NULL); tally; tally = tally_next(key, tally)) {
         counting += tally->counting;
         for (const struct writer *w = tally->writers; w < tally->writers + tally->writer_count; w++) {
             bool here_only = w->writes && !is_elsewhere(shard, l, dot_make(w->replica, w->newest));
             l->unconfirmed = l->unconfirmed || here_only;
-            l->unshared = l->unshared || (here_only && is_long && counts_for(shard, l, w->replica));
+            l->unshared = l->unshared || (here_only && counts_for(shard, l, w->replica));
             l->unfit = l->unfit || (w->writes && !ghost_takes_dot(dot_make(w->replica, w->newest)));
         }
     }
@@ -257,7 +254,9 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
     else key_each(shard, key, look_at_element, l);
     if (how->replays && (l->has_patchable || shed_is_patched(shard, key_hash(shard, key)))) return FATE_STAYS;
     l->takes += evicted_name_bytes(shard, key);
-    if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
+    bool fits = worth && ghosts_in(l) && !l->unfit && (how->all_sizes || gains(key, l));
+    if (fits && !l->unconfirmed) return FATE_GHOSTS;
+    if (fits && how->finds_unconfirmed) *how->finds_unconfirmed = true;
     bool is_kept = how->keeps_counters && (l->counts || l->counts_some);
     if (key_live(key) && !is_kept && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;
     if (l->elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l->elements / ELEMENTS_A_MS);
@@ -341,14 +340,14 @@ static bool is_known_cold(struct shard *shard, const struct eviction *how, const
 
 static bool make_go_hashed(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
     struct look look = {.sent_is_enough = (how->how == EVICT_SHARED && how->heard) || how->trust == TRUST_SENT,
-                        .trust = how->trust, .own_only = how->own_only, .stored = how->stored,
-                        .unshared_bytes = how->unshared_bytes};
+                        .trust = how->trust, .own_only = how->own_only, .stored = how->stored};
     if (eviction_spares(shard, how, hash) || shard_is_filling(shard, hash, now_ms)) return false;
     if (how->how == EVICT_SPILL) return spill(shard, how, key, hash, now_ms);
     if (end_lease(shard, how, key, hash, now_ms)) return true;
     enum fate fate = fate_of(shard, how, key, &look, now_ms);
     if (fate == FATE_STAYS) return false;
     note_eviction(shard, key, hash);
+    if (how->gives_up && (fate == FATE_DELETED || how->trust == TRUST_SENT)) how->gives_up(how->owner, shard, hash);
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
     bool is_cold = fate == FATE_GHOSTS && is_known_cold(shard, how, key);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
@@ -474,6 +473,7 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
         oldest_offer(&oldest, shard, key, key_hash(shard, key));
         count++;
     }
+    if (oldest.key && how->gives_up) how->gives_up(how->owner, shard, oldest.hash);
     if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS, .takes_watched = how->takes_watched}, oldest.key, now_ms);
     if (oldest.is_found) key_evict(shard, NULL, oldest.hash, now_ms);
     return oldest.is_found;

@@ -76,7 +76,7 @@ struct eviction {
     bool takes_watched;          /* also keys under WATCH, whose transactions then fail */
     unsigned notes_cold;         /* below this use count, a key's ghosts count as unused at once */
     bool keeps_counters;         /* keys with increments are not deleted */
-    uint32_t unshared_bytes;     /* for EVICT_UNSHARED: a shorter write is no reason to delete its key */
+    bool *finds_unconfirmed;     /* if not NULL, it is set when a value stays only for lack of a confirmation */
     bool heard;                  /* for EVICT_SHARED: peers are reachable, so they have all that was sent to them */
     bool replays;                /* replaying the write-ahead log or the object store, so nothing may be written */
     const struct vclock *stored; /* if set, exactly these writes count as held elsewhere. No client waits, so large keys go at once */
@@ -87,6 +87,9 @@ struct eviction {
     bool (*fetches)(void *arg, uint64_t key_hash);
     bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */
     void *arg;
+    /* If not NULL, it is called before a key is deleted, or loses values by TRUST_SENT. */
+    void (*gives_up)(void *owner, struct shard *shard, uint64_t key_hash);
+    void *owner;
 };
 /* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if it finds nothing that may go. The resets that a deleted
  * counter leaves count as free. */

@@ -14,6 +14,7 @@
 _Static_assert(AGE_MOST + 2 * SWEEP_TICKS - 1 <= HEAT_TICK_MAX, "ages do not wrap between two visits");
 #define HALVING_SWEEPS 4u
 #define AGE_FRESH 2u                  /* a younger key was used a moment ago */
+#define FRESH_USES 12u                /* and is as warm as one with so many more uses */
 #define UNUSED_WEIGHT (HEAT_UNIT / 8) /* of keys that peers wrote: what clients of this node use stays longer */
 #define WARM_IDLENESS (HEAT_TICKS / 2 * HEAT_UNIT)
 #define SYNC_PART 64u /* of a tick, a shard keeps so much to itself, since threads share the policy */
@@ -69,6 +70,7 @@ bool heat_is_warm(const struct heat *h, uint16_t note, unsigned uses) {
     heat_weigh(h, &weights);
     uint32_t idleness = heat_idleness(h, &weights, note);
     if (heat_count(note) >= uses) return idleness < WARM_IDLENESS;
+    if (heat_count(note) + FRESH_USES < uses) return false;
     return heat_is_lru(h) ? idleness < WARM_IDLENESS / uses : heat_age(h, note) < AGE_FRESH;
 }
 

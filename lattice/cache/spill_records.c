@@ -178,10 +178,12 @@ bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct
     struct spill_entry *e = entry_at(shard, key);
     if (!e || !takes_turn(shard, e, how)) return false;
     bool may_lack = how->how == EVICT_VALUES || how->how == EVICT_UNSHARED;
-    if (may_lack && is_all_elsewhere(shard, key.key_hash))
+    if (may_lack && is_all_elsewhere(shard, key.key_hash)) {
         lose(shard, key.key_hash);
-    else if (how->how != EVICT_VALUES)
+    } else if (how->how != EVICT_VALUES) {
+        if (how->gives_up) how->gives_up(how->owner, shard, key.key_hash);
         delete_spilled(shard, key, record, now_ms);
+    }
     return !spill_find(shard, key.key_hash);
 }
 

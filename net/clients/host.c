@@ -120,7 +120,8 @@ void host_set_asks(struct host *h) {
 }
 
 void host_set_room(struct host *h) {
-    oom_set(&h->node->room.oom, config_integer(h->config, OPTION_EVICTED_WRITES_MS), config_integer(h->config, OPTION_EVICT_EVERYWHERE));
+    bool deletes = config_integer(h->config, OPTION_EVICT_EVERYWHERE), sheds = deletes || !config_is_set(h->config, OPTION_EVICT_EVERYWHERE);
+    oom_set(&h->node->room.oom, config_integer(h->config, OPTION_EVICTED_WRITES_MS), deletes, sheds);
     /* A leaf evicts its copies itself, since an evicted key must not read as absent. */
     enum room_policy policy = h->upstream ? ROOM_NOEVICTION : (enum room_policy)config_integer(h->config, OPTION_MAXMEMORY_POLICY);
     room_set(h->node, (uint64_t)config_integer(h->config, OPTION_MAXMEMORY), policy);

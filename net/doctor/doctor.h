@@ -17,7 +17,8 @@
     X(VOTERS_IN_ONE_REGION, voters_in_one_region, "1 if decided keys would not survive the loss of one region")                            \
     X(MEMORY_LIMIT, memory_limit, "1 if maxmemory does not fit the container or machine")                                                  \
     X(CROSS_SLOT, cross_slot, "kinds of requests whose keys span slots, and may get CROSSSLOT")                                            \
-    X(REVOKED_WRITES, revoked_writes, "key prefixes whose revoked keys clients keep writing")
+    X(REVOKED_WRITES, revoked_writes, "key prefixes whose revoked keys clients keep writing")                                              \
+    X(SMALL_MEMBER, small_member, "1 if the ghosts and counters of a larger node's keys take half of maxmemory")
 
 enum finding_kind {
 #define X(kind, name, help) FINDING_##kind,

@@ -189,6 +189,7 @@ static void gather_leaf(struct facts *f, const struct host *h) {
 void facts_gather(struct facts *f, struct host *h, bool is_tick) {
     f->level = gossip_level(h->node->gossip);
     f->used_bytes = node_mem_about(h->node);
+    f->is_crowded = oom_is_crowded(h->node);
     if (h->ports.memory_bytes && (!is_tick || f->ticks % SLOW_TICKS == 0)) f->memory_bytes = h->ports.memory_bytes();
     if (h->upstream) {
         gather_leaf(f, h);

@@ -142,3 +142,13 @@ void check_memory_limit(const struct facts *facts, struct findings *out) {
     buf_printf(&f->text, " Its container or machine has %llu MB, and the kernel kills a process that needs more. Set this:", in_mb(limit));
     buf_printf(&f->lines, "maxmemory %llumb\n", in_mb(fitting));
 }
+
+void check_small_member(const struct facts *facts, struct findings *out) {
+    if (!facts->is_crowded) return;
+    buf_printf(&findings_add(out, "", 0)->text,
+               "Ghosts and counters take about half of maxmemory or more, since a member keeps them for all keys of its larger peers. "
+               "When they fill this node, it %s. Run it as a leaf (the option upstream), which holds only the keys that its clients use, "
+               "or raise maxmemory.",
+               config_bool(facts->config, OPTION_EVICT_EVERYWHERE) ? "deletes the oldest keys on all nodes"
+                                                                   : "refuses writes, and grows beyond maxmemory with those of its peers");
+}

@@ -25,10 +25,10 @@ void apply_error(struct applier *a, const char *format, ...) {
 
 static struct bytes error_text(struct bytes reply) { return bytes_of(reply.data + 1, reply.len - 3); }
 
-/* A TRYAGAIN about voters or a move passes. One about an evicted value may never. */
+/* A TRYAGAIN about voters, a move or room passes. One about an evicted value may never. */
 static bool is_about_a_place(struct bytes text) {
     for (struct bytes word; (word = bytes_take_word(&text)).len;)
-        if (bytes_is(word, "decided") || bytes_is(word, "moving") || bytes_is(word, "moves;")) return true;
+        if (bytes_is(word, "decided") || bytes_is(word, "moving") || bytes_is(word, "moves;") || bytes_is(word, "room")) return true;
     return false;
 }
 

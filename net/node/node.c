@@ -303,6 +303,7 @@ static struct node *make(const struct node_config *config) {
     node->queues.memory = &node->memory;
     node->budget.least_bytes = config->log_bytes_max > BUDGET_LEAST_BYTES ? config->log_bytes_max : BUDGET_LEAST_BYTES;
     room_init(&node->room);
+    unconfirmed_init(node);
     node->room.loading = loading_new(node);
     node->replicas = replicas_new();
     /* Fresh at every start: a dot that repeats would read as seen and removed. */
@@ -362,6 +363,7 @@ static void unmake(struct node *node) {
     purges_fini(&node->purges);
     loading_free(node->room.loading);
     room_fini(&node->room);
+    unconfirmed_fini(node);
     replicas_free(node->replicas);
     pthread_mutex_destroy(&node->growing);
     mem_free(node);
@@ -562,6 +564,7 @@ static void finish_merge(struct node *node, uint32_t shard) {
 bool node_unlock(struct node *node, uint32_t shard) {
     bool wrote = shard_wrote_since_mark(node->shards[shard]);
     if (wrote) gossip_dirty(node->gossip, shard); /* before others can read it, for tokens */
+    if (wrote && atomic_load_explicit(&node->room.most, memory_order_relaxed)) unconfirmed_note(node, shard);
     shard_unlock(node->shards[shard]);
     if (wrote) keep_own_writes(node, shard);
     return wrote;

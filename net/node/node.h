@@ -15,6 +15,7 @@
 #include "net/node/databases.h"
 #include "net/node/expire.h"
 #include "net/node/room.h"
+#include "net/node/unconfirmed.h"
 
 #define NODE_SHARDS_MAX 4096u
 #define NODE_CODE "\xff" "anneal" "\xff" "scripts" /* the key with scripts and libraries */
@@ -66,6 +67,7 @@ struct node {
     _Atomic uint64_t staged_bytes; /* of keys that are arriving (routing/key_stage.h) */
     _Atomic uint64_t copy_index_bytes; /* routing/copy_index.h */
     struct room room;
+    struct unconfirmed unconfirmed;
     struct budget budget;
     struct queues queues; /* also those of its mesh */
     struct expire expire;

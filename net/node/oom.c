@@ -2,6 +2,7 @@
 
 #include "core/log.h"
 #include "core/minmax.h"
+#include "gossip/services/holders.h"
 #include "gossip/trips.h"
 #include "lattice/cache/oldest.h"
 #include "net/node/node.h"
@@ -12,6 +13,7 @@
 #define STEP_BYTES_MOST (UINT64_C(256) << 10)
 #define ESTIMATE_SLOTS 2048U
 #define ESTIMATE_US 50000
+#define WATCH_US 500000
 #define SEARCH_PART 16 /* of its time, a node searches in vain at most */
 #define SENDING_US 20000
 #define RESETS_US 100000 /* near peers have confirmed resets by then */
@@ -19,14 +21,15 @@
 
 void oom_init(struct oom *s) {
     s->floor_bytes = FLOOR_BYTES;
-    oom_set(s, 0, true);
+    oom_set(s, 0, false, true);
 }
 
 /* The write is to be done when its time is over, so the node gives up earlier. */
-void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes) {
+void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes, bool sheds) {
     int64_t us = evicted_writes_ms * 1000 / 3 * 2;
     atomic_store(&s->patience_us, us > PATIENCE_US_LEAST ? us : PATIENCE_US_LEAST);
     atomic_store(&s->deletes, deletes);
+    atomic_store(&s->sheds, sheds);
 }
 
 int64_t oom_patience_us(const struct node *node) { return atomic_load(&node->room.oom.patience_us) + gossip_distance_us(node->gossip); }
@@ -44,6 +47,11 @@ static uint64_t aim_of(const struct node *node, uint64_t most) {
 static bool has_larger_member(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     return company != COMPANY_ALONE && company != COMPANY_LARGEST;
+}
+
+bool oom_spares_lasting(const struct node *node) {
+    return gossip_has_volatile_peer(node->gossip) && gossip_company(node->gossip) == COMPANY_LARGEST &&
+           !atomic_load(&node->room.oom.deletes);
 }
 
 /* ------------------------------------------------------- ghosts and counters */
@@ -79,9 +87,25 @@ static uint64_t estimate_residue(struct node *node, int64_t now_us, bool is_capp
 
 uint64_t oom_residue_bytes(struct node *node) { return estimate_residue(node, node_now(node).mono_us, true); }
 
+/* The estimate varies, so the warning ends lower than it begins. */
+void oom_watch_residue(struct node *node, uint64_t most) {
+    struct oom *s = &node->room.oom;
+    if (!room_evicts(node) || !has_larger_member(node) || most < s->floor_bytes || atomic_load(&node->room.replays)) return;
+    if (gossip_company_traits(node->gossip) & COMPANY_UNMET) return;
+    int64_t now_us = node_now(node).mono_us, due_us = atomic_load(&s->watch_us);
+    if (now_us < due_us || !atomic_compare_exchange_strong(&s->watch_us, &due_us, now_us + WATCH_US)) return;
+    uint64_t residue = node_mem_about(node) > most / 3 ? estimate_residue(node, now_us, true) : 0;
+    atomic_store(&s->residue, residue);
+    atomic_store(&s->is_crowded, residue > most / (atomic_load(&s->is_crowded) ? 3 : 2));
+}
+
+bool oom_is_crowded(const struct node *node) {
+    return atomic_load(&node->room.oom.is_crowded) && room_evicts(node) && has_larger_member(node);
+}
+
 void oom_limit_residue(struct node *node, uint64_t most, struct eviction how) {
     struct oom *s = &node->room.oom;
-    if (most < s->floor_bytes) return;
+    if (most < s->floor_bytes || !atomic_load(&s->deletes)) return;
     int64_t now_us = node_now(node).mono_us, due_us = atomic_load(&s->estimate_us);
     if (now_us >= due_us && atomic_compare_exchange_strong(&s->estimate_us, &due_us, now_us + ESTIMATE_US)) {
         uint64_t residue = estimate_residue(node, now_us, true), surplus = sub_or_zero(residue, most / 4 * 3);
@@ -114,11 +138,33 @@ static bool evict_trusting(struct node *node, uint64_t aim, struct eviction how,
     return room_evict_to(node, aim, how, &(uint64_t){0});
 }
 
+/* Large values may take long to reach another region. Hot values give way to them, so that small writes need not wait. */
+static bool make_way_for_large(struct node *node, uint64_t aim, struct eviction how) {
+    return gossip_gets_ghosts(node->gossip) && atomic_load(&node->unconfirmed.bytes) &&
+           evict_trusting(node, aim, how, EVICT_VALUES, TRUST_NONE);
+}
+
+/* Writers keep their own values, so those of peers can go. */
+static bool leave_to_writers(struct node *node, uint64_t aim, struct eviction how) {
+    bool has_unconfirmed = false;
+    how.finds_unconfirmed = &has_unconfirmed;
+    bool is_done = evict_trusting(node, aim, how, EVICT_VALUES, TRUST_WRITERS);
+    atomic_store(&node->room.oom.has_unconfirmed, has_unconfirmed);
+    return is_done;
+}
+
+bool oom_awaits_peer(const struct node *node) {
+    return atomic_load(&node->room.oom.has_unconfirmed) && gossip_reaches_larger(node->gossip);
+}
+
 /* A ghost is never worse than a delete: if no node has its value, the key is found to be lost. */
 bool oom_give_up(struct node *node, uint64_t most, struct eviction how, int64_t short_us) {
     struct oom *s = &node->room.oom;
     if (oom_is_below_floor(node) || atomic_load(&node->room.replays)) return false;
     uint64_t aim = aim_of(node, most), over = room_bytes_over(node, most), began = atomic_load(&s->began_bytes);
+    bool keeps_own = gossip_reaches_larger(node->gossip);
+    if (keeps_own && make_way_for_large(node, aim, how) && aim <= most) return true;
+    if (keeps_own) gossip_needs_holder(node->gossip, node_now(node).mono_us);
     if (!began || over < began) atomic_store(&s->began_bytes, began = over);
     if (short_us >= oom_patience_us(node) && gossip_company(node->gossip) != COMPANY_UNKNOWN) atomic_store(&s->is_overdue, true);
     if (!atomic_load(&s->is_overdue)) {
@@ -126,12 +172,12 @@ bool oom_give_up(struct node *node, uint64_t most, struct eviction how, int64_t 
         if (over > allowed) evict_trusting(node, aim + allowed, how, EVICT_VALUES, TRUST_WRITERS);
         return false;
     }
-    bool is_done = has_larger_member(node) && (evict_trusting(node, aim, how, EVICT_VALUES, TRUST_WRITERS) ||
-                                               evict_trusting(node, aim, how, EVICT_VALUES, TRUST_SENT));
+    bool is_done = has_larger_member(node) &&
+                   (leave_to_writers(node, aim, how) || (!keeps_own && evict_trusting(node, aim, how, EVICT_VALUES, TRUST_SENT)));
     if (!room_bytes_over(node, most)) return true;
     /* Values that were just written can go in a moment, and must not cost a key. */
     if (!is_done && short_us >= SENDING_US)
-        is_done = evict_trusting(node, aim, how, EVICT_UNSHARED, TRUST_SENT) || delete_for_rest(node, most, how);
+        is_done = (!keeps_own && evict_trusting(node, aim, how, EVICT_UNSHARED, TRUST_SENT)) || delete_for_rest(node, most, how);
     return is_done && aim <= most;
 }
 
@@ -145,6 +191,7 @@ void oom_end(struct oom *s) {
     if (!atomic_load_explicit(&s->began_bytes, memory_order_relaxed) && !atomic_load_explicit(&s->is_overdue, memory_order_relaxed)) return;
     atomic_store(&s->began_bytes, 0);
     atomic_store(&s->is_overdue, false);
+    atomic_store(&s->has_unconfirmed, false);
 }
 
 /* -------------------------------------------------------------------- resets */

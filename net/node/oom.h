@@ -1,9 +1,10 @@
-/* Out of memory: the last resorts when eviction (room.h) does not make room. A cache gives up whole keys before it refuses a write.
+/* Out of memory: the last resorts when eviction (room.h) does not make room.
  *
  *   the memory is taken by                   the node
- *   values that no larger node has confirmed lets writes wait. After its **patience** it evicts these values all the same, and deletes the keys that it
- *                                            could not send. Peers' writes cannot wait, so their values go once they pass the **overdraft**
- *   ghosts and counters                      deletes the keys that were written longest ago, on all nodes
+ *   values that no larger node has confirmed lets writes wait, and then refuses them. Values of peers go after the node's **patience**, or once
+ *                                            they pass the **overdraft**. Its own values go only if it reaches no larger node
+ *   ghosts and counters                      deletes the keys that were written longest ago, on all nodes. Beside a larger node, that needs
+ *                                            `evict-everywhere yes`
  *   resets that peers have yet to confirm    lets writes wait, and evicts keys without counters, since only these free memory at once
  *
  * A node that uses less than the **floor** of 1 MB gives up nothing here, and takes writes beyond its limit.
@@ -21,6 +22,11 @@ struct oom {
     uint64_t floor_bytes; /* tests lower it */
     _Atomic int64_t patience_us;
     atomic_bool deletes;          /* evict-everywhere */
+    atomic_bool sheds;            /* that option was not set to no (room_shedding.h) */
+    atomic_bool has_unconfirmed;  /* the last search after the patience has found own values that wait for a peer */
+    atomic_bool is_crowded;       /* see oom_is_crowded */
+    _Atomic uint64_t residue;     /* the last estimate of oom_watch_residue */
+    _Atomic int64_t watch_us;     /* when the next one is due */
     _Atomic uint64_t deleted;     /* keys, so far */
     _Atomic uint64_t began_bytes; /* by so much the node was over its limit when eviction first failed; 0: it has succeeded since */
     atomic_bool is_overdue;       /* the patience has run out since then */
@@ -34,11 +40,18 @@ struct oom {
 struct node;
 struct eviction;
 void oom_init(struct oom *s);
-void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes);
+void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes, bool sheds);
 uint64_t oom_residue_bytes(struct node *node); /* about what would stay if all values were evicted */
 int64_t oom_patience_us(const struct node *node);
 uint64_t oom_overdraft(uint64_t most);
 bool oom_is_below_floor(const struct node *node);
+/* True if keys without a TTL must stay, since this node would delete them on a peer with a volatile- policy. */
+bool oom_spares_lasting(const struct node *node);
+/* True if there is no room because a larger peer, which this node reaches, has yet to confirm values. */
+bool oom_awaits_peer(const struct node *node);
+/* Call it about every 100 ms. */
+void oom_watch_residue(struct node *node, uint64_t most);
+bool oom_is_crowded(const struct node *node); /* beside a larger node, ghosts and counters take about half of maxmemory, or more */
 
 /* Before a round of evictions in front of a larger node: keeps a quarter of the room for values. */
 void oom_limit_residue(struct node *node, uint64_t most, struct eviction how);

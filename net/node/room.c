@@ -2,7 +2,6 @@
 
 #include "core/minmax.h"
 #include "gossip/services/holders.h"
-#include "lattice/cache/dots.h"
 #include "lattice/cache/heat.h"
 #include "lattice/cache/lacked.h"
 #include "net/node/defrag.h"
@@ -10,7 +9,6 @@
 #include "net/node/reclaim.h"
 #include "net/node/room_loading.h"
 #include "net/node/tier/tier.h"
-#include "gossip/members/bundles.h"
 #include "gossip/trips.h"
 #include "persist/archive/archive.h"
 
@@ -99,6 +97,7 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     say_whether_it_fills(node, most);
     budget_set(node, policy != ROOM_NOEVICTION);
     if (watches_use(node)) atomic_store(&node->room.watched, true);
+    gossip_evicts_only_expiring(node->gossip, most && policy <= ROOM_VOLATILE_TTL);
     gossip_evicts(node->gossip, policy == ROOM_NOEVICTION || !most ? 0 : most + (node->tier ? tier_bytes_max(node->tier) : 0));
     if (node->tier) gossip_spills(node->gossip, most ? most : INT64_MAX);
     watch_use_now(node); /* there is no tick while the node joins */
@@ -197,9 +196,11 @@ static struct eviction eviction_of(struct node *node, uint32_t policy, enum comp
     enum evict_how how = company == COMPANY_LARGEST && keeps_all_values(node) ? EVICT_KEYS : hows[company];
     /* A node that has restarted in a partition cannot tell what the larger nodes have. A delete would take the key from them, too. */
     bool is_unmet = company == COMPANY_CUT_OFF && gossip_company_traits(node->gossip) & COMPANY_UNMET;
-    return (struct eviction){.by = by, .how = how, .expiring = policy <= ROOM_VOLATILE_TTL, .all_sizes = node->room.all_sizes,
+    bool expiring = policy <= ROOM_VOLATILE_TTL || oom_spares_lasting(node);
+    return (struct eviction){.by = by, .how = how, .expiring = expiring, .all_sizes = node->room.all_sizes,
                              .trust = is_unmet ? TRUST_LOADED : TRUST_NONE, .notes_cold = node->archive && !node->tier ? WARM_USES : 0,
                              .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS && !gossip_peers_are_far(node->gossip),
+                             .gives_up = gossip_may_evict_unsent(node->gossip) ? unconfirmed_give_up : NULL, .owner = node,
                              .is_pinned = is_pinned, .arg = &node->room};
 }
 
@@ -323,65 +324,6 @@ bool room_evict_to(struct node *node, uint64_t most, struct eviction how, uint64
     return search.is_done;
 }
 
-/* Keys whose elements take less than `bytes` stay. */
-struct by_size {
-    struct node *node;
-    uint32_t shard;
-    uint64_t bytes, evicted;
-    uint64_t seen, small_bytes; /* keys that were looked at, and the memory of those that were too small */
-};
-
-static bool is_pinned_or_small(void *arg, uint64_t key_hash) {
-    struct by_size *s = arg;
-    uint64_t elements, bytes = shard_key_bytes(s->node->shards[s->shard], key_hash, &elements);
-    bool is_small = bytes / elements < s->bytes;
-    s->seen++;
-    s->small_bytes += is_small ? bytes : 0;
-    return is_small || is_pinned(&s->node->room, key_hash);
-}
-
-static void evict_by_size(struct by_size *size, uint64_t most, struct eviction how, unsigned spares, uint64_t bytes, struct rng *rng) {
-    struct node *node = size->node;
-    uint64_t over;
-    how.is_pinned = is_pinned_or_small;
-    how.arg = size;
-    how.spares = spares;
-    size->bytes = bytes;
-    size->seen = size->small_bytes = 0;
-    for (uint32_t vain = 0; vain < (spares ? VAIN_MOST : VAIN_MOST + node->shard_count) && (over = bytes_over(node, most));) {
-        if ((size->evicted >= ROUND_KEYS && leave_for_later(&node->room, most, over)) || node_reclaim(node, true)) continue;
-        size->shard = (size->shard + 1) % node->shard_count;
-        size_t evicted = evict_from(node, size->shard, &how, rng, AT_ONCE_BYTES);
-        size->evicted += evicted;
-        vain = evicted ? 0 : vain + 1;
-    }
-}
-
-/* Estimates the memory of all small keys from those that the last search has seen. */
-static uint64_t all_small_bytes(const struct by_size *size) {
-    uint64_t keys = 0;
-    if (!size->seen) return 0;
-    for (uint32_t i = 0; i < size->node->shard_count; i++) keys += shard_resident_count(size->node->shards[i]);
-    return size->small_bytes / size->seen * keys;
-}
-
-/* The larger nodes are behind a link that may be full, and may never get some of the values. So large keys that are nowhere else are deleted before a
- * write waits. Small values that clients use keep a third of the memory. The rest is for values on their way, so that a link with room loses none.
- * Counters stay, as always in front of a larger node. */
-static void evict_behind_link(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
-    static const unsigned spares[] = {WARM_USES, HOT_USES, 0};
-    struct by_size size = {.node = node, .shard = any_shard(node, rng)};
-    how.own_only = false;
-    how.keeps_counters = true;
-    how.unshared_bytes = LARGE_VALUE_BYTES / 2; /* small writes cross soon */
-    evict_by_size(&size, most, how, WARM_USES, 0, rng);
-    evict_by_size(&size, most, how, 0, LARGE_VALUE_BYTES, rng);
-    if (all_small_bytes(&size) > most / 3) evict_by_size(&size, most, how, 0, 0, rng);
-    how.how = EVICT_UNSHARED;
-    if (most < node->room.oom.floor_bytes) most = node->room.oom.floor_bytes;
-    for (size_t i = 0; i < sizeof spares / sizeof *spares; i++) evict_by_size(&size, most, how, spares[i], LARGE_VALUE_BYTES, rng);
-}
-
 #define GHOST_BYTES 32u /* about */
 
 struct ghost_search {
@@ -499,7 +441,6 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     if (company == COMPANY_LARGEST && how.own_only) evict_without_uses(node, most, how, &rng);
     else if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     if (company == COMPANY_HEARD) oom_limit_residue(node, most, how);
-    if (company == COMPANY_HEARD && gossip_holders_lag(node->gossip)) evict_behind_link(node, most, how, &rng);
     bool is_hindered = node_has_slow(node);
     struct search search = evict_until(node, most, how, &rng);
     uint32_t vain = search.vain;
@@ -626,7 +567,7 @@ static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
     bool refuses = !is_due && policy > ROOM_VOLATILE_TTL && gossip_company(node->gossip) == COMPANY_ALONE && !room_is_coming(node);
     is_due = is_due || (refuses && node_mem_about(node) != atomic_load(&node->room.tried_bytes));
     if ((is_due || has_grown(node, &node->room.tried_bytes)) && evict_round(node, most, policy, now_us)) return true;
-    return bytes_over(node, most) <= most / SLACK_PART && room_is_coming(node);
+    return bytes_over(node, most) <= most / SLACK_PART && (room_is_coming(node) || oom_awaits_peer(node));
 }
 
 bool room_make(struct node *node) {
@@ -665,7 +606,7 @@ bool room_is_coming(const struct node *node) {
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     int64_t short_us = atomic_load_explicit(&node->room.short_us, memory_order_relaxed);
     if (policy == ROOM_NOEVICTION || !short_us || company != atomic_load(&node->room.company)) return policy != ROOM_NOEVICTION;
-    if (policy <= ROOM_VOLATILE_TTL && has_had_all_choice(node, company)) return false;
+    if ((policy <= ROOM_VOLATILE_TTL || oom_spares_lasting(node)) && has_had_all_choice(node, company)) return false;
     if (company == COMPANY_ALONE && !node->tier && !atomic_load(&node->room.pins.count) && !node_has_reclaims(node)) return false;
     return node_now(node).mono_us - short_us < oom_patience_us(node) + COMING_US;
 }
@@ -694,7 +635,7 @@ enum room_admits room_admits(const struct node *node) {
 bool room_is_short(const struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
     if (atomic_load(&node->room.oversized.staying_bytes)) return atomic_load(&node->room.oversized.is_exempt);
-    return most && bytes_over(node, most) && !room_is_coming(node);
+    return most && bytes_over(node, most) && !room_is_coming(node) && !oom_awaits_peer(node);
 }
 
 bool room_warns(struct node *node) {
@@ -723,6 +664,8 @@ void room_follow(struct node *node) {
     if (!most && node->tier) say_whether_it_fills(node, most);
     if (!most) return;
     follow_company(node);
+    unconfirmed_follow(node);
+    oom_watch_residue(node, most);
     room_make(node);
     uint64_t used = node_mem_about(node);
     if (used <= most) budget_keep(node), oom_limit_resets(node, most);

@@ -7,7 +7,7 @@
  *
  *   no other members            it is deleted, as in Redis
  *   none has more room          it is deleted, for all nodes (lattice/cache/uses.h)
- *   one with more room is heard it stays until that one has it
+ *   one with more room is heard it stays until that one has it, and writers wait (unconfirmed.h)
  *   none of those is heard      it is deleted if it has a write that they lack
  *
  * oom.h says what happens if that is not enough, and budget.h how bookkeeping counts.

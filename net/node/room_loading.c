@@ -87,7 +87,7 @@ struct size_limit {
 
 static bool is_larger(void *arg, uint64_t key_hash) {
     const struct size_limit *limit = arg;
-    return shard_key_bytes(limit->shard, key_hash, &(uint64_t){0}) > limit->bytes;
+    return shard_key_bytes(limit->shard, key_hash) > limit->bytes;
 }
 
 static size_t drop_in(struct loading *l, uint32_t s, bool spares_large, struct rng *rng) {

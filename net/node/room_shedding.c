@@ -33,7 +33,7 @@ static void shed(struct node *node) {
 static bool must_begin(struct node *node, uint64_t most) {
     if (atomic_load(&node->room.shedding.has_members) || gossip_names_others(node->gossip, (struct bytes){0})) return false;
     return room_evicts(node) && !oom_is_below_floor(node) && atomic_load(&node->room.policy) > ROOM_VOLATILE_TTL &&
-           atomic_load(&node->room.oom.deletes) && oom_residue_bytes(node) > most + most / STEP_PART + node->room.loading_spare;
+           atomic_load(&node->room.oom.sheds) && oom_residue_bytes(node) > most + most / STEP_PART + node->room.loading_spare;
 }
 
 /* Stops when the rest of the memory is not that of keys. */

@@ -3,6 +3,7 @@
 #include <ctype.h>
 
 #include "gossip/replication/grace.h"
+#include "gossip/services/holders.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/replication/lean.h"
 #include "net/commands/engine/command.h"
@@ -21,6 +22,7 @@ static struct {
     struct buf needed;                   /* of the keys that a command could not do without */
     struct buf unbacked;                 /* of the keys that a node lacked while it had a limit and knew no larger node */
     struct buf extinct[WORLD_NODES_MAX]; /* of the keys that all nodes lacked when this one last answered a fetch of them */
+    bool is_ending;                      /* a lost key is being deleted */
 } current;
 
 void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 || swarm_deletes(&r->swarm) ? r : NULL; }
@@ -181,11 +183,12 @@ static bool has_writes_of(const struct node *node, const struct node *other, uin
     return true;
 }
 
-/* A small writer drops its values, so the end of any node may lose them. As a last resort it drops unconfirmed ones. */
+/* A small writer drops its values, so the end of any node may lose them. In a partition, its last resort is to drop unconfirmed ones. */
 static bool may_lose_evicted(struct run *r) {
     struct world_stats stats;
     world_stats(r->world, &stats);
-    bool has_lost = r->swarm.shortages || stats.crashes || stats.ssd_rots || world_deaths(r->world);
+    bool may_be_cut = r->swarm.cuts || r->swarm.stops || r->swarm.slows || r->swarm.loss;
+    bool has_lost = (r->swarm.shortages && may_be_cut) || stats.crashes || stats.ssd_rots || world_deaths(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world); i++) has_lost |= !is_member(r, i);
     return swarm_deletes(&r->swarm) && has_lost;
 }
@@ -285,6 +288,26 @@ static void judge_loss_in_cache(struct run *r, struct shard *shard, uint64_t key
     memory_switch(caller);
 }
 
+/* The keys of full.c in database 0. Others may be leases, or have expired. */
+static bool is_cached(const struct node *node, uint64_t key) {
+    static const char *const prefixes[] = {"page", "cart", "hits"};
+    char name[24];
+    for (unsigned i = 0; i < 3 * FULL_KEYS; i++) {
+        snprintf(name, sizeof name, "%s:%u", prefixes[i % 3], i / 3);
+        if (journal_key(node, 0, name) == key) return true;
+    }
+    return false;
+}
+
+/* The remainder of an evicted key goes outside of a search for room. */
+void far_values_judge_eviction(struct run *r, const struct node *node, const struct mutation *m) {
+    if (!m->deletes || current.is_ending || !gossip_reaches_larger(node->gossip)) return;
+    enum cause cause = journal_set_cause(CAUSE_UPKEEP);
+    journal_set_cause(cause);
+    if (cause == CAUSE_EVICTION && is_cached(node, m->key))
+        run_fail(r, m->node, "deletes a key to make room, although it reaches a larger node");
+}
+
 typedef bool ending(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
 
 static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
@@ -294,7 +317,9 @@ static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64
     if (ends && r->swarm.caps) judge_loss_in_cache(r, shard, key_hash);
     if (is_lost) note_loss(r, shard, key_hash, is_whole);
     enum cause before = journal_set_cause(CAUSE_EVICTION);
+    current.is_ending = true;
     bool has_ended = end(shard, key_hash, sum, now_ms);
+    current.is_ending = false;
     journal_set_cause(before);
     return has_ended;
 }

@@ -14,5 +14,7 @@ bool far_value_is_coming(struct run *r, uint32_t index, const char *key);
 bool far_value_was_lost(struct run *r, uint32_t index, const char *key);
 /* True if the reply to a read is a miss for one of these two reasons. */
 bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const *argv, struct bytes reply);
+/* A node that reaches a larger one may drop values, but deletes no key: its writers wait. */
+void far_values_judge_eviction(struct run *r, const struct node *node, const struct mutation *m);
 
 #endif

@@ -2,6 +2,7 @@
  *
  * An eviction counts only in runs that may need one (swarm_deletes). In other runs with limits, a node without one is always there, so the
  * judges go on demanding each key. */
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 uint64_t key_of(const struct run *r, uint32_t index, const char *name) {
@@ -41,6 +42,7 @@ void removals_note(struct run *r, const struct node *node, const struct mutation
     if (m->cause != CAUSE_EVICTION || !swarm_deletes(&r->swarm)) return;
     struct model_op op = {MODEL_DEL, model_key_of(r, node, m->key), .shard = m->shard, .seen = seen, .evicts = true};
     r->counts.evictions++;
+    far_values_judge_eviction(r, node, m);
     full_note_eviction(r, node, m->key);
     if (op.key == MODEL_KEYS) return;
     op.at = (struct model_seen){m->by.node, m->by.incarnation, m->counter};

@@ -6,7 +6,7 @@ NAMES = (
     'stale-read-after-fault',
     'limiter-without-expiry', 'job-lost-with-its-take', 'miss-during-outage', 'miss-after-wait',
     'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'evicted-everywhere',
-    'evicted-behind-full-link', 'lost-with-forgotten-node',
+    'lost-with-forgotten-node',
     'hot-key-evicted-in-burst', 'hot-key-evicted-in-partition', 'hot-key-evicted-at-random',
     'cache-empty-under-overload', 'expiry-before-upgrade',
     # Requests, and what operators meet.

@@ -166,10 +166,13 @@ def large_nodes_restart_in_turn(life, rng):
 
 
 def counters_outgrow_small_nodes(life, rng):
-    """No write may get OOM. A node that deletes keys of large nodes for that must count them."""
+    """With evict-everywhere, no write may get OOM. A node that deletes keys of large nodes for that must count them."""
     def deleted():
         return sum(int(info(node).get('evicted_keys_everywhere', 0)) for node in life.nodes)
 
+    for node in life.nodes:
+        node.options += ['--evict-everywhere', 'yes']
+        life.order(node, 'CONFIG', 'SET', 'evict-everywhere', 'yes')
     ballast, before, began = life.applications['ballast'], deleted(), time.monotonic()
     ballast.has_many_counters = True
     life.go_on(rng.uniform(0.5, 1) * COUNTER_S)

@@ -176,7 +176,7 @@ class History:
             return True
         return sees(read.start, write.start) and not is_grouped(read.start)
 
-    def keeps(self, read, writes, is_large=False):
+    def keeps(self, read, writes):
         """Whether a key must have outlasted eviction until a read, however cold it is. `writes` are all that went to the key."""
         limits = self.limits
         if not limits.hold_for(read) or (limits.is_volatile and not limits.large and read.key.startswith(WITHOUT_EXPIRY)):
@@ -184,7 +184,7 @@ class History:
         outages = [outage for outage in limits.outages if outage.began <= read.done]
         dangers = (limits.danger(outage, op, self.safe_since(op, outage)) for outage in outages for op in writes if op.sent <= read.done)
         needing = (*writes, read) if read.kind == 'script' else writes
-        given_up = (limits.gives_up(op, is_large and op is not read) for op in needing if op.sent <= read.done)
+        given_up = (limits.gives_up(op) for op in needing if op.sent <= read.done)
         excuse = next(filter(None, itertools.chain(dangers, given_up)), None) if limits.large else 'evicted-without-large-node'
         return not self.allows(excuse)
 

@@ -36,7 +36,6 @@ class Limits:
         self.maxmemory, self.policy, self.since, self.outages = dict(maxmemory), policy, since, list(outages)
         self.small = {name for name, limit in self.maxmemory.items() if limit}
         self.large = set(self.maxmemory) - self.small
-        self.overloads = list(overloads)
         self.delays, self.groups, self.reads_wait_s = [*delays, *overloads], list(groups) or [set(self.maxmemory)], reads_wait_s
         self.is_volatile = bool(self.small) and policy.startswith('volatile')
 
@@ -54,7 +53,7 @@ class Limits:
 
     def waited_in_vain(self, op):
         """Whether TRYAGAIN is the due answer: a node that may have the value was away, or was held up."""
-        if not op.refused or not re.search('TRYAGAIN the (old )?value', op.reply):
+        if not op.refused or not re.search('TRYAGAIN (the (old )?value|this node has no room)', op.reply):
             return False
         has_waited = op.done - op.sent >= WRITES_WAIT_S or self.hold_for(op)  # a node that evicts remembers a vain request
         is_down = any(o.how == 'kill' and o.overlaps(op.sent, op.done) for o in self.outages)  # no node waits for one that is down
@@ -74,12 +73,10 @@ class Limits:
         sides = [set(self.maxmemory) - outage.away] + [outage.away] * (outage.how in ('cut', 'freeze'))
         return any(side & group and not side & group & self.large for side in sides for group in self.groups)
 
-    def gives_up(self, op, is_large):
-        """The excuse by which a small node may delete the key of a write or script, or None. `is_large`: it writes a large value."""
+    def gives_up(self, op):
+        """The excuse by which a small node may delete the key of a write or script, or None."""
         if op.start.node not in self.small:
             return None
-        if is_large and any(began <= op.sent <= ended for began, ended in self.overloads):
-            return 'evicted-behind-full-link'
         is_alone = any(o.how == 'forgotten' and o.away == self.large and o.began <= op.ran_by and op.sent <= o.ended for o in self.outages)
         return 'lost-with-forgotten-node' if is_alone else None
 

@@ -142,11 +142,11 @@ static void an_expired_thick_key_goes_in_slices_unless_it_is_begun_anew(void **s
     }
 }
 
-static void a_large_collection_is_not_deleted_for_short_writes_that_have_not_crossed(void **state) {
+static void a_large_collection_is_deleted_for_writes_that_no_peer_has(void **state) {
     (void)state;
     fill(A, "h", 0, MANY);
-    assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_UNSHARED, .unshared_bytes = 2048}, &rng, UINT64_MAX, now), 0);
-    assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_UNSHARED, .unshared_bytes = 1}, &rng, UINT64_MAX, now), 1);
+    assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_VALUES}, &rng, UINT64_MAX, now), 0);
+    assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_UNSHARED}, &rng, UINT64_MAX, now), 1);
     reclaim_all(A);
 }
 
@@ -306,7 +306,7 @@ int main(void) {
         CASE(counters_are_thinned_and_keep_concurrent_increments),
         CASE(an_expired_thick_key_goes_in_slices_unless_it_is_begun_anew),
         CASE(a_large_collection_becomes_ghosts_in_slices),
-        CASE(a_large_collection_is_not_deleted_for_short_writes_that_have_not_crossed),
+        CASE(a_large_collection_is_deleted_for_writes_that_no_peer_has),
         CASE(an_evicted_thick_key_is_hidden_before_it_shrinks),
         CASE(writes_of_peers_to_a_reserved_key_wait),
         CASE(a_copy_waits_for_the_delete_that_made_room_for_it),

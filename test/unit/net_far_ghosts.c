@@ -46,8 +46,8 @@ static void carry(struct home *h) {
     if (at) buf_drop_front(&w->frames, at);
 }
 
-/* Another client than that of `ask` writes the page, unless it is `own`. Pages cannot be compressed. */
-static void set_page(struct home *h, const char *key, bool own) {
+/* Another client than that of `ask` writes the page, unless it is `own`. Pages cannot be compressed. False: it would have to wait. */
+static bool offer_page(struct home *h, const char *key, bool own) {
     static uint64_t seed;
     struct buf request = {0}, out = {0};
     struct session *s = own ? h->session : session_new(&h->worker, 1001, "127.0.0.1:4001", "127.0.0.1:6379", true, &out);
@@ -57,11 +57,15 @@ static void set_page(struct home *h, const char *key, bool own) {
     buf_put_str(&request, "\r\n");
     assert_true(resp_client_data(client, &(struct bytes){request.data, request.len}, &out));
     (void)!worker_commit(&h->worker);
-    assert_true(out.len && *out.data == '+');
+    bool is_taken = !s->wait.parked;
+    assert_true(!is_taken || (out.len && *out.data == '+'));
     if (!own) resp_client_free(client), session_free(s);
     buf_fini(&request);
     buf_fini(&out);
+    return is_taken;
 }
+
+static void set_page(struct home *h, const char *key, bool own) { assert_true(offer_page(h, key, own)); }
 
 static const char *page_name(int number) {
     static char name[32];
@@ -72,7 +76,7 @@ static const char *page_name(int number) {
 static void live_ms(int ms) {
     for (int passed = 0; passed < ms; passed += STEP_MS) {
         clock_us += (int64_t)STEP_MS * 1000;
-        if (flooder && clock_us / 1000 % (PAGE_BYTES / BYTES_A_MS / 2) < STEP_MS) set_page(flooder, page_name(pages++), false);
+        if (flooder && clock_us / 1000 % (PAGE_BYTES / BYTES_A_MS / 2) < STEP_MS) pages += offer_page(flooder, page_name(pages), false);
         for (struct home *h = a; h <= b; h++)
             if (h->node) carry(h), step_home(h), room_follow(h->node);
     }
@@ -275,18 +279,38 @@ TEST(values_of_retired_replicas_are_told_apart_too) {
     close_both();
 }
 
-TEST(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes) {
-    for (int is_equal = 0; is_equal < 2; is_equal++) {
-        open_both(SMALL, is_equal ? SMALL : LARGE);
-        ask(a, "SET session %0200d", 0);
-        for (int i = 0; i < 100; i++) {
-            send_ghost(page_name(i), false);
-            assert_like(ask(a, "SET small v\nSTRLEN session"), "+OK\r\n:200\r\n");
-        }
-        assert_int_equal(ghosts(a), 0);
-        assert_in_range(info(a, "evicted_keys"), 40, 70);
-        close_both();
+TEST(a_full_writer_with_an_equal_peer_deletes_pages_and_takes_small_writes) {
+    open_both(SMALL, SMALL);
+    ask(a, "SET session %0200d", 0);
+    for (int i = 0; i < 100; i++) {
+        send_ghost(page_name(i), true);
+        assert_like(ask(a, "SET small v\nSTRLEN session"), "+OK\r\n:200\r\n");
     }
+    assert_int_equal(ghosts(a), 0);
+    assert_in_range(info(a, "evicted_keys"), 40, 70);
+    assert_string_equal(finish(a, "WAIT 1 50000"), ":0\r\n");
+    close_both();
+}
+
+TEST(large_writes_wait_for_confirmations_and_are_then_refused) {
+    static const char *const writes[] = {"SET k", "HSET k f", "EVAL \"redis.call('SET', KEYS[1], ARGV[1])\" 1 k", "MULTI\nSET k",
+                                         "MULTI\nEVAL \"redis.call('SET', KEYS[1], ARGV[1])\" 1 k"};
+    char command[4300];
+    open_both(SMALL, "");
+    b->node->gossip->config.applied.lags = log_lags;
+    b->node->gossip->config.retire.logs = has_log;
+    is_lagging = true;
+    for (; offer_page(a, page_name(pages), false); live_ms(200)) assert_true(++pages < 40);
+    for (size_t i = 0; i < sizeof writes / sizeof *writes; i++) {
+        snprintf(command, sizeof command, "%s x%04100d%s", writes[i], 0, *writes[i] == 'M' ? "\nEXEC" : "");
+        assert_non_null(strstr(finish(a, command), "TRYAGAIN"));
+        assert_true(took_ms >= 3000);
+        assert_string_equal(ask(a, "EXISTS k\nSET small v"), ":0\r\n+OK\r\n");
+    }
+    is_lagging = false;
+    assert_null(strstr(finish(a, command), "TRYAGAIN"));
+    for (int i = 0; i < pages; i++) assert_string_equal(ask(b, "STRLEN %s", page_name(i)), ":10000\r\n");
+    close_both();
 }
 
 TEST(a_writer_that_is_full_of_hot_small_values_deletes_no_page_that_is_on_its_way) {
@@ -352,32 +376,41 @@ TEST(a_node_leaves_with_its_values_handed_over_while_the_other_one_writes_pages)
     close_both();
 }
 
-TEST(a_small_writer_on_a_full_link_never_waits_for_room_and_keeps_no_ghost_of_a_lost_value) {
-    open_both(SMALL, "");
-    flooder = a;
-    for (int i = 0; i < 300; i++, live_ms(50)) assert_string_equal(ask(a, "SET small%d v", i), "+OK\r\n");
-    flooder = NULL;
-    assert_true(ghosts(a) > 50);
-    live_ms(12000);
-    assert_int_equal((long long)ghosts(b) + info(b, "evicted_keys_lost"), 0);
-    close_both();
+TEST(a_small_writer_on_a_full_link_loses_no_page_and_takes_small_writes_at_once) {
+    for (int is_full = 0; is_full < 2; is_full++) {
+        char command[64];
+        open_both(SMALL, is_full ? LARGE : "");
+        flooder = a;
+        for (int i = 0; i < 300; i++, live_ms(50)) assert_string_equal(ask(a, "SET small%d v", i), "+OK\r\n");
+        flooder = NULL;
+        assert_true(ghosts(a) > 50);
+        live_ms(12000);
+        ask(b, "CONFIG SET evicted-reads-ms 5000");
+        for (int i = 0; i < pages; i++) {
+            snprintf(command, sizeof command, "STRLEN %s", page_name(i));
+            assert_string_equal(finish(b, command), ":10000\r\n");
+        }
+        assert_int_equal((long long)ghosts(b) + info(b, "evicted_keys_lost"), 0);
+        close_both();
+    }
 }
 
 TEST(a_full_writer_deletes_no_counter_with_a_page) {
     open_both(SMALL "maxmemory-policy allkeys-random\n", LARGE);
     ask(a, "EVAL \"local t = {} for i = 1, 5000 do t[i] = math.random() end redis.call('HSET', 'cart', 'photo', table.concat(t))\" 0");
     ask(a, "HINCRBY cart items 3");
-    for (int i = 0; i < 400; i++) send_ghost(page_name(i), false);
-    assert_string_equal(ask(a, "HINCRBY cart items 1"), ":4\r\n");
+    flooder = a;
+    live_ms(20000);
+    assert_string_equal(finish(a, "HINCRBY cart items 1"), ":4\r\n");
     close_both();
 }
 
 TEST(a_full_writer_deletes_no_page_of_which_only_the_expiry_has_not_crossed) {
     open_both(SMALL "maxmemory-policy allkeys-random\n", LARGE);
     set_page(b, "session", false);
-    for (int i = 0; i < 30; i++) send_ghost(page_name(i), false);
+    for (int i = 0; i < 10; i++) send_ghost(page_name(i), false);
     assert_string_equal(ask(a, "STRLEN session\nEXPIRE session 900"), ":10000\r\n:1\r\n");
-    for (int i = 30; i < 900; i++) set_page(a, page_name(i), false);
+    for (int i = 10; i < 900; i++) offer_page(a, page_name(i), false);
     assert_string_equal(ask(a, "TTL session"), ":900\r\n");
     close_both();
 }
@@ -394,13 +427,14 @@ int main(void) {
         cmocka_unit_test(a_node_evicts_the_values_that_the_far_node_has_and_no_others),
         cmocka_unit_test(a_node_keeps_the_values_that_the_far_node_has_yet_to_log),
         cmocka_unit_test(values_of_retired_replicas_are_told_apart_too),
-        cmocka_unit_test(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes),
+        cmocka_unit_test(a_full_writer_with_an_equal_peer_deletes_pages_and_takes_small_writes),
+        cmocka_unit_test(large_writes_wait_for_confirmations_and_are_then_refused),
         cmocka_unit_test(a_writer_that_is_full_of_hot_small_values_deletes_no_page_that_is_on_its_way),
         cmocka_unit_test(a_command_that_needs_no_value_fetches_none_while_its_writer_is_heard),
         cmocka_unit_test(a_token_never_shows_the_value_that_a_ghost_has_replaced),
         cmocka_unit_test(wait_ends_on_a_full_link),
         cmocka_unit_test(a_node_leaves_with_its_values_handed_over_while_the_other_one_writes_pages),
-        cmocka_unit_test(a_small_writer_on_a_full_link_never_waits_for_room_and_keeps_no_ghost_of_a_lost_value),
+        cmocka_unit_test(a_small_writer_on_a_full_link_loses_no_page_and_takes_small_writes_at_once),
         cmocka_unit_test(a_full_writer_deletes_no_counter_with_a_page),
         cmocka_unit_test(a_full_writer_deletes_no_page_of_which_only_the_expiry_has_not_crossed),
     };

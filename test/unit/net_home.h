@@ -106,7 +106,7 @@ static inline void close_home(struct home *h) {
 
 /* Runs commands, one in each line, and returns the replies. */
 __attribute__((format(printf, 2, 3))) static inline const char *ask(struct home *h, const char *format, ...) {
-    char lines[4096];
+    char lines[8192];
     va_list args;
     va_start(args, format);
     vsnprintf(lines, sizeof lines - 1, format, args);

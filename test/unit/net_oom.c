@@ -1,4 +1,4 @@
-/* Whole nodes whose ordinary eviction does not make room: they refuse no write, and keep their limit (net/node/oom.h). */
+/* Whole nodes whose ordinary eviction does not make room: they keep their limit, and the keys of larger nodes (net/node/oom.h). */
 #define _GNU_SOURCE
 #include "test/unit/net_home.h"
 
@@ -7,6 +7,7 @@
 #define MOST 400000
 #define NEAR (MOST + MOST / 3) /* so small a node has a slack of an eighth, for resets and for other bookkeeping */
 #define LIMITED "maxmemory 400000\nmaxmemory-policy allkeys-lru\n"
+#define EVERYWHERE LIMITED "evict-everywhere yes\n"
 #define STEP_MS 10
 #define DELAY_STEPS_MOST 16
 
@@ -140,7 +141,7 @@ TEST(concurrent_values_whose_winner_expires_first_are_evicted) {
 }
 
 TEST(large_keys_that_eviction_cannot_shrink_are_deleted_before_a_write_is_refused) {
-    open_all(LIMITED, "", NULL);
+    open_all(EVERYWHERE, "", NULL);
     for (int i = 0; i < 1200; i++) {
         ask(a, i < 600 ? "INCR %02000d" : "EVAL \"for i = 1, 100 do redis.call('SADD', KEYS[1], i) end return 1\" 1 s%d", i);
         assert_string_equal(reply_of(a), ":1\r\n");
@@ -232,7 +233,7 @@ TEST(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write) {
 TEST(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it) {
     for (int i = 0; i < 4; i++, close_all(NULL)) {
         struct home *writer = i & 1 ? a : b;
-        open_all(LIMITED, "", NULL);
+        open_all(EVERYWHERE, "", NULL);
         ask(b, "SET session %0100d EX 100", 0);
         for (int turn = 0; turn < 20; turn++) {
             i & 2 ? count(writer, turn * 1000, turn * 1000 + 1000) : store(writer, turn * 1000, turn * 1000 + 1000, 100);
@@ -252,7 +253,7 @@ TEST(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it) 
     for (int i = 0; i < 4; i++, close_all(NULL)) {
         struct home *writer = i & 1 ? a : b;
         int size = i & 2 ? 2500 : 250;
-        open_all(LIMITED, "", NULL);
+        open_all(EVERYWHERE, "", NULL);
         for (int n = 0; n < 20000; n++) {
             ask(writer, i % 3 ? "ZINCRBY board%d 1 player%d" : "HINCRBYFLOAT board%d player%d 1", n / size, n);
             assert_string_equal(reply_of(writer), "$1\r\n1\r\n");
@@ -264,12 +265,12 @@ TEST(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it) 
     }
 }
 
-TEST(a_node_deletes_no_key_of_a_larger_one_if_it_is_far_too_small_or_told_not_to) {
+TEST(a_node_deletes_no_key_of_a_larger_one_by_default_or_if_it_is_far_too_small) {
     for (int is_told = 0; is_told < 2; is_told++, close_all(NULL)) {
         open_all("maxmemory-policy allkeys-lru\n", "", NULL);
         count(b, 0, 3000);
         live_ms(2000);
-        ask(a, "CONFIG SET maxmemory %s", is_told ? "100000 evict-everywhere no" : "40000");
+        ask(a, "CONFIG SET maxmemory %s", is_told ? "40000 evict-everywhere yes" : "100000");
         live_ms(8000);
         assert_int_equal(keys_of(b), 3000);
         assert_like(ask(a, "SET k v"), "-OOM~");
@@ -286,19 +287,107 @@ TEST(values_that_the_policy_keeps_cost_a_larger_node_no_key) {
     assert_int_equal(keys_of(b), 600);
 }
 
-TEST(a_larger_node_that_is_heard_and_confirms_nothing_holds_writes_up_only_once) {
+TEST(a_member_that_counters_fill_warns_early_and_costs_a_larger_node_no_key) {
+    static const char *const larger[] = {"", "maxmemory 4mb\n", "maxmemory 4mb\nmaxmemory-policy allkeys-lru\n"};
+    for (size_t i = 0; i < sizeof larger / sizeof *larger; i++, close_all(NULL)) {
+        open_all(LIMITED, larger[i], NULL);
+        store(b, 0, 200, 3000);
+        live_ms(1000);
+        assert_null(strstr(ask(a, "ANNEAL DOCTOR"), "leaf"));
+        count(b, 0, 4500);
+        live_ms(1000);
+        assert_non_null(strstr(ask(a, "ANNEAL DOCTOR"), "leaf"));
+        store(a, 0, 1, 100);
+        count(b, 4500, 11000);
+        live_ms(6000);
+        assert_int_equal(keys_of(b), 11200);
+        assert_like(ask(a, "SET k v"), "-OOM~");
+    }
+}
+
+TEST(a_peer_with_a_volatile_policy_keeps_its_keys_without_a_ttl) {
+    for (int is_told = 0; is_told < 2; is_told++, close_all(NULL)) {
+        int kept = 0;
+        open_all(is_told ? "maxmemory 400000\nmaxmemory-policy allkeys-random\nevict-everywhere yes\n"
+                         : "maxmemory 400000\nmaxmemory-policy allkeys-random\n",
+                 "maxmemory 400000\nmaxmemory-policy volatile-lru\n", NULL);
+        store(b, 0, 200, 30);
+        for (int i = 0; i < 10000; i++) {
+            ask(a, "SET s%d x%030d EX 999", i, i);
+            assert_string_equal(reply_of(a), "+OK\r\n");
+            if (i % 1000 == 0) live_ms(STEP_MS);
+        }
+        live_ms(1000);
+        for (int i = 0; i < 200; i++) kept += strcmp(ask(b, "EXISTS p%d", i), ":1\r\n") == 0;
+        assert_int_equal(kept == 200, !is_told);
+    }
+}
+
+TEST(a_node_whose_limit_was_raised_keeps_the_keys_that_fit) {
+    static const char *const raised[] = {"maxmemory 0", "maxmemory 4mb", "maxmemory 4mb maxmemory-policy noeviction"};
+    for (size_t i = 0; i < sizeof raised / sizeof *raised; i++, close_all(NULL)) {
+        open_all(LIMITED, LIMITED, NULL);
+        ask(b, "CONFIG SET %s", raised[i]);
+        live_ms(4000);
+        store(b, 0, 6000, 100);
+        live_ms(1000);
+        assert_int_equal(keys_of(b), 6000);
+    }
+}
+
+TEST(a_writer_is_refused_while_a_larger_node_is_heard_and_confirms_nothing) {
+    int taken = 0;
     open_all(LIMITED, "", NULL);
-    store(a, 0, 200, 3000);
-    live_ms(2000);
     deaf = b;
-    int64_t began_us = clock_us;
-    store(a, 200, 600, 3000);
-    assert_int_equal(gossip_company(a->node->gossip), COMPANY_HEARD);
-    assert_in_range(clock_us - began_us, 2000000, 5000000);
-    assert_in_range(peak, 0, NEAR);
+    for (; ask(a, "SET p%d x%03000d", taken, taken), *reply_of(a) == '+'; live_ms(STEP_MS)) assert_true(++taken < 200);
+    assert_like(reply_of(a), "-TRYAGAIN~");
+    assert_like(ask(a, "EVAL \"return redis.call('SET', 'k', 'v')\" 0"), "-TRYAGAIN~");
+    assert_string_equal(ask(a, "EVAL \"return redis.call('DEL', 'k')\" 0"), ":0\r\n");
+    assert_int_equal(info(a, "maxmemory_short"), 0);
     deaf = NULL;
-    live_ms(8000);
-    for (int i = 0; i < 200; i++) assert_string_equal(ask(b, "STRLEN p%d", i), ":3001\r\n");
+    live_ms(20000);
+    store(a, taken, 300, 3000);
+    live_ms(1000);
+    assert_in_range(peak, 0, NEAR);
+    for (int i = 0; i < 300; i++) assert_string_equal(ask(b, "STRLEN p%d", i), ":3001\r\n");
+}
+
+TEST(wait_counts_no_peer_for_a_value_that_was_evicted_in_a_partition) {
+    for (int i = 0; i < 4; i++, close_all(NULL)) {
+        open_all(LIMITED, i & 1 ? LIMITED : "", NULL);
+        b->cut_off = true;
+        store(a, 0, 300, 3000);
+        b->cut_off = false;
+        catch_up();
+        assert_in_range(keys_of(b), 1, 299);
+        for (int k = 0; i & 2 && k < 2000; k++) ask(a, "SET k%d v", k % 9), reply_of(a); /* the list drops confirmed writes */
+        live_ms(2000);
+        assert_string_equal(ask(a, "WAIT 1 0\nWAIT 1 0"), ":0\r\n:0\r\n");
+        ask(a, "DEL p299 p298 k0\nSET k v"), reply_of(a);
+        ask(a, "WAIT 1 3000");
+        assert_string_equal(reply_of(a), ":1\r\n");
+    }
+}
+
+TEST(wait_counts_a_peer_although_values_of_other_clients_were_evicted) {
+    open_all("maxmemory 400000\nmaxmemory-policy volatile-lru\n", "", NULL);
+    b->cut_off = true;
+    live_ms(3000);
+    ask(a, "SET lasting v");
+    struct session *s = session_new(&a->worker, 1001, "127.0.0.1:4001", "127.0.0.1:6379", true, &a->out);
+    struct resp_client *other = resp_client_new(s);
+    for (int i = 0; i < 300; i++, live_ms(STEP_MS)) {
+        char text[3100];
+        snprintf(text, sizeof text, "SET p%d x%03000d EX 999\n", i, i);
+        struct bytes request = bytes_str(text);
+        assert_true(resp_client_data(other, &request, &a->out));
+        (void)!worker_commit(&a->worker);
+    }
+    resp_client_free(other), session_free(s);
+    b->cut_off = false;
+    catch_up();
+    assert_in_range(info(a, "evicted_keys"), 100, 300);
+    assert_string_equal(ask(a, "WAIT 1 0"), ":1\r\n");
 }
 
 TEST(unconfirmed_values_of_a_peer_are_left_to_their_writer) {
@@ -350,7 +439,7 @@ TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_li
 
 TEST(a_node_that_lags_makes_the_resets_of_a_peer_compact) {
     delay_steps = DELAY_STEPS_MOST;
-    open_all(LIMITED, "", NULL);
+    open_all(EVERYWHERE, "", NULL);
     count(b, 0, 3500);
     for (int i = 0; i < 30000; i++) {
         ask(b, "INCR short%d\nDEL short%d", i, i);
@@ -451,9 +540,14 @@ int main(void) {
         cmocka_unit_test_teardown(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it, close_all),
-        cmocka_unit_test_teardown(a_node_deletes_no_key_of_a_larger_one_if_it_is_far_too_small_or_told_not_to, close_all),
+        cmocka_unit_test_teardown(a_node_deletes_no_key_of_a_larger_one_by_default_or_if_it_is_far_too_small, close_all),
         cmocka_unit_test_teardown(values_that_the_policy_keeps_cost_a_larger_node_no_key, close_all),
-        cmocka_unit_test_teardown(a_larger_node_that_is_heard_and_confirms_nothing_holds_writes_up_only_once, close_all),
+        cmocka_unit_test_teardown(a_member_that_counters_fill_warns_early_and_costs_a_larger_node_no_key, close_all),
+        cmocka_unit_test_teardown(a_peer_with_a_volatile_policy_keeps_its_keys_without_a_ttl, close_all),
+        cmocka_unit_test_teardown(a_node_whose_limit_was_raised_keeps_the_keys_that_fit, close_all),
+        cmocka_unit_test_teardown(a_writer_is_refused_while_a_larger_node_is_heard_and_confirms_nothing, close_all),
+        cmocka_unit_test_teardown(wait_counts_no_peer_for_a_value_that_was_evicted_in_a_partition, close_all),
+        cmocka_unit_test_teardown(wait_counts_a_peer_although_values_of_other_clients_were_evicted, close_all),
         cmocka_unit_test_teardown(unconfirmed_values_of_a_peer_are_left_to_their_writer, close_all),
         cmocka_unit_test_teardown(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_of_the_absent_member,
                                   close_all),

@@ -85,8 +85,10 @@ static void cmd_wait(struct call *call) {
     session_list_writes(s);
     struct awaited_writes writes = {s->marks, s->marks ? call->node->shard_count : 0, s->written, near};
     uint32_t acked = (each ? gossip_count_in_each_region : gossip_count_holders)(gossip, &writes);
-    if (acked >= wanted || now_us >= deadline_us) {
-        resp_integer(call->out, acked);
+    bool is_lost = gossip_has_evicted(gossip, &writes); /* after the count, which may rest on the eviction's delete */
+    if (is_lost || (wanted > 0 && acked >= wanted)) written_answered(s->written);
+    if (is_lost || acked >= wanted || now_us >= deadline_us) {
+        resp_integer(call->out, is_lost ? 0 : acked);
         return;
     }
     struct asking next = asked ? *asked : (struct asking){now_us + ASK_AGAIN_US, now_us + ASK_AGAIN_US, false};

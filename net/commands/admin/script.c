@@ -23,6 +23,7 @@
 #include "net/routing/remote_sessions.h"
 #include "net/routing/restrictions.h"
 #include "net/routing/script_kill.h"
+#include "net/commands/engine/steps.h"
 #include "net/options.h"
 #include "persist/disk/keeper.h"
 
@@ -431,7 +432,7 @@ void call_script(struct call *call, const struct script_run *run) {
     if (!may_run(call, run)) return;
     e.full = !(run->flags & SCRIPT_ALLOW_OOM) && is_full(call);
     if (e.full && run->declares && !e.reads_only) {
-        resp_error(call->out, "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
+        evicted_refuse_full(call, "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
         return;
     }
     bool is_quick = scripts_is_quick(scripts, run->hash);

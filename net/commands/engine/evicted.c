@@ -17,6 +17,7 @@
  * written already, so it keeps its shards locked, and says that it is slow. */
 #include <time.h>
 
+#include "gossip/members/bundles.h"
 #include "gossip/services/holders.h"
 #include "lattice/cache/lacked.h"
 #include "net/clients/events.h"
@@ -27,6 +28,7 @@
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
 #include "net/node/tier/tier.h"
+#include "net/routing/routing.h"
 
 #define ROOM_LOOK_US 2000
 #define BEGUN_LOOK_US 5000 /* a client that waits for items is not woken when a fetch ends */
@@ -214,15 +216,54 @@ bool evicted_start_early(const struct call *call, const struct key_use *use, uin
     return node_fetch_optional(call->node, index, ref.hash, call->mono_us);
 }
 
+static const char UNCONFIRMED[] = "TRYAGAIN this node has no room until a larger node has confirmed its values; nothing was written";
+static const struct wait_reason ROOM = {.name = "room", .state_bytes = sizeof(int64_t)}; /* since when */
+
+static enum verdict park_for_room(struct call *call) {
+    int64_t *since_us = call_park(call, &ROOM, call->mono_us + ROOM_LOOK_US);
+    if (!*since_us) *since_us = call->mono_us;
+    return GATE_WAIT;
+}
+
 /* A command that has waited for values was admitted before, and its pinned keys may be what takes the room. */
 enum verdict evicted_await_room(struct call *call) {
-    static const struct wait_reason ROOM = {.name = "room"};
     if (wait_state(call->session, &VALUES)) return GATE_RUN;
     enum room_admits admits = room_admits(call->node);
     if (admits != ROOM_WAITS) return admits == ROOM_TAKES ? GATE_RUN : GATE_REFUSE;
     if (!patience_us(call, true)) return oom_lends(call->node) ? GATE_RUN : GATE_REFUSE;
-    call_park(call, &ROOM, call->mono_us + ROOM_LOOK_US);
-    return GATE_WAIT;
+    return park_for_room(call);
+}
+
+enum verdict evicted_refuse_full(struct call *call, const char *oom_error) {
+    resp_error(call->out, oom_awaits_peer(call->node) ? UNCONFIRMED : oom_error);
+    return GATE_REFUSE;
+}
+
+/* The first argument is a key or a script. */
+static bool has_large_value(const struct command *command, const struct bytes *argv, size_t argc) {
+    if (!(command->flags & COMMAND_ADDS) && (command->flags & (COMMAND_SCRIPT | COMMAND_READ)) != COMMAND_SCRIPT) return false;
+    for (size_t i = 2; i < argc; i++)
+        if (argv[i].len >= LARGE_VALUE_BYTES) return true;
+    return false;
+}
+
+/* A transaction waits at EXEC. */
+static bool is_large_write(const struct call *call) {
+    const struct transaction *t = call->session->transaction;
+    if (!transaction_is_open(t)) return has_large_value(call->command, call->argv, call->argc);
+    for (const struct queued *q = t->first; q && call->command->flags & COMMAND_EXECUTES; q = q->next)
+        if (has_large_value(q->command, q->argv, q->argc)) return true;
+    return false;
+}
+
+enum verdict evicted_await_share(struct call *call) {
+    if (!is_large_write(call) || wait_state(call->session, &VALUES)) return GATE_RUN;
+    int64_t wait_us = patience_us(call, true);
+    if (unconfirmed_admits(call->node, wait_us) || routing_stores_elsewhere(call)) return GATE_RUN;
+    const int64_t *since_us = wait_state(call->session, &ROOM);
+    if ((since_us ? call->mono_us - *since_us : 0) < wait_us) return park_for_room(call);
+    resp_error(call->out, UNCONFIRMED);
+    return GATE_REFUSE;
 }
 
 /* ------------------------------------------------------------------- in place */

@@ -6,6 +6,7 @@
 
 #include "core/hot.h"
 #include "gossip/replication/joining.h"
+#include "gossip/services/holders.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
@@ -59,13 +60,17 @@ static const char OOM[] = "OOM command not allowed when used memory > 'maxmemory
 /* A script holds shards, so room is made before it starts, and it is refused at its first write. */
 static INLINED enum verdict admit_memory(struct call *call, unsigned flags) {
     const struct session *s = call->session;
-    if (unlikely(call->in_script)) return call->is_full && flags & COMMAND_ADDS ? gate_refuse(call, OOM) : GATE_RUN;
+    if (unlikely(call->in_script)) return call->is_full && flags & COMMAND_ADDS ? evicted_refuse_full(call, OOM) : GATE_RUN;
     if (likely(!atomic_load_explicit(&call->node->room.most, memory_order_relaxed)) || s->wait.begun) return GATE_RUN;
     bool adds = flags & COMMAND_ADDS;
-    if (!(adds || (flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT) || room_make(call->node)) return GATE_RUN;
-    if (routing_stores_elsewhere(call)) return GATE_RUN;
-    enum verdict verdict = evicted_await_room(call);
-    return verdict != GATE_REFUSE ? verdict : adds ? gate_refuse(call, OOM) : GATE_RUN;
+    bool needs_room = adds || (flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT;
+    if (!needs_room && !(flags & COMMAND_EXECUTES)) return GATE_RUN;
+    if (needs_room && !room_make(call->node) && !routing_stores_elsewhere(call)) {
+        enum verdict verdict = evicted_await_room(call);
+        if (verdict == GATE_WAIT) return verdict;
+        if (verdict == GATE_REFUSE) return adds ? evicted_refuse_full(call, OOM) : GATE_RUN;
+    }
+    return gossip_reaches_larger(call->node->gossip) ? evicted_await_share(call) : GATE_RUN;
 }
 
 /* A client that speaks RESP2 cannot tell replies from messages, so while it is subscribed it may run a few commands only. */

@@ -20,6 +20,10 @@ enum verdict partial_prepare(struct call *call, const struct description *d);
 void partial_finish(struct call *call, const struct description *d);
 /* For a call that finds no room, with nothing locked. GATE_REFUSE appends no reply. */
 enum verdict evicted_await_room(struct call *call);
+/* For a call that may add data beside a larger peer, with nothing locked. A large write waits while too many are unconfirmed. */
+enum verdict evicted_await_share(struct call *call);
+/* Refuses a call for lack of room: by TRYAGAIN if a peer's confirmations will make some, and else by `oom_error`. */
+enum verdict evicted_refuse_full(struct call *call, const char *oom_error);
 enum verdict busy_prepare(struct call *call, const struct description *d);
 /* See gate_gather. */
 enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t count);

@@ -119,4 +119,4 @@ def must_be_there(history: Any, read: Any, writes: list[Any]) -> bool:
     """An article may be missed while it is on its way, but not once the node has caught up with its last version."""
     last = writes[-1]
     is_due = last.kind == 'set' and not last.ttl_s and history.knows(read, last) and all(history.knows(last, op) for op in writes[-2:-1])
-    return bool(is_due and history.keeps(read, [last], is_large=True) and not history.allows(history.limits.miss_excuse(read)))
+    return bool(is_due and history.keeps(read, [last]) and not history.allows(history.limits.miss_excuse(read)))

@@ -48,6 +48,6 @@ class Journals(Application):
             for op in shown:
                 is_in_place = not op.answered or op.reply == (lines.index(line_of(op.value)) + 1) * LINE_BYTES
                 verdict.check('a line keeps its place', is_in_place, 'line moved', op, 'by', read)
-            if known and history.keeps(read, asked, is_large=True):
+            if known and history.keeps(read, asked):
                 lost = [op for op in known if op not in shown and all(history.knows(op, s) or history.knows(s, op) for s in shown)]
                 verdict.check('a journal has its lines', not lost, 'write lost', lost[:3], 'by', read)

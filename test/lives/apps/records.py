@@ -137,7 +137,7 @@ class Records(Application):
 
 
 def judge_presence(history, read, earlier, there, verdict):
-    if history.keeps(read, earlier, is_large=any(LARGE in op.value for op in earlier)):
+    if history.keeps(read, earlier):
         verdict.check('a cold record is there', there, 'record lost', read, 'after', earlier)
     elif not read.reply.parts and read.value:
         verdict.tried['a vanished record is written again'] += 1
