@@ -17,7 +17,9 @@ static uint16_t note_of(struct shard *shard, const struct key *key) {
     return cache_of(shard)->watches_use ? *uses_note(shard, key, key_hash(shard, key)) : 0;
 }
 
-static bool goes_by_use(const struct shard *shard, const struct eviction *how) { return how->by == EVICT_UNUSED && cache_of(shard)->watches_use; }
+static bool goes_by_use(const struct shard *shard, const struct eviction *how) {
+    return how->by == EVICT_UNUSED && cache_of(shard)->watches_use;
+}
 
 static uint32_t idleness_of(const struct candidate *c) { return UINT32_MAX - (uint32_t)c->worth; }
 
@@ -25,7 +27,8 @@ static void rate(const struct shard *shard, const struct eviction *how, struct r
     const struct heat *heat = &cache_of(shard)->heat;
     struct heat_weights weights;
     if (!goes_by_use(shard, how)) {
-        for (size_t i = 0; i < count; i++) found[i].worth = how->by == EVICT_TTL ? (uint64_t)key_full_expiry(shard, found[i].key) : rng_next(rng);
+        for (size_t i = 0; i < count; i++)
+            found[i].worth = how->by == EVICT_TTL ? (uint64_t)key_full_expiry(shard, found[i].key) : rng_next(rng);
         return;
     }
     heat_weigh(heat, &weights);
@@ -54,7 +57,8 @@ static size_t keep_expiring(const struct shard *shard, struct candidate *found, 
 }
 
 /* Adds up to `most` neighbours, from a random slot on. */
-static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found, size_t most) {
+static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found,
+                     size_t most) {
     if (!t->count) return 0;
     size_t end = table_end(t), at = rng_below(rng, end), count = 0;
     for (size_t left = min_u64(end, SLOTS_MOST); left && count < most;) {
@@ -72,7 +76,8 @@ static size_t sample_hints(struct shard *shard, struct rng *rng, struct candidat
     size_t count = 0, from = hints->count ? (size_t)rng_below(rng, hints->count) : 0;
     for (size_t i = 0; i < hints->count && i < SAMPLES && !count; i++) {
         struct key *key = shard_key_by_hash(shard, hints->items[(from + i) % hints->count].key_hash);
-        if (key && key_full_expiry(shard, key) != EXPIRY_NEVER && !database_is_hidden(database_of(key_name(key)))) found[count++] = (struct candidate){key, 0, note_of(shard, key)};
+        if (key && key_full_expiry(shard, key) != EXPIRY_NEVER && !database_is_hidden(database_of(key_name(key))))
+            found[count++] = (struct candidate){key, 0, note_of(shard, key)};
     }
     return count;
 }

@@ -120,8 +120,7 @@ struct sharing {
 void shard_share_uses(struct shard *shard, struct sharing sharing);
 bool shard_has_uses(const struct shard *shard); /* needs no lock */
 void shard_write_uses(struct shard *shard, struct wire_writer *writer);
-size_t shard_write_all_uses(struct shard *shard,
-                            struct wire_writer *writer); /* of all keys used recently or often; returns the bytes */
+size_t shard_write_all_uses(struct shard *shard, struct wire_writer *writer); /* of all keys used recently or often; returns the bytes */
 void shard_read_uses(struct shard *shard, struct bytes uses);
 /* `held` covers the writes that another member has; values with later dots are not evicted. `set` replaces the vector, `add` joins it. */
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held);

@@ -44,7 +44,7 @@ bool spill_has_copy(const struct shard *shard, uint64_t key_hash); /* the key wa
 void spill_end(struct shard *shard, bool is_warm);                 /* a warm key counts as read */
 uint64_t spill_take_from_probation(struct spill *s);
 bool spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now_ms); /* false: none of the next keys could go */
-struct key *spill_next_on_probation(struct shard *shard);                                              /* NULL: few are on it */
+struct key *spill_next_on_probation(struct shard *shard);                             /* NULL: few are on it */
 
 /* True if an expired key must be read back first: notifications need its name, or its expiry depends on its values. */
 bool spill_delays_expiry(struct shard *shard, const struct key *key, uint64_t key_hash);

@@ -9,7 +9,7 @@
 #include "lattice/storage/inline_terms.h"
 
 #define EPOCH_TICKS 16U
-#define ARRIVAL_TICKS 2U /* the least age at which eviction does not take a key for just used */
+#define ARRIVAL_TICKS 2U    /* the least age at which eviction does not take a key for just used */
 #define REPEATS_A_COUNT 16U /* for LRU: one request may use its key several times, which does not make the key popular */
 #define UNTOLD_MAX 1024U
 #define OFTEN 8U        /* use count remembered for a key that has yet to arrive */

@@ -581,7 +581,7 @@ static void uses_are_told_together_and_heard(void **state) {
     for (int i = 0; i < 16; i++) shard_find(shard, ref, true_ms());
     watch(SENT(USES));
     run(300);
-    expect("all: uses 2 #45 0"); /* the counts 1, 2, 4, 8 and 16 */
+    expect("all: uses 2 #45 0");   /* the counts 1, 2, 4, 8 and 16 */
     uint8_t use[10] = {[8] = 255}; /* the last byte is left over */
     memcpy(use, &(uint64_t){htole64(ref.hash)}, 8);
     struct wire_writer w = message_of(MESSAGE_USES, "2");

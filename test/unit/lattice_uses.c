@@ -40,9 +40,7 @@ static void hears_of_use(int at, const char *key) {
     shard_read_uses(node[at], bytes_of(use, sizeof use));
 }
 
-static void pass_ticks(int at, unsigned ticks) {
-    heat_advance(&cache_of(node[at])->heat, node[at], ticks);
-}
+static void pass_ticks(int at, unsigned ticks) { heat_advance(&cache_of(node[at])->heat, node[at], ticks); }
 
 static void evict_down_to(int at, uint64_t keys) {
     feed_skip(node[at], FEED_PEERS);

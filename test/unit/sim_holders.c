@@ -166,8 +166,8 @@ TEST(keys_that_are_hot_on_a_peer_stay_when_the_last_larger_node_leaves) {
 }
 
 TEST(keys_that_became_hot_while_a_peer_was_frozen_stay) {
-    open_home(1, SMALL);
-    open_home(2, SMALL);
+    open_home(1, SMALL "maxmemory-policy allkeys-lfu\n"); /* LRU rightly drops keys that are idle while the whole cache is replaced */
+    open_home(2, SMALL "maxmemory-policy allkeys-lfu\n");
     live_ms(8000);
     for (int i = 0; i < 3000; i += 50) fill(a, i, i + 50), live_ms(100);
     for (int i = 0; i < 100; i++) ask(a, "SET hot%d x%0200d", i, i);

@@ -79,7 +79,8 @@ static bool evict(struct tier *t) {
     struct shard *shard = node->shards[t->task.shard];
     bool reads = shard_cull_needs_record(shard, &how);
     if (by_clock && !reads)
-        for (uint64_t left = shard_key_count(shard) / CLOCK_PART + 1; left--;) evicted += spill_cull_any(shard, &how, node_now(node).wall_ms);
+        for (uint64_t left = shard_key_count(shard) / CLOCK_PART + 1; left--;)
+            evicted += spill_cull_any(shard, &how, node_now(node).wall_ms);
     else
         shard_list_records(shard, is_in_file, &t->task.scan.file, &keys);
     for (size_t i = 0; !reads && i < count_keys(&keys); i++)
