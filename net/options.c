@@ -162,7 +162,22 @@ struct config *options_new(void) {
     return config;
 }
 
+#define MAXMEMORY_LEAST_MB 32
+
+/* A leaf has only copies, which it can always evict. */
+static void warn_of_little_memory(const struct config *config) {
+    int64_t bytes = config_integer(config, OPTION_MAXMEMORY);
+    struct buf upstream = {0};
+    config_string(config, OPTION_UPSTREAM, &upstream);
+    bool is_leaf = upstream.len;
+    buf_fini(&upstream);
+    if (!bytes || bytes >= MAXMEMORY_LEAST_MB << 20 || is_leaf) return;
+    log_line(LOG_WARNING, "maxmemory is below %dmb: under load, this node may exceed its memory bound, or answer OOM although it can evict. "
+             "Raise maxmemory, or run a leaf (see upstream)", MAXMEMORY_LEAST_MB);
+}
+
 void options_warn(const struct config *config, const struct bytes *only) {
+    if (!only || bytes_is(*only, "maxmemory")) warn_of_little_memory(config);
     for (int i = 0; i < OPTION_COUNT; i++) {
         if (option_table[i].kind != CONFIG_KEYS || (only && !bytes_is(*only, option_table[i].name))) continue;
         struct matcher *held = NULL;

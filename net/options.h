@@ -315,7 +315,8 @@ static inline int64_t options_busy_us(const struct config *config) {
 }
 /* Makes a config with both tables. */
 struct config *options_new(void);
-/* Logs a warning for each option that names keys by a prefix which looks like a pattern. `only`: the name of one option, or NULL for all. */
+/* Logs a warning for a small maxmemory, and for each option that names keys by a prefix which looks like a pattern.
+ * `only`: the name of one option, or NULL for all. */
 void options_warn(const struct config *config, const struct bytes *only);
 
 #endif

@@ -259,7 +259,7 @@ bool gossip_has_writes(struct gossip *g) {
 
 bool gossip_has_values(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
-    bool has = g->own.has_values;
+    bool has = g->own.has_values && !g->own.lacks_persistent;
     pthread_mutex_unlock(&g->lock);
     return has;
 }

@@ -61,6 +61,7 @@ struct fetch {
     bool is_needed;
     bool is_kept;  /* the key would have been lost if it were needed */
     bool fills;    /* fill.c counts it */
+    bool is_persistent;
     bool by_mail;  /* a script waits for it */
     struct buf mail;
     uint64_t mail_from;
@@ -78,7 +79,8 @@ static void set_state(struct fetches *f, struct fetch *fetch, enum fetch_state s
     atomic_store(&f->any_wanted, f->wanted > 0);
     if (!is_over(fetch)) return;
     f->filling -= fetch->fills;
-    fetch->fills = false;
+    f->persistent -= fetch->is_persistent;
+    fetch->fills = fetch->is_persistent = false;
 }
 
 static void fetch_free(struct fetch *fetch) {
@@ -162,14 +164,27 @@ uint32_t fetches_filling(struct gossip *g) {
     return count;
 }
 
-void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash) {
+uint32_t fetches_persistent(struct gossip *g) {
+    struct fetches *f = &g->services->fetches;
+    pthread_mutex_lock(&f->open.lock);
+    uint32_t count = f->persistent;
+    pthread_mutex_unlock(&f->open.lock);
+    return count;
+}
+
+static void begin_fill(struct gossip *g, uint32_t shard, uint64_t key_hash, bool is_persistent) {
     struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->open.lock);
     struct fetch *fetch = find_or_begin(f, shard, key_hash, g->now.mono_us, INT64_MAX, false);
     f->filling += !fetch->fills;
     fetch->fills = true;
+    f->persistent += is_persistent && !fetch->is_persistent;
+    fetch->is_persistent |= is_persistent;
     pthread_mutex_unlock(&f->open.lock);
 }
+
+void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash) { begin_fill(g, shard, key_hash, false); }
+void fetch_persistent(struct gossip *g, uint32_t shard, uint64_t key_hash) { begin_fill(g, shard, key_hash, true); }
 
 /* ------------------------------------------------------------------- asking */
 
@@ -180,7 +195,9 @@ static struct asked *asked_of(const struct fetch *fetch, uint64_t node) {
 }
 
 static bool may_ask(const struct gossip *g, const struct member *m) { return member_has_link(g, m) && member_counts(m); }
-static bool stays_near(const struct gossip *g, const struct fetch *fetch) { return !fetch->wanted_us && g->services->fill.stays_near; }
+static bool stays_near(const struct gossip *g, const struct fetch *fetch) {
+    return !fetch->wanted_us && !fetch->is_persistent && g->services->fill.stays_near;
+}
 
 static bool is_better(const struct gossip *g, const struct fetch *fetch, const struct member *a, const struct member *b) {
     if (a->near != b->near) return a->near;

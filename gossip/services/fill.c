@@ -5,8 +5,14 @@
  * started is ready (joining.c). Another pass follows while ghosts are left: at once if new ghosts or members have come, else ever more seldom.
  *
  * Only one node of a region asks other regions, and it passes the values on to its neighbours. A node that was full lately does not ask them either,
- * since it would soon drop what has crossed the link. */
+ * since it would soon drop what has crossed the link.
+ *
+ * A full node makes no pass. With a volatile- policy it still **scans** its ghosts for persistent keys, those without a TTL, and fetches
+ * these. Where all nodes are full, such a value would otherwise never leave its writer's region. */
+#include "gossip/replication/holdings.h"
 #include "gossip/services/far_values.h"
+#include "gossip/services/holders.h"
+#include "lattice/cache/lacked.h"
 
 #define UNDER_WAY_BYTES (2U << 20)
 #define UNDER_WAY_MAX 512U
@@ -17,6 +23,7 @@
 #define FAR_BYTES_A_US 50       /* as fast as a node with a limit can make room */
 #define FREE_PART 6U            /* a node that evicts fills until this part is left (net/node/room.c) */
 #define FAR_LOOK_MS 10
+#define SCAN_KEYS 1024U /* at each look */
 #define WAS_FULL_MS 60000
 #define HEALED_BEATS 3
 #define LONG_QUEUE_MS 2000
@@ -215,9 +222,8 @@ static void sweep(struct gossip *g) {
     s->next_us = g->now.mono_us + NEWS_MS * MS;
 }
 
-int64_t fill_tick(struct gossip *g) {
+static int64_t tick_pass(struct gossip *g) {
     struct fill *f = &g->services->fill;
-    if (!g->config.memory) return INT64_MAX;
     note_unreached(g);
     bool declined = g->own.stance.declines_values;
     take_stance(g);
@@ -236,4 +242,72 @@ int64_t fill_tick(struct gossip *g) {
     if (wants && far && g->own.has_values) sweep(g);
     if (wants && far && (far >= FAR_UNDER_WAY_MAX || f->shard == g->config.shard_count)) return g->now.mono_us + FAR_LOOK_MS * MS;
     return wants ? g->now.mono_us + MS : gossip_spill_memory(g) ? g->now.mono_us + FULL_MS * MS : INT64_MAX;
+}
+
+/* ---------------------------------------------------------- persistent keys */
+
+void gossip_keeps_persistent(struct gossip *g, bool is_wanted) {
+    atomic_bool *now = &g->services->fill.persistent.is_wanted;
+    if (atomic_load_explicit(now, memory_order_relaxed) != is_wanted) atomic_store(now, is_wanted);
+}
+
+static bool wants_persistent(const struct gossip *g) {
+    return atomic_load(&g->services->fill.persistent.is_wanted) && ghosts_travel(g) && all_evict(g);
+}
+
+/* Advances the scan by up to *budget keys. True if it has stopped at a persistent one, which is in s->shard. */
+static bool next_persistent(struct gossip *g, struct persistent_scan *s, uint64_t *budget, uint64_t *key_hash) {
+    for (; s->shard < g->config.shard_count && shard_view_enter(g, s->shard); s->shard++, s->hash = 0) {
+        struct shard *shard = g->config.shards[s->shard];
+        bool is_found = false;
+        for (; !is_found && *budget && shard_lacked_keys(shard, s->hash, key_hash, 1) && (s->hash = *key_hash + 1); --*budget)
+            is_found = lacked_is_persistent(shard, *key_hash);
+        shard_unlock(shard);
+        if (is_found || !*budget) return is_found;
+    }
+    return false;
+}
+
+bool fill_lacks_persistent(struct gossip *g) {
+    return wants_persistent(g) && next_persistent(g, &(struct persistent_scan){0}, &(uint64_t){UINT64_MAX}, &(uint64_t){0});
+}
+
+static void step_scan(struct gossip *g, struct persistent_scan *s) {
+    uint32_t most = under_way_max(g) + far_under_way_max(g), under_way = fetches_persistent(g);
+    if (!s->runs) {
+        s->shard = 0;
+        s->has_found = false;
+        s->learned = ghosts_learned(g);
+    }
+    for (uint64_t budget = SCAN_KEYS, hash; under_way < most && next_persistent(g, s, &budget, &hash); under_way++) {
+        fetch_persistent(g, s->shard, hash);
+        s->has_found = true;
+    }
+    s->runs = s->shard < g->config.shard_count || (under_way && !s->has_run);
+    s->has_run = s->has_run || !s->runs;
+    s->stepped_us = g->now.mono_us;
+}
+
+/* A scan without new ghosts finds the keys that have lost their TTL, or whose holders were away. */
+static int64_t scan_due_us(const struct gossip *g, const struct persistent_scan *s) {
+    if (s->runs || !s->has_run) return s->stepped_us + FAR_LOOK_MS * MS;
+    return s->stepped_us + (s->learned != ghosts_learned(g) ? NEWS_MS : s->has_found ? PAUSE_MS : PAUSE_MS_MAX) * MS;
+}
+
+static int64_t tick_scan(struct gossip *g) {
+    struct persistent_scan *s = &g->services->fill.persistent;
+    if (!joining_has_writes(g)) return INT64_MAX;
+    if (!wants_persistent(g) || !atomic_load(&g->config.memory->ghosts) || (s->has_run && g->own.stance.fills)) {
+        s->has_run = true;
+        return INT64_MAX;
+    }
+    if (g->now.mono_us >= scan_due_us(g, s)) step_scan(g, s);
+    return scan_due_us(g, s);
+}
+
+int64_t fill_tick(struct gossip *g) {
+    if (!g->config.memory) return INT64_MAX;
+    int64_t pass_us = tick_pass(g), scan_us = tick_scan(g);
+    g->own.lacks_persistent = !g->services->fill.persistent.has_run && wants_persistent(g);
+    return pass_us < scan_us ? pass_us : scan_us;
 }

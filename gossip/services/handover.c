@@ -1,7 +1,7 @@
 /* A node that is about to stop may have the only copies of values, since the others have evicted them.
  *
  *   LACKING := number [(shard + 1, hash)* 0]           which keys have you evicted? Fetch them now if you have room, and these first
- *   LACKED  := number fills (shard + 1, hash*, 0)* 0   these; `fills` is 1 if the sender has room
+ *   LACKED  := number fills (shard + 1, hash*, 0)* 0   these; `fills` is 1 if the sender will fetch some
  *
  * In a round, the members are asked one after the other, the one with most room first, until no key is left that all of them lack. Usually
  * the first one lacks nothing. From format level 2 on. Keys are named only where ghosts travel between regions, since a member may
@@ -52,7 +52,7 @@ void lacking_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     fill_soon(g);
     message_begin(g, &w, MESSAGE_LACKED);
     wire_u64(&w, number);
-    wire_u64(&w, fill_has_room(g));
+    wire_u64(&w, fill_has_room(g) || fill_lacks_persistent(g));
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (!shard_view_enter(g, s)) { /* a slow script has it, so this node cannot say */
             wire_fini(&w);

@@ -24,5 +24,7 @@ bool gossip_value_is_away(struct gossip *g, uint64_t key_hash);
 bool gossip_peers_are_far(const struct gossip *g);
 /* For a node that evicts: true if it has a larger member, or hears none in its region. Its peers may then lack a value that it deletes. */
 bool gossip_may_evict_unsent(const struct gossip *g);
+/* fill.c: says whether the node wants the values of keys without a TTL even when it is full. */
+void gossip_keeps_persistent(struct gossip *g, bool is_wanted);
 
 #endif

@@ -74,6 +74,7 @@ struct fetches {
     atomic_bool any_wanted;
     uint32_t filling;     /* how many of them fill.c waits for */
     uint32_t filling_far; /* of these, how many waited for another region at the last look */
+    uint32_t persistent;  /* of `filling`, how many fetch_persistent has asked for */
     uint64_t number;      /* of the last message that asked */
     int64_t next_us;      /* guarded by the lock of gossip */
     int64_t refilled_us;  /* when the budget of far_detour_failed is whole again; guarded by the lock of gossip */
@@ -96,6 +97,13 @@ struct fill {
         uint64_t hash, learned;
         int64_t next_us;
     } sweep;
+    struct persistent_scan {
+        atomic_bool is_wanted; /* see gossip_keeps_persistent */
+        bool runs, has_found, has_run;
+        uint32_t shard;
+        uint64_t hash, learned;
+        int64_t stepped_us;
+    } persistent;
     uint32_t shard; /* where it goes on, */
     uint64_t hash;
     uint64_t learned;           /* the ghosts that had come from peers when it began */
@@ -196,6 +204,9 @@ bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash);     
 void fetch_answers_free(struct gossip *g);
 void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash); /* for no client */
 uint32_t fetches_filling(struct gossip *g);                              /* how many of those have not ended */
+/* Like these two, for a key without a TTL. Other regions are always asked. */
+void fetch_persistent(struct gossip *g, uint32_t shard, uint64_t key_hash);
+uint32_t fetches_persistent(struct gossip *g);
 void fetches_free(struct gossip *g);
 
 /* fill.c: gets all evicted values back, while there is room. */
@@ -206,6 +217,7 @@ static inline bool member_answers(const struct gossip *g, const struct member *m
 }
 void fill_soon(struct gossip *g); /* a pass begins without the pause after the last one */
 bool fill_has_room(const struct gossip *g);
+bool fill_lacks_persistent(struct gossip *g); /* keys without a TTL are yet to be fetched. It visits all ghosts */
 
 /* fetched_log.c. Call it after a HELD or FETCHED may have given back any value, and before the next delta is read. `is_mail`: a script is yet
  * to read the message. No shard may be locked. */

@@ -42,6 +42,10 @@ bool lacked_has_rest(const struct shard *shard, uint64_t key_hash) {
     return key && key_live(key);
 }
 
+bool lacked_is_persistent(const struct shard *shard, uint64_t key_hash) {
+    return expiry_due(shard, shard_key_by_hash(shard, key_hash), key_hash, NULL) == EXPIRY_NEVER;
+}
+
 uint64_t lacked_count(const struct shard *shard, uint64_t key_hash) { return ghosts_summarise(shard, key_hash).lacked; }
 
 bool lacked_are_timed(const struct shard *shard, uint64_t key_hash) {

@@ -52,4 +52,6 @@ struct lacked_write {
 };
 void lacked_each(const struct shard *shard, uint64_t key_hash, void (*visit)(const struct lacked_write *write, void *arg), void *arg);
 
+bool lacked_is_persistent(const struct shard *shard, uint64_t key_hash); /* the key has no TTL */
+
 #endif

@@ -188,16 +188,18 @@ def test_holes_between_decided_keys_are_won_back():
 
 @pytest.mark.long
 def test_events_for_a_frozen_node_of_another_group_stay_within_the_bound():
-    cache = "--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru", "--notify-keyspace-events", "E$", "--threads", "1"
+    cache = "--maxmemory", "32mb", "--maxmemory-policy", "allkeys-lru", "--notify-keyspace-events", "E$", "--threads", "1"
     with grouped("ab", *cache) as (cluster, (listener, writer)), listener.pubsub(ignore_subscribe_messages=True) as events:
         key, pid = "{a}" + "x" * 10000, cluster.nodes[0].pid()
         events.subscribe("__keyevent@0__:set")
         until(lambda: writer.set(key, 1) and events.get_message(timeout=0.1))
+        for page in range(400):
+            writer.setrange(f"{{a}}{page}", 100000, "x")  # fills the node
         freeze(pid)
         try:
             for _ in range(200):
                 writer.eval("for i = 1, 40 do redis.call('SET', KEYS[1], i) end", 1, key)
-            assert_peak(redis.Redis("127.0.0.1", cluster.ports[1]), 8 * 1.25 + 32)
+            assert_peak(redis.Redis("127.0.0.1", cluster.ports[1]), 32 * 1.25 + 32)
         finally:
             os.kill(pid, signal.SIGCONT)
         until(lambda: writer.set("a", 1) and (events.get_message(timeout=0.1) or {}).get("data") in ("a", b"a"), 60)

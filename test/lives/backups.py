@@ -84,6 +84,9 @@ class Backups:
         if any(int(info(node).get('format_level', 1)) < 3 for node in life.nodes):
             return
         node = life.plan.draw('backup through', *life.nodes)
+        if life.plan.skips_backup(node.i):
+            life.tally.count('no-backup-of-far-values')
+            return
         writer, spare, self.has_run = life.others([node])[0], Spare(life, node), True
         script = f"redis.call('RPUSH', KEYS[1], unpack(ARGV)) redis.call('TAG', KEYS[1], 'saved') " \
                  f"return redis.call('PEXPIREAT', KEYS[1], '{FAR_MS}')"

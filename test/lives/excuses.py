@@ -12,8 +12,8 @@ NAMES = (
     # Requests, and what operators meet.
     'clusterdown',
     'tryagain-while-moving', 'forwarded-request-unanswered', 'rename-misses-key',
-    'command-repeated',
+    'command-repeated', 'below-least-maxmemory',
     # Lives that skip a check, or get a gentler load.
-    'gentler-with-groups',
+    'gentler-with-groups', 'no-backup-of-far-values',
     'features-after-upgrade', 'rss-under-sanitizer', 'no-network-faults', 'link-not-overloaded',
 )

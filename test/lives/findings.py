@@ -7,9 +7,11 @@ import re
 
 def causes(plan):
     """Words of the findings that the plan allows."""
+    is_outgrown = 'counters_outgrow_small_nodes' in str(plan)
     allowed = {'saves no writes': not plan.store and not all(plan.logs),
                'voters. Without it': plan.voters and plan.regions > 1,
                'evicted-reads-ms waits': any(plan.limits) and plan.has_links,
+               'Ghosts and counters take': len(set(plan.limits)) > 1 and (not plan.ordinary_bytes or is_outgrown),
                'writing revoked keys like banned:*': True}
     return [words for words, has_cause in allowed.items() if has_cause]
 

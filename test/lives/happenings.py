@@ -174,9 +174,10 @@ def counters_outgrow_small_nodes(life, rng):
         node.options += ['--evict-everywhere', 'yes']
         life.order(node, 'CONFIG', 'SET', 'evict-everywhere', 'yes')
     ballast, before, began = life.applications['ballast'], deleted(), time.monotonic()
-    ballast.has_many_counters = True
+    ballast.outgrows = True
     life.go_on(rng.uniform(0.5, 1) * COUNTER_S)
-    ballast.has_many_counters = False
+    ballast.outgrows = False
+    ballast.unfilled_bytes = life.plan.ordinary_bytes  # pages take the room of the counters that expire
     life.go_on(COUNTER_S + 2)
     life.sync()
     if deleted() > before:
@@ -258,6 +259,7 @@ def raise_level(life, rng):
     if life.edge:
         life.edge.begin_faults()
     life.go_on(2)  # so the next happening meets keys that have the new promises
+    life.await_full()
 
 
 def upgrade_after_going_back(life, rng):

@@ -5,6 +5,7 @@ import apps
 from apps import articles
 from apps.photos import PHOTO_BYTES
 from history import ARTICLE_BYTES, FOR_EVER, Verdict
+from limits import ORDINARY_BYTES
 from shared import by
 
 # What a node says in the end. `data_bytes` is how much used_memory_dataset and ssd_live_bytes have grown since the cluster was empty.
@@ -31,6 +32,8 @@ def is_due(history, op):
 
 
 def excuse_for(history, op):
+    if op.refused and 'OOM' in op.reply and history.limits and not history.limits.is_ordinary:
+        return 'below-least-maxmemory'
     return APPLICATIONS[op.key.split(':')[0]].excuse_for(history, op)
 
 
@@ -78,6 +81,7 @@ def untried(history, verdict):
     later = apps.WITH_SSDS + apps.WITH_LEVEL_2 + apps.WITH_GROUPS + apps.WITH_SPLITS + (() if limits else apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
     working = apps.ALWAYS + apps.WITH_LIMITS * bool(limits) + begun + apps.WITH_VOTERS * bool(history.voters)
+    working += apps.WITH_LRU * ('visitor' in prefixes)
     working += apps.WITH_LINKS * ('article' in prefixes) + apps.WITH_LEAVES * ('price' in prefixes)
     due = [promise for app in working for promise in app.promised(limits)]
     missing = [promise for promise in due if not verdict.tried[promise]]
@@ -85,12 +89,19 @@ def untried(history, verdict):
     return missing + ['memory comes back'] * (freed_bytes < 2 * data_bytes_max(history))
 
 
-def judge_process(start, verdict):
+def bound_of(maxmemory):
+    return BOUND_TIMES * maxmemory + BOUND_BYTES
+
+
+def judge_process(start, verdict, tally):
     """`peak` is the most resident memory that the process had, and its maxmemory. `refusals` are errors that PING got."""
     peak_bytes, maxmemory = getattr(start, 'peak', (0, 0))
     if maxmemory:
-        bound = BOUND_TIMES * maxmemory + BOUND_BYTES
-        verdict.check('a process keeps its bound', peak_bytes <= bound, 'bound exceeded', start, 'took', peak_bytes, 'of', bound)
+        bound = bound_of(maxmemory)
+        is_excused = maxmemory < ORDINARY_BYTES and bound < peak_bytes <= bound_of(ORDINARY_BYTES)
+        tally.count('below-least-maxmemory', is_excused)
+        is_kept = peak_bytes <= bound or is_excused
+        verdict.check('a process keeps its bound', is_kept, 'bound exceeded', start, 'took', peak_bytes, 'of', bound)
     for sent, reply in getattr(start, 'refusals', ()):
         is_loading = reply.startswith('LOADING') and sent <= start.serves_since
         verdict.check('a node loads only at its start', is_loading, 'health check fails', f'{sent:.2f}', start, reply)
@@ -105,6 +116,7 @@ def judge_nodes(history, ends, verdict):
         verdict.check('nodes agree', not end.mismatches, 'nodes differ', end.name, 'counts', end.mismatches, 'mismatches')
         small = end.name in history.limits.small
         rss_max = PROCESS_BYTES + (0 if small else 4 * held_bulk_bytes(history) + 2 * photo_bytes(history))
+        rss_max = max(rss_max, bound_of(history.limits.maxmemory.get(end.name, 0)))
         verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
         verdict.check('nothing is evicted', small or not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
         judge_memory_left(history, end, verdict)

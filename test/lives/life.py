@@ -16,7 +16,7 @@ import apps
 import findings
 import grouping
 import judges
-from apps.ballast import DATABASES
+from apps.ballast import DATABASES, Ballast
 from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
@@ -37,7 +37,7 @@ from certificates import Authority
 LIFETIME_S = 1200  # of a node, whatever happens to the test
 MORE_ROUNDS = 12  # of work, while a promise has not been tried
 SERVICE = 'anneal.test'  # lists all nodes, and two addresses where none is
-BALLAST = ('ballast:*', 'favourite:*', 'photo:*')  # these keys are deleted in the end, and their memory must come back
+BALLAST = ('ballast:*', 'favourite:*', 'photo:*', 'visitor:*')  # these keys are deleted in the end, and their memory must come back
 
 
 class Machine(Node):
@@ -161,6 +161,8 @@ class Life:
     def __init__(self, plan, directory, program, first_program, tally, loopback=False, counts_checks=False):
         """Nodes begin with `first_program`. An upgrade gives them `program`. `counts_checks`: `tally` gets the judges' excuses too."""
         self.plan, self.program, self.tally, self.counts_checks = plan, program, tally, counts_checks
+        if plan.has_ordinary_nodes and plan.has_links and plan.rises_to_level_3:  # lower levels do not compress a first copy
+            self.patience_s += int(3 * plan.ordinary_bytes / plan.link_bytes_per_s)
         for name, applies in plan.excuses().items():
             tally.count(name, applies)
         tally.count('rss-under-sanitizer', bool(os.environ.get('SAN')))
@@ -275,7 +277,7 @@ class Life:
         self.outages.clear()  # no value was evicted during them
         for node in self.nodes:
             self.set_limit(node)
-        self.begin_applications(apps.WITH_LIMITS)
+        self.begin_applications(apps.WITH_LIMITS + apps.WITH_LRU * self.plan.has_visitors)
 
     def set_limit(self, node):
         for name, value in self.plan.limit_options(node.i).items():
@@ -288,8 +290,15 @@ class Life:
         if self.nodes[0].ask('COMMAND', 'INFO', 'HSETEX')[0]:
             self.begin_applications(apps.WITH_LEVEL_2)
             self.begin_applications(apps.WITH_SSDS * any(self.plan.ssds) + apps.WITH_ROOMY_SSDS * self.plan.ssds_have_room)
+            if self.plan.ssds_have_room and self.plan.has_ordinary_nodes:
+                self.begin_applications([Ballast])
             if self.plan.voters:
                 self.use_voters()
+
+    def await_full(self):
+        """Nodes of ordinary size are filled before the next happening."""
+        if ballast := self.applications.get('ballast'):
+            until(3 * self.patience_s, lambda: self.check() or not ballast.is_filling, lambda: 'the ballast is not taken')
 
     def use_level_3(self):
         if self.plan.has_groups and self.plan.has_level_3:
@@ -469,6 +478,7 @@ class Life:
             if not self.plan.rises_to_level_3:
                 self.edge.begin_faults()
         self.go_on(2)
+        self.await_full()
         self.sync()
         if self.operator:  # no token stands for the users in other groups
             self.operator.judge()
@@ -574,7 +584,7 @@ class Life:
             with open(os.path.join(node.dir, 'log'), errors='replace') as log:
                 findings.judge(self.plan, log.read(), {op.key for op in self.ops}, verdict)
         for start in self.cluster.starts():
-            judges.judge_process(start, verdict)
+            judges.judge_process(start, verdict, self.tally)
         verdict.faults += [('log', line) for line in self.cluster.complaints]
         return verdict
 

@@ -7,6 +7,7 @@ import re
 
 READS_WAIT_S = 0.5  # evicted-reads-ms
 DEFAULT_READS_WAIT_S, WRITES_WAIT_S = 0.02, 3  # the least defaults of evicted-reads-ms and evicted-writes-ms
+ORDINARY_BYTES = 32 << 20  # the least maxmemory for which the bound of a process and "no OOM" are promised
 LOGGED_S = 5  # a peer's write is in the log within a second of the node's own time
 RECOVERY_S = 2  # a node remembers for a while that it asked for a value in vain
 
@@ -38,6 +39,7 @@ class Limits:
         self.large = set(self.maxmemory) - self.small
         self.delays, self.groups, self.reads_wait_s = [*delays, *overloads], list(groups) or [set(self.maxmemory)], reads_wait_s
         self.is_volatile = bool(self.small) and policy.startswith('volatile')
+        self.is_ordinary = bool(self.small) and all(self.maxmemory[name] >= ORDINARY_BYTES for name in self.small)
 
     def __bool__(self):
         return bool(self.small)

@@ -17,7 +17,8 @@ OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
 LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they begin with groups, and some with regions
 LEVEL_3_RELEASE = '64a174d5'  # takes the place of either in half of the lives
 LEVELS = {OLD_RELEASE: 1, LEVEL_2_RELEASE: 2, LEVEL_3_RELEASE: 3}
-ROOMY_SSD, SMALL_SSD = '256mb', '4mb'
+MEMORIES = {'tiny': 0, '32': 32 << 20, '64': 64 << 20}
+TINY_SSD_BYTES = 4 << 20
 AMPLE_BYTES = 512 << 20
 
 
@@ -25,10 +26,11 @@ class Plan:
     decided_keys = ' '.join(app.prefix + ':' for app in WITH_VOTERS)
 
     def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None, has_network=True,
-                 has_level_3=True, leaves=None):
+                 has_level_3=True, leaves=None, memory=None, always_backs_up=False):
         """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`, `leaves`: whether the life has some; None draws it.
-        `has_network`: nodes have networks of their own, and are not on loopback. `has_level_3`: the program knows that format level."""
-        self.seed, self.has_level_3 = seed, has_level_3
+        `has_network`: nodes have networks of their own, and are not on loopback. `has_level_3`: the program knows that format level.
+        `memory`: one of MEMORIES, the size of full nodes; None draws it."""
+        self.seed, self.has_level_3, self.always_backs_up = seed, has_level_3, always_backs_up
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
         may_found = self.has_groups and (not self.upgrade or self.draw('upgrade of groups', False, True, True))
@@ -56,6 +58,8 @@ class Plan:
         has_ssds = self.draw('ssd', False, False, True) if ssd is None else ssd
         may_limit = may_limit and not (self.has_groups and self.draw('ample groups', False, True))
         may_limit = may_limit and not (has_ssds and self.draw('roomy', False, True))
+        sizes = ('tiny',) if self.has_groups and self.regions else ('tiny', 'tiny', '32', '64')  # their migrations would take minutes
+        self.ordinary_bytes = MEMORIES[memory or self.draw('memory', *sizes)] * has_level_3
         self.limits = self.draw_limits() if may_limit else [0] * self.nodes
         self.is_volatile = any(self.limits) and self.draw('volatile', False, False, False, True)
         if any(self.limits):
@@ -63,7 +67,7 @@ class Plan:
             self.happenings += [happenings.large_nodes_restart_in_turn] * (self.limits.count(0) > 1)
         if self.is_volatile:  # keys without an expiry need room
             self.maxmemory_policy = 'volatile-' + self.draw('volatile policy', 'lru', 'lfu', 'ttl', 'random')
-            self.limits = [limit and limit + (3 << 20) for limit in self.limits]
+            self.limits = [limit and limit + (3 << 20) * (not self.ordinary_bytes) for limit in self.limits]
         if self.has_groups:
             self.draw_groups()
         self.ssds, self.ssds_have_room = [bool(has_ssds and limit) for limit in self.limits], has_ssds and not any(self.limits)
@@ -138,7 +142,7 @@ class Plan:
 
     def draw_limits(self):
         """The maxmemory of each node, 0 for none: for no node, for all, or for all but one or two."""
-        small = self.draw('limit', 2, 3) << 20
+        small = self.ordinary_bytes or self.draw('limit', 2, 3) << 20
         others = self.draw('limits', None, None, None, (), (), (2 * small,), (0,), (0, 0), (0, 0))
         if others is None:
             return [0] * self.nodes
@@ -167,12 +171,35 @@ class Plan:
         return any(self.limits) or any(self.ssds)
 
     @property
+    def has_ordinary_nodes(self):
+        return self.has_small_nodes and bool(self.ordinary_bytes)
+
+    @property
+    def bytes_before_ssd(self):
+        """The maxmemory of a node whose SSD has room for all."""
+        return self.ordinary_bytes or 3 << 20
+
+    @property
+    def ssd_bytes(self):
+        return (256 << 20) + 16 * self.ordinary_bytes if self.ssds_have_room else self.ordinary_bytes or TINY_SSD_BYTES
+
+    @property
+    def has_visitors(self):
+        """The -lru policies of earlier releases go by frequency."""
+        return any(self.limits) and self.has_ordinary_nodes and self.maxmemory_policy.endswith('-lru') and not self.upgrade
+
+    @property
     def has_many_counters(self):
         return len(set(self.limits)) == 1 and not self.has_groups and not any(self.ssds)
 
     @property
     def reads_wait_s(self):
         return DEFAULT_READS_WAIT_S if self.has_defaults else READS_WAIT_S
+
+    def skips_backup(self, i):
+        """Whether a backup through node i is left out, since it would fetch values from another region for many minutes."""
+        reads_full_node = any(self.limits) if self.has_groups else self.limits[i]
+        return bool(self.ordinary_bytes and self.has_links and reads_full_node) and not self.always_backs_up
 
     def left_at_default(self):
         """Options that the nodes of test/stress set, and those of this life do not."""
@@ -215,9 +242,9 @@ class Plan:
 
     def ssd_options(self, i, directory, data):
         """For a program that knows them. Options that follow may lower maxmemory."""
-        memory = str(3 << 20 if self.ssds_have_room else AMPLE_BYTES)
+        memory = str(self.bytes_before_ssd if self.ssds_have_room else AMPLE_BYTES)
         words = ['--ssd-dir', os.path.join(data, ssds.FOLDER), '--maxmemory', memory]
-        words += ['--ssd-max-size', ROOMY_SSD if self.ssds_have_room else SMALL_SSD]
+        words += ['--ssd-max-size', str(self.ssd_bytes)]
         words += ['--ssd-key-file', os.path.join(directory, 'ssd-key')] * self.draw('SSD key', False, True)
         return words * self.ssds[i]
 
@@ -236,5 +263,6 @@ class Plan:
                  self.splits_transactions and 'split transactions', self.from_redis and 'from Redis', self.imports and 'live import',
                  self.has_leaves and 'leaves' + ' with TLS' * self.leaves_use_tls,
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
+                 self.ssds_have_room and f'MB {self.bytes_before_ssd >> 20}',
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
         return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)

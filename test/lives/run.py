@@ -17,7 +17,7 @@ from shared import ROOT, Tally, by
 from life import Life
 from network import make_network
 from nodes import servers
-from plan import OLD_RELEASE, Plan
+from plan import MEMORIES, OLD_RELEASE, Plan
 
 CHOICES = {'yes': True, 'no': False}
 FAILURE_REPORTED = 3  # the exit code of a life that has printed its faults
@@ -34,6 +34,8 @@ def parse():
     p.add_argument('--groups', choices=('yes', 'no'), help='all lives have groups, or none; one in three if not given')
     p.add_argument('--ssd', choices=('yes', 'no'), help='all lives have nodes with an SSD, or none; one in three if not given')
     p.add_argument('--leaves', choices=('yes', 'no'), help='all lives have leaves, or none; one in three if not given')
+    p.add_argument('--memory', choices=MEMORIES, help='the MB of full nodes, with a load to match; tiny is 2 to 9. Drawn if not given')
+    p.add_argument('--backup', action='store_true', help='take the backup even through a full node of 32 or 64 MB with regions')
     p.add_argument('--loopback', action='store_true', help='all nodes in one network, even where they could have their own')
     p.add_argument('--keep', action='store_true', help='keep the folders of lives that pass, and tell what they have tried')
     p.add_argument('--tally', action='store_true', help='print the features of each life, and how often it has used each excuse')
@@ -54,8 +56,8 @@ def release(commit):
 
 
 def again(seed, args):
-    more = ' '.join(['--loopback'] * args.loopback + [f'--groups {args.groups}'] * bool(args.groups) +
-                    [f'--ssd {args.ssd}'] * bool(args.ssd) + [f'--leaves {args.leaves}'] * bool(args.leaves))
+    chosen = [f'--{name} {value}' for name in ('groups', 'ssd', 'leaves', 'memory') if (value := getattr(args, name))]
+    more = ' '.join(['--loopback'] * args.loopback + ['--backup'] * args.backup + chosen)
     words = [f'make lives SEED={seed}', args.release and f'RELEASE={args.release}', args.binary and f'BINARY={args.binary}',
              os.environ.get('SAN') and f'SAN={os.environ["SAN"]}', more and f'LIVES_ARGS="{more}"']
     return ' '.join(filter(None, words))
@@ -133,7 +135,7 @@ def main():
     is_old = args.release in (OLD_RELEASE, '0.1.0')
     plans = [Plan(seed, may_upgrade=not other, may_limit=not is_old, is_old=is_old, has_level_3=b'split-transactions' in options,
                   may_decide=b'decided-keys' in options, groups=groups, ssd=ssd, has_network=network.apart and not args.loopback,
-                  leaves=leaves)
+                  leaves=leaves, memory=args.memory, always_backs_up=args.backup)
              for seed in range(args.first, args.first + args.seeds)]
     old = {commit: release(commit) for commit in {plan.first_release for plan in plans if plan.upgrade}}
     print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)

@@ -1,5 +1,6 @@
 """What happens to nodes with SSDs. The promises are those of net/docs/ssd.md."""
 import contextlib
+import os
 import pathlib
 import random
 from typing import Any
@@ -44,8 +45,7 @@ def files_damaged(life: Any, rng: random.Random) -> None:
         for path in files(node):
             with contextlib.suppress(FileNotFoundError), path.open('r+b') as f:
                 for at in range(rng.randrange(DAMAGE_EVERY_BYTES), path.stat().st_size - 8, DAMAGE_EVERY_BYTES):
-                    f.seek(at)
-                    f.write(rng.randbytes(8))
+                    os.pwrite(f.fileno(), rng.randbytes(8), at)
     life.go_on(2)
     for node in nodes:
         scrub(life, node)

@@ -2,6 +2,7 @@
 import contextlib
 import functools
 import math
+import re
 import sys
 import types
 from unittest import mock
@@ -299,8 +300,7 @@ def store_record(tale):
     (Found(1, [0, 1]), set(), set()), (ABSENT, {'record lost'}, set()),
     (Found(1, [0]), {'record lost', 'record not whole'}, {'record not whole'}),
     (Found(1, [0, 1, 2]), {'record invented'}, {'record invented'}), (Found(1, [0, 1, 1]), {'record invented'}, {'record invented'}),
-    (Found(1, []), {'record lost', 'record there and absent'}, {'record there and absent'}),
-    (Error('OOM'), {'request not taken'}, {'request not taken'})])
+    (Found(1, []), {'record lost', 'record there and absent'}, {'record there and absent'})])
 def test_a_cold_record_may_vanish_only_as_a_whole_and_only_without_a_large_node(tale, reply, with_large, without):
     store_record(tale)
     tale.ask(9, 'b', 'script', RECORD, reply, ())
@@ -377,9 +377,33 @@ def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     assert tale.faults() == faults
 
 
-@pytest.mark.parametrize('peak, faults', [((37 * MB, 4 * MB), []), ((37 * MB + 1, 4 * MB), ['bound exceeded']), ((99 * MB, 0), [])])
-def test_a_process_must_keep_its_bound(peak, faults):
-    assert [kind for kind, _ in judges.judge_process(types.SimpleNamespace(peak=peak), Verdict()).faults] == faults
+@pytest.mark.parametrize('peak, faults', [((112 * MB, 64 * MB), []), ((112 * MB + 1, 64 * MB), ['bound exceeded']), ((999 * MB, 0), []),
+                                          ((72 * MB, 4 * MB), []), ((72 * MB + 1, 4 * MB), ['bound exceeded'])])
+def test_a_process_must_keep_its_bound(tale, peak, faults):
+    assert [kind for kind, _ in judges.judge_process(types.SimpleNamespace(peak=peak), Verdict(), tale.history().tally).faults] == faults
+
+
+@pytest.mark.parametrize('other', [0, 64 * MB])
+@pytest.mark.parametrize('limit, faults', [(32 * MB, {'request not taken'}), (32 * MB - 1, set())])
+def test_a_node_of_ordinary_size_never_answers_oom(tale, limit, other, faults):
+    tale.limit({'a': limit, 'b': other})
+    tale.ask(9, 'a', 'script', RECORD, Error('OOM'), ())
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('written_mb, is_found, faults', [(8, True, set()), (8, False, {'visitor logged out'}), (40, False, set())])
+def test_a_visitor_stays_logged_in_unless_the_session_has_gone_cold(tale, written_mb, is_found, faults):
+    tale.limit({'a': 64 * MB, 'b': 64 * MB})
+    tale.ask(0, 'a', 'login', 'visitor:0', 'OK')
+    tale.ask(1, 'b', 'load', 'ballast:load', 'OK', written_mb * MB)
+    tale.ask(2, 'a', 'page', 'visitor:0', is_found)
+    assert tale.faults() == faults
+
+
+def test_the_size_of_full_nodes_changes_nothing_else_in_a_plan():
+    assert {min(filter(None, Plan(seed).limits), default=0) // MB for seed in range(200)} >= {2, 3, 32, 64}
+    for seed in range(200):
+        assert len({re.sub(r'MB [-/\d]+', '', str(Plan(seed, memory=memory))) for memory in ('tiny', '32', '64')}) == 1
 
 
 def test_a_node_that_was_declared_gone_must_fill_up_again(tale):
@@ -705,9 +729,9 @@ def test_tryagain_needs_a_cause(tale, key, kind, reply, outages, delays, passes)
 
 
 @pytest.mark.parametrize('sent, reply, passes', [(1, 'LOADING', True), (3, 'LOADING', False), (1, 'MISCONF', False)])
-def test_a_node_loads_only_at_its_start(sent, reply, passes):
+def test_a_node_loads_only_at_its_start(tale, sent, reply, passes):
     start = types.SimpleNamespace(serves_since=2, refusals=[(sent, reply)])
-    assert bool(judges.judge_process(start, Verdict()).faults) != passes
+    assert bool(judges.judge_process(start, Verdict(), tale.history().tally).faults) != passes
 
 
 @pytest.mark.parametrize('writer, restarted, peers, faults', [

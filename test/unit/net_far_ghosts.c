@@ -52,9 +52,10 @@ static bool offer_page(struct home *h, const char *key, bool own) {
     struct buf request = {0}, out = {0};
     struct session *s = own ? h->session : session_new(&h->worker, 1001, "127.0.0.1:4001", "127.0.0.1:6379", true, &out);
     struct resp_client *client = own ? h->client : resp_client_new(s);
-    buf_printf(&request, "*3\r\n$3\r\nSET\r\n$%zu\r\n%s\r\n$%d\r\n", strlen(key), key, PAGE_BYTES);
+    bool expires = strcmp(key, "expiring") == 0;
+    buf_printf(&request, "*%d\r\n$3\r\nSET\r\n$%zu\r\n%s\r\n$%d\r\n", expires ? 5 : 3, strlen(key), key, PAGE_BYTES);
     for (int i = 0; i < PAGE_BYTES / 8; i++) buf_put(&request, &(uint64_t){rng_mix(&seed)}, 8);
-    buf_put_str(&request, "\r\n");
+    buf_put_str(&request, expires ? "\r\n$2\r\nEX\r\n$4\r\n9000\r\n" : "\r\n");
     assert_true(resp_client_data(client, &(struct bytes){request.data, request.len}, &out));
     (void)!worker_commit(&h->worker);
     bool is_taken = !s->wait.parked;
@@ -228,6 +229,59 @@ TEST(handing_over_waits_for_an_answer_that_is_slow) {
     ways[2].free_us = clock_us + 2500000;
     while (!gossip_hand_over(a->node->gossip, &found)) live_ms(10);
     assert_true(found.sure && found.keys == 1);
+    close_both();
+}
+
+/* ------------------------------------------------------- keys without a TTL */
+
+#define VOLATILE "maxmemory 600000\nmaxmemory-policy volatile-lru\n"
+
+static void fill_with_expiring_keys(const char *options_of_a) {
+    open_both(options_of_a, VOLATILE);
+    b->node->room.stays_empty = false;
+    for (int i = 0; i < 800; i++, live_ms(STEP_MS)) ask(b, "SET filler%d %0900d EX 9000", i, 0);
+    live_ms(2000);
+    assert_true(info(b, "evicted_keys") > 0);
+}
+
+static bool has_page(struct home *h, const char *key) {
+    struct shard *shard = h->node->shards[node_shard_of(h->node, bytes_str(key))];
+    shard_lock(shard);
+    bool is_whole = shard_holds_whole(shard, shard_ref(shard, bytes_str(key)).hash, node_now(h->node).wall_ms);
+    shard_unlock(shard);
+    return is_whole;
+}
+
+TEST(a_full_node_with_a_volatile_policy_fetches_only_the_values_without_a_ttl) {
+    for (int is_smaller = 0; is_smaller < 2; is_smaller++) {
+        fill_with_expiring_keys(is_smaller ? VOLATILE "maxmemory 1gb\n" : VOLATILE);
+        send_ghost("expiring", false);
+        send_ghost("persistent", false);
+        live_ms(2000);
+        assert_true(has_page(b, "persistent"));
+        assert_false(has_page(b, "expiring"));
+        close_both();
+    }
+}
+
+TEST(a_node_that_stops_waits_until_a_full_peer_has_the_values_without_a_ttl) {
+    fill_with_expiring_keys(VOLATILE);
+    for (int i = 0; i < 20; i++) set_page(a, page_name(i), false), copy_lean(node_shard_of(a->node, bytes_str(page_name(i))));
+    struct parting *p = parting_new(a->node->gossip);
+    for (int ms = 0; parting_look(p).unconfirmed || parting_hand_over(p); ms += 10, live_ms(10)) assert_true(ms < 10000);
+    for (int i = 0; i < 20; i++) assert_true(has_page(b, page_name(i)));
+    parting_free(p);
+    close_both();
+}
+
+TEST(a_new_node_with_a_volatile_policy_is_ready_once_it_has_the_values_without_a_ttl) {
+    fill_with_expiring_keys(VOLATILE);
+    close_home(b);
+    for (int i = 0; i < 20; i++) set_page(a, page_name(i), false);
+    live_ms(2000);
+    open_home_in(2, "us", VOLATILE);
+    for (int ms = 0; !gossip_has_values(b->node->gossip); ms += 10, live_ms(10)) assert_true(ms < 60000);
+    for (int i = 0; i < 20; i++) assert_true(has_page(b, page_name(i)));
     close_both();
 }
 
@@ -424,6 +478,9 @@ int main(void) {
         cmocka_unit_test(a_ghost_is_not_forgotten_among_many_later_writes),
         cmocka_unit_test(a_node_that_stops_counts_ghosts_as_unconfirmed_until_they_are_fetched),
         cmocka_unit_test(handing_over_waits_for_an_answer_that_is_slow),
+        cmocka_unit_test(a_full_node_with_a_volatile_policy_fetches_only_the_values_without_a_ttl),
+        cmocka_unit_test(a_node_that_stops_waits_until_a_full_peer_has_the_values_without_a_ttl),
+        cmocka_unit_test(a_new_node_with_a_volatile_policy_is_ready_once_it_has_the_values_without_a_ttl),
         cmocka_unit_test(a_node_evicts_the_values_that_the_far_node_has_and_no_others),
         cmocka_unit_test(a_node_keeps_the_values_that_the_far_node_has_yet_to_log),
         cmocka_unit_test(values_of_retired_replicas_are_told_apart_too),

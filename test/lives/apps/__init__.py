@@ -20,9 +20,11 @@ from apps.sessions import Sessions
 from apps.settings import Settings
 from apps.tiers import Tiers
 from apps.uploads import Uploads
+from apps.visitors import Visitors
 
 ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets)
 WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
+WITH_LRU = (Visitors,)  # it begins with the limits too, on nodes of ordinary size
 WITH_LEVEL_2 = (Devices, Editions)  # they begin when the cluster has that format level
 WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of their own, since these may wait for a leader
 WITH_SSDS = (Tiers,)  # it begins with level 2 too
@@ -32,4 +34,4 @@ WITH_GROUPS = (Logins,)  # it begins with format level 3
 WITH_SPLITS = (Feeds,)  # it begins with that level too, if nodes have split-transactions
 WITH_LEAVES = (Prices,)
 ALL = (ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS +
-       WITH_LEAVES)
+       WITH_LEAVES + WITH_LRU)
