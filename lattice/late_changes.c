@@ -190,7 +190,8 @@ static bool make_way(const struct target *t, int64_t written_ms, int64_t listed_
     if (!key_is_purged(t->shard, key)) {
         if (key_type(t->shard, key) == t->type) return true;
         each_write(key, take_latest_clock, &latest);
-        if (written_ms < (listed_ms && each_write(key, is_copied, NULL) ? listed_ms : clock_ms(latest))) return false;
+        bool is_copy = listed_ms && each_write(key, is_copied, NULL); /* which loses if a wrong clock has dated it in the future */
+        if (is_copy ? written_ms < listed_ms && listed_ms <= t->now_ms : written_ms < clock_ms(latest)) return false;
     }
     shard_delete(t->shard, t->ref, t->now_ms);
     return true;

@@ -36,7 +36,7 @@ struct receipt_index {
 };
 void receipt_index_fini(struct receipt_index *index);
 /* Appends the writes that the receipts of this ballot lack, or all if it is 0. False: there are none. */
-bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, struct buf *out);
+bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, int64_t now_ms, struct buf *out);
 
 enum late_result {
     LATE_MALFORMED,

@@ -41,7 +41,7 @@ struct packing {
     enum kind kind;
     struct buf listed; /* struct listed_element, by field hash */
     struct bytes head; /* the position of the first listed item */
-    int64_t listed_end_ms, listed_ms;
+    int64_t listed_end_ms, listed_ms, now_ms;
     struct receipt seal;
     struct buf *out;
 };
@@ -127,7 +127,8 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
     if (!has_value && !count) return true;
     struct copied c = copied_from(shard, handle, has_value ? &values : e, &scratch);
     unsigned flags = (has_value ? ADDITION_HAS_VALUE : 0U) | (found ? ADDITION_IS_LISTED : 0U);
-    if (clock_ms(c.clock) >= listed.written_ms) flags |= ADDITION_BEATS_COPY;
+    /* A timestamp in the future is from a wrong clock. If the copy won by it, the removal that the late value implies would lose the key. */
+    if (clock_ms(c.clock) >= listed.written_ms || listed.written_ms > p->now_ms) flags |= ADDITION_BEATS_COPY;
     if (p->head.len && bytes_compare(c.name, p->head) < 0) flags |= ADDITION_IS_AT_HEAD;
     pack_text(p->out, c.name);
     pack_number(p->out, flags);
@@ -142,9 +143,10 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
 
 static bool begins_no_key(struct write w, void *listed_ms) { return !(w.clock & MARK_FIRST) || !write_is_after(w, listed_ms); }
 
-bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, struct buf *out) {
+bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, int64_t now_ms,
+                       struct buf *out) {
     struct buf additions = {0};
-    struct packing p = {type_kind(key_type(shard, key)), .listed_end_ms = EXPIRY_NEVER, .out = &additions};
+    struct packing p = {type_kind(key_type(shard, key)), .listed_end_ms = EXPIRY_NEVER, .now_ms = now_ms, .out = &additions};
     uint64_t hash = key_hash(shard, key);
     if (ballot && !index->receipts.len) build_index(shard, index);
     if (ballot) find_listed(&p, index, ballot, hash);

@@ -51,7 +51,7 @@ static void list_key(void) {
 static void send_twice(void) {
     struct receipt_index index = {0};
     additions.len = 0;
-    assert_true(late_changes_pack(old, &index, NOW_MS, shard_peek(old, ref, NOW_MS), &additions));
+    assert_true(late_changes_pack(old, &index, NOW_MS, shard_peek(old, ref, NOW_MS), NOW_MS, &additions));
     receipt_index_fini(&index);
     for (int i = 0; i < 2; i++)
         assert_int_not_equal(late_changes_add(owner, ref, buf_bytes(&additions), EXPIRY_NEVER, NOW_MS), LATE_MALFORMED);

@@ -23,7 +23,7 @@ bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, s
     struct buf record = {0};
     if (!ballot && key_oldest_ms(shard, key) <= after_ms) return false;
     key_transfer_read_attributes(&(struct rdb_key){shard, key, node->replicas, node_now(node).wall_ms}, &t);
-    bool is_late = late_changes_pack(shard, index, ballot, key, &t.dump);
+    bool is_late = late_changes_pack(shard, index, ballot, key, node_now(node).wall_ms, &t.dump);
     if (is_late) {
         t.value = buf_bytes(&t.dump);
         pack_number(&record, ballot ? RECORD_SURE : RECORD_UNSURE);
