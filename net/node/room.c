@@ -255,9 +255,12 @@ static uint32_t coldest_shard(struct node *node, struct eviction *how, struct rn
     return best;
 }
 
-static uint32_t next_shard(struct node *node, struct eviction *how, uint32_t vain, struct rng *rng) {
-    if (how->culls && how->culls_first) return any_shard_with_spilled(node, rng);
-    if (how->by != EVICT_UNUSED || how->how == EVICT_OLDEST || vain >= COMPARING_MOST) return any_shard(node, rng);
+/* Shards are compared again whenever warmer keys may go, so that the coldest of those goes first. The last tries visit all in *turn. */
+static uint32_t next_shard(struct node *node, struct eviction *how, uint32_t vain, uint32_t *turn, struct rng *rng) {
+    bool compares = how->by == EVICT_UNUSED && how->how != EVICT_OLDEST && (vain < COMPARING_MOST || vain == SPARING_MOST || vain == VAIN_MOST);
+    how->idleness_min = 0;
+    if (how->culls && how->culls_first && vain < SPARING_MOST) return any_shard_with_spilled(node, rng);
+    if (!compares) return vain < SPARING_MOST ? any_shard(node, rng) : (*turn)++ % node->shard_count;
     if (vain) atomic_store_explicit(&node->room.coldest, any_shard(node, rng), memory_order_relaxed);
     return coldest_shard(node, how, rng);
 }
@@ -299,12 +302,11 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
     uint32_t vain = 0, all = 0, first = (uint32_t)rng_below(rng, node->shard_count);
     uint64_t over, keys = 0;
     unsigned spares = how.spares;
-    while ((over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count) {
+    while ((over = bytes_over(node, most)) && vain <= VAIN_MOST + node->shard_count) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
         if (!how.replays && (oversized_evict(node) || node_reclaim(node, true))) continue;
         if (!bytes_over(node, most)) continue; /* another thread has freed a large key meanwhile */
-        how.idleness_min = 0;
-        uint32_t shard = vain < SPARING_MOST ? next_shard(node, &how, vain, rng) : first++ % node->shard_count;
+        uint32_t shard = next_shard(node, &how, vain, &first, rng);
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         how.takes_watched = vain >= VAIN_MOST && !spares && (how.how == EVICT_KEYS || how.how == EVICT_OLDEST);

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "lattice/cache/spill_state.h"
 #include "lattice/replication/state.h"
 #include "sim/devices/memory.h"
 #include "sim/judges/retired.h"
@@ -179,6 +180,7 @@ WRAPPED(records_add_bare);
 WRAPPED(shard_reset);
 WRAPPED(shard_evict);
 WRAPPED(shard_cull_record);
+WRAPPED(spill_cull_any);
 WRAPPED(shard_expire_early);
 
 static struct shard *shard_of_log(struct records *log) { return (void *)((char *)log - offsetof(struct shard_replication, log)); }
@@ -212,6 +214,13 @@ bool __wrap_shard_cull_record(struct shard *shard, struct spilled_key key, const
                               int64_t now_ms) {
     enum cause before = journal_set_cause(CAUSE_EVICTION);
     bool is_culled = __real_shard_cull_record(shard, key, record, how, now_ms);
+    journal_set_cause(before);
+    return is_culled;
+}
+
+bool __wrap_spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now_ms) {
+    enum cause before = journal_set_cause(CAUSE_EVICTION);
+    bool is_culled = __real_spill_cull_any(shard, how, now_ms);
     journal_set_cause(before);
     return is_culled;
 }

@@ -142,7 +142,8 @@ def logouts(name, policy, nodes, session_bytes, has_ssd=False):
                 found = client.ask(*(f"GET sess:{user}" for user in users[n::nodes]))
                 lost.update(user for user, session in zip(users[n::nodes], found) if session is None)
                 new = range(first + n, first + LOGINS_A_TURN, nodes)
-                client.ask(*(f"SET sess:{user} {rng.randbytes(session_bytes // 2).hex()} EX 1800" for user in new), f"WAIT {nodes - 1} 30000")
+                logins = (f"SET sess:{user} {rng.randbytes(session_bytes // 2).hex()} EX 1800" for user in new)
+                client.ask(*logins, f"WAIT {nodes - 1} 30000")
             time.sleep(max(0, began + TURN_S - time.monotonic()))
     return len(lost)
 
