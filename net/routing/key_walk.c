@@ -2,6 +2,7 @@
 
 #include "core/minmax.h"
 #include "net/node/tier/tier.h"
+#include "net/routing/key_filter.h"
 #include "net/routing/key_transfer.h"
 
 #define WINDOW_AT_FIRST 2U
@@ -50,7 +51,7 @@ static void list(struct key_walk *w, int64_t now_ms) {
     }
     w->first_evicted = count_of(w);
     for (uint64_t hash = 0; w->window && shard_evicted_keys(shard, hash, &hash, 1);) {
-        buf_put(&w->hashes, &hash, sizeof hash);
+        if (!w->filter || !key_filter_takes(w->filter, hash)) buf_put(&w->hashes, &hash, sizeof hash);
         if (!++hash) break;
     }
     w->is_listed = true;

@@ -19,8 +19,9 @@ struct key_walk {
     uint32_t shard;
     bool (*wants)(const void *arg, struct bytes stored_name);
     const void *arg;
-    size_t window;    /* the most keys that are fetched at a time; 0: evicted keys are left out */
-    bool is_optional; /* the caller can do without a value (room_fetch_to_read) */
+    struct key_filter *filter; /* may be NULL */
+    size_t window;             /* the most keys that are fetched at a time; 0: evicted keys are left out */
+    bool is_optional;          /* the caller can do without a value (room_fetch_to_read) */
     struct fetch_history history;
     bool is_listed;
     struct buf hashes;

@@ -74,3 +74,12 @@ def test_the_rule_waits_until_its_cold_keys_fit(tmp_path):
         assert status(node)["decided_keys"] == 0 and node.set("other", VALUE)
         node.config_set("maxmemory", "128mb")
         until(lambda: status(node)["decided_keys"] == 5000)
+
+
+def test_a_change_of_the_rule_fetches_only_the_evicted_keys_that_move():
+    with Cluster(2, *OPTIONS, "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru", own={0: ["--voter", "yes"]}) as cluster:
+        clients = fill(cluster)
+        until(lambda: clients[0].execute_command("DEBUG", "EVICT") == 0)
+        decide(clients, "lock: job:", 200)
+        assert retried(clients[0].hget, "job:0", "id") == "0"
+        assert 200 <= clients[0].info()["gossip_fetches_answered"] < 1000

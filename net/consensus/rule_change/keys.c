@@ -23,6 +23,7 @@ void rule_keys_fini(struct rule_keys *k) {
     const uint64_t *hashes = (const uint64_t *)(const void *)k->pinned.data;
     for (size_t i = k->pinned.len / sizeof *hashes; i--;) room_unpin(&k->node->room, hashes[i]);
     buf_fini(&k->pinned);
+    key_filter_fini(&k->filter, k->node);
     key_walk_fini(&k->walk);
     *k = (struct rule_keys){0};
 }
@@ -30,7 +31,8 @@ void rule_keys_fini(struct rule_keys *k) {
 /* ------------------------------------------------------------------ walking */
 
 static void begin_shard(struct rule_keys *k, int64_t now_ms, struct buf *records) {
-    k->walk = (struct key_walk){k->node, k->shard, is_wanted, k, .window = k->fetches, .is_optional = true, .history = k->walk.history};
+    k->walk = (struct key_walk){
+        k->node, k->shard, is_wanted, k, &k->filter, .window = k->fetches, .is_optional = true, .history = k->walk.history};
     if (k->work == RULE_PACK) key_walk_pack_revocations(&k->walk, now_ms, true, records);
     if (k->work == RULE_DELETE && k->has_level) key_walk_end_revocations(&k->walk, now_ms);
 }
@@ -91,8 +93,10 @@ enum rule_keys_step rule_keys_step(struct rule_keys *k, struct buf *batch) {
     k->order = databases_order(&k->node->databases);
     if (!batch->len) buf_put(batch, &k->order, sizeof k->order);
     while (step == RULE_KEYS_DONE && k->shard < k->node->shard_count) {
-        step = RULE_KEYS_WAIT;
-        if (!node_enter(k->node, k->shard)) break;
+        bool filters = k->fetches && !k->walk.node;
+        enum key_filter_step filter = filters ? key_filter_step(&k->filter, k->node, k->shard, is_wanted, k) : KEY_FILTER_DONE;
+        step = filter == KEY_FILTER_MORE ? RULE_KEYS_MORE : RULE_KEYS_WAIT;
+        if (filter != KEY_FILTER_DONE || !node_enter(k->node, k->shard)) break;
         step = walk_shard(k, &looks, batch);
         if (step == RULE_KEYS_DONE) looks += shard_key_count(k->node->shards[k->shard]) / SAMPLES; /* listing them has taken time, too */
         node_unlock(k->node, k->shard);

@@ -6,6 +6,7 @@
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 
+#include "net/routing/key_filter.h"
 #include "net/routing/key_walk.h"
 #include "net/routing/key_writer.h"
 #include "net/routing/rule.h"
@@ -33,6 +34,7 @@ struct rule_keys {
     int64_t refused_us;                                 /* since when the next value is unreachable; 0: it is not */
     struct database_order order;
     uint32_t shard;
+    struct key_filter filter;
     struct key_walk walk;
     struct buf pinned;
 };

@@ -76,7 +76,7 @@ void slot_keys_fini(struct slot_keys *s) {
 static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, size_t window) {
     const struct packed_key *keys = (const struct packed_key *)(const void *)s->packed.data;
     key_walk_fini(&s->walk);
-    s->walk = (struct key_walk){node, shard, is_in_slots, &s->slots, window, .history = s->walk.history, .is_listed = s->is_rewound};
+    s->walk = (struct key_walk){node, shard, is_in_slots, &s->slots, NULL, window, .history = s->walk.history, .is_listed = s->is_rewound};
     s->steps++;
     for (size_t i = 0; s->is_rewound && i < s->packed.len / sizeof *keys; i++)
         if (keys[i].shard == shard) buf_put(&s->walk.hashes, &keys[i].hash, sizeof keys[i].hash);
