@@ -432,6 +432,11 @@ static void evict_without_uses(struct node *node, uint64_t most, struct eviction
     evict_until(node, most, how, rng);
 }
 
+/* A spilled key frees few bytes. So the next values must spill without a pause, or each of them would cost dozens of keys. */
+static void shrink_index(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    if (evict_until(node, most - min_u64(most / AHEAD_PART, AHEAD_BYTES), how, rng).is_done) atomic_store(&node->room.spill.again_us, 0);
+}
+
 /* A round beside a slow script proves nothing, since the script's shards were left out. */
 static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64_t now_us) {
     enum company company = gossip_company(node->gossip);
@@ -445,6 +450,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     if (company == COMPANY_LARGEST && how.own_only) evict_without_uses(node, most, how, &rng);
     else if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     if (company == COMPANY_HEARD) oom_limit_residue(node, most, how);
+    if (how.culls_first) shrink_index(node, most, how, &rng);
     bool is_hindered = node_has_slow(node);
     struct search search = evict_until(node, most, how, &rng);
     uint32_t vain = search.vain;
