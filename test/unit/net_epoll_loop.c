@@ -772,6 +772,7 @@ TEST(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute) {
     serve("", 0);
     capture_log(LOG_NOTICE);
     client_says("SET a 1 PX 5\nSETRANGE b 9999 x\nCONFIG SET maxmemory 1\n", "+OK\r\n:10000\r\n+OK\r\n");
+    assert_like(logged(), "# maxmemory is below 32mb~");
     for (int i = 0; i < 2; i++) {
         pass_ms(100);
         assert_like(logged(), "# the data take more than maxmemory, ~");
