@@ -29,7 +29,7 @@ struct heat_policy {
     _Atomic uint64_t once_share;  /* of the keys that were evicted lately */
 };
 
-/* What a shard remembers of a key that is not in memory. */
+/* The eviction history of a key that is not in memory. */
 enum gone {
     GONE_ONCE,     /* evicted after one use */
     GONE_OFTEN,    /* evicted after more */

@@ -1,6 +1,6 @@
 /* A key that alone fills maxmemory is evicted first, since all other keys would go for it in vain.
  *
- * Such a key may have to stay for a moment: a client is reading it, or a larger peer has yet to confirm it. Its memory then evicts no other
+ * An oversized key stays while a client reads it, or until a larger peer has confirmed it. Its memory then evicts no other
  * key, and writes wait, for the node's patience at most (oom.h). If the policy exempts the key, writes are refused until it is deleted.
  *
  * Threads: any, with no shard locked. */

@@ -217,16 +217,13 @@ static size_t evict_from(struct node *node, uint32_t shard, const struct evictio
     return evicted;
 }
 
-/* Of two shards the one with more keys in memory, since few large shards would be the exception otherwise. */
-static uint32_t any_shard(const struct node *node, struct rng *rng) {
+/* Of two shards the one with more keys, since few large shards would be the exception otherwise. */
+static uint32_t larger_of_two(const struct node *node, uint64_t (*count)(const struct shard *shard), struct rng *rng) {
     uint32_t a = (uint32_t)rng_below(rng, node->shard_count), b = (uint32_t)rng_below(rng, node->shard_count);
-    return shard_resident_count(node->shards[a]) >= shard_resident_count(node->shards[b]) ? a : b;
+    return count(node->shards[a]) >= count(node->shards[b]) ? a : b;
 }
 
-static uint32_t any_shard_with_spilled(const struct node *node, struct rng *rng) {
-    uint32_t a = (uint32_t)rng_below(rng, node->shard_count), b = (uint32_t)rng_below(rng, node->shard_count);
-    return shard_key_count(node->shards[a]) >= shard_key_count(node->shards[b]) ? a : b;
-}
+static uint32_t any_shard(const struct node *node, struct rng *rng) { return larger_of_two(node, shard_resident_count, rng); }
 
 static uint32_t idleness_in(struct node *node, uint32_t shard, const struct eviction *how, struct rng *rng, size_t *seen) {
     if (!node_enter_merging(node, shard)) return 0;
@@ -259,7 +256,7 @@ static uint32_t coldest_shard(struct node *node, struct eviction *how, struct rn
 static uint32_t next_shard(struct node *node, struct eviction *how, uint32_t vain, uint32_t *turn, struct rng *rng) {
     bool compares = how->by == EVICT_UNUSED && how->how != EVICT_OLDEST && (vain < COMPARING_MOST || vain == SPARING_MOST || vain == VAIN_MOST);
     how->idleness_min = 0;
-    if (how->culls && how->culls_first && vain < SPARING_MOST) return any_shard_with_spilled(node, rng);
+    if (how->culls && how->culls_first && vain < SPARING_MOST) return larger_of_two(node, shard_key_count, rng);
     if (!compares) return vain < SPARING_MOST ? any_shard(node, rng) : (*turn)++ % node->shard_count;
     if (vain) atomic_store_explicit(&node->room.coldest, any_shard(node, rng), memory_order_relaxed);
     return coldest_shard(node, how, rng);
