@@ -62,9 +62,10 @@ static size_t window_of(const struct key_walk *w) {
     return maxmemory ? min_u64(w->window, min_u64(fit, WINDOW_AT_FIRST + 2 * w->history.keys)) : w->window;
 }
 
+/* Lost keys widen the window too: among equal peers, most evicted keys are lost. */
 static void note_fetched(struct key_walk *w, const struct key *key) {
     w->history.keys++;
-    w->history.largest_bytes = max_u64(w->history.largest_bytes, key_mem_bytes(key, SIZE_SAMPLES));
+    if (key) w->history.largest_bytes = max_u64(w->history.largest_bytes, key_mem_bytes(key, SIZE_SAMPLES));
 }
 
 static enum key_walk_step fetch_window(struct key_walk *w, int64_t now_us) {
@@ -88,7 +89,7 @@ enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walk
     if (shard_has_ghosts(shard_of(w), out->hash)) return fetch_window(w, now.mono_us);
     out->key = shard_peek_hash(shard_of(w), out->hash, now.wall_ms);
     out->is_wanted = out->key && is_wanted(w, key_name(out->key)) && !key_is_purged(shard_of(w), out->key);
-    if (w->window && out->key && out->was_evicted) note_fetched(w, out->key);
+    if (w->window && out->was_evicted) note_fetched(w, out->key);
     move_on(w);
     return KEY_WALK_KEY;
 }

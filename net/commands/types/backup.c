@@ -22,10 +22,10 @@
 #include "persist/rdb/export.h"
 
 #define WINDOW_NEAR 32U
-#define FAR_TIMES 4U
+#define FAR_TIMES 8U
 #define WINDOW_MOST (FAR_TIMES * WINDOW_NEAR)
 #define LOOKS_MOST 4096U
-#define PINS_MOST 160U /* keys may be evicted while the page waits */
+#define PINS_MOST (WINDOW_MOST + 32) /* keys may be evicted while the page waits */
 #define REVOCATIONS_A_PAGE 512U
 #define BULK_FRAME_BYTES 32U
 #define CURSOR_END (2 * (uint64_t)TABLE_TAGS)

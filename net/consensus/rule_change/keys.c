@@ -3,7 +3,7 @@
 #include "net/routing/key_transfer.h"
 
 #define SLICE_KEYS 1024U
-#define WINDOW_MOST 256U
+#define WINDOW_MOST 1024U
 #define PATIENCE_US 5000000 /* for a value that no node sends */
 #define SAMPLES 8U
 

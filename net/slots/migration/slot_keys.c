@@ -5,7 +5,7 @@
 
 #define SLICE_KEYS 1024U
 #define SLICE_BYTES (96U << 10)
-#define FETCHED_AT_ONCE 64U
+#define FETCHED_AT_ONCE 256U
 
 struct packed_key {
     uint64_t shard, hash;
@@ -84,7 +84,7 @@ static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, s
 
 void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots) {
     slot_keys_fini(s);
-    *s = (struct slot_keys){.slots = *slots, .first = first, .end = end};
+    *s = (struct slot_keys){.slots = *slots, .first = first, .end = end, .walk.history = s->walk.history};
     pack_ranges(slots, &s->ranges);
     open_shard(s, node, first, FETCHED_AT_ONCE);
 }
