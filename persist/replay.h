@@ -26,8 +26,8 @@ struct replay_values {
     void (*expect)(void *self, const struct spilled_key *keys, size_t count); /* these are read next, in this order */
     bool (*read)(void *self, struct spilled_key key, struct buf *message);
     void *self;
-    /* Is called with the lock of a shard that has got news. `before`: what it had applied without them. */
-    void (*has_read)(void *self, uint32_t shard, const struct vclock *before);
+    /* Is called with the lock of a shard that reads the writes after `before`, up to `upto`. */
+    void (*has_read)(void *self, uint32_t shard, const struct vclock *before, const struct vclock *upto);
     void (*reserve)(void *self, uint64_t bytes); /* the buffers of an object have taken so much, and those of the next may */
     bool (*wants_dropped)(void *self); /* make_room has dropped values for which there is room now */
     bool (*hangs)(void *self);         /* reads fail because the disk does not answer */

@@ -107,6 +107,12 @@ void answer_fini(struct answer *a) {
     mem_free(a->entries);
 }
 
+void shard_peek_image(const struct shard *shard, struct wire_reader reader, struct vclock *out) {
+    struct answer a = {.asked = &nothing};
+    if (parse_head(shard, &reader, &a)) vclock_copy(out, &a.context.applied);
+    answer_fini(&a);
+}
+
 bool answer_skip_head(const struct shard *shard, struct wire_reader *r) {
     struct answer a = {.asked = &nothing};
     bool good = parse_head(shard, r, &a) && a.scope == SCOPE_ALL && !a.floors.at;

@@ -240,11 +240,10 @@ static void reserve(void *self, uint64_t bytes) {
     atomic_store(&l->reserved, bytes - beside < most / 2 ? bytes - beside : most / 2);
 }
 
-static void note_stored(void *self, uint32_t shard, const struct vclock *before) {
+static void note_stored(void *self, uint32_t shard, const struct vclock *before, const struct vclock *upto) {
     struct loading *l = self;
-    const struct vclock *applied = shard_applied(l->node->shards[shard]);
-    l->droppable[shard].heirs = applied->heirs;
-    VCLOCK_EACH(e, applied) {
+    l->droppable[shard].heirs = shard_applied(l->node->shards[shard])->heirs;
+    VCLOCK_EACH(e, upto) {
         if (e->counter > vclock_get(before, e->replica)) vclock_raise(&l->droppable[shard], e->replica, e->counter);
     }
 }

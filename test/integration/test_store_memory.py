@@ -72,6 +72,25 @@ def on_bucket(aws):
             "--object-store-secret-access-key", "secret-key"]
 
 
+@pytest.mark.parametrize("has_ssd", [False, True])
+def test_a_full_node_restarts_from_its_disk_beside_a_newer_checkpoint(tmp_path, has_ssd):
+    """The checkpoint has the values of all its ghosts."""
+    disk = ["--ssd-dir", str(tmp_path / "ssd"), "--ssd-max-size", str(LIMIT)] * has_ssd + LOG
+    with Cluster(2, *OPTIONS, *on_directory(tmp_path / "store"), own={0: CACHE + disk}) as cluster:
+        small, large = connect(cluster, 0), connect(cluster, 1)
+        connected([small, large])
+        write_pages(small)
+        agree([small, large])
+        small.save()
+        cluster.nodes[0].kill()
+        large.mset({f"news:{n}": n for n in range(2000)})
+        checkpointed(large)
+        cluster.start(0)
+        small = connect(cluster, 0)
+        assert_within_bound(small)
+        assert_has_pages(small)
+
+
 @pytest.mark.parametrize("away", ["member", "store"])
 def test_resets_keep_to_their_budget_beside_a_store(aws, away):
     with Cluster(2, *OPTIONS, *CACHE, *on_bucket(aws)) as cluster:

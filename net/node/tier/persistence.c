@@ -147,9 +147,9 @@ static struct loading *loading_of(const struct tier *t) { return t->node->room.l
 static void make_room_for_disk(void *tier) { spill_or_drop(tier, &loading_kept_values(loading_of(tier))->replay); }
 static void make_room_for_store(void *tier) { spill_or_drop(tier, loading_stored_values(loading_of(tier))); }
 
-static void note_stored(void *tier, uint32_t shard, const struct vclock *before) {
+static void note_stored(void *tier, uint32_t shard, const struct vclock *before, const struct vclock *upto) {
     const struct replay_values *memory = loading_stored_values(loading_of(tier));
-    memory->has_read(memory->self, shard, before);
+    memory->has_read(memory->self, shard, before, upto);
 }
 
 static void read_members(void *tier, struct bytes table) { shedding_read_members(((struct tier *)tier)->node, table); }

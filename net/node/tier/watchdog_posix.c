@@ -79,9 +79,9 @@ static void hold(void *self, bool holds) {
     ssd->hold(ssd->self, holds);
 }
 
-static void has_read(void *self, uint32_t shard, const struct vclock *before) {
+static void has_read(void *self, uint32_t shard, const struct vclock *before, const struct vclock *upto) {
     const struct replay_values *ssd = ((struct watchdog *)self)->ssd;
-    ssd->has_read(ssd->self, shard, before);
+    ssd->has_read(ssd->self, shard, before, upto);
 }
 
 static void expect(void *self, const struct spilled_key *keys, size_t count) {
