@@ -221,13 +221,20 @@ static void help_readers(struct tier *t, int64_t now_us) {
     t->turn_us = now_us + LATENCIES_MS * MS;
 }
 
+/* A task takes a step for each shard, and listing the files would cost more than these steps. Returns what remove_dead does. */
+static uint64_t review_files(struct tier *t, int64_t now_us) {
+    if (t->task.kind && now_us < t->list_us) return 0;
+    t->list_us = now_us + WAITS_MS * MS;
+    ssd_list(t->ssd, &t->files);
+    return t->task.kind == TASK_RESCUE ? 0 : remove_dead(t, now_us);
+}
+
 static int64_t maintain(struct tier *t) {
     int64_t now_us = tier_now_us(t);
     sync_files(t, now_us);
     help_readers(t, now_us);
     persistence_follow_store(t);
-    ssd_list(t->ssd, &t->files);
-    uint64_t going_bytes = t->task.kind == TASK_RESCUE ? 0 : remove_dead(t, now_us);
+    uint64_t going_bytes = review_files(t, now_us);
     if (atomic_load(&t->claims) == CLAIMS_AWAIT_PEERS && gossip_has_writes(t->node->gossip)) atomic_store(&t->claims, CLAIMS_RUN);
     if (!t->task.kind && atomic_load(&t->claims) == CLAIMS_RUN) claim_next(t);
     bool has_work = t->task.kind || make_room(t, going_bytes, now_us);

@@ -61,7 +61,7 @@ struct tier {
     struct task task;
     struct buf files; /* as of this step */
     struct ssd_buffers buffers;
-    int64_t sync_us, probe_us, probe_pause_us, limit_us, evict_us, turn_us, remove_us, warn_us, save_us, retry_us;
+    int64_t sync_us, probe_us, probe_pause_us, limit_us, evict_us, turn_us, remove_us, warn_us, save_us, retry_us, list_us;
     size_t vain_evictions; /* in a row */
     int64_t vain_since_us;
     bool owes_checkpoint; /* the last one may need records that count as dead */
