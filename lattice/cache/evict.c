@@ -52,7 +52,7 @@ struct look {
     size_t beside; /* of `count`: expiries and notes */
     bool counts; /* some element has increments */
     bool counts_some; /* the same of a large key, whose other elements go in slices */
-    bool spills, has_patchable;
+    bool spills, drops_name, has_patchable;
     uint64_t sum, sum_beside; /* if it spills: of the hashes of all ghosts, and of those in `beside` */
 };
 
@@ -140,7 +140,7 @@ static void make_ghosts(struct shard *shard, struct key *key, uint64_t hash, str
     bool was_live = key_live(key), was_held = held_find(shard, hash);
     l->ghosts = l->count > 2 ? mem_alloc(l->count * sizeof *l->ghosts) : few;
     l->count = 0;
-    evicted_begin_change(shard, l->spills ? NULL : key, hash);
+    evicted_begin_change(shard, l->drops_name ? NULL : key, hash);
     key_each(shard, key, take_element, l);
     for (size_t i = 0; l->counts && i < l->count; i++) ghosts_add(shard, &l->ghosts[i]); /* first, since the rest must not look whole */
     if (l->counts) key_note_partial(shard, hash);
@@ -289,7 +289,7 @@ static bool may_spill(const struct shard *shard, const struct eviction *how, con
 
 /* A key has one record. So one that has got more since it was spilled is read back first. */
 static bool spill(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
-    struct look l = {.sent_is_enough = true, .spills = true};
+    struct look l = {.sent_is_enough = true, .spills = true, .drops_name = !how->keeps_names};
     if (!may_spill(shard, how, key, hash, now_ms)) return false;
     key_each(shard, key, look_at_element, &l);
     bool fits = ghosts_in(&l) && !l.unfit && (how->all_sizes || gains(key, &l));
@@ -320,7 +320,7 @@ size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64
     struct key **keys = keys_list(shard, &count);
     while (count--) {
         struct spill_news news = {0};
-        struct eviction how = {.all_sizes = true, .news = &news};
+        struct eviction how = {.all_sizes = true, .news = &news, .keeps_names = spares->keeps_names};
         uint64_t hash = key_hash(shard, keys[count]);
         if (!eviction_spares(shard, spares, hash)) spill(shard, &how, keys[count], hash, now_ms);
         waiting += news.is_full || news.waits;
@@ -338,6 +338,16 @@ static bool is_known_cold(struct shard *shard, const struct eviction *how, const
     return warm && !(cache_of(shard)->watches_use && heat_is_warm(&cache_of(shard)->heat, *uses_note(shard, key, key_hash(shard, key)), warm));
 }
 
+/* A peer's key that came just before a partition has no uses here, and would go early. That suits a ghost, but not a delete. */
+static bool gets_first_use(struct shard *shard, const struct eviction *how, const struct key *key, uint64_t hash) {
+    if (how->how != EVICT_UNSHARED || how->by != EVICT_UNUSED || !cache_of(shard)->watches_use) return false;
+    const struct heat *heat = &cache_of(shard)->heat;
+    uint16_t *note = uses_note(shard, key, hash);
+    if (heat_count(*note)) return false;
+    *note = heat_note(heat, heat_age(heat, *note), 1);
+    return true;
+}
+
 static bool make_go_hashed(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
     struct look look = {.sent_is_enough = (how->how == EVICT_SHARED && how->heard) || how->trust == TRUST_SENT,
                         .trust = how->trust, .own_only = how->own_only, .stored = how->stored};
@@ -345,7 +355,7 @@ static bool make_go_hashed(struct shard *shard, const struct eviction *how, stru
     if (how->how == EVICT_SPILL) return spill(shard, how, key, hash, now_ms);
     if (end_lease(shard, how, key, hash, now_ms)) return true;
     enum fate fate = fate_of(shard, how, key, &look, now_ms);
-    if (fate == FATE_STAYS) return false;
+    if (fate == FATE_STAYS || (fate == FATE_DELETED && gets_first_use(shard, how, key, hash))) return false;
     note_eviction(shard, key, hash);
     if (how->gives_up && (fate == FATE_DELETED || how->trust == TRUST_SENT)) how->gives_up(how->owner, shard, hash);
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);

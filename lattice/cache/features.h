@@ -83,6 +83,7 @@ struct eviction {
     unsigned culls;              /* spilled keys go before in-memory keys with this use count; 0: they stay */
     bool culls_first;            /* with `culls`: before all in-memory keys, since the index of spilled keys fills the node */
     struct spill_news *news;     /* for EVICT_SPILL */
+    bool keeps_names;            /* for EVICT_SPILL: an observer's keys keep their names in memory, as evicted keys do */
     /* For EVICT_GHOSTS: asks for the value of a key that is in use, and keeps it. False, or NULL: it may go. */
     bool (*fetches)(void *arg, uint64_t key_hash);
     bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */

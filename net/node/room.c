@@ -28,6 +28,9 @@ _Static_assert(HOT_USES == HEAT_COUNT_MAX / 2, "half of the greatest count");
 #define COMPARING_MOST 2U   /* shards in a row that were the coldest in vain, before any is tried */
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row with only hot keys, before any key goes */
+#define AGAIN_US 5000       /* after a long search; */
+#define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
+#define SEARCH_PART 16 /* of its time, a node searches in vain at most */
 
 static bool goes_by_use(uint32_t policy) {
     return policy == ROOM_ALLKEYS_LRU || policy == ROOM_VOLATILE_LRU || policy == ROOM_ALLKEYS_LFU || policy == ROOM_VOLATILE_LFU;
@@ -191,6 +194,12 @@ static bool is_pinned(void *arg, uint64_t key_hash) {
 
 /* ----------------------------------------------------------------- evicting */
 
+/* Before a larger peer, a key outlives its record on the SSD, and its events need its name. */
+static bool keeps_names(const struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    return room_evicts(node) && company != COMPANY_ALONE && company != COMPANY_LARGEST;
+}
+
 static struct eviction eviction_of(struct node *node, uint32_t policy, enum company company) {
     static const enum evict_how hows[] = {[COMPANY_UNKNOWN] = EVICT_VALUES, [COMPANY_ALONE] = EVICT_KEYS, [COMPANY_CUT_OFF] = EVICT_UNSHARED,
                                           [COMPANY_HEARD] = EVICT_VALUES, [COMPANY_LARGEST] = EVICT_SHARED};
@@ -203,7 +212,7 @@ static struct eviction eviction_of(struct node *node, uint32_t policy, enum comp
                              .trust = is_unmet ? TRUST_LOADED : TRUST_NONE, .notes_cold = node->archive && !node->tier ? WARM_USES : 0,
                              .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS && !gossip_peers_are_far(node->gossip),
                              .gives_up = gossip_may_evict_unsent(node->gossip) ? unconfirmed_give_up : NULL, .owner = node,
-                             .is_pinned = is_pinned, .arg = &node->room};
+                             .keeps_names = keeps_names(node), .is_pinned = is_pinned, .arg = &node->room};
 }
 
 struct eviction room_eviction(struct node *node) { return eviction_of(node, atomic_load(&node->room.policy), gossip_company(node->gossip)); }
@@ -370,8 +379,11 @@ static void drop_expired(struct node *node, uint64_t most, uint64_t kept) {
     for (uint64_t over; (over = expired_over(node, most, kept)) && expire_early(node, over + MEM_STEP);) {}
 }
 
+/* Expired counters get no ghosts. Where they fill the budget, each write would search them again. */
 static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
     struct rng rng;
+    int64_t began_us = node_now(node).mono_us;
+    if (began_us < atomic_load(&node->room.expired_again_us)) return;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     for (uint32_t vain = 0; vain < VAIN_MOST && expired_over(node, most, kept);) {
         uint32_t shard = (uint32_t)rng_below(&rng, node->shard_count);
@@ -379,6 +391,7 @@ static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
         vain = shard_evict_held(node->shards[shard], &rng, node_now(node).wall_ms) ? 0 : vain + 1;
         node_unlock(node, shard);
     }
+    if (expired_over(node, most, kept)) atomic_store(&node->room.expired_again_us, began_us + AGAIN_US + SEARCH_PART * (node_now(node).mono_us - began_us));
 }
 
 /* While all members are heard, expired keys are about to go anyway, and may take twice their budget. With `noeviction`, a key
@@ -397,8 +410,6 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
     if (company == COMPANY_CUT_OFF) drop_expired(node, most, budget);
 }
 
-#define AGAIN_US 5000       /* after a long search; */
-#define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
 #define USES_US 800000      /* after a start, or when the larger nodes have gone away, peers have so long to tell which of their keys are used */
 #define COMING_US 2000000   /* after the node's patience, writes wait so long for the last resorts */
 #define STOOD_US 1000000    /* a node that made no round for so long has stood still, and its peers have had no chance to answer */
@@ -469,7 +480,6 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
 #define SPILL_COMING_US 2000000 /* then the policy decides, although the files may only be slow */
 #define SPILL_RETRIES_US 1000000
 #define SPILL_WAITS_US 1000
-#define SEARCH_PART 16 /* of its time, a node searches in vain at most */
 
 static bool spill_is_coming(const struct node *node) {
     int64_t until_us = atomic_load_explicit(&node->room.spill.coming_us, memory_order_relaxed);
@@ -494,19 +504,20 @@ static void end_spilling(struct node *node, struct spill_news news, int64_t now_
     atomic_store(&room->spill.again_us, now_us + (pause_us < AGAIN_US_MOST ? pause_us : AGAIN_US_MOST));
 }
 
-static struct eviction spilling(struct room *room, struct spill_news *news) {
+static struct eviction spilling(struct node *node, struct spill_news *news) {
+    struct room *room = &node->room;
     return (struct eviction){.by = EVICT_UNUSED, .how = EVICT_SPILL, .all_sizes = room->all_sizes, .replays = atomic_load(&room->replays),
-                             .news = news, .is_pinned = is_pinned, .arg = room};
+                             .keeps_names = keeps_names(node), .news = news, .is_pinned = is_pinned, .arg = room};
 }
 
 static void spill_key(struct node *node, uint32_t shard, uint64_t key_hash) {
     struct spill_news news = {0};
-    struct eviction how = spilling(&node->room, &news);
+    struct eviction how = spilling(node, &news);
     shard_spill_unused(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
 }
 
 void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash) {
-    struct eviction how = spilling(&node->room, NULL);
+    struct eviction how = spilling(node, NULL);
     how.how = EVICT_VALUES;
     if (node->tier)
         spill_key(node, shard, key_hash);
@@ -533,7 +544,7 @@ enum room_spill room_spill(struct node *node) {
     if (now_us < atomic_load_explicit(&room->spill.again_us, memory_order_relaxed) && !has_grown(node, &room->spill.tried_bytes)) return ROOM_SPILL_SHORT;
     rng_seed(&rng, atomic_fetch_add_explicit(&room->rounds, 1, memory_order_relaxed));
     mem_compact(true); /* values give way to the index of spilled keys */
-    evict_until(node, most, spilling(room, &news), &rng);
+    evict_until(node, most, spilling(node, &news), &rng);
     mem_compact(false);
     if (news.is_short) {
         end_spilling(node, news, now_us);

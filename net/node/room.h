@@ -47,6 +47,7 @@ struct room {
     atomic_uint company;      /* unless the node is in another company than then */
     _Atomic int64_t short_us; /* since when too little could go; 0: the last round has made room */
     _Atomic int64_t tried_us; /* when the last round was */
+    _Atomic int64_t expired_again_us; /* no value of an expired key could be dropped; the next search is then */
     _Atomic uint64_t tried_bytes; /* the memory after the last long search. If it grows much, the next one does not wait */
     struct oom oom;
     struct oversized oversized;

@@ -52,6 +52,17 @@ def test_only_keys_that_leave_the_ssd_are_told(tmp_path):
         assert check_events([a], pages(MANY))
 
 
+def test_a_full_ssd_before_a_larger_peer_tells_each_delete(tmp_path):
+    with nodes([], ssd(tmp_path, FILES) + EDGE, options=EVENTS) as (_, large, edge):
+        keys = list(write(edge, pages(MANY)))
+        agree([large, edge])
+        assert 0 < number(edge, "ssd_keys") < MANY
+        listener = listen(edge)
+        large.delete(*keys)
+        agree([large, edge])
+        assert heard(edge, listener) == sorted((b"del", key) for key in keys)
+
+
 def test_a_full_ssd_is_read_for_names_while_no_shard_is_locked(tmp_path, faulty_ssd):  # noqa: F811
     with nodes(ssd(tmp_path / "ssd", FILES) + EDGE, options=EVENTS) as (_, a):
         (tmp_path / "ssd.hangs").touch()

@@ -1,5 +1,6 @@
 /* Full nodes follow a working set that moves: users log in, load some pages, and leave without a logout (lattice/cache/heat.h). */
 #define _GNU_SOURCE
+#include "net/routing/key_walk.h"
 #include "test/unit/net_home.h"
 
 #define FULL(policy) "maxmemory 1200000\nmaxmemory-policy " policy "\n"
@@ -7,12 +8,14 @@ enum { LOGINS = 20, PAGES = 5, LARGE = 1100, SMALL = 600 }; /* among equal peers
 
 static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];
 
+static struct home *frozen; /* NULL, or c */
+
 static void step(void) {
     static unsigned steps;
     clock_us += 20000;
     steps++;
     for (int pass = 0; pass < 2; pass++)
-        for (struct home *h = a; h <= c && h->node; h++) {
+        for (struct home *h = a; h <= c && h->node && h != frozen; h++) {
             step_home(h);
             room_follow(h->node);
             node_flush(h->node);
@@ -29,6 +32,7 @@ static void open_all(uint32_t shards, const char *first, const char *second, con
 
 static int close_all(void **state) {
     (void)state;
+    frozen = NULL;
     for (struct home *h = a; h <= c && h->node; h++) close_home(h);
     return 0;
 }
@@ -107,6 +111,54 @@ TEST(active_sessions_stay_in_memory_before_a_larger_node) {
     assert_int_equal(visit(a, "s", LARGE, write_on_larger_node), 0);
 }
 
+static void store_pages(int first, int end) {
+    for (int i = first; i < end; i++) {
+        store(a, "page", i, LARGE, "");
+        if (i % LOGINS == 0) step();
+    }
+}
+
+TEST(logins_just_before_a_partition_is_noticed_stay_on_small_peers) {
+    open_all(4, FULL("allkeys-lru"), FULL("allkeys-lru"), "");
+    store_pages(0, 2000);
+    for (int i = 0; i < 1000; i++) hits(b, "page", i);
+    frozen = c;
+    store_regulars(SMALL);
+    for (int i = 0; i < 400; i++) step();
+    assert_int_equal(gossip_company(b->node->gossip), COMPANY_CUT_OFF);
+    store_pages(2000, 2450);
+    read_regulars(a);
+}
+
+static bool wants_all(const void *arg, struct bytes name) { return (void)arg, (void)name, true; }
+
+TEST(a_key_transfer_asks_for_many_lost_values_at_a_time) {
+    unsigned trips = 0;
+    open_all(1, FULL("allkeys-lru"), FULL("allkeys-lru"), NULL);
+    store_pages(0, 300);
+    for (int i = 0; i < 100; i++) step();
+    for (struct home *h = a; h <= b; h++) {
+        struct eviction all = {.how = EVICT_VALUES, .trust = TRUST_SENT};
+        struct rng rng;
+        rng_seed(&rng, 1);
+        node_lock(h->node, 0);
+        while (shard_evict(h->node->shards[0], &all, &rng, UINT32_MAX, node_now(h->node).wall_ms)) continue;
+        node_unlock(h->node, 0);
+        atomic_store(&h->node->room.stays_empty, true);
+        room_follow(h->node);
+    }
+    struct key_walk walk = {a->node, 0, wants_all, .window = 256};
+    for (enum key_walk_step next = KEY_WALK_KEY; next != KEY_WALK_END; trips++) {
+        node_lock(a->node, 0);
+        while ((next = key_walk_next(&walk, node_now(a->node), &(struct walked_key){0})) == KEY_WALK_KEY) continue;
+        node_unlock(a->node, 0);
+        step();
+    }
+    key_walk_fini(&walk);
+    assert_int_equal(a->node->room.lost, 300);
+    assert_in_range(trips, 1, 20);
+}
+
 TEST(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards) {
     open_all(256, FULL("allkeys-lru"), NULL, NULL);
     store_regulars(LARGE);
@@ -163,6 +215,8 @@ int main(void) {
         CASE(no_user_is_logged_out_during_a_visit),
         CASE(sessions_that_only_an_equal_peer_reads_stay),
         CASE(active_sessions_stay_in_memory_before_a_larger_node),
+        CASE(logins_just_before_a_partition_is_noticed_stay_on_small_peers),
+        CASE(a_key_transfer_asks_for_many_lost_values_at_a_time),
         CASE(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards),
         CASE(few_sessions_keep_their_order_among_many_keys_without_a_ttl),
         CASE(hot_keys_and_locks_do_not_make_other_keys_old),
