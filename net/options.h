@@ -156,7 +156,7 @@
       "z sorted sets, t streams, x expired, e evicted, A all these, n new keys, m missing keys; empty: none")                                        \
     X("doctor-accept", DOCTOR_ACCEPT, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0,                                             \
       "merged_locks|merged_queues|undone_logouts|unsaved_data|unloaded_files|short_waits|voters_in_one_region|memory_limit|cross_slot|"              \
-      "revoked_writes|small_member",                                                                                                                 \
+      "revoked_writes|small_member|large_shards",                                                                                                    \
       "kinds of findings that ANNEAL DOCTOR, the log file, the dashboard and the metrics leave out, such as: merged_queues unsaved_data")            \
     X("slowlog-max-len", SLOWLOG_MAX_LEN, CONFIG_INTEGER, CONFIG_LIVE, "128", 0, INT64_MAX, "", "how many commands SLOWLOG keeps")                   \
     X("busy-reply-threshold", BUSY_REPLY_THRESHOLD, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_CLAMPED, "5000", 0, INT64_MAX / 1000, "",                   \

@@ -30,6 +30,7 @@ struct facts {
     uint64_t memory_bytes, used_bytes; /* the first is the limit of the process; 0: unknown */
     uint64_t leaf_limit;               /* of a leaf's copies, also without maxmemory; 0 on a member */
     bool is_crowded;                   /* see oom_is_crowded */
+    uint64_t stored_shard_bytes;       /* of the largest shard, with its values on the SSD; 0 without an object store */
     uint64_t keys, expiring_keys;
     bool is_saved; /* on a disk of this group, or in the object store */
     bool has_imported, has_sessions;

@@ -126,6 +126,8 @@ void check_voters_in_one_region(const struct facts *facts, struct findings *out)
 
 #define PROCESS_BYTES (UINT64_C(32) << 20) /* a process takes up to 1.25 times maxmemory, and this */
 #define CLIENTS_PERCENT 15U
+#define SHARD_BYTES (UINT64_C(4) << 20) /* the bound has room for the copies of such a shard, and of this part of maxmemory */
+#define SHARD_PART 16U
 
 static unsigned long long in_mb(uint64_t bytes) { return bytes >> 20; }
 
@@ -151,4 +153,14 @@ void check_small_member(const struct facts *facts, struct findings *out) {
                "or raise maxmemory.",
                config_bool(facts->config, OPTION_EVICT_EVERYWHERE) ? "deletes the oldest keys on all nodes"
                                                                    : "refuses writes, and grows beyond maxmemory with those of its peers");
+}
+
+void check_large_shards(const struct facts *facts, struct findings *out) {
+    uint64_t most = (uint64_t)config_integer(facts->config, OPTION_MAXMEMORY), bytes = facts->stored_shard_bytes;
+    if (!most || bytes <= SHARD_BYTES + most / SHARD_PART) return;
+    buf_printf(
+        &findings_add(out, "", 0)->text,
+        "One shard has about %llu MB, and shards go to and from the object store whole. The process may then exceed its memory "
+        "bound by %llu MB. Leave it that room, spread the keys over more hash tags, or restore a backup into a cluster with more shards.",
+        in_mb(bytes), in_mb(3 * bytes));
 }

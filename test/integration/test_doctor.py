@@ -154,3 +154,14 @@ def test_maxmemory_must_fit_the_container(tmp_path, group, file):
         assert findings(c) == {} and 256 << 20 < 1.25 * c.info()["maxmemory"] + (32 << 20) < 512 << 20
     finally:
         server.stop()
+
+
+@pytest.mark.parametrize("shards, has_finding", [(2, True), (256, False)])
+def test_shards_that_are_too_large_for_the_bound(tmp_path, shards, has_finding):
+    with Cluster(1, "--shards", str(shards), "--maxmemory", "32mb", "--object-store", f"file://{tmp_path}") as cluster:
+        a = client(cluster, 0)
+        for n in range(200):
+            a.set(n, "x" * 100_000)
+        assert ("large_shards" in findings(a)) == has_finding
+        a.config_set("maxmemory", "1gb")
+        assert "large_shards" not in findings(a)

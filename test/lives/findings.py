@@ -12,6 +12,7 @@ def causes(plan):
                'voters. Without it': plan.voters and plan.regions > 1,
                'evicted-reads-ms waits': any(plan.limits) and plan.has_links,
                'Ghosts and counters take': len(set(plan.limits)) > 1 and (not plan.ordinary_bytes or is_outgrown),
+               'to and from the object store whole': plan.store and not plan.has_ordinary_nodes and not plan.features()['256-shards'],
                'writing revoked keys like banned:*': True}
     return [words for words, has_cause in allowed.items() if has_cause]
 

@@ -183,7 +183,7 @@ class History:
             return True
         outages = [outage for outage in limits.outages if outage.began <= read.done]
         dangers = (limits.danger(outage, op, self.safe_since(op, outage)) for outage in outages for op in writes if op.sent <= read.done)
-        needing = (*writes, read) if read.kind == 'script' else writes
+        needing = (*writes, read) if read.kind in ('script', 'undeclared') else writes
         given_up = (limits.gives_up(op) for op in needing if op.sent <= read.done)
         excuse = next(filter(None, itertools.chain(dangers, given_up)), None) if limits.large else 'evicted-without-large-node'
         return not self.allows(excuse)

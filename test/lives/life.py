@@ -313,6 +313,8 @@ class Life:
         plan = self.plan
         self.cluster.network.tune_tcp(plan.link_bytes_per_s)
         self.cluster.far_s = {**self.cluster.far_s, (0, 1): plan.one_way_s}
+        if plan.has_groups and plan.has_ordinary_nodes:  # a migration takes some round trips for each 2 MB
+            self.cluster.far_s = dict.fromkeys(self.cluster.far_s, min(self.cluster.far_s.values()))
         self.cluster.links = {region: Link(region, plan.link_bytes_per_s, plan.queue_s) for region in range(plan.regions)}
 
     def use_links(self):

@@ -75,6 +75,8 @@ class Plan:
             self.draw_roomy_ssds()
         elif any(self.ssds):
             self.happenings += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
+        if self.store and self.has_ordinary_nodes:  # the memory bound needs shards that are small beside maxmemory
+            self.shards = max(self.shards, 256 if self.ssds_have_room else 32)
         if any(self.limits) and not all(self.limits):
             self.happenings += [happenings.counters_outgrow_small_nodes] * self.draw('outgrown', 0, 1)
         if not is_old:
