@@ -16,7 +16,7 @@ struct key_names_poll {
     size_t count, unnamed;
     struct buf answered; /* a node list */
     int64_t asks_us;
-    bool asks_far;
+    bool asks_far, is_complete;
     atomic_bool is_done;
 };
 
@@ -35,6 +35,7 @@ struct key_names_poll *key_names_ask(struct gossip *g, struct key_name *keys, si
 }
 
 bool key_names_have_come(const struct key_names_poll *p) { return atomic_load(&p->is_done); }
+bool key_names_are_complete(const struct key_names_poll *p) { return key_names_have_come(p) && p->is_complete; }
 
 void key_names_end(struct gossip *g, struct key_names_poll *p) {
     struct key_names *n = &g->services->key_names;
@@ -86,6 +87,12 @@ static bool goes_on(struct gossip *g, struct key_names_poll *p) {
     return ask_all(g, p);
 }
 
+static bool all_have_answered(const struct gossip *g, const struct key_names_poll *p) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_may_hold(g->known[i]) && !node_list_find(&p->answered, g->known[i]->id.node)) return false;
+    return true;
+}
+
 int64_t key_names_tick(struct gossip *g) {
     struct key_names *n = &g->services->key_names;
     bool any_runs = false, any_ended = false;
@@ -94,6 +101,7 @@ int64_t key_names_tick(struct gossip *g) {
     struct key_names_poll *p;
     for (size_t at = 0; (p = table_next(&n->polls.table, &at));) {
         if (p->is_done) continue;
+        p->is_complete = all_have_answered(g, p);
         p->is_done = !goes_on(g, p);
         *(p->is_done ? &any_ended : &any_runs) = true;
     }

@@ -3,7 +3,7 @@
 #include "gossip/services/key_names.h"
 #include "lattice/cache/spill.h"
 
-#define KEYS_A_POLL 1024U
+#define KEYS_A_POLL 4096U
 #define EVICTED_LEAST 256U /* fewer values are fetched as quickly */
 
 static struct key_name *asked_of(const struct key_filter *f) { return (struct key_name *)(void *)f->asked.data; }
@@ -11,13 +11,15 @@ static size_t asked_count(const struct key_filter *f) { return f->asked.len / si
 
 /* With `wants` NULL, the answers are dropped. */
 static void end_poll(struct key_filter *f, struct node *node, key_test *wants, const void *arg) {
+    bool skips_lost = f->poll && key_names_are_complete(f->poll) && gossip_company_traits(node->gossip) & COMPANY_ALL_EVICT;
     if (f->poll) key_names_end(node->gossip, f->poll);
     f->poll = NULL;
     f->unwanted.width = sizeof(uint64_t);
     for (size_t i = 0; i < asked_count(f); i++) {
         struct key_name *key = &asked_of(f)[i];
         bool is_named = key->type != KEY_NONE && key->name.len && database_of(buf_bytes(&key->name)) < DATABASES_MAX;
-        if (wants && is_named && !wants(arg, buf_bytes(&key->name))) sorted_add(&f->unwanted, &key->hash, &f->account);
+        bool is_lost = key->type == KEY_NONE && !key->needs_value;
+        if (wants && (is_named ? !wants(arg, buf_bytes(&key->name)) : is_lost && skips_lost)) sorted_add(&f->unwanted, &key->hash, &f->account);
         buf_fini(&key->name);
     }
     buf_fini(&f->asked);

@@ -400,10 +400,10 @@ def test_a_visitor_stays_logged_in_unless_the_session_has_gone_cold(tale, writte
     assert tale.faults() == faults
 
 
-def test_the_size_of_full_nodes_changes_nothing_else_in_a_plan():
+def test_the_size_of_full_nodes_changes_only_the_shards_of_a_plan():
     assert {min(filter(None, Plan(seed).limits), default=0) // MB for seed in range(200)} >= {2, 3, 32, 64}
     for seed in range(200):
-        assert len({re.sub(r'MB [-/\d]+', '', str(Plan(seed, memory=memory))) for memory in ('tiny', '32', '64')}) == 1
+        assert len({re.sub(r'MB [-/\d]+|\d+ shards', '', str(Plan(seed, memory=memory))) for memory in ('tiny', '32', '64')}) == 1
 
 
 def test_a_node_that_was_declared_gone_must_fill_up_again(tale):
@@ -928,7 +928,7 @@ def test_a_full_node_may_lack_values_only_while_articles_overload_its_link(tale,
                                                  ('writing revoked keys like session:*', False, ['finding without a cause']),
                                                  ('page:7 saves no writes', False, ['key in a finding'])])
 def test_a_finding_needs_a_cause_and_shows_no_key(text, store, faults):
-    plan = types.SimpleNamespace(store=store, logs=[None], voters=0, limits=[0])
+    plan = types.SimpleNamespace(store=store, logs=[None], voters=0, limits=[0], has_ordinary_nodes=True)
     assert [fault[0] for fault in findings.judge(plan, f'12:00 # doctor: {text}\n', {'page:7'}, Verdict()).faults] == faults
 
 

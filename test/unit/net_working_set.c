@@ -1,5 +1,6 @@
 /* Full nodes follow a working set that moves: users log in, load some pages, and leave without a logout (lattice/cache/heat.h). */
 #define _GNU_SOURCE
+#include "net/routing/key_filter.h"
 #include "net/routing/key_walk.h"
 #include "test/unit/net_home.h"
 
@@ -132,9 +133,8 @@ TEST(logins_just_before_a_partition_is_noticed_stay_on_small_peers) {
 
 static bool wants_all(const void *arg, struct bytes name) { return (void)arg, (void)name, true; }
 
-TEST(a_key_transfer_asks_for_many_lost_values_at_a_time) {
-    unsigned trips = 0;
-    open_all(1, FULL("allkeys-lru"), FULL("allkeys-lru"), NULL);
+static void drop_pages_on_a_and_b(const char *third) {
+    open_all(1, FULL("allkeys-lru"), FULL("allkeys-lru"), third);
     store_pages(0, 300);
     for (int i = 0; i < 100; i++) step();
     for (struct home *h = a; h <= b; h++) {
@@ -147,6 +147,29 @@ TEST(a_key_transfer_asks_for_many_lost_values_at_a_time) {
         atomic_store(&h->node->room.stays_empty, true);
         room_follow(h->node);
     }
+}
+
+static size_t count_filtered(void) {
+    struct key_filter filter = {0};
+    while (key_filter_step(&filter, a->node, 0, wants_all, NULL) != KEY_FILTER_DONE) step();
+    size_t count = filter.unwanted.count;
+    key_filter_fini(&filter, a->node);
+    return count;
+}
+
+TEST(a_change_of_the_rule_skips_only_keys_that_all_members_lack) {
+    drop_pages_on_a_and_b(NULL);
+    assert_int_equal(count_filtered(), 300);
+    close_all(NULL);
+    drop_pages_on_a_and_b(FULL("allkeys-lru"));
+    assert_int_equal(count_filtered(), 0);
+    frozen = c;
+    assert_int_equal(count_filtered(), 0);
+}
+
+TEST(a_key_transfer_asks_for_many_lost_values_at_a_time) {
+    unsigned trips = 0;
+    drop_pages_on_a_and_b(NULL);
     struct key_walk walk = {a->node, 0, wants_all, .window = 256};
     for (enum key_walk_step next = KEY_WALK_KEY; next != KEY_WALK_END; trips++) {
         node_lock(a->node, 0);
@@ -216,6 +239,7 @@ int main(void) {
         CASE(sessions_that_only_an_equal_peer_reads_stay),
         CASE(active_sessions_stay_in_memory_before_a_larger_node),
         CASE(logins_just_before_a_partition_is_noticed_stay_on_small_peers),
+        CASE(a_change_of_the_rule_skips_only_keys_that_all_members_lack),
         CASE(a_key_transfer_asks_for_many_lost_values_at_a_time),
         CASE(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards),
         CASE(few_sessions_keep_their_order_among_many_keys_without_a_ttl),
