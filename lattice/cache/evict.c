@@ -366,7 +366,10 @@ static bool make_go_hashed(struct shard *shard, const struct eviction *how, stru
     return true;
 }
 
+/* A counter can only be deleted. A node that is full of them should find that out without hashing their names. */
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
+    bool keeps_counters = how->how == EVICT_VALUES || how->how == EVICT_SPILL;
+    if (keeps_counters && !key_has_fields(key) && key_has_increments(key) && key_live(key)) return false;
     return make_go_hashed(shard, how, key, key_hash(shard, key), now_ms);
 }
 

@@ -16,7 +16,7 @@ import apps
 import findings
 import grouping
 import judges
-from apps.ballast import DATABASES, Ballast
+from apps.ballast import DATABASES, TURNOVER_S, Ballast
 from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
@@ -301,6 +301,8 @@ class Life:
             until(3 * self.patience_s, lambda: self.check() or not ballast.is_filling, lambda: 'the ballast is not taken')
 
     def use_level_3(self):
+        if ballast := self.applications.get('ballast'):
+            ballast.turnover_s = TURNOVER_S
         if self.plan.has_groups and self.plan.has_level_3:
             self.begin_applications(apps.WITH_GROUPS + apps.WITH_SPLITS * self.plan.splits_transactions)
 

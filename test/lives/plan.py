@@ -76,7 +76,7 @@ class Plan:
         elif any(self.ssds):
             self.happenings += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
         if self.store and self.has_ordinary_nodes:  # the memory bound needs shards that are small beside maxmemory
-            self.shards = max(self.shards, 256 if self.ssds_have_room else 32)
+            self.shards = max(self.shards, 256 if any(self.ssds) else 32)
         if any(self.limits) and not all(self.limits):
             self.happenings += [happenings.counters_outgrow_small_nodes] * self.draw('outgrown', 0, 1)
         if not is_old:

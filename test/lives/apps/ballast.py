@@ -18,6 +18,7 @@ FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
 REFILL_S = 4  # ballast fills half of a tiny node in this time
 TURNOVER_S = 50  # and all of an ordinary one in this
 FILLING_S = 10  # or in this, until it is full
+UNCOMPRESSED_TURNOVER_S = 400  # below format level 3, more pages would leave a link no room for a catch-up
 COUNTERS_A_NODE = 30_000  # of those that outgrow an ordinary node. Long names cost less CPU time than more counters
 TOUCHES = 4  # beside visitors, a page has had as many uses as a session at the end of its visit
 MOST_WHILE_BEHIND = 2  # deleted counters take memory until peers have confirmed that
@@ -61,6 +62,7 @@ class Ballast(Application):
 
     def begin(self):
         plan, self.outgrows = self.plan, False
+        self.turnover_s = UNCOMPRESSED_TURNOVER_S if plan.has_links and plan.rises_to_level_3 else TURNOVER_S
         self.page = self.rng.randbytes(PAGE_BYTES // 100) * 100 if plan.ordinary_bytes else self.rng.randbytes(PAGE_BYTES)
         room_bytes = max(plan.ordinary_bytes, *plan.limits) + plan.ssd_bytes * (any(plan.ssds) and not plan.ssds_have_room)
         self.unfilled_bytes = room_bytes * (len(set(plan.founders)) or 1) if plan.ordinary_bytes else 0
@@ -73,7 +75,7 @@ class Ballast(Application):
 
     def ordinary_pages(self, client):
         groups = len({node.group for node in client.node.cluster.nodes} - {None}) or 1
-        return int(self.plan.ordinary_bytes * LOAD_EVERY_S / PAGE_BYTES / (FILLING_S if self.is_filling else TURNOVER_S / groups))
+        return int(self.plan.ordinary_bytes * LOAD_EVERY_S / PAGE_BYTES / (FILLING_S if self.is_filling else self.turnover_s / groups))
 
     def load(self, client, n):
         counters, pages = (300, 4) if self.outgrows or (self.plan.has_many_counters and not self.is_filling) else (10, 10)
