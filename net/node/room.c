@@ -26,6 +26,7 @@
 #define HOT_USES ROOM_HOT_USES
 _Static_assert(HOT_USES == HEAT_COUNT_MAX / 2, "half of the greatest count");
 #define COMPARING_MOST 2U   /* shards in a row that were the coldest in vain, before any is tried */
+#define USUAL_PART 16U      /* the weight of the last winner in usual_idleness */
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row with only hot keys, before any key goes */
 #define AGAIN_US 5000       /* after a long search; */
@@ -241,24 +242,35 @@ static uint32_t idleness_in(struct node *node, uint32_t shard, const struct evic
     return idleness;
 }
 
+struct contest {
+    uint32_t best, most, second; /* a shard, its idleness, and that of the runner-up */
+    uint32_t looks;
+    size_t seen; /* keys */
+};
+
+static void compete(struct node *node, struct contest *c, uint32_t shard, const struct eviction *how, struct rng *rng) {
+    if (shard == c->best || !shard_resident_count(node->shards[shard])) return;
+    uint32_t idleness = idleness_in(node, shard, how, rng, &c->seen);
+    c->looks++;
+    c->second = (uint32_t)max_u64(c->second, min_u64(idleness, c->most));
+    if (idleness > c->most) c->best = shard, c->most = idleness;
+}
+
 /* A shard may have too few keys for a sample, or only hot ones. So the last winner competes with a whole sample from other shards.
+ * After a migration, all keys of a shard are equally old. So more shards compete if the winner is far younger than usual.
  * Sets how->idleness_min, in case the winner's cold keys cannot go. */
 static uint32_t coldest_shard(struct node *node, struct eviction *how, struct rng *rng) {
     uint32_t last = atomic_load_explicit(&node->room.coldest, memory_order_relaxed), first = (uint32_t)rng_below(rng, node->shard_count);
-    uint32_t best = last, most = idleness_in(node, last, how, rng, &(size_t){0}), second = 0;
-    size_t seen = 0;
-    for (uint32_t i = 0, looks = 0; i < node->shard_count && looks < EVICT_SAMPLES && seen < EVICT_SAMPLES; i++) {
-        uint32_t shard = (first + i) % node->shard_count;
-        if (shard == last || !shard_resident_count(node->shards[shard])) continue;
-        uint32_t idleness = idleness_in(node, shard, how, rng, &seen);
-        looks++;
-        second = (uint32_t)max_u64(second, min_u64(idleness, most));
-        if (idleness > most) best = shard, most = idleness;
-    }
-    how->idleness_min = second / 2;
-    if (!most) best = any_shard(node, rng);
-    if (best != last) atomic_store_explicit(&node->room.coldest, best, memory_order_relaxed);
-    return best;
+    uint32_t usual = atomic_load_explicit(&node->room.usual_idleness, memory_order_relaxed);
+    struct contest c = {last, .most = idleness_in(node, last, how, rng, &(size_t){0})};
+    for (uint32_t i = 0; i < node->shard_count && c.looks < EVICT_SAMPLES && c.seen < EVICT_SAMPLES; i++)
+        compete(node, &c, (first + i) % node->shard_count, how, rng);
+    for (uint32_t i = 0; i < EVICT_SAMPLES && c.most < usual / 2; i++) compete(node, &c, any_shard(node, rng), how, rng);
+    atomic_store_explicit(&node->room.usual_idleness, (uint32_t)(((uint64_t)usual * (USUAL_PART - 1) + c.most) / USUAL_PART), memory_order_relaxed);
+    how->idleness_min = (uint32_t)max_u64(c.second, min_u64(c.most, usual)) / 2;
+    if (!c.most) c.best = any_shard(node, rng);
+    if (c.best != last) atomic_store_explicit(&node->room.coldest, c.best, memory_order_relaxed);
+    return c.best;
 }
 
 /* Shards are compared again whenever warmer keys may go, so that the coldest of those goes first. The last tries visit all in *turn. */

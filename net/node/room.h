@@ -68,6 +68,7 @@ struct room {
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
     uint64_t loading_spare;   /* so much beyond maxmemory may be loaded (room_loading.h). The simulator lowers it */
     _Atomic uint32_t coldest; /* the shard that has had the coldest keys lately */
+    atomic_uint usual_idleness; /* of the keys that went lately: a moving mean */
     LINE_GAP(before_heat);
     struct heat_policy heat;
     struct loading *loading;

@@ -188,6 +188,19 @@ TEST(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards) {
     assert_int_equal(visit(a, "{tenant}", LARGE, regulars_on_a), 0);
 }
 
+/* A migration or a first copy fills one shard after the other, as these hash tags do. */
+TEST(new_keys_stay_where_the_keys_of_each_shard_are_equally_old) {
+    enum { BATCH = 40, RECENT = 6 }; /* the node holds about 25 batches */
+    open_all(64, FULL("allkeys-lru"), NULL, NULL);
+    for (int batch = 0; batch < 300; batch++) {
+        char tag[16];
+        (void)snprintf(tag, sizeof tag, "{%d}", batch);
+        for (int i = 0; i < BATCH; i++) store(a, tag, i, LARGE, "");
+        step();
+        for (int i = 0; batch >= RECENT && i < BATCH; i++) assert_string_equal(ask(a, "TYPE {%d}%d", batch - RECENT, i), "+string\r\n");
+    }
+}
+
 TEST(few_sessions_keep_their_order_among_many_keys_without_a_ttl) {
     open_all(4, FULL("volatile-lru"), NULL, NULL);
     for (int i = 0; node_mem_about(a->node) < 800000; i++) store(a, "setting", i, 1, "");
@@ -242,6 +255,7 @@ int main(void) {
         CASE(a_change_of_the_rule_skips_only_keys_that_all_members_lack),
         CASE(a_key_transfer_asks_for_many_lost_values_at_a_time),
         CASE(abandoned_sessions_with_one_hash_tag_go_before_the_keys_of_other_shards),
+        CASE(new_keys_stay_where_the_keys_of_each_shard_are_equally_old),
         CASE(few_sessions_keep_their_order_among_many_keys_without_a_ttl),
         CASE(hot_keys_and_locks_do_not_make_other_keys_old),
         CASE(lru_keeps_popular_pages_among_single_reads_and_then_follows_a_new_working_set),
