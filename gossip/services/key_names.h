@@ -17,7 +17,7 @@ struct key_name {
 
 /* The caller must not touch the keys until key_names_end. */
 struct key_names_poll *key_names_ask(struct gossip *g, struct key_name *keys, size_t count);
-bool key_names_have_come(const struct key_names_poll *p); /* all have a name, or all members that are heard have answered */
+bool key_names_have_come(const struct key_names_poll *p);    /* all have a name, or all members that are heard have answered */
 bool key_names_are_complete(const struct key_names_poll *p); /* every member has answered */
 void key_names_end(struct gossip *g, struct key_names_poll *p);
 

@@ -19,7 +19,8 @@ static void end_poll(struct key_filter *f, struct node *node, key_test *wants, c
         struct key_name *key = &asked_of(f)[i];
         bool is_named = key->type != KEY_NONE && key->name.len && database_of(buf_bytes(&key->name)) < DATABASES_MAX;
         bool is_lost = key->type == KEY_NONE && !key->needs_value;
-        if (wants && (is_named ? !wants(arg, buf_bytes(&key->name)) : is_lost && skips_lost)) sorted_add(&f->unwanted, &key->hash, &f->account);
+        if (wants && (is_named ? !wants(arg, buf_bytes(&key->name)) : is_lost && skips_lost))
+            sorted_add(&f->unwanted, &key->hash, &f->account);
         buf_fini(&key->name);
     }
     buf_fini(&f->asked);

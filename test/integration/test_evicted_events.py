@@ -42,6 +42,13 @@ def test_a_lone_node_tells_each_eviction():
         assert check_events([a], pages(SOME))
 
 
+def test_equal_peers_tell_the_eviction_of_keys_whose_values_they_had_dropped():
+    with nodes(EDGE, EDGE, options=EVENTS) as (_, a, b):
+        listener, values = listen(a), write(a, pages(SOME))
+        gone = sorted(key for key in values if not a.get(key))
+        assert gone and {(b"evicted", key) for key in gone} <= set(heard(a, listener))
+
+
 def test_values_that_stay_on_a_peer_cause_no_event():
     with nodes([], EDGE, options=EVENTS) as (_, a, b):
         assert not check_events([a, b], pages(SOME)) and number(b, "evicted_keys")
