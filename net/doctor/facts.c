@@ -7,7 +7,6 @@
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"
 #include "net/leaf/copies/copies.h"
-#include "net/node/tier/tier.h"
 #include "net/options.h"
 
 #define CLUE_US (INT64_C(25) * 3600 * 1000000) /* a nightly job keeps its finding */
@@ -187,19 +186,11 @@ static void gather_leaf(struct facts *f, const struct host *h) {
     f->leaf_limit = (uint64_t)copies.memory_limit;
 }
 
-static uint64_t largest_shard_bytes(struct node *node) {
-    struct tier_status ssd = {0};
-    uint64_t bytes = 0;
-    if (node->tier) tier_status(node->tier, &ssd);
-    for (uint32_t i = 0; i < node->shard_count; i++) bytes = max_u64(bytes, shard_mem_about(node->shards[i]));
-    return bytes + (uint64_t)ssd.files.live_bytes / max_u64(node->shard_count, 1);
-}
-
 void facts_gather(struct facts *f, struct host *h, bool is_tick) {
     f->level = gossip_level(h->node->gossip);
     f->used_bytes = node_mem_about(h->node);
     f->is_crowded = oom_is_crowded(h->node);
-    f->stored_shard_bytes = h->node->archive ? largest_shard_bytes(h->node) : 0;
+    f->stored_shard_bytes = h->node->archive ? room_largest_shard_bytes(h->node) : 0;
     if (h->ports.memory_bytes && (!is_tick || f->ticks % SLOW_TICKS == 0)) f->memory_bytes = h->ports.memory_bytes();
     if (h->upstream) {
         gather_leaf(f, h);

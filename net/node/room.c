@@ -660,6 +660,14 @@ enum room_admits room_admits(const struct node *node) {
     return oom_resets_are_overdue(node) || is_over_limit(node) ? ROOM_REFUSES : ROOM_TAKES;
 }
 
+uint64_t room_largest_shard_bytes(struct node *node) {
+    struct tier_status ssd = {0};
+    uint64_t bytes = 0;
+    if (node->tier) tier_status(node->tier, &ssd);
+    for (uint32_t i = 0; i < node->shard_count; i++) bytes = max_u64(bytes, shard_mem_about(node->shards[i]));
+    return bytes + (uint64_t)ssd.files.live_bytes / max_u64(node->shard_count, 1);
+}
+
 #define WARN_US 60000000
 
 bool room_is_short(const struct node *node) {

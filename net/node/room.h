@@ -113,6 +113,7 @@ bool room_is_coming(const struct node *node);
 bool room_is_short(const struct node *node);
 /* The same, but true once a minute at most, for a line in the log. One thread calls it. */
 bool room_warns(struct node *node);
+uint64_t room_largest_shard_bytes(struct node *node); /* about, with its values on the SSD */
 /* Call it after messages of peers, and about every 100 ms. It makes room, keeps the budget, and says whether evicted values may come back. */
 void room_follow(struct node *node);
 /* Tells a shard, which is locked, whether and how it must remember the uses of keys. Call it about every 100 ms. */
