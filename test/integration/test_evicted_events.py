@@ -28,6 +28,7 @@ def heard(client, listener):
 def check_events(clients, values):
     listeners = [listen(c) for c in clients]
     write(clients[0], values)
+    until(lambda: number(clients[-1], "evicted_keys"))
     for c in clients:
         c.config_set("maxmemory-policy", "noeviction")
     agree(clients)

@@ -135,7 +135,7 @@ def test_each_change_reaches_the_leaf(where, tmp_path):
                 evict(upstream)
             write(change)
             catch_up(leaf)
-            if where == "group" and "PURGE" in change:  # purges take their own way between groups
+            if where == "group" and ("PURGE" in change or "SWAPDB" in change):  # these take their own way between groups
                 until(lambda: run(leaf.client, read) != old)
             assert old != run(leaf.client, read) == run(writer, read), change
 

@@ -48,7 +48,8 @@ def test_a_login_is_read_at_once_in_the_other_region(clients):
 
 
 def test_a_logout_wins_against_a_concurrent_write(clients):
-    for n, (deleter, writer) in enumerate(across_regions(clients)):
+    """A node sends no copy of a logout that the other region has already confirmed, so each gets several turns."""
+    for n, (deleter, writer) in enumerate(across_regions(clients) * 3):
         key = f"sess:{n}"
         writer.set(key, "login")
         agree(clients)
