@@ -114,8 +114,9 @@ bool candidate_is_spared(const struct shard *shard, const struct eviction *how, 
     return idleness_of(c) < how->idleness_min || (how->spares && heat_is_warm(&cache_of(shard)->heat, c->note, how->spares));
 }
 
-/* Counters and tiny keys get no ghosts. They grow very old, and would make each shard look cold. */
+/* Counters and tiny keys get no ghosts, and deleted counters wait for their resets. They grow very old, and would make each shard look cold. */
 static bool may_go(const struct eviction *how, const struct key *key) {
+    if (!key_live(key)) return false;
     if (how->how == EVICT_KEYS || how->how == EVICT_SHARED || how->how == EVICT_OLDEST) return true;
     return (key_has_fields(key) || !key_may_count(key)) && 2 * key_ghost_bytes(key) < key_mem_bytes(key, 2);
 }
