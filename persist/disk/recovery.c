@@ -116,11 +116,11 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
     return true;
 }
 
-/* Reads only the header of a file. */
+/* Reads a file up to its first header. */
 static bool check_header(void *arg, uint16_t kind, struct bytes payload) {
     struct recovering *r = arg;
     if (kind == RECORD_HEADER) accept_header(r, payload);
-    return false;
+    return kind != RECORD_HEADER;
 }
 
 /* Copies a part of a file in small steps, so that any length fits into memory. */

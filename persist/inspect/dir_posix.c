@@ -166,7 +166,7 @@ static void explain_nothing_found(struct directory *d) {
 static bool look_at_header(void *arg, uint16_t kind, struct bytes payload) {
     struct file *f = arg;
     struct buf text = {0};
-    if (kind != RECORD_HEADER || !payload.len) return false;
+    if (kind != RECORD_HEADER || !payload.len) return true;
     buf_put(&text, payload.data, payload.len - 1);
     buf_put_byte(&text, 0);
     f->header = (char *)text.data;

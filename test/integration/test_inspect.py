@@ -571,6 +571,7 @@ class Kept:
         with Cluster(1, "--appendonly", "yes", "--shards", str(SHARDS)) as cluster:
             client = redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=20)
             fill(client, 0)
+            client.delete("soon")  # or it could expire during the checkpoint, and the log would repeat what that has
             client.save()
             for batch in range(1, 5):
                 fill(client, batch)
@@ -694,6 +695,23 @@ def test_a_missing_checkpoint(kept):
     os.remove(kept.path("checkpoint"))
     problems, summary = verdict(kept)
     assert "missing" in problems[kept.dir][0] and summary["lost_own_mutations"] > 0
+
+
+def put_a_write_before_the_header(kept):
+    """As in the log of a node that is busy when a checkpoint begins."""
+    header, write = kept.records("log")[:2]
+    assert (header["kind"], write["kind"]) == ("header", "deltas")
+    start, end = write["offset"], write["offset"] + write["bytes"] + 16
+    with open(kept.path("log"), "r+b") as f:
+        both = f.read(end)
+        f.seek(0)
+        f.write(both[start:] + both[:start])
+
+
+def test_a_write_before_the_header_of_a_log_is_no_damage(kept):
+    put_a_write_before_the_header(kept)
+    assert verdict(kept, code=0)[1]["found"] == 0
+    assert state_of(lines(kept.dir, "dump")) == kept.state
 
 
 def add_log(kept, later, cluster="anneal"):
