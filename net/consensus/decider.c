@@ -83,12 +83,26 @@ static void refuse_requests(struct decider *d) {
 
 /* ------------------------------------------------------------------ leading */
 
+/* Eviction could not keep up with a proposal that has all keys, so it runs first. */
+static void make_room_for(struct decider *d, uint64_t proposal_bytes) {
+    struct node *front = d->config.host->node;
+    uint64_t counted = 0, before;
+    node_set_beside(front, node_mem_about(d->replica.node));
+    queues_count(&front->queues, QUEUE_RAFT, &counted, proposal_bytes);
+    do {
+        before = node_mem_about(front);
+        room_shrink(front);
+    } while (room_make(front) && node_mem_about(front) < before);
+    queues_count(&front->queues, QUEUE_RAFT, &counted, 0);
+    purge_before(proposal_bytes);
+}
+
 /* The restored keys are one proposal, so that the voters have all or none of them. It is also the next snapshot. */
 static bool propose_restored(struct decider *d) {
     struct spool_config config = voter_spool_config(d->config.voter);
     struct spool *snapshot;
     while (!replica_snapshot(&d->replica, &config, &snapshot)) continue;
-    purge_before(spool_bytes(snapshot));
+    make_room_for(d, spool_bytes(snapshot));
     d->applied = voter_submit_spool(d->config.voter, d->elected, snapshot);
     if (d->applied) voter_offer_snapshot(d->config.voter, d->epoch, d->elected, d->applied, spool_keep(snapshot));
     if (!d->applied) d->epoch = 0;
