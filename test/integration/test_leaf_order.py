@@ -173,6 +173,7 @@ def test_an_extended_session_does_not_expire_on_a_lagging_member():
         move(cluster.ports[1])
         assert leaf.client.get("session") == b"old"
         cluster.clients[1].pexpire("session", 1)
+        until(lambda: not cluster.clients[1].exists("session"))  # a read before that would see a newer TTL than the extension
         until(lambda: outcome(leaf.client, "GET", "session") == BEHIND)
         gossip(cluster.clients[0], "RESUME")
         until(lambda: outcome(leaf.client, "GET", "session") == b"old")
