@@ -5,17 +5,14 @@
 #ifndef ANNEAL_NET_CLIENTS_EVICTED_NAMES_H
 #define ANNEAL_NET_CLIENTS_EVICTED_NAMES_H
 
-#include "net/node/node.h"
+#include "net/node/name_scan.h"
 
 /* A pass over all evicted keys. Starts as {0}. */
 struct evicted_names {
-    uint32_t next_shard;
-    uint64_t next_hash;
+    struct name_scan scan;
     uint64_t learned; /* ghosts that the node had got from others when the pass began */
     bool has_missed;  /* some key of this pass got no answer */
     int64_t asked_us, pause_us;
-    struct buf keys; /* struct key_name */
-    struct key_names_poll *poll;
 };
 
 void evicted_names_tick(struct evicted_names *n, struct node *node);

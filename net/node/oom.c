@@ -44,7 +44,7 @@ static uint64_t aim_of(const struct node *node, uint64_t most) {
     return limit - (limit / 64 < STEP_BYTES_MOST ? limit / 64 : STEP_BYTES_MOST);
 }
 
-static bool has_larger_member(const struct node *node) {
+bool oom_has_larger_member(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     return company != COMPANY_ALONE && company != COMPANY_LARGEST;
 }
@@ -58,7 +58,7 @@ bool oom_spares_lasting(const struct node *node) {
 
 /* A node that is far too small for the keys of a larger one is misconfigured, and must not empty that node. */
 static bool may_delete(struct node *node, uint64_t most) {
-    if (!has_larger_member(node)) return true;
+    if (!oom_has_larger_member(node)) return true;
     return atomic_load(&node->room.oom.deletes) && sub_or_zero(node_mem_about(node), budget_excess(node)) <= 2 * most &&
            gossip_has_writes(node->gossip);
 }
@@ -67,7 +67,7 @@ static bool delete_oldest(struct node *node, uint64_t aim, struct eviction how) 
     uint64_t keys;
     how.how = EVICT_OLDEST;
     bool is_done = room_evict_to(node, aim, how, &keys);
-    if (keys && has_larger_member(node) && !atomic_fetch_add(&node->room.oom.deleted, keys))
+    if (keys && oom_has_larger_member(node) && !atomic_fetch_add(&node->room.oom.deleted, keys))
         log_line(LOG_WARNING, "maxmemory is too small for the names and counters of all keys: the keys that were written longest ago are "
                               "deleted on all nodes, also on larger ones. Raise maxmemory, or set evict-everywhere to no");
     return is_done;
@@ -90,7 +90,7 @@ uint64_t oom_residue_bytes(struct node *node) { return estimate_residue(node, no
 /* The estimate varies, so the warning ends lower than it begins. */
 void oom_watch_residue(struct node *node, uint64_t most) {
     struct oom *s = &node->room.oom;
-    if (!room_evicts(node) || !has_larger_member(node) || most < s->floor_bytes || atomic_load(&node->room.replays)) return;
+    if (!room_evicts(node) || !oom_has_larger_member(node) || most < s->floor_bytes || atomic_load(&node->room.replays)) return;
     if (gossip_company_traits(node->gossip) & COMPANY_UNMET) return;
     int64_t now_us = node_now(node).mono_us, due_us = atomic_load(&s->watch_us);
     if (now_us < due_us || !atomic_compare_exchange_strong(&s->watch_us, &due_us, now_us + WATCH_US)) return;
@@ -100,7 +100,7 @@ void oom_watch_residue(struct node *node, uint64_t most) {
 }
 
 bool oom_is_crowded(const struct node *node) {
-    return atomic_load(&node->room.oom.is_crowded) && room_evicts(node) && has_larger_member(node);
+    return atomic_load(&node->room.oom.is_crowded) && room_evicts(node) && oom_has_larger_member(node);
 }
 
 void oom_limit_residue(struct node *node, uint64_t most, struct eviction how) {
@@ -122,7 +122,8 @@ void oom_limit_residue(struct node *node, uint64_t most, struct eviction how) {
 /* The rest may be what fills the node, such as a large value that a client waits for. So keys of larger nodes keep half of the room. */
 static bool delete_for_rest(struct node *node, uint64_t most, struct eviction how) {
     uint64_t aim = aim_of(node, most);
-    bool helps = !has_larger_member(node) || estimate_residue(node, node_now(node).mono_us, false) >= aim / 2 + room_bytes_over(node, aim);
+    bool helps =
+        !oom_has_larger_member(node) || estimate_residue(node, node_now(node).mono_us, false) >= aim / 2 + room_bytes_over(node, aim);
     how.own_only = false; /* which would spare hot keys, and a few large collections may all be hot */
     return helps && may_delete(node, most) && delete_oldest(node, aim, how);
 }
@@ -172,7 +173,7 @@ bool oom_give_up(struct node *node, uint64_t most, struct eviction how, int64_t 
         if (over > allowed) evict_trusting(node, aim + allowed, how, EVICT_VALUES, TRUST_WRITERS);
         return false;
     }
-    bool is_done = has_larger_member(node) &&
+    bool is_done = oom_has_larger_member(node) &&
                    (leave_to_writers(node, aim, how) || (!keeps_own && evict_trusting(node, aim, how, EVICT_VALUES, TRUST_SENT)));
     if (!room_bytes_over(node, most)) return true;
     /* Values that were just written can go in a moment, and must not cost a key. */

@@ -44,6 +44,7 @@ void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes, bool sheds)
 uint64_t oom_residue_bytes(struct node *node); /* about what would stay if all values were evicted */
 int64_t oom_patience_us(const struct node *node);
 uint64_t oom_overdraft(uint64_t most);
+bool oom_has_larger_member(const struct node *node);
 bool oom_is_below_floor(const struct node *node);
 /* True if keys without a TTL must stay, since this node would delete them on a peer with a volatile- policy. */
 bool oom_spares_lasting(const struct node *node);

@@ -196,10 +196,7 @@ static bool is_pinned(void *arg, uint64_t key_hash) {
 /* ----------------------------------------------------------------- evicting */
 
 /* Before a larger peer, a key outlives its record on the SSD, and its events need its name. */
-static bool keeps_names(const struct node *node) {
-    enum company company = gossip_company(node->gossip);
-    return room_evicts(node) && company != COMPANY_ALONE && company != COMPANY_LARGEST;
-}
+static bool keeps_names(const struct node *node) { return room_evicts(node) && oom_has_larger_member(node); }
 
 static struct eviction eviction_of(struct node *node, uint32_t policy, enum company company) {
     static const enum evict_how hows[] = {[COMPANY_UNKNOWN] = EVICT_VALUES, [COMPANY_ALONE] = EVICT_KEYS, [COMPANY_CUT_OFF] = EVICT_UNSHARED,

@@ -6,14 +6,11 @@
 #ifndef ANNEAL_NET_ROUTING_KEY_FILTER_H
 #define ANNEAL_NET_ROUTING_KEY_FILTER_H
 
-#include "net/node/node.h"
+#include "net/node/name_scan.h"
 
 /* Starts as {0}. */
 struct key_filter {
-    uint32_t next_shard;
-    uint64_t next_hash;
-    struct buf asked; /* struct key_name */
-    struct key_names_poll *poll;
+    struct name_scan scan;
     struct sorted unwanted; /* hashes */
     struct mem_account account;
 };

@@ -59,7 +59,7 @@ struct tier {
 
     /* The maintenance thread's. */
     struct task task;
-    struct buf files; /* as of this step */
+    struct buf files; /* struct ssd_file, as last listed */
     struct ssd_buffers buffers;
     int64_t sync_us, probe_us, probe_pause_us, limit_us, evict_us, turn_us, remove_us, warn_us, save_us, retry_us, list_us;
     size_t vain_evictions; /* in a row */
