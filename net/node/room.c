@@ -329,7 +329,8 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
         keys += evicted;
         vain = evicted ? 0 : vain + 1;
         all += vain > SPARING_MOST;
-        if (how.news && how.news->is_full && tier_expects_room(node->tier)) break;
+        /* Writers wait for a busy SSD, but readers go on loading keys. Those still have their records, and spill without a write. */
+        if (how.news && how.news->is_full && tier_expects_room(node->tier) && (over <= 2 * most / SLACK_PART || vain >= SPARING_MOST)) break;
     }
     if (how.news) how.news->is_short = over;
     return (struct search){!over, all, keys};

@@ -257,6 +257,16 @@ def test_full_files_drop_the_oldest_keys_that_were_not_read(tmp_path):
 
 
 @pytest.mark.long
+def test_reads_keep_to_maxmemory_while_room_is_made_in_the_files(tmp_path):
+    with nodes(ssd(tmp_path, FILES), options=["--maxmemory-policy", "volatile-lru"]) as (_, a):
+        lasting = write(a, pages(400))
+        for turn in range(3):
+            write(a, pages(SOME, f"brief{turn}"), "EX", 100000)
+            assert present(a, lasting) == set(lasting)
+            assert number(a, "used_memory_peak") <= NEAR * MEMORY + 50 * VALUE  # the keys of one pipeline stay
+
+
+@pytest.mark.long
 def test_full_files_drop_only_keys_with_an_expiry_if_the_policy_says_so(tmp_path):
     with nodes(ssd(tmp_path, FILES), options=["--maxmemory-policy", "volatile-lru"]) as (_, a):
         lasting, brief = write(a, pages(400)), write(a, pages(MANY, "brief"), "EX", 100000)
