@@ -13,6 +13,7 @@
 #include "gossip/services/far_values.h"
 #include "gossip/services/holders.h"
 #include "lattice/cache/lacked.h"
+#include "lattice/cache/oversized.h"
 
 #define UNDER_WAY_BYTES (2U << 20)
 #define UNDER_WAY_MAX 512U
@@ -152,9 +153,21 @@ static void end_pass(struct gossip *g) {
     }
 }
 
+static uint64_t memory_limit(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g); }
+
+/* Lists lacked keys of a locked shard from *next on, which becomes 0 at the end. Skips oversized keys that would be dropped again at once. */
+static size_t list_keys(const struct gossip *g, const struct shard *shard, uint64_t *next, uint64_t *hashes, size_t most) {
+    uint64_t fitting = gossip_company(g) == COMPANY_HEARD ? memory_limit(g) - memory_limit(g) / FREE_PART : UINT64_MAX;
+    size_t count = shard_lacked_keys(shard, *next, hashes, most), kept = 0;
+    *next = count == most ? hashes[count - 1] + 1 : 0;
+    for (size_t i = 0; i < count; i++)
+        if (shard_oversized_bytes(shard, hashes[i]) <= fitting) hashes[kept++] = hashes[i];
+    return kept;
+}
+
 static uint32_t under_way_max(const struct gossip *g) {
     const struct fill *f = &g->services->fill;
-    uint64_t memory = gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g);
+    uint64_t memory = memory_limit(g);
     uint64_t bytes = memory / SMALL_PART < UNDER_WAY_BYTES ? memory / SMALL_PART : UNDER_WAY_BYTES;
     uint64_t most = bytes / (f->answer_bytes ? f->answer_bytes : FIRST_ANSWER_BYTES) + 1;
     return most < UNDER_WAY_MAX ? (uint32_t)most : UNDER_WAY_MAX;
@@ -183,11 +196,10 @@ static void go_on(struct gossip *g) {
     under_way -= far;
     if (under_way > most / 2 || far >= FAR_UNDER_WAY_MAX) return;
     while (under_way < most && f->shard < g->config.shard_count && shard_view_enter(g, f->shard)) {
-        size_t wanted = most - under_way, count = shard_lacked_keys(g->config.shards[f->shard], f->hash, hashes, wanted);
+        size_t count = list_keys(g, g->config.shards[f->shard], &f->hash, hashes, most - under_way);
         shard_unlock(g->config.shards[f->shard]);
         for (size_t i = 0; i < count; i++) fetch_to_fill(g, f->shard, hashes[i]);
         under_way += (uint32_t)count;
-        f->hash = count == wanted ? hashes[count - 1] + 1 : 0;
         f->shard += !f->hash;
     }
     if (!under_way && !far && f->shard == g->config.shard_count) end_pass(g);
@@ -211,11 +223,10 @@ static void sweep(struct gossip *g) {
     if (s->shard == g->config.shard_count && s->learned != learned) *s = (struct fill_sweep){.learned = learned};
     for (size_t left = most - under_way < SWEEP_KEYS ? most - under_way : SWEEP_KEYS;
          left && s->shard < g->config.shard_count && shard_view_enter(g, s->shard);) {
-        size_t count = shard_lacked_keys(g->config.shards[s->shard], s->hash, hashes, left);
+        size_t count = list_keys(g, g->config.shards[s->shard], &s->hash, hashes, left);
         shard_unlock(g->config.shards[s->shard]);
         for (size_t i = 0; i < count; i++)
             if (writer_has_room(g, s->shard, hashes[i])) fetch_to_fill(g, s->shard, hashes[i]);
-        s->hash = count == left ? hashes[count - 1] + 1 : 0;
         s->shard += !s->hash;
         left -= count;
     }

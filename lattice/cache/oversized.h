@@ -4,6 +4,14 @@
 
 #include "lattice/cache/features.h"
 
+/* Part of a shard: its last oversized keys that left ghosts, since a ghost has no size. */
+#define OVERSIZED_KEPT 4U
+struct oversized_ghosts {
+    struct oversized_ghost {
+        uint64_t key_hash, sum, bytes; /* sum: shard_evicted_sum */
+    } at[OVERSIZED_KEPT];
+};
+
 struct oversized_keys {
     uint64_t evicted;
     uint64_t staying_bytes; /* of those that cannot go yet */
@@ -12,5 +20,8 @@ struct oversized_keys {
 
 /* Evicts the keys that take more than `bytes` and cannot spill, and adds to *sum. It reads all elements of the shard. */
 void shard_evict_oversized(struct shard *shard, const struct eviction *how, uint64_t bytes, int64_t now_ms, struct oversized_keys *sum);
+/* The size of a key that was evicted so, and has not changed since. 0: it is unknown. */
+uint64_t shard_oversized_bytes(const struct shard *shard, uint64_t key_hash);
+void oversized_end_slices(struct shard *shard, uint64_t key_hash); /* a collection that is evicted in slices has all its ghosts now */
 
 #endif

@@ -135,7 +135,9 @@ bool shard_reclaim(struct shard *shard, bool hurries, int64_t now_ms) {
     if (!leaver_count(shard)) return false;
     struct leaver last = leavers(shard)[leaver_count(shard) - 1];
     if (last.how != LEAVES_GHOSTS && !hurries && !shard_peers_keep_up(shard)) return false;
-    if (!leave(shard, &last, now_ms)) drop_last(shard);
+    if (leave(shard, &last, now_ms)) return true;
+    if (last.how == LEAVES_GHOSTS) oversized_end_slices(shard, last.key_hash);
+    drop_last(shard);
     return true;
 }
 

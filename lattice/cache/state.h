@@ -10,6 +10,7 @@
 #include "lattice/cache/heat.h"
 #include "lattice/cache/held.h"
 #include "lattice/cache/mend.h"
+#include "lattice/cache/oversized.h"
 #include "lattice/cache/purges.h"
 #include "lattice/cache/reclaim.h"
 #include "lattice/cache/revival.h"
@@ -59,6 +60,7 @@ struct shard_cache {
     struct sorted opened;          /* partial keys that a command is using (partial.h) */
     struct buf position;           /* of the item of a list that is being written */
     uint64_t writer;               /* position_writer_id of this node; 0: not computed yet */
+    struct oversized_ghosts oversized;
 };
 static inline struct shard_cache *cache_of(const struct shard *shard) { return (struct shard_cache *)shard; }
 

@@ -1,5 +1,6 @@
 """A key that can never fit into maxmemory costs no other key."""
 import socket
+import time
 
 import pytest
 import redis
@@ -25,8 +26,14 @@ WRITES = [
 
 
 def check_pages(client, what=None):
-    until(lambda: number(client, "used_memory") <= 4 * MB and keys_in_memory(client) <= len(PAGES))
-    assert keys_in_memory(client) == len(PAGES), what
+    memory = {}  # of one moment: the late answer to a repeated fetch brings the large key back briefly
+
+    def fits():
+        memory.update(client.info("memory"))
+        return memory["used_memory"] <= 4 * MB and memory["keys_in_memory"] <= len(PAGES)
+
+    until(fits)
+    assert memory["keys_in_memory"] == len(PAGES), what
     assert client.mget(list(PAGES)) == list(PAGES.values())
 
 
@@ -75,6 +82,18 @@ def test_a_larger_peer_keeps_the_value():
             check_pages(small)
             assert small.get("huge") == large.get("huge") == HUGE
             check_pages(small)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("command", [WRITES[0], WRITES[6]], ids=["string", "list"])
+def test_an_idle_node_fetches_the_value_only_when_it_fits(command):
+    with nodes([], SMALL) as (_, _, small):
+        assert ask(small, [command, ["WAIT", 1, 60000]])[1] == 1
+        until(lambda: number(small, "evicted_values"))
+        time.sleep(2)  # for two passes over the ghosts
+        assert number(small, "gossip_fetches_sent") == 0
+        small.config_set("maxmemory", 64 * MB)
+        until(lambda: not number(small, "evicted_values"))
 
 
 def test_a_key_that_is_too_large_for_the_ssd_goes_alone(tmp_path):
