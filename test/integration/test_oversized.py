@@ -5,7 +5,7 @@ import time
 import pytest
 import redis
 
-from servers import free_port, keys_in_memory, until
+from servers import free_port, until
 from test_ssd import MB, ask, nodes, number, pages, ssd, write
 
 SMALL = ["--maxmemory", str(4 * MB), "--maxmemory-policy", "allkeys-lru"]
