@@ -208,10 +208,12 @@ void store_probe_step(struct store_probe *probe) {
     bool stored = r->result == STORE_DONE, kept = r->result == STORE_EXISTS;
     switch (probe->step) {
     case PROBE_CREATE:
+        probe->has_created = stored;
         if (stored || (kept && r->unsure)) return ask(probe, PROBE_AGAIN);
         return judge(probe, r->result, kept ? "the object of the probe already existed" : r->why);
     case PROBE_AGAIN:
         if (kept) return ask(probe, PROBE_READ);
+        if (stored && !probe->has_created) return judge(probe, STORE_TRANSIENT, "the store refused to create an object that did not exist");
         if (stored) return judge(probe, STORE_UNCONDITIONAL, "the store ignores If-None-Match: a second create was accepted");
         return judge(probe, r->result, r->why);
     case PROBE_READ:

@@ -171,6 +171,7 @@ struct store_probe {
     struct store_request request;
     char key[STORE_KEY_BYTES_MAX];
     unsigned step;
+    bool has_created; /* the store has confirmed the first CREATE */
     bool finished;
     enum store_result result;
     char why[STORE_WHY_BYTES];

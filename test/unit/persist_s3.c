@@ -412,6 +412,7 @@ static enum store_result probe(const enum store_result *results, const char *rea
     assert_int_equal(store_probe_start(&p, &store, "probe/1"), STATUS_OK);
     while (!p.finished) {
         assert_true(store_probe_owns(&p, store_poll(&store)));
+        p.request.unsure = p.request.result == STORE_EXISTS; /* as after a retry */
         store_probe_step(&p);
     }
     return p.result;
@@ -446,6 +447,7 @@ static void the_probe_trusts_only_the_stored_object(void **state) {
     assert_int_equal(probe((const enum store_result[]){STORE_REFUSED, STORE_DONE}, ""), STORE_REFUSED);
     assert_int_equal(probe((const enum store_result[]){STORE_DONE, STORE_TRANSIENT, STORE_DONE}, ""), STORE_TRANSIENT);
     assert_int_equal(probe((const enum store_result[]){STORE_DONE, STORE_EXISTS, STORE_MISSING, STORE_DONE}, ""), STORE_MISSING);
+    assert_int_equal(probe((const enum store_result[]){STORE_EXISTS, STORE_DONE, STORE_DONE}, ""), STORE_TRANSIENT);
     struct script full = {.full = true};
     struct store store = {script_submit, script_poll, NULL, &full};
     struct store_probe p;
