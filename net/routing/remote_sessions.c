@@ -139,7 +139,8 @@ size_t downstreams_notice_limit(const struct downstreams *peers) {
 /* The rest of the line's backlog is replies, which have their own flow control. */
 void downstream_limit_notices(const struct downstreams *peers, struct downstream *peer) {
     if (!peer->notice_bytes) return;
-    peer->notice_bytes = min_u64(peer->notice_bytes, peer->held_bytes + gossip_line_backlog(node_wide(front_node(peers)), peer->line));
+    size_t unsent = peer->held_bytes + peer->out.len + peer->stale.len;
+    peer->notice_bytes = min_u64(peer->notice_bytes, unsent + gossip_line_backlog(node_wide(front_node(peers)), peer->line));
     peer->has_failed |= peer->notice_bytes > downstreams_notice_limit(peers);
 }
 

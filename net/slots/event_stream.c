@@ -57,10 +57,11 @@ static bool is_due(const struct event_stream *s) { return s->waiting.len || s->r
 void event_stream_hold(struct host *h, unsigned class, struct bytes stored_name, struct bytes item) {
     struct event_stream *s = host_group(h)->events;
     bool is_kept = class & CURSOR_CLASSES && keeps_backlog(h) && !atomic_load(&h->loading);
+    uint64_t waiting_max = queues_limit(&h->node->queues, QUEUE_PUBSUB, WAITING_BYTES_MAX);
     pthread_mutex_lock(&s->lock);
     bool was_due = is_due(s);
     if (is_kept && s->records.len + item.len < event_backlog_limit(h->node) / 2) add_record(s, node_shard_of(h->node, stored_name), item);
-    if (routing_event_classes(h) & class && s->waiting.len < WAITING_BYTES_MAX) buf_put_bytes(&s->waiting, item);
+    if (routing_event_classes(h) & class && s->waiting.len < waiting_max) buf_put_bytes(&s->waiting, item);
     bool wakes = !was_due && is_due(s);
     pthread_mutex_unlock(&s->lock);
     if (wakes) grouped_ring(host_group(h), &host_group(h)->serving);

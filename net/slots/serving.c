@@ -225,10 +225,10 @@ static bool tend(struct serving *g, struct downstream *peer, int64_t now_us) {
 static void send_out(struct serving *g, struct downstream *peer) {
     downstream_copies_put(peer);
     tell_token(g, peer);
-    if (peer->stale.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
-    if (peer->out.len) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));
     peer->notice_bytes += peer->stale.len;
     downstream_limit_notices(&g->downstreams, peer);
+    if (peer->stale.len && !peer->has_failed) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
+    if (peer->out.len && !peer->has_failed) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));
     buf_empty(&peer->stale, KEPT_BYTES);
     buf_empty(&peer->out, KEPT_BYTES);
     downstream_count_unsent(&g->downstreams, peer);
