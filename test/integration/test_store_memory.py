@@ -88,6 +88,7 @@ def test_a_full_node_restarts_from_its_disk_beside_a_newer_checkpoint(tmp_path, 
         cluster.start(0)
         small = connect(cluster, 0)
         assert_within_bound(small)
+        assert small.set("probe", 1) and small.wait(1, 60000) == 1  # evicted values miss until the peer is reached
         assert_has_pages(small)
 
 
