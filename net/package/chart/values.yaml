@@ -146,4 +146,4 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
-topologySpreadConstraints: []  # empty: each group over machines and zones, as far as possible
+topologySpreadConstraints: []  # empty: each group, and the leaves, over machines and zones, as far as possible

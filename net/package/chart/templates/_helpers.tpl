@@ -99,6 +99,21 @@ securityContext: {{ toJson .Values.podSecurityContext }}
 {{- end }}
 {{- end }}
 
+{{/* Spreads pods over machines and zones. Takes a list: the values, and the labels of these pods. */}}
+{{- define "anneal.spread" -}}
+{{- with (first .).topologySpreadConstraints }}
+{{- toYaml . }}
+{{- else }}
+{{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+- topologyKey: {{ . }}
+  maxSkew: 1
+  whenUnsatisfiable: ScheduleAnyway
+  labelSelector:
+    matchLabels: {{ toJson (last $) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "anneal.container" -}}
 image: {{ required "set image to where you have pushed the image of `make image`" .Values.image | quote }}
 imagePullPolicy: {{ .Values.imagePullPolicy }}

@@ -31,9 +31,7 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
-      topologySpreadConstraints: {{ toJson . }}
-      {{- end }}
+      topologySpreadConstraints: {{- include "anneal.spread" (list .Values $pods) | trim | nindent 8 }}
       containers:
         - name: anneal
           {{- include "anneal.container" . | nindent 10 }}

@@ -44,18 +44,7 @@ spec:
                 labelSelector:
                   matchLabels: {{ toJson $group.pods }}
       {{- end }}
-      topologySpreadConstraints:
-        {{- with .Values.topologySpreadConstraints }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - topologyKey: {{ . }}
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{ toJson $group.pods }}
-        {{- end }}
-        {{- end }}
+      topologySpreadConstraints: {{- include "anneal.spread" (list .Values $group.pods) | trim | nindent 8 }}
       containers:
         - name: anneal
           {{- include "anneal.container" . | nindent 10 }}
