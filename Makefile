@@ -154,6 +154,7 @@ SUBSCRIBER := $(BUILD)/test/integration/subscriber
 WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 HUNG_SSD := $(BUILD)/test/integration/hung_ssd.so
 SLOW_SYNC := $(BUILD)/test/integration/slow_sync.so
+NAME_SERVER := $(BUILD)/test/integration/names.so
 # Random pauses for the threads of a program.
 SHAKE := $(BUILD)/test/shake.so
 
@@ -170,7 +171,7 @@ help: ## this list
 
 programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## plain make: server and inspector, with the libraries that are there; NNG=prefix
 
-all: $(TESTS) $(STORE_CLIENT) $(SUBSCRIBER) $(WRONG_CLOCK) $(HUNG_SSD) $(SLOW_SYNC) $(SHAKE) $(BUILD)/describe $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
+all: $(TESTS) $(STORE_CLIENT) $(SUBSCRIBER) $(WRONG_CLOCK) $(HUNG_SSD) $(SLOW_SYNC) $(NAME_SERVER) $(SHAKE) $(BUILD)/describe $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
 provide = mkdir -p build && sh test/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh test/deps/headers.sh $(HEADERS) && sh test/deps/nng.sh $(NNG) && \
@@ -596,7 +597,7 @@ $(BUILD)/anneal-sim: $(call obj,$(SIM))
 $(BUILD)/anneal-maelstrom: $(call obj,$(MAELSTROM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(BUILD)/test/bench/%: $(BUILD)/obj/test/bench/%.o $(call obj,$(CORE) net/resp/parser.c net/server/server_epoll.c net/server/greeter_epoll.c net/server/sockets_posix.c net/peers/peer_nng.c net/peers/detours.c net/peers/keepalive_nng.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
+$(BUILD)/test/bench/%: $(BUILD)/obj/test/bench/%.o $(call obj,$(CORE) net/resp/parser.c net/server/server_epoll.c net/server/greeter_epoll.c net/server/sockets_posix.c $(wildcard net/dial/*.c) net/peers/peer_nng.c net/peers/detours.c net/peers/keepalive_nng.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(LDLIBS)
 

@@ -114,7 +114,6 @@ const struct config_foreign redis_options[] = {
     IDLE("server_cpulist"), FIXED("set-max-intset-entries", "0"), IDLE("set-proc-title"),
     IDLE("slave-lazy-flush"), IDLE("slave-priority"),
     IDLE("stream-node-max-bytes"), IDLE("stream-node-max-entries"), IDLE("syslog-facility"), IDLE("syslog-ident"),
-    IDLE("tls-client-cert-file"), IDLE("tls-client-key-file"), IDLE("tls-client-key-file-pass"),
     IDLE("tls-dh-params-file"),
     FIXED("zset-max-listpack-entries", "32"), IDLE("zset-max-listpack-value"), FIXED("zset-max-ziplist-entries", "32"),
     IDLE("zset-max-ziplist-value"),

@@ -217,7 +217,7 @@
     X("upstream-password-file", UPSTREAM_PASSWORD_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                              \
       "file with the password of that user, read for each connection; empty: none is needed")                                                        \
     X("upstream-tls", UPSTREAM_TLS, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                                  \
-      "dial with TLS; a leaf trusts tls-ca-cert-file, or else the system's authorities, and shows tls-cert-file if it has one")                      \
+      "dial with TLS; see tls-client-ca-cert-file and tls-client-cert-file")                                                                         \
     X("upstream-timeout-ms", UPSTREAM_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "2000", 100, 600000, "",                                \
       "a leaf gives up a member that is silent for this many milliseconds; auto: longer on a far link")                                              \
     X("leaf-name", LEAF_NAME, CONFIG_STRING, 0, "", 0, 0, "",                                                                                        \

@@ -18,8 +18,7 @@ struct dial {
     char error[200]; /* why the last call failed */
 };
 
-/* With TLS, the source's certificate must name the URL's host, and be signed by tls-ca-cert-file, tls-ca-cert-dir, or else an authority of
- * the system. tls-cert-file is shown to a source that asks. Call dial_close also after a failure. */
+/* TLS follows net/tls/client_openssl.h. Call dial_close also after a failure. */
 bool dial_open(struct dial *d, const struct source_url *url, struct config *config, const atomic_bool *stops) MUST_CHECK;
 void dial_close(struct dial *d);
 bool dial_send(struct dial *d, struct bytes bytes) MUST_CHECK;

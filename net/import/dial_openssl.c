@@ -47,8 +47,11 @@ static short wanted(const struct dial *d, int result) {
 }
 
 static bool shake_hands(struct dial *d, const char *host, struct config *config) {
-    d->tls = tls_client_new(config, host, d->fd);
-    if (!d->tls) return fail_tls(d, "cannot load the files of the tls- options");
+    struct buf why = {0};
+    d->tls = tls_client_new(config, host, d->fd, &why);
+    if (!d->tls) snprintf(d->error, sizeof d->error, "%.*s", (int)why.len, (const char *)why.data);
+    buf_fini(&why);
+    if (!d->tls) return false;
     for (int result; (result = SSL_connect(d->tls)) != 1;) {
         short events = wanted(d, result);
         if (!events) return fail_tls(d, "TLS");

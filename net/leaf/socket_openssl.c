@@ -29,7 +29,7 @@ struct leaf_socket {
     enum { LOOKS_UP, CONNECTS, SHAKES_HANDS, IS_OPEN, HAS_FAILED } stage;
     int fd;
     SSL *tls; /* NULL: plain */
-    const struct config *config;
+    struct config *config;
     struct address to;
     struct found found;
     size_t first, tried;
@@ -115,11 +115,14 @@ static void await_connection(struct leaf_socket *s) {
     setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     s->stage = config_bool(s->config, OPTION_UPSTREAM_TLS) ? SHAKES_HANDS : IS_OPEN;
     if (s->stage == IS_OPEN) return;
-    s->tls = tls_client_new(s->config, s->to.host, s->fd);
+    struct buf why = {0};
+    s->tls = tls_client_new(s->config, s->to.host, s->fd, &why);
+    buf_put_byte(&why, 0);
     if (s->tls)
         SSL_set_mode(s->tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     else
-        fail(s, "cannot load the files of the tls- options", tls_client_error(NULL, "unknown error"));
+        fail(s, "TLS", (const char *)why.data);
+    buf_fini(&why);
 }
 
 static const char *why_closed(const struct leaf_socket *s) {
@@ -145,7 +148,7 @@ static void go_on_dialling(struct leaf_socket *s) {
         note_tls_stop(s, result);
 }
 
-struct leaf_socket *leaf_socket_open(const char *address, const struct config *config) {
+struct leaf_socket *leaf_socket_open(const char *address, struct config *config) {
     struct leaf_socket *s = mem_alloc(sizeof *s);
     *s = (struct leaf_socket){.fd = -1, .config = config, .first = (uint32_t)os_entropy()};
     if (!address_read(address, &s->to)) {

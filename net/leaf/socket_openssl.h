@@ -8,7 +8,7 @@
 
 struct leaf_socket;
 
-struct leaf_socket *leaf_socket_open(const char *address, const struct config *config);
+struct leaf_socket *leaf_socket_open(const char *address, struct config *config);
 void leaf_socket_close(struct leaf_socket *s);
 struct pollfd leaf_socket_awaits(const struct leaf_socket *s);
 /* These return how many bytes they have moved. Reading also goes on with the dial, so call it after each poll. `room` must hold a whole

@@ -106,8 +106,9 @@ static void set_default(struct config *config, int option, const char *value, st
 
 /* Redis works in dir, so its relative paths begin there. */
 static void find_files_in_dir(struct config *config) {
-    static const int options[] = {OPTION_ACLFILE, OPTION_TLS_CERT_FILE, OPTION_TLS_KEY_FILE, OPTION_TLS_CA_CERT_FILE,
-                                  OPTION_TLS_CA_CERT_DIR};
+    static const int options[] = {
+        OPTION_ACLFILE,         OPTION_TLS_CERT_FILE,        OPTION_TLS_KEY_FILE,        OPTION_TLS_CA_CERT_FILE,
+        OPTION_TLS_CA_CERT_DIR, OPTION_TLS_CLIENT_CERT_FILE, OPTION_TLS_CLIENT_KEY_FILE, OPTION_TLS_CLIENT_CA_CERT_FILE};
     for (size_t i = 0; i < COUNT(options); i++) {
         char *name = config_c_string(config, options[i]), *path = path_in_dir(config, name);
         if (*name != '/' && access(name, F_OK) != 0 && is_in_dir(config, name)) config_put(config, options[i], bytes_str(path));

@@ -3,48 +3,91 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include "core/log.h"
 #include "core/mem.h"
 #include "net/options.h"
+#include "net/tls/context_openssl.h"
 
-/* Returns NULL if the option is empty. */
-static const char *path_of(const struct config *config, enum option option, struct buf *text) {
-    config_string(config, (int)option, text);
-    buf_put_byte(text, 0);
-    return text->len > 1 ? (const char *)text->data : NULL;
+struct identity {
+    int certificate, key, passphrase; /* options */
+};
+
+static const struct identity AS_CLIENT = {OPTION_TLS_CLIENT_CERT_FILE, OPTION_TLS_CLIENT_KEY_FILE, OPTION_TLS_CLIENT_KEY_FILE_PASS},
+                             AS_SERVER = {OPTION_TLS_CERT_FILE, OPTION_TLS_KEY_FILE, OPTION_TLS_KEY_FILE_PASS};
+
+static bool has(const struct config *config, int option) {
+    char *text = config_c_string(config, option);
+    bool has_text = *text;
+    mem_free(text);
+    return has_text;
 }
 
-static bool load_files(SSL_CTX *context, const struct config *config) {
-    struct buf texts[4] = {{0}};
-    const char *authority = path_of(config, OPTION_TLS_CA_CERT_FILE, &texts[0]),
-               *folder = path_of(config, OPTION_TLS_CA_CERT_DIR, &texts[1]);
-    const char *certificate = path_of(config, OPTION_TLS_CERT_FILE, &texts[2]), *key = path_of(config, OPTION_TLS_KEY_FILE, &texts[3]);
-    char *password = config_c_string(config, OPTION_TLS_KEY_FILE_PASS);
-    SSL_CTX_set_default_passwd_cb_userdata(context, password); /* also an empty one, or OpenSSL would ask at the terminal */
-    bool good = authority || folder ? SSL_CTX_load_verify_locations(context, authority, folder) : SSL_CTX_set_default_verify_paths(context);
-    if (good && certificate && key)
-        good = SSL_CTX_use_certificate_chain_file(context, certificate) && SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM);
-    SSL_CTX_set_default_passwd_cb_userdata(context, NULL);
-    mem_free(password);
-    for (size_t i = 0; i < 4; i++) buf_fini(&texts[i]);
+/* An empty option is no error. */
+static bool load(SSL_CTX *context, const struct config *config, int option, int (*use)(SSL_CTX *, const char *), struct buf *error) {
+    char *path = config_c_string(config, option);
+    bool good = !*path || use(context, path) == 1 ||
+                BUF_FAIL(error, "cannot load %s '%s': %s", option_table[option].name, path, tls_client_error(NULL, "unknown error"));
+    mem_free(path);
     return good;
 }
 
-static SSL *new_connection(const struct config *config) {
+static bool load_authorities(SSL_CTX *context, const struct config *config, struct buf *error) {
+    if (has(config, OPTION_TLS_CLIENT_CA_CERT_FILE))
+        return load(context, config, OPTION_TLS_CLIENT_CA_CERT_FILE, SSL_CTX_load_verify_file, error);
+    if (!has(config, OPTION_TLS_CA_CERT_FILE) && !has(config, OPTION_TLS_CA_CERT_DIR)) SSL_CTX_set_default_verify_paths(context);
+    return load(context, config, OPTION_TLS_CA_CERT_FILE, SSL_CTX_load_verify_file, error) &&
+           load(context, config, OPTION_TLS_CA_CERT_DIR, SSL_CTX_load_verify_dir, error);
+}
+
+static int use_key(SSL_CTX *context, const char *path) { return SSL_CTX_use_PrivateKey_file(context, path, SSL_FILETYPE_PEM); }
+
+static bool load_key(SSL_CTX *context, const struct config *config, struct identity own, struct buf *error) {
+    char *passphrase = config_c_string(config, own.passphrase);
+    SSL_CTX_set_default_passwd_cb_userdata(context, passphrase); /* also an empty one, or OpenSSL would ask at the terminal */
+    bool good = load(context, config, own.key, use_key, error) ||
+                BUF_FAIL(error, "; check it against %s and %s", option_table[own.certificate].name, option_table[own.passphrase].name);
+    SSL_CTX_set_default_passwd_cb_userdata(context, NULL);
+    mem_free(passphrase);
+    return good;
+}
+
+/* A renewed key may come with a new passphrase in its file. */
+static bool load_identity(SSL_CTX *context, struct config *config, struct buf *error) {
+    struct identity own = has(config, AS_CLIENT.certificate) && has(config, AS_CLIENT.key) ? AS_CLIENT : AS_SERVER;
+    if (!has(config, own.certificate) || !has(config, own.key)) return true;
+    if (!load(context, config, own.certificate, SSL_CTX_use_certificate_chain_file, error)) return false;
+    struct buf ignored = {0};
+    bool good = load_key(context, config, own, &ignored);
+    if (!good) config_reread_secret(config, own.passphrase, &ignored);
+    buf_fini(&ignored);
+    return good || load_key(context, config, own, error);
+}
+
+/* Certificates and SNI have a name without its trailing dot (RFC 6066, section 3). */
+static bool expect_host(SSL *tls, const char *host) {
+    char name[TLSEXT_MAXLEN_host_name + 1];
+    int len = (int)strlen(host);
+    if (snprintf(name, sizeof name, "%.*s", len - (len > 1 && host[len - 1] == '.'), host) >= (int)sizeof name) return false;
+    SSL_set_verify(tls, SSL_VERIFY_PEER, NULL);
+    return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(tls), name) || (SSL_set1_host(tls, name) && SSL_set_tlsext_host_name(tls, name));
+}
+
+static SSL *new_connection(struct config *config, struct buf *error) {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
-    SSL *tls = context && SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) && load_files(context, config) ? SSL_new(context) : NULL;
+    bool good = context && tls_context_restrict_client(context, config, error) && load_authorities(context, config, error) &&
+                load_identity(context, config, error);
+    SSL *tls = good ? SSL_new(context) : NULL;
+    if (!tls && !error->len) buf_put_str(error, "OpenSSL cannot start");
     SSL_CTX_free(context);
     return tls;
 }
 
-SSL *tls_client_new(const struct config *config, const char *host, int fd) {
-    SSL *tls = new_connection(config);
-    if (!tls) return NULL;
-    SSL_set_verify(tls, SSL_VERIFY_PEER, NULL);
-    bool is_named =
-        X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(tls), host) || (SSL_set1_host(tls, host) && SSL_set_tlsext_host_name(tls, host));
-    if (!is_named || !SSL_set_fd(tls, fd)) {
+SSL *tls_client_new(struct config *config, const char *host, int fd, struct buf *error) {
+    SSL *tls = new_connection(config, error);
+    if (tls && !(expect_host(tls, host) && SSL_set_fd(tls, fd))) {
+        buf_put_str(error, tls_client_error(NULL, "the host's name is too long"));
         SSL_free(tls);
-        return NULL;
+        tls = NULL;
     }
     ERR_clear_error();
     return tls;
@@ -58,10 +101,11 @@ const char *tls_client_error(const SSL *tls, const char *otherwise) {
     return why ? why : otherwise;
 }
 
-bool tls_client_check(const struct config *config, struct buf *error) {
-    SSL *tls = new_connection(config);
-    if (!tls)
-        return BUF_FAIL(error, "cannot load tls-ca-cert-file, tls-cert-file or tls-key-file: %s", tls_client_error(NULL, "unknown error"));
+bool tls_client_check(struct config *config, struct buf *error) {
+    if (has(config, AS_CLIENT.certificate) != has(config, AS_CLIENT.key))
+        log_line(LOG_WARNING, "tls-client-cert-file and tls-client-key-file have no effect unless both are set");
+    SSL *tls = new_connection(config, error);
+    if (!tls) return false;
     SSL_free(tls);
     return true;
 }

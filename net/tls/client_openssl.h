@@ -6,11 +6,11 @@
 
 #include "core/config.h"
 
-/* Reads the files anew, and returns NULL if they are unusable. The server's certificate must name `host`, and be signed by
- * tls-ca-cert-file, tls-ca-cert-dir, or else an authority of the system. tls-cert-file is shown to a server that asks. */
-SSL *tls_client_new(const struct config *config, const char *host, int fd);
+/* Reads the files anew. Returns NULL if they are unusable, and *error names the option. The server's certificate must name `host`.
+ * The tls-client- options default to those of the node's own ports. */
+SSL *tls_client_new(struct config *config, const char *host, int fd, struct buf *error);
 /* Why the last call has failed, or `otherwise` if OpenSSL does not know. Empties the thread's errors. `tls` may be NULL. */
 const char *tls_client_error(const SSL *tls, const char *otherwise);
-bool tls_client_check(const struct config *config, struct buf *error); /* false: the files are unusable */
+bool tls_client_check(struct config *config, struct buf *error); /* false: the files are unusable */
 
 #endif

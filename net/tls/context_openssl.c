@@ -20,6 +20,7 @@ struct making {
     const struct config *config;
     SSL_CTX *context;
     struct buf *error;
+    bool is_client;
     int option;      /* the one that is being applied */
     char *text;      /* its value */
     struct buf file; /* the file that it names */
@@ -127,6 +128,7 @@ static bool use_authorities(struct making *m) {
         "tls-ca-cert-file or tls-ca-cert-dir is needed to check the certificates of clients; if they have none, set tls-auth-clients no");
 }
 
+/* A client skips older versions, since a node without a TLS port accepts any redis.conf that lists them. */
 static bool use_protocols(struct making *m) {
     bool two = false, three = false;
     for (const char *at = take_option(m, OPTION_TLS_PROTOCOLS); *(at += strspn(at, " "));) {
@@ -136,7 +138,7 @@ static bool use_protocols(struct making *m) {
             two = true;
         else if (bytes_is(word, "tlsv1.3"))
             three = true;
-        else
+        else if (!m->is_client)
             return refuse(m, "only TLSv1.2 and TLSv1.3 are spoken");
     }
     SSL_CTX_set_min_proto_version(m->context, three && !two ? TLS1_3_VERSION : TLS1_2_VERSION);
@@ -147,6 +149,18 @@ static bool use_protocols(struct making *m) {
 static bool use_ciphers(struct making *m, int option, int (*set)(SSL_CTX *context, const char *names)) {
     const char *names = take_option(m, option);
     return !*names || set(m->context, names) == 1 || refuse(m, "OpenSSL knows none of these ciphers");
+}
+
+static bool use_algorithms(struct making *m) {
+    return use_protocols(m) && use_ciphers(m, OPTION_TLS_CIPHERS, SSL_CTX_set_cipher_list) &&
+           use_ciphers(m, OPTION_TLS_CIPHERSUITES, SSL_CTX_set_ciphersuites);
+}
+
+bool tls_context_restrict_client(SSL_CTX *context, const struct config *config, struct buf *error) {
+    struct making m = {.config = config, .context = context, .error = error, .is_client = true};
+    bool good = use_algorithms(&m);
+    mem_free(m.text);
+    return good;
 }
 
 static void use_sessions(SSL_CTX *context, const struct config *config) {
@@ -174,9 +188,8 @@ static void use_habits(SSL_CTX *context, const struct config *config) {
 SSL_CTX *tls_context_new(const struct config *config, struct buf *error) {
     struct making m = {.config = config, .context = SSL_CTX_new(TLS_server_method()), .error = error};
     if (!m.context) buf_put_str(error, "OpenSSL cannot start");
-    bool made = m.context && each_certificate(&m, OPTION_TLS_CERT_FILE, use_own) && use_key(&m) && use_authorities(&m) &&
-                use_protocols(&m) && use_ciphers(&m, OPTION_TLS_CIPHERS, SSL_CTX_set_cipher_list) &&
-                use_ciphers(&m, OPTION_TLS_CIPHERSUITES, SSL_CTX_set_ciphersuites);
+    bool made =
+        m.context && each_certificate(&m, OPTION_TLS_CERT_FILE, use_own) && use_key(&m) && use_authorities(&m) && use_algorithms(&m);
     tls_file_wipe(&m.file);
     mem_free(m.text);
     ERR_clear_error();

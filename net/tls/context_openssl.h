@@ -10,6 +10,8 @@
 
 /* Returns NULL on failure. *error then names the option and the file, and says what is wrong. */
 SSL_CTX *tls_context_new(const struct config *config, struct buf *error);
+/* Applies tls-protocols, tls-ciphers and tls-ciphersuites to a client's context. */
+bool tls_context_restrict_client(SSL_CTX *context, const struct config *config, struct buf *error) MUST_CHECK;
 /* When the first certificate of the node's chain expires, in seconds since 1970. */
 int64_t tls_context_expires_s(SSL_CTX *context);
 /* When the first certificate of tls-ca-cert-file expires; 0: there is none. The context must not be in use yet. */

@@ -1,8 +1,9 @@
-/* The options of TLS, as rows for net/options.h. Names and defaults are those of Redis. The last two are Valkey's and KeyDB's. */
+/* The options of TLS, as rows for net/options.h. Names and defaults are those of Redis. The last two are Valkey's and KeyDB's,
+ * and tls-client-ca-cert-file is anneal's own. */
 #ifndef ANNEAL_NET_TLS_OPTIONS_H
 #define ANNEAL_NET_TLS_OPTIONS_H
 
-/* A context is made of the options from TLS_CERT_FILE to TLS_SESSION_CACHE_TIMEOUT. */
+/* The server's context is made of the options from TLS_CERT_FILE to TLS_SESSION_CACHE_TIMEOUT. */
 #define TLS_OPTIONS(X)                                                                                                                     \
     X("tls-port", TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "TCP port for clients with TLS, on the addresses of bind; 0: none")      \
     X("cluster-client-tls-port", CLUSTER_CLIENT_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                            \
@@ -34,6 +35,14 @@
       "how many sessions are kept for clients that take no tickets; 0: no limit")                                                          \
     X("tls-session-cache-timeout", TLS_SESSION_CACHE_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "300", 0, INT32_MAX, "",                        \
       "for how many seconds a session can be resumed")                                                                                     \
+    X("tls-client-cert-file", TLS_CLIENT_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                              \
+      "PEM file with the certificate that a leaf or an import presents to the server that it dials; empty: tls-cert-file")                 \
+    X("tls-client-key-file", TLS_CLIENT_KEY_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                \
+      "PEM file with the private key of tls-client-cert-file")                                                                             \
+    X("tls-client-key-file-pass", TLS_CLIENT_KEY_FILE_PASS, CONFIG_STRING, CONFIG_LIVE | CONFIG_PASSWORD, "", 0, 0, "",                    \
+      "passphrase of tls-client-key-file, if it is encrypted")                                                                             \
+    X("tls-client-ca-cert-file", TLS_CLIENT_CA_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                        \
+      "PEM file with the authorities that a leaf or an import trusts; empty: tls-ca-cert-file and tls-ca-cert-dir, or else the system's")  \
     X("tls-auto-reload-interval", TLS_AUTO_RELOAD_INTERVAL, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, INT32_MAX, "",                           \
       "seconds between checks for renewed certificates, keys and authorities; 0: only SIGHUP and CONFIG SET reload them")                  \
     X("tls-rotation", TLS_ROTATION, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 0, "", "no turns these checks off, as in KeyDB")
