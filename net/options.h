@@ -278,6 +278,8 @@
       "while no node writes, poll an S3 store only this often; 0: an idle node polls as often as a busy one")                                        \
     X("segment-interval-ms", SEGMENT_INTERVAL_MS, CONFIG_INTEGER, CONFIG_LIVE, "500", 10, 3600000, "",                                               \
       "send new writes to the store after this many milliseconds at the latest")                                                                     \
+    X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
+      "a start from an object store goes on without missing or damaged objects, and loses their writes; no: it waits for them")                      \
     X("restore-from", RESTORE_FROM, CONFIG_STRING, 0, "", 0, 0, "",                                                                                  \
       "start a new cluster with the data of this object store, which is only read; object-store must be another one")                                \
     X("restore-to", RESTORE_TO, CONFIG_STRING, 0, "", 0, 0, "",                                                                                      \
@@ -294,7 +296,7 @@
     X("Decided keys", DECIDED_KEYS)  \
     X("Write-ahead log", APPENDONLY) \
     X("Object store", OBJECT_STORE)  \
-    X("Restoring", RESTORE_FROM)
+    X("Restoring", RESTORE_ALLOW_LOSS)
 
 enum option {
 #define X(name, symbol, kind, flags, initial, least, most, choices, help) OPTION_##symbol,
