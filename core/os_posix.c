@@ -190,7 +190,10 @@ enum status os_claim_dir(const char *dir, uint64_t given, uint64_t *node_id, str
     if (has && (!given || given == kept)) return STATUS_OK;
     while (!*node_id) *node_id = os_entropy();
     snprintf(text, sizeof text, "%016" PRIx64 "\n", *node_id);
-    if (ftruncate(fd, 0) < 0 || pwrite(fd, text, 17, 0) != 17 || fsync(fd) < 0) return failed(error, "write", path);
+    errno = 0;
+    if (ftruncate(fd, 0) == 0 && pwrite(fd, text, 17, 0) == 17 && fsync(fd) == 0) return STATUS_OK;
+    if (errno != ENOSPC && errno != EDQUOT) return failed(error, "write", path);
+    log_line(LOG_WARNING, "the disk is full, so %s is written later; a restart before that gives the node another id", path);
     return STATUS_OK;
 }
 

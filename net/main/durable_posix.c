@@ -16,6 +16,7 @@
 
 #define WAIT_US INT64_C(100000)      /* while loading, signals are checked this often */
 #define REPORT_US INT64_C(2000000)
+#define FILES_US INT64_C(2000000)
 #define ALIVE_US INT64_C(1000000)
 #define SCHEDULE_US INT64_C(1000000) /* the option `save` is looked at this often */
 #define SAVE_AGAIN_US INT64_C(5000000) /* after a checkpoint has failed */
@@ -28,6 +29,8 @@ struct durable {
     struct archiver *archiver; /* NULL: there is no object store */
     struct site_watch *site_watch;     /* NULL: there is no object store */
     pthread_t thread;
+    uint64_t node_id;
+    int64_t files_at_us; /* when dir is next checked for removed files */
     int64_t alive_at_us; /* when the archive is told next which members are alive */
     struct {
         int64_t look_at_us, saved_at_us;
@@ -73,12 +76,20 @@ static void note_saved(struct durable *d) {
     atomic_store(&d->host->writes_saved, config_integer(d->host->config, OPTION_SAVE) ? d->schedule.saved : node_write_count(d->host->node));
 }
 
+static void check_files(struct durable *d, int64_t now_us) {
+    if (now_us < d->files_at_us) return;
+    d->files_at_us = now_us + FILES_US;
+    keeper_check_files(d->keeper);
+    disk_keep_node_id(d->disk, d->node_id);
+}
+
 /* Also wakes clients that wait in SAVE when a checkpoint is complete. */
 static int64_t step_keeper(struct durable *d) {
     struct keeper_status before, after;
     keeper_status(d->keeper, &before);
     struct now now = node_now(d->host->node);
     if (!before.saving) follow_schedule(d, now.mono_us);
+    check_files(d, now.mono_us);
     int64_t due_us = keeper_step(d->keeper, now);
     keeper_status(d->keeper, &after);
     if (after.saves == before.saves) return due_us;
@@ -265,6 +276,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     struct durable *d = mem_zero(1, sizeof *d);
     d->host = host;
     d->disk = disk;
+    d->node_id = gossip_self(host->node->gossip).node;
     struct keeper_config config = {
         .disk = disk_port(disk), .shards = host->node->shards, .shard_count = host->node->shard_count,
         .replicas = host->node->replicas, .cluster = cluster, .logs = config_bool(host->config, OPTION_APPENDONLY),
@@ -361,6 +373,7 @@ struct durable_end durable_close(struct durable *d, bool only_here) {
         end.on_disk = end.stored || gossip_has_left(d->host->node->gossip) ? save_now(d) : save_last(d);
         end.well = end.well && end.on_disk;
     }
+    if (!keeper_check_files(d->keeper) && !save_now(d)) end.well = false;
     enum status status = keeper_close(d->keeper);
     if (status != STATUS_OK) log_line(LOG_WARNING, "the last writes are not on the disk: %s", status_text(status));
     end.on_disk = end.on_disk || (disk.logs && status == STATUS_OK);

@@ -9,8 +9,9 @@
 #include "persist/disk/keeper_state.h"
 
 #define SECURE_US 2000
-#define LOGS_MAX 64U          /* each start begins a log; so many are replaced by a checkpoint, however short they are */
-#define SYNC_BYTES (4U << 20) /* a checkpoint is synced in steps of this size, since one long sync would delay syncs of the log */
+#define REWRITE_AGAIN_US 60000000 /* after a checkpoint has failed, while the log works */
+#define LOGS_MAX 64U              /* each start begins a log; so many are replaced by a checkpoint, however short they are */
+#define SYNC_BYTES (4U << 20)     /* a checkpoint is synced in steps of this size, since one long sync would delay syncs of the log */
 
 static bool spills(const struct keeper *k) { return k->config.values && k->config.values->begin; }
 
@@ -66,11 +67,18 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
         k->status.checkpoint_bytes = bytes;
     }
     pthread_mutex_unlock(&k->lock);
-    if (status == STATUS_OK && k->healing && journal_status(k->log) == STATUS_OK) {
-        wal_remove_unsafe_mark(k);
-        wal_set_failure(k, STATUS_OK);
-    }
+    wal_note_checkpoint(k, status);
     k->healing = false;
+}
+
+/* The images are taken after the new log has begun, so they contain everything from the old logs. An attempt to recover uses the log of
+ * an earlier attempt, if that one works. */
+static enum status begin_log(struct keeper *k) {
+    if (wal_is_paused(k)) return keeper_failure(k);
+    if (k->healing && k->log_number == k->healing_log && journal_status(k->log) == STATUS_OK) return STATUS_OK;
+    enum status status = wal_is_on(k) ? wal_start(k, k->healing) : temporary_log_start(k);
+    if (k->healing && status == STATUS_OK) k->healing_log = k->log_number;
+    return status;
 }
 
 static void begin_checkpoint(struct keeper *k, struct now now) {
@@ -80,7 +88,9 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
     k->wanted = false;
     k->status.saving = true;
     pthread_mutex_unlock(&k->lock);
-    k->healing = k->config.logs && keeper_failure(k) != STATUS_OK;
+    wal_resume(k);
+    k->healing = k->is_lost;
+    k->rewrite_at_us = now.mono_us + REWRITE_AGAIN_US;
     k->image_shard = 0;
     k->image_synced = k->log_end = 0;
     k->large.is_awaited = false;
@@ -88,10 +98,7 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
     k->was_needed = atomic_exchange(&k->needs_checkpoint, false);
     if (!k->config.logs && now.mono_us >= k->log_until_us && wal_is_on(k)) temporary_log_stop(k);
     if (spills(k)) k->config.values->begin(k->config.values->replay.self);
-    /* The images are taken after the new log has begun, so they contain everything from the old logs. If an earlier
-     * attempt to recover has already begun a log, that one is used. */
-    bool begun = k->healing && journal_status(k->log) == STATUS_OK;
-    enum status status = begun ? STATUS_OK : wal_is_on(k) ? wal_start(k, k->healing) : temporary_log_start(k);
+    enum status status = begin_log(k);
     enum status log = journal_status(k->log);
     k->image_number = k->log_number;
     if (status == STATUS_OK) atomic_store(&k->found_bytes, 0);
@@ -120,10 +127,22 @@ static bool awaits_large_images(struct keeper *k) {
     return k->large.is_awaited;
 }
 
+/* A checkpoint that does not fit gives up before it takes the last room from a log that works. */
+static bool crowds_log(struct keeper *k) {
+    struct disk_port *disk = &k->config.disk;
+    uint64_t bytes = journal_unwritten_bytes(k->image);
+    if (!k->config.logs || k->healing || !disk->free_bytes || !bytes) return false;
+    return disk->free_bytes(disk->self) < bytes + min_u64(UNWRITTEN_BYTES, journal_bytes(k->image) / 8);
+}
+
 static void continue_checkpoint(struct keeper *k, struct now now) {
     struct disk_port *disk = &k->config.disk;
     char name[KEEPER_NAME_BYTES];
     bool has_images = k->image_shard == k->config.shard_count;
+    if (wal_is_paused(k)) {
+        end_checkpoint(k, keeper_failure(k), now.wall_ms);
+        return;
+    }
     if (has_images && !k->log_end && awaits_large_images(k)) return;
     enum status status = k->is_lazy ? journal_write(k->log) : STATUS_OK;
     if (status == STATUS_OK && has_images && !k->log_end) status = wal_catch_up(k);
@@ -135,6 +154,7 @@ static void continue_checkpoint(struct keeper *k, struct now now) {
         status = has_images ? continue_log_copy(k) : image_records_continue(k);
         bool enough = journal_bytes(k->image) - k->image_synced >= SYNC_BYTES;
         if (enough) k->image_synced = journal_bytes(k->image);
+        if (status == STATUS_OK && crowds_log(k)) status = STATUS_ERR_FULL;
         if (status == STATUS_OK) status = enough ? journal_sync(k->image) : journal_write(k->image);
         if (status != STATUS_OK) end_checkpoint(k, status, now.wall_ms);
         return;
@@ -169,9 +189,10 @@ static bool wants_checkpoint(struct keeper *k, int64_t now_us) {
     bool wanted = k->wanted, failing = keeper_failure(k) != STATUS_OK;
     bool failed = k->status.last_save != STATUS_OK;
     pthread_mutex_unlock(&k->lock);
-    if (wanted) return true;
+    if (wanted || wal_is_paused(k)) return wanted;
+    bool is_overdue = failed && k->config.logs && atomic_load(&k->rewrite_percent) && now_us >= k->rewrite_at_us;
     bool lacks_log = !wal_is_on(k) && now_us < k->log_until_us;
-    if (!failing && !lacks_log && !k->needs_checkpoint && !is_log_long(k)) return false;
+    if (!failing && !is_overdue && !lacks_log && !k->needs_checkpoint && !is_log_long(k)) return false;
     if ((failing || failed) && now_us < k->retry_at_us) return false;
     k->retry_at_us = now_us + RETRY_US;
     return true;
@@ -187,6 +208,7 @@ uint64_t keeper_save(struct keeper *k, bool after) {
 }
 
 int64_t checkpoint_step(struct keeper *k, struct now now) {
+    if (k->image) k->rewrite_at_us = now.mono_us + REWRITE_AGAIN_US;
     if (k->image)
         continue_checkpoint(k, now);
     else if (wants_checkpoint(k, now.mono_us))

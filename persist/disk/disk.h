@@ -34,6 +34,7 @@ struct disk_port {
     enum status (*open_temporary)(void *self, const char *name, int *file);
     /* An append for several threads at once. Their bytes do not mix, so one that was cut short fails. NULL: `append` does that. */
     enum status (*append_shared)(void *self, int file, struct bytes bytes);
+    uint64_t (*free_bytes)(void *self); /* may be NULL */
 };
 
 #endif

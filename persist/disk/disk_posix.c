@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -119,6 +120,13 @@ static enum status disk_list(void *self, void (*visit)(void *arg, const char *na
     return status;
 }
 
+/* Root may use the reserved blocks. Some file systems report no size at all. */
+static uint64_t disk_free_bytes(void *self) {
+    struct statvfs fs;
+    if (fstatvfs(((struct disk *)self)->dir, &fs) < 0 || !fs.f_blocks) return UINT64_MAX;
+    return (uint64_t)(geteuid() ? fs.f_bavail : fs.f_bfree) * fs.f_frsize;
+}
+
 struct disk *disk_open(const char *dir, struct buf *error) {
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
@@ -136,6 +144,15 @@ bool disk_take(struct disk *d, const char *files) {
     return flock(d->dir, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
 }
 
+void disk_keep_node_id(struct disk *d, uint64_t id) {
+    struct stat st;
+    if (fstatat(d->dir, "node-id", &st, 0) == 0 ? st.st_size != 0 : errno != ENOENT) return;
+    int file = openat(d->dir, "node-id", O_WRONLY | O_CREAT | O_CLOEXEC, 0640);
+    if (file < 0) return;
+    if (dprintf(file, "%016llx\n", (unsigned long long)id) > 0 && fsync(file) == 0) log_line(LOG_NOTICE, "the missing file node-id is written");
+    close(file);
+}
+
 void disk_close(struct disk *d) {
     close(d->dir);
     mem_free(d);
@@ -143,5 +160,5 @@ void disk_close(struct disk *d) {
 
 struct disk_port disk_port(struct disk *d) {
     return (struct disk_port){disk_open_file, disk_close_file, disk_append, disk_sync, disk_cut, disk_read,
-                              disk_rename, disk_remove, disk_list, d, disk_expect, disk_open_temporary, disk_append_shared};
+                              disk_rename, disk_remove, disk_list, d, disk_expect, disk_open_temporary, disk_append_shared, disk_free_bytes};
 }

@@ -27,7 +27,7 @@ enum status image_records_write(struct keeper *k, struct journal *to, uint32_t i
     do {
         replay_write_locked_piece(&k->shards, index, &pieces, image_bytes_max(k), &piece);
         image_records_give(to, &pieces, &piece);
-        if (pieces.rest.len) status = journal_write(to);
+        if (pieces.rest.len || (pieces.link && to == k->log)) status = journal_write(to); /* a pause would divide them among two logs */
     } while (pieces.rest.len && status == STATUS_OK);
     if (to == k->log) wal_note_imaged(k, index);
     if (to == k->log && pieces.link) atomic_store(&k->large.is_broken, true);

@@ -45,6 +45,8 @@ struct journal {
     bool open, switching;
     atomic_bool writing, syncing; /* a thread is doing that; both may happen at the same time */
     _Atomic enum status failed;
+    bool is_paused;
+    uint64_t pause_bytes_max, pause_bytes; /* added in pauses, since the last good write of the buffer */
     struct queues *queues;
     uint64_t counted, writing_bytes;
 };
@@ -97,6 +99,17 @@ void journal_count_in(struct journal *j, struct queues *queues) { j->queues = qu
 
 static void count(struct journal *j) { queues_count(j->queues, QUEUE_DISK, &j->counted, j->added.len + j->writing_bytes); }
 
+void journal_may_pause(struct journal *j, uint64_t bytes_max) { j->pause_bytes_max = bytes_max; }
+
+static bool is_whole(const struct journal *j) { return j->failed == STATUS_OK || j->is_paused; }
+
+/* Returns true if the journal pauses. The caller then puts its unwritten records back. */
+static bool fail(struct journal *j, enum status status, bool may_pause) {
+    j->is_paused = may_pause && status == STATUS_ERR_FULL && j->pause_bytes_max && is_whole(j);
+    j->failed = status;
+    return j->is_paused;
+}
+
 static bool is_lost(const struct journal *j, uint64_t end) { return end > j->lost_from && end <= j->lost_end; }
 
 static void unlock(struct journal *j) {
@@ -128,7 +141,11 @@ static void add(struct journal *j, uint16_t kind, struct bytes payload, struct b
     uint8_t header[JOURNAL_HEADER_BYTES];
     make_header(header, kind, payload);
     pthread_mutex_lock(&j->lock);
-    if (j->open && j->failed == STATUS_OK) {
+    if (j->is_paused) {
+        j->pause_bytes += JOURNAL_HEADER_BYTES + payload.len;
+        j->is_paused = j->pause_bytes <= queues_limit(j->queues, QUEUE_DISK, j->pause_bytes_max);
+    }
+    if (j->is_paused || (j->open && j->failed == STATUS_OK)) {
         buf_put(&j->added, header, sizeof header);
         if (owner) buf_put_taken(&j->added, owner);
         else buf_put_bytes(&j->added, payload);
@@ -160,7 +177,11 @@ static void append_directly(struct journal *j, uint16_t kind, struct buf *record
         atomic_fetch_add(lanes_at(&j->direct_bytes, lanes_own(&j->direct_bytes)), record->len);
     } else {
         pthread_mutex_lock(&j->lock);
-        j->failed = status;
+        if (fail(j, status, true)) {
+            j->added_end += record->len;
+            buf_put_taken(&j->added, record);
+            count(j);
+        }
         unlock(j);
     }
     buf_fini(record);
@@ -210,20 +231,24 @@ static void write_added(struct journal *j) {
     unlock(j);
     sections_await_all(&j->appends);
     enum status status = j->failed;
+    bool is_torn = false;
     if (status == STATUS_OK) {
         status = j->disk.append(j->disk.self, j->file, buf_bytes(&taken));
-        if (status != STATUS_OK && j->disk.cut(j->disk.self, j->file, file_bytes(j)) != STATUS_OK) {}
+        is_torn = status != STATUS_OK && j->disk.cut(j->disk.self, j->file, file_bytes(j)) != STATUS_OK;
     }
     pthread_mutex_lock(&j->lock);
     j->writing = false;
     j->writing_bytes = 0;
-    count(j);
     if (status == STATUS_OK) {
         j->written_end = end;
         j->bytes += taken.len;
-    } else {
-        j->failed = status;
+        j->pause_bytes = 0;
+    } else if (fail(j, status, !is_torn)) {
+        buf_put_taken(&taken, &j->added);
+        j->added = taken;
+        taken = (struct buf){0};
     }
+    count(j);
     if (!j->added.cap && taken.cap <= KEPT_BYTES) {
         taken.len = 0;
         j->added = taken;
@@ -246,7 +271,7 @@ static void sync_written(struct journal *j, int file) {
         j->synced_end = end;
         j->direct_synced = direct;
     } else {
-        j->failed = status;
+        fail(j, status, false);
     }
     pthread_cond_broadcast(&j->done);
 }
@@ -307,10 +332,17 @@ static void await_file(struct journal *j) {
 enum status journal_start(struct journal *j, const char *name, bool lose) {
     int file, old;
     enum status status = j->disk.open(j->disk.self, name, &file);
-    if (status != STATUS_OK) return status;
+    if (status != STATUS_OK) {
+        pthread_mutex_lock(&j->lock);
+        if (!j->open && j->pause_bytes_max) fail(j, status, true);
+        unlock(j);
+        return status;
+    }
     if (j->open && journal_sync(j) != STATUS_OK) {} /* checked below */
     pthread_mutex_lock(&j->lock);
     await_file(j);
+    if (j->is_paused && !lose) j->failed = STATUS_OK;
+    j->is_paused = false;
     if (j->failed != STATUS_OK && !lose) {
         status = j->failed;
         unlock(j);
@@ -332,6 +364,31 @@ enum status journal_start(struct journal *j, const char *name, bool lose) {
     unlock(j);
     if (had) j->disk.close(j->disk.self, old);
     return status;
+}
+
+bool journal_resume_empty(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    bool resumes = j->is_paused && j->open && !file_bytes(j);
+    if (resumes) {
+        j->failed = STATUS_OK;
+        j->is_paused = false;
+    }
+    unlock(j);
+    return resumes;
+}
+
+bool journal_is_whole(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    bool is = is_whole(j);
+    unlock(j);
+    return is;
+}
+
+uint64_t journal_written_bytes(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    uint64_t bytes = file_bytes(j);
+    unlock(j);
+    return bytes;
 }
 
 void journal_stop(struct journal *j) {

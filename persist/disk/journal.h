@@ -16,7 +16,9 @@
  * writes its own record instead.
  *
  * If a write or sync fails, the journal has failed and ignores further records until journal_start. What was not
- * synced may be lost, so the caller must then write everything that it wants to keep to other files. */
+ * synced may be lost, so the caller must then write everything that it wants to keep to other files.
+ *
+ * A journal may **pause** instead if the disk is full. Writes and syncs fail then, but all records stay in memory. */
 #ifndef ANNEAL_PERSIST_DISK_JOURNAL_H
 #define ANNEAL_PERSIST_DISK_JOURNAL_H
 
@@ -31,6 +33,11 @@ struct journal;
 struct journal *journal_new(const struct disk_port *disk);
 /* Counts the records that are not written yet. Call it before the first one is added. */
 void journal_count_in(struct journal *j, struct queues *queues);
+/* Lets the journal pause, and take up to `bytes_max` of further records meanwhile; less with a small maxmemory. Beyond that, it has failed. */
+void journal_may_pause(struct journal *j, uint64_t bytes_max);
+bool journal_is_whole(struct journal *j); /* it works, or is paused */
+/* Ends a pause if the file is empty. Another file may end with a torn record, so it takes journal_start without `lose`. */
+bool journal_resume_empty(struct journal *j);
 void journal_free(struct journal *j); /* records that were added and not written are lost */
 
 /* Continues in a new file. Syncs what was written to the old file; records that were only added go to the new one.
@@ -50,6 +57,7 @@ void journal_give(struct journal *j, uint16_t kind, struct buf *payload);
 void journal_append(struct journal *j, uint16_t kind, struct buf *payload);
 /* Adds written bytes of another journal's file. Add nothing else until they end with a whole record. From the thread that starts `from`. */
 enum status journal_add_copy(struct journal *j, struct journal *from, uint64_t at, size_t len) MUST_CHECK;
+uint64_t journal_written_bytes(struct journal *j); /* in the current file */
 uint64_t journal_unwritten_bytes(struct journal *j);
 /* Any thread. Returns when all records that were added before the call are written, or synced. */
 enum status journal_write(struct journal *j) MUST_CHECK;

@@ -55,6 +55,7 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     if (!config->batch_bytes || config->batch_bytes > BATCH_BYTES) k->config.batch_bytes = BATCH_BYTES;
     k->log = journal_new(&config->disk);
     journal_count_in(k->log, config->queues);
+    if (config->logs) journal_may_pause(k->log, UNWRITTEN_BYTES);
     k->next_number = 1;
     k->level = shard_level(config->shards[0]);
     buf_put(&k->cluster, config->cluster, strlen(config->cluster) + 1);
@@ -180,7 +181,7 @@ int64_t keeper_step(struct keeper *k, struct now now) {
     wal_step(k, now);
     large_images_step(k);
     int64_t wait_us = checkpoint_step(k, now);
-    return k->large.left ? REPLAY_PAUSE_US : wait_us;
+    return k->large.left && !wal_is_paused(k) ? REPLAY_PAUSE_US : wait_us;
 }
 
 #define X(...) METRIC_ROW(struct keeper_recovery, __VA_ARGS__)
@@ -196,5 +197,6 @@ void keeper_status(struct keeper *k, struct keeper_status *out) {
     out->saving = out->saving || k->wanted;
     pthread_mutex_unlock(&k->lock);
     out->failure = keeper_failure(k);
+    out->is_lost = k->is_lost;
     out->log_bytes = wal_bytes(k);
 }

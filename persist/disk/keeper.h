@@ -16,10 +16,7 @@
  *   SYNC_NO        everything               what the kernel had written
  *
  * If the disk fails, keeper_commit returns an error. The batch's writes must not be acknowledged then, and no writes
- * may be accepted until keeper_failure is OK again. About once a second, keeper_step tries to begin a new log with a
- * new checkpoint. When that is on the disk, the log works again. If the process ends before, the next one finds the
- * file anneal-doubt and behaves as if its disk had failed: the logs that it reads may be in memory only and never
- * reach the disk.
+ * may be accepted until keeper_failure is OK again. About once a second, keeper_step tries to bring the log back (failures.c).
  *
  * Threads: keeper_step from one thread; keeper_dirty, keeper_commit, keeper_arriving, keeper_deltas, keeper_changed,
  * keeper_members, keeper_status and keeper_save from any. No shard may be locked, unless a comment says otherwise. */
@@ -143,6 +140,8 @@ void keeper_reset(struct keeper *k);
 /* Does what is due: the sync of each second, images, checkpoints. Returns the microseconds after which it must be
  * called again at the latest. */
 int64_t keeper_step(struct keeper *k, struct now now);
+/* Lists the directory. False: files of the log were removed, and no checkpoint has replaced them yet. From the thread of keeper_step. */
+bool keeper_check_files(struct keeper *k);
 /* Logs and syncs everything, before the process ends. */
 enum status keeper_close(struct keeper *k) MUST_CHECK;
 
@@ -166,6 +165,7 @@ struct keeper_status {
     bool logs;
     bool saving;              /* a checkpoint is being made, or was asked for */
     enum status failure;      /* the value of keeper_failure */
+    bool is_lost;             /* only a checkpoint ends that failure */
     enum status last_save;    /* how the last checkpoint ended */
     uint64_t saves;           /* checkpoints that ended */
     int64_t saved_at_ms;      /* when the last good checkpoint ended; 0: none since the start */

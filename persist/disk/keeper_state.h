@@ -12,6 +12,7 @@
 
 #define RETRY_US 1000000
 #define STEP_US 100000
+#define UNWRITTEN_BYTES (16U << 20)   /* a thread that adds more to the log waits for the disk */
 #define IMAGE_BYTES ((size_t)1 << 30) /* leaves room in a record for one more value */
 #define COPY_BYTES (1U << 20)         /* how much of a file is copied at a time */
 
@@ -49,6 +50,7 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
     _Atomic uint64_t *changed, *arriving; /* one bit for each shard */
     struct unlogged *unlogged;            /* by shard */
     atomic_int sync, failure;
+    atomic_bool is_lost; /* only a checkpoint ends the failure */
     struct batches batches;
     LINE_GAP(before_unwritten);
     atomic_bool unwritten; /* messages of peers were added since the last keeper_flush */
@@ -63,7 +65,7 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
     enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
 
     _Atomic uint64_t rewrite_percent, rewrite_bytes_min;
-    int64_t sync_at_us, retry_at_us, hurry_at_us;
+    int64_t sync_at_us, retry_at_us, rewrite_at_us, hurry_at_us;
     struct large_images large;
 
     /* The checkpoint that is being made. Used only by the thread that calls keeper_step. */
@@ -78,6 +80,9 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
     uint64_t log_copied, log_end;
     uint64_t image_counted; /* see queues_count */
     bool healing;
+    uint64_t healing_log;  /* the number of a log that has begun since the old one was lost */
+    uint64_t closed_bytes; /* of checkpoints and earlier logs, when they were last listed */
+    bool lacks_files;
 
     pthread_mutex_t lock; /* guards what follows */
     bool wanted;
@@ -112,9 +117,14 @@ bool wal_secure(struct keeper *k);
 void wal_step(struct keeper *k, struct now now);
 uint64_t wal_bytes(struct keeper *k);
 uint64_t wal_unwritten_bytes_max(const struct keeper *k);
+
+/* failures.c */
 void wal_set_failure(struct keeper *k, enum status failure);
+void wal_set_lost(struct keeper *k, enum status failure);
 void wal_mark_unsafe(struct keeper *k);
-void wal_remove_unsafe_mark(struct keeper *k);
+bool wal_is_paused(struct keeper *k);
+void wal_resume(struct keeper *k);
+void wal_note_checkpoint(struct keeper *k, enum status status);
 
 /* temporary_log.c */
 enum status temporary_log_start(struct keeper *k);

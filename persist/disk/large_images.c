@@ -57,7 +57,7 @@ void large_images_step(struct keeper *k) {
     struct large_images *l = &k->large;
     while (l->left && !(wal_is_on(k) && wal_has_changed(k, l->shard))) next_shard(k);
     struct shard *shard = k->config.shards[l->shard];
-    if (!l->left || helps_merge(shard)) return;
+    if (!l->left || wal_is_paused(k) || helps_merge(shard)) return;
     bool is_done = l->failures >= SLICED_TRIES;
     if (is_done) {
         wal_log_image(k, l->shard);
@@ -69,6 +69,6 @@ void large_images_step(struct keeper *k) {
         pthread_mutex_unlock(&k->pieces);
     }
     enum status status = journal_write(k->log);
-    if (status != STATUS_OK) wal_set_failure(k, status);
+    if (status != STATUS_OK) (is_done ? wal_set_lost : wal_set_failure)(k, status); /* a last piece is of no use in the next log */
     if (is_done) next_shard(k);
 }

@@ -284,6 +284,26 @@ static enum status sync_logs(struct recovering *r) {
     return status;
 }
 
+/* A node on a full disk serves reads. */
+static void begin_log(struct recovering *r) {
+    struct keeper *k = r->k;
+    wal_hold_feeds(k);
+    enum status status = wal_start(k, false);
+    if (status == STATUS_OK) {
+        keeper_remove_files(k, &r->empty);
+    } else if (status == STATUS_ERR_FULL) {
+        wal_set_failure(k, status);
+    } else {
+        buf_printf(r->error, "cannot begin a log: %s", status_text(status));
+        r->status = status;
+    }
+    if (!r->had_failed) return;
+    keeper_note(k, "the last process could not write its log: writes are refused until a new checkpoint is written");
+    k->healing_log = k->log_number;
+    k->is_lost = true;
+    k->failure = STATUS_ERR_IO;
+}
+
 enum status keeper_recover(struct keeper *k, int64_t now_ms, struct keeper_recovery *out, struct buf *error) {
     struct disk_port *disk = &k->config.disk;
     struct recovering r = {.k = k, .report = out, .error = error};
@@ -304,18 +324,7 @@ enum status keeper_recover(struct keeper *k, int64_t now_ms, struct keeper_recov
     replay_gaps_fini(&r.gaps);
     out->malformed = r.counts.malformed;
     k->status.recovery = *out;
-    if (r.status == STATUS_OK && k->config.logs) {
-        wal_hold_feeds(k);
-        r.status = wal_start(k, false);
-        if (r.status != STATUS_OK)
-            buf_printf(error, "cannot begin a log: %s", status_text(r.status));
-        else
-            keeper_remove_files(k, &r.empty);
-        if (r.had_failed) {
-            keeper_note(k, "the last process could not write its log: writes are refused until a new checkpoint is written");
-            atomic_store(&k->failure, STATUS_ERR_IO);
-        }
-    }
+    if (r.status == STATUS_OK && k->config.logs) begin_log(&r);
     buf_fini(&r.empty);
     return r.status;
 }

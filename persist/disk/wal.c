@@ -12,37 +12,6 @@
 #include "persist/disk/keeper_state.h"
 
 #define SYNC_US 1000000
-#define UNWRITTEN_BYTES (16U << 20) /* a thread that adds more to the log waits for the disk */
-
-/* Leaves a mark for the next process that the logs may not be on the disk. After a failed sync, the kernel still
- * shows the data to readers, and a later sync reports no error. So the next process could not notice. The mark may
- * get lost if the machine stops, but then the data in memory is lost too. */
-void wal_mark_unsafe(struct keeper *k) {
-    struct disk_port *disk = &k->config.disk;
-    int file;
-    if (disk->open(disk->self, KEEPER_DOUBT, &file) == STATUS_OK)
-        disk->close(disk->self, file);
-    else
-        keeper_note(k, "%s could not be created: do not restart this node before its log can be written again", KEEPER_DOUBT);
-}
-
-void wal_remove_unsafe_mark(struct keeper *k) {
-    /* Then the next start writes one more checkpoint than it needs. */
-    if (k->config.disk.remove(k->config.disk.self, KEEPER_DOUBT) != STATUS_OK) {
-    }
-}
-
-void wal_set_failure(struct keeper *k, enum status failure) {
-    if (!k->config.logs) return; /* keeper_step ends a temporary log that has failed */
-    enum status before = (enum status)atomic_exchange(&k->failure, (int)failure);
-    if (failure != STATUS_OK && before == STATUS_OK) {
-        wal_mark_unsafe(k);
-        keeper_note(k, "the log cannot be written (%s): writes are refused until it works again", status_text(failure));
-    }
-    if (failure == STATUS_OK && before != STATUS_OK) keeper_note(k, "the log can be written again: writes are accepted");
-}
-
-enum status keeper_failure(struct keeper *k) { return (enum status)atomic_load_explicit(&k->failure, memory_order_relaxed); }
 
 static void set_bit(_Atomic uint64_t *bits, atomic_bool *any, uint32_t at) {
     uint64_t bit = UINT64_C(1) << (at % 64);
@@ -93,8 +62,8 @@ static void write_if_full(struct keeper *k) {
 void wal_log_image(struct keeper *k, uint32_t index) {
     pthread_mutex_lock(&k->pieces);
     enum status status = image_records_write(k, k->log, index);
+    if (status != STATUS_OK) wal_set_lost(k, status);
     pthread_mutex_unlock(&k->pieces);
-    if (status != STATUS_OK) wal_set_failure(k, status);
     write_if_full(k);
 }
 
@@ -319,6 +288,7 @@ static void log_changed_soon(struct keeper *k) {
 
 enum status keeper_close(struct keeper *k) {
     if (k->wal != WAL_ON) return STATUS_OK;
+    wal_resume(k);
     wal_log_changed(k, true);
     return wal_commit(k, true);
 }
@@ -357,12 +327,13 @@ void wal_follow_feeds(struct keeper *k, bool holds) {
 enum status wal_start(struct keeper *k, bool lose) {
     struct disk_port *disk = &k->config.disk;
     char name[KEEPER_NAME_BYTES];
-    k->log_number = k->next_number++;
-    keeper_file_name(name, KEEPER_LOG, k->log_number);
+    uint64_t number = k->next_number++;
+    keeper_file_name(name, KEEPER_LOG, number);
     pthread_mutex_lock(&k->pieces);
     enum status status = journal_start(k->log, name, lose);
     pthread_mutex_unlock(&k->pieces);
     if (status == STATUS_OK) {
+        k->log_number = number;
         keeper_add_header(k, k->log);
         keeper_add_members(k, k->log); /* each log begins with the members, so the last log has the newest table */
         status = journal_sync(k->log);
@@ -398,6 +369,11 @@ bool wal_secure(struct keeper *k) {
 
 void wal_step(struct keeper *k, struct now now) {
     if (backlog_bytes(&k->backlog)) wal_gather(k);
+    if (wal_is_paused(k) && now.mono_us >= k->retry_at_us) {
+        wal_resume(k);
+        k->retry_at_us = now.mono_us + RETRY_US;
+    }
+    if (wal_is_paused(k)) return; /* images would soon fill the memory of the pause */
     if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
         k->hurry_at_us = now.mono_us + STEP_US;
         log_changed_soon(k);

@@ -239,7 +239,7 @@ bool disk_sim_is_dark(const struct disk_sim *d) { return d->dark; }
 
 struct disk_port disk_sim_port(struct disk_sim *d) {
     return (struct disk_port){port_open, sim_close, port_append, port_sync, port_cut, sim_read, port_rename, port_remove, sim_list, d, NULL,
-                              port_open_temporary, NULL};
+                              port_open_temporary, NULL, NULL};
 }
 
 static void close_all(struct disk_sim *d) {

@@ -107,7 +107,7 @@ static enum status disk_list(void *self, void (*visit)(void *arg, const char *na
 }
 
 static struct disk_port disk_of(struct world *w) {
-    return (struct disk_port){disk_open, disk_close, disk_append, disk_sync, disk_cut, disk_read, disk_rename, disk_remove, disk_list, w, NULL, NULL, NULL};
+    return (struct disk_port){disk_open, disk_close, disk_append, disk_sync, disk_cut, disk_read, disk_rename, disk_remove, disk_list, w, NULL, NULL, NULL, NULL};
 }
 
 /* -------------------------------------------------------------------- lives */

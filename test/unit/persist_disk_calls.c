@@ -358,18 +358,39 @@ STORY(without_logs_only_checkpoints_are_written) {
            "sync checkpoint.tmp; rename to checkpoint.1; remove log.tmp; rename to checkpoint.2; remove checkpoint.1; saves+2, ok");
 }
 
-STORY(a_failed_log_is_replaced_once_a_second) {
+static void fill_disk(void) {
     start_quietly();
     w.shown = "@(* log*|* doubt|rename *)";
     w.failing = "append log*";
     assert_int_equal(try_write(0), STATUS_ERR_FULL);
     assert_int_equal(try_write(0), STATUS_ERR_FULL);
     keeper_flush(w.keeper);
-    EXPECT("append log.1 deltas FAILS; open doubt; close doubt; "
+    EXPECT("append log.1 deltas FAILS; "
            "log 'the log cannot be written (no space left): writes are refused until it works again'; commits_failed+2; [no space left]");
+}
+
+STORY(a_full_disk_needs_room_only_for_the_unwritten_records) {
+    fill_disk();
     after_ms(0);
     after_ms(999);
-    EXPECT("open log.2; close log.1; append log.2 header FAILS; cut log.2; remove log.2; log 'the checkpoint failed: no space left'; "
+    EXPECT("open log.2; close log.1; append log.2 deltas deltas header FAILS; cut log.2; [no space left]");
+    save();
+    EXPECT("append log.2 deltas deltas header FAILS; cut log.2; log 'the checkpoint failed: no space left'; saves+1, no space left; [no space left]");
+    w.failing = NULL;
+    after_ms(1);
+    EXPECT("append log.2 deltas deltas header; sync log.2; log 'the log can be written again: writes are accepted'");
+    keeper_set_rewrite(w.keeper, 100, MIB);
+    after_ms(60000);
+    EXPECT("open log.3; close log.2; append log.3 header; sync log.3; rename to checkpoint.3; remove log.1; remove log.2; saves+1, ok");
+}
+
+STORY(a_failed_log_is_replaced_once_a_second) {
+    fill_disk();
+    for (int i = 0; i < 4; i++) keeper_deltas(w.keeper, bytes_of(zeros, sizeof zeros)); /* more than a pause keeps */
+    after_ms(0);
+    after_ms(1000);
+    after_ms(999);
+    EXPECT("open doubt; close doubt; open log.2; close log.1; append log.2 header FAILS; cut log.2; remove log.2; log 'the checkpoint failed: no space left'; "
            "saves+1, no space left; [no space left]");
     w.failing = "rename *";
     after_ms(1);
@@ -413,7 +434,7 @@ STORY(a_large_image_is_written_piece_by_piece) {
     EXPECT("append log.1 piece; append log.1 piece; append log.1 piece; append log.1 last-piece; sync log.1");
     w.failing = "append *last-piece";
     keeper_changed(w.keeper, 1);
-    after_ms(1000);
+    assert_int_equal(keeper_close(w.keeper), STATUS_ERR_FULL);
     forget_story();
     w.shown = w.failing = NULL;
     assert_int_equal(w.inner.remove(w.inner.self, KEEPER_DOUBT), STATUS_OK);
@@ -848,6 +869,7 @@ int main(void) {
         cmocka_unit_test(the_logs_of_shards_keep_writes_until_they_are_committed),
         cmocka_unit_test(a_reset_drops_earlier_images_also_when_threads_read_them),
         cmocka_unit_test(without_logs_only_checkpoints_are_written),
+        cmocka_unit_test(a_full_disk_needs_room_only_for_the_unwritten_records),
         cmocka_unit_test(a_failed_log_is_replaced_once_a_second),
         cmocka_unit_test(a_failed_sync_of_each_second_is_noticed),
         cmocka_unit_test(the_next_process_refuses_writes_until_it_has_a_checkpoint),
