@@ -3,7 +3,7 @@
 #include "net/clients/host.h"
 #include "net/options.h"
 
-enum trouble { SAVE_FAILED = 1, FEW_PEERS = 2 };
+enum trouble { SAVE_FAILED = 1, FEW_PEERS = 2, IMPOSED = 4 };
 
 static void note(struct host *h, unsigned trouble, bool is_there) {
     if (is_there)
@@ -19,6 +19,11 @@ static int64_t peers_needed(const struct host *h) {
 }
 
 void write_guards_note_save(struct host *h, bool has_failed) { note(h, SAVE_FAILED, has_failed); }
+
+void write_guards_impose(struct host *h, const char *refusal) {
+    h->write_guards.imposed = refusal;
+    note(h, IMPOSED, refusal);
+}
 
 void write_guards_count_peers(struct host *h) {
     if (!peers_needed(h)) return;
@@ -36,6 +41,7 @@ bool write_guards_need_save(const struct host *h) {
 }
 
 const char *write_guards_refusal(const struct host *h) {
+    if (has(h, IMPOSED)) return h->write_guards.imposed;
     if (write_guards_need_save(h))
         return "MISCONF the last checkpoint has failed, so stop-writes-on-bgsave-error refuses writes; the log file says why";
     return has(h, FEW_PEERS) && peers_needed(h) ? "NOREPLICAS Not enough good replicas to write." : NULL;

@@ -72,13 +72,24 @@ static bool is_down(const struct route_link *l) {
     return route_silence_us(l) > ms * MS;
 }
 
+static bool has_failed_voter(struct voter_table *t) {
+    uint64_t nodes[GOSSIP_LINKS];
+    struct voter_announcement b;
+    for (size_t i = 0, count = voter_table_nodes(t, nodes); i < count; i++)
+        if (voter_table_get(t, nodes[i], &b) && b.role == VOTER_FAILED) return true;
+    return false;
+}
+
 static void put_down_error(const struct host *h, unsigned number, struct buf *out) {
     (void)number;
     if (gossip_level(h->node->gossip) == LEVEL_FIRST)
         resp_error(out, "TRYAGAIN decided keys need format level 2; if the cluster is not new, send ANNEAL UPGRADE");
+    else if (has_failed_voter(host_consensus(h)->voter_table))
+        resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and this node hears no leader; a voter has a full disk or "
+                        "another failure, see ANNEAL VOTERS and its log file");
     else if (!voter_table_lineage(host_consensus(h)->voter_table).id)
-        resp_error(
-            out, "TRYAGAIN decided keys need voters, and these have not met; start as many nodes with voter yes as the option voters says");
+        resp_error(out, "TRYAGAIN decided keys need voters, and these have not met; start as many nodes with voter yes as the option "
+                        "voters says, and a node that their join names");
     else
         resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and this node hears no leader; see ANNEAL VOTERS");
 }

@@ -318,6 +318,7 @@ int64_t leadership_step(struct leadership *r, const struct voter_view *view, str
     release(r, view->commit);
     int64_t now_us = set_time(r);
     set_room(r);
+    write_guards_impose(&r->host, view->refusal);
     if (now_us >= r->chores_us) do_chores(r, now_us);
     int64_t rule_us = step_rule(r, now_us);
     if (!rule_coordinator_holds_requests(r->coordinator)) downstreams_take_mail(&r->downstreams, mail);

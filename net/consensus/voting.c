@@ -21,6 +21,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
                                .log_bytes = config->log_bytes ? config->log_bytes : VOTER_LOG_BYTES,
                                .piece_bytes = config->piece_bytes ? config->piece_bytes : VOTER_PIECE_BYTES,
                                .voter_only = options_voter_only(h->config),
+                               .has_backup = config->store.submit,
                                .own = config->wakers[VOTING_VOTER],
                                .writer = config->wakers[VOTING_WRITER],
                                .reader = config->wakers[VOTING_DECIDER]};
@@ -36,7 +37,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
     return v;
 }
 
-/* A node with `voter only` hears no voter until another node has a group. It must not found a lineage, which would replace theirs. */
+/* A node with `voter only` hears no voter until another node has a group. It must not found a lineage beside theirs. */
 static bool has_joined(const struct host *h) {
     return !atomic_load(&h->loading) && (!options_voter_only(h->config) || slot_map_is_published(host_slot_map(h)));
 }

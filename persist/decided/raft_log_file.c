@@ -89,6 +89,11 @@ static void note_file(void *arg, const char *name, uint64_t size) {
     ((struct reading *)arg)->exists |= strcmp(name, RAFT_LOG_FILE) == 0;
 }
 
+bool raft_log_file_is_removed(const struct raft_log_file *f) {
+    struct reading r = {0};
+    return f->disk.list(f->disk.self, note_file, &r) == STATUS_OK && !r.exists;
+}
+
 /* A batch with a flipped bit may have been acknowledged, so it must not be left out as a torn one is. */
 static enum status read_tail(struct reading *r, const struct journal_report *report) {
     const struct disk_port *disk = &r->file->disk;

@@ -40,6 +40,7 @@ struct raft_log_file {
 /* OK: *out is the Raft log, which is {0} if there is no file. ERR_MALFORMED: the file is damaged, and *out has what came before the damage.
  * ERR_VERSION, ERR_CLUSTER: it is of a later release, or of another cluster. Other errors are those of the disk. */
 enum status raft_log_file_read(struct raft_log_file *f, struct raft_log *out) MUST_CHECK;
+bool raft_log_file_is_removed(const struct raft_log_file *f); /* false also if the directory cannot be listed */
 void raft_log_file_close(struct raft_log_file *f);
 enum status raft_log_file_set_aside(struct raft_log_file *f) MUST_CHECK;
 

@@ -7,6 +7,7 @@ import redis
 from servers import Cluster, until
 
 RULE = ["--decided-keys", "lock: q:", "--decided-databases", "2"]
+ONE_VOTER = ["--voter", "yes", "--voters", "1"]
 PATIENT = ["--decided-timeout-ms", "60000"]  # a busy machine must not turn an election into an error
 
 

@@ -74,6 +74,9 @@ static enum change_status add(struct voter *v, struct membership membership, uin
     if (member && member->votes) return CHANGE_DONE;
     if (membership_voters(&membership) >= VOTERS_MAX + replaces || (!member && membership.count == RAFT_MEMBERS_MAX))
         return refuse(why, "would be one voter too many; remove another one first", node);
+    if (b.role != VOTER_SPARE && b.last_index && !lineage_is_same(b.lineage, v->raft_log.lineage) &&
+        !voter_replaces(&(struct voter_announcement){.lineage = v->raft_log.lineage, .membership = membership}, b.lineage))
+        return refuse(why, "belongs to other voters; to drop its decided keys, start it without " RAFT_LOG_FILE, node);
     if (!member && b.role != VOTER_SPARE) return CHANGE_PENDING; /* the node is about to drop its former Raft id */
     if (!member) {
         membership.at[membership.count++] = (struct raft_member){b.id, node, false};
@@ -176,7 +179,7 @@ static uint64_t better_voter(struct voter *v) {
     for (size_t i = 0, count = voter_table_nodes(v->config.voter_table, nodes); i < count; i++) {
         if (nodes[i] == v->node || !voter_table_get(v->config.voter_table, nodes[i], &b) || !b.last_index) continue;
         bool has_more = b.last_term != term ? b.last_term > term : b.last_index > last;
-        if (!(lineage_is_same(b.lineage, lineage) ? has_more : lineage_is_younger(b.lineage, lineage))) continue;
+        if (!(lineage_is_same(b.lineage, lineage) ? has_more : !last || voter_replaces(&b, lineage))) continue;
         lineage = b.lineage;
         last = b.last_index;
         term = b.last_term;
@@ -188,7 +191,11 @@ static uint64_t better_voter(struct voter *v) {
 static enum change_status begin_recovery(struct voter *v, bool is_forced, struct buf *why) {
     uint64_t leader, better = better_voter(v);
     struct voter_announcement b;
-    if (voter_table_leader(v->config.voter_table, &leader, &b))
+    bool ends_rival = v->leadership && v->rival.node;
+    if (ends_rival && !is_forced)
+        return refuse(why, "leads other voters. ANNEAL VOTER RECOVER FORCE drops their decided keys, and makes this node the only voter",
+                      v->rival.node);
+    if (!ends_rival && voter_table_leader(v->config.voter_table, &leader, &b))
         return refuse(why, "leads, so a majority is there; use ADD, REPLACE or REMOVE", leader);
     if (better) return refuse(why, "has a longer log, so less is lost if it recovers; send the command there", better);
     if (!is_forced) {

@@ -3,19 +3,24 @@
  *              founders have met             all have promised the same
  *     SPARE ------------------------> FOUNDING -------------------------> MEMBER
  *       |  ^                             |                                 ^  |
- *       |  +------ with a new id --------+---------------------------------|--+ removed, or a younger lineage has a leader
+ *       |  +------ with a new id --------+---------------------------------|--+ removed, or another lineage takes over
  *       +------------------------ a leader sends it entries ---------------+
  *
  * Two groups with a common node must never both begin. So a lineage is named after the ids of its founders, each id promises once, on the
  * disk, and the lineage begins when all have promised. A node that has ever heard of a lineage founds none: if the voters are lost, an operator
- * must say so. */
+ * must say so.
+ *
+ * Nodes that are partitioned from all voters can still found a second lineage. Its leader and the first one are **rivals**. The younger
+ * lineage gives way if that loses nothing. Otherwise both keep their keys until an operator recovers one. */
 #include "core/log.h"
+#include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/consensus/raft/state.h"
 
 #define LISTEN_MS (3 * VOTER_ANNOUNCE_EVERY_MS)
-#define REMOVED_MS 3000 /* an announcement from before this node was added may still be in flight */
-#define FIRST_INDEX 2   /* of the founders' empty snapshot. The library sends no snapshot whose index is 1 */
+#define REMOVED_MS 3000  /* an announcement from before this node was added may still be in flight */
+#define GIVE_WAY_MS 2000 /* the last writes are applied and counted by then */
+#define FIRST_INDEX 2    /* of the founders' empty snapshot. The library sends no snapshot whose index is 1 */
 
 static void draw_id(struct voter *v) {
     v->raft_log.id = v->config.clock.entropy(v->config.clock.self) | 1;
@@ -132,12 +137,26 @@ static bool is_alone(struct voter *v) {
     return gossip_members(v->config.gossip, NULL, 0) == 1 && gossip_members(v->config.group, NULL, 0) == 1;
 }
 
+static bool reaches_member(struct gossip *g) {
+    size_t room = gossip_roll(g, NULL, 0), up = 0;
+    struct member_line *roll = mem_alloc(room * sizeof *roll);
+    for (size_t i = 0, count = min_u64(gossip_roll(g, roll, room), room); i < count; i++)
+        up += roll[i].status == MEMBER_UP && roll[i].connected;
+    mem_free(roll);
+    return up;
+}
+
+/* The voters may be behind the silent addresses of `join`. */
+static bool is_partitioned(struct voter *v) {
+    return gossip_join_state(v->config.group).given && !reaches_member(v->config.gossip) && !reaches_member(v->config.group);
+}
+
 static void listen_as_spare(struct voter *v, bool has_joined) {
     struct lineage known = voter_table_lineage(v->config.voter_table);
     if (v->member.is_damaged) return; /* its file stays until it is added or recovers */
     if (lineage_is_younger(known, v->raft_log.lineage)) empty_raft_log(v, RAFT_LOG_SPARE, known);
     if (v->raft_log.lineage.id || !has_joined) return;
-    if (!v->member.listens_us) v->member.listens_us = v->now_us;
+    if (!v->member.listens_us || is_partitioned(v)) v->member.listens_us = v->now_us;
     bool has_listened = v->now_us - v->member.listens_us >= LISTEN_MS * MS || is_alone(v);
     if (has_listened && gossip_level(v->config.group) > LEVEL_FIRST && !joins_founders(v)) promise(v);
 }
@@ -156,7 +175,7 @@ static void follow_leader(struct voter *v) {
         v->member.removed_us = 0;
     else if (!v->member.removed_us)
         v->member.removed_us = v->now_us;
-    if (leads && lineage_is_younger(b.lineage, v->raft_log.lineage)) {
+    if (leads && voter_replaces(&b, v->raft_log.lineage)) {
         log_line(LOG_WARNING,
                  "voter: other voters have begun anew without this node. Its decided keys are now in %s, and ANNEAL VOTER ADD "
                  "gives it a vote again",
@@ -169,16 +188,50 @@ static void follow_leader(struct voter *v) {
     }
 }
 
+static bool has_keys(const struct summary *summary) {
+    for (size_t i = 0; i < DATABASES_MAX; i++)
+        if (summary->databases[i].keys) return true;
+    return false;
+}
+
+/* A voter that has restarted counts its keys only once it knows what is committed. A restore takes the youngest lineage of the store, so
+ * one with a backup must be replaced by a recovery. */
+static bool has_nothing_to_lose(const struct voter *v) {
+    bool has_counted = v->announced.rule_index && (v->commit > v->raft_log.snapshot.index || v->commit == raft_log_last(&v->raft_log));
+    return has_counted && !has_keys(&v->announced.summary) && !v->config.has_backup;
+}
+
+static void watch_rival(struct voter *v) {
+    struct voter_announcement b;
+    uint64_t node = v->raft_log.stage == RAFT_LOG_MEMBER ? voter_table_rival(v->config.voter_table, &b) : 0;
+    bool is_younger = node && lineage_is_younger(v->raft_log.lineage, b.lineage);
+    if (node && !v->rival.node)
+        log_line(LOG_WARNING,
+                 "voter: node %016llx leads other voters, which began apart from this node's. If writes to decided keys keep failing, "
+                 "send ANNEAL VOTER RECOVER to the leader whose keys must stay",
+                 (unsigned long long)node);
+    v->rival.node = node;
+    v->rival.stops_writes = is_younger || (node && has_keys(&b.summary));
+    if (!is_younger || !has_nothing_to_lose(v)) {
+        v->rival.kept_us = v->now_us;
+    } else if (v->now_us - v->rival.kept_us >= GIVE_WAY_MS * MS) {
+        log_line(LOG_NOTICE, "voter: this node has no decided keys, and becomes a spare of the earlier voters");
+        v->disk.sets_aside = true;
+        become_spare(v, b.lineage);
+    }
+}
+
 /* The log stays, with entries that may never have been committed. One more entry leaves this node as the only voter. */
 static void recover(struct voter *v) {
     struct raft_log *l = &v->raft_log;
-    uint64_t known_ms = voter_table_lineage(v->config.voter_table).born_ms;
-    if (l->lineage.born_ms > known_ms) known_ms = l->lineage.born_ms;
+    struct voter_announcement rival;
+    uint64_t known_ms = max_u64(voter_table_lineage(v->config.voter_table).born_ms, l->lineage.born_ms);
+    if (voter_table_rival(v->config.voter_table, &rival)) known_ms = max_u64(known_ms, rival.lineage.born_ms);
     draw_id(v);
     struct membership alone = {1, {{l->id, v->node, true}}};
     if (!l->snapshot.index) raft_log_restart(l, &(struct raft_log_snapshot){FIRST_INDEX, 1, FIRST_INDEX, alone, NULL});
     l->stage = RAFT_LOG_MEMBER;
-    l->lineage = (struct lineage){v->member.drawn_ms > known_ms ? v->member.drawn_ms : known_ms + 1, l->id};
+    l->lineage = (struct lineage){max_u64(v->member.drawn_ms, known_ms + 1), l->id << 1}; /* see lineage_is_recovered */
     l->vote = 0;
     raft_log_put(l, raft_log_last(l) + 1, membership_entry(++l->term, &alone));
     log_line(LOG_WARNING, "voter: ANNEAL VOTER RECOVER has made this node the only voter; writes that only other voters had are lost");
@@ -195,6 +248,7 @@ void membership_tick(struct voter *v, bool has_joined) {
         listen_as_spare(v, has_joined);
     } else if (v->raft_log.stage == RAFT_LOG_MEMBER) {
         follow_leader(v);
+        watch_rival(v);
     } else if (!v->disk.is_outdated) {
         await_founders(v);
     }

@@ -37,6 +37,7 @@ struct disk_write {
     uint64_t counted;
     uint64_t term, vote, last; /* of the batch. `last` falls when its entries are replaced */
     bool is_obsolete;          /* the whole log was replaced meanwhile */
+    bool checks_file;          /* the writer first looks whether the file is still there */
     int64_t began_us;
     struct buf dropped; /* the spools that the writer drops with this write */
 };
@@ -64,8 +65,9 @@ struct voter {
         bool owes_vote;            /* and term and vote, unless this is set */
         bool is_outdated;          /* the file must be replaced, and Raft pauses until it is */
         bool is_long;              /* it should be replaced, since there is a newer snapshot */
+        bool snapshot_failed;      /* that has failed, but the old file still takes entries */
         bool restarts_rewrite, sets_aside, has_failed;
-        int64_t again_us;
+        int64_t again_us, check_us;
         uint64_t copied, copy_end; /* the new file has the entries up to `copied` */
         uint64_t waiting_bytes;    /* of the entries that no write has taken yet */
         int64_t slowest_us, slowest_until_us;
@@ -117,12 +119,19 @@ struct voter {
     } member; /* membership.c */
 
     struct {
+        uint64_t node;   /* see voter_table_rival */
+        int64_t kept_us; /* when this voter last had no reason to give way */
+        bool stops_writes;
+    } rival; /* membership.c */
+
+    struct {
         uint64_t node; /* is getting its vote back; 0: none */
         struct quorum_check check;
     } repair; /* changes.c */
 
     struct {
         _Atomic uint64_t offered, ceiling; /* bytes of decided keys: another leader would take so many; a majority can hold so many */
+        bool has_successor;                /* for a leader that cannot write its snapshot */
         int64_t had_room_us, again_us;
         int64_t overtaken_us; /* when the others committed beyond the write in progress */
     } succession;             /* succession.c */

@@ -4,13 +4,14 @@
  * goes on meanwhile: it may vote again, replace the entries that are being written, or drop the whole log.
  *
  * After an error the file's content is unknown. The voter then leaves Raft, so that another one can lead, and tries each second to replace
- * the file by what it has in memory. */
+ * the file by what it has in memory. A file that was removed is such an error. */
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
 #define BATCH_BYTES (8U << 20)
 #define AGAIN_MS 1000
+#define CHECK_MS 1000         /* between two checks that the file is there */
 #define SLOWEST_KEPT_MS 10000 /* a slow write is remembered this long, */
 #define SLOWEST_KEPT_TIMES 4  /* plus so many times its duration */
 
@@ -21,6 +22,7 @@ static size_t batch_bytes(const struct voter *v) {
 static bool owes_batch(const struct voter *v) {
     return raft_is_ready(v) && (v->disk.owes_vote || v->disk.saved < raft_log_last(&v->raft_log));
 }
+static bool owes_check(const struct voter *v) { return raft_is_ready(v) && v->now_us >= v->disk.check_us; }
 static bool replaces(const struct voter *v) { return v->disk.is_outdated || v->disk.is_long; }
 static bool owes_rewrite(const struct voter *v) { return replaces(v) && v->now_us >= v->disk.again_us; }
 
@@ -38,7 +40,9 @@ void storage_drop_later(struct voter *v, struct spool **spool) {
     *spool = NULL;
 }
 
-bool storage_has_work(const struct voter *v) { return !v->disk.write.kind && (owes_batch(v) || owes_rewrite(v) || v->disk.dropped.len); }
+bool storage_has_work(const struct voter *v) {
+    return !v->disk.write.kind && (owes_batch(v) || owes_rewrite(v) || owes_check(v) || v->disk.dropped.len);
+}
 bool storage_is_congested(const struct voter *v) { return raft_is_ready(v) && v->disk.waiting_bytes > batch_bytes(v); }
 int64_t storage_busy_us(const struct voter *v) { return v->disk.write.kind ? v->now_us - v->disk.write.began_us : 0; }
 int64_t storage_slowest_us(const struct voter *v) { return v->now_us < v->disk.slowest_until_us ? v->disk.slowest_us : 0; }
@@ -87,8 +91,10 @@ int64_t storage_plan(struct voter *v) {
     bool appends = owes_batch(v) && (w->kind == WRITE_PART || w->kind == WRITE_END || !owes_rewrite(v));
     *w = (struct disk_write){.term = v->raft_log.term, .vote = v->raft_log.vote, .began_us = v->now_us};
     w->kind = appends ? plan_append(v) : owes_rewrite(v) ? plan_rewrite(v) : WRITE_NONE;
+    w->checks_file = w->kind <= WRITE_APPEND && owes_check(v);
+    if (w->checks_file) v->disk.check_us = v->now_us + CHECK_MS * MS;
     buf_pour(&v->disk.dropped, &w->dropped);
-    return w->kind || w->dropped.len ? v->now_us : replaces(v) ? v->disk.again_us : INT64_MAX;
+    return w->kind || w->checks_file || w->dropped.len ? v->now_us : replaces(v) ? v->disk.again_us : INT64_MAX;
 }
 
 /* --------------------------------------------------------------- performing */
@@ -124,7 +130,9 @@ static void drop_batch(struct voter *v) {
 }
 
 enum status storage_perform(struct voter *v) {
-    enum status status = perform(&v->disk.file, v->disk.write.kind, buf_bytes(&v->disk.write.batch));
+    bool is_removed = v->disk.write.checks_file && raft_log_file_is_removed(&v->disk.file);
+    if (is_removed) log_line(LOG_WARNING, "voter: %s was removed from dir; never delete it while the node runs", RAFT_LOG_FILE);
+    enum status status = is_removed ? STATUS_ERR_NOT_FOUND : perform(&v->disk.file, v->disk.write.kind, buf_bytes(&v->disk.write.batch));
     drop_batch(v);
     return status;
 }
@@ -138,9 +146,15 @@ void storage_close(struct voter *v) {
 /* --------------------------------------------------------------- completing */
 
 static void fail(struct voter *v, enum status status) {
-    v->disk.again_us = v->now_us + AGAIN_MS * MS;
+    v->disk.again_us = v->now_us + (v->disk.write.checks_file && status == STATUS_ERR_NOT_FOUND ? 0 : AGAIN_MS * MS);
     v->disk.restarts_rewrite = true;
-    if (v->disk.write.kind == WRITE_PART && !v->disk.is_outdated) return; /* the old file still serves */
+    if (v->disk.write.kind == WRITE_PART && !v->disk.is_outdated) {
+        if (!v->disk.snapshot_failed)
+            log_line(LOG_WARNING, "voter: cannot write a snapshot (%s); dir needs room for a second %s", status_text(status),
+                     RAFT_LOG_FILE);
+        v->disk.snapshot_failed = true;
+        return;
+    }
     if (!v->disk.has_failed)
         log_line(LOG_WARNING, "voter: cannot write %s (%s); this node does not vote until it can", RAFT_LOG_FILE, status_text(status));
     v->disk.has_failed = true;
@@ -149,8 +163,8 @@ static void fail(struct voter *v, enum status status) {
 }
 
 static void end_rewrite(struct voter *v) {
-    if (v->disk.has_failed) log_line(LOG_NOTICE, "voter: %s is written again", RAFT_LOG_FILE);
-    v->disk.is_outdated = v->disk.is_long = v->disk.has_failed = false;
+    if (v->disk.has_failed || v->disk.snapshot_failed) log_line(LOG_NOTICE, "voter: %s is written again", RAFT_LOG_FILE);
+    v->disk.is_outdated = v->disk.is_long = v->disk.has_failed = v->disk.snapshot_failed = false;
     if (v->raft_log.stage == RAFT_LOG_MEMBER && !v->raft.runs && !v->member.is_broken) consensus_start(v);
 }
 
@@ -173,7 +187,7 @@ static void note_duration(struct voter *v) {
 bool storage_complete(struct voter *v, enum status status) {
     const struct disk_write *w = &v->disk.write;
     bool is_routine = status == STATUS_OK && w->kind == WRITE_APPEND && !v->disk.owes_vote && !v->offer.is_there;
-    if (!w->kind) return false;
+    if (!w->kind && status == STATUS_OK) return false;
     note_duration(v);
     if (status != STATUS_OK)
         fail(v, status);

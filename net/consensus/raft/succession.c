@@ -1,5 +1,5 @@
-/* Chooses the next leader, and hands over when another voter would serve better: this one's disk hangs, its memory is full, or it has
- * `voter only`.
+/* Chooses the next leader, and hands over when another voter would serve better: this one's disk hangs or is full, its memory is full,
+ * or it has `voter only`.
  *
  * A successor must be clearly better, so equal voters never pass the leadership around. Until a full leader has handed over, it goes by
  * the successor's memory limit: as a follower it would store those writes, too. */
@@ -107,8 +107,12 @@ void succession_tick(struct voter *v) {
     note_limits(v, &membership);
     if (v->announced.capacity.limit > v->announced.summary.bytes) v->succession.had_room_us = v->now_us;
     if (!v->leadership) return;
+    unsigned room = gossip_level(v->config.gossip) >= LEVEL_FAR_LINKS ? HAS_ROOM : 0; /* lower levels do not announce it */
+    v->succession.has_successor = successor(v, &membership, IS_UP | HAS_ROOM);
     if (disk_hangs(v))
         yield(v, &membership, IS_HEALTHY, "its disk does not answer");
+    else if (v->disk.snapshot_failed)
+        yield(v, &membership, IS_HEALTHY | room, "it cannot write its snapshot");
     else if (v->now_us - v->succession.had_room_us > FULL_MS * MS)
         yield(v, &membership, IS_HEALTHY | HAS_ROOM, "it has reached maxmemory");
     else if (v->config.voter_only)

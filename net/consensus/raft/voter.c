@@ -16,10 +16,27 @@ void voter_lock(struct voter *v) {
 
 /* ------------------------------------------------------------------ the log */
 
+static const char *refusal_of(const struct voter *v) {
+    if (v->rival.stops_writes)
+        return "TRYAGAIN two sets of voters began apart; send ANNEAL VOTER RECOVER to the leader whose decided keys must stay";
+    if (v->disk.snapshot_failed && !v->succession.has_successor)
+        return "MISCONF the leader of the voters cannot write a snapshot of the decided keys; free disk space in its dir";
+    return NULL;
+}
+
 static struct voter_view view_of(const struct voter *v) {
     const struct raft_log *l = &v->raft_log;
     uint64_t leadership = v->member.is_broken ? 0 : v->leadership;
-    return (struct voter_view){v->epoch, leadership, l->lineage, l->before, v->commit, l->snapshot.index, snapshot_is_wanted(v), l->bytes};
+    return (struct voter_view){v->epoch,
+                               leadership,
+                               l->lineage,
+                               l->before,
+                               v->commit,
+                               l->snapshot.index,
+                               snapshot_is_wanted(v),
+                               l->bytes,
+                               .refusal = refusal_of(v),
+                               .disk_fails = v->disk.has_failed || v->disk.snapshot_failed};
 }
 
 struct voter_view voter_look(struct voter *v) {
@@ -145,6 +162,7 @@ static void announce(struct voter *v) {
     b.trip_ms = v->trip_ms;
     b.sync_ms = own_sync_ms(v);
     b.capacity = v->announced.capacity;
+    if (v->disk.snapshot_failed) b.capacity.offered = 0;
     b.is_voter_only = v->config.voter_only;
     b.options = voter_table_options(v->config.voter_table);
     b.rule_index = l->stage == RAFT_LOG_MEMBER ? v->announced.rule_index : 0;

@@ -25,6 +25,7 @@ struct voter_config {
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
     bool voter_only;          /* the node holds no merged keys */
     struct waker writer;
+    bool has_backup; /* leaders upload to an object store */
 };
 #define VOTER_LOG_BYTES (8U << 20)
 #define VOTER_PIECE_BYTES (256U << 10)
@@ -45,7 +46,9 @@ struct voter_view {
     uint64_t before, commit; /* the entries after `before` are here; those up to `commit` will never change */
     uint64_t snapshot;       /* its index */
     bool wants_snapshot;
-    uint64_t log_bytes; /* after the snapshot */
+    uint64_t log_bytes;  /* after the snapshot */
+    const char *refusal; /* a leader's error for writes, or NULL */
+    bool disk_fails;     /* it cannot write its Raft log or its snapshot */
 };
 struct voter_view voter_look(struct voter *v);
 

@@ -14,6 +14,7 @@ struct voter_table {
     struct announcements last;
     struct voter_announcement leader; /* the last announcement of a leader */
     struct announced led;             /* its sender and time; node 0 once it has stepped down */
+    struct voter_announcement own;    /* last_index 0: this node has no Raft log */
     struct lineage lineage;
     int64_t observed_us;
     struct buf own_rule, logged_rule;
@@ -104,7 +105,7 @@ uint64_t voter_table_rule_number(struct voter_table *t, struct lineage lineage) 
 
 /* ------------------------------------------------------------ announcements */
 
-void voter_table_announce(struct voter_table *t, const struct voter_announcement *own, struct bytes rule) {
+static void send_announcement(struct voter_table *t, const struct voter_announcement *own, struct bytes rule) {
     const uint64_t numbers[] = {own->term, own->leadership, own->last_index, own->last_term, own->options, own->rule_index};
     struct buf out = {0};
     size_t databases = DATABASES_MAX;
@@ -138,6 +139,13 @@ void voter_table_announce(struct voter_table *t, const struct voter_announcement
     }
     gossip_announce(t->config.gossip, TOPIC_VOTERS, buf_bytes(&out));
     buf_fini(&out);
+}
+
+void voter_table_announce(struct voter_table *t, const struct voter_announcement *own, struct bytes rule) {
+    pthread_mutex_lock(&t->lock);
+    t->own = *own;
+    pthread_mutex_unlock(&t->lock);
+    send_announcement(t, own, rule);
 }
 
 static bool read_announcement(struct bytes bytes, struct voter_announcement *out, struct bytes *rule) {
@@ -178,11 +186,25 @@ static void remember(struct voter_table *t, uint64_t node, const struct voter_an
     if (t->last.count < GOSSIP_LINKS || announcements_find(&t->last, node)) announcements_put(&t->last, node, now_us(t), a, sizeof *a);
 }
 
+static bool is_rival(const struct voter_table *t, const struct voter_announcement *a) {
+    if (a->role != VOTER_LEADER || !t->own.last_index || lineage_is_same(a->lineage, t->own.lineage)) return false;
+    return !voter_replaces(a, t->own.lineage) && !voter_replaces(&t->own, a->lineage);
+}
+
+/* A silent leader may come back, so a lineage that was founded later never takes its clients. */
+static bool follows(const struct voter_table *t, const struct voter_announcement *is) {
+    const struct voter_announcement *was = &t->leader;
+    if (is_rival(t, is) || voter_replaces(was, is->lineage)) return false;
+    if (lineage_is_same(was->lineage, is->lineage)) return is->term >= was->term;
+    if (!was->lineage.id || voter_replaces(is, was->lineage)) return true;
+    return lineage_is_younger(was->lineage, is->lineage) && !is_fresh(t, &t->led);
+}
+
 /* Returns true if it is another leader, or another leadership. */
 static bool note_leader(struct voter_table *t, uint64_t node, const struct voter_announcement *is) {
     const struct voter_announcement *was = &t->leader;
     bool is_same_lineage = lineage_is_same(was->lineage, is->lineage);
-    if (is_same_lineage ? is->term < was->term : lineage_is_younger(was->lineage, is->lineage)) return false;
+    if (!follows(t, is)) return false;
     bool is_new = !is_same_lineage || is->term != was->term || is->leadership != was->leadership || node != t->led.node;
     t->leader = *is;
     t->led = (struct announced){node, now_us(t), NULL};
@@ -194,7 +216,7 @@ static bool note_leader(struct voter_table *t, uint64_t node, const struct voter
 static void announce_lineage(struct voter_table *t) {
     if (!t->lineage.id || t->config.is_voter || now_us(t) - t->observed_us < VOTER_ANNOUNCE_EVERY_MS * MS / 2) return;
     t->observed_us = now_us(t);
-    voter_table_announce(t, &(struct voter_announcement){.role = VOTER_OBSERVER, .lineage = t->lineage}, (struct bytes){0});
+    send_announcement(t, &(struct voter_announcement){.role = VOTER_OBSERVER, .lineage = t->lineage}, (struct bytes){0});
 }
 
 static void on_announcement(void *arg, uint64_t node, struct bytes bytes) {
@@ -239,6 +261,18 @@ bool voter_table_leader(struct voter_table *t, uint64_t *node, struct voter_anno
         if (lineage_is_same(content_at(t, i)->lineage, t->lineage)) *out = *content_at(t, i);
     pthread_mutex_unlock(&t->lock);
     return leads;
+}
+
+uint64_t voter_table_rival(struct voter_table *t, struct voter_announcement *out) {
+    uint64_t node = 0;
+    pthread_mutex_lock(&t->lock);
+    for (size_t i = 0; i < t->last.count && !node; i++) {
+        if (!is_rival(t, content_at(t, i)) || !is_fresh(t, &t->last.at[i])) continue;
+        node = t->last.at[i].node;
+        *out = *content_at(t, i);
+    }
+    pthread_mutex_unlock(&t->lock);
+    return node;
 }
 
 size_t voter_table_nodes(struct voter_table *t, uint64_t nodes[GOSSIP_LINKS]) {

@@ -52,6 +52,12 @@ struct voter_announcement {
     bool is_voter_only;
 };
 
+/* Only ANNEAL VOTER RECOVER replaces a lineage. Its id is then even. Up to release 0.3.0, it was the Raft id of the recovering voter. */
+static inline bool lineage_is_recovered(struct lineage lineage) { return lineage.id && lineage.id % 2 == 0; }
+static inline bool voter_replaces(const struct voter_announcement *a, struct lineage other) {
+    return lineage_is_younger(a->lineage, other) && (lineage_is_recovered(a->lineage) || membership_find(&a->membership, a->lineage.id));
+}
+
 struct voter_table_config {
     struct gossip *gossip;
     struct clock_port clock;
@@ -80,10 +86,12 @@ bool voter_table_get(struct voter_table *t, uint64_t node, struct voter_announce
 bool voter_table_leader(struct voter_table *t, uint64_t *node, struct voter_announcement *out);
 bool voter_table_member(struct voter_table *t, const struct raft_member *m,
                         struct voter_announcement *out); /* also false without its log */
+/* A rival leads another lineage than this voter's, and neither replaces the other. Returns its node, or 0. */
+uint64_t voter_table_rival(struct voter_table *t, struct voter_announcement *out);
 /* Stores the reachable nodes, in the order of their ids, and returns how many. */
 size_t voter_table_nodes(struct voter_table *t, uint64_t nodes[GOSSIP_LINKS]);
 unsigned voter_table_trip_ms(struct voter_table *t);       /* the longest round trip that a reachable voter or the last leader announces */
 unsigned voter_table_sync_ms(struct voter_table *t);       /* the sync_ms within which a majority stays; 0: no majority is reachable */
-struct lineage voter_table_lineage(struct voter_table *t); /* the youngest that has had a leader, or else any that has begun */
+struct lineage voter_table_lineage(struct voter_table *t); /* that of the last leader, or else any that has begun */
 
 #endif
