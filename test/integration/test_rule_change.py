@@ -6,8 +6,8 @@ import threading
 import pytest
 import redis
 from groups import PATIENT, client, grouped, key_in, serve
-from servers import until
-from voters import leader_of, retried, settled, status, voting
+from servers import Cluster, until
+from voters import ONE_VOTER, leader_of, node_of, retried, settled, status, voting
 
 pytestmark = pytest.mark.long
 LOCKS = ["--decided-keys", "lock:"]
@@ -109,6 +109,22 @@ def test_a_change_waits_for_a_member_with_unsent_writes():
             clients[0].get("job:old")
         cluster.start(1)
         assert retried(clients[0].mget, "job:old", "job:new") == [None, "1"]
+
+
+@pytest.mark.parametrize("remembers_members", ["yes", "no"])
+def test_a_change_waits_for_the_only_member_with_keys(remembers_members):
+    with Cluster(2, *LOCKS, *PATIENT, own={0: [*ONE_VOTER, "--appendonly", remembers_members], 1: ["--appendonly", "yes"]}) as cluster:
+        voter, other = clients = [client(cluster, i) for i in range(2)]
+        settled(clients, 1)
+        assert retried(voter.set, "lock:a", 1)
+        obstacle = f"{node_of(other)} is unreachable" if remembers_members == "yes" else "no address of join has answered"
+        cluster.nodes[0].kill()
+        other.set("job:a", 1)
+        cluster.nodes[1].kill()
+        cluster.start(0, "--decided-keys", "lock: job:")
+        until(lambda: obstacle in cluster.nodes[0].output())
+        cluster.start(1)
+        assert retried(voter.get, "job:a") == "1"
 
 
 def test_a_full_group_leaves_the_keys_at_the_voters():

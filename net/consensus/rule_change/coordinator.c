@@ -38,7 +38,6 @@ struct rule_coordinator {
     struct log_progress log;
     int64_t now_us, began_us, resume_us, pause_us, report_us;
     /* Why the last attempt for `next` has failed. */
-    bool needs_all;
     struct demand refused; /* it did not fit */
     int64_t refused_until_us;
     struct buf logged_obstacle;
@@ -120,7 +119,7 @@ static void commit(struct rule_coordinator *c) {
              (int)c->next.len, c->next.len ? (const char *)c->next.data : "", (unsigned long long)pulled_keys(c),
              (unsigned long long)c->pushed_keys);
     buf_set(&c->current, buf_bytes(&c->next));
-    c->is_first = c->needs_all = false;
+    c->is_first = false;
     c->pause_us = 0;
     c->logged_obstacle.len = 0;
     end_attempt(c, c->has_pulled ? RULE_SWEEPING : c->has_pushed ? RULE_CLEARING : RULE_SETTLED);
@@ -134,7 +133,6 @@ static void give_up(struct rule_coordinator *c) {
                  sweeps(c) ? "old copies of decided keys stay in memory" : "the decided databases and keys stay as they are",
                  c->members.obstacle);
     buf_set(&c->logged_obstacle, bytes_str(c->members.obstacle));
-    c->needs_all |= c->members.missing && !sweeps(c) && c->stage > CLEARING;
     c->pause_us = min_i64(2 * c->pause_us + RETRY_MS * MS, (has_walked ? RETRY_MS_MOST : RETRY_MS_CHEAP) * MS);
     c->resume_us = c->now_us + c->pause_us;
     bool was_cleared = sweeps(c);
@@ -162,7 +160,6 @@ static bool read_options(struct rule_coordinator *c) {
     bool is_new = !bytes_equal(buf_bytes(&text), buf_bytes(&c->next));
     if (is_new) {
         buf_set(&c->next, buf_bytes(&text));
-        c->needs_all = false;
         c->logged_obstacle.len = 0;
         c->refused_until_us = c->resume_us = c->pause_us = 0;
     }
@@ -199,6 +196,12 @@ static bool reaches_all_groups(struct rule_coordinator *c) {
     return true;
 }
 
+/* An absent member may have keys that the new rule would hide. An operator who has recovered without any rule has given up waiting. */
+static bool has_all_members(struct rule_coordinator *c) {
+    if (sweeps(c) || (c->is_first && lineage_is_recovered(c->config.lineage))) return true;
+    return rule_members_are_complete(&c->members);
+}
+
 static bool begin(struct rule_coordinator *c) {
     struct buf text = {0};
     c->has_pulled = c->has_pushed = false;
@@ -208,7 +211,7 @@ static bool begin(struct rule_coordinator *c) {
     if (!sweeps(c) && bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current))) return commit(c), true;
     if (!reaches_all_groups(c)) return false;
     rule_members_connect(&c->members, !c->has_level);
-    if (c->needs_all && !sweeps(c) && !rule_members_are_complete(&c->members)) return false;
+    if (!has_all_members(c)) return false;
     lineage_pack(&text, c->config.lineage);
     write_state(c, sweeps(c) ? RULE_SWEEPING : RULE_COPYING, &text);
     rule_members_ask_all(&c->members, RULE_JOIN, c->has_level, buf_bytes(&text));
@@ -235,16 +238,10 @@ static bool fits(struct rule_coordinator *c) {
         "the keys to move take over half of maxmemory, or more than the voters have free; raise it on all voters, or decide fewer keys");
 }
 
-/* A member that is away may have later writes to the keys. Only a change that finds no key goes on without it. */
-static bool may_move_keys(struct rule_coordinator *c) {
-    c->needs_all = true;
-    return rule_members_are_complete(&c->members) && fits(c);
-}
-
 static bool fence(struct rule_coordinator *c) {
-    if (!rule_members_choose_delegates(&c->members)) return false;
+    if (!rule_members_choose_delegates(&c->members) || !has_all_members(c)) return false;
     RULE_MEMBERS_EACH (m, &c->members)
-        if (!sweeps(c) && (m->warm_bytes || c->needs_all) && !may_move_keys(c)) return false;
+        if (!sweeps(c) && m->warm_bytes && !fits(c)) return false;
     if (!sweeps(c)) log_phase(c, RULE_COPYING);
     rule_members_ask_all(&c->members, RULE_FENCE, c->has_level ? c->config.replica->rule_number : 0, (struct bytes){0});
     enter(c, FENCING);
@@ -311,7 +308,7 @@ static void next_delegate(struct rule_coordinator *c) {
 
 static bool take_batch(void *coordinator, struct bytes batch) {
     struct rule_coordinator *c = coordinator;
-    if (!may_move_keys(c)) return false;
+    if (!fits(c)) return false;
     c->has_pulled = true;
     return (c->stage == PULLING && rule_keys_write(decided_node(c), NULL, batch, &(size_t){0}) == RULE_KEYS_DONE) ||
            rule_members_fail(&c->members, 0, "this node cannot write a key: it lacks memory, or its release does not know the type");
@@ -331,7 +328,7 @@ static bool push(struct rule_coordinator *c) {
     if (!has_more || c->delegate->unanswered >= BATCHES_AT_ONCE) return true;
     bool is_ok = walk(c, RULE_PACK, &c->delegate->slots, &batch) != RULE_KEYS_UNREADABLE ||
                  rule_members_fail(&c->members, 0, "a decided key has a type that this release does not know");
-    if (is_ok && batch.len) is_ok = may_move_keys(c);
+    if (is_ok && batch.len) is_ok = fits(c);
     if (is_ok && batch.len) rule_members_ask(&c->members, c->delegate, RULE_PUSH, 0, buf_bytes(&batch));
     c->has_pushed |= is_ok && batch.len;
     c->pushed_keys += c->keys.keys - keys;

@@ -12,7 +12,11 @@ bool rule_members_fail(struct rule_members *all, uint64_t node, const char *what
     return false;
 }
 
+/* A node that stores no merged keys forgets its members when it restarts. */
 bool rule_members_are_complete(struct rule_members *all) {
+    struct join_state join = gossip_join_state(all->mail.gossip);
+    if (join.given && !join.answered && all->count == 1 && gossip_roll(all->mail.gossip, NULL, 0) == 1)
+        return rule_members_fail(all, 0, "no address of join has answered, so the members are not known; start them, or correct join");
     return !all->missing || rule_members_fail(all, all->missing, "is unreachable or starting; if it is lost for good, send ANNEAL FORGET");
 }
 
