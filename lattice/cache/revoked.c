@@ -9,6 +9,7 @@
 #define KEY_BYTES 20u   /* of a revocation's key, besides its name */
 #define SLOTS_BYTES 24u /* in two tables */
 #define LONG_NAME_BYTES 1024u
+#define IMPORT_BACKDATE_MS (INT64_C(365) * 86400 * 1000)
 
 struct lift {
     uint64_t own_hash;
@@ -298,9 +299,12 @@ enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, u
     return known ? REVOCABLE : REVOKED_TOO_MANY_UNKNOWN;
 }
 
+static int64_t backdated_ms(int64_t now_ms) { return now_ms > IMPORT_BACKDATE_MS ? now_ms - IMPORT_BACKDATE_MS : 1; }
+
 /* A revocation keeps its first owner, whose quota has admitted it. Only an import loses it, since it may lift its own. */
 static uint64_t new_stamp(const struct revocation *before, unsigned owner, int64_t now_ms) {
-    int64_t made_ms = before && before->lift && before->lift->cancels_ms >= now_ms ? before->lift->cancels_ms + 1 : now_ms;
+    int64_t made_ms = owner == OWNER_IMPORT ? backdated_ms(now_ms) : now_ms;
+    if (before && before->lift && before->lift->cancels_ms >= made_ms) made_ms = before->lift->cancels_ms + 1;
     unsigned first = before && before->stamp ? owner_of_clock(before->stamp) : owner;
     bool takes_over = first == OWNER_IMPORT && owner != first;
     if (takes_over && made_ms <= clock_ms(before->stamp)) made_ms = clock_ms(before->stamp) + 1;
@@ -342,18 +346,25 @@ void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_
 
 /* ---------------------------------------------------------------------- lifts */
 
-bool shard_unrevoke(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+static bool write_lift(struct shard *shard, struct key_ref ref, int64_t made_ms, int64_t now_ms) {
     shard_assert_held(shard);
     struct buf own = {0}, name = {0};
     const struct revocation *one = revoked_find(shard, ref.hash);
     if (!one || !one->stamp || one->until_ms <= now_ms) return false;
     struct key_ref lift = name_revocation(shard, name_revocation(shard, ref.name, &own).name, &name);
-    int64_t cancels_ms = clock_ms(one->stamp) > now_ms ? clock_ms(one->stamp) : now_ms;
+    int64_t cancels_ms = clock_ms(one->stamp) > made_ms ? clock_ms(one->stamp) : made_ms;
     write_beside(shard, lift, (struct said){.until_ms = now_ms, .stamp = (uint64_t)cancels_ms << 16}, now_ms);
     remove_cancelled(shard, follow(shard, shard_key_by_ref(shard, lift)), now_ms);
     buf_fini(&own);
     buf_fini(&name);
     return true;
+}
+
+bool shard_unrevoke(struct shard *shard, struct key_ref ref, int64_t now_ms) { return write_lift(shard, ref, now_ms, now_ms); }
+
+void shard_unrevoke_imported(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    const struct revocation *one = revoked_find(shard, ref.hash);
+    if (one && owner_of_clock(one->stamp) == OWNER_IMPORT) write_lift(shard, ref, backdated_ms(now_ms), now_ms);
 }
 
 void shard_repeat_lift(struct shard *shard, uint64_t key_hash, int64_t now_ms) {

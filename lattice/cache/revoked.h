@@ -12,6 +12,8 @@
  *   its stamp      is the clock of that expiry: the millisecond in which it was made, and its owner (quotas.h). Copies keep the stamp.
  *   a lift         ends a revocation early (UNREVOKE). It is such an expiry, too, with the head twice. Its time is the new end, and it cancels
  *                  the revocations that were made until its clock. So a late copy changes nothing, and a later REVOKE counts.
+ *   an import      backdates its stamps and lifts by a year. So its lifts cancel no client's revocation, not even one that is still on its way,
+ *                  and the client owns a key that both have revoked.
  *
  * DEL removes the value only. FLUSHALL removes every write that its node has seen, and so writes the revocations again.
  *
@@ -69,6 +71,7 @@ static inline bool revoked_concerns(const struct revoked *r, struct bytes name) 
 void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_ms, uint64_t stamp, int64_t now_ms);
 /* Ends the key's revocation now. False: it has none. All members must know LEVEL_FAR_LINKS. */
 bool shard_unrevoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
+void shard_unrevoke_imported(struct shard *shard, struct key_ref ref, int64_t now_ms); /* only what an import has revoked */
 /* Call it before a client writes the key. A node that got the write before it has heard of the key's lift would remove it. */
 void shard_repeat_lift(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 /* Call it when stored data are loaded. They may have a revocation and its removal, but not the lift in between. */

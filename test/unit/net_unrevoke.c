@@ -193,6 +193,21 @@ TEST(a_copy_of_an_ended_revocation_does_not_count_but_a_new_logout_does) {
     close_all();
 }
 
+TEST(an_import_lifts_its_own_revocation_and_no_concurrent_one_of_a_client) {
+    open_all(RULES, RULES);
+    c->cut_off = true;
+    ask(c, "DEL sess:met sess:late");
+    live_s(1);
+    a->session->import_mode = IMPORT_FINAL;
+    says(a, "DEL sess:met sess:late sess:own\nMSET sess:late v sess:own v", ":0\r\n" DONE);
+    c->cut_off = false;
+    live_s(8);
+    says(a, "SET sess:met v\nDEL sess:own\nSET sess:own w", "-REVOKED~:1\r\n" DONE);
+    a->session->import_mode = IMPORT_NOT;
+    all_say("GET sess:late\nSET sess:late v\nSET sess:met v\nGET sess:own", NIL NIL NIL "$1\r\nw\r\n");
+    close_all();
+}
+
 TEST(a_write_from_before_the_end_stays_void) {
     open_all(RULES, RULES);
     c->cut_off = true;
@@ -272,6 +287,7 @@ int main(void) {
         cmocka_unit_test(ending_gives_the_quota_back_at_once_and_the_memory_later),
         cmocka_unit_test(in_one_millisecond_the_last_command_counts),
         cmocka_unit_test(a_copy_of_an_ended_revocation_does_not_count_but_a_new_logout_does),
+        cmocka_unit_test(an_import_lifts_its_own_revocation_and_no_concurrent_one_of_a_client),
         cmocka_unit_test(a_write_from_before_the_end_stays_void),
         cmocka_unit_test(a_write_after_the_end_survives_on_a_node_that_hears_its_writer_first),
         cmocka_unit_test(stored_data_that_skip_the_end_of_a_revocation_keep_the_later_write),

@@ -93,16 +93,16 @@ bool place_refuses_write(const struct call *call, const struct place *place) {
     if (!place_is_revoked(call, place)) return false;
     if (!call->session) return true;
     atomic_fetch_add_explicit(&host_front(call->session->host)->revoked_writes, 1, memory_order_relaxed);
-    sign_revoked_write(call, database_shown(place->ref.name), (int64_t)(revoked_find(place->shard, place->ref.hash)->stamp >> 16));
+    uint64_t stamp = revoked_find(place->shard, place->ref.hash)->stamp; /* an import's does not tell the time */
+    if (owner_of_clock(stamp) != OWNER_IMPORT) sign_revoked_write(call, database_shown(place->ref.name), (int64_t)(stamp >> 16));
     return true;
 }
 
 /* The source of an import may write a key again that it has deleted. A logout by a client holds, and the import counts the error. */
 static bool admits_import(struct call *call, const struct place *place) {
     if (!place_is_revoked(call, place)) return true;
-    bool is_own = owner_of_clock(revoked_find(place->shard, place->ref.hash)->stamp) == OWNER_IMPORT;
-    if (is_own && gossip_level(host_front(call->session->host)->node->gossip) >= LEVEL_FAR_LINKS)
-        shard_unrevoke(place->shard, place->ref, call->now_ms);
+    if (gossip_level(host_front(call->session->host)->node->gossip) >= LEVEL_FAR_LINKS)
+        shard_unrevoke_imported(place->shard, place->ref, call->now_ms);
     return !place_is_revoked(call, place) || call_fail(call, "REVOKED the key is revoked here; see REVOCATIONS");
 }
 
