@@ -62,7 +62,7 @@ net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server net/commands/engine/renames.h
 net/memcached: core net/clients net/commands/ net/server
 net/import: core net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/slots.h
-net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/clients/host.h gossip/replication/file_loads.h
+net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/route.h net/clients/host.h gossip/replication/file_loads.h
 net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/slots.h net/import net/reply.h
 net/peers: core net/node/
 net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/leaf/

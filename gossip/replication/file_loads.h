@@ -1,14 +1,18 @@
 /* Digests say whether a node loads Redis's files, or keeps its clients waiting for a member that does (net/import/files/peers_posix.h).
- * Releases up to 0.2.0 ignore that. Any thread; both functions take the lock of gossip. */
+ * Releases up to 0.2.0 ignore that. Any thread; all functions take the lock of gossip. */
 #ifndef ANNEAL_GOSSIP_REPLICATION_FILE_LOADS_H
 #define ANNEAL_GOSSIP_REPLICATION_FILE_LOADS_H
 
-#include <stdbool.h>
+#include "core/bytes.h"
 
 enum file_load { FILE_LOAD_NONE, FILE_LOAD_RUNS, FILE_LOAD_AWAITED };
 
 struct gossip;
 void gossip_tell_file_load(struct gossip *g, enum file_load state);
 bool gossip_peer_tells_file_load(struct gossip *g, enum file_load state); /* one that is not down */
+/* Returns the node whose load is unfinished, or 0. `last` is the previous result. It stays until that node says otherwise or is gone. */
+uint64_t gossip_follow_loader(struct gossip *g, uint64_t last);
+/* Appends for which load this node waits, and what an operator can do. False: it knows of none. */
+bool gossip_describe_file_load(struct gossip *g, struct buf *out);
 
 #endif

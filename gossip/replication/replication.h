@@ -220,6 +220,7 @@ struct replication {
         int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest */
         uint64_t arrived, lacks, ghosts_least; /* at the last look */
         uint8_t file_load;                     /* file_loads.h */
+        uint64_t loader;                       /* see gossip_follow_loader */
     } copying;
     struct one_way {                     /* one_way.c */
         char blamed[GOSSIP_ADDRESS_MAX]; /* the silent peer that made this node unfit */

@@ -215,6 +215,7 @@ static void join(struct app *a, struct load_peers *peers) {
     accounts_follow_cluster(&a->host, true);
     write_guards_count_peers(&a->host);
     doctor_tick(&a->host);
+    if (peers->is_stopped) return; /* it may lack keys */
     atomic_store(&a->host.loading, false);
     atomic_store(&a->host.joining, false);
 }

@@ -63,7 +63,7 @@ class Moved(Cluster):
 
     def refusal(self, *options):
         ended = subprocess.run([SERVER, "--dir", self.folder, "--port", str(self.ports[0]), "--gossip-port", str(self.gossip[0]),
-                                "--join", f"127.0.0.1:{self.gossip[-1]}", "--new-cluster-ms", "0", *self.options, *options],
+                                "--join", f"127.0.0.1:{self.gossip[:2][-1]}", "--new-cluster-ms", "0", *self.options, *options],
                                capture_output=True, text=True, timeout=120)
         assert ended.returncode == 1, ended.stderr
         return ended.stderr
@@ -271,18 +271,46 @@ def test_a_kill_during_the_load_or_after_it_loses_no_key(tmp_path, keeper, when)
         assert not (cluster.folder / "anneal-loading").exists()
 
 
-def test_a_resumed_load_keeps_what_clients_of_a_peer_have_done_meanwhile():
+@contextlib.contextmanager
+def half_loaded():
+    """Node 0 has failed during its load, and node 1 has a part of the keys. Node 2 is not started."""
     files = aof(snapshot(), commands(*(f"rpush l{i} {'x' * 1000}" for i in range(8000))))
-    with Moved(files, *LOGS, nodes=2) as cluster:
-        node, peer = cluster.clients
+    with Moved(files, *LOGS, nodes=3) as cluster:
         cluster.start(1, "--join-patience-ms", "0")
         assert "OOM" in cluster.refusal("--maxmemory", "5mb", "--maxmemory-policy", "noeviction")
+        yield cluster, (cluster.folder / "node-id").read_text().split()[0]
+
+
+def test_peers_take_no_delete_until_a_load_that_was_cut_off_has_finished():
+    with half_loaded() as (cluster, loader):
+        def logout(i):
+            return Connection(cluster.ports[i]).ask(b"del", b"l7999").decode()
+
+        assert re.match(f"LOADING node {loader} .* ANNEAL FORGET {loader}", logout(1))
+        assert "was cut off, and they or the options" in cluster.refusal("--appendonly", "no")
+        cluster.nodes[1].stop()
+        cluster.start(1, "--join-patience-ms", "0", loaded=False)
+        until(lambda: loader in logout(1))
+        cluster.start(2, loaded=False)
+        until(lambda: "clients get LOADING" in cluster.nodes[2].output())
+        assert "waits for a load" in logout(2)
+        cluster.start(0)
+        until(lambda: all(node.has_loaded() for node in cluster.nodes))
+        assert (logout(1), run(cluster.clients[1], "dbsize")) == (":1", 7999)
+        assert not list(pathlib.Path(cluster.dir).glob("*/anneal-load*"))
+
+
+def test_a_resumed_load_keeps_what_clients_have_done_after_its_node_was_forgotten():
+    with half_loaded() as (cluster, loader):
+        node, peer, _ = cluster.clients
+        until(lambda: " is down" in cluster.nodes[1].output())
+        assert not cluster.nodes[1].has_loaded()
+        run(peer, f"anneal forget {loader}")
         until(lambda: cluster.nodes[1].has_loaded() and run(peer, "dbsize") > 2)
         deleted, changed, *_ = keys(peer).split()
         run(peer, f"del {deleted}", f"lset {changed} 0 new")
-        assert "was cut off, and they or the options" in cluster.refusal("--appendonly", "no")
         cluster.start(0)
-        agree(cluster.clients)
+        agree([node, peer])
         assert (run(node, f"exists {deleted}"), run(node, f"lrange {changed} 0 -1")) == (0, [b"new"])
         assert node.eval("local n = 0 for i = 0, 7999 do n = n + redis.call('llen', 'l' .. i) end return n", 0) == 7999
 
@@ -339,6 +367,25 @@ def test_an_old_file_brings_no_job_back_into_a_cluster_with_only_decided_keys():
         cluster.start(0)
         assert ask(b"mget", b"q:new", b"q:done") == [b"new", None]
         assert "dump.rdb is not loaded" in cluster.nodes[0].output()
+
+
+def test_an_old_file_brings_no_job_back_before_the_voters_have_a_leader():
+    with Moved({}, "--decided-keys", "q:", "--voters", "3", "--voter", "yes", nodes=3) as cluster:
+        cluster.up()
+        until(lambda: Connection(cluster.ports[0]).ask(b"set", b"q:new", b"new") == b"+OK")
+        for node in cluster.nodes:
+            node.kill()
+        write(cluster.folder, {"dump.rdb": snapshot("q:done")})
+        cluster.up("--decided-election-ms", "3000")
+        assert "dump.rdb is not loaded" in cluster.nodes[0].output()
+
+
+@pytest.mark.parametrize("name", ["dump.rdb", "dump.rdb.seen", "appendonlydir"])
+def test_a_link_to_a_missing_volume_is_not_taken_for_no_file(name):
+    with Moved({"dump.rdb": snapshot("a")}, *LOGS) as cluster:
+        (cluster.folder / name).unlink(missing_ok=True)
+        (cluster.folder / name).symlink_to("unmounted/file")
+        assert re.search(f"cannot load .*{name}.*No such file", cluster.refusal())
 
 
 def test_a_logout_at_a_peer_is_not_undone_by_the_load():

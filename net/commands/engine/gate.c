@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/hot.h"
+#include "gossip/replication/file_loads.h"
 #include "gossip/replication/joining.h"
 #include "gossip/services/holders.h"
 #include "net/clients/events.h"
@@ -85,11 +86,16 @@ static INLINED enum verdict admit_listener(struct call *call, unsigned flags) {
 }
 
 static OUTLINED enum verdict refuse_joining(struct call *call) {
-    struct first_copy copy = gossip_first_copy(call->session->host->node->gossip);
-    char text[200];
-    snprintf(text, sizeof text, "LOADING this node has just started, and is still getting data from the others%s%s", *copy.text ? ": " : "",
-             copy.text);
-    return gate_refuse(call, text);
+    struct gossip *g = call->session->host->node->gossip;
+    struct first_copy copy = gossip_first_copy(g);
+    struct buf text = {0};
+    buf_put_str(&text, "LOADING ");
+    if (!gossip_describe_file_load(g, &text))
+        buf_printf(&text, "this node has just started, and is still getting data from the others%s%s", *copy.text ? ": " : "", copy.text);
+    buf_put_byte(&text, 0);
+    enum verdict verdict = gate_refuse(call, (const char *)text.data);
+    buf_fini(&text);
+    return verdict;
 }
 
 static INLINED enum verdict admit_loaded(struct call *call, unsigned flags) {

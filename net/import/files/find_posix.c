@@ -30,10 +30,10 @@ static char *path_in(const char *folder, const char *name, const char *suffix) {
     return (char *)path.data;
 }
 
-/* A file in a folder that this process may not enter must not count as absent. */
+/* A file in a folder that this process may not enter must not count as absent, nor a link to a volume that is not mounted. */
 static bool may_exist(const char *folder, const char *name, const char *suffix) {
     char *path = path_in(folder, name, suffix);
-    bool found = *name && (access(path, F_OK) == 0 || (errno != ENOENT && errno != ENOTDIR));
+    bool found = *name && (lstat(path, &(struct stat){0}) == 0 || (errno != ENOENT && errno != ENOTDIR));
     mem_free(path);
     return found;
 }
@@ -66,10 +66,20 @@ static struct redis_files open_single(const char *dir, const char *name) {
     return files;
 }
 
+/* Files whose marker cannot be read may have been loaded before. */
+static void find_marker(struct redis_files *files, const char *dir, const char *name) {
+    struct buf text = {0};
+    files->marker_path = path_in(dir, name, ".seen");
+    if (!files->path || files->error.len || !may_exist(dir, name, ".seen")) return;
+    if (os_read_file(files->marker_path, MANIFEST_BYTES_MAX, &text, &files->error) != STATUS_OK)
+        buf_put_str(&files->error, ". Make it readable, or remove Redis's files if they were loaded");
+    buf_fini(&text);
+}
+
 struct redis_files redis_files_open_dump(const struct config *config) {
     char *dir = text_of(config, OPTION_DIR), *name = text_of(config, OPTION_DBFILENAME);
     struct redis_files files = open_single(dir, name);
-    files.marker_path = path_in(dir, name, ".seen");
+    find_marker(&files, dir, name);
     mem_free(dir);
     mem_free(name);
     return files;
@@ -94,6 +104,11 @@ static struct redis_files open_listed(const char *dir, const char *folder, const
 static struct redis_files find_unlisted(const char *folder, const char *name) {
     struct redis_files files = {0};
     DIR *list = opendir(folder);
+    int error = errno;
+    if (!list && error != ENOTDIR && lstat(folder, &(struct stat){0}) == 0) {
+        files.path = path_in(folder, name, ".manifest");
+        buf_printf(&files.error, "its folder cannot be read: %s", strerror(error));
+    }
     for (const struct dirent *entry; list && !files.path && (entry = readdir(list));) {
         if (text_has(bytes_str(entry->d_name), ".manifest")) {
             log_line(LOG_WARNING, "%s/%s is not loaded: appendfilename is \"%s\"", folder, entry->d_name, name);
@@ -112,7 +127,7 @@ struct redis_files redis_files_open_aof(const struct config *config) {
     struct redis_files files = may_exist(folder, name, ".manifest") ? open_listed(dir, folder, name) : open_single(dir, name);
     if (!files.path) files = find_unlisted(folder, name);
     files.is_aof = true;
-    files.marker_path = path_in(dir, name, ".seen");
+    find_marker(&files, dir, name);
     mem_free(dir);
     mem_free(name);
     mem_free(folder_name);

@@ -10,6 +10,7 @@
  * The marker is written when the keys are durable, and before a client is served. Until then a start resumes the load (resume_posix.h). */
 #include <stdio.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "core/clock_posix.h"
 #include "core/log.h"
@@ -113,6 +114,7 @@ static bool is_marked(const struct redis_files *files, const char *state) {
 static void mark_seen(const struct redis_files *files) {
     char text[MARKER_BYTES];
     struct buf error = {0};
+    if (files->error.len && access(files->marker_path, F_OK) == 0) return; /* unreadable files may be the marked ones */
     if (files->path && !is_marked(files, SEEN) && os_write_file(files->marker_path, marker_text(files, SEEN, text), &error) != STATUS_OK)
         log_line(LOG_WARNING, "%.*s: remove %s, or a later start may load it", (int)error.len, (char *)error.data, files->path);
     buf_fini(&error);
@@ -243,9 +245,10 @@ bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf
     struct load l = {i, is_aof ? &aof : &dump, is_aof ? &dump : &aof, .peers = peers};
     report_unused(&l);
     resume_open(&l.resume, i->host, l.files);
-    load_peers_join(peers, path_of(&l) && !l.files->error.len && !is_seen(&l), resumes(&l));
+    load_peers_join(peers, path_of(&l) && !l.files->error.len && !is_seen(&l), l.resume.is_unfinished);
     bool good = peers->is_stopped || load_if_due(&l, error);
-    load_peers_release(peers, l.has_loaded || !good);
+    bool is_cut_off = l.resume.is_unfinished && (!good || peers->is_stopped);
+    if (!is_cut_off) load_peers_release(peers, l.has_loaded || !good);
     resume_close(&l.resume);
     buf_fini(&l.to_adopt);
     redis_files_close(&dump);

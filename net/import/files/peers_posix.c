@@ -1,9 +1,14 @@
 #include "net/import/files/peers_posix.h"
 
+#include <unistd.h>
+
 #include "core/clock_posix.h"
 #include "core/log.h"
+#include "core/os_posix.h"
 #include "gossip/replication/file_loads.h"
+#include "net/options.h"
 #include "net/routing/destination.h"
+#include "net/routing/route.h"
 
 #define TURN_TO_LOAD_US INT64_C(2000000)
 #define ANSWER_US INT64_C(5000000)        /* a peer of 0.2.0 never answers */
@@ -50,20 +55,39 @@ bool load_peers_have_data(const struct load_peers *p) {
 /* The first digest tells of the load, so peers that start at the same time take no write before it. */
 void load_peers_join(struct load_peers *p, bool may_load, bool resumes) {
     do {
-        may_load = may_load && (resumes || !load_peers_have_data(p));
+        may_load = resumes || (may_load && !load_peers_have_data(p));
         gossip_tell_file_load(gossip_of(p), may_load ? FILE_LOAD_RUNS : FILE_LOAD_NONE);
     } while (!gossip_has_joined(gossip_of(p)) && load_peers_gossip(p));
 }
 
-/* An unreachable member may have data, or keys of the load that is resumed. The peers do not wait for it. */
+/* An unreachable member may have data, or keys of the load that is resumed. The peers serve unless a load has begun. */
 static void await_members(struct load_peers *p, bool resumes) {
     for (int64_t due_us = os_mono_us() + WARN_US; (resumes || !load_peers_have_data(p)) && load_peers_gossip(p);) {
         struct others others = load_peers_look(p);
         if (!others.some_unheard && !others.have_written) return;
         if (os_mono_us() < due_us) continue;
         due_us += WARN_US;
-        gossip_tell_file_load(gossip_of(p), FILE_LOAD_NONE);
+        if (!resumes) gossip_tell_file_load(gossip_of(p), FILE_LOAD_NONE);
         log_line(LOG_WARNING, "the load of Redis's files waits for all members (ANNEAL NODES); ANNEAL FORGET gives up one that is lost");
+    }
+}
+
+static bool lacks_leader(struct host *h) {
+    struct route_counts counts;
+    if (!host_rule(h) || rule_is_assumed(host_rule(h))) return false;
+    route_counts(destination_kind(DESTINATION_LEADER)->route(h, DESTINATION_LEADER), &counts);
+    return !counts.available;
+}
+
+/* Voters that have restarted count no keys until they have a leader. */
+static void await_announcements(struct load_peers *p) {
+    int64_t end_us = os_mono_us() + ANNOUNCEMENTS_US;
+    for (int64_t due_us = os_mono_us() + WARN_US; load_peers_gossip(p);) {
+        if (lacks_leader(p->host) && !load_peers_have_data(p)) end_us = os_mono_us() + ANNOUNCEMENTS_US;
+        if (os_mono_us() >= end_us) return;
+        if (os_mono_us() < due_us) continue;
+        due_us += WARN_US;
+        log_line(LOG_WARNING, "the load of Redis's files waits for a Raft leader (ANNEAL VOTERS); to skip it, restart without the files");
     }
 }
 
@@ -72,8 +96,9 @@ void load_peers_hold(struct load_peers *p, bool resumes) {
     gossip_tell_file_load(gossip_of(p), FILE_LOAD_RUNS);
     for (int64_t end_us = os_mono_us() + ANSWER_US; gossip_peer_tells_file_load(gossip_of(p), FILE_LOAD_NONE);)
         if (os_mono_us() >= end_us || load_peers_have_data(p) || !load_peers_gossip(p)) break;
-    if (!(host_rule(p->host) || host_slot_map(p->host)) || gossip_roll(node_wide(p->host->node), NULL, 0) < 2) return;
-    for (int64_t end_us = os_mono_us() + ANNOUNCEMENTS_US; os_mono_us() < end_us && load_peers_gossip(p);) continue;
+    const struct rule *rule = host_rule(p->host);
+    bool has_others = gossip_roll(node_wide(p->host->node), NULL, 0) > 1;
+    if (has_others ? rule || host_slot_map(p->host) : rule && !rule_is_assumed(rule)) await_announcements(p);
 }
 
 static bool peer_may_load(const struct load_peers *p) {
@@ -93,15 +118,60 @@ void load_peers_release(struct load_peers *p, bool awaits_answers) {
 
 /* ------------------------------------------------------------- the other nodes */
 
+static uint64_t read_loader(const char *path) {
+    struct buf text = {0}, error = {0};
+    uint64_t loader = 0;
+    if (os_read_file(path, sizeof loader, &text, &error) == STATUS_OK && text.len == sizeof loader) memcpy(&loader, text.data, text.len);
+    buf_fini(&text);
+    buf_fini(&error);
+    return loader;
+}
+
+static void write_loader(const char *path, uint64_t loader) {
+    struct buf error = {0};
+    if (!loader)
+        unlink(path);
+    else if (os_write_file(path, bytes_of(&loader, sizeof loader), &error) != STATUS_OK)
+        log_line(LOG_WARNING, "%.*s: do not restart this node before the load has ended", (int)error.len, (char *)error.data);
+    buf_fini(&error);
+}
+
+static void log_wait(struct gossip *g) {
+    struct buf text = {0};
+    if (gossip_describe_file_load(g, &text))
+        log_line(gossip_peer_tells_file_load(g, FILE_LOAD_RUNS) ? LOG_NOTICE : LOG_WARNING, "clients get LOADING: %.*s", (int)text.len,
+                 (char *)text.data);
+    buf_fini(&text);
+}
+
+/* Only a node that knows the loader tells FILE_LOAD_AWAITED, or two new nodes would wait for each other. */
+static void await_loader(struct load_peers *p, const char *path, bool starts) {
+    struct gossip *g = gossip_of(p);
+    uint64_t loader = read_loader(path);
+    for (int64_t due_us = 0; !p->is_stopped; load_peers_gossip(p)) {
+        uint64_t last = loader;
+        loader = gossip_follow_loader(g, last);
+        if (loader != last) write_loader(path, loader);
+        if (!loader && (last || !starts || !gossip_peer_tells_file_load(g, FILE_LOAD_AWAITED))) return;
+        if (loader) gossip_tell_file_load(g, FILE_LOAD_AWAITED);
+        if (os_mono_us() < due_us) continue;
+        due_us = os_mono_us() + WARN_US;
+        log_wait(g);
+    }
+}
+
 void load_peers_await(struct load_peers *p) {
     struct host *h = p->host;
+    struct buf path = {0};
     bool starts = atomic_load(&h->loading);
-    if (!gossip_peer_tells_file_load(gossip_of(p), FILE_LOAD_RUNS) || (!starts && load_peers_have_data(p))) return;
+    if (!starts && (!gossip_peer_tells_file_load(gossip_of(p), FILE_LOAD_RUNS) || load_peers_have_data(p))) return;
     atomic_store(&h->joining, true);
     atomic_store(&h->loading, true);
-    log_line(LOG_NOTICE, "a peer loads Redis's files; clients get LOADING until this node has the keys");
-    gossip_tell_file_load(gossip_of(p), FILE_LOAD_AWAITED);
-    while (gossip_peer_tells_file_load(gossip_of(p), FILE_LOAD_RUNS) && load_peers_gossip(p)) continue;
+    config_string(h->config, OPTION_DIR, &path);
+    buf_put(&path, "/anneal-loader", sizeof "/anneal-loader");
+    await_loader(p, (const char *)path.data, starts);
+    buf_fini(&path);
+    if (p->is_stopped) return;
     atomic_store(&h->loading, starts);
     atomic_store(&h->joining, starts);
     gossip_tell_file_load(gossip_of(p), FILE_LOAD_NONE);

@@ -6,6 +6,9 @@
  *     tells FILE_LOAD_NONE                               serves, and tells FILE_LOAD_NONE
  *     serves
  *
+ * A load that is cut off will be resumed. So the peers wait on until that node is back or forgotten, and keep its id in the file
+ * anneal-loader for their own restarts. A new node waits as long as they do.
+ *
  * A serving peer with data never waits, so a stray file cannot stop a cluster. In the main thread. */
 #ifndef ANNEAL_NET_IMPORT_FILES_PEERS_POSIX_H
 #define ANNEAL_NET_IMPORT_FILES_PEERS_POSIX_H
@@ -33,7 +36,7 @@ void load_peers_hold(struct load_peers *p, bool resumes);
 void load_peers_await_turn(struct load_peers *p);
 void load_peers_release(struct load_peers *p, bool awaits_answers);
 
-/* For the other nodes: returns when no peer loads files. Clients get LOADING meanwhile. */
+/* For the other nodes: returns when no load is unfinished. Clients get LOADING meanwhile. */
 void load_peers_await(struct load_peers *p);
 
 #endif

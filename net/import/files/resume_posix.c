@@ -28,6 +28,7 @@ void resume_open(struct resume *r, const struct host *host, const struct redis_f
     *r = (struct resume){.path = (char *)path.data, .header = {files->size, files->checksum}, .node = host->node};
     r->fd = open(r->path, O_RDWR | O_CLOEXEC);
     if (r->fd < 0 && errno == ENOENT) return;
+    r->is_unfinished = true;
     bool is_same = r->fd >= 0 && read(r->fd, header, sizeof header) == sizeof header && memcmp(header, r->header, sizeof header) == 0;
     r->found = is_same && files->path ? RESUME_THESE_FILES : RESUME_OTHER_FILES;
 }
@@ -47,6 +48,7 @@ void resume_close(struct resume *r) {
 void resume_remove(struct resume *r) {
     unlink(r->path);
     r->found = RESUME_NOTHING;
+    r->is_unfinished = false;
 }
 
 /* Returns the key's shard, locked. The caller frees *stored, to which `ref` may point. */
@@ -126,7 +128,8 @@ bool resume_lacks_key(const struct resume *r, const struct rdb_reader *reader, b
 }
 
 bool resume_begin(struct resume *r, struct applier *a) {
-    if (r->found == RESUME_THESE_FILES || create(r)) return true;
+    r->is_unfinished = r->is_unfinished || create(r);
+    if (r->is_unfinished) return true;
     apply_error(a, "%s cannot be written: %s", r->path, strerror(errno));
     return false;
 }

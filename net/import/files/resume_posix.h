@@ -1,8 +1,8 @@
 /* Lets a start finish a load that was cut off. The file anneal-loading exists from before the first key until all keys are durable.
  *
- * Meanwhile the peers may have served clients. So a resumed load replaces no key. An absent key was either never loaded, or lost in the
- * crash, or deleted by a client. The file tells these apart, since it has the dot of each loaded key: if the node has applied that dot,
- * the key was deleted, and must not come back.
+ * Meanwhile the peers may have served clients: after ANNEAL FORGET, or with release 0.3.0. So a resumed load replaces no key.
+ * An absent key was either never loaded, or lost in the crash, or deleted by a client. The file tells these apart, since it has the dot of
+ * each loaded key: if the node has applied that dot, the key was deleted, and must not come back.
  *
  *   file := size and checksum of Redis's files | (replica, hash of a key, shard, counter)* */
 #ifndef ANNEAL_NET_IMPORT_FILES_RESUME_POSIX_H
@@ -13,6 +13,7 @@
 
 struct resume {
     enum { RESUME_NOTHING, RESUME_THESE_FILES, RESUME_OTHER_FILES } found;
+    bool is_unfinished; /* the file exists */
     char *path;
     /* The rest is private. */
     uint64_t header[2];
