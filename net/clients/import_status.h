@@ -24,7 +24,7 @@
     X(import_stale_keys, GAUGE, COUNT, "keys that may differ from the source's, and are yet to be fetched from it")                        \
     X(import_fetched_keys, GAUGE, COUNT, "how often such a key was fetched")                                                               \
     X(import_missing, TEXT, NONE, "what the import lacked when it ended, as ANNEAL IMPORT END reports it")                                 \
-    X(import_warning, TEXT, NONE, "says so if the source is only one node of a Redis Cluster")                                             \
+    X(import_warning, TEXT, NONE, "says so if the source is only one node of a Redis Cluster, or END could not check evictions")           \
     X(import_unloaded, TEXT, NONE, "a file of Redis in `dir` that this start has not loaded, and why")                                     \
     X(import_last_error, TEXT, NONE, "why the import was last disconnected, or has failed")
 

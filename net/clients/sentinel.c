@@ -85,7 +85,7 @@ struct beacon sentinel_beacon(const struct host *h) {
                            announced_port(h->config, OPTION_CLUSTER_CLIENT_TLS_PORT, OPTION_CLUSTER_ANNOUNCE_TLS_PORT)};
 }
 
-_Static_assert(SENTINEL_PROFILE_AT + PROFILE_PACKED_MAX / 8 < GOSSIP_REPORT_MAX, "a report has room for a profile");
+_Static_assert(SENTINEL_PROFILE_AT + PROFILE_PACKED_MAX / 8 + 2 < GOSSIP_REPORT_MAX, "a report has room for a profile");
 
 size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]) {
     struct beacon beacon = sentinel_beacon(h);
@@ -96,18 +96,24 @@ size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]
     if (gossip_level(h->node->gossip) < LEVEL_FAR_LINKS || gossip_level(node_wide(h->node)) < LEVEL_FAR_LINKS) return count;
     profile_of(h, &profile);
     profile_pack(&profile, &packed);
+    pack_number(&packed, (uint64_t)room_intact_ms(h->node));
     while (packed.len % 8) buf_put_byte(&packed, 0);
     for (size_t at = 0; at < packed.len; at += 8) numbers[count++] = take_big_endian(packed.data + at, 8);
     buf_fini(&packed);
     return count;
 }
 
-static void read_profile(const struct gossip_view *view, struct profile *out) {
+/* Returns the number behind the profile. */
+static int64_t read_profile(const struct gossip_view *view, struct profile *out) {
     uint8_t packed[8 * GOSSIP_REPORT_MAX] = {0};
     size_t len = 0;
     for (size_t i = SENTINEL_PROFILE_AT; i < view->report_count; i++, len += 8) put_big_endian(packed + len, view->report[i], 8);
-    profile_unpack(&(struct unpacker){bytes_of(packed, len), false}, out);
+    struct unpacker u = {bytes_of(packed, len), false};
+    profile_unpack(&u, out);
+    return (int64_t)unpack_at_most(&u, INT64_MAX);
 }
+
+int64_t sentinel_read_intact_ms(const struct gossip_view *view) { return read_profile(view, &(struct profile){0}); }
 
 /* ---------------------------------------------------------------- choosing */
 

@@ -46,6 +46,7 @@ void sentinel_init(struct host *h);
 void sentinel_fini(struct host *h);
 struct beacon sentinel_beacon(const struct host *h);                               /* may be called with the lock of gossip */
 size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]); /* adds beacon and profile, and returns the new count */
+int64_t sentinel_read_intact_ms(const struct gossip_view *view); /* room_intact_ms, which follows the profile; 0: it is not told */
 
 /* Appends the ready nodes (struct sentinel_node), the master first, and announces a new master. Returns false while a node that is up has
  * not said whether it is ready. */

@@ -5,6 +5,7 @@
 
 #include "net/import/importer_posix.h"
 #include "net/import/link_posix.h"
+#include "net/import/losses.h"
 #include "net/import/source.h"
 
 struct live {
@@ -13,10 +14,10 @@ struct live {
     bool is_cluster;
     pthread_mutex_t lock;
     struct follower *followers;
+    struct losses losses;
     struct tally failed; /* by followers that are gone */
     int64_t held_ms;     /* see expire_hold */
     int64_t progress_us; /* since END: when the import last came nearer to its end */
-    uint64_t evicted;    /* by this node before the import */
     bool was_whole;      /* all followers have had their snapshots */
     /* For a cluster. */
     struct link_owner owner;

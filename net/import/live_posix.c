@@ -57,9 +57,9 @@ static void note_error(struct live *l, struct follower *f) {
     *own->import_last_error = 0;
 }
 
-static void warn_of_cluster(struct import_status *s) {
+static void warn(struct import_status *s, const char *text) {
     if (*s->import_warning) return;
-    snprintf(s->import_warning, METRIC_TEXT_BYTES, "only one node of a Redis Cluster is imported. ANNEAL IMPORT url CLUSTER takes all");
+    snprintf(s->import_warning, METRIC_TEXT_BYTES, "%s", text);
     log_line(LOG_WARNING, "import from %s: %s", s->import_source, s->import_warning);
 }
 
@@ -78,7 +78,7 @@ void live_show(struct live *l) {
     for (struct follower *f = l->followers; f; f = f->next) {
         add_follower(all, f);
         note_error(l, f);
-        if (f->is_one_of_many) warn_of_cluster(&all->status);
+        if (f->is_one_of_many) warn(&all->status, "only one node of a Redis Cluster is imported. ANNEAL IMPORT url CLUSTER takes all");
         if (f->state < state) state = f->state;
         level_us = min_i64(level_us, f->level_us);
         held_ms = lag_earlier(held_ms, f->source.level_ms);
@@ -129,12 +129,11 @@ static void put_tally(const struct tally *t, const char *what, struct buf *out) 
     if (t->total) buf_printf(out, "; %s: %s", what, names);
 }
 
-/* Beside a larger node, only copies are evicted. */
-static void put_evictions(const struct live *l, struct buf *out) {
-    struct node *node = l->importer->host->node;
-    uint64_t evicted = atomic_load(&node->room.evicted);
-    if (evicted > l->evicted && room_eviction(node).how != EVICT_VALUES)
-        buf_printf(out, "; keys that this node has evicted meanwhile, at its maxmemory: %llu", (unsigned long long)(evicted - l->evicted));
+static void put_losses(struct live *l, struct buf *out) {
+    while (!losses_look(&l->losses) && !atomic_load(&l->importer->stops)) live_sleep(l, STEP_MS);
+    buf_put_bytes(out, buf_bytes(&l->losses.text));
+    if (l->losses.some_tell_none)
+        warn(&l->importer->applier.status, "members of an older release or format level report no evictions. Look at their evicted_keys");
 }
 
 /* Returns false if the import has failed, or lacks a part of a snapshot. */
@@ -156,9 +155,9 @@ static bool judge(struct live *l, bool knows_primaries) {
     if (behind) put_gap(behind, &text);
     if (all->status.import_stale_keys)
         buf_printf(&text, "; keys that may differ, and could not be fetched: %lld", (long long)all->status.import_stale_keys);
-    put_evictions(l, &text);
     put_tally(&all->skipped, "skipped", &text);
     put_tally(&all->failed, "failed", &text);
+    if (good) put_losses(l, &text);
     if (text.len) snprintf(all->status.import_missing, METRIC_TEXT_BYTES, "%.*s", (int)text.len - 2, (const char *)text.data + 2);
     buf_fini(&text);
     return good;
@@ -204,6 +203,7 @@ static bool await_end(struct live *l) {
 
 static void live_free(struct live *l) {
     link_close(&l->link);
+    losses_fini(&l->losses);
     topology_fini(&l->topology);
     source_url_fini(&l->url);
     pthread_mutex_destroy(&l->lock);
@@ -213,6 +213,7 @@ static void live_free(struct live *l) {
 static bool run(struct importer *i, void *live) {
     struct live *l = live;
     pthread_mutex_lock(&l->lock);
+    losses_init(&l->losses, i->host);
     if (!l->is_cluster) follower_start(follower_new(l), NULL);
     bool knows_primaries = await_end(l);
     for (struct follower *f = l->followers; f; f = f->next) atomic_store(&f->stops, true);
@@ -234,7 +235,6 @@ const char *importer_follow(struct importer *i, struct bytes url, bool is_cluste
     struct live *l = mem_zero(1, sizeof *l);
     l->importer = i;
     l->is_cluster = is_cluster;
-    l->evicted = atomic_load(&i->host->node->room.evicted);
     l->owner = (struct link_owner){waits, goes_on, &i->stops, i->host->config, l};
     l->link = (struct link){.owner = &l->owner, .silence_s = SILENCE_S};
     pthread_mutex_init(&l->lock, NULL);

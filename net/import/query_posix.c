@@ -112,11 +112,18 @@ static bool read_mode(struct link *l, bool *is_in_cluster) {
     return true;
 }
 
+/* Other errors, such as BUSY, LOADING and CLUSTERDOWN, pass. */
+static bool is_lasting(struct bytes error) {
+    struct bytes code = bytes_take_word(&error);
+    return bytes_is(code, "noperm") || bytes_is(code, "err");
+}
+
 bool query_introduce(struct follower *f) {
     struct source *s = &f->source;
     struct link_reply info;
     struct counters c;
     if (!link_ask(&f->link, "INFO cluster", &info)) return false;
+    if (info.type == '-' && !is_lasting(info.text)) return link_fail(&f->link, "the source refuses INFO: ", info.text);
     bool is_in_cluster = *s->node_id || number_of(info_field(info.text, "cluster_enabled")) == 1;
     s->is_in_cluster = is_in_cluster;
     s->can_fetch = f->query.has_info = info.type == '$';
@@ -154,6 +161,7 @@ bool query_look(struct follower *f) {
         (f->source.is_in_cluster && !read_topology(f)))
         return give_up(f, began_us);
     note_counter(&f->source.expired, c.expired, after);
+    f->source.evictions_left += min_i64(max_i64(c.evicted - max_i64(f->source.evicted.value, 0), 0), INT32_MAX);
     note_counter(&f->source.evicted, c.evicted, after);
     if (q->is_replica) f->source.expired.offset = after;
     q->offset = before;
@@ -250,7 +258,7 @@ static void put_fetch(void *stale, void *pipeline) {
     link_put(&q->link, "EXEC", NULL);
 }
 
-/* Reads up to the head of EXEC's reply. Errors such as LOADING and CLUSTERDOWN pass. */
+/* Reads up to the head of EXEC's reply. */
 static bool read_queued(struct follower *f, bool *is_redirected) {
     struct link *l = &f->query.link;
     for (int left = 6 + f->source.is_in_cluster + !f->query.has_expiretime; left; left--) {
@@ -259,7 +267,7 @@ static bool read_queued(struct follower *f, bool *is_redirected) {
         struct bytes rest = reply.text, code = bytes_take_word(&rest);
         *is_redirected |= bytes_is(code, "moved") || bytes_is(code, "ask");
         if (reply.type != '-' || *is_redirected) continue;
-        if (!bytes_is(code, "noperm") && !bytes_is(code, "err")) return link_fail(l, "", code);
+        if (!is_lasting(code)) return link_fail(l, "", code);
         source_stop_fetching(&f->source);
         return link_fail(l, "to fetch keys, its user needs ~* +@read +@transaction +select +asking +time: ", code);
     }

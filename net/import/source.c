@@ -1,7 +1,9 @@
 #include "net/import/source.h"
 
+#include "net/commands/engine/final.h"
 #include "net/import/lag.h"
 
+#define SOURCE_CLOCK_MS 100 /* the source may see a key expire so much earlier */
 #define UNTIDY_FROM (1U << 18)
 #define EXTENSION_MS_MAX 600000 /* after so long, even a source that is a lagging replica extends no key */
 
@@ -37,6 +39,15 @@ void source_note_migration(struct source *s) {
     if (!*s->node_id) tally_add(&s->applier.failed, bytes_str("migrated"), bytes_str("slots move, so use ANNEAL IMPORT url CLUSTER"));
 }
 
+bool source_has_expired(const struct source *s, const struct source_key *key) {
+    const struct imported_key *known = imported_find(&s->keys, key->hash);
+    return !known || (known->end_ms && (int64_t)known->end_ms <= node_now(source_node(s)).wall_ms + SOURCE_CLOCK_MS + s->ttl_lag_ms);
+}
+
+void source_count_unsure(struct source *s) {
+    tally_add(&s->applier.failed, bytes_str("possible-logout"), bytes_str("a key is deleted but not revoked, since the cause is unknown"));
+}
+
 /* False: the key is to be deleted. */
 static bool hand_over(struct source *s, const struct source_key *key, const struct cluster_node *target, bool is_logout) {
     struct source *heir = s->sibling;
@@ -51,13 +62,16 @@ static bool hand_over(struct source *s, const struct source_key *key, const stru
     return true;
 }
 
-static bool release(struct source *s, const struct source_key *key, bool is_logout) {
+static bool release(struct source *s, const struct source_key *key, enum removal why) {
+    bool is_logout = why == REMOVAL_LOGOUT;
     bool knows_slots = !s->is_in_cluster || (!s->is_retired && s->port.look(s));
     if (!knows_slots && !s->is_retired && s->port.stops(s)) return false; /* the key may have moved to a sibling that has stopped */
     if (source_other_holder(s, key)) return true;
     const struct cluster_node *target = knows_slots ? topology_target(&s->topology, key->name) : NULL;
     if (target && hand_over(s, key, target, is_logout)) return true;
     if (!apply_delete(&s->applier, key, is_logout && knows_slots && !(target && *s->node_id))) return false;
+    bool is_unsure = why == REMOVAL_UNSURE || (is_logout && !knows_slots);
+    if (is_unsure && final_rule_ms(&s->applier.writer.session, key->name) && !source_has_expired(s, key)) source_count_unsure(s);
     imported_remove(&s->keys, key->hash);
     for (struct source *other = s->sibling; other != s; other = other->sibling)
         if (stale_find(&other->stale, key->hash)) stale_add(&other->stale, key);
@@ -65,8 +79,8 @@ static bool release(struct source *s, const struct source_key *key, bool is_logo
 }
 
 /* A transaction may be discarded, so it ends no staleness. */
-bool source_remove(struct source *s, const struct source_key *key, bool is_logout) {
-    if (!release(s, key, is_logout)) return false;
+bool source_remove(struct source *s, const struct source_key *key, enum removal why) {
+    if (!release(s, key, why)) return false;
     if (!s->applier.in_transaction) stale_remove(&s->stale, key->hash);
     return true;
 }
@@ -74,7 +88,7 @@ bool source_remove(struct source *s, const struct source_key *key, bool is_logou
 static bool remove_in_slots(struct applier *a, const struct source_key *key, const void *slots) {
     struct source *s = a->source;
     if (slots && !slot_set_has(slots, slot_of(key->name))) return true;
-    return (!imported_find(&s->keys, key->hash) && !stale_find(&s->stale, key->hash)) || source_remove(s, key, false);
+    return (!imported_find(&s->keys, key->hash) && !stale_find(&s->stale, key->hash)) || source_remove(s, key, REMOVAL_PLAIN);
 }
 
 bool source_remove_all(struct source *s, int64_t database, const struct slot_set *slots) {
@@ -141,7 +155,7 @@ static bool remove_if_unseen(struct applier *a, const struct source_key *key, co
     struct source *s = a->source;
     const struct imported_key *known = imported_find(&s->keys, key->hash);
     (void)arg;
-    return !known || !known->is_unseen || source_remove(s, key, false);
+    return !known || !known->is_unseen || source_remove(s, key, REMOVAL_UNSURE);
 }
 
 bool source_end_snapshot(struct source *s) {
@@ -176,8 +190,8 @@ bool source_repair(struct source *s, const struct fetched *f) {
     const struct stale_key *stale = stale_find(&s->stale, key.hash);
     if (!stale) return true;
     if (f->dump.len) return restore(s, &key, f, stale->failed);
-    if (!f->is_redirected) return source_remove(s, &key, stale->is_logout);
-    if (imported_find(&s->keys, key.hash) && !release(s, &key, false)) return false;
+    if (!f->is_redirected) return source_remove(s, &key, stale->is_logout ? REMOVAL_LOGOUT : REMOVAL_PLAIN);
+    if (imported_find(&s->keys, key.hash) && !release(s, &key, REMOVAL_PLAIN)) return false;
     stale_park(&s->stale, key.hash);
     return true;
 }

@@ -31,6 +31,9 @@ struct source_port {
     bool (*stops)(struct source *s);
 };
 
+/* Why the source has a key no more. Only a logout is subject to final-deletes. */
+enum removal { REMOVAL_PLAIN, REMOVAL_LOGOUT, REMOVAL_UNSURE };
+
 struct source {
     struct applier applier;
     struct source_port port;
@@ -43,13 +46,15 @@ struct source {
     int64_t level_ms; /* its writes up to this time are here */
     int64_t lag_ms;   /* of the present command, at most */
     struct source_counter expired, evicted;
+    int64_t evictions_left; /* those that the source has counted, less the DELs that may be evictions */
     struct topology topology;
     /* The rest belongs to the functions below. */
     struct imported keys;
     struct stale_keys stale;
-    struct slot_set slots; /* in which it has held keys */
-    size_t tidied;         /* so many keys were left by the last tidying */
-    int64_t ttl_lag_ms;    /* relative TTLs may end so much later here */
+    struct slot_set slots;      /* in which it has held keys */
+    size_t tidied;              /* so many keys were left by the last tidying */
+    int64_t ttl_lag_ms;         /* relative TTLs may end so much later here */
+    uint64_t taken_for_evicted; /* deletes that are unsure if evictions_left falls below 0 */
     bool has_member_expiries;
     struct { /* of the present command or transaction */
         struct buf keys, names;
@@ -68,8 +73,9 @@ void source_fini(struct source *s);
 struct source *source_other_holder(const struct source *s, const struct source_key *key);
 struct imported_key *source_hold(struct source *s, const struct source_key *key);
 struct stale_key *source_doubt(struct source *s, const struct source_key *key); /* makes it stale */
-/* The source has the key no more. Only a logout is subject to final-deletes. */
-bool source_remove(struct source *s, const struct source_key *key, bool is_logout);
+bool source_remove(struct source *s, const struct source_key *key, enum removal why);
+bool source_has_expired(const struct source *s, const struct source_key *key); /* or the key is unknown */
+void source_count_unsure(struct source *s);                                    /* a delete that may be a logout, and revokes nothing */
 /* Removes its keys of a database (-1: all) and of some slots (NULL: all). Not in a transaction. */
 bool source_remove_all(struct source *s, int64_t database, const struct slot_set *slots);
 void source_note_migration(struct source *s);           /* a failure, unless its whole cluster is imported */

@@ -49,25 +49,34 @@ static bool may_have_expired(const struct source *s, const struct call *call, in
 
 /* ----------------------------------------------------------------------- DEL */
 
+/* If there are more such DELs than evictions, any of them may be a client's. */
+static enum removal take_for_evicted(struct source *s, const struct source_key *key, bool is_final) {
+    if (source_has_expired(s, key)) return REMOVAL_PLAIN;
+    s->taken_for_evicted += is_final;
+    s->evictions_left--;
+    for (; s->evictions_left < 0 && s->taken_for_evicted; s->taken_for_evicted--) source_count_unsure(s);
+    return REMOVAL_PLAIN;
+}
+
 /* A source sends the same DEL for a key that a client has deleted, that has expired, or that it has evicted. */
-static bool is_logout(struct source *s, const struct call *call, const struct source_key *key) {
-    if (!final_rule_ms(call->session, key->name)) return false;
-    if (call->argc > 2) return true;
-    bool has_counters = s->port.look(s);
-    if (has_counters && s->offset <= s->evicted.offset) return false;
-    if (has_counters && s->offset > s->expired.offset) return true;
+static enum removal classify(struct source *s, const struct call *call, const struct source_key *key) {
+    bool is_final = final_rule_ms(call->session, key->name);
+    if (call->argc > 2) return is_final ? REMOVAL_LOGOUT : REMOVAL_PLAIN;
+    bool has_counters = is_final && s->port.look(s);
+    if (!is_final || (has_counters && s->offset <= s->evicted.offset)) return take_for_evicted(s, key, is_final);
+    if (has_counters && s->offset > s->expired.offset) return REMOVAL_LOGOUT;
     struct imported_key known = known_of(s, key);
-    return known.hash && !stale_find(&s->stale, key->hash) && !may_have_expired(s, call, known.end_ms);
+    return known.hash && !stale_find(&s->stale, key->hash) && !may_have_expired(s, call, known.end_ms) ? REMOVAL_LOGOUT : REMOVAL_UNSURE;
 }
 
 static bool remove_keys(struct source *s, const struct call *call, const struct description *d) {
     for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
         struct source_key key = apply_key(&s->applier, call, use);
-        bool logs_out = is_logout(s, call, &key);
+        enum removal why = classify(s, call, &key);
         size_t queued = apply_queued(&s->applier);
         if (s->applier.in_transaction) note_used(s, &key);
-        if (!source_remove(s, &key, logs_out)) return false;
-        if (apply_queued(&s->applier) > queued) used_at(s, used_count(s) - 1)->is_logout = logs_out && !s->is_in_cluster;
+        if (!source_remove(s, &key, why)) return false;
+        if (apply_queued(&s->applier) > queued) used_at(s, used_count(s) - 1)->is_logout = why == REMOVAL_LOGOUT && !s->is_in_cluster;
     }
     s->applier.status.import_commands++;
     return true;

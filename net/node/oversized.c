@@ -39,6 +39,7 @@ static struct oversized_keys search(struct node *node, uint64_t limit) {
         node_unlock(node, i);
     }
     atomic_store(&node->room.oversized.searched_bytes, searched);
+    room_count_evicted(node, how.how, found.evicted);
     return found;
 }
 
@@ -69,7 +70,6 @@ bool oversized_evict(struct node *node) {
     if (now_us < atomic_load(&o->again_us) && max_u64(bytes, searched) - min_u64(bytes, searched) < limit / 2) return false;
     struct oversized_keys found = search(node, limit);
     atomic_store(&o->again_us, now_us + AGAIN_US + SEARCH_PART * (node_now(node).mono_us - now_us));
-    atomic_fetch_add(&node->room.evicted, found.evicted);
     warn(o, &found, now_us);
     int64_t since_us = atomic_load(&o->since_us);
     if (!since_us || found.evicted) since_us = now_us;

@@ -215,12 +215,23 @@ static struct eviction eviction_of(struct node *node, uint32_t policy, enum comp
 
 struct eviction room_eviction(struct node *node) { return eviction_of(node, atomic_load(&node->room.policy), gossip_company(node->gossip)); }
 
+void room_count_evicted(struct node *node, enum evict_how how, uint64_t keys) {
+    if (!keys || how == EVICT_SPILL) return;
+    atomic_fetch_add_explicit(&node->room.evicted, keys, memory_order_relaxed);
+    if (how != EVICT_VALUES) atomic_store_explicit(&node->room.loss_us, node_now(node).mono_us, memory_order_relaxed);
+}
+
+int64_t room_intact_ms(const struct node *node) {
+    int64_t loss_us = atomic_load(&node->room.loss_us);
+    return loss_us ? (node_now(node).mono_us - loss_us) / 1000 + 1 : INT64_MAX;
+}
+
 /* Returns how many keys went. */
 static size_t evict_from(struct node *node, uint32_t shard, const struct eviction *how, struct rng *rng, uint64_t bytes) {
     if (!node_enter_merging(node, shard)) return 0;
     size_t evicted = shard_evict(node->shards[shard], how, rng, bytes, node_now(node).wall_ms);
     node_unlock(node, shard);
-    if (how->how != EVICT_SPILL) atomic_fetch_add_explicit(&node->room.evicted, evicted, memory_order_relaxed);
+    room_count_evicted(node, how->how, evicted);
     return evicted;
 }
 

@@ -42,6 +42,7 @@ struct room {
     LINE_GAP(before_counts); /* each command reads `most` */
     _Atomic uint64_t evicted; /* keys, so far */
     _Atomic uint64_t lost;    /* evicted keys that were deleted because no node had their values */
+    _Atomic int64_t loss_us;  /* see room_intact_ms; 0: never */
     _Atomic uint64_t rounds;  /* gives each round of evictions other random numbers */
     _Atomic int64_t again_us; /* little or nothing could go, so it is not worth trying before this time, */
     atomic_uint company;      /* unless the node is in another company than then */
@@ -103,6 +104,8 @@ enum room_spill { ROOM_SPILL_DONE, ROOM_SPILL_REFUSED, ROOM_SPILL_SHORT };
 enum room_spill room_spill(struct node *node);
 void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash); /* evicts it again; the shard is locked */
 struct eviction room_eviction(struct node *node); /* what the policy does to cold keys now */
+void room_count_evicted(struct node *node, enum evict_how how, uint64_t keys);
+int64_t room_intact_ms(const struct node *node); /* since it last evicted more than a copy of a larger node's value; at least 1 */
 /* A node that must evict many keys, as after maxmemory was lowered, does so in steps, since clients would wait otherwise. room_shrink allows the next one, which
  * room_make then takes in a few milliseconds. */
 bool room_shrinks(const struct node *node);

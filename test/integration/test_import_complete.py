@@ -8,9 +8,10 @@ import time
 
 import pytest
 
+from connection import Connection, is_error
 from grammar import dumped
 from groups import grouped, key_in
-from servers import Cluster, free_port, freeze, until
+from servers import Cluster, connected, free_port, freeze, until
 from test_import import FAR_MS, Valve, caught_up, content, end_with, follow, has_field_expiries, plain, run, source, status
 
 pytestmark = pytest.mark.long
@@ -198,6 +199,19 @@ def test_end_says_what_is_missing(tmp_path):
         run(origin, "flushall")  # ends its child
 
 
+def test_a_busy_source_is_not_taken_for_one_without_info(tmp_path):
+    with source(tmp_path, "7.0", "--busy-reply-threshold", "1") as port, Cluster(1) as cluster:
+        origin, node = plain(port), plain(cluster.ports[0])
+        with socket.create_connection(("127.0.0.1", port)) as script:
+            script.sendall(b'eval "while 1 do end" 0\r\n')
+            until(lambda: is_error(Connection(port).ask(b"ping")))
+            run(node, f"anneal import redis://127.0.0.1:{port}")
+            until(lambda: "BUSY" in status(node)["last_error"])
+            assert "refuses INFO" in status(node)["last_error"]
+            origin.script_kill()
+        until(lambda: status(node)["state"] == "following")
+
+
 def test_end_reconnects(tmp_path):
     with source(tmp_path) as port, Cluster(1) as cluster:
         origin, node = plain(port), plain(cluster.ports[0])
@@ -227,6 +241,53 @@ def test_end_reports_evictions(tmp_path):
         run(origin.pipeline(), *[f"setrange k{i} 10000 x" for i in range(800)]).execute()
         follow(node, origin, f"redis://127.0.0.1:{port}")
         end_with(node, "has evicted")
+
+
+def test_end_reports_what_a_node_of_another_group_may_have_lost(tmp_path):
+    with source(tmp_path) as port, grouped("ab") as (cluster, _):
+        origin, node, other, url = plain(port), plain(cluster.ports[0]), plain(cluster.ports[1]), f"redis://127.0.0.1:{port}"
+        cluster.await_level()
+        run(other, "config set maxmemory 4mb maxmemory-policy allkeys-lru")
+        run(origin.pipeline(), *[f"setrange {FAR}{i} 50000 x" for i in range(160)]).execute()
+        follow(node, origin, url)
+        run(other, "config set maxmemory 0", "config resetstat")
+        end_with(node, "has evicted")
+        run(origin, "flushall")
+        follow(node, origin, url)
+        assert run(node, "anneal import end") == b"OK"
+        follow(node, origin, url)
+        cluster.nodes[1].kill()
+        cluster.start(1)
+        end_with(node, "has restarted")
+
+
+@pytest.mark.hunt
+def test_end_takes_the_restart_of_a_mere_copy_but_no_silent_member(tmp_path):
+    with source(tmp_path) as port, Cluster(2) as cluster:
+        origin, node, url = plain(port), plain(cluster.ports[0]), f"redis://127.0.0.1:{port}"
+        connected([node, plain(cluster.ports[1])])
+        follow(node, origin, url)
+        cluster.nodes[1].kill()
+        cluster.start(1)
+        assert run(node, "anneal import end") == b"OK"
+        follow(node, origin, url)
+        cluster.nodes[1].kill()
+        end_with(node, "does not answer")
+        cluster.start(1)
+
+
+def test_end_counts_the_deletes_that_may_be_logouts(tmp_path):
+    with source(tmp_path, "7.0", "--enable-debug-command", "yes") as port, Cluster(1, "--final-deletes", "k 3600") as cluster:
+        origin, node, url = plain(port), plain(cluster.ports[0]), f"redis://127.0.0.1:{port}"
+        run(origin, "mset k:1 1 k:2 1 other 1", "set cached 1 ex 900")
+        follow(node, origin, url)
+        run(origin.pipeline(), "client kill type replica", "debug change-repl-id", "del k:1 other").execute()
+        until(lambda: status(node)["full_syncs"] == 2)
+        caught_up(node, origin)
+        end_with(node, "failed: possible-logout=1")
+        follow(node, origin, url)
+        run(origin.pipeline(False), "del k:2", "config set maxmemory-policy volatile-lru maxmemory 1", "config set maxmemory 0").execute()
+        end_with(node, "failed: possible-logout=1")
 
 
 @pytest.mark.parametrize("login", ["", "replica:p@"])

@@ -89,7 +89,7 @@ static bool evict(struct tier *t) {
     if (reads) evicted = read_and_cull(t, &keys);
     buf_fini(&keys);
     atomic_fetch_add(&t->evicted, evicted);
-    atomic_fetch_add(&node->room.evicted, evicted);
+    room_count_evicted(node, how.how, evicted);
     if (evicted) t->vain_evictions = 0;
     if (next_shard(t) || (!by_clock && !maintenance_needs_room(t))) task_end(t);
     return true;

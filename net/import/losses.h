@@ -1,0 +1,21 @@
+/* Finds the nodes, of any group, that may have lost keys during an import: by an eviction, or by a restart. Sans-I/O. */
+#ifndef ANNEAL_NET_IMPORT_LOSSES_H
+#define ANNEAL_NET_IMPORT_LOSSES_H
+
+#include "net/clients/host.h"
+
+struct losses {
+    struct host *host;
+    int64_t began_us, ended_us;
+    struct buf members; /* of struct member_line, when the import began */
+    /* The result of the last look. */
+    struct buf text;     /* "; " and a clause for each such node */
+    bool some_tell_none; /* a member has answered without its evictions, as 0.3.0 does */
+};
+
+void losses_init(struct losses *l, struct host *host);
+void losses_fini(struct losses *l);
+/* Call it after the import's last write, until it returns true. It waits some seconds for a member's answer. */
+bool losses_look(struct losses *l);
+
+#endif
