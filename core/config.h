@@ -56,7 +56,7 @@ enum config_flag {
     /* A CONFIG_BYTES may be "10%", of the option above. config_integer returns the bytes, and config_text the percentage. */
     CONFIG_PERCENT_OF_LIMIT = 256,
     CONFIG_HOST = 512, /* a CONFIG_STRING of at most `most` bytes that config_is_host accepts */
-    CONFIG_CLAMPED = 1024, /* at the start, a number above `most` or a size below `least` becomes that limit, with a doubt */
+    CONFIG_CLAMPED = 1024, /* at the start, a number above `most` or a size below `least` becomes that limit, and an unknown choice the default, with a doubt */
     CONFIG_FALLBACK = 2048, /* a CONFIG_KEYS may begin with a number, for keys without a rule (matcher_new_fallback) */
 };
 
@@ -177,5 +177,9 @@ const struct config_option *config_table(const struct config *config, size_t *co
 bool config_rewrite(const struct config *config, const char *source, struct bytes old, struct buf *out);
 /* For --help: names, texts and [defaults] of the options from `first` on, up to `end`. SIZE_MAX: to the last one. */
 void config_help(const struct config *config, size_t first, size_t end, struct buf *out);
+/* For --help WORD: the options, also foreign ones, that mention the word. False: there is none, and *out says so. */
+bool config_help_search(const struct config *config, const char *word, struct buf *out);
+/* Appends "; did you mean maxmemory?" for an unknown name. False: no option is near it. */
+bool config_suggest(const struct config *config, struct bytes name, struct buf *out);
 
 #endif

@@ -116,24 +116,9 @@ struct config_subject config_subject_of(const struct config *c, struct config_se
     return subject;
 }
 
-/* Compares without dashes and underscores. */
-static bool is_spelt_like(struct bytes name, const char *known) {
-    for (size_t i = 0; i < name.len; i++) {
-        if (name.data[i] == '-' || name.data[i] == '_') continue;
-        known += *known == '-';
-        if (!*known || tolower(name.data[i]) != *known++) return false;
-    }
-    return !*known;
-}
-
 static void say_unknown(const struct config *c, struct bytes name, struct buf *why) {
-    size_t like = 0;
-    while (like < c->count && !is_spelt_like(name, c->table[like].name)) like++;
-    buf_printf(why, "unknown option '%.*s'; ", SHOWN(name));
-    if (like < c->count)
-        buf_printf(why, "write %s", c->table[like].name);
-    else
-        buf_put_str(why, "--help lists all options");
+    buf_printf(why, "unknown option '%.*s'", SHOWN(name));
+    if (!config_suggest(c, name, why)) buf_put_str(why, "; --help lists all options");
 }
 
 /* ------------------------------------------------------------------ values */
@@ -192,6 +177,10 @@ static bool try_clamped(struct loading *l, size_t option, struct bytes value) {
     const struct config_option *o = &l->config->table[option];
     int64_t number;
     if (!(o->flags & CONFIG_CLAMPED)) return false;
+    if (o->kind == CONFIG_CHOICE) {
+        buf_printf(begin_doubt(l), "'%s': '%.*s' is none of %s, so %s applies\n", o->name, SHOWN(value), o->choices, o->initial);
+        return try_value(l, option, bytes_str(o->initial), l->error);
+    }
     if (o->kind == CONFIG_BYTES ? !config_read_size(value, &number) : !bytes_to_i64(value, &number) || number < o->least) return false;
     number = number > o->most ? o->most : o->least;
     config_assign(l->config, option, value, number, l->origin);
@@ -357,7 +346,7 @@ static bool load_include(struct loading *l, struct bytes name, struct buf *why) 
 /* Returns false if the setting is wrong, and says why. Errors in included files are reported where they stand. */
 static bool load_setting(struct loading *l, struct config_setting *s, struct buf *why) {
     struct config_subject subject = config_subject_of(l->config, s);
-    if (!s->values) {
+    if (!s->values && (subject.is != CONFIG_UNKNOWN || !s->name.len)) {
         buf_printf(why, "'%.*s' has no value", SHOWN(s->name));
         return false;
     }

@@ -12,5 +12,8 @@ void log_level_set(enum log_level least);
 #define LOG_LINE_MAX 4096
 /* Lines are cut at LOG_LINE_MAX - 1 bytes. Control characters become '?', since lines may contain names and addresses that clients or peers sent. */
 void log_line(enum log_level level, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* The lines that the sink could not write. */
+void log_count_dropped(void);
+unsigned long long log_dropped(void);
 
 #endif

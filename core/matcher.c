@@ -4,6 +4,7 @@
 
 #include "core/glob.h"
 #include "core/mem.h"
+#include "core/text.h"
 
 /* The exceptions of a rule are the terms right behind it. */
 struct term {
@@ -274,5 +275,11 @@ bool matcher_covers(const struct matcher *matcher, const struct matcher *other) 
 struct bytes matcher_doubtful_prefix(const struct matcher *m) {
     for (size_t i = 0; i < m->term_count; i++)
         if (m->terms[i].kind == PREFIX && looks_like_pattern(m->terms[i].text)) return m->terms[i].text;
+    return (struct bytes){0};
+}
+
+struct bytes matcher_term_with_separator(const struct matcher *m) {
+    for (size_t i = 0; i < m->term_count; i++)
+        if (text_has(m->terms[i].text, ",") || text_has(m->terms[i].text, ";")) return m->terms[i].text;
     return (struct bytes){0};
 }

@@ -48,5 +48,7 @@ enum matcher_share matcher_share(const struct matcher *matcher, struct bytes pat
 bool matcher_covers(const struct matcher *matcher, const struct matcher *other); /* it fits all keys of the other; false if in doubt */
 /* The first prefix that looks as if it was meant as a pattern or an exception, such as sess:*; empty if there is none. */
 struct bytes matcher_doubtful_prefix(const struct matcher *matcher);
+/* The first prefix or pattern with a comma or semicolon, such as "lock:,"; empty if there is none. */
+struct bytes matcher_term_with_separator(const struct matcher *matcher);
 
 #endif

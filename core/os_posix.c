@@ -1,4 +1,3 @@
-#define _GNU_SOURCE /* dup3 */
 #include "core/os_posix.h"
 
 #include <errno.h>
@@ -11,7 +10,6 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/utsname.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "core/file_posix.h"
@@ -44,50 +42,12 @@ struct process_usage os_usage(void) {
                                   .cpu_user_us = microseconds(r.ru_utime), .cpu_system_us = microseconds(r.ru_stime)};
 }
 
-/* --------------------------------------------------------------------- log */
-
-static int log_fd = 2;
-
-static void log_sink(enum log_level level, const char *line) {
-    static const char marks[] = ".-*#";
-    int64_t wall_ms = os_now().wall_ms;
-    time_t seconds = (time_t)(wall_ms / 1000);
-    struct tm tm;
-    char stamp[32], text[LOG_LINE_MAX + 64];
-    gmtime_r(&seconds, &tm);
-    strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &tm);
-    int len = snprintf(text, sizeof text, "%s.%03dZ %c %s\n", stamp, (int)(wall_ms % 1000), marks[level], line);
-    if (len > (int)sizeof text) len = (int)sizeof text;
-    if (write(log_fd, text, (size_t)len) < 0) return; /* nowhere left to say it */
-}
+/* ------------------------------------------------------------------- files */
 
 static enum status failed(struct buf *error, const char *what, const char *path) {
     buf_printf(error, "cannot %s %s: %s", what, path, strerror(errno));
     return STATUS_ERR_IO;
 }
-
-static int open_log(const char *path) { return open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640); }
-
-enum status os_log_open(const char *path, enum log_level least, struct buf *error) {
-    if (*path) {
-        int fd = open_log(path);
-        if (fd < 0) return failed(error, "log to", path);
-        log_fd = fd;
-    }
-    log_to(log_sink, least);
-    return STATUS_OK;
-}
-
-/* The descriptor keeps its number, so threads that log meanwhile need no lock. */
-enum status os_log_reopen(const char *path, struct buf *error) {
-    if (!*path) return STATUS_OK;
-    int fd = open_log(path);
-    enum status status = fd >= 0 && dup3(fd, log_fd, O_CLOEXEC) >= 0 ? STATUS_OK : failed(error, "log to", path);
-    if (fd >= 0) close(fd);
-    return status;
-}
-
-/* ------------------------------------------------------------------- files */
 
 uint64_t os_files(uint64_t wanted) {
     struct rlimit limit;

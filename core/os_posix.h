@@ -1,4 +1,4 @@
-/* Files, the log and resource limits, as the server needs them of the operating system. */
+/* Files and resource limits, as the server needs them of the operating system. */
 #ifndef ANNEAL_CORE_OS_POSIX_H
 #define ANNEAL_CORE_OS_POSIX_H
 
@@ -10,11 +10,6 @@
 
 /* Fields of the process only. */
 struct process_usage os_usage(void);
-
-/* Opens the log file, or standard error if the path is empty. Returns STATUS_ERR_IO on failure, explained in *error. */
-enum status os_log_open(const char *path, enum log_level least, struct buf *error) MUST_CHECK;
-/* Opens the file of os_log_open again, after it was renamed. Any thread. On failure the old one stays in use. */
-enum status os_log_reopen(const char *path, struct buf *error) MUST_CHECK;
 
 /* Raises the limit on open files to `wanted`, or as far as the system allows. Returns the limit. */
 uint64_t os_files(uint64_t wanted);

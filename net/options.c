@@ -1,6 +1,7 @@
 #include "net/options.h"
 
 #include "core/log.h"
+#include "core/text.h"
 
 const struct config_option option_table[OPTION_COUNT] = {
 #define X(name, symbol, kind, flags, initial, least, most, choices, help) \
@@ -16,7 +17,7 @@ const struct config_option option_table[OPTION_COUNT] = {
 /* A guard that always holds here. */
 #define ALWAYS(name, value) {name, CONFIG_IGNORED, value, "", value}
 #define ALIAS(name, of) {name, CONFIG_ALIAS, "", "", of}
-/* An option that guards data or access there, unless its value is in `off`. The text says what is unguarded here. */
+/* An option that guards memory, data or access there, unless its value is in `off`. The text says what is unguarded here. */
 #define WARN(name, off, why) {name, CONFIG_WARNED, off, why, NULL}
 
 static const char NO_TLS[] = "nodes use no TLS or certificates with each other; only cluster-key-file encrypts and authenticates their traffic";
@@ -30,10 +31,16 @@ static const char BUNDLED[] = "the commands of this module are unknown here, and
 static const char NO_PEERS[] = "writes are replicated only between nodes that have met by join";
 static const char NO_REPLICA[] = "nodes are no replicas here, and all of them take writes. Remove this line. If that server is now a node, write "
                                  "'join HOST:GOSSIP-PORT' and start with an empty dir; if it is still a Redis, send ANNEAL IMPORT redis://HOST:PORT";
+static const char BACKLOG[] = "gossip-log-bytes limits the memory for writes that other nodes still lack";
+static const char COMPACT[] = "values are not compressed in memory, and may need more of it than in Redis; set maxmemory";
+static const char NO_FAILOVER[] = "there is no failover, since every node takes writes, however far it lags; see min-replicas-to-write and decided-keys";
+static const char PER_STREAM[] = "a stream remembers 100 messages of a producer for 100 s, and adds older ones again; XCFGSET changes that";
+static const char SLOW_ARGUMENTS[] = "SLOWLOG keeps 32 arguments of 128 bytes each; limit it by slowlog-max-len, or deny it to users by -slowlog";
+static const char NO_THROTTLE[] = "new connections are not throttled by this number; limit them by maxclients, and users by max-connections";
+static const char ANNOUNCED[] = "cluster clients get cluster-announce-ip, cluster-announce-port and cluster-announce-tls-port";
 static const char BY_USE[] = "reads keep a key from eviction, too";
 
 const struct config_foreign redis_options[] = {
-    IDLE("client-output-buffer-limit replica"), IDLE("client-output-buffer-limit slave"), /* other nodes have buffers of their own: gossip/README.md */
     IDLE("lua-time-limit -*"), IDLE("supervised upstart"),
     ALIAS("lua-time-limit", "busy-reply-threshold"),
     ALIAS("min-slaves-to-write", "min-replicas-to-write"), ALIAS("min-slaves-max-lag", "min-replicas-max-lag"),
@@ -58,7 +65,35 @@ const struct config_foreign redis_options[] = {
     WARN("maxclients-reserved", "0", "remote clients can take all of maxclients; limit their users by max-connections"),
     WARN("overload-protect-percent", "0", "no client is disconnected because of CPU load; limit users by max-requests"),
     WARN("max-rand-count", "", "only client-output-buffer-limit bounds the count of SRANDMEMBER and its like"),
+    WARN("masteruser", "", NO_LOGIN), WARN("primaryuser", "", NO_LOGIN),
+    WARN("cluster-port", "0", "other nodes connect to gossip-port; check the firewall's rules"),
+    WARN("cluster-announce-client-ipv4", "", ANNOUNCED), WARN("cluster-announce-client-ipv6", "", ANNOUNCED),
+    WARN("cluster-announce-client-port", "0", ANNOUNCED), WARN("cluster-announce-client-tls-port", "0", ANNOUNCED),
+    WARN("cluster-blacklist-ttl", "60", "a node is not banned for a time; to keep one out, change the key of cluster-key-file"),
+    WARN("cluster-databases", "1", "the option databases limits which ones clients can select"),
+    WARN("tls-dh-params-file", "", "no cipher with DHE is offered, so clients need ECDHE or TLS 1.3; see tls-ciphers"),
+    WARN("tls-auditlog-blocklist", "", "there is no audit log of connections; ACL LOG has the refused logins and commands"),
+    WARN("max-new-connections-per-cycle", "10", NO_THROTTLE), WARN("max-new-tls-connections-per-cycle", "1", NO_THROTTLE),
+    /* Guards of memory */
+    WARN("client-output-buffer-limit replica", "replica 0 0 0", BACKLOG),
+    WARN("client-output-buffer-limit slave", "slave 0 0 0", BACKLOG),
+    WARN("repl-backlog-size", "", BACKLOG), WARN("repl-backlog-disk-reserve", "0", BACKLOG), WARN("cluster-link-sendbuf-limit", "0", BACKLOG),
+    WARN("replica-full-sync-buffer-limit", "0", BACKLOG),
+    WARN("list-compress-depth", "0", COMPACT),
+    WARN("maxmemory-eviction-tenacity", "10", "eviction runs as fast as writes need it; only maxmemory and maxmemory-policy steer it"),
+    WARN("active-expire-effort", "1", "expired keys are freed when they are due, with no effort to choose; maxmemory limits the rest"),
+    WARN("slowlog-entry-max-argc", "32", SLOW_ARGUMENTS), WARN("slowlog-entry-max-string-len", "128", SLOW_ARGUMENTS),
+    WARN("maxstorage", "0", "ssd-max-size limits the values on disk"),
+    WARN("scratch-file-path", "", "memory is not backed by a file; set maxmemory, and ssd-dir for cold values"),
     /* Guards of data */
+    WARN("cluster-replica-no-failover", "no", NO_FAILOVER), WARN("cluster-slave-no-failover", "no", NO_FAILOVER),
+    WARN("cluster-replica-validity-factor", "0", NO_FAILOVER), WARN("cluster-slave-validity-factor", "0", NO_FAILOVER),
+    WARN("cluster-node-timeout", "", "a node that is cut off goes on taking writes to merged keys; min-replicas-to-write stops that"),
+    WARN("cluster-allow-pubsubshard-when-down", "yes", "a node that is cut off goes on serving its channels; use a stream in decided-keys"),
+    WARN("stream-idmp-duration", "100", PER_STREAM), WARN("stream-idmp-maxsize", "100", PER_STREAM),
+    WARN("aof-load-corrupt-tail-max-size", "0", "an AOF with a damaged end is not cut; repair it with redis-check-aof, and see aof-load-truncated"),
+    WARN("storage-flush-period", "", "appendonly and appendfsync say when writes reach the disk"),
+    WARN("delete-on-evict", "no", "maxmemory-policy and evict-everywhere say when a full node deletes keys"),
     WARN("replica-serve-stale-data", "yes", STALE), WARN("slave-serve-stale-data", "yes", STALE), WARN("replica-quorum", "-1|0", STALE),
     WARN("cluster-allow-reads-when-down", "yes", STALE),
     WARN("cluster-require-full-coverage", "no", "while a group is down, the other groups go on serving their keys"),
@@ -86,26 +121,23 @@ const struct config_foreign redis_options[] = {
      "Start with an empty dir, since a cluster loads only one node's files, and send ANNEAL IMPORT for each primary", "no"},
     {"rdma-port", CONFIG_REFUSED, "0", "clients cannot connect by RDMA", NULL},
     {"loadmodule", CONFIG_REFUSED, "", "modules of Redis cannot be loaded", NULL},
-    IDLE("active-defrag-max-scan-fields"), IDLE("active-expire-effort"), IDLE("activerehashing"),
+    IDLE("active-defrag-max-scan-fields"), IDLE("activerehashing"),
     IDLE("always-show-logo"), IDLE("aof-rewrite-incremental-fsync"),
     IDLE("aof-use-rdb-preamble"), IDLE("aof_rewrite_cpulist"),
     IDLE("bgsave_cpulist"), IDLE("bio_cpulist"),
-    IDLE("cluster-allow-pubsubshard-when-down"), IDLE("cluster-allow-replica-migration"),
-    IDLE("cluster-config-file"), IDLE("cluster-link-sendbuf-limit"), IDLE("cluster-migration-barrier"),
-    IDLE("cluster-node-timeout"), IDLE("cluster-port"), IDLE("cluster-replica-no-failover"),
-    IDLE("cluster-replica-validity-factor"), IDLE("cluster-slave-no-failover"),
-    IDLE("cluster-slave-validity-factor"), IDLE("crash-log-enabled"), IDLE("crash-memcheck-enabled"),
+    IDLE("cluster-allow-replica-migration"),
+    IDLE("cluster-config-file"), IDLE("cluster-migration-barrier"),
+    IDLE("crash-log-enabled"), IDLE("crash-memcheck-enabled"),
     IDLE("dynamic-hz"),
     FIXED("hash-max-listpack-entries", "32"), IDLE("hash-max-listpack-value"), FIXED("hash-max-ziplist-entries", "32"), IDLE("hash-max-ziplist-value"),
     IDLE("hll-sparse-max-bytes"), FIXED("hz", "10"), IDLE("ignore-warnings"), IDLE("io-threads"), IDLE("io-threads-do-reads"),
     IDLE("jemalloc-bg-thread"), IDLE("latency-tracking"), IDLE("latency-tracking-info-percentiles"),
     IDLE("lazyfree-lazy-eviction"), IDLE("lazyfree-lazy-expire"), IDLE("lazyfree-lazy-server-del"), IDLE("lazyfree-lazy-user-del"),
-    IDLE("lazyfree-lazy-user-flush"), IDLE("lfu-decay-time"), IDLE("lfu-log-factor"), IDLE("list-compress-depth"),
+    IDLE("lazyfree-lazy-user-flush"), IDLE("lfu-decay-time"), IDLE("lfu-log-factor"),
     IDLE("list-max-listpack-size"), IDLE("list-max-ziplist-entries"), IDLE("list-max-ziplist-size"), IDLE("list-max-ziplist-value"),
-    IDLE("masteruser"), IDLE("maxmemory-eviction-tenacity"),
     IDLE("maxmemory-samples"), IDLE("no-appendfsync-on-rewrite"),
     IDLE("oom-score-adj-values"), IDLE("proc-title-template"),
-    IDLE("rdb-save-incremental-fsync"), IDLE("rdbcompression"), IDLE("repl-backlog-size"),
+    IDLE("rdb-save-incremental-fsync"), IDLE("rdbcompression"),
     IDLE("repl-backlog-ttl"), IDLE("repl-disable-tcp-nodelay"), IDLE("repl-diskless-load"), IDLE("repl-diskless-sync"),
     IDLE("repl-diskless-sync-delay"), IDLE("repl-diskless-sync-max-replicas"), IDLE("repl-ping-replica-period"),
     IDLE("repl-ping-slave-period"), IDLE("repl-timeout"),
@@ -114,27 +146,24 @@ const struct config_foreign redis_options[] = {
     IDLE("server_cpulist"), FIXED("set-max-intset-entries", "0"), IDLE("set-proc-title"),
     IDLE("slave-lazy-flush"), IDLE("slave-priority"),
     IDLE("stream-node-max-bytes"), IDLE("stream-node-max-entries"), IDLE("syslog-facility"), IDLE("syslog-ident"),
-    IDLE("tls-dh-params-file"),
     FIXED("zset-max-listpack-entries", "32"), IDLE("zset-max-listpack-value"), FIXED("zset-max-ziplist-entries", "32"),
     IDLE("zset-max-ziplist-value"),
     /* Redis 7.2 to 8.8, Valkey 8 and 9 */
-    IDLE("active-defrag-cycle-us"), IDLE("aof-load-corrupt-tail-max-size"), IDLE("aof-rewrite-cpulist"), IDLE("array-slice-size"),
+    IDLE("active-defrag-cycle-us"), IDLE("aof-rewrite-cpulist"), IDLE("array-slice-size"),
     IDLE("array-sparse-kmax"), IDLE("array-sparse-kmin"), IDLE("availability-zone"), IDLE("bgsave-cpulist"), IDLE("bio-cpulist"),
-    IDLE("cluster-announce-client-ipv4"), IDLE("cluster-announce-client-ipv6"), IDLE("cluster-announce-client-port"),
-    IDLE("cluster-announce-client-tls-port"), IDLE("cluster-blacklist-ttl"),
-    IDLE("cluster-compatibility-sample-ratio"), IDLE("cluster-config-save-behavior"), IDLE("cluster-databases"),
+    IDLE("cluster-compatibility-sample-ratio"), IDLE("cluster-config-save-behavior"),
     IDLE("cluster-manual-failover-timeout"), IDLE("cluster-slot-migration-handoff-max-lag-bytes"),
     IDLE("cluster-slot-migration-log-max-len"), IDLE("cluster-slot-migration-write-pause-timeout"), IDLE("cluster-slot-stats-enabled"),
     IDLE("commandlog-large-reply-max-len"), IDLE("commandlog-large-request-max-len"),
     IDLE("commandlog-reply-larger-than"), IDLE("commandlog-request-larger-than"),
     IDLE("dual-channel-replication-enabled"), IDLE("events-per-io-thread"), IDLE("extended-redis-compatibility"), IDLE("hash-seed"),
-    IDLE("key-memory-histograms"), IDLE("locale-collate"), IDLE("log-format"),
-    IDLE("log-timestamp-format"), IDLE("lookahead"), IDLE("max-new-connections-per-cycle"), IDLE("max-new-tls-connections-per-cycle"),
-    IDLE("mptcp"), IDLE("prefetch-batch-max-size"), IDLE("primaryuser"), IDLE("rdb-version-check"), IDLE("rdma-bind"),
-    IDLE("rdma-completion-vector"), IDLE("rdma-rx-size"), IDLE("repl-mptcp"), IDLE("replica-full-sync-buffer-limit"),
+    IDLE("key-memory-histograms"), IDLE("locale-collate"),
+    IDLE("lookahead"),
+    IDLE("mptcp"), IDLE("prefetch-batch-max-size"), IDLE("rdb-version-check"), IDLE("rdma-bind"),
+    IDLE("rdma-completion-vector"), IDLE("rdma-rx-size"), IDLE("repl-mptcp"),
     IDLE("server-cpulist"), FIXED("set-max-listpack-entries", "32"), IDLE("set-max-listpack-value"),
-    IDLE("slot-migration-max-failover-repl-bytes"), IDLE("slowlog-entry-max-argc"), IDLE("slowlog-entry-max-string-len"),
-    IDLE("stream-idmp-duration"), IDLE("stream-idmp-maxsize"), IDLE("vset-force-single-threaded-execution"),
+    IDLE("slot-migration-max-failover-repl-bytes"),
+    IDLE("vset-force-single-threaded-execution"),
     /* Redis 6, and options that CONFIG GET * hides */
     IDLE("cluster-message-gossip-perc"), IDLE("cluster-ping-interval"), IDLE("cluster-slot-migration-max-archived-tasks"),
     IDLE("cluster-slot-migration-sync-buffer-drain-timeout"), IDLE("debug-context"), IDLE("enable-debug-assert"), IDLE("gopher-enabled"),
@@ -144,14 +173,14 @@ const struct config_foreign redis_options[] = {
     IDLE("min-string-size-avoid-copy-reply-threaded"), IDLE("rdb-key-save-delay"), IDLE("repl-rdb-channel"), IDLE("use-exit-on-panic"),
     IDLE("watchdog-period"),
     /* KeyDB */
-    IDLE("active-client-balancing"), IDLE("allow-rdb-resize-op"), IDLE("allow-write-during-load"), IDLE("delete-on-evict"),
+    IDLE("active-client-balancing"), IDLE("allow-rdb-resize-op"), IDLE("allow-write-during-load"),
     IDLE("enable-async-commands"), IDLE("enable-async-rehash"), IDLE("enable-keydb-fastsync"), IDLE("enable-motd"), IDLE("enable-pro"),
     IDLE("flash-disable-key-cache"), IDLE("force-backlog-disk-reserve"), IDLE("loading-process-events-interval-keys"),
-    IDLE("max-snapshot-slip"), IDLE("maxstorage"), IDLE("min-clients-per-thread"), IDLE("multi-master-no-forward"),
-    IDLE("multithread-load-enabled"), IDLE("prefetch-enabled"), IDLE("repl-backlog-disk-reserve"), IDLE("replica-weighting-factor"),
-    IDLE("scratch-file-path"), IDLE("semi-ordered-set-bucket-size"), IDLE("server-thread-affinity"), IDLE("server-threads"),
-    IDLE("storage-cache-mode"), IDLE("storage-flush-period"), IDLE("storage-provider-options"), IDLE("testmode"),
-    IDLE("time-thread-priority"), IDLE("tls-auditlog-blocklist"), IDLE("use-fork"), IDLE("version-override"),
+    IDLE("max-snapshot-slip"), IDLE("min-clients-per-thread"), IDLE("multi-master-no-forward"),
+    IDLE("multithread-load-enabled"), IDLE("prefetch-enabled"), IDLE("replica-weighting-factor"),
+    IDLE("semi-ordered-set-bucket-size"), IDLE("server-thread-affinity"), IDLE("server-threads"),
+    IDLE("storage-cache-mode"), IDLE("storage-provider-options"), IDLE("testmode"),
+    IDLE("time-thread-priority"), IDLE("use-fork"), IDLE("version-override"),
 };
 const size_t redis_option_count = sizeof redis_options / sizeof *redis_options;
 
@@ -175,16 +204,53 @@ static void warn_of_little_memory(const struct config *config) {
              "Raise maxmemory, or run a leaf (see upstream)", MAXMEMORY_LEAST_MB);
 }
 
+static void warn_of_rules(const struct config *config, int option) {
+    const struct config_option *o = &option_table[option];
+    struct matcher *held = NULL;
+    struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, option, &held)), listed = matcher_term_with_separator(held);
+    if (prefix.len)
+        log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it fits only keys that begin with these very characters; for a pattern write "
+                 "'match PATTERN%s', and for an exception 'except PATTERN'", o->name, (int)prefix.len, (const char *)prefix.data,
+                 o->most ? " NUMBER" : "");
+    if (listed.len)
+        log_line(LOG_WARNING, "%s: '%.*s' fits only keys that have this %s in their names; separate rules by spaces alone", o->name,
+                 (int)listed.len, (const char *)listed.data, text_has(listed, ",") ? "comma" : "semicolon");
+    matcher_drop(held);
+}
+
+void options_warn_of_spaces(const char *source, struct bytes password) {
+    if (text_trim(password).len == password.len) return;
+    log_line(LOG_WARNING, "%s: the password begins or ends with white space, which counts as a part of it; remove that unless it is meant", source);
+}
+
+static void warn_of_secret(const struct config *config, int option) {
+    struct buf secret = {0};
+    config_string(config, option, &secret);
+    options_warn_of_spaces(option_table[option].name, buf_bytes(&secret));
+    if (secret.len) explicit_bzero(secret.data, secret.len);
+    buf_fini(&secret);
+}
+
 void options_warn(const struct config *config, const struct bytes *only) {
-    if (!only || bytes_is(*only, "maxmemory")) warn_of_little_memory(config);
     for (int i = 0; i < OPTION_COUNT; i++) {
-        if (option_table[i].kind != CONFIG_KEYS || (only && !bytes_is(*only, option_table[i].name))) continue;
-        struct matcher *held = NULL;
-        struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, i, &held));
-        if (prefix.len)
-            log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it fits only keys that begin with these very characters; for a pattern write "
-                     "'match PATTERN%s', and for an exception 'except PATTERN'", option_table[i].name, (int)prefix.len, (const char *)prefix.data,
-                     option_table[i].most ? " NUMBER" : "");
-        matcher_drop(held);
+        if (only && !bytes_is(*only, option_table[i].name)) continue;
+        if (i == OPTION_MAXMEMORY) warn_of_little_memory(config);
+        if (option_table[i].kind == CONFIG_KEYS) warn_of_rules(config, i);
+        if (option_table[i].flags & (CONFIG_SECRET | CONFIG_PASSWORD)) warn_of_secret(config, i);
     }
+}
+
+void options_log_doubts(const struct config *config, const char *file) {
+    struct buf ignored = {0}, doubts = {0};
+    config_ignored(config, &ignored);
+    if (ignored.len)
+        log_line(LOG_WARNING, "these options of Redis have no effect here (with their lines in %s): %.*s", file ? file : "the file",
+                 (int)ignored.len, (char *)ignored.data);
+    config_doubts(config, &doubts);
+    for (struct bytes rest = buf_bytes(&doubts); rest.len;) {
+        struct bytes line = text_take_line(&rest);
+        log_line(LOG_WARNING, "%.*s", (int)line.len, (const char *)line.data);
+    }
+    buf_fini(&ignored);
+    buf_fini(&doubts);
 }

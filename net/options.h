@@ -140,6 +140,10 @@
     X("logfile", LOGFILE, CONFIG_STRING, 0, "", 0, 0, "", "file for log messages; empty: standard error")                                            \
     X("loglevel", LOGLEVEL, CONFIG_CHOICE, CONFIG_LIVE, "notice", 0, 0, "debug|verbose|notice|warning|nothing",                                      \
       "log messages of this level and above")                                                                                                        \
+    X("log-format", LOG_FORMAT, CONFIG_CHOICE, CONFIG_LIVE | CONFIG_CLAMPED, "legacy", 0, 0, "legacy|logfmt|json", \
+      "form of log messages; legacy: plain text; the others have the fields of Valkey") \
+    X("log-timestamp-format", LOG_TIMESTAMP_FORMAT, CONFIG_CHOICE, CONFIG_LIVE | CONFIG_CLAMPED, "legacy", 0, 0, "legacy|iso8601|milliseconds", \
+      "form of the time in log messages; iso8601: local time with its offset; milliseconds: Unix time") \
     X("disable-thp", DISABLE_THP, CONFIG_BOOL, 0, "yes", 0, 0, "",                                                                                   \
       "turn transparent huge pages off for this process; with them, it can take much more memory than maxmemory")                                    \
     X("daemonize", DAEMONIZE, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                                        \
@@ -317,7 +321,11 @@ static inline int64_t options_busy_us(const struct config *config) {
 }
 /* Makes a config with both tables. */
 struct config *options_new(void);
-/* Logs a warning for a small maxmemory, and for each option that names keys by a prefix which looks like a pattern.
+/* Logs the options of Redis that have no effect here, and then config_doubts. `file` may be NULL. */
+void options_log_doubts(const struct config *config, const char *file);
+/* Logs a warning if the password begins or ends with a space. `source` says where it is from. */
+void options_warn_of_spaces(const char *source, struct bytes password);
+/* Logs warnings for valid values that are hardly meant: a small maxmemory, a prefix with a comma or a star, a password with spaces.
  * `only`: the name of one option, or NULL for all. */
 void options_warn(const struct config *config, const struct bytes *only);
 

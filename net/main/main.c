@@ -14,7 +14,6 @@
 #include "core/libraries_posix.h"
 #include "core/os_posix.h"
 #include "core/stack_posix.h"
-#include "core/text.h"
 #include "core/version.h"
 #include "net/backup/tool_posix.h"
 #include "net/clients/accounts.h"
@@ -37,6 +36,7 @@
 #include "net/leaf/driver_posix.h"
 #include "net/main/leaf_posix.h"
 #include "net/main/leaves_posix.h"
+#include "net/main/logfile_posix.h"
 #include "net/metrics.h"
 #include "net/options.h"
 #include "net/main/peering_posix.h"
@@ -59,15 +59,14 @@
 
 /* Prints the error and ends the process, without closing what is open. */
 static int complain(struct app *a) {
-    fprintf(stderr, "anneal-server: %.*s\n", (int)a->error.len, a->error.data ? (char *)a->error.data : "");
-    fflush(NULL);
+    logfile_last_error(buf_bytes(&a->error));
     _exit(1);
 }
 
 /* A signal came while the node was loading its data. */
 static int give_up(struct app *a) {
     log_line(LOG_NOTICE, "bye: %.*s", (int)a->error.len, (char *)a->error.data);
-    fflush(NULL);
+    logfile_flush();
     _exit(0);
 }
 
@@ -97,6 +96,7 @@ static int help(struct app *a) {
            "  anneal-server --port 6381 --upstream 127.0.0.1:6379       a leaf, which keeps copies of what its clients read\n"
            "  anneal-server --backup FILE redis://host:port             back up the cluster of that node\n"
            "  anneal-server --restore FILE redis://host:port            write a backup into a cluster\n"
+           "  anneal-server --help WORD                                 list the options that mention this word\n"
            "  anneal-server --commands                                  list the commands that clients can use\n"
            "  anneal-server --metrics                                   list the fields of INFO\n"
            "  anneal-server --version                                   print the version\n\n"
@@ -107,6 +107,15 @@ static int help(struct app *a) {
     buf_fini(&text);
     config_free(a->config);
     return 0;
+}
+
+static int search_help(struct app *a, const char *word) {
+    struct buf text = {0};
+    bool found = config_help_search(a->config, word, &text);
+    fwrite(text.data, 1, text.len, found ? stdout : stderr);
+    buf_fini(&text);
+    config_free(a->config);
+    return !found;
 }
 
 static void put_version(struct buf *out) { buf_printf(out, "anneal-server %s\n", ANNEAL_VERSION); }
@@ -175,6 +184,7 @@ static enum status port_set(void *arg, const struct config_pair *pairs, size_t c
     if (!listeners_allow(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
     enum status status = a->tls ? tls_set_options(a->tls, pairs, count, failed, error) : config_set(a->config, pairs, count, failed, error);
     if (status == STATUS_OK) listeners_follow_options(a);
+    logfile_follow_options(a->config);
     return status;
 }
 
@@ -282,6 +292,7 @@ static bool announce(struct app *a, const char *pidfile) {
     why.len = 0;
     if (is_supervised(a) && daemon_notify(&why) != STATUS_OK) log_line(LOG_WARNING, "%.*s", (int)why.len, (char *)why.data);
     buf_fini(&why);
+    if (config_bool(a->config, OPTION_DAEMONIZE)) logfile_flush();
     daemon_ready();
     return written;
 }
@@ -397,26 +408,6 @@ static int run_leaf(struct app *a, int signals) {
     return 0;
 }
 
-/* Opens the log. Its first line names the options of Redis that have no effect here. */
-static bool open_log(struct app *a) {
-    char *logfile = option_text(a, OPTION_LOGFILE);
-    struct buf ignored = {0}, doubts = {0};
-    bool opened = os_log_open(logfile, (enum log_level)config_integer(a->config, OPTION_LOGLEVEL), &a->error) == STATUS_OK;
-    config_ignored(a->config, &ignored);
-    if (opened && ignored.len)
-        log_line(LOG_WARNING, "these options of Redis have no effect here (with their lines in %s): %.*s", a->config_file ? a->config_file : "the file",
-                 (int)ignored.len, (char *)ignored.data);
-    config_doubts(a->config, &doubts);
-    for (struct bytes rest = buf_bytes(&doubts); opened && rest.len;) {
-        struct bytes line = text_take_line(&rest);
-        log_line(LOG_WARNING, "%.*s", (int)line.len, (const char *)line.data);
-    }
-    mem_free(logfile);
-    buf_fini(&ignored);
-    buf_fini(&doubts);
-    return opened;
-}
-
 /* The kernel would fill the holes of the heap, which the allocator has given back, to make huge pages. */
 static void disable_huge_pages(void) {
     if (prctl(PR_SET_THP_DISABLE, 1UL, 0UL, 0UL, 0UL) == 0) return;
@@ -426,7 +417,7 @@ static void disable_huge_pages(void) {
 
 static int run_main(int argc, char **argv) {
     struct app a = {.config = options_new()};
-    if (argc == 2 && (!strcmp(argv[1], "--help") || !strcmp(argv[1], "-h"))) return help(&a);
+    if (argc > 1 && (!strcmp(argv[1], "--help") || !strcmp(argv[1], "-h"))) return argc > 2 ? search_help(&a, argv[2]) : help(&a);
     if (argc == 2 && !strcmp(argv[1], "--commands")) return print_list(&a, command_list_markdown);
     if (argc == 2 && !strcmp(argv[1], "--metrics")) return print_list(&a, metrics_list_markdown);
     if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return print_list(&a, put_version);
@@ -434,7 +425,8 @@ static int run_main(int argc, char **argv) {
     if (backup_tool_is_meant(argc, argv)) return backup_tool_run(a.config, argc, argv);
     if (!load_options(&a, argc, argv)) return complain(&a);
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
-    if (!open_log(&a)) return complain(&a);
+    if (!logfile_open(a.config, &a.error)) return complain(&a);
+    options_log_doubts(a.config, a.config_file);
     if (config_bool(a.config, OPTION_DISABLE_THP)) disable_huge_pages();
     if (!strings_hash_all_bytes())
         log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");

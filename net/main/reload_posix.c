@@ -7,6 +7,7 @@
 #include "core/os_posix.h"
 #include "core/thread_posix.h"
 #include "net/clients/accounts.h"
+#include "net/main/logfile_posix.h"
 #include "net/node/mesh.h"
 #include "net/tls/tls.h"
 
@@ -19,14 +20,6 @@ struct reloader {
 
 static void warn(const char *what, const struct buf *why) {
     log_line(LOG_WARNING, "SIGHUP: %s: %.*s", what, (int)why->len, (char *)why->data);
-}
-
-static void reopen_log(struct app *a) {
-    char *path = option_text(a, OPTION_LOGFILE);
-    struct buf why = {0};
-    if (os_log_reopen(path, &why) != STATUS_OK) warn("the old log stays open", &why);
-    buf_fini(&why);
-    mem_free(path);
 }
 
 static void reread_cluster_keys(struct app *a) {
@@ -42,8 +35,10 @@ static void reread_cluster_keys(struct app *a) {
 static void reread_secrets(struct app *a) {
     for (int i = 0; i < OPTION_COUNT; i++) {
         struct buf why = {0};
+        struct bytes name = bytes_str(option_table[i].name);
         enum config_reread result = config_reread_secret(a->config, i, &why);
         if (result == CONFIG_REREAD_CHANGED) log_line(LOG_NOTICE, "%s has changed", option_table[i].name);
+        if (result == CONFIG_REREAD_CHANGED) options_warn(a->config, &name);
         if (result == CONFIG_REREAD_CHANGED && i == OPTION_REQUIREPASS) accounts_follow_password(&a->host, NULL);
         if (result == CONFIG_REREAD_FAILED)
             log_line(LOG_WARNING, "SIGHUP: %s stays as it is: %.*s", option_table[i].name, (int)why.len, (char *)why.data);
@@ -61,7 +56,7 @@ static void reread_certificates(struct app *a) {
 }
 
 static void reload(struct app *a) {
-    reopen_log(a);
+    logfile_reopen();
     reread_cluster_keys(a);
     reread_secrets(a);
     if (a->tls) reread_certificates(a);    /* after the secrets, which have the passphrase */

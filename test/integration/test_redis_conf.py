@@ -57,8 +57,9 @@ def test_debians_redis_conf_starts_the_server(tmp_path):
         assert c.set("a", 1) and c.config_get("bind") == {"bind": "127.0.0.1 -::1"}
         warnings = [line for line in (tmp_path / "log").read_text().splitlines() if " # " in line]
         line = file.read_text().splitlines().index("hz 10") + 1
-        assert len(warnings) == 2 and f", hz ({line})," in warnings[0] and "client-output-buffer-limit replica" in warnings[0]
+        assert len(warnings) == 3 and f", hz ({line})," in warnings[0]
         assert "'replica-read-only' has no effect: every node takes writes" in warnings[1]
+        assert "'client-output-buffer-limit replica' has no effect: gossip-log-bytes" in warnings[2]
         before = re.sub(r'(?m)^(append\w+name) "(.*)"', r"\1 \2", file.read_text()) + "save 3600 1 300 100 60 10000\n"
         assert c.config_rewrite()
         assert file.read_text() == before.replace("min-size 64mb", "min-size 67108864").replace("pubsub 32mb 8mb 60", "pubsub 33554432 8388608 60")

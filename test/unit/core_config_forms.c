@@ -164,7 +164,7 @@ static void errors_name_the_cause(void **state) {
         {"size 2 ; half", "comments begin with #"},
         {"[anneal]", "no sections"},
         {"--size 2", "no -- in front"},
-        {"my_port 2", "write my-port"},
+        {"my_port 2", "did you mean my-port?"},
         {"name # none", "has no value"},
         {"size 1,5gb", "such as 512mb, 1.5gb"},
         {"size 1.5", "memory value"},

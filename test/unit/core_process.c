@@ -76,24 +76,6 @@ static int status_of(void (*child)(void)) {
     return status;
 }
 
-static void log_two_lines(void) {
-    if (os_log_open("file", LOG_NOTICE, &error) != STATUS_OK) return;
-    log_line(LOG_VERBOSE, "left out");
-    log_line(LOG_WARNING, "the disk is full");
-}
-
-static void a_line_of_the_log_has_the_time_in_utc_and_a_mark(void **state) {
-    (void)state;
-    struct tm stamp = {0};
-    int64_t before_ms = os_now().wall_ms;
-    status_of(log_two_lines);
-    const char *rest = strptime(text_of("file"), "%Y-%m-%dT%H:%M:%S.", &stamp);
-    assert_non_null(rest);
-    assert_in_range(timegm(&stamp) * 1000 + atoi(rest), before_ms, os_now().wall_ms);
-    assert_string_equal(rest + 3, "Z # the disk is full\n");
-    fails(os_log_open("no/file", LOG_NOTICE, &error), "cannot log to no/file: No such file");
-}
-
 static void usage_names_the_system_and_counts_memory_and_time(void **state) {
     (void)state;
     struct utsname name;
@@ -232,7 +214,6 @@ static void the_total_of_memory_remembers_its_peak(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        IN_A_DIRECTORY(a_line_of_the_log_has_the_time_in_utc_and_a_mark),
         IN_A_DIRECTORY(usage_names_the_system_and_counts_memory_and_time),
         IN_A_DIRECTORY(the_limit_of_open_files_is_raised_as_far_as_needed_and_allowed),
         IN_A_DIRECTORY(a_place_is_a_directory_in_one_boot_of_one_machine),

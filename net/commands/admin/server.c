@@ -66,17 +66,24 @@ static void config_get(struct call *call) {
     }
 }
 
-static void set_failed(struct call *call, struct bytes name, enum status status, const struct buf *why) {
+static void explain_unknown(const struct config *config, struct bytes name, struct buf *out) {
+    for (const struct config_foreign *f = redis_options; f < redis_options + redis_option_count; f++) {
+        if (!bytes_is(name, f->name)) continue;
+        buf_put_str(out, ": this option of Redis would have no effect here");
+        if (f->treatment == CONFIG_WARNED) buf_printf(out, ": %s", f->why);
+        return;
+    }
+    config_suggest(config, name, out);
+}
+
+static void set_failed(struct call *call, struct bytes name, enum status status, struct buf *why) {
     char text[600];
     int len = (int)(name.len > 64 ? 64 : name.len);
-    bool is_of_redis = false;
-    for (size_t i = 0; i < redis_option_count; i++) is_of_redis |= bytes_is(name, redis_options[i].name);
-    if (status == STATUS_ERR_NOT_FOUND)
-        snprintf(text, sizeof text, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'%s", len, (const char *)name.data,
-                 is_of_redis ? ": this option of Redis would have no effect here" : "");
-    else
-        snprintf(text, sizeof text, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %.*s", len, (const char *)name.data,
-                 (int)why->len, (char *)why->data);
+    if (status == STATUS_ERR_NOT_FOUND) explain_unknown(call->session->host->config, name, why);
+    buf_put_byte(why, 0);
+    snprintf(text, sizeof text, status == STATUS_ERR_NOT_FOUND ? "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'%s"
+                                                               : "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
+             len, (const char *)name.data, (char *)why->data);
     resp_error(call->out, text);
 }
 
