@@ -23,6 +23,7 @@
  * when a kept connection turns out to be dead. http.sends counts them.
  *
  * A CREATE is always sent in one piece, because radosgw ignores conditions on uploads in parts. */
+#define _GNU_SOURCE /* memmem */
 #include "persist/store/call_s3.h"
 
 #include <inttypes.h>
@@ -278,11 +279,37 @@ static void explain_skew(struct s3_client *s, struct call *c, struct buf *out) {
                ahead < 0 ? "behind" : "ahead of");
 }
 
+#define CHECK_PROXY "the answer is not from an object store; check object-store-endpoint and any proxy"
+
+static bool has_text(struct bytes body, const char *text) { return body.len && memmem(body.data, body.len, text, strlen(text)); }
+
+/* True if a success cannot be the store's. Proxies answer 200 with a page for logins or maintenance, or with nothing if no route matches. */
+static bool is_false_success(const struct s3_client *s, struct call *c) {
+    struct bytes text = buf_bytes(&c->http.text), type = bytes_str(http_header(&c->http, "Content-Type"));
+    long status = http_status(&c->http);
+    bool has_etag = *http_header(&c->http, "ETag"), lacks_etag = s->sends_etags && !has_etag;
+    if (status / 100 != 2) return false;
+    switch (c->kind) {
+    case S3_PUT:
+    case S3_CREATE: return lacks_etag || (text.len && (!has_etag || has_text(type, "html")));
+    case S3_HEAD: return has_text(type, "html") || (!has_etag && status != 206);
+    case S3_GET:
+        if (has_text(type, "html") || (lacks_etag && http_length(&c->http) == 0)) return true;
+        return !has_etag && (has_text(type, "text/") || has_text(type, "json"));
+    case S3_LIST: return !has_text(text, "ListBucketResult");
+    case S3_COMPLETE: return text.len ? !has_text(text, "CompleteMultipartUpload") && !s3_is_error(text) : lacks_etag;
+    default: return false;
+    }
+}
+
 /* One line for the log that says what went wrong. */
 static void explain(struct s3_client *s, struct call *c, long status, const struct s3_error *error, struct buf *out) {
     const char *region = bucket_region(c, error);
     if (strcmp(error->code, "RequestTimeTooSkewed") == 0) return explain_skew(s, c, out);
     buf_printf(out, "%s %.*s: %ld %s", s3_method(c->kind), (int)c->key.len, c->key.data ? (char *)c->key.data : "", status, error->code);
+    if (s3_judge(c->kind, status, error->code) == S3_TOO_LARGE)
+        buf_printf(out, "(%zu bytes; raise the size limit of the store or its proxy, in nginx client_max_body_size)", body_of(s, c).len);
+    if (!*error->code && (status == 404 || status == 405 || is_false_success(s, c))) buf_put_str(out, "(" CHECK_PROXY ")");
     if (*error->message) buf_printf(out, ": %s", error->message);
     if ((status / 100 == 3 || strcmp(error->code, "AuthorizationHeaderMalformed") == 0) && *region)
         buf_printf(out, "; the bucket is in region %s (object-store-region)", region);
@@ -359,8 +386,10 @@ static void end_check(struct s3_client *s, struct call *c) {
     give_up(s, c, "the upload no longer exists, and the object is not the one that was uploaded");
 }
 
-static void end_head(struct s3_client *s, struct call *c) {
+static void end_head(struct s3_client *s, struct call *c, long status) {
+    const char *slash = strchr(http_header(&c->http, "Content-Range"), '/');
     int64_t length = http_length(&c->http);
+    if (status == 206 && !(slash && bytes_to_i64(bytes_str(slash + 1), &length))) length = -1;
     if (c->request->op == STORE_PUT) return end_check(s, c);
     if (length < 0) return fail(s, c, STORE_MALFORMED, "the server did not say how large the object is");
     c->request->size = (uint64_t)length;
@@ -371,10 +400,12 @@ static void succeed(struct s3_client *s, struct call *c, long status) {
     switch (c->kind) {
     case S3_PUT:
     case S3_CREATE:
+        s->sends_etags |= *http_header(&c->http, "ETag") != 0;
+        return done(s, c);
     case S3_DELETE:
     case S3_COMPLETE: return done(s, c);
     case S3_GET: return end_get(s, c, status);
-    case S3_HEAD: return end_head(s, c);
+    case S3_HEAD: return end_head(s, c, status);
     case S3_LIST: return end_list(s, c);
     case S3_UPLOAD: return end_upload_begun(s, c);
     case S3_PART: return end_part(s, c);
@@ -410,6 +441,7 @@ static void act_on_verdict(struct s3_client *s, struct call *c, enum s3_verdict 
         if (c->maybe_completed) return begin_exchange(s, c, S3_HEAD);
         return give_up(s, c, why);
     case S3_RANGE_BEYOND_END:
+        if (c->request->op == STORE_PUT) return end_check(s, c);
         c->request->data.len = 0;
         return done(s, c);
     case S3_TOO_LARGE: return fail(s, c, STORE_TOO_LARGE, why);
@@ -437,7 +469,10 @@ void call_receive(struct s3_client *s, struct call *c, CURLcode code) {
         c->request->tries += c->http.sends - 1;
         mark_unsure(c);
     }
-    if (status == 0) {
+    if ((status || c->http.too_large) && is_false_success(s, c)) {
+        verdict = S3_UNKNOWN;
+        explain(s, c, http_status(&c->http), &(struct s3_error){0}, &why);
+    } else if (status == 0) {
         verdict = verdict_of_transport(c, code);
         if (c->http.too_large) buf_printf(&why, "more than %" PRIu64 " bytes", c->request->bytes_max);
         else buf_printf(&why, "%s %.*s: %s", s3_method(c->kind), (int)c->key.len, c->key.data ? (char *)c->key.data : "",

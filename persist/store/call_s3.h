@@ -17,6 +17,7 @@ struct s3_client {
     struct credentials credentials; /* empty until a role has given the first ones */
     struct renewal renewal;
     uint64_t credentials_version; /* how many times the credentials were renewed */
+    bool sends_etags;             /* the store has answered an upload with an ETag */
     CURLM *multi;
 };
 

@@ -347,21 +347,25 @@ static int open_root(const char *path, const char *folder, bool read_only) {
 }
 
 /* If the store's folder was deleted, opens (or creates) the folder that has its path now. That one is the store from
- * now on, even if other nodes have filled it. dup3 replaces the descriptor at once for all threads. */
-static void find_root(struct dir_store *d) {
+ * now on, even if other nodes have filled it. dup3 replaces the descriptor at once for all threads.
+ * If its mount has failed, the path may lead to the empty mount point. So only an existing store replaces it then. */
+static bool find_root(struct dir_store *d) {
     struct stat s;
-    if (fstat(d->root, &s) == 0 && s.st_nlink > 0) return;
-    int root = open_root(d->path, d->folder, d->read_only);
-    if (root < 0) return;
-    dup3(root, d->root, O_CLOEXEC);
+    bool is_mounted = fstat(d->root, &s) == 0;
+    if (is_mounted && s.st_nlink > 0) return true;
+    int root = open_root(d->path, d->folder, d->read_only || !is_mounted);
+    if (root < 0) return false;
+    bool is_store = is_mounted || is_folder(root, TEMPORARY);
+    if (is_store) dup3(root, d->root, O_CLOEXEC);
     close(root);
+    return is_store;
 }
 
 /* -------------------------------------------------------------------- port */
 
 static void carry_out(struct dir_store *d, struct store_request *r) {
     r->tries = 1;
-    find_root(d);
+    if (!find_root(d)) return store_answer(r, STORE_TRANSIENT, "the directory of the store is gone; mount it again");
     switch (r->op) {
     case STORE_PUT:
     case STORE_CREATE: return put(d, r);

@@ -90,8 +90,7 @@ static void set_headers(struct http *h, struct bytes headers) {
 
 static void set_method(struct http *h, const char *method) {
     bool has_body = strcmp(method, "PUT") == 0 || strcmp(method, "POST") == 0;
-    if (strcmp(method, "HEAD") == 0) curl_easy_setopt(h->easy, CURLOPT_NOBODY, 1L);
-    else curl_easy_setopt(h->easy, CURLOPT_CUSTOMREQUEST, method);
+    curl_easy_setopt(h->easy, CURLOPT_CUSTOMREQUEST, method);
     if (!has_body) return;
     curl_easy_setopt(h->easy, CURLOPT_UPLOAD, 1L);
     curl_easy_setopt(h->easy, CURLOPT_INFILESIZE_LARGE, (curl_off_t)h->body.len);

@@ -86,6 +86,14 @@ static const struct {
     {"TokenRefreshRequired", S3_BAD_CREDENTIALS},
 };
 
+/* Only the store's own code says that an object is missing. A proxy that has lost its route answers 404 too. */
+static enum s3_verdict judge_not_found(enum s3_kind kind, const char *code) {
+    bool is_missing = strcmp(code, "NoSuchKey") == 0 || strcmp(code, "NotFound") == 0;
+    if (kind == S3_GET || kind == S3_HEAD) return is_missing ? S3_MISSING : S3_RETRY;
+    if (kind == S3_PART || kind == S3_COMPLETE) return S3_NO_UPLOAD;
+    return kind == S3_DELETE && is_missing ? S3_OK : S3_REFUSED;
+}
+
 enum s3_verdict s3_judge(enum s3_kind kind, long status, const char *code) {
     bool good = status >= 200 && status < 300;
     if (good && !*code) return S3_OK;
@@ -93,19 +101,16 @@ enum s3_verdict s3_judge(enum s3_kind kind, long status, const char *code) {
     for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
         if (strcmp(code, codes[i].code) == 0) return codes[i].verdict;
     switch (status) {
-    case 400: return kind == S3_HEAD ? S3_BAD_CREDENTIALS : S3_REFUSED; /* the answer to HEAD has no body that could say ExpiredToken */
     case 401:
     case 403: return S3_BAD_CREDENTIALS;
-    case 404:
-        if (kind == S3_DELETE) return S3_OK;
-        return kind == S3_GET || kind == S3_HEAD ? S3_MISSING : kind == S3_PART || kind == S3_COMPLETE ? S3_NO_UPLOAD : S3_REFUSED;
+    case 404: return judge_not_found(kind, code);
     case 408: return S3_UNKNOWN;
     case 409:
     case 429:
     case 503: return S3_RETRY;
     case 412: return kind == S3_CREATE ? S3_EXISTS : S3_REFUSED;
-    case 413: return S3_TOO_LARGE;
-    case 416: return kind == S3_GET ? S3_RANGE_BEYOND_END : S3_REFUSED;
+    case 413: return kind == S3_PUT || kind == S3_CREATE || kind == S3_PART ? S3_TOO_LARGE : S3_REFUSED;
+    case 416: return kind == S3_GET || kind == S3_HEAD ? S3_RANGE_BEYOND_END : S3_REFUSED;
     case 501: return S3_REFUSED;
     }
     return status >= 500 || good ? S3_UNKNOWN : S3_REFUSED;

@@ -8,7 +8,7 @@ enum s3_kind { /* the kind of an HTTP request */
     S3_PUT,
     S3_CREATE, /* PUT with If-None-Match: * */
     S3_GET,
-    S3_HEAD,
+    S3_HEAD, /* a GET of one byte: the 404 of an HTTP HEAD has no body, so it could be of a proxy, or for the bucket */
     S3_DELETE,
     S3_LIST,
     S3_UPLOAD, /* starts an upload in parts */

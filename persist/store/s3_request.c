@@ -122,8 +122,8 @@ const char *s3_method(enum s3_kind kind) {
     case S3_CREATE:
     case S3_PART: return "PUT";
     case S3_GET:
+    case S3_HEAD:
     case S3_LIST: return "GET";
-    case S3_HEAD: return "HEAD";
     case S3_DELETE:
     case S3_ABORT: return "DELETE";
     case S3_UPLOAD:
@@ -214,6 +214,7 @@ void s3_write(const struct s3_location *location, const struct credentials *cred
     if (r->body_md5 && *r->body_md5) add(&signed_headers, "content-md5", bytes_str(r->body_md5));
     if (r->kind == S3_CREATE) add(&signed_headers, d->condition, bytes_str(d->if_absent));
     if (r->kind == S3_UPLOAD) add(&signed_headers, S3_NONCE_HEADER, bytes_str(r->nonce));
+    if (r->kind == S3_HEAD) add(&signed_headers, "range", bytes_str("bytes=0-0"));
     if (r->kind == S3_GET && (r->offset > 0 || r->len > 0)) {
         put_range(r, range, sizeof range);
         add(&signed_headers, "range", bytes_str(range));

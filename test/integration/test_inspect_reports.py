@@ -464,6 +464,8 @@ class Bucket(http.server.BaseHTTPRequestHandler):
             names = sorted(str(path) for path in pathlib.Path().rglob("*") if path.is_file())
             entries = "".join(f"<Contents><Key>{name}</Key><Size>{os.path.getsize(name)}</Size></Contents>" for name in names)
             body = f"<ListBucketResult>{entries}</ListBucketResult>".encode()
+        elif status == 404:
+            body = b"<Error><Code>NoSuchKey</Code></Error>"
         self.wfile.write(b"HTTP/1.0 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
 
 

@@ -198,10 +198,8 @@ UNSURE = [
 def test_requests_that_may_be_repeated_are(client, proxy, kind, options):
     key = f"repeat/{time.monotonic_ns()}"
     assert client.ask("put", key, 1000, 1).result == "DONE"
-    for method, words in (("PUT", ("put", key, 1000, 1)), ("GET", ("get", key)), ("HEAD", ("head", key)), ("GET", ("list", key, "-", 10)),
+    for method, words in (("PUT", ("put", key, 1000, 1)), ("GET", ("get", key)), ("GET", ("head", key)), ("GET", ("list", key, "-", 10)),
                           ("DELETE", ("delete", key))):
-        if method == "HEAD" and options.get("status") == 400:
-            continue  # it has no body that could say why
         if kind == "hang" and words[0] != "get":
             continue  # it takes its time
         proxy.fault(method, kind, **options)

@@ -161,7 +161,7 @@ def test_a_token_may_expire_at_any_request(aws, role, kind):
     role(kind, uses=1)
     answers = results("put a 5 1", "head a", "get a", "create b 5 1", "list - - 10", "delete a")
     assert [line.split()[0] for line in answers] == ["DONE"] * 6, answers
-    assert aws.expired == ["HEAD", "GET", "PUT", "GET", "DELETE"]
+    assert aws.expired == ["GET", "GET", "PUT", "GET", "DELETE"]
 
 
 @pytest.mark.long

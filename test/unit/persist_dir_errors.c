@@ -155,12 +155,25 @@ static void a_short_key_gets_nothing_of_the_long_one_before(void **state) {
     assert_string_equal(traced.text, "fstat .\nopen TMP\nsync TMP\nmkdir b\nrename TMP b/k\nopen b\nsync b\nopen .\nsync .\nremove TMP\n");
 }
 
+#define GONE "the directory of the store is gone; mount it again"
+
+static void an_empty_mount_point_is_not_taken_for_the_store(void **state) {
+    (void)state;
+    open_store();
+    assert_int_equal(rmdir(".tmp"), 0);
+    traced.fails = "fstat .\n";
+    expect(STORE_LIST, "", STORE_TRANSIENT, GONE);
+    touch(".tmp/x"), touch("a");
+    traced.fails = "fstat .\n";
+    expect(STORE_LIST, "", STORE_DONE, "a");
+}
+
 static void a_store_that_is_only_read_is_not_made_again(void **state) {
     (void)state;
     settings.read_only = true;
     open_store();
     assert_int_equal(rmdir(folder), 0);
-    expect(STORE_GET, "a", STORE_MISSING, "there is no a");
+    expect(STORE_GET, "a", STORE_TRANSIENT, GONE);
     assert_int_equal(access(folder, F_OK), -1);
     touch("a");
     expect(STORE_GET, "a", STORE_DONE, "");
@@ -217,6 +230,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(the_store_works_in_a_process_without_standard_input, begin, end),
         cmocka_unit_test_setup_teardown(a_short_key_gets_nothing_of_the_long_one_before, begin, end),
         cmocka_unit_test_setup_teardown(a_store_that_is_only_read_is_not_made_again, begin, end),
+        cmocka_unit_test_setup_teardown(an_empty_mount_point_is_not_taken_for_the_store, begin, end),
         cmocka_unit_test_setup_teardown(a_list_opens_only_folders_that_may_have_its_keys, begin, end),
         cmocka_unit_test_setup_teardown(short_pages_have_the_first_keys_in_whatever_order_they_are_found, begin, end),
         cmocka_unit_test_setup_teardown(files_are_listed_up_to_the_longest_key, begin, end),

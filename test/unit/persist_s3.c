@@ -76,13 +76,13 @@ static void answers_are_judged_by_status_and_code(void **state) {
         {S3_CREATE, 412, "PreconditionFailed", S3_EXISTS}, {S3_PUT, 412, "", S3_REFUSED},
         {S3_CREATE, 409, "ConditionalRequestConflict", S3_RETRY}, {S3_CREATE, 409, "", S3_RETRY},
         {S3_CREATE, 501, "NotImplemented", S3_UNCONDITIONAL}, {S3_CREATE, 400, "NotImplemented", S3_UNCONDITIONAL}, {S3_PUT, 501, "", S3_REFUSED},
-        {S3_GET, 404, "NoSuchKey", S3_MISSING}, {S3_HEAD, 404, "", S3_MISSING}, {S3_GET, 404, "NoSuchBucket", S3_REFUSED}, {S3_LIST, 404, "", S3_REFUSED},
+        {S3_GET, 404, "NoSuchKey", S3_MISSING}, {S3_HEAD, 404, "", S3_RETRY}, {S3_GET, 404, "NoSuchBucket", S3_REFUSED}, {S3_LIST, 404, "", S3_REFUSED},
         {S3_PART, 404, "NoSuchUpload", S3_NO_UPLOAD}, {S3_GET, 416, "InvalidRange", S3_RANGE_BEYOND_END},
         {S3_PUT, 503, "SlowDown", S3_RETRY}, {S3_PUT, 503, "", S3_RETRY}, {S3_PUT, 429, "", S3_RETRY}, {S3_PUT, 400, "RequestTimeout", S3_RETRY},
         {S3_PUT, 500, "InternalError", S3_UNKNOWN}, {S3_COMPLETE, 200, "InternalError", S3_UNKNOWN}, {S3_COMPLETE, 200, "Strange", S3_UNKNOWN},
         {S3_PUT, 408, "", S3_UNKNOWN}, {S3_CREATE, 502, "", S3_UNKNOWN}, {S3_CREATE, 599, "", S3_UNKNOWN},
         {S3_PUT, 403, "AccessDenied", S3_BAD_CREDENTIALS}, {S3_PUT, 400, "ExpiredToken", S3_BAD_CREDENTIALS}, {S3_PUT, 403, "RequestTimeTooSkewed", S3_REFUSED},
-        {S3_HEAD, 400, "", S3_BAD_CREDENTIALS}, {S3_GET, 400, "", S3_REFUSED},
+        {S3_GET, 404, "", S3_RETRY}, {S3_DELETE, 404, "", S3_REFUSED}, {S3_GET, 413, "", S3_REFUSED}, {S3_LIST, 413, "", S3_REFUSED}, {S3_GET, 400, "", S3_REFUSED},
         {S3_PUT, 301, "PermanentRedirect", S3_REFUSED}, {S3_PUT, 400, "EntityTooLarge", S3_TOO_LARGE}, {S3_PUT, 413, "", S3_TOO_LARGE},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {

@@ -244,16 +244,16 @@ static void expect(struct store_request *r, const char *const *answers, const ch
 #define CREATE(text) ASK(CREATE, .body = bytes_str(text))
 #define ERROR(code) "|<Error><Code>" code "</Code></Error>"
 #define GETS "GET /b/p/k\n"
-#define HEADS "HEAD /b/p/k\n"
+#define HEADS "GET /b/p/k range: bytes=0-0\n"
 #define PUTS "PUT /b/p/k v\n"
 #define DELETES "DELETE /b/p/k\n"
 #define CREATES "PUT /b/p/k if-none-match: \\* value\n"
 
 static void most_requests_take_one_exchange(void **state) {
     (void)state;
-    expect(PUT("four"), ANSWERS("200" ERROR("OfNoMeaning")), "PUT /b/p/k four\nDONE 1\n");
+    expect(PUT("four"), ANSWERS("200"), "PUT /b/p/k four\nDONE 1\n");
     expect(ASK(PUT), ANSWERS("200"), "PUT /b/p/k\nDONE 1\n");
-    expect(PUT("v"), ANSWERS("413"), PUTS "TOO_LARGE 1: PUT k: 413 \n");
+    expect(PUT("v"), ANSWERS("413"), PUTS "TOO_LARGE 1: PUT k: 413 (1 bytes; raise the size limit *)\n");
     expect(CREATE("value"), ANSWERS("200"), CREATES "DONE 1\n");
     struct buf large = {0}; /* libcurl takes it in several pieces */
     buf_printf(&large, "%0300000d", 1);
@@ -261,11 +261,23 @@ static void most_requests_take_one_exchange(void **state) {
     buf_fini(&large);
     expect(CREATE("value"), ANSWERS("412"), CREATES "EXISTS 1: PUT k: 412 \n");
     expect(CREATE("value"), ANSWERS("501"), CREATES "UNCONDITIONAL 1: PUT k: 501 \n");
-    expect(ASK(HEAD), ANSWERS("200\nContent-Length: 7"), HEADS "DONE 1 size 7\n");
-    expect(ASK(HEAD), ANSWERS("200"), HEADS "DONE 1\n");
-    expect(ASK(HEAD), ANSWERS("200\nNo: Length"), HEADS "MALFORMED 1: the server did not say how large the object is\n");
-    expect(ASK(HEAD), ANSWERS("404"), HEADS "MISSING 1: HEAD k: 404 \n");
-    expect(ASK(DELETE), ANSWERS("404"), DELETES "DONE 1\n");
+    expect(ASK(HEAD), ANSWERS("206\nContent-Range: bytes 0-0/7|1"), HEADS "DONE 1 size 7\n");
+    expect(ASK(HEAD), ANSWERS("416"), HEADS "DONE 1\n");
+    expect(ASK(HEAD), ANSWERS("206|1"), HEADS "MALFORMED 1: the server did not say how large the object is\n");
+    expect(ASK(HEAD), ANSWERS("404" ERROR("NoSuchKey")), HEADS "MISSING 1: GET k: 404 NoSuchKey\n");
+    expect(ASK(DELETE), ANSWERS("404" ERROR("NoSuchKey")), DELETES "DONE 1\n");
+}
+
+static void the_answers_of_a_proxy_are_not_taken_for_the_stores(void **state) {
+    (void)state;
+#define HTML "200\nContent-Type: text/html\nETag: e|<html>back soon</html>"
+#define FOUR(request) request "pause 100\n" request "pause 200\n" request "pause 300\n" request
+    expect(GET(), ANSWERS("404|no route", HTML, "200\nContent-Type: text/plain|ok", "200|123"), FOUR(GETS) "DONE 4 '123'\n");
+    expect(ASK(HEAD), ANSWERS("404", HTML, "200", "404" ERROR("NoSuchBucket")), FOUR(HEADS) "REFUSED 4: GET k: 404 NoSuchBucket\n");
+    expect(ASK(LIST, .limit = 2), ANSWERS(HTML, "200", "200|<ListBucketResult/>"), "*\nDONE 3\n");
+    expect(PUT("v"), ANSWERS(HTML, "200|ok", "200" ERROR("InternalError"), "200\nContent-Type: text/html\nETag: e"), FOUR(PUTS) "DONE 4\n");
+    expect(CREATE("value"), ANSWERS("200"), CREATES "TRANSIENT unsure 1: PUT k: 200 (the answer is not from an object store; *)\n");
+    expect(GET(), ANSWERS("200", "200\nETag: e"), GETS "pause 100\n" GETS "DONE 2\n");
 }
 
 static void a_get_returns_exactly_the_bytes_that_were_asked_for(void **state) {
@@ -293,7 +305,7 @@ static void a_list_goes_on_after_a_page_without_valid_keys(void **state) {
     expect(ASK(LIST, .limit = 2, .after = bytes_str("k1")), ANSWERS(PAGE("p/k2/", "true"), PAGE("p/k3", "true")),
            LISTS "&start-after=p%2Fk1\n" LISTS "&start-after=p%2Fk2%2F\nDONE 2 k3 and more\n");
     expect(ASK(LIST, .limit = 2), ANSWERS(PAGE("p/k/", "false")), LISTS "\nDONE 1\n");
-    expect(ASK(LIST, .limit = 2), ANSWERS("200|<html/>"), LISTS "\nMALFORMED 1: the server's list of objects is invalid\n");
+    expect(ASK(LIST, .limit = 2), ANSWERS("200|<ListBucketResult>"), LISTS "\nMALFORMED 1: the server's list of objects is invalid\n");
 }
 
 static void a_list_goes_on_by_token_and_may_not_stand_still(void **state) {
@@ -468,7 +480,7 @@ static void a_large_put_goes_up_in_parts_and_is_aborted_if_one_fails(void **stat
 #define NO_ETAG "MALFORMED 2: the server accepted a part, but sent no ETag\n"
 #define NO_ID "MALFORMED 1: the server started an upload, but sent no id\n"
     char answer[2100];
-    expect(PUT("12345"), ANSWERS(UPLOADED, "200|<Result><Code>Fine</Code></Result>"), UPLOADS "DONE 4\n");
+    expect(PUT("12345"), ANSWERS(UPLOADED, "200|<CompleteMultipartUploadResult><Code>Fine</Code></CompleteMultipartUploadResult>"), UPLOADS "DONE 4\n");
     expect(PUT("12345678"), ANSWERS(BEGUN, "500", "200\nETag: a", "503", "200\nETag: b", "200"),
            BEGINS "\n" PART(1) "1234\npause 100\n" PART(1) "1234\n" PART(2) "5678\npause 100\n" PART(2) "5678\n" COMPLETES "\nDONE 6\n");
     expect(PUT("12345"), ANSWERS(BEGUN, "200", "403"), BEGINS "\n" PART(1) "1234\n" NO_ETAG ABORTS "\n");
@@ -478,7 +490,7 @@ static void a_large_put_goes_up_in_parts_and_is_aborted_if_one_fails(void **stat
     snprintf(answer, sizeof answer, "200|<R><UploadId>%02049d</UploadId></R>", 0);
     expect(PUT("12345"), ANSWERS(answer), BEGINS "\n" NO_ID);
     snprintf(answer, sizeof answer, "200|<R><UploadId>%02048d</UploadId></R>", 0);
-    expect(PUT("12345"), ANSWERS(answer, "404"), BEGINS "\nPUT /b/p/k?partNumber=1&uploadId=00*00 1234\nTRANSIENT 2: PUT k: 404 \n");
+    expect(PUT("12345"), ANSWERS(answer, "404"), BEGINS "\nPUT /b/p/k?partNumber=1&uploadId=00*00 1234\nTRANSIENT 2: PUT k: 404 (*)\n");
     expect(ASK(PUT, .body = {(uint8_t *)answer, 40000}), ANSWERS("400"), BEGINS "\nREFUSED 1: POST k: 400 \n");
     expect(ASK(PUT, .body = {(uint8_t *)answer, 40001}), ANSWERS(NULL), "TOO_LARGE 0: larger than S3 allows for an upload in parts\n");
     expect(ASK(CREATE, .body = {(uint8_t *)answer, (5ull << 30) + 1}), ANSWERS(NULL), "TOO_LARGE 0: larger than S3 allows for one PUT\n");
@@ -487,11 +499,11 @@ static void a_large_put_goes_up_in_parts_and_is_aborted_if_one_fails(void **stat
 static void the_nonce_tells_whether_an_upload_that_is_gone_was_completed(void **state) {
     (void)state;
 #define CHECKS UPLOADS "pause 100\n" COMPLETES "\n" HEADS
-    expect(PUT("12345"), ANSWERS(UPLOADED, LOST, "404", "200\n" S3_NONCE_HEADER ": " NONCE), CHECKS "DONE 6\n");
-    expect(PUT("12345"), ANSWERS(UPLOADED, "200" ERROR("InternalError"), "404", "200"),
+    expect(PUT("12345"), ANSWERS(UPLOADED, LOST, "404", "206\n" S3_NONCE_HEADER ": " NONCE), CHECKS "DONE 6\n");
+    expect(PUT("12345"), ANSWERS(UPLOADED, "200" ERROR("InternalError"), "404", "206"),
            CHECKS "TRANSIENT unsure 6: the upload no longer exists, and the object is not the one that was uploaded\n");
-    expect(PUT("12345"), ANSWERS(UPLOADED, LOST, "404", "404"), CHECKS "TRANSIENT unsure 6: the upload no longer exists, and neither does the object\n");
-    expect(PUT("12345"), ANSWERS(UPLOADED, "404"), UPLOADS "TRANSIENT 4: POST k: 404 \n");
+    expect(PUT("12345"), ANSWERS(UPLOADED, LOST, "404", "404" ERROR("NoSuchKey")), CHECKS "TRANSIENT unsure 6: the upload no longer exists, and neither does the object\n");
+    expect(PUT("12345"), ANSWERS(UPLOADED, "404"), UPLOADS "TRANSIENT 4: POST k: 404 (*)\n");
 }
 
 static void each_exchange_has_time_for_its_bytes_within_the_deadline(void **state) {
@@ -507,7 +519,7 @@ static void each_exchange_has_time_for_its_bytes_within_the_deadline(void **stat
     client.settings.bytes_per_s_min = 1;
     expect(PUT("123"), ANSWERS("200"), "PUT /b/p/k 123" TAKES(24000) "DONE 1\n");
     client.settings.deadline_ms = 0; /* to libcurl, 0 ms mean for ever */
-    expect(ASK(HEAD), ANSWERS("200"), "HEAD /b/p/k" TAKES(1) "DONE 1\n");
+    expect(ASK(HEAD), ANSWERS("416"), "GET /b/p/k range: bytes=0-0" TAKES(1) "DONE 1\n");
     assert_int_equal(curl_numbers[CURLOPT_CONNECTTIMEOUT_MS], 15000);
     assert_int_equal(curl_numbers[CURLOPT_LOW_SPEED_LIMIT], 1024);
     assert_int_equal((int)curl_numbers[CURLOPT_HTTP_VERSION], CURL_HTTP_VERSION_1_1);
@@ -640,6 +652,7 @@ static void a_store_that_cannot_be_opened_says_why(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(most_requests_take_one_exchange, begin, end),
+        cmocka_unit_test_setup_teardown(the_answers_of_a_proxy_are_not_taken_for_the_stores, begin, end),
         cmocka_unit_test_setup_teardown(a_get_returns_exactly_the_bytes_that_were_asked_for, begin, end),
         cmocka_unit_test_setup_teardown(a_list_goes_on_after_a_page_without_valid_keys, begin, end),
         cmocka_unit_test_setup_teardown(a_list_goes_on_by_token_and_may_not_stand_still, begin, end),
