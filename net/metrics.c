@@ -144,6 +144,8 @@
     X(object_store_manifest, GAUGE, NUMBER, "the number of the newest manifest, which says what a checkpoint consists of") \
     X(object_store_to_read, GAUGE, COUNT, "objects still to be read, as far as known")                                     \
     X(object_store_checkpoint_in_progress, GAUGE, YES, "whether this node is storing a checkpoint")                        \
+    X(object_store_failing_uploads, GAUGE, COUNT, "uploads that keep failing; they are retried")                           \
+    X(object_store_lacks_object, GAUGE, YES, "whether the restore waits for a missing or damaged object")                  \
     X(object_store_last_error, TEXT, NONE, "the last failure")
 
 #define THREADS(X)                                                                                         \
@@ -214,6 +216,8 @@
     X(decided_options_differ, GAUGE, YES, "whether one of them has other decided-keys or decided-databases than this node") \
     X(decided_rule, TEXT, NONE, "settled; or after a change of decided-keys or decided-databases: waiting, copying or sweeping") \
     X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
+    X(decided_store_lacks_object, GAUGE, YES, "whether the restore of decided keys waits for a missing or damaged object") \
+    X(decided_store_last_error, TEXT, NONE, "the last failure of the object store for decided keys")                     \
     X(decided_store_failures, COUNTER, COUNT, "failed store requests for decided keys; they are retried")                \
     X(decided_keys, GAUGE, COUNT, "decided keys, as the leader has last said")                                           \
     X(decided_memory, GAUGE, BYTES, "their memory on each voter, which is part of its used_memory")
@@ -410,6 +414,8 @@ static void take_object_store(struct host *h, struct snapshot *s) {
     s->object_store_manifest = (int64_t)s->archive.manifest;
     s->object_store_to_read = (int64_t)s->archive.to_read;
     s->object_store_checkpoint_in_progress = s->archive.checkpointing;
+    s->object_store_failing_uploads = s->archive.failing_uploads;
+    s->object_store_lacks_object = s->archive.lacks_object;
     set_text(s->object_store_last_error, "%s", s->archive.why);
 }
 
@@ -550,6 +556,10 @@ static void take_decided(struct host *h, struct snapshot *s) {
     set_text(s->decided_rule, "%s", rule_progress(host_rule(h)));
     s->decided_store_behind_ms = atomic_load(&host_consensus(h)->backup_behind_ms);
     s->decided_store_failures = atomic_load(&host_consensus(h)->backup_failures);
+    s->decided_store_lacks_object = atomic_load(&host_consensus(h)->restore_lacks_object);
+    pthread_mutex_lock(&host_consensus(h)->lock);
+    set_text(s->decided_store_last_error, "%s", host_consensus(h)->backup_error);
+    pthread_mutex_unlock(&host_consensus(h)->lock);
     s->decided_lag = (int64_t)raft_status->lag;
     s->decided_sync_ms = raft_status->sync_ms;
     s->decided_voters_full = (int64_t)raft_status->voters_full;

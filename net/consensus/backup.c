@@ -95,6 +95,7 @@ static void apply_object(struct backup *b) {
 
 /* A generation can be many times as large as its keys, so each object is applied when it arrives. */
 static bool restore_more(struct backup *b) {
+    b->reading.allows_loss = config_bool(b->config.host->config, OPTION_RESTORE_ALLOW_LOSS);
     for (;;) {
         bool is_done = raft_backup_read(&b->raft_backup, &b->reading), has_object = b->reading.batches.len;
         if (has_object) apply_object(b);
@@ -320,12 +321,19 @@ static bool run_job(struct backup *b, struct now now) {
                          now.wall_ms - option(b, OPTION_OBJECT_STORE_KEEP) * MS);
         break;
     case DELETING:
-        if (!raft_backup_delete(v, &v->listed[v->listed_count - 1])) return false;
-        v->listed_count--;
+        if (!raft_backup_delete(v)) return false;
         break;
     }
     b->job = IDLE;
     return true;
+}
+
+static void publish_failure(const struct backup *b, struct consensus *c) {
+    _Static_assert(sizeof b->raft_backup.why <= sizeof c->backup_error, "the text must fit");
+    pthread_mutex_lock(&c->lock);
+    memcpy(c->backup_error, b->raft_backup.why, sizeof b->raft_backup.why);
+    pthread_mutex_unlock(&c->lock);
+    atomic_store(&c->backup_failures, b->raft_backup.failures);
 }
 
 int64_t backup_step(struct backup *b) {
@@ -334,7 +342,8 @@ int64_t backup_step(struct backup *b) {
     if (atomic_load(&h->node->room.most)) mem_share_arena();
     while (run_job(b, now)) continue;
     bool is_current = (b->job == IDLE && !is_held_up(b)) || b->job == RESTORING;
-    atomic_store(&host_consensus(h)->backup_failures, b->raft_backup.failures);
+    if (b->raft_backup.failures != atomic_load(&host_consensus(h)->backup_failures)) publish_failure(b, host_consensus(h));
+    atomic_store(&host_consensus(h)->restore_lacks_object, b->job == RESTORING && b->reading.lacks_object);
     atomic_store(&host_consensus(h)->backup_behind_ms, is_current ? 0 : 1 + (now.mono_us - b->packed_us) / MS);
     return b->job == IDLE && b->next_us < now.mono_us + LOOK_MS * MS ? b->next_us : now.mono_us + LOOK_MS * MS;
 }

@@ -12,6 +12,7 @@
 
 static void open_consensus(struct host *h) {
     struct consensus *c = h->router->consensus = mem_zero(1, sizeof *c);
+    pthread_mutex_init(&c->lock, NULL);
     c->route = route_new(h, DESTINATION_LEADER);
     c->rule_participant = rule_participant_new(h);
     c->voter_table = voter_table_new(&(struct voter_table_config){node_wide(h->node),
@@ -29,6 +30,7 @@ static void close_consensus(struct host *h) {
     voter_table_free(host_consensus(h)->voter_table);
     rule_participant_free(host_consensus(h)->rule_participant);
     route_free(host_consensus(h)->route);
+    pthread_mutex_destroy(&host_consensus(h)->lock);
     mem_free(host_consensus(h));
 }
 

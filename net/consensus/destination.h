@@ -17,6 +17,9 @@ struct consensus {
     struct voter *_Atomic voter;      /* NULL: this node is not a voter */
     _Atomic int64_t backup_behind_ms; /* lag of the Raft backup in the object store */
     _Atomic uint64_t backup_failures;
+    atomic_bool restore_lacks_object;
+    pthread_mutex_t lock; /* guards backup_error; no other lock is taken under it */
+    char backup_error[METRIC_TEXT_BYTES];
 };
 static inline struct consensus *host_consensus(const struct host *h) { return h->router->consensus; }
 const char *consensus_why_unready(const struct host *h); /* see voter_why_unready */

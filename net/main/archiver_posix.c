@@ -216,6 +216,7 @@ void archiver_follow_options(struct archiver *r) {
         .rewrite_bytes_min = (uint64_t)config_integer(config, OPTION_REWRITE_MIN_SIZE),
         .checkpoints = (uint32_t)config_integer(config, OPTION_OBJECT_STORE_CHECKPOINTS),
         .keep_ms = config_integer(config, OPTION_OBJECT_STORE_KEEP) * 1000,
+        .allows_loss = config_bool(config, OPTION_RESTORE_ALLOW_LOSS),
         .memory_bytes = most ? BUFFER_BYTES + most / BUFFER_PART : 0};
     archive_set(r->archive, &settings);
     unsigned reloads = atomic_load(&r->host->reloads);

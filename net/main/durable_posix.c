@@ -198,6 +198,7 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
     int64_t began_us = node_now(d->host->node).mono_us, reported_us = began_us;
     int64_t patience_us = config_integer(d->host->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000;
     for (;;) {
+        archiver_follow_options(d->archiver);
         int64_t due_us = archive_step(archive, node_now(d->host->node)), now_us = node_now(d->host->node).mono_us;
         archive_status(archive, now_us, &status);
         if (status.phase == ARCHIVE_STOPPED) {
@@ -216,6 +217,7 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
         }
         if (any && status.failures && now_us - began_us >= patience_us) {
             log_line(LOG_WARNING, "the object store does not answer; starting with what the disk has: %s", status.why);
+            archive_serves(archive);
             return true;
         }
         if (interrupted(arg)) {

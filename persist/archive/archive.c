@@ -178,6 +178,7 @@ static void free_reader(struct archive *a) {
     struct reader *r = &a->reader;
     listing_fini(&r->manifests);
     listing_fini(&r->segments);
+    losses_fini(&r->losses);
     replay_gaps_fini(&r->left_out);
     fetch_fini(&r->fetch);
     sweep_fini(&r->sweep);
@@ -290,6 +291,7 @@ bool archive_is_secure(struct archive *a) {
     return archive_phase(a) == ARCHIVE_STOPPED || (!waits && !archive_owes(a) && !atomic_load(&a->save));
 }
 
+void archive_serves(struct archive *a) { atomic_store(&a->serves, true); }
 void archive_save(struct archive *a) { atomic_store(&a->save, true); }
 void archive_hurry(struct archive *a) {
     atomic_store(&a->hurries, true);
@@ -308,6 +310,7 @@ void archive_set(struct archive *a, const struct archive_settings *settings) {
     atomic_store(&a->checkpoints, settings->checkpoints);
     atomic_store(&a->keep_ms, settings->keep_ms);
     atomic_store(&a->memory_bytes, settings->memory_bytes);
+    atomic_store(&a->allows_loss, settings->allows_loss);
 }
 
 enum keyring_change archive_set_keys(struct archive *a, const struct keyring *keys) { return keyring_take(&a->config.keys, keys); }
@@ -329,6 +332,7 @@ void archive_status(struct archive *a, int64_t now_us, struct archive_status *ou
     out->phase = archive_phase(a);
     uint32_t owed = stream_owed_shards(a), wanted = atomic_load(&a->wanted.shards);
     out->shards_behind = owed > wanted ? owed : wanted;
+    out->failing_uploads = atomic_load(&a->failing_uploads);
     out->buffer_bytes = atomic_load(&a->buffer_bytes);
     int64_t since_us = out_us ? out_us : dirty_us, lacked_us = atomic_load(&a->wanted.own_us);
     if (!lacked_us) lacked_us = atomic_load(&a->stream.unlisted_us);
@@ -400,7 +404,7 @@ static void probe(struct archive *a) {
         a->probing = false;
         if (a->probe.result == STORE_DONE) {
             enter(a, ARCHIVE_CLAIMING);
-        } else if (a->probe.result == STORE_UNCONDITIONAL) {
+        } else if (a->probe.result == STORE_UNCONDITIONAL && !atomic_load(&a->serves)) {
             archive_stop(a, "the object store has no conditional writes (If-None-Match): two nodes could overwrite each "
                             "other's manifests. If only one node will ever use it, set object-store-unconditional yes");
         } else {
@@ -416,6 +420,7 @@ static void read_back(struct archive *a) {
     uint64_t left = a->reader.sweep.items.count - a->reader.sweep.visited;
     pthread_mutex_lock(&a->lock);
     a->status.to_read = left;
+    a->status.lacks_object = !over && a->reader.pause_us;
     pthread_mutex_unlock(&a->lock);
     if (!over) return;
     free_reader(a);

@@ -14,16 +14,16 @@
  * that node heard of it. Later writes of that node would bring them back. So its next segment must not be stored: it
  * finds the place taken by the closing segment, drops its data and starts over as a new replica.
  *
- * All data that is read back is merged, so order and repetition do not matter. A damaged object is reported and
- * skipped. If it belonged to a checkpoint, the checkpoint before is read as well. Writes that follow a damaged
- * segment come from peers, or from the next checkpoint.
+ * All data that is read back is merged, so order and repetition do not matter. If an object of a checkpoint is damaged
+ * or missing, the checkpoint before is read as well. If writes are still lacking, reading is repeated until the store
+ * has them, or `allows_loss` is set.
  *
  * The archive is a state machine that never blocks. archive_step polls the store and does what is due. Call it again
  * after the time that it returns, or when the store has an answer.
  *
  * Failures: the store may be away for any time; every request is repeated until it succeeds. The archive stops for
  * good, with the reason in archive_status.why, if
- *   - the store has no conditional writes (unless `unconditional` is set)
+ *   - before the node serves, the store has no conditional writes (unless `unconditional` is set)
  *   - at the start, an object belongs to another cluster or needs a key that this node does not have
  *   - an object has a format level that this release does not know
  *   - another process acts as this node
@@ -48,6 +48,7 @@ struct archive_settings {
     uint32_t checkpoints; /* how many to keep, at least 1. With 2, any single object may be damaged without loss */
     int64_t keep_ms;      /* keeps manifests that are younger than this, and the one before them */
     uint64_t memory_bytes; /* for all buffers together (memory.c); 0: only the sizes of archive_config apply */
+    bool allows_loss;      /* reading goes on without missing or damaged objects */
 };
 
 struct archive_config {
@@ -131,6 +132,9 @@ enum archive_phase {
 };
 const char *archive_phase_text(enum archive_phase phase);
 enum archive_phase archive_phase(struct archive *a);
+
+/* The node begins to serve, although the store has not been read yet. */
+void archive_serves(struct archive *a);
 
 /* True while it skips its checks of the store, because nothing happens. From the thread of archive_step. */
 bool archive_is_quiet(const struct archive *a);
@@ -216,6 +220,8 @@ struct archive_status {
     uint64_t manifest;      /* number of the newest known manifest; 0: none */
     int64_t behind_us;      /* the age of the oldest own write that is not stored, at least 1; 0 while STREAMING: all are stored */
     bool unreadable;        /* lists or reads keep failing. behind_us is then at least the time since they began to */
+    bool lacks_object;      /* reading waits for a missing or damaged object, which `why` names */
+    uint32_t failing_uploads; /* that keep failing */
     uint64_t invalid_lists; /* times that a page which had failed before was invalid, or made no progress */
     uint64_t gaps_left;     /* of the last reading: those of read_gaps whose writes no other object has brought */
     uint64_t buffer_bytes;

@@ -316,7 +316,7 @@ static bool covers_stream(struct archive *a, const struct manifest *m) {
     return all;
 }
 
-static bool is_covered(const struct manifest_part *part, const struct vclock *covered) {
+bool compact_is_covered(const struct manifest_part *part, const struct vclock *covered) {
     for (uint32_t s = 0; s < part->count; s++)
         if (!vclock_covers(&covered[part->first + s], &part->applied[s])) return false;
     return true;
@@ -340,9 +340,9 @@ static void end_stream(struct archive *a) {
 
 /* Copies those objects of the manifest `from` to `to` that `covered` does not contain. Their vectors still belong to
  * `from`. */
-static void copy_parts(struct manifest *to, const struct manifest *from, const struct vclock *covered) {
+static void copy_parts(const struct compactor *c, struct manifest *to, const struct manifest *from, const struct vclock *covered) {
     for (uint32_t i = 0; i < from->part_count; i++) {
-        if (covered && is_covered(&from->parts[i], covered)) continue;
+        if ((covered && compact_is_covered(&from->parts[i], covered)) || listing_has(&c->given_up, from->parts[i].key)) continue;
         to->parts[to->part_count++] = from->parts[i];
     }
 }
@@ -358,13 +358,13 @@ static bool write_manifest(struct archive *a) {
     char key[LAYOUT_KEY_BYTES];
     for (uint32_t i = 0; i < c->mine.part_count; i++) c->mine.parts[i].key = bytes_str((char *)c->keys.data + (size_t)i * LAYOUT_KEY_BYTES);
     m.parts = mem_zero(c->mine.part_count + (other ? other->part_count : 0), sizeof *m.parts);
-    copy_parts(&m, &c->mine, theirs); /* if another node made a checkpoint meanwhile, ours names only what it knows better */
+    copy_parts(c, &m, &c->mine, theirs); /* if another node made a checkpoint meanwhile, ours names only what it knows better */
     layout_manifest_key(key, m.number);
     /* The number is taken, but that manifest is not listed yet. */
     bool hidden = c->creation.state == CREATION_TAKEN && strcmp(c->creation.key, key) == 0;
     bool any = m.part_count > 0 && !hidden;
     mine = compact_coverage(a, &m);
-    if (other) copy_parts(&m, other, mine);
+    if (other) copy_parts(c, &m, other, mine);
     if (any) {
         pthread_mutex_lock(&a->lock);
         buf_put_bytes(&members, buf_bytes(&a->members));
@@ -564,6 +564,7 @@ void compact_fini(struct archive *a) {
     listing_fini(&c->manifests);
     fetch_fini(&c->fetch);
     creation_fini(&c->creation);
+    listing_fini(&c->given_up);
     mem_free(c->marks);
     mem_free(c->here);
 }

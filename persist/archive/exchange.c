@@ -56,22 +56,26 @@ bool fetch_over(struct archive *a, struct fetch *f) {
     return f->state == FETCH_OVER;
 }
 
-static bool is_final(enum store_result result) {
-    return result == STORE_DONE || result == STORE_EXISTS || result == STORE_MISSING || result == STORE_UNCONDITIONAL || result == STORE_TOO_LARGE;
+static bool is_final(const struct store_request *r) {
+    if (r->result == STORE_TOO_LARGE) return r->op == STORE_GET;
+    return r->result == STORE_DONE || r->result == STORE_EXISTS || r->result == STORE_MISSING;
 }
 
-static void forget_failing_read(struct fetch *f) {
-    if (f->counted_in && --f->counted_in->failing_reads == 0) atomic_store(&f->counted_in->unreadable_us, 0);
+static bool is_upload(const struct fetch *f) { return f->request.op == STORE_PUT || f->request.op == STORE_CREATE; }
+
+static void forget_failing(struct fetch *f) {
+    if (f->counted_in && is_upload(f)) f->counted_in->failing_uploads--;
+    else if (f->counted_in && --f->counted_in->failing_reads == 0) atomic_store(&f->counted_in->unreadable_us, 0);
     f->counted_in = NULL;
 }
 
 /* A store that takes writes and cannot be read is no backup, so the node must not report that all is stored. */
-static void note_failing_read(struct archive *a, struct fetch *f) {
-    enum store_op op = f->request.op;
+static void note_failing(struct archive *a, struct fetch *f) {
     bool lasts = f->request.result != STORE_TRANSIENT || f->failures >= FAILURES_BY_CHANCE;
-    if (f->counted_in || !lasts || (op != STORE_LIST && op != STORE_GET && op != STORE_HEAD)) return;
+    if (f->counted_in || !lasts || f->request.op == STORE_DELETE) return;
     f->counted_in = a;
-    if (a->failing_reads++ == 0) atomic_store(&a->unreadable_us, a->now.mono_us ? a->now.mono_us : 1);
+    if (is_upload(f)) a->failing_uploads++;
+    else if (a->failing_reads++ == 0) atomic_store(&a->unreadable_us, a->now.mono_us ? a->now.mono_us : 1);
 }
 
 /* The token may be the cause, for example if it has expired. The last key leads to the same place. */
@@ -87,8 +91,8 @@ void fetch_answered(struct archive *a, struct fetch *f) {
     const struct store_request *r = &f->request;
     a->progress = true;
     if (f->cursor) store_cursor_advance(f->cursor, &f->request);
-    if (is_final(r->result)) {
-        if (!r->more || r->count > 0) forget_failing_read(f); /* an empty page does not show that a list works again */
+    if (is_final(r)) {
+        if (!r->more || r->count > 0) forget_failing(f); /* an empty page does not show that a list works again */
         f->state = FETCH_OVER;
         return;
     }
@@ -98,7 +102,7 @@ void fetch_answered(struct archive *a, struct fetch *f) {
         f->state = FETCH_OVER;
         return;
     }
-    note_failing_read(a, f);
+    note_failing(a, f);
     if (f->cursor) note_failing_list(a, f);
     int64_t wait_us = BACKOFF_US << (f->failures < 10 ? f->failures : 10);
     if (wait_us > BACKOFF_MAX_US || f->request.result != STORE_TRANSIENT) wait_us = BACKOFF_MAX_US;
@@ -110,7 +114,7 @@ void fetch_answered(struct archive *a, struct fetch *f) {
 
 /* Must not be called while the store has the request. */
 void fetch_fini(struct fetch *f) {
-    forget_failing_read(f);
+    forget_failing(f);
     if (f->state != FETCH_IDLE) store_request_fini(&f->request);
     f->state = FETCH_IDLE;
 }
@@ -159,6 +163,13 @@ static void compare(struct archive *a, struct creation *c) {
     fetch_get(a, &c->fetch, &a->config.store, c->key, OBJECT_NONCE_AT, OBJECT_NONCE_BYTES, OBJECT_NONCE_BYTES);
 }
 
+void creation_repeat(struct archive *a, struct creation *c) {
+    archive_count(a, failures, 1);
+    archive_log_failure(a, "%s: the store says that it exists, but does not return it; check the store and any proxy", c->key);
+    check_name(a, c);
+    c->fetch.at_us = a->now.mono_us + BACKOFF_MAX_US;
+}
+
 bool creation_over(struct archive *a, struct creation *c) {
     while (c->state != CREATION_MADE && c->state != CREATION_TAKEN) {
         if (!fetch_over(a, &c->fetch)) return false;
@@ -176,8 +187,7 @@ bool creation_over(struct archive *a, struct creation *c) {
         } else if (c->state == CREATION_COMPARING && r->result == STORE_MISSING) {
             check_name(a, c); /* the object was deleted meanwhile */
         } else {
-            archive_stop(a, "%s cannot be created: %s, %s", c->key, store_result_text(r->result), r->why);
-            return false;
+            creation_repeat(a, c);
         }
     }
     return true;

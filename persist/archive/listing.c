@@ -71,11 +71,17 @@ void listing_add(struct listing *l, struct bytes key, uint64_t size) {
     item->size = size;
 }
 
+bool listing_has(const struct listing *l, struct bytes key) {
+    for (size_t i = 0; i < l->count; i++)
+        if (bytes_equal(key, bytes_str(l->keys[i].key))) return true;
+    return false;
+}
+
 static bool pages_over(struct archive *a, struct listing *l) {
     while (fetch_over(a, &l->fetch)) {
         const struct store_request *r = &l->fetch.request;
-        for (size_t i = 0; r->result == STORE_DONE && i < r->count; i++) listing_add(l, r->entries[i].key, r->entries[i].size);
-        if (r->result != STORE_DONE || !r->more) return true;
+        for (size_t i = 0; i < r->count; i++) listing_add(l, r->entries[i].key, r->entries[i].size);
+        if (!r->more) return true;
         fetch_next_page(a, &l->fetch);
     }
     return false;

@@ -7,8 +7,13 @@
  *
  * Objects that vanish meanwhile were deleted because a newer manifest contains their writes. Then everything begins
  * again with that one. Segments are listed before manifests, so that the newest manifest contains all segments that
- * had been deleted by then. */
+ * had been deleted by then.
+ *
+ * If writes are lacking at the end (losses.c), reading begins again after a pause. No segment or checkpoint is stored or deleted meanwhile. */
 #include "persist/archive/state.h"
+
+#define PAUSE_US INT64_C(1000000)
+#define PAUSE_MAX_US INT64_C(32000000)
 
 static struct replay_sink sink_of(struct archive *a, struct replay_counts *counts) {
     return (struct replay_sink){.to = a->shards, .pause = a->config.pause, .now_ms = a->now.wall_ms, .counts = counts, .changing = a->config.changing, .changed = a->config.changed,
@@ -114,6 +119,7 @@ static void visit_part(struct archive *a, const struct listed *item, struct fetc
             if (bytes_equal(r->manifest.parts[i].key, bytes_str(item->key))) store_has_part(a, &r->manifest.parts[i]);
     } else {
         r->parts_damaged = true;
+        losses_add(&r->losses, item->key);
     }
 }
 
@@ -160,10 +166,11 @@ static bool read_segment_body(struct archive *a, const char *key, const struct s
     return whole;
 }
 
-void read_segment(struct archive *a, const struct listed *item, struct fetch *f, void (*saw)(struct archive *a, const struct segment_head *head)) {
+bool read_segment(struct archive *a, const struct listed *item, struct fetch *f, void (*saw)(struct archive *a, const struct segment_head *head)) {
     struct object object;
     struct segment_head head;
     struct buf plain = {0};
+    bool whole = false;
     if (fetched(a, f, OBJECT_SEGMENT, &object, &plain)) {
         if (!archive_read_head(a, item->key, &object, &head)) {
             damaged(a, item->key, "its head is invalid");
@@ -171,15 +178,23 @@ void read_segment(struct archive *a, const struct listed *item, struct fetch *f,
             bool wanted = f->store != a->source || head.made_ms <= a->config.source.until_ms; /* the limit is only for the store to restore from */
             if (segment_needs_no_bases(&head)) patch_bases_fini(&a->reader.bases);
             if (wanted) past_read_appended(a->config.replicas, head.members);
-            if (wanted && read_segment_body(a, item->key, &head, buf_bytes(&plain))) saw(a, &head);
+            else a->reader.too_late = head.writer;
+            whole = !wanted || read_segment_body(a, item->key, &head, buf_bytes(&plain));
+            if (wanted && whole) saw(a, &head);
             if (wanted) pass_on_members(a, head.members);
             segment_head_fini(&head);
         }
     }
     buf_fini(&plain);
+    return whole;
 }
 
-static void visit_segment(struct archive *a, const struct listed *item, struct fetch *f) { read_segment(a, item, f, store_has_segment); }
+static void visit_segment(struct archive *a, const struct listed *item, struct fetch *f) {
+    struct replica_id writer;
+    uint64_t number;
+    if (read_segment(a, item, f, store_has_segment) || !layout_read_segment_key(bytes_str(item->key), &writer, &number)) return;
+    if (replica_id_compare(writer, a->reader.too_late) != 0) losses_add(&a->reader.losses, item->key);
+}
 
 /* ---------------------------------------------------------------- the order */
 
@@ -197,15 +212,17 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     struct object object;
     manifest_fini(m);
     r->text.len = 0;
-    if (!fetched(a, f, OBJECT_MANIFEST, &object, &r->text)) return false;
-    if (!archive_read_manifest(a, f->key, buf_bytes(&r->text), m)) {
-        damaged(a, f->key, "its contents are invalid");
+    bool is_fetched = fetched(a, f, OBJECT_MANIFEST, &object, &r->text);
+    if (!is_fetched || !archive_read_manifest(a, f->key, buf_bytes(&r->text), m)) {
+        if (is_fetched) damaged(a, f->key, "its contents are invalid");
+        losses_add(&r->losses, f->key);
         return false;
     }
     const struct archive_source *source = &a->config.source;
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
     manifest_learn(m, buf_bytes(&r->text), a->config.replicas);
     if (!r->used) wanted_saw_manifest(a, m);
+    if (!r->used) losses_set_manifest(a, buf_bytes(&r->text));
     add_parts(a, m, true); /* first, while the node has room for their buffers */
     add_parts(a, m, false);
     pass_on_members(a, m->members);
@@ -318,6 +335,7 @@ static void begin(struct archive *a) {
     if (!r->judged && a->config.disk_data_checked) a->config.disk_data_checked(a->config.arg);
     r->judged = true;
     note_applied(a);
+    losses_fini(&r->losses);
     r->used = 0;
     r->parts_damaged = r->vanished = r->broken = r->second = r->is_void = false;
     r->end_count = 0;
@@ -326,13 +344,10 @@ static void begin(struct archive *a) {
     r->step = READ_LISTING_SEGMENTS;
 }
 
-/* True if the store still has all data of the requested time. Before the first manifest, everything is in segments.
- * They are complete if manifests begin with 1 and each stream with 0. */
-static bool reaches_back(const struct archive *a) {
-    const struct reader *r = &a->reader;
+/* Before the first manifest, everything is in segments. They are complete if manifests begin with 1 and each stream with 0. */
+bool read_has_all_segments(const struct reader *r) {
     struct replica_id writer, before = {0, 0};
     uint64_t number;
-    if (a->config.source.until_ms == INT64_MAX || r->used) return true;
     if (r->oldest > 1) return false;
     for (size_t i = 0; i < r->segments.count; i++) {
         if (!layout_read_segment_key(bytes_str(r->segments.keys[i].key), &writer, &number)) continue;
@@ -341,6 +356,12 @@ static bool reaches_back(const struct archive *a) {
     }
     return true;
 }
+
+/* True if the store still has all data of the requested time. */
+static bool reaches_back(const struct archive *a) { return a->config.source.until_ms == INT64_MAX || a->reader.used || read_has_all_segments(&a->reader); }
+
+/* True if a missing object may have been deleted for a newer manifest. */
+static bool may_be_replaced(const struct reader *r) { return !r->again || r->used > r->again_from; }
 
 /* Stops if there is nothing to restore, since that must be a mistake. */
 static void check_source(struct archive *a) {
@@ -374,6 +395,8 @@ static void skip_covered_if_large(struct archive *a) {
 static void read_segments(struct archive *a) {
     struct reader *r = &a->reader;
     r->gaps = r->images = 0;
+    r->too_late = (struct replica_id){0};
+    r->search.needs_missing = !may_be_replaced(r);
     replay_gaps_fini(&r->left_out);
     sweep_begin(&r->sweep);
     check_source(a);
@@ -412,6 +435,33 @@ static void owe_rest(struct archive *a) {
     }
 }
 
+static void wait_for_object(struct archive *a, const char *key) {
+    struct reader *r = &a->reader;
+    archive_count(a, failures, 1);
+    archive_log(a, "%s is missing or damaged, so the restore waits. Put it back, send BGSAVE to a node that has the data, "
+                   "or set restore-allow-loss yes to go on without it", key);
+    if (r->pause_us < PAUSE_MAX_US) r->pause_us = r->pause_us ? 2 * r->pause_us : PAUSE_US;
+    r->again_us = a->now.mono_us + r->pause_us;
+    r->again = true;
+    r->step = READ_WAITING;
+}
+
+/* False if reading must wait for an object. */
+static bool settle_losses(struct archive *a) {
+    struct reader *r = &a->reader;
+    char key[LAYOUT_KEY_BYTES];
+    if (archive_phase(a) == ARCHIVE_STOPPED || !losses_find(a, key)) return true;
+    if (!atomic_load(&a->allows_loss)) {
+        wait_for_object(a, key);
+        return false;
+    }
+    archive_log(a, "%s is given up (restore-allow-loss)", key);
+    a->compactor.given_up = r->losses.unread;
+    r->losses.unread = (struct listing){0};
+    r->broken = true;
+    return true;
+}
+
 static bool end(struct archive *a) {
     struct reader *r = &a->reader;
     patch_bases_fini(&r->bases);
@@ -419,7 +469,7 @@ static bool end(struct archive *a) {
         begin(a);
         return false;
     }
-    if (r->vanished && (!r->again || r->used > r->again_from)) {
+    if (r->vanished && may_be_replaced(r)) {
         r->again = true;
         r->again_from = r->used;
         archive_count(a, read_again, 1);
@@ -433,6 +483,7 @@ static bool end(struct archive *a) {
         begin(a);
         return false;
     }
+    if (!settle_losses(a)) return false;
     if (r->vanished) damaged(a, "an object", "it is missing, and no newer manifest replaces it");
     const char *why = a->config.all_read ? a->config.all_read(a->config.arg) : NULL;
     if (why) {
@@ -464,6 +515,9 @@ bool read_step(struct archive *a) {
         }
         listing_begin(a, &r->manifests, &a->config.store, "segment/");
         r->step = READ_CHECKING;
+        break;
+    case READ_WAITING:
+        if (a->now.mono_us >= r->again_us || atomic_load(&a->allows_loss)) begin(a);
         break;
     case READ_CHECKING:
         if (listing_over(a, &r->manifests) && is_empty(a, &r->manifests)) begin(a);
@@ -514,7 +568,7 @@ bool read_step(struct archive *a) {
         if (!sweep_over(a, &r->sweep, a->source, STORE_GET, visit_part)) break;
         if (a->config.source.manifest) return end(a);
         skip_covered_if_large(a);
-        if (r->parts_damaged && !r->vanished) next_manifest(a);
+        if (r->parts_damaged && !(r->vanished && may_be_replaced(r))) next_manifest(a);
         else read_segments(a);
         break;
     case READ_SEARCHING:

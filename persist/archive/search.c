@@ -101,7 +101,7 @@ static void judge(struct archive *a, struct search *s, void (*saw)(struct archiv
     struct object object;
     struct segment_head head;
     size_t need = 0;
-    bool covered = r->result == STORE_MISSING; /* another node has deleted it as garbage */
+    bool covered = r->result == STORE_MISSING && !s->needs_missing; /* another node has deleted it as garbage */
     s->vanished = s->vanished || covered;
     enum status status = r->result == STORE_DONE ? object_read_head(buf_bytes(&r->data), &a->config.keys, &object, &need) : STATUS_ERR_MALFORMED;
     if (status == STATUS_ERR_GAP && need > r->bytes_max && r->data.len == r->bytes_max) {

@@ -2,6 +2,7 @@
  *
  *   archive.c ----> claim.c      make sure that only one process acts as this node
  *   (phases)   ---> read.c       read what the store has that the disk lacks
+ *                   losses.c     decide whether unreadable objects were needed
  *              ---> stream.c     store this node's writes as segments
  *              ---> tail.c       take care of the last writes of processes that died
  *              ---> compact.c    make checkpoints and manifests, then delete garbage (garbage.c)
@@ -38,13 +39,13 @@
 
 struct fetch {
     enum { FETCH_IDLE, FETCH_DUE, FETCH_OUT, FETCH_OVER } state;
-    struct store_request request; /* its result when over: DONE, EXISTS, MISSING, UNCONDITIONAL or TOO_LARGE; of DELETE also REFUSED */
+    struct store_request request; /* its result when over: DONE, EXISTS or MISSING; of GET also TOO_LARGE; of DELETE also REFUSED */
     const struct store *store;
     char key[LAYOUT_KEY_BYTES];
     int64_t at_us;
     uint32_t failures;
     struct store_cursor *cursor; /* LIST: the place of its list */
-    struct archive *counted_in;  /* not NULL: it is one of that archive's failing_reads */
+    struct archive *counted_in;  /* not NULL: it is one of that archive's failing_reads or failing_uploads */
 };
 void fetch_begin(struct archive *a, struct fetch *f, const struct store *store, enum store_op op, const char *key);
 void fetch_get(struct archive *a, struct fetch *f, const struct store *store, const char *key, uint64_t offset, uint64_t len, uint64_t bytes_max);
@@ -65,6 +66,7 @@ void creation_begin(struct archive *a, struct creation *c, const char *key, enum
 /* May leave `plain` empty. */
 void creation_begin_taking(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct buf *plain);
 bool creation_over(struct archive *a, struct creation *c);
+void creation_repeat(struct archive *a, struct creation *c); /* after TAKEN: tries again after a pause */
 void creation_fini(struct creation *c);
 
 /* ---- listing.c: many objects ---- */
@@ -93,6 +95,7 @@ void listing_begin_exact(struct archive *a, struct listing *l, const struct stor
 void listing_begin_row(struct archive *a, struct listing *l, const struct store *store, const char *first, bool exact);
 bool listing_over(struct archive *a, struct listing *l);
 void listing_add(struct listing *l, struct bytes key, uint64_t size);
+bool listing_has(const struct listing *l, struct bytes key);
 void listing_fini(struct listing *l);
 
 /* Sends one request for each of many objects, some at the same time, and visits the answers in order. */
@@ -122,6 +125,7 @@ struct search {
     size_t reached;
     uint64_t asked_series, series;  /* segment_head.series: of the segment that is being judged, and of the first one that is needed */
     bool keeps_series;              /* a series that its writer may go on with counts as not covered */
+    bool needs_missing;             /* a missing segment counts as unreadable, not as deleted garbage */
     bool covers;                    /* the middle is covered, if the earlier segments with images are covered too */
     bool vanished;                  /* a segment was deleted during the search */
     struct fetch fetch;
@@ -168,10 +172,26 @@ void claim_watch(struct archive *a); /* to be called from then on: refuses later
  * not send segments before claim_watch has checked that it still is the node. */
 bool claim_is_fresh(const struct archive *a);
 
+/* ---- losses.c ---- */
+
+struct losses {
+    struct listing unread;    /* objects that were missing or damaged */
+    struct manifest manifest; /* the newest one that was read, and its text */
+    struct buf text;
+};
+void losses_add(struct losses *l, const char *key);
+void losses_set_manifest(struct archive *a, struct bytes text);
+bool losses_find(struct archive *a, char key[LAYOUT_KEY_BYTES]); /* after all is read: true if the writes of this object are lacking */
+void losses_fini(struct losses *l);
+
 /* ---- read.c ---- */
 
 struct reader {
-    enum { READ_BEGIN, READ_CHECKING, READ_LISTING_OWN, READ_OWN_HEADS, READ_CLOSING, READ_LISTING_SEGMENTS, READ_LISTING, READ_MANIFEST, READ_PARTS, READ_SEARCHING, READ_SEGMENTS } step;
+    enum { READ_BEGIN, READ_CHECKING, READ_LISTING_OWN, READ_OWN_HEADS, READ_CLOSING, READ_LISTING_SEGMENTS, READ_LISTING, READ_MANIFEST, READ_PARTS, READ_SEARCHING, READ_SEGMENTS,
+           READ_WAITING } step;
+    struct losses losses;
+    int64_t pause_us, again_us; /* of the wait for a lacking object */
+    struct replica_id too_late; /* the rest of its stream is later than the time to restore */
     struct listing manifests, segments;
     struct fetch fetch;
     struct sweep sweep;
@@ -209,10 +229,11 @@ struct reader {
     size_t end_count;
     bool is_void;             /* the node has started over since: read everything again */
 };
-/* Applies a segment that was fetched, and passes its head to `saw`. Sets reader.vanished if the object is missing. */
-void read_segment(struct archive *a, const struct listed *item, struct fetch *f, void (*saw)(struct archive *a, const struct segment_head *head));
+/* Applies a segment that was fetched, and passes its head to `saw`. Sets reader.vanished if the object is missing. True if it was whole. */
+bool read_segment(struct archive *a, const struct listed *item, struct fetch *f, void (*saw)(struct archive *a, const struct segment_head *head));
 /* The same for an object of a checkpoint; true if it was whole. */
 bool read_part(struct archive *a, const struct listed *item, struct fetch *f);
+bool read_has_all_segments(const struct reader *r); /* true if none was deleted as garbage yet */
 bool read_step(struct archive *a); /* true once everything is read. Shards that have more than the store are then marked as owed */
 
 /* ---- stream.c ---- */
@@ -420,6 +441,7 @@ struct compactor {
     size_t seen_count;
     uint64_t round;
     struct sweep to_delete;
+    struct listing given_up; /* objects that the operator has given up, so that new manifests do not name them */
 };
 void compact_step(struct archive *a);
 void compact_idle(struct archive *a); /* waits until the next check */
@@ -432,6 +454,7 @@ uint64_t manifests_newest(const struct listing *manifests); /* number of the new
 bool manifests_fetch(struct archive *a, struct fetch *f, const struct store *store, const struct listing *manifests, size_t *left);
 /* The writes that a manifest contains, by shard. Free with archive_free_vectors. */
 struct vclock *compact_coverage(struct archive *a, const struct manifest *m);
+bool compact_is_covered(const struct manifest_part *part, const struct vclock *covered);
 void garbage_begin(struct archive *a);
 void garbage_step(struct archive *a);
 void garbage_fini(struct archive *a);
@@ -503,6 +526,7 @@ struct archive {
     struct wanted wanted;
     uint32_t failing_reads;         /* requests that a restore would need too, and that keep failing */
     _Atomic int64_t unreadable_us; /* since when there are any; 0: there are none */
+    _Atomic uint32_t failing_uploads;
     int64_t noted_us; /* when a failure was last logged */
     int64_t settled_us; /* until then the cluster may still say that the data from the disk must be dropped, so it is not stored */
 
@@ -510,7 +534,7 @@ struct archive {
     struct lanes dirty; /* one bit for each shard: has own writes to capture */
     atomic_bool any_dirty;
     LINE_GAP(behind_dirty);
-    atomic_bool flushing, save, hurries;
+    atomic_bool flushing, save, hurries, serves, allows_loss;
     /* Archive_reset was called, and the next step has not seen it yet: send nothing as the old replica. Set with the
      * stream's lock. */
     atomic_bool reset;

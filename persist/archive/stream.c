@@ -371,27 +371,30 @@ static bool is_due(struct archive *a) {
 }
 
 /* Another object has the name of our segment: either the cluster closed our stream, or a copy of this process is
- * running. */
-static void examine_other_segment(struct archive *a) {
+ * running. False: the store's answer shows neither. */
+static bool examine_other_segment(struct archive *a) {
     struct stream *s = &a->stream;
     struct object object;
     struct segment_head head;
     size_t need;
     const struct store_request *r = &s->fetch.request;
-    bool closed = false;
+    bool closed = false, is_foreign = r->result == STORE_TOO_LARGE;
     if (r->result == STORE_DONE && object_read_head(buf_bytes(&r->data), &a->config.keys, &object, &need) == STATUS_OK &&
         archive_read_head(a, s->creation.key, &object, &head)) {
         closed = head.closed;
+        is_foreign = memcmp(r->data.data + OBJECT_NONCE_AT, s->creation.nonce, OBJECT_NONCE_BYTES) != 0;
         segment_head_fini(&head);
     }
+    if (!is_foreign) return false;
     if (!closed) {
         archive_stop(a, "another process wrote %s: two copies of this process are running, perhaps from a snapshot of a virtual machine", s->creation.key);
-        return;
+        return true;
     }
     s->closed = true; /* stays set until archive_reset */
     s->in_flight = false;
     archive_log_failure(a, "other nodes closed the stream of this node: the cluster has declared it gone");
     if (a->config.stream_closed) a->config.stream_closed(a->config.arg, a->config.self);
+    return true;
 }
 
 /* True once the segment that was being uploaded is stored. */
@@ -399,8 +402,12 @@ static bool has_arrived(struct archive *a) {
     struct stream *s = &a->stream;
     if (s->fetch.state != FETCH_IDLE) {
         if (!fetch_over(a, &s->fetch)) return false;
-        if (!s->stale) examine_other_segment(a);
+        bool is_clear = s->stale || examine_other_segment(a);
         fetch_fini(&s->fetch);
+        if (!is_clear) {
+            creation_repeat(a, &s->creation);
+            return false;
+        }
     } else if (!creation_over(a, &s->creation)) {
         return false;
     } else if (s->creation.state == CREATION_TAKEN && !s->stale) {

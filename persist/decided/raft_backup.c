@@ -8,6 +8,7 @@
 #define PREFIX "decided/"
 #define HEX_DIGITS 16U
 #define AGAIN_US 1000000
+#define COMPLAIN_US 10000000
 #define COPIED_BYTES_MAX (6U << 20) /* a larger object is compressed only if that halves it, since it takes a copy */
 /* The deadline of a GET grows with its limit. So the limit begins low, and rises while the object is larger. */
 #define GET_BYTES_FIRST (UINT64_C(1) << 20)
@@ -44,11 +45,18 @@ static void ask(struct raft_backup *v, enum store_op op) {
     v->stage = RAFT_BACKUP_DUE;
 }
 
-static bool fail(struct raft_backup *v, const char *why) {
-    if (!v->has_complained) log_line(LOG_WARNING, "object store: %s: %s; this node tries again each second", v->key, why);
-    v->has_complained = true;
+void raft_backup_complain(struct raft_backup *v, const char *key, const char *why) {
+    snprintf(v->why, sizeof v->why, "%s: %s", key, why);
     v->failures++;
     v->again_us = now_us(v) + AGAIN_US;
+    if (now_us(v) < v->complain_us) return;
+    v->complain_us = now_us(v) + COMPLAIN_US;
+    log_line(LOG_WARNING, "object store: %s; this node tries again", v->why);
+}
+
+static bool fail(struct raft_backup *v, const char *why) {
+    raft_backup_complain(v, v->key, why);
+    v->has_complained = true;
     v->stage = RAFT_BACKUP_DUE;
     return false;
 }
@@ -73,6 +81,7 @@ static bool is_answered(struct raft_backup *v) {
         if (r->op != STORE_GET || r->result != STORE_TOO_LARGE || r->bytes_max > OBJECT_PLAIN_BYTES_MAX) break;
     }
     if (r->op == STORE_LIST) store_cursor_advance(&v->cursor, r);
+    if (r->op == STORE_DELETE && r->result == STORE_REFUSED) return true;
     return r->result == STORE_DONE || r->result == STORE_MISSING || fail(v, r->why[0] ? r->why : store_result_text(r->result));
 }
 
@@ -99,12 +108,17 @@ bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation 
     return is_answered(v) && succeed(v);
 }
 
-bool raft_backup_delete(struct raft_backup *v, const struct raft_backup_object *object) {
+bool raft_backup_delete(struct raft_backup *v) {
+    const struct raft_backup_object *object = &v->listed[v->listed_count - 1];
     if (v->stage == RAFT_BACKUP_IDLE) {
         raft_backup_key(v->key, &object->generation, object->number);
         ask(v, STORE_DELETE);
     }
-    return is_answered(v) && succeed(v);
+    if (!is_answered(v)) return false;
+    bool is_refused = v->request.result == STORE_REFUSED;
+    if (is_refused) raft_backup_complain(v, v->key, v->request.why);
+    v->listed_count = is_refused ? 0 : v->listed_count - 1;
+    return succeed(v);
 }
 
 bool raft_backup_get(struct raft_backup *v, const char *key, struct buf *plain, enum status *status) {

@@ -51,10 +51,11 @@ struct raft_backup {
     struct clock_port clock;
     struct keyring keys;
     uint64_t failures;
+    char why[LAYOUT_KEY_BYTES + STORE_WHY_BYTES + 2]; /* of the last failure */
     /* raft_backup.c */
     struct store_request request;
     enum { RAFT_BACKUP_IDLE, RAFT_BACKUP_DUE, RAFT_BACKUP_ASKED } stage;
-    int64_t again_us;
+    int64_t again_us, complain_us;
     bool has_complained;
     char key[LAYOUT_KEY_BYTES];
     struct buf body;
@@ -67,7 +68,8 @@ struct raft_backup {
 
 bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation *generation, uint32_t number,
                      struct buf *batches); /* at most OBJECT_PLAIN_BYTES_MAX; the first call frees them */
-bool raft_backup_delete(struct raft_backup *v, const struct raft_backup_object *object);
+/* Deletes the last object of `listed`, and removes it from there. A refusal empties `listed`, since uploads must go on. */
+bool raft_backup_delete(struct raft_backup *v);
 bool raft_backup_list(struct raft_backup *v); /* fills `listed` */
 /* Leaves in `listed` only the objects that can be deleted. The newest `generations` generations up to `own` stay, and those that a restore to a time from
  * since_ms on needs. */
@@ -75,20 +77,27 @@ void raft_backup_keep(struct raft_backup *v, const struct raft_backup_generation
 /* Appends the body of an object to *plain. *status is OK, ERR_NOT_FOUND, or ERR_MALFORMED if it is damaged. An object that needs another key or
  * release counts as a failure of the store. */
 bool raft_backup_get(struct raft_backup *v, const char *key, struct buf *plain, enum status *status);
+/* Counts and logs a failure, and delays the next request. */
+void raft_backup_complain(struct raft_backup *v, const char *key, const char *why);
 void raft_backup_fini(struct raft_backup *v); /* close the store first */
 
 /* raft_backup_read.c. Set the first two as in struct archive_source, and the rest to zero. */
 struct raft_backup_reading {
     uint64_t manifest;
     int64_t until_ms;
+    bool allows_loss;   /* goes on without missing or damaged objects; may change between calls */
+    bool lacks_object;  /* it has had to wait for one */
     struct buf batches; /* the body of the last object, for the caller to free */
-    bool is_listed;
+    bool is_listed, is_checked;
+    char lacked[LAYOUT_KEY_BYTES]; /* the object at which reading has stopped, or "" */
+    struct raft_backup_generation generation; /* of the last object that was read */
     size_t passed;   /* listed objects after the first one of the generation that is read */
     uint32_t number; /* of the next object; 0 at the end: the store has no decided keys */
     uint32_t needed; /* the generation is not whole without the objects up to this one */
     bool is_done;
 };
-/* Reads the newest generation that is whole. After each call, apply `batches` and empty it. If it was not empty, call again at once. */
+/* Reads the newest generation, and waits while it lacks an object. With allows_loss, it reads the newest one whose snapshot is whole.
+ * After each call, apply `batches` and empty it. If it was not empty, call again at once. */
 bool raft_backup_read(struct raft_backup *v, struct raft_backup_reading *r);
 
 /* For a reader that has listed the objects, and fetches them itself. */

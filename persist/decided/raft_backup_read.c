@@ -3,13 +3,24 @@
 #include "persist/decided/batch.h"
 #include "persist/decided/raft_backup.h"
 
+#define LACKED "it is missing or damaged, so the restore waits. Put it back, or set restore-allow-loss yes to go on without it"
+
+/* Returns false if reading must wait for the object. */
+static bool gives_up(struct raft_backup_reading *r, const char key[LAYOUT_KEY_BYTES]) {
+    if (r->allows_loss)
+        log_line(LOG_WARNING, "object store: %s is damaged or missing, so the decided keys are restored as they were before it", key);
+    else
+        memcpy(r->lacked, key, sizeof r->lacked);
+    return r->allows_loss;
+}
+
 /* The archive has read the same manifest before, so it is there. */
 static bool learn_time(struct raft_backup *v, struct raft_backup_reading *r) {
     char key[LAYOUT_KEY_BYTES];
     struct manifest manifest;
     enum status status;
     layout_manifest_key(key, r->manifest);
-    if (!raft_backup_get(v, key, &r->batches, &status)) return false;
+    if (!raft_backup_get(v, key, &r->batches, &status) || (status != STATUS_OK && !gives_up(r, key))) return false;
     struct replicas *replicas = replicas_new();
     r->until_ms = -1;
     if (status == STATUS_OK && manifest_read(buf_bytes(&r->batches), replicas, &manifest) == STATUS_OK) {
@@ -41,10 +52,14 @@ static const struct raft_backup_generation *generation_to_read(const struct raft
     return NULL;
 }
 
-static bool is_last_listed(const struct raft_backup_source *s, const struct raft_backup_reading *r) {
-    size_t at = s->count - r->passed;
-    while (at < s->count && s->listed[at].number && s->listed[at].number <= r->number) at++;
-    return at == s->count || !s->listed[at].number;
+static bool is_same(const struct raft_backup_generation *a, const struct raft_backup_generation *b) {
+    return lineage_is_same(a->lineage, b->lineage) && a->index == b->index && a->time_ms == b->time_ms;
+}
+
+static bool is_listed_up_to(const struct raft_backup_source *s, const struct raft_backup_generation *generation, uint32_t number) {
+    for (size_t i = 0; i < s->count; i++)
+        if (is_same(&s->listed[i].generation, generation) && s->listed[i].number >= number) return true;
+    return false;
 }
 
 static bool hand_over(const struct raft_backup_source *s, struct raft_backup_reading *r) {
@@ -79,8 +94,9 @@ bool raft_backup_read_from(const struct raft_backup_source *source, struct raft_
         if (status != STATUS_OK) r->batches.len = 0;
         if (!r->number) r->needed = needed_by(buf_bytes(&r->batches));
         bool is_needed = r->number <= r->needed, is_in_time = cut_off(r);
-        if (status == STATUS_ERR_MALFORMED || (status == STATUS_ERR_NOT_FOUND && (is_needed || !is_last_listed(source, r))))
-            log_line(LOG_WARNING, "object store: %s is damaged or missing, so the decided keys are restored as they were before it", key);
+        bool is_missing = status == STATUS_ERR_NOT_FOUND && (is_needed || is_listed_up_to(source, generation, r->number));
+        if ((is_missing || status == STATUS_ERR_MALFORMED) && !gives_up(r, key)) return false;
+        r->generation = *generation;
         if (status == STATUS_OK && hand_over(source, r)) {
             r->number++;
             r->is_done = !is_in_time;
@@ -97,10 +113,52 @@ static bool get(void *raft_backup, const char *key, struct buf *plain, enum stat
     return raft_backup_get(raft_backup, key, plain, status);
 }
 
-bool raft_backup_read(struct raft_backup *v, struct raft_backup_reading *r) {
+/* The newest generation may lack its object 0 only if it was left unfinished. Its object 1 is a part of the snapshot then. */
+static bool check_newest(struct raft_backup *v, struct raft_backup_reading *r) {
+    const struct raft_backup_object *first = NULL;
+    char key[LAYOUT_KEY_BYTES];
+    enum status status;
+    for (const struct raft_backup_object *o = v->listed; o < v->listed + v->listed_count; o++)
+        if (o->generation.time_ms <= r->until_ms && !(first && is_same(&first->generation, &o->generation))) first = o;
+    if (!first || !first->number) return true;
+    raft_backup_key(key, &first->generation, 1);
+    if (!raft_backup_get(v, key, &r->batches, &status)) return false;
+    bool is_unfinished = !raft_backup_has_batches(buf_bytes(&r->batches));
+    r->batches.len = 0;
+    raft_backup_key(key, &first->generation, 0);
+    return is_unfinished || gives_up(r, key);
+}
+
+/* A leader may have replaced the generation while this node waited for it. */
+static void resume(const struct raft_backup_source *s, struct raft_backup_reading *r) {
+    r->passed = 0;
+    const struct raft_backup_generation *newest = generation_to_read(s, r);
+    if (newest && is_same(newest, &r->generation)) return;
+    pass_over(s, r);
+    r->passed = 0;
+}
+
+static bool list_and_read(struct raft_backup *v, struct raft_backup_reading *r) {
     if (!r->is_listed && !(r->is_listed = raft_backup_list(v))) return false;
     if (r->manifest && v->listed_count && !learn_time(v, r)) return false;
-    if (!raft_backup_read_from(&(struct raft_backup_source){v->listed, v->listed_count, get, NULL, v}, r)) return false;
+    struct raft_backup_source source = {v->listed, v->listed_count, get, NULL, v};
+    if (!r->is_checked) {
+        if (v->listed_count && !check_newest(v, r)) return false;
+        r->is_checked = true;
+        resume(&source, r);
+    }
+    return raft_backup_read_from(&source, r);
+}
+
+bool raft_backup_read(struct raft_backup *v, struct raft_backup_reading *r) {
+    if (!list_and_read(v, r)) {
+        if (!*r->lacked) return false;
+        raft_backup_complain(v, r->lacked, LACKED);
+        r->lacked[0] = 0;
+        r->is_listed = r->is_checked = false;
+        r->lacks_object = true;
+        return false;
+    }
     if (v->listed_count && !r->number)
         log_line(LOG_WARNING, "object store: no whole copy of the decided keys is old enough, so none is restored");
     return true;

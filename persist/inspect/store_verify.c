@@ -254,7 +254,7 @@ static void read_decided(struct reading *r, struct bytes cluster) {
     struct raft_backup_object *listed = mem_zero(c->count, sizeof *listed);
     struct generation_reader generation = {r, cluster, .item = NULL};
     struct raft_backup_source source = {listed, 0, get_batches, take_batches, &generation};
-    struct raft_backup_reading reading = {.until_ms = r->inspect->manifest && r->used ? r->used->made_ms : r->inspect->until_ms};
+    struct raft_backup_reading reading = {.until_ms = r->inspect->manifest && r->used ? r->used->made_ms : r->inspect->until_ms, .allows_loss = true};
     for (size_t n = 0; n < c->count; n++)
         if (c->items[n].kind == OBJECT_DECIDED) listed[source.count++] = (struct raft_backup_object){c->items[n].generation, (uint32_t)c->items[n].number};
     raft_backup_read_from(&source, &reading);

@@ -95,7 +95,7 @@ def test_recovery_on_an_empty_node_reads_the_store(tmp_path):
         assert nodes[1].get("q:mark") == "kept"
 
 
-def test_old_rows_are_deleted_and_a_damaged_one_is_passed_over(tmp_path):
+def test_old_rows_are_deleted_and_a_damaged_one_is_passed_over_if_loss_is_allowed(tmp_path):
     with voting(1, 1, *in_store(tmp_path), "--auto-aof-rewrite-min-size", "1mb") as (cluster, (c,)):
         c.set("q:first", 1)
         seen = set()
@@ -107,6 +107,8 @@ def test_old_rows_are_deleted_and_a_damaged_one_is_passed_over(tmp_path):
         report = subprocess.run([INSPECT, f"file://{tmp_path}", "verify"], capture_output=True, text=True, timeout=60)
         assert report.returncode == 1 and rows(tmp_path)[-1].name in report.stdout
         start_anew(cluster)
+        until(lambda: status(c)["decided_store_lacks_object"])
+        c.config_set("restore-allow-loss", "yes")
         assert c.get("q:first") == "1"
         assert "is damaged or missing" in cluster.nodes[0].output()
 

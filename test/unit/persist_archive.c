@@ -252,7 +252,9 @@ static void a_node_starts_from_a_damaged_store(void **state) {
         }
         assert_true(flushes(&w, s, 10 * SECOND));
         assert_true(bucket_sim_rot(w.bucket));
+        w.options.settings.allows_loss = true;
         struct site *reader = start(&w, 1, 2);
+        w.options.settings.allows_loss = false;
         assert_true(reaches(&w, reader, ARCHIVE_STREAMING, 10 * SECOND));
         archive_status(reader->archive, w.now_us, &status);
         assert_true(status.read_damaged <= 2);

@@ -259,7 +259,7 @@ static void closing_segments_that_cannot_be_found_are_given_up(void **state) {
         run(&w, 100 * SECOND * (number == 0));
     }
     set_faults(&w, 0, 50 * SECOND);
-    w.blind = true;
+    w.blind = w.options.settings.allows_loss = true;
     struct site *s = start(&w, 0, 1);
     struct bucket_stats before, after;
     bucket_sim_stats(w.bucket, &before);

@@ -18,6 +18,7 @@ static void boot_and_read(void) {
 }
 
 static void boot_until_checkpoint(void) {
+    world.options.settings.allows_loss = true;
     script.shown = "";
     boot();
     until("CREATE checkpoint*");
@@ -160,11 +161,64 @@ STORY(a_busy_store_is_asked_again_and_an_invalid_request_stops_the_archive) {
     EXPECT("@1.25; LIST segment/; log 'segment/ cannot be requested: invalid value'; [stopped]");
 }
 
-STORY(an_object_that_the_store_cannot_take_stops_the_archive) {
+STORY(an_object_that_the_store_cannot_take_is_sent_again) {
     boot_quietly();
     fail_requests("CREATE *", STORE_TOO_LARGE);
     write_and_pass(0, 0);
-    EXPECT("CREATE segment/1-9/0 (1 0 0); log 'segment/1-9/0 cannot be created: larger than the limit, sorry'; [stopped]");
+    EXPECT("CREATE segment/1-9/0 (1 0 0); log 'segment/1-9/0: larger than the limit, sorry'; failures+1");
+    assert_int_equal(status_now().failing_uploads, 1);
+    script.failing = NULL;
+    pass(10 * SECOND);
+    assert_int_equal(status_now().segments, 1);
+    assert_int_equal(status_now().failing_uploads, 0);
+    skip_story();
+}
+
+STORY(a_node_that_serves_outlasts_a_501_for_its_probe) {
+    fail_requests("CREATE *", STORE_UNCONDITIONAL);
+    boot();
+    archive_serves(me->archive);
+    pass(SECOND);
+    script.failing = NULL;
+    pass(5 * SECOND);
+    assert_int_equal(status_now().phase, ARCHIVE_STREAMING);
+    skip_story();
+}
+
+STORY(an_unreadable_segment_is_no_sign_of_a_second_process) {
+    boot_quietly();
+    put_segment(me, 0, 0);
+    damage_head("segment/1-9/0");
+    write_and_pass(0, SECOND);
+    remove_things("segment/*");
+    pass(10 * SECOND);
+    assert_true(status_now().phase == ARCHIVE_STREAMING && status_now().segments);
+    skip_story();
+}
+
+STORY(a_start_waits_only_for_objects_whose_writes_are_nowhere_else) {
+    static const struct {
+        const char *missing;
+        bool waits;
+    } cases[] = {{"GET manifest/3", false}, {"GET checkpoint/2-1/3/0", false}, {"GET manifest/*", true}, {"GET checkpoint/*", true}, {"@(GET|PEEK) segment/2-1/2", true}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++, next_story()) {
+        struct site *peer = process(2, 1);
+        for (uint64_t n = 0; n < 3; n++) {
+            if (n) put_checkpoint(peer, n + 1);
+            put_segments(peer, n, n + 1);
+        }
+        remove_things("segment/2-1/0");
+        fail_requests(cases[i].missing, STORE_MISSING);
+        script.shown = "";
+        boot_and_pass(5 * SECOND);
+        assert_int_equal(status_now().lacks_object, cases[i].waits);
+        assert_int_equal(status_now().phase, cases[i].waits ? ARCHIVE_READING : ARCHIVE_STREAMING);
+        script.failing = NULL;
+        pass(10 * SECOND);
+        assert_int_equal(status_now().phase, ARCHIVE_STREAMING);
+        assert_same_data(peer, me);
+        skip_story();
+    }
 }
 
 STORY(an_own_object_is_known_by_its_nonce) {
@@ -404,6 +458,7 @@ STORY(the_search_follows_segments_with_images) {
 }
 
 STORY(the_search_steps_over_damaged_heads) {
+    world.options.settings.allows_loss = true;
     struct site *peer = process(2, 1);
     put_segments(peer, 0, 5);
     merge(me, peer);
@@ -413,7 +468,7 @@ STORY(the_search_steps_over_damaged_heads) {
     script.shown = "@(GET|PEEK) segment*";
     boot_and_read();
     EXPECT("PEEK segment/2-1/6; PEEK segment/2-1/3; PEEK segment/2-1/4; PEEK segment/2-1/5; GET segment/2-1/5 & GET segment/2-1/6; "
-           "log 'segment/2-1/6 is damaged and was left out'; read_objects+2; read_messages+1; read_damaged+1");
+           "log 'segment/2-1/6 is damaged and was left out'; log 'segment/2-1/6 is given up (restore-allow-loss)'; read_objects+2; read_messages+1; read_damaged+1");
 }
 
 STORY(a_damaged_checkpoint_is_replaced_by_the_one_before_and_repaired) {
@@ -432,22 +487,24 @@ STORY(a_damaged_checkpoint_is_replaced_by_the_one_before_and_repaired) {
 STORY(each_kind_of_damage_is_named_and_leads_to_a_checkpoint) {
     put_segment(process(2, 1), 0, WRITE | BAD_RECORD);
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is left out: some records are invalid'; segments+1; segment_images+1; read_objects+1; read_messages+1; read_damaged+1; "
+    EXPECT("log 'segment/2-1/0 is left out: some records are invalid'; log 'segment/2-1/0 is given up (restore-allow-loss)'; "
+           "segments+1; segment_images+1; read_objects+1; read_messages+1; read_damaged+1; "
            "checkpointing");
     next_story();
     put_segment(process(2, 1), 0, WRITE);
     fail_requests("GET segment*", STORE_TOO_LARGE);
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is left out: sorry'; read_damaged+1; checkpointing");
+    EXPECT("log 'segment/2-1/0 is left out: sorry'; log 'segment/2-1/0 is given up (restore-allow-loss)'; read_damaged+1; checkpointing");
     next_story();
     struct thing *t = put_segment(process(2, 1), 0, WRITE);
     put_thing(bytes_str("segment/0000000000000002-0000000000000001/00000000000000000001"), buf_bytes(&t->bytes));
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/1 is left out: its head is invalid'; read_objects+2; read_messages+1; read_damaged+1; checkpointing");
+    EXPECT("log 'segment/2-1/1 is left out: its head is invalid'; log 'segment/2-1/1 is given up (restore-allow-loss)'; "
+           "read_objects+2; read_messages+1; read_damaged+1; checkpointing");
     next_story();
     put_object("segment/0000000000000002-0000000000000001/00000000000000000000", OBJECT_SEGMENT, bytes_str("?"), bytes_str(""));
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is left out: its head is invalid'; read_objects+1; read_damaged+1; checkpointing");
+    EXPECT("log 'segment/2-1/0 is left out: its head is invalid'; log 'segment/2-1/0 is given up (restore-allow-loss)'; read_objects+1; read_damaged+1; checkpointing");
     next_story();
     t = put_checkpoint(process(2, 1), 1);
     put_thing(bytes_str("manifest/00000000000000000002"), buf_bytes(&t->bytes));
@@ -465,12 +522,13 @@ STORY(each_kind_of_damage_is_named_and_leads_to_a_checkpoint) {
     put_segments(process(2, 1), 0, 2);
     remove_things("segment/2-1/0");
     boot_until_checkpoint();
-    EXPECT("read_objects+1; read_messages+1; read_gaps+1; checkpointing");
+    EXPECT("log 'segment/2-1/0 is given up (restore-allow-loss)'; read_objects+1; read_messages+1; read_gaps+1; checkpointing");
     next_story();
     put_segment(process(2, 1), 0, WRITE)->only_listed = true;
     world.options.disk_data_checked = on_checked;
     boot_until_checkpoint();
-    EXPECT("disk checked; log 'an object is left out: it is missing, and no newer manifest replaces it'; read_damaged+1; read_missing+2; read_again+1; "
+    EXPECT("disk checked; log 'segment/2-1/0 is given up (restore-allow-loss)'; "
+           "log 'an object is left out: it is missing, and no newer manifest replaces it'; read_damaged+1; read_missing+2; read_again+1; "
            "checkpointing");
 }
 
@@ -536,6 +594,7 @@ STORY(reading_begins_again_when_a_segment_vanishes_during_the_search) {
 }
 
 STORY(segments_are_read_twice_if_an_image_may_have_filled_a_gap) {
+    world.options.settings.allows_loss = true;
     struct site *peer = process(2, 1);
     struct site *third = process(3, 1);
     put_segments(peer, 0, 1);
@@ -545,16 +604,18 @@ STORY(segments_are_read_twice_if_an_image_may_have_filled_a_gap) {
     remove_things("segment/2-1/[02]");
     script.shown = OBJECTS;
     boot_and_read();
-    EXPECT("GET segment/2-1/1 & GET segment/2-1/3 & GET segment/3-1/0; GET segment/2-1/1 & GET segment/2-1/3 & GET segment/3-1/0; read_objects+6; "
-           "read_images+2; read_messages+4; read_gaps+3");
+    EXPECT("GET segment/2-1/1 & GET segment/2-1/3 & GET segment/3-1/0; GET segment/2-1/1 & GET segment/2-1/3 & GET segment/3-1/0; "
+           "log 'segment/2-1/2 is given up (restore-allow-loss)'; read_objects+6; read_images+2; read_messages+4; read_gaps+3");
     next_story();
+    world.options.settings.allows_loss = true;
     peer = process(2, 1);
     put_checkpoint(peer, 1);
     put_segments(peer, 0, 2);
     remove_things("segment/2-1/0");
     script.shown = OBJECTS;
     boot_and_read();
-    EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET segment/2-1/1; read_objects+3; read_images+3; read_messages+1; read_gaps+1");
+    EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET segment/2-1/1; log 'segment/2-1/0 is given up (restore-allow-loss)'; "
+           "read_objects+3; read_images+3; read_messages+1; read_gaps+1");
 }
 
 STORY(a_start_closes_the_streams_of_earlier_processes) {
@@ -1580,7 +1641,10 @@ int main(void) {
         cmocka_unit_test(without_conditions_a_name_is_checked_before_it_is_used),
         cmocka_unit_test(waits_between_failed_requests_double_up_to_five_seconds),
         cmocka_unit_test(a_busy_store_is_asked_again_and_an_invalid_request_stops_the_archive),
-        cmocka_unit_test(an_object_that_the_store_cannot_take_stops_the_archive),
+        cmocka_unit_test(an_object_that_the_store_cannot_take_is_sent_again),
+        cmocka_unit_test(a_node_that_serves_outlasts_a_501_for_its_probe),
+        cmocka_unit_test(an_unreadable_segment_is_no_sign_of_a_second_process),
+        cmocka_unit_test(a_start_waits_only_for_objects_whose_writes_are_nowhere_else),
         cmocka_unit_test(an_own_object_is_known_by_its_nonce),
         cmocka_unit_test(lists_are_read_page_by_page),
         cmocka_unit_test(the_ends_of_streams_are_found_by_doubling_and_halving),

@@ -1,0 +1,71 @@
+/* Decides whether a restore has lost writes with the objects that it could not read. A node that went on without them would serve an older
+ * state, and its checkpoints would make that state final. */
+#include "persist/archive/state.h"
+
+void losses_add(struct losses *l, const char *key) { listing_add(&l->unread, bytes_str(key), 0); }
+
+void losses_set_manifest(struct archive *a, struct bytes text) {
+    struct losses *l = &a->reader.losses;
+    buf_put_bytes(&l->text, text);
+    if (manifest_read(buf_bytes(&l->text), a->config.replicas, &l->manifest) != STATUS_OK) l->manifest = (struct manifest){0};
+}
+
+void losses_fini(struct losses *l) {
+    listing_fini(&l->unread);
+    manifest_fini(&l->manifest);
+    buf_fini(&l->text);
+    *l = (struct losses){0};
+}
+
+static bool predates_checkpoint(const struct manifest *m, struct replica_id writer, uint64_t number) {
+    for (uint32_t i = 0; i < m->mark_count; i++)
+        if (replica_id_compare(m->marks[i].writer, writer) == 0) return number <= m->marks[i].number;
+    return false;
+}
+
+/* An older manifest can replace a newer one, since the segments after it are kept. */
+static bool is_needed(const struct reader *r, struct bytes key, const struct vclock *applied) {
+    const struct manifest *m = &r->losses.manifest;
+    struct replica_id writer;
+    uint64_t number;
+    if (layout_read_segment_key(key, &writer, &number)) return !predates_checkpoint(m, writer, number);
+    if (layout_read_manifest_key(key, &number)) return !r->used && !read_has_all_segments(r);
+    for (uint32_t i = 0; i < m->part_count; i++)
+        if (bytes_equal(m->parts[i].key, key)) return !compact_is_covered(&m->parts[i], applied);
+    return false;
+}
+
+static bool lacks_writes_of(const struct archive *a, struct replica_id writer, const struct vclock *applied) {
+    uint32_t index;
+    if (replicas_intern(a->config.replicas, writer, &index) != STATUS_OK) return false;
+    for (uint32_t s = 0; s < a->config.shard_count; s++)
+        if (vclock_get(&applied[s], index) < vclock_get(&a->reader.stored[s], index)) return true;
+    return false;
+}
+
+/* A deleted segment shows only in the one after it, whose head counts its writes. */
+static bool find_deleted(const struct archive *a, const struct vclock *applied, char key[LAYOUT_KEY_BYTES]) {
+    const struct listing *segments = &a->reader.segments;
+    struct replica_id writer;
+    uint64_t number;
+    for (size_t i = segments->count; i-- > 0;) {
+        if (!layout_read_segment_key(bytes_str(segments->keys[i].key), &writer, &number) || !number) continue;
+        layout_segment_key(key, writer, number - 1);
+        if (i && strcmp(segments->keys[i - 1].key, key) == 0) continue;
+        if (is_needed(&a->reader, bytes_str(key), applied) && lacks_writes_of(a, writer, applied)) return true;
+    }
+    return false;
+}
+
+bool losses_find(struct archive *a, char key[LAYOUT_KEY_BYTES]) {
+    const struct listing *unread = &a->reader.losses.unread;
+    struct vclock *applied = archive_applied(a);
+    bool is_found = false;
+    for (size_t i = 0; i < unread->count && !is_found; i++) {
+        memcpy(key, unread->keys[i].key, LAYOUT_KEY_BYTES);
+        is_found = is_needed(&a->reader, bytes_str(key), applied);
+    }
+    is_found = is_found || find_deleted(a, applied, key);
+    archive_free_vectors(a, applied);
+    return is_found;
+}
