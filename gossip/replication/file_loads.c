@@ -9,6 +9,13 @@ void gossip_tell_file_load(struct gossip *g, enum file_load state) {
     pthread_mutex_unlock(&g->lock);
 }
 
+bool gossip_loads_files(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    bool loads = g->replication->copying.file_load == FILE_LOAD_RUNS;
+    pthread_mutex_unlock(&g->lock);
+    return loads;
+}
+
 static const struct member *peer_that_tells(const struct gossip *g, enum file_load state) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];

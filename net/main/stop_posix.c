@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "core/log.h"
+#include "gossip/replication/file_loads.h"
 #include "net/node/mesh.h"
 
 #define LOOK_US INT64_C(5000)
@@ -142,7 +143,7 @@ enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     s.log_us = now_us(&s) + SECOND_US;
     durable_hurry(a->durable);
     wait_and_confirm(&s);
-    say_goodbye(&s, leaves);
+    say_goodbye(&s, leaves && !gossip_loads_files(a->node->gossip)); /* peers must wait for the rest of a load */
     struct durable_end end = durable_close(a->durable, s.news.unconfirmed && !had_left);
     bool lost_values = log_values(&s), lost_writes = log_writes(&s, had_left, end);
     if (!end.well) return STOP_FAILED;

@@ -1,10 +1,12 @@
 """A node starts in the directory of a Redis: its AOF is loaded, and the keys are as durable as they were there."""
 import contextlib
 import itertools
+import os
 import pathlib
 import random
 import re
 import shutil
+import signal
 import struct
 import subprocess
 
@@ -12,7 +14,7 @@ import pytest
 
 from connection import Connection, is_error
 from grammar import MAX, MIN, WAITS, Generator
-from servers import REDIS_PROGRAMS, ROOT, SERVER, Cluster, Server, agree, connected, free_port, until
+from servers import REDIS_PROGRAMS, ROOT, SERVER, Cluster, Server, agree, connected, free_port, freeze, until
 from test_import import FAR_MS, LIBRARY, plain, run, status
 
 pytestmark = pytest.mark.long
@@ -298,6 +300,20 @@ def test_peers_take_no_delete_until_a_load_that_was_cut_off_has_finished():
         until(lambda: all(node.has_loaded() for node in cluster.nodes))
         assert (logout(1), run(cluster.clients[1], "dbsize")) == (":1", 7999)
         assert not list(pathlib.Path(cluster.dir).glob("*/anneal-load*"))
+
+
+def test_a_node_without_a_disk_does_not_leave_during_its_load():
+    with Moved({"dump.rdb": snapshot("a")}, *NO_DISK, nodes=2) as cluster:
+        cluster.start(1, "--join-patience-ms", "0")
+        freeze(cluster.nodes[1].pid())
+        try:
+            cluster.start(0, loaded=False)
+            run(cluster.clients[0], "client pause 600000 write")
+        finally:
+            os.kill(cluster.nodes[1].pid(), signal.SIGCONT)
+        until((cluster.folder / "anneal-loading").exists)
+        cluster.nodes[0].stop()
+        assert b"left" not in run(cluster.clients[1], "anneal nodes") and not cluster.nodes[1].has_loaded()
 
 
 def test_a_resumed_load_keeps_what_clients_have_done_after_its_node_was_forgotten():
