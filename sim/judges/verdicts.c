@@ -1,6 +1,6 @@
 /* Checks the promises of decided keys after the faults:
  *
- * - A majority serves, wherever the faults have stopped an election or a change of the voters.
+ * - A majority serves, wherever the faults have stopped an election or a change of the voters. The first rule needs all members.
  * - Each client gets its reply, and each node serves again.
  * - Each node shows what the histories allow, so nothing that was acknowledged is lost.
  * - All voters hold the same keys.
@@ -65,11 +65,19 @@ static void check_all_serve(struct run *r, const char *when) {
 
 /* --------------------------------------------------------- after the faults */
 
+static bool has_first_rule(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        const struct rule *rule = world_node(r->world, i) ? host_rule(&r->clients[i].host) : NULL;
+        if (rule && !rule_is_assumed(rule) && strcmp(rule_progress(rule), "settled") == 0) return true;
+    }
+    return false;
+}
+
 void verdicts_calm(struct run *r) {
     struct decided *d = r->decided;
     if (!d || r->failed) return;
     d->is_calm = true;
-    if (d->admin.least < 3) return;
+    if (d->admin.least < 3 || !has_first_rule(r)) return;
     d->admin.is_whole = false; /* a node that starts now keeps its disk */
     uint32_t away = node_of_member(&d->admin.membership.at[rng_below(&d->rng, d->admin.membership.count)]);
     world_heal(r->world);
@@ -94,6 +102,11 @@ static void check_voters_agree(struct run *r) {
         if (!verdicts_wait(r, end_us)) run_fail(r, 0, "the voters hold different decided keys");
 }
 
+/* The leader asks the operator to forget members that will not come back. */
+static void await_first_rule(struct run *r) {
+    for (int64_t end_us = deadline_us(r); !has_first_rule(r) && verdicts_wait(r, end_us);) forget_the_dead(r);
+}
+
 void verdicts_settled(struct run *r) {
     struct decided *d = r->decided;
     if (!d || r->failed) return;
@@ -102,6 +115,7 @@ void verdicts_settled(struct run *r) {
     if (!callers_are_idle(r)) run_fail(r, 0, "a client of decided keys still waits, although all is well");
     if (!d->admin.is_whole) run_fail(r, 0, "the voters have no leader, or one of them gets no seat, although all is well");
     if (r->failed) reseating_explain(r);
+    await_first_rule(r);
     check_all_serve(r, "after the faults");
     check_voters_agree(r);
 }
