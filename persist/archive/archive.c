@@ -178,7 +178,7 @@ static void free_reader(struct archive *a) {
     struct reader *r = &a->reader;
     listing_fini(&r->manifests);
     listing_fini(&r->segments);
-    losses_fini(&r->losses);
+    unread_fini(&r->unread);
     replay_gaps_fini(&r->left_out);
     fetch_fini(&r->fetch);
     sweep_fini(&r->sweep);

@@ -9,7 +9,7 @@
  * again with that one. Segments are listed before manifests, so that the newest manifest contains all segments that
  * had been deleted by then.
  *
- * If writes are lacking at the end (losses.c), reading begins again after a pause. No segment or checkpoint is stored or deleted meanwhile. */
+ * If writes are lacking at the end (unread.c), reading begins again after a pause. No segment or checkpoint is stored or deleted meanwhile. */
 #include "persist/archive/state.h"
 
 #define PAUSE_US INT64_C(1000000)
@@ -119,7 +119,7 @@ static void visit_part(struct archive *a, const struct listed *item, struct fetc
             if (bytes_equal(r->manifest.parts[i].key, bytes_str(item->key))) store_has_part(a, &r->manifest.parts[i]);
     } else {
         r->parts_damaged = true;
-        losses_add(&r->losses, item->key);
+        unread_add(&r->unread, item->key);
     }
 }
 
@@ -193,7 +193,9 @@ static void visit_segment(struct archive *a, const struct listed *item, struct f
     struct replica_id writer;
     uint64_t number;
     if (read_segment(a, item, f, store_has_segment) || !layout_read_segment_key(bytes_str(item->key), &writer, &number)) return;
-    if (replica_id_compare(writer, a->reader.too_late) != 0) losses_add(&a->reader.losses, item->key);
+    if (replica_id_compare(writer, a->reader.too_late) == 0) return;
+    unread_add(&a->reader.unread, item->key);
+    if (f->request.data.len != item->size) memcpy(a->reader.unread.withheld, item->key, LAYOUT_KEY_BYTES);
 }
 
 /* ---------------------------------------------------------------- the order */
@@ -215,14 +217,14 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     bool is_fetched = fetched(a, f, OBJECT_MANIFEST, &object, &r->text);
     if (!is_fetched || !archive_read_manifest(a, f->key, buf_bytes(&r->text), m)) {
         if (is_fetched) damaged(a, f->key, "its contents are invalid");
-        losses_add(&r->losses, f->key);
+        unread_add(&r->unread, f->key);
         return false;
     }
     const struct archive_source *source = &a->config.source;
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
     manifest_learn(m, buf_bytes(&r->text), a->config.replicas);
     if (!r->used) wanted_saw_manifest(a, m);
-    if (!r->used) losses_set_manifest(a, buf_bytes(&r->text));
+    if (!r->used) unread_set_manifest(a, buf_bytes(&r->text));
     add_parts(a, m, true); /* first, while the node has room for their buffers */
     add_parts(a, m, false);
     pass_on_members(a, m->members);
@@ -335,7 +337,7 @@ static void begin(struct archive *a) {
     if (!r->judged && a->config.disk_data_checked) a->config.disk_data_checked(a->config.arg);
     r->judged = true;
     note_applied(a);
-    losses_fini(&r->losses);
+    unread_fini(&r->unread);
     r->used = 0;
     r->parts_damaged = r->vanished = r->broken = r->second = r->is_void = false;
     r->end_count = 0;
@@ -450,14 +452,14 @@ static void wait_for_object(struct archive *a, const char *key) {
 static bool settle_losses(struct archive *a) {
     struct reader *r = &a->reader;
     char key[LAYOUT_KEY_BYTES];
-    if (archive_phase(a) == ARCHIVE_STOPPED || !losses_find(a, key)) return true;
+    if (archive_phase(a) == ARCHIVE_STOPPED || !unread_find_needed(a, key)) return true;
     if (!atomic_load(&a->allows_loss)) {
         wait_for_object(a, key);
         return false;
     }
     archive_log(a, "%s is given up (restore-allow-loss)", key);
-    a->compactor.given_up = r->losses.unread;
-    r->losses.unread = (struct listing){0};
+    a->compactor.given_up = r->unread.objects;
+    r->unread.objects = (struct listing){0};
     r->broken = true;
     return true;
 }

@@ -2,7 +2,7 @@
  *
  *   archive.c ----> claim.c      make sure that only one process acts as this node
  *   (phases)   ---> read.c       read what the store has that the disk lacks
- *                   losses.c     decide whether unreadable objects were needed
+ *                   unread.c     decide whether unreadable objects were needed
  *              ---> stream.c     store this node's writes as segments
  *              ---> tail.c       take care of the last writes of processes that died
  *              ---> compact.c    make checkpoints and manifests, then delete garbage (garbage.c)
@@ -172,24 +172,25 @@ void claim_watch(struct archive *a); /* to be called from then on: refuses later
  * not send segments before claim_watch has checked that it still is the node. */
 bool claim_is_fresh(const struct archive *a);
 
-/* ---- losses.c ---- */
+/* ---- unread.c ---- */
 
-struct losses {
-    struct listing unread;    /* objects that were missing or damaged */
+struct unread {
+    struct listing objects;   /* that were missing or damaged */
+    char withheld[LAYOUT_KEY_BYTES]; /* a segment that the store has not sent as listed, so a later try may get it; or "" */
     struct manifest manifest; /* the newest one that was read, and its text */
     struct buf text;
 };
-void losses_add(struct losses *l, const char *key);
-void losses_set_manifest(struct archive *a, struct bytes text);
-bool losses_find(struct archive *a, char key[LAYOUT_KEY_BYTES]); /* after all is read: true if the writes of this object are lacking */
-void losses_fini(struct losses *l);
+void unread_add(struct unread *l, const char *key);
+void unread_set_manifest(struct archive *a, struct bytes text);
+bool unread_find_needed(struct archive *a, char key[LAYOUT_KEY_BYTES]); /* after all is read: true if the writes of this object are lacking */
+void unread_fini(struct unread *l);
 
 /* ---- read.c ---- */
 
 struct reader {
     enum { READ_BEGIN, READ_CHECKING, READ_LISTING_OWN, READ_OWN_HEADS, READ_CLOSING, READ_LISTING_SEGMENTS, READ_LISTING, READ_MANIFEST, READ_PARTS, READ_SEARCHING, READ_SEGMENTS,
            READ_WAITING } step;
-    struct losses losses;
+    struct unread unread;
     int64_t pause_us, again_us; /* of the wait for a lacking object */
     struct replica_id too_late; /* the rest of its stream is later than the time to restore */
     struct listing manifests, segments;

@@ -2,21 +2,22 @@
  * state, and its checkpoints would make that state final. */
 #include "persist/archive/state.h"
 
-void losses_add(struct losses *l, const char *key) { listing_add(&l->unread, bytes_str(key), 0); }
+void unread_add(struct unread *u, const char *key) { listing_add(&u->objects, bytes_str(key), 0); }
 
-void losses_set_manifest(struct archive *a, struct bytes text) {
-    struct losses *l = &a->reader.losses;
-    buf_put_bytes(&l->text, text);
-    if (manifest_read(buf_bytes(&l->text), a->config.replicas, &l->manifest) != STATUS_OK) l->manifest = (struct manifest){0};
+void unread_set_manifest(struct archive *a, struct bytes text) {
+    struct unread *u = &a->reader.unread;
+    buf_put_bytes(&u->text, text);
+    if (manifest_read(buf_bytes(&u->text), a->config.replicas, &u->manifest) != STATUS_OK) u->manifest = (struct manifest){0};
 }
 
-void losses_fini(struct losses *l) {
-    listing_fini(&l->unread);
-    manifest_fini(&l->manifest);
-    buf_fini(&l->text);
-    *l = (struct losses){0};
+void unread_fini(struct unread *u) {
+    listing_fini(&u->objects);
+    manifest_fini(&u->manifest);
+    buf_fini(&u->text);
+    *u = (struct unread){0};
 }
 
+/* The maker of a checkpoint has had the writes of earlier segments, or has given them up, unless it was partitioned from their writer. */
 static bool predates_checkpoint(const struct manifest *m, struct replica_id writer, uint64_t number) {
     for (uint32_t i = 0; i < m->mark_count; i++)
         if (replica_id_compare(m->marks[i].writer, writer) == 0) return number <= m->marks[i].number;
@@ -25,7 +26,7 @@ static bool predates_checkpoint(const struct manifest *m, struct replica_id writ
 
 /* An older manifest can replace a newer one, since the segments after it are kept. */
 static bool is_needed(const struct reader *r, struct bytes key, const struct vclock *applied) {
-    const struct manifest *m = &r->losses.manifest;
+    const struct manifest *m = &r->unread.manifest;
     struct replica_id writer;
     uint64_t number;
     if (layout_read_segment_key(key, &writer, &number)) return !predates_checkpoint(m, writer, number);
@@ -57,10 +58,11 @@ static bool find_deleted(const struct archive *a, const struct vclock *applied, 
     return false;
 }
 
-bool losses_find(struct archive *a, char key[LAYOUT_KEY_BYTES]) {
-    const struct listing *unread = &a->reader.losses.unread;
+bool unread_find_needed(struct archive *a, char key[LAYOUT_KEY_BYTES]) {
+    const struct listing *unread = &a->reader.unread.objects;
     struct vclock *applied = archive_applied(a);
-    bool is_found = false;
+    memcpy(key, a->reader.unread.withheld, LAYOUT_KEY_BYTES);
+    bool is_found = *key;
     for (size_t i = 0; i < unread->count && !is_found; i++) {
         memcpy(key, unread->keys[i].key, LAYOUT_KEY_BYTES);
         is_found = is_needed(&a->reader, bytes_str(key), applied);
