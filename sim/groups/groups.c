@@ -25,7 +25,7 @@ void trial_fail(struct trial *t, const char *format, ...) {
 
 void trial_run(struct trial *t, int64_t for_us) {
     world_run(t->world, trial_now(t) + for_us);
-    losses_look(t);
+    losses_watch(t);
 }
 
 static const struct trial *speaker;

@@ -124,7 +124,7 @@ void losses_note_given_up(struct trial *t, uint32_t index) {
     t->standings[index].times_given_up = times;
 }
 
-void losses_look(struct trial *t) {
+void losses_watch(struct trial *t) {
     for (uint32_t i = 0, first = 0; i < t->nodes; i++) {
         losses_note_given_up(t, i);
         if (i + 1 < t->nodes && trial_is_in(t, i + 1, swarm_group(t->swarm, i))) continue;

@@ -186,7 +186,7 @@ void visits_end(struct trial *t, struct server *s, bool has_died);
 /* losses.c */
 void losses_doubt_all(struct trial *t);
 void losses_note_lacks(struct trial *t);
-void losses_look(struct trial *t);
+void losses_watch(struct trial *t);
 void losses_note_given_up(struct trial *t, uint32_t index); /* if it has left or was forgotten since the last look */
 void losses_note_end(struct trial *t, uint32_t index, bool has_died);
 void losses_note_start_over(struct trial *t, uint32_t index);
