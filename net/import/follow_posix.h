@@ -14,7 +14,7 @@ struct live {
     bool is_cluster;
     pthread_mutex_t lock;
     struct follower *followers;
-    struct losses losses;
+    struct import_losses losses;
     struct tally failed; /* by followers that are gone */
     int64_t held_ms;     /* see expire_hold */
     int64_t progress_us; /* since END: when the import last came nearer to its end */

@@ -130,7 +130,7 @@ static void put_tally(const struct tally *t, const char *what, struct buf *out) 
 }
 
 static void put_losses(struct live *l, struct buf *out) {
-    while (!losses_look(&l->losses) && !atomic_load(&l->importer->stops)) live_sleep(l, STEP_MS);
+    while (!import_losses_look(&l->losses) && !atomic_load(&l->importer->stops)) live_sleep(l, STEP_MS);
     buf_put_bytes(out, buf_bytes(&l->losses.text));
     if (l->losses.some_tell_none)
         warn(&l->importer->applier.status, "members of an older release or format level report no evictions. Look at their evicted_keys");
@@ -203,7 +203,7 @@ static bool await_end(struct live *l) {
 
 static void live_free(struct live *l) {
     link_close(&l->link);
-    losses_fini(&l->losses);
+    import_losses_fini(&l->losses);
     topology_fini(&l->topology);
     source_url_fini(&l->url);
     pthread_mutex_destroy(&l->lock);
@@ -213,7 +213,7 @@ static void live_free(struct live *l) {
 static bool run(struct importer *i, void *live) {
     struct live *l = live;
     pthread_mutex_lock(&l->lock);
-    losses_init(&l->losses, i->host);
+    import_losses_init(&l->losses, i->host);
     if (!l->is_cluster) follower_start(follower_new(l), NULL);
     bool knows_primaries = await_end(l);
     for (struct follower *f = l->followers; f; f = f->next) atomic_store(&f->stops, true);

@@ -7,7 +7,7 @@
 
 #define ANSWER_MS 10000
 
-static int64_t ms_since(const struct losses *l, int64_t us) { return (node_now(l->host->node).mono_us - us) / 1000; }
+static int64_t ms_since(const struct import_losses *l, int64_t us) { return (node_now(l->host->node).mono_us - us) / 1000; }
 
 /* Lists those that have not left and are not gone, this node first. */
 static void list_members(struct gossip *g, struct buf *out) {
@@ -22,17 +22,17 @@ static const struct member_line *member_at(const struct buf *members, size_t i) 
     return i < members->len / sizeof(struct member_line) ? (const struct member_line *)(const void *)members->data + i : NULL;
 }
 
-void losses_init(struct losses *l, struct host *host) {
-    *l = (struct losses){host, .began_us = node_now(host->node).mono_us};
+void import_losses_init(struct import_losses *l, struct host *host) {
+    *l = (struct import_losses){host, .began_us = node_now(host->node).mono_us};
     list_members(node_wide(host->node), &l->members);
 }
 
-void losses_fini(struct losses *l) {
+void import_losses_fini(struct import_losses *l) {
     buf_fini(&l->members);
     buf_fini(&l->text);
 }
 
-static void blame(struct losses *l, const struct member_line *m, const char *what) {
+static void blame(struct import_losses *l, const struct member_line *m, const char *what) {
     buf_printf(&l->text, "; node %016llx %s", (unsigned long long)m->id.node, what);
 }
 
@@ -47,7 +47,7 @@ static void take_answer(void *answer, const struct gossip_view *view) {
 }
 
 /* Returns false if the member's answer may still come. */
-static bool check_evictions(struct losses *l, const struct member_line *m, bool is_self) {
+static bool check_evictions(struct import_losses *l, const struct member_line *m, bool is_self) {
     struct answer a = {m->id.node, is_self ? 0 : INT64_MAX, room_intact_ms(l->host->node)};
     int64_t waited_ms = ms_since(l, l->ended_us);
     if (!is_self) gossip_views(node_wide(l->host->node), take_answer, &a);
@@ -68,14 +68,14 @@ static bool has_process(const struct buf *members, struct replica_id id) {
 }
 
 /* A peer's restart costs nothing if this node has all keys, and no member may evict. */
-static void check_restarts(struct losses *l, const struct buf *members) {
+static void check_restarts(struct import_losses *l, const struct buf *members) {
     bool needs_peers = !routing_has_all_keys(l->host) || gossip_has_met_eviction(l->host->node->gossip);
     const struct member_line *m;
     for (size_t i = 0; (m = member_at(&l->members, i)); i++)
         if ((needs_peers || !i) && !has_process(members, m->id)) blame(l, m, "has restarted or left, and may have lost keys");
 }
 
-bool losses_look(struct losses *l) {
+bool import_losses_look(struct import_losses *l) {
     struct buf members = {0};
     const struct member_line *m;
     bool is_done = true;

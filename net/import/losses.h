@@ -4,7 +4,7 @@
 
 #include "net/clients/host.h"
 
-struct losses {
+struct import_losses {
     struct host *host;
     int64_t began_us, ended_us;
     struct buf members; /* of struct member_line, when the import began */
@@ -13,9 +13,9 @@ struct losses {
     bool some_tell_none; /* a member has answered without its evictions, as 0.3.0 does */
 };
 
-void losses_init(struct losses *l, struct host *host);
-void losses_fini(struct losses *l);
+void import_losses_init(struct import_losses *l, struct host *host);
+void import_losses_fini(struct import_losses *l);
 /* Call it after the import's last write, until it returns true. It waits some seconds for a member's answer. */
-bool losses_look(struct losses *l);
+bool import_losses_look(struct import_losses *l);
 
 #endif
