@@ -17,6 +17,7 @@
 #include "lattice/readers.h"
 #include "net/clients/import_status.h"
 #include "net/doctor/doctor.h"
+#include "net/doctor/health.h"
 #include "net/leaf/forwarding.h"
 #include "net/leaf/member/commands.h"
 #include "net/leaf/copies/copies.h"
@@ -275,6 +276,7 @@ struct snapshot {
     struct import_status import;
     struct route_counts route;
     struct doctor_counts doctor;
+    struct health_counts health;
     struct voter_status raft_status;
     struct group_metrics groups;
     struct tier_status tier;
@@ -583,6 +585,11 @@ static void take_ssd(struct host *h, struct snapshot *s) {
     s->ssd_memory_hits = tier_memory_hits(h->node->tier, s->keyspace_hits);
 }
 
+static void take_health(struct host *h, struct snapshot *s) {
+    health_tick(host_front(h));
+    s->health = health_count(host_front(h));
+}
+
 static void take_doctor(struct host *h, struct snapshot *s) { s->doctor = doctor_count(host_front(h)); }
 
 static void take_gossip(struct host *h, struct snapshot *s) {
@@ -780,6 +787,7 @@ static const struct section {
         {COUNTED(served, served_metrics), .is_there = is_member},
     }},
     {"Gossip", take_gossip, .sources = {{LOOKED_UP(GOSSIP)}, {COUNTED(gossip, gossip_metrics)}}},
+    {"Health", take_health, .sources = {{COUNTED(health, health_metrics)}}},
     {"Doctor", take_doctor, .sources = {{COUNTED(doctor, doctor_metrics)}}},
     {"CPU", take_cpu, .sources = {{LOOKED_UP(CPU)}}},
     {"Commandstats", take_nothing, .put_more = put_commands, .is_extra = true,

@@ -9,7 +9,7 @@ enum file_load { FILE_LOAD_NONE, FILE_LOAD_RUNS, FILE_LOAD_AWAITED };
 
 struct gossip;
 void gossip_tell_file_load(struct gossip *g, enum file_load state);
-bool gossip_loads_files(struct gossip *g); /* this node tells FILE_LOAD_RUNS */
+bool gossip_loads_files(struct gossip *g);                                /* this node tells FILE_LOAD_RUNS */
 bool gossip_peer_tells_file_load(struct gossip *g, enum file_load state); /* one that is not down */
 /* Returns the node whose load is unfinished, or 0. `last` is the previous result. It stays until that node says otherwise or is gone. */
 uint64_t gossip_follow_loader(struct gossip *g, uint64_t last);

@@ -128,7 +128,8 @@ struct host {
     struct accounts *accounts; /* users */
     struct sentinel *sentinel;
     struct key_uses key_uses;
-    struct doctor *doctor; /* NULL in the host of the decided keys */
+    struct doctor *doctor; /* NULL in the host of the decided keys, as is `health` */
+    struct health *health;
     _Atomic uint64_t writes_saved; /* node_write_count, at the last good checkpoint */
     const char *config_file; /* NULL: none */
     struct slowlog *slowlog;

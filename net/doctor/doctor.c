@@ -7,6 +7,7 @@
 #include "lattice/replication/conflicts.h"
 #include "lattice/values/hash.h"
 #include "net/doctor/checks.h"
+#include "net/doctor/health.h"
 #include "net/options.h"
 
 #define TICK_US 900000 /* a caller that comes each second is never too early */
@@ -132,6 +133,7 @@ void doctor_examine(struct host *h, struct buf *notes) {
 void doctor_tick(struct host *h) {
     struct doctor *d = h->doctor;
     int64_t now_us = node_now(h->node).mono_us;
+    health_tick(h);
     pthread_mutex_lock(&d->examining);
     if (now_us >= d->tick_us) {
         d->tick_us = now_us + TICK_US;
@@ -166,6 +168,7 @@ void doctor_forget(struct host *h) { evidence_clear(host_evidence(host_front(h))
 void doctor_open(struct host *h) {
     struct doctor *d = h->doctor = mem_zero(1, sizeof *d);
     d->facts.config = h->config;
+    h->health = health_new();
     pthread_mutex_init(&d->evidence.lock, NULL);
     pthread_mutex_init(&d->examining, NULL);
     pthread_mutex_init(&d->lock, NULL);
@@ -175,6 +178,7 @@ void doctor_open(struct host *h) {
 void doctor_close(struct host *h) {
     struct doctor *d = h->doctor;
     conflicts_hear_undone(h->node->conflicts, NULL, NULL);
+    health_free(h->health);
     free_findings(d->findings);
     pthread_mutex_destroy(&d->evidence.lock);
     pthread_mutex_destroy(&d->examining);

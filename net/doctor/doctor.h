@@ -38,7 +38,7 @@ void doctor_open(struct host *h);
 void doctor_close(struct host *h);
 void doctor_forget(struct host *h); /* what clients have done so far */
 
-/* These renew the findings, and log new ones. The caller holds no lock. doctor_tick does so at most once a second. */
+/* These renew the findings, and log new ones. The caller holds no lock. doctor_tick does so at most once a second, and calls health_tick. */
 void doctor_tick(struct host *h);
 void doctor_examine(struct host *h, struct buf *notes); /* a line for each accepted kind, and each risk of a larger cluster */
 

@@ -32,12 +32,7 @@ int64_t trip_ms(const struct trip *t) {
     return us / 1000;
 }
 
-struct roll {
-    struct member_line *at; /* this node first */
-    size_t count;
-};
-
-static struct roll roll_of(struct gossip *g) {
+struct roll roll_of(struct gossip *g) {
     size_t room = min_u64(gossip_roll(g, NULL, 0), GOSSIP_LINKS);
     struct roll roll = {mem_alloc(room * sizeof *roll.at), 1};
     size_t known = min_u64(room, gossip_roll(g, roll.at, room));

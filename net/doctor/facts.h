@@ -14,6 +14,13 @@ struct trip {
 };
 int64_t trip_ms(const struct trip *t); /* 0: not known yet */
 
+/* The members that have neither left nor gone. */
+struct roll {
+    struct member_line *at; /* this node first; the caller frees it */
+    size_t count;
+};
+struct roll roll_of(struct gossip *g);
+
 /* Starts as {0} with `config`, and is kept from one examination to the next. */
 struct facts {
     const struct config *config;

@@ -233,6 +233,20 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} has {{ $value | humanize }} days left"
           description: Renew tls-cert-file and tls-key-file. If they are renewed already, see the log file, or send SIGHUP.
+      - alert: AnnealUnhealthy
+        expr: anneal_health_critical > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} fails commands, or cannot save its data"
+          description: ANNEAL DOCTOR, the dashboard and the log file say what is wrong, and what to do.
+      - alert: AnnealDegraded
+        expr: anneal_health_warnings > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} health warnings"
+          description: ANNEAL DOCTOR, the dashboard and the log file say what is wrong, and what to do.
       - alert: AnnealDoctor
         expr: anneal_doctor_findings > 0
         for: 5m

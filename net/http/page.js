@@ -368,8 +368,7 @@ function judge() {
   if (self.state === "refused") return ["lost", "The cluster has no place for this node", "Its clients get an error until another node is stopped."];
   if (state.paused && others.length) return ["lost", "This node does not listen to the others", `DEBUG GOSSIP PAUSE has stopped it. ${later}`];
   if (state.groups && judge_slots()) return judge_slots();
-  if (state.decided && !has_leader()) return ["lost", "This node hears no leader of the voters", `Commands on decided keys fail here, and other keys are served. ${majority()}`];
-  if (state.ssd && SSD_FAULTS[state.ssd.state]) return SSD_FAULTS[state.ssd.state];
+  if (state.decided && !has_leader()) return ["lost", "No Raft leader is reachable", `Commands on decided keys fail here, and other keys are served. ${majority()}`];
   if (lost.length && lost.length === others.length) return ["lost", all === 2 ? "The two nodes do not hear each other" : `This node hears none of the ${others.length} others`, later];
   if (down.length && down.length === lost.length) return ["lost", `${list(down.map((node) => node.name))} ${down.length > 1 ? "are" : "is"} silent`, `No node hears ${down.length > 1 ? "them" : "it"}. The ${several(all - lost.length, "other node")} go on, and tell it later what it missed.`];
   if (lost.length) return ["lost", `The cluster is split: ${list(places(lost))} ${places(lost).length > 1 ? "are" : "is"} not heard here`, later];
@@ -385,7 +384,15 @@ function judge() {
   return ["well", `All ${all} nodes hear each other and keep up`, slowest ? `New writes are everywhere within ${time(slowest)}.` : "New writes are on their way."];
 }
 
-function show_verdict([kind, headline, detail]) {
+// The node's health conditions come first. The page's own verdict is quicker, and tells more about members and partitions.
+function show_health(verdict) {
+  const [first, ...more] = state.health;
+  if (first && (first.critical || verdict[0] !== "lost")) show_verdict([first.critical ? "lost" : "late", first.headline, first.text], more);
+  else show_verdict(verdict, state.health);
+}
+
+function show_verdict([kind, headline, detail], conditions = []) {
+  each($("conditions"), conditions, (c) => c.name, () => make("p"), (item, c) => put(item, `${c.headline}. ${c.text}`));
   $("verdict").className = kind;
   put($("headline"), headline);
   put($("detail"), detail);
@@ -469,10 +476,6 @@ const show_curves = () => samples.length && each($("charts"), CHARTS, (chart) =>
 
 /* --------------------------------------------------------------------- SSD */
 
-const SSD_FAULTS = {
-  failed: ["lost", "This node cannot write to its SSD", "New values stay in memory, and maxmemory-policy decides when that is full. The log names the error."],
-  full: ["lost", "The SSD of this node is full", "Nothing can make room in its files, so writes may get the error OOM. Delete keys, or raise ssd-max-size."],
-};
 const memory_hits = (now, before) => Math.max(0, rate("hits")(now, before) - rate("ssd_hits")(now, before));
 const mean_read_us = (now, before) => (now.ssd_reads > before.ssd_reads ? (now.ssd_read_us - before.ssd_read_us) / (now.ssd_reads - before.ssd_reads) : null);
 const SSD_CHARTS = [
@@ -629,7 +632,7 @@ function add_samples(history) {
 function show() {
   describe();
   const verdict = state.leaf ? judge_leaf() : judge();
-  show_verdict(state.groups && verdict[0] === "well" ? judge_groups(verdict) : verdict);
+  show_health(state.groups && verdict[0] === "well" ? judge_groups(verdict) : verdict);
   show_findings();
   show_groups();
   show_nodes();

@@ -8,6 +8,7 @@
 #include "net/clients/hotkeys.h"
 #include "net/clients/host.h"
 #include "net/doctor/doctor.h"
+#include "net/doctor/health.h"
 #include "net/slots/group_metrics.h"
 #include "net/http/json.h"
 #include "net/http/report.h"
@@ -349,6 +350,22 @@ static void put_finding(void *out, const char *kind, struct bytes text, struct b
     buf_put_byte(out, '}');
 }
 
+static void put_condition(void *out, const struct condition *c) {
+    begin_item("name", c->name, out);
+    put_text("headline", c->headline, out);
+    put_yes("critical", c->is_critical, out);
+    json_put_name("text", out);
+    json_put_text(c->text, out);
+    buf_put_byte(out, '}');
+}
+
+static void put_health(struct host *h, struct buf *out) {
+    health_tick(h);
+    buf_put_str(out, ",\"health\":[");
+    health_each(h, put_condition, out);
+    buf_put_byte(out, ']');
+}
+
 /* The texts have key prefixes and values of options, so other users get only their number. */
 static void put_findings(const struct host *h, const struct user *user, struct buf *out) {
     put_number("finding_count", doctor_count(h).all, out);
@@ -415,6 +432,7 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     if (h->upstream) put_own_leaf(h, out);
     if (user_may(user, "anneal|leaves", NULL, 0)) put_leaves(h, out);
     put_decided(h, out);
+    put_health(h, out);
     put_findings(h, user, out);
     put_hot_keys(h, user, out);
     put_conflicts(h, user, out);

@@ -24,6 +24,7 @@
 #include "net/commands/engine/renames.h"
 #include "net/main/from_redis_posix.h"
 #include "net/doctor/doctor.h"
+#include "net/doctor/health.h"
 #include "net/node/defrag.h"
 #include "net/main/listeners_posix.h"
 #include "net/main/durable_posix.h"
@@ -196,6 +197,7 @@ static bool is_interrupted(void *signals) {
 /* Loads the data of the node. Clients are connected already, and get the error LOADING. */
 static bool load(struct app *a, int signals) {
     char *dir = option_text(a, OPTION_DIR);
+    health_tick(&a->host);
     a->durable = durable_open(&a->host, dir, a->cluster_name, is_interrupted, &signals, &a->error);
     mem_free(dir);
     return a->durable && consensus_threads_open(a, is_interrupted, &signals);
@@ -212,6 +214,7 @@ struct joining {
 static bool gossip_briefly(void *joining) {
     struct joining *j = joining;
     replicator_run(j->app->replicator, j->app->node, j->signals, node_now(j->app->node).mono_us + JOIN_LOOK_US);
+    health_tick(&j->app->host);
     return !is_interrupted(&j->signals);
 }
 

@@ -89,11 +89,11 @@ struct raft_backup_reading {
     bool lacks_object;  /* it has had to wait for one */
     struct buf batches; /* the body of the last object, for the caller to free */
     bool is_listed, is_checked;
-    char lacked[LAYOUT_KEY_BYTES]; /* the object at which reading has stopped, or "" */
+    char lacked[LAYOUT_KEY_BYTES];            /* the object at which reading has stopped, or "" */
     struct raft_backup_generation generation; /* of the last object that was read */
-    size_t passed;   /* listed objects after the first one of the generation that is read */
-    uint32_t number; /* of the next object; 0 at the end: the store has no decided keys */
-    uint32_t needed; /* the generation is not whole without the objects up to this one */
+    size_t passed;                            /* listed objects after the first one of the generation that is read */
+    uint32_t number;                          /* of the next object; 0 at the end: the store has no decided keys */
+    uint32_t needed;                          /* the generation is not whole without the objects up to this one */
     bool is_done;
 };
 /* Reads the newest generation, and waits while it lacks an object. With allows_loss, it reads the newest one whose snapshot is whole.

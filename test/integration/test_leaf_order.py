@@ -46,6 +46,16 @@ def isolate_first(cluster):
     gossip(cluster.clients[0], "PAUSE")
 
 
+@pytest.mark.long
+def test_a_leaf_that_keeps_refusing_a_key_says_so():
+    with members(3) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        isolate_first(cluster)
+        leaf.client.set("written", "new")
+        move(cluster.ports[1])
+        until(lambda: outcome(leaf.client, "GET", "written") == BEHIND and leaf.client.info("health")["health_leaf_blocked"])
+        gossip(cluster.clients[0], "RESUME")
+
+
 def test_only_keys_with_missing_writes_are_refused_over_several_upstreams():
     with members(3) as cluster, moving(cluster.ports[0]) as (leaf, move):
         a, b, _ = cluster.clients

@@ -143,6 +143,8 @@ def ssd(**changed):
     ({**WELL, "anneal_region_behind_seconds" + REGION: "0x19 50 0x10", 'anneal_missing_values{instance="a"}': "0x10 900x19"}, {}),
     ({**WELL, 'anneal_missing_values{instance="a"}': "900x30"}, {"AnnealValuesMissing": "a"}),
     ({**WELL, 'anneal_doctor_findings{instance="a"}': "0x10 2x20", 'anneal_doctor_findings{instance="b"}': "0x30"}, {"AnnealDoctor": "a"}),
+    ({**WELL, 'anneal_health_critical{instance="a"}': "0x10 1x20", 'anneal_health_warnings{instance="b"}': "1x30"},
+     {"AnnealUnhealthy": "a", "AnnealDegraded": "b"}),
     (leaf(), {}),
     (leaf(upstream_online="1x18 0 1x10", leaves_dropped_total="3x17 90x12"), {}),
     (leaf(upstream_online="0x30", upstream_silent_seconds="0+60x30"), {"AnnealLeafOffline": "a"}),

@@ -77,12 +77,13 @@ def store_away(life, rng):
         return {node.name: int(info(node)['object_store_behind_ms']) / 1000 for node in life.nodes}
 
     folders = [pathlib.Path(folder, '.tmp') for folder, names, _ in os.walk(os.path.join(life.cluster.dir, 'store')) if '.tmp' in names]
-    for folder in folders:
-        refuse_writes(folder, life.cluster.dir)
-    life.go_on(rng.uniform(6, 12))
-    until(life.patience_s, lambda: max(behind_s().values()) > 2, lambda: f'no node misses the store: {behind_s()}')
-    for folder in folders:
-        folder.unlink()
-    back = time.monotonic()
-    until(life.patience_s, lambda: life.check() or time.monotonic() - back > max(behind_s().values()),
-          lambda: f'the store does not catch up: {behind_s()}')
+    with life.trouble('store'):
+        for folder in folders:
+            refuse_writes(folder, life.cluster.dir)
+        life.go_on(rng.uniform(6, 12))
+        until(life.patience_s, lambda: max(behind_s().values()) > 2, lambda: f'no node misses the store: {behind_s()}')
+        for folder in folders:
+            folder.unlink()
+        back = time.monotonic()
+        until(life.patience_s, lambda: life.check() or time.monotonic() - back > max(behind_s().values()),
+              lambda: f'the store does not catch up: {behind_s()}')

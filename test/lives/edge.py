@@ -32,6 +32,7 @@ class Leaf:
         self.start_: Any = None
         self.server: Any = None
         self.starts = 0
+        self.ends: list[float] = []
         os.makedirs(self.dir)
         with open(os.path.join(self.dir, 'password'), 'w') as f:
             f.write('secret\n')
@@ -54,10 +55,12 @@ class Leaf:
 
     def kill(self) -> None:
         self.start_ = None
+        self.ends.append(time.monotonic())
         self.server.kill()
 
     def stop(self) -> None:
         self.start_ = None
+        self.ends.append(time.monotonic())
         if code := self.server.stop():
             self.cluster.complaints.append(f'{self.name} stopped with exit code {code}')
 
@@ -91,7 +94,7 @@ class Leaf:
 
 def link_cut(leaf: Leaf, rng: random.Random) -> None:
     leaf.uplink.is_up.clear()
-    time.sleep(rng.choice((1.5, 4, 7)))
+    time.sleep(rng.choice((1.5, 1.5, 4, 4, 7, 7, 20)))
     leaf.uplink.is_up.set()
 
 

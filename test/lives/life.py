@@ -15,6 +15,7 @@ import absences
 import apps
 import findings
 import grouping
+import health
 import judges
 from apps.ballast import DATABASES, TURNOVER_S, Ballast
 from apps.sessions import TTL_S
@@ -100,6 +101,7 @@ class Machine(Node):
         start = super().new_start()
         start.is_grouped, start.looks = bool(self.group), []
         start.serves_since, start.refusals = math.inf, []
+        start.has_health = health.is_in(self.program)
         start.sources = [node.start_ for node in self.cluster.nodes if node.start_ and node.group == self.group]
         return start
 
@@ -181,6 +183,7 @@ class Life:
         self.applications, self.seats, self.decided_agenda = {}, None, Agenda()
         self.banners, self.moves, self.rule_changes = Banners(self), [], []
         self.operator, self.move = None, None
+        self.troubles, self.early_outages = [], []
         self.cluster.authority = Authority(directory) if plan.leaves_use_tls else None
         self.edge = Edge(self) if plan.has_leaves else None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
@@ -191,6 +194,12 @@ class Life:
 
     def note(self, text):
         self.notes.append((time.monotonic(), text))
+
+    @contextlib.contextmanager
+    def trouble(self, name):
+        began = time.monotonic()
+        yield
+        self.troubles.append(health.Span(name, began, time.monotonic()))
 
     def others(self, nodes):
         return [node for node in self.nodes if node not in nodes]
@@ -258,11 +267,12 @@ class Life:
 
     def cut_off(self, nodes, seconds, meanwhile=lambda: None):
         self.begin_cut(nodes)
-        meanwhile()
-        if self.operator:
-            self.operator.act_apart(nodes[0], self.others(nodes)[0])
-        self.banners.purge(nodes[0])
-        self.go_on(seconds)
+        with self.trouble('partition'):
+            meanwhile()
+            if self.operator:
+                self.operator.act_apart(nodes[0], self.others(nodes)[0])
+            self.banners.purge(nodes[0])
+            self.go_on(seconds)
         if self.cluster.network.apart:
             self.cluster.set_rules({})
         else:
@@ -274,6 +284,7 @@ class Life:
             return
         self.note('memory limits')
         self.limits_since = time.monotonic()
+        self.early_outages += self.outages
         self.outages.clear()  # no value was evicted during them
         for node in self.nodes:
             self.set_limit(node)
@@ -545,6 +556,7 @@ class Life:
         self.stop_users()
         over = time.monotonic() + TTL_S + 2 * SLACK_S
         self.sync()
+        health.await_healthy(self)
         if self.edge:
             self.edge.judge_end()
         if self.plan.has_links:
@@ -587,6 +599,7 @@ class Life:
             self.cluster.complaints += node.taints()
             with open(os.path.join(node.dir, 'log'), errors='replace') as log:
                 findings.judge(self.plan, log.read(), {op.key for op in self.ops}, verdict)
+        health.judge(self, verdict)
         for start in self.cluster.starts():
             judges.judge_process(start, verdict, self.tally)
         verdict.faults += [('log', line) for line in self.cluster.complaints]

@@ -7,6 +7,7 @@ import grouping
 import happenings
 import links
 import ssds
+import surroundings
 import tenants
 import voting
 from apps import WITH_VOTERS
@@ -105,6 +106,8 @@ class Plan:
             self.happenings += [grouping.plan_cancelled] * self.draw('cancel', 0, 1) + [grouping.all_crash_after_save] * bool(self.save)
         elif not self.has_small_nodes:
             self.happenings += [tenants.large_shard_catches_up]
+        if self.draw('surroundings', False, True):
+            self.happenings += surroundings.draw(random.Random(f'{self.seed} surroundings'), self)
         if self.voters:
             self.happenings += voting.draw(random.Random(f'{self.seed} voting'))
 

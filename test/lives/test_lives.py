@@ -12,6 +12,7 @@ import pytest
 sys.dont_write_bytecode = True
 import excuses  # noqa: E402
 import findings  # noqa: E402
+import health  # noqa: E402
 import judges  # noqa: E402
 import links  # noqa: E402
 from apps.articles import Versions  # noqa: E402
@@ -930,6 +931,17 @@ def test_a_full_node_may_lack_values_only_while_articles_overload_its_link(tale,
 def test_a_finding_needs_a_cause_and_shows_no_key(text, store, faults):
     plan = types.SimpleNamespace(store=store, logs=[None], voters=0, limits=[0], has_ordinary_nodes=True)
     assert [fault[0] for fault in findings.judge(plan, f'12:00 # doctor: {text}\n', {'page:7'}, Verdict()).faults] == faults
+
+
+@pytest.mark.parametrize('lines, errors_s, outage, faults', [
+    ({}, 14, False, []), ({}, 16, False, ['fault not shown']), ({27: 'refused_writes: Why'}, 30, False, []),
+    ({36: 'refused_writes: Why'}, 30, False, ['fault not shown']), ({10: 'members_down: Why'}, 30, True, []),
+    ({10: 'members_down: Why', 15: 'members_down has ended'}, 30, True, ['fault not shown']),
+    ({10: 'members_down: Why'}, 0, False, ['condition without a cause']), ({10: 'wrong_key: Why'}, 0, True, ['condition without a cause'])])
+def test_a_long_fault_shows_and_a_condition_needs_a_cause(lines, errors_s, outage, faults):
+    shown = health.conditions_in(''.join(f'1970-01-01T00:00:{at}.000Z # health: {text}\n' for at, text in lines.items()), 0)
+    verdict = health.judge_node('a', shown, health.runs_of(range(20, 20 + errors_s)), [health.Span('outage', 0, 12)] * outage, Verdict())
+    assert [fault[0] for fault in verdict.faults] == faults
 
 
 def leaf_tale(key, steps, troubles=()):

@@ -107,7 +107,7 @@ class Cluster:
                     ("front-page", 812345, 60), ("session:{8841}", 240000, 11000), ("<img src=x onerror=document.title=1>", 90000, 1), ("rate:10.0.0.7", 0, 64000)]],
                 "conflicts": [conflict(2, "greeting", "string", "", "hallo", "hello"), conflict(1, "user:77", "hash", "city", "Paris", "Rome", "Oslo")],
                 "rss": 2100000000, "buffers": 4000000, "log": True, "log_well": True, "log_bytes": 900000000, "store": "streaming", "store_behind_ms": 430,
-                "store_error": "", **self.more}
+                "store_error": "", "health": [], **self.more}
 
 
 def serve(cluster, port=0):

@@ -137,7 +137,7 @@ def test_voters_elect_a_leader_and_lose_their_majority():
         for node in cluster.nodes[1:]:
             node.kill()
         browser.until("return document.getElementById('detail').innerText.includes('1 of 3 voters is up. Decided keys need 2.')")
-        browser.until("return document.getElementById('headline').innerText == 'This node hears no leader of the voters'")
+        browser.until("return document.getElementById('headline').innerText == 'No Raft leader is reachable'")
         assert browser.run("return document.querySelectorAll('#voter-rows .down').length") == 2
         picture(browser, "no-leader")
         assert browser.complaints() == []
@@ -150,7 +150,7 @@ def test_voters_elect_a_leader_and_lose_their_majority():
     (made_up.decided(up=False, id="00000000000000ff"), "00000000000000ff does not vote"),
     (made_up.decided(lag=5000), "The voter 10.0.0.3 is behind"),
     ({**made_up.decided(), "options_differ": True}, "A voter has other options than this node"),
-    ({**made_up.decided(), "voters": []}, "This node hears no leader of the voters"),
+    ({**made_up.decided(), "voters": []}, "No Raft leader is reachable"),
 ], ids=["none", "well", "down", "forgotten", "behind", "options", "not met"])
 def test_the_verdict_names_what_is_wrong_with_the_voters(answers, decided, headline):
     with Browser() as browser:
@@ -234,17 +234,20 @@ def test_values_move_to_the_ssd_and_come_back(tmp_path):
 
 
 @pytest.mark.parametrize("name, window", [("ssd-phone", {"width": 360, "height": 740, "phone": True}), ("ssd-dark", {"dark": True})])
-def test_the_verdict_names_what_is_wrong_with_the_ssd(answers, name, window):
+def test_the_verdict_names_the_health_conditions(answers, name, window):
+    full = {"name": "failing_ssd", "critical": True, "headline": "The SSD takes no values", "text": "Delete keys."}
+    behind = {"name": "store_behind", "critical": False, "headline": "The object store is behind", "text": "413 <html>refused</html>"}
     with Browser(**window) as browser:
-        for ssd, headline in [
-            (None, "All 3 nodes have the same data"),
-            (made_up.ssd("failed"), "This node cannot write to its SSD"),
-            (made_up.ssd("full"), "The SSD of this node is full"),
-            (made_up.ssd(), "All 3 nodes have the same data"),
+        for ssd, health, kind, headline in [
+            (None, [], "well", "All 3 nodes have the same data"),
+            (made_up.ssd(), [], "well", "All 3 nodes have the same data"),
+            (made_up.ssd(), [behind], "late", behind["headline"]),
+            (made_up.ssd("full"), [full, behind], "lost", full["headline"]),
         ]:
-            browser.open(answers(nodes=3, regions=1, ssd=ssd))
+            browser.open(answers(nodes=3, regions=1, ssd=ssd, health=health))
             is_shown(browser)
             assert browser.text("#headline") == headline and browser.run(CONTRAST) == []
+            assert all(condition["text"] in browser.text(f"#verdict.{kind}") for condition in health)
             assert browser.run("return document.getElementById('ssd').hidden") == (ssd is None)
         picture(browser, name)
 

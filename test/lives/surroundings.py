@@ -1,0 +1,56 @@
+"""Trouble around a node that lasts long enough for the health conditions. It costs no acknowledged write."""
+import glob
+import os
+import resource
+
+import absences
+import health
+from nodes import until
+
+
+def draw(rng, plan):
+    """A node with a full disk also refuses what groups, leaves and voters bring it, and their judges expect no MISCONF."""
+    keeps_to_itself = not (plan.has_groups or plan.has_leaves or plan.voters or plan.store or plan.has_small_nodes or plan.regions)
+    return [rng.choice([long_partition] + [log_removed] * any(plan.logs) + [disk_fills] * (4 * (any(plan.logs) and keeps_to_itself)))]
+
+
+def long_partition(life, rng):
+    absences.keep_apart(life, *absences.two_fellows(life, rng), health.FELT_S + 1)
+
+
+def log_removed(life, rng):
+    def files(kind):
+        return set(glob.glob(f'{node.data}/anneal-{kind}.0*'))
+
+    node = rng.choice([node for node in life.nodes if node.policy])
+    node.pause()
+    logs = files('log')
+    for path in logs:
+        os.remove(path)
+    node.resume()
+    until(life.patience_s, lambda: any(path[-20:] > max(logs)[-20:] for path in files('checkpoint')), lambda: 'the log is not replaced')
+    life.go_on(1)
+    node.kill()
+    node.start()
+
+
+def disk_fills(life, rng):
+    """The balancer sends the users elsewhere, and the node goes on getting their writes."""
+    def set_room(most):
+        resource.prlimit(node.server.pid(), resource.RLIMIT_FSIZE, (most, resource.RLIM_INFINITY))
+
+    node = rng.choice([node for node in life.nodes if node.policy])
+    life.rest_users()
+    life.send_users_to(life.others([node]))
+    with life.trouble('disk'):
+        set_room(0)
+        until(life.patience_s, lambda: 'refused_writes' in health.shown_by(node), lambda: f'{node.name} hides its full disk')
+        life.go_on(rng.uniform(0, 5))
+        set_room(resource.RLIM_INFINITY)
+        until(life.patience_s, node.is_ready, lambda: f'{node.name} takes no writes, although there is room')
+        if 'failing_saves' in health.shown_by(node):
+            life.order(node, 'SAVE')
+    life.send_users_to(life.nodes)
+    life.go_on(1)
+    node.kill()
+    node.start()
