@@ -81,16 +81,16 @@ static const char *disk_remedy(enum status status) {
                                      : "the log file names the error. Check the disk and the rights of dir";
 }
 
-static struct voter_view voter_of(const struct host *h) {
+static struct voter_trouble voter_of(const struct host *h) {
     struct voter *voter = host_consensus(h)->voter;
-    return voter ? voter_look(voter) : (struct voter_view){0};
+    return voter ? voter_trouble(voter) : (struct voter_trouble){0};
 }
 
 /* A node also relays the errors of its upstream, of the leader and of other groups. */
 void find_refused_writes(struct checkup *c) {
     struct keeper_status disk = disk_of(c->host);
-    struct voter_view voter = voter_of(c->host);
-    const char *guard = voter.leadership && voter.refusal ? voter.refusal : write_guards_refusal(c->host);
+    const char *guard = write_guards_refusal(c->host);
+    if (!guard) guard = voter_of(c->host).refusal;
     uint64_t oom = errors_of(c, "OOM"), misconf = errors_of(c, "MISCONF"), few = errors_of(c, "NOREPLICAS");
     bool has_errors = keeps_growing(c, oom + misconf + few);
     if (disk.failure != STATUS_OK || guard) c->streak->rises = 0; /* the condition ends with its cause */

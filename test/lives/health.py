@@ -7,8 +7,8 @@ import re
 import subprocess
 import time
 
-from nodes import info, until
 from shared import by
+from nodes import info, until
 
 FELT_S = 15
 GAP_S = 5  # errors that are further apart belong to two faults
@@ -20,7 +20,7 @@ Span = collections.namedtuple('Span', 'name began ended')
 CAUSES = {'not_serving': 'start outage overload', 'refused_writes': 'errors disk', 'no_leader': 'start outage overload stall',
           'leaf_offline': 'uplink outage', 'leaf_blocked': 'uplink outage overload', 'failing_saves': 'disk',
           'failing_ssd': 'errors', 'failing_commands': 'errors start outage uplink', 'failing_join': 'outage', 'members_down': 'outage',
-          'voters_down': 'outage overload', 'region_behind': 'outage overload', 'store_behind': 'store outage stall',
+          'voters_down': 'outage overload', 'region_behind': 'outage overload', 'store_behind': 'store disk outage stall',
           'low_format_level': 'old'}
 
 

@@ -106,8 +106,7 @@ class Plan:
             self.happenings += [grouping.plan_cancelled] * self.draw('cancel', 0, 1) + [grouping.all_crash_after_save] * bool(self.save)
         elif not self.has_small_nodes:
             self.happenings += [tenants.large_shard_catches_up]
-        if self.draw('surroundings', False, True):
-            self.happenings += surroundings.draw(random.Random(f'{self.seed} surroundings'), self)
+        self.happenings += surroundings.draw(random.Random(f'{self.seed} surroundings'), self)
         if self.voters:
             self.happenings += voting.draw(random.Random(f'{self.seed} voting'))
 

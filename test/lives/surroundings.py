@@ -10,8 +10,8 @@ from nodes import until
 
 def draw(rng, plan):
     """A node with a full disk also refuses what groups, leaves and voters bring it, and their judges expect no MISCONF."""
-    keeps_to_itself = not (plan.has_groups or plan.has_leaves or plan.voters or plan.store or plan.has_small_nodes or plan.regions)
-    return [rng.choice([long_partition] + [log_removed] * any(plan.logs) + [disk_fills] * (4 * (any(plan.logs) and keeps_to_itself)))]
+    may_fill = any(plan.logs) and not (plan.has_groups or plan.has_leaves or plan.voters or plan.has_small_nodes or plan.regions)
+    return [disk_fills] * may_fill + [rng.choice([long_partition] + [log_removed] * any(plan.logs))] * (rng.random() < 0.5)
 
 
 def long_partition(life, rng):
