@@ -215,6 +215,8 @@
     X(decided_sync_ms, GAUGE, MILLISECONDS, "the slowest recent sync of their Raft logs, which may be in progress")      \
     X(decided_voters_full, GAUGE, COUNT, "those of these voters that have no room for more decided keys")                \
     X(decided_options_differ, GAUGE, YES, "whether one of them has other decided-keys or decided-databases than this node") \
+    X(decided_disk_failed, GAUGE, YES, "whether this voter cannot write its Raft log or its snapshot")                 \
+    X(decided_split_brain, GAUGE, YES, "whether this voter reaches the leader of voters that began apart from it")     \
     X(decided_rule, TEXT, NONE, "settled; or after a change of decided-keys or decided-databases: waiting, copying or sweeping") \
     X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
     X(decided_store_lacks_object, GAUGE, YES, "whether the restore of decided keys waits for a missing or damaged object") \
@@ -565,6 +567,8 @@ static void take_decided(struct host *h, struct snapshot *s) {
     s->decided_lag = (int64_t)raft_status->lag;
     s->decided_sync_ms = raft_status->sync_ms;
     s->decided_voters_full = (int64_t)raft_status->voters_full;
+    s->decided_disk_failed = atomic_load(&host_consensus(h)->disk_fails);
+    s->decided_split_brain = voter_table_rival(host_consensus(h)->voter_table, &(struct voter_announcement){0}) != 0;
     s->decided_options_differ = raft_status->options_differ;
     s->decided_memory = (int64_t)raft_status->summary.bytes;
     for (unsigned i = 0; i < DATABASES_MAX; i++) s->decided_keys += (int64_t)raft_status->summary.databases[i].keys;

@@ -29,7 +29,7 @@ def test_a_lone_voter_refuses_writes_until_it_can_write_its_snapshot():
         for refused in c.flushall, c.pipeline().delete("lock:a").execute, lambda: c.eval("redis.call('del', KEYS[1])", 1, "lock:a"):
             with pytest.raises(redis.ResponseError, match="MISCONF"):
                 refused()
-        assert c.get("lock:a") == "held" and c.set("page", 1)
+        assert c.get("lock:a") == "held" and c.set("page", 1) and status(c)["decided_disk_failed"]
         obstacle.rmdir()
         assert retried(write, c, errors=["MISCONF"])
 

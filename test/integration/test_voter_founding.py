@@ -59,6 +59,7 @@ def test_only_a_forced_recovery_displaces_voters_with_keys(chosen, holder):
     with rivals(["lock:a"]) as nodes:
         until(lambda: all(map(is_refused, nodes)))
         assert [c.get("lock:a") for c in nodes] == ["anna", "ben"]
+        until(lambda: status(nodes[0])["decided_split_brain"])
         with pytest.raises(redis.ResponseError, match="FORCE drops their decided keys"):
             retried(nodes[chosen].execute_command, "ANNEAL", "VOTER", "RECOVER", errors=["a majority is there"])
         retried(nodes[chosen].execute_command, "ANNEAL", "VOTER", "RECOVER", "FORCE", errors=["a majority is there"])
