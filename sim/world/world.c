@@ -1,4 +1,5 @@
 /* The simulated world: its event queue and clock, and how its nodes start, stop and crash. */
+#include "net/routing/locate.h"
 #include "sim/world/world.h"
 
 #include <assert.h>
@@ -329,6 +330,7 @@ static void node_stop(struct world *w, uint32_t index, int64_t down_us, enum wor
 
 bool node_runs(struct sim_node *n, uint64_t *ends, void (*code)(void *arg), void *arg) {
     if (runs(n, ends, code, arg)) return true;
+    locate_release_rule(); /* the node may have died in a script, and all nodes share this thread */
     n->dead = true;
     n->world->dead_count++;
     return false;
