@@ -1,5 +1,4 @@
 /* The simulated world: its event queue and clock, and how its nodes start, stop and crash. */
-#include "net/routing/locate.h"
 #include "sim/world/world.h"
 
 #include <assert.h>
@@ -10,6 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/node/room_loading.h"
 #include "net/node/mesh.h"
+#include "net/routing/locate.h"
 #include "sim/world/world_state.h"
 
 #define BASE_WALL_MS INT64_C(1700000000000)
