@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#include "core/log.h"
 #include "core/version.h"
 #include "gossip/replication/behind.h"
 #include "gossip/replication/grace.h"
@@ -55,6 +56,7 @@
     X(uptime_in_seconds, GAUGE, SECONDS, "time since the node started")                                     \
     X(uptime_in_days, GAUGE, DAYS, "time since the node started")                                           \
     X(server_time_usec, GAUGE, NUMBER, "the cluster's time, in microseconds since 1970") \
+    X(log_lines_dropped, COUNTER, COUNT, "lines that the log file lacks, because its reader stalled or a write failed") \
     X(config_file, TEXT, NONE, "the file of options, or none") \
     X(anneal_version, TEXT, NONE, "the release of anneal") \
     X(multiplexing_api, TEXT, NONE, "epoll") \
@@ -309,6 +311,7 @@ static void take_server(struct host *h, struct snapshot *s) {
     set_text(s->redis_mode, "%s", s->port.mode);
     set_text(s->os, "%s", s->usage.os);
     s->arch_bits = sizeof(void *) * 8;
+    s->log_lines_dropped = log_dropped();
     s->process_id = s->usage.pid;
     set_text(s->run_id, "%016llx%016llx", (unsigned long long)h->run_id[0], (unsigned long long)h->run_id[1]);
     s->tcp_port = atomic_load(&h->port);

@@ -57,7 +57,7 @@ TEST(info_describes_the_process) {
     clock_us += 200000 * INT64_C(1000000);
     assert_like(fields(a, "server"), "redis_version:7.4.0 server_name:anneal redis_mode:standalone os:a 'b'\\ arch_bits:64 process_id:77 "
                 "run_id:000000000000000a000000000000000b tcp_port:6379 uptime_in_seconds:200000 uptime_in_days:2 "
-                "server_time_usec:1700201000000000 config_file:none anneal_version:~ multiplexing_api:epoll hz:10 io_threads:3 "
+                "server_time_usec:1700201000000000 log_lines_dropped:0 config_file:none anneal_version:~ multiplexing_api:epoll hz:10 io_threads:3 "
                 "node_id:0000000000000001 incarnation:0000000000000001 shards:4 tls_enabled:0 tls_certificate_left_seconds:0 "
                 "tls_certificate_left_days:0 tls_ca_left_seconds:0 ");
     assert_like(fields(a, "cpu cluster"), "used_cpu_sys:0.250000 used_cpu_user:1.500000  # Cluster cluster_enabled:0 ");
