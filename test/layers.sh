@@ -34,6 +34,7 @@ persist/inspect: core lattice/ persist/
 
 net/node/tier: core lattice/ gossip/ persist/ net/node/node.h net/node/room_loading.h
 net/node: core lattice/ gossip/ persist/ net/node/tier net/options.h
+net/dial: core
 net/users: core
 net/script: core lattice/ net/reply.h
 net/clients: core net/leaf/upstream.h net/leaf/status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options.h net/reply.h net/routing/routing.h net/doctor/doctor.h
@@ -50,7 +51,7 @@ net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients ne
 net/leaf/wire: core gossip/members/congestion.h
 net/leaf/member: core net/slots/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/commands/types/memcached_check.h
 net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
-net/leaf: core net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
+net/leaf: core net/dial net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
 
 net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h net/leaf/copies/copies.h net/leaf/order.h net/leaf/status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
 net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
@@ -61,10 +62,10 @@ net/slots/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/co
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server net/commands/engine/renames.h
 net/memcached: core net/clients net/commands/ net/server
-net/import: core net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/slots.h
+net/import: core net/dial net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/slots.h
 net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/route.h net/clients/host.h gossip/replication/file_loads.h
 net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/slots.h net/import net/reply.h
-net/peers: core net/node/
+net/peers: core net/dial net/node/
 net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/

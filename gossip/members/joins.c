@@ -6,6 +6,7 @@
  * There are GOSSIP_JOINS_MAX links for all addresses together. If more addresses need one, they take turns. */
 #include <stdio.h>
 
+#include "core/minmax.h"
 #include "gossip/members/state.h"
 
 #define TURN_BEATS 2 /* how long an address keeps its link while others wait */
@@ -102,7 +103,18 @@ void gossip_join_addresses(struct gossip *g, const char *entry, const char *addr
     EACH_ENTRY(e, g) {
         if (e->is_self || strcmp(e->text, entry) != 0) continue;
         e->kind = addresses ? JOIN_NAME : JOIN_NAME_ASKED;
+        e->has_failed = false;
         set_addresses(g, e, addresses ? addresses : "");
+    }
+    pthread_mutex_unlock(&g->lock);
+}
+
+void gossip_join_failed(struct gossip *g, const char *entry) {
+    pthread_mutex_lock(&g->lock);
+    EACH_ENTRY(e, g) {
+        if (e->is_self || strcmp(e->text, entry) != 0) continue;
+        e->kind = JOIN_NAME;
+        e->has_failed = true;
     }
     pthread_mutex_unlock(&g->lock);
 }
@@ -275,6 +287,31 @@ enum joins_reach joins_reach(const struct gossip *g) {
         if (reach == JOINS_NOWHERE && (e->found_self || !e->first)) reach = JOINS_SEARCHING;
     }
     return reach;
+}
+
+const char *joins_failed(const struct gossip *g) {
+    EACH_ENTRY(e, g) {
+        if (e->has_failed) return e->text;
+    }
+    return NULL;
+}
+
+const char *joins_unresolved(const struct gossip *g) {
+    EACH_ENTRY(e, g) {
+        if (e->kind == JOIN_NAME_ASKED) return e->text;
+    }
+    return joins_failed(g);
+}
+
+int64_t joins_added_us(const struct gossip *g) {
+    int64_t newest_us = 0;
+    EACH_ENTRY(e, g) {
+        EACH_JOIN(j, e) {
+            if (e->kind == JOIN_NAME && !j->is_self && !j->self_us && !j->answered)
+                newest_us = max_i64(newest_us, j->added_us ? j->added_us : g->now.mono_us);
+        }
+    }
+    return newest_us;
 }
 
 /* A name may list addresses where no node will ever be, such as those of IPv6 if nodes listen on IPv4. So its silent addresses count only

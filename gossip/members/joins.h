@@ -9,6 +9,8 @@
 /* Says which addresses an entry of `join` has now; they are separated by commas, and may be none. NULL: the entry is a name whose first
  * lookup has not ended. Say that before the first step, since an entry is dialled as it is until this function names it. Any thread. */
 void gossip_join_addresses(struct gossip *g, const char *entry, const char *addresses);
+/* Says that a lookup got no answer, such as by SERVFAIL or a timeout. The entry keeps its addresses. Any thread. */
+void gossip_join_failed(struct gossip *g, const char *entry);
 
 /* True if two addresses differ at most in what follows an @, which is the port for broadcasts. */
 bool address_is_same(const char *a, const char *b);
@@ -40,6 +42,7 @@ struct join_entry {
     bool is_self;                                                       /* it is this node's own address */
     bool answered;                                                      /* it has ever led to another node */
     bool found_self;                                                    /* it has led to this node */
+    bool has_failed;                                                    /* its last lookup got no answer */
 };
 
 struct joins {
@@ -59,6 +62,10 @@ bool joins_may_hide_node(struct gossip *g);       /* a node that no member knows
 bool members_are_joining(struct gossip *g);       /* no node answers at some address, or some name has none */
 const char *joins_silent(const struct gossip *g); /* an entry where a cluster may be that has not answered; NULL: there is none */
 void members_hangup_join(struct gossip *g, struct join *j);
+
+const char *joins_failed(const struct gossip *g);     /* an entry whose last lookup got no answer; NULL: there is none */
+const char *joins_unresolved(const struct gossip *g); /* an entry whose last lookup has failed, or whose first has not ended */
+int64_t joins_added_us(const struct gossip *g);       /* when a lookup brought the newest address that has not answered; 0: there is none */
 
 /* For the two gossip instances of a node in a group (mesh.c). */
 void joins_hint(struct gossip *g, const char *addresses);        /* more addresses to dial; replaces earlier hints */

@@ -7,6 +7,9 @@
  * A node that has reached only itself has not joined, nor has one whose name in `join` has no address yet. It looks for others for new_cluster_ms. Then
  * it goes on alone, since the first pod of a service must become ready before the second one is started.
  *
+ * A failed lookup does not say that a name has no address. So an empty node waits for the answer, and without a limit if it has found no other node.
+ * Else a rollout would replace all nodes with empty ones while DNS is down.
+ *
  * In a group, it also waits until the mesh has joined, and for the members of its group that are up there (members/mesh.c).
  *
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
@@ -58,9 +61,50 @@ static bool is_searching(const struct gossip *g, int64_t waited_us) {
     return reach == JOINS_ASKED || (reach == JOINS_SEARCHING && (waited_us < ALONE_MS * MS || waited_us < g->config.new_cluster_ms * MS));
 }
 
+/* The writes of this process are only its settings. The mesh holds no keys, so it goes by the disk. */
+static bool is_empty(struct gossip *g) {
+    if (g->config.is_mesh) return !g->own.recovered;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        shard_view_look(g, s);
+        VCLOCK_EACH(e, &g->replication->shards[s].applied) {
+            if (e->replica != g->config.self_index && e->counter) return false;
+        }
+    }
+    return true;
+}
+
+/* A mesh that has joined other nodes knows where the group's members are. */
+static bool awaits_lookup(struct gossip *g) {
+    bool mesh_knows = g->groups.mesh.told && joins_reach(g) == JOINS_OTHER_NODE;
+    return joins_unresolved(g) && !mesh_knows && is_empty(g);
+}
+
+/* A new node may hear members that have the data, and have a link to none, since their names do not resolve. Such a member gets no
+ * heartbeats and falls silent. It is then down for a moment, before it answers the next join message. */
+static void look_for_unlinked(struct gossip *g) {
+    int64_t *until_us = &g->replication->copying.unlinked_until_us;
+    for (uint32_t i = 0; i < g->member_count && !g->own.recovered; i++) {
+        const struct member *m = g->members[i];
+        if (!member_counts(m) || !m->replication->told.joined) continue;
+        if (m->up) {
+            *until_us = 0;
+            return;
+        }
+        if (m->logged_indirect) *until_us = later(*until_us, m->last_message_us + 2 * g->config.down_ms * MS);
+    }
+}
+
+static bool awaits_link(const struct gossip *g) { return g->now.mono_us < g->replication->copying.unlinked_until_us; }
+
+static bool is_blocked(struct gossip *g) {
+    if (g->foreign.stranded || one_way_awaits_answer(g)) return true;
+    return !g->own.has_writes && (awaits_link(g) || (joins_reach(g) != JOINS_OTHER_NODE && awaits_lookup(g)));
+}
+
 /* True if the nodes that have sent no digest are taken for absent. A member of another region gets until it is down. The distance to an
- * address of `join` is unknown, and may be long if there are regions. */
-static bool has_waited_for_silent(const struct gossip *g, int64_t waited_us) {
+ * address of `join` is unknown, and may be long if there are regions. An address gets its time from when a lookup has brought it. */
+static bool has_waited_for_silent(const struct gossip *g) {
+    int64_t waited_us = g->now.mono_us - later(g->own.since_us, joins_added_us(g));
     int64_t wait_us = later(ALONE_MS, *g->config.region ? g->config.new_cluster_ms : 0) * MS, trip_us = 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
@@ -88,7 +132,8 @@ static bool has_joined(struct gossip *g) {
         lacks = lacks || !has_what_it_had(g, m);
     }
     if (!heard && is_searching(g, waited_us)) return false;
-    return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || has_waited_for_silent(g, waited_us))));
+    if ((!sure && awaits_lookup(g)) || awaits_link(g)) return false;
+    return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || has_waited_for_silent(g))));
 }
 
 static bool has_writes_of_others(struct gossip *g) {
@@ -203,6 +248,7 @@ static struct first_copy describe(const struct gossip *g) {
     struct first_copy c = {.word = "done", .values_left = values_left(g)};
     double megabytes = (double)g->stats.bytes_received / 1e6;
     uint32_t left = shards_left(g), all = g->config.shard_count;
+    const char *unresolved = joins_unresolved(g);
     if (g->own.has_values) return c;
     c.stalled_ms = stalled_us(g) / MS;
     c.word = g->own.has_writes ? "values" : left ? "writes" : "peers";
@@ -210,6 +256,8 @@ static struct first_copy describe(const struct gossip *g) {
         snprintf(c.text, sizeof c.text, "%llu values left to fetch, %.1f MB received", (unsigned long long)c.values_left, megabytes);
     else if (left)
         snprintf(c.text, sizeof c.text, "%u of %u shards copied, %.1f MB received", all - left, all, megabytes);
+    else if (unresolved)
+        snprintf(c.text, sizeof c.text, "waiting for DNS to resolve %.68s", unresolved);
     else
         snprintf(c.text, sizeof c.text, "waiting for peers, %.1f MB received", megabytes);
     return c;
@@ -236,7 +284,8 @@ bool joining_is_over(struct gossip *g) {
     struct copying *c = &g->replication->copying;
     if (g->own.has_values) return true;
     c->progress_us = later(c->progress_us, g->own.has_writes ? progress_of_values(g) : progress_of_writes(g));
-    if (g->foreign.stranded || one_way_awaits_answer(g)) c->blocked_us = g->now.mono_us;
+    look_for_unlinked(g);
+    if (is_blocked(g)) c->blocked_us = g->now.mono_us;
     note_progress(g);
     g->own.has_writes = g->own.has_writes || has_joined(g);
     g->own.has_values = g->own.has_writes && has_values(g);

@@ -217,7 +217,8 @@ struct replication {
     } resync;
     struct copying { /* joining.c */
         int64_t progress_us, noted_us;
-        int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest */
+        int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest, a lookup or a link */
+        int64_t unlinked_until_us;             /* a member with the data, to which there is no link, is awaited so long */
         uint64_t arrived, lacks, ghosts_least; /* at the last look */
         uint8_t file_load;                     /* file_loads.h */
         uint64_t loader;                       /* see gossip_follow_loader */

@@ -278,8 +278,8 @@ static void look_at_values(struct parting *p, struct parting_news *news) {
 
 struct parting_news parting_look(struct parting *p) {
     struct gossip *g = enter(p);
-    struct parting_news news = {0};
-    bool lacks[MEMBERS_MAX] = {false}, has_company = false;
+    bool lacks[MEMBERS_MAX] = {false}, has_company = joins_failed(g) && !g->own.leaving; /* its successor may be waiting for DNS */
+    struct parting_news news = {.may_come = has_company};
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         has_company = has_company || member_may_hold(m);

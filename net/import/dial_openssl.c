@@ -1,11 +1,10 @@
 #include "net/import/dial.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <netinet/tcp.h>
 #include <poll.h>
 #include <unistd.h>
 
+#include "net/dial/dialler_posix.h"
 #include "net/tls/client_openssl.h"
 
 #define PATIENCE_MS 10000 /* for each step of connecting, and for sending */
@@ -28,16 +27,17 @@ static bool await(struct dial *d, short events, const char *what) {
     return fail(d, what, "the source does not answer");
 }
 
-static bool connect_to(struct dial *d, const struct addrinfo *address) {
-    int error = 0, one = 1;
-    dial_close(d);
-    d->fd = socket(address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (d->fd < 0 || (connect(d->fd, address->ai_addr, address->ai_addrlen) && errno != EINPROGRESS))
-        return fail(d, "cannot connect", strerror(errno));
-    if (!await(d, POLLOUT, "cannot connect")) return false;
-    getsockopt(d->fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
-    setsockopt(d->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    return !error || fail(d, "cannot connect", strerror(error));
+/* A slow lookup is awaited: after a failover, the last address may be that of a server with old data. */
+static bool connect_to(struct dial *d, const struct source_url *url) {
+    struct dialler_config config = {.host = url->host, .port = url->port, .timeout_us = PATIENCE_MS * INT64_C(1000), .awaits_lookup = true};
+    struct dialler *dialler = dialler_open(&config);
+    struct dialler_result result;
+    int64_t pause_us;
+    while ((pause_us = dialler_step(dialler, &result)) && !atomic_load(d->stops)) usleep((useconds_t)pause_us);
+    dialler_close(dialler);
+    if (pause_us) return fail(d, "cannot connect", "the source does not answer");
+    d->fd = result.fd;
+    return d->fd >= 0 || fail(d, result.what, result.why);
 }
 
 /* Returns what to poll for before a call of TLS is repeated, or 0 if it has failed. */
@@ -61,16 +61,8 @@ static bool shake_hands(struct dial *d, const char *host, struct config *config)
 }
 
 bool dial_open(struct dial *d, const struct source_url *url, struct config *config, const atomic_bool *stops) {
-    struct addrinfo *found;
-    char port[8];
     *d = (struct dial){.fd = -1, .stops = stops};
-    snprintf(port, sizeof port, "%u", url->port);
-    int error = getaddrinfo(url->host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, &found);
-    if (error) return fail(d, "cannot look up the host", gai_strerror(error));
-    bool connected = false;
-    for (const struct addrinfo *address = found; address && !connected; address = address->ai_next) connected = connect_to(d, address);
-    freeaddrinfo(found);
-    return connected && (!url->is_secure || shake_hands(d, url->host, config));
+    return connect_to(d, url) && (!url->is_secure || shake_hands(d, url->host, config));
 }
 
 void dial_close(struct dial *d) {

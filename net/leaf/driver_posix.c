@@ -109,11 +109,8 @@ static void read_socket(struct leaf_driver *d, const struct numbered *s) {
 bool leaf_driver_run(struct leaf_driver *d, int extra_fd) {
     int64_t due_us = upstream_step(d->host->upstream), wait_us = max_i64(due_us - node_now(d->host->node).mono_us, 0);
     struct pollfd fds[] = {{d->wake_fd, POLLIN, 0}, {extra_fd, POLLIN, 0}, {.fd = -1}, {.fd = -1}};
-    for (size_t i = 0; i < SOCKETS; i++) {
-        if (!d->sockets[i].number) continue;
-        fds[2 + i] = leaf_socket_awaits(d->sockets[i].socket);
-        if (leaf_socket_error(d->sockets[i].socket)) wait_us = 0;
-    }
+    for (size_t i = 0; i < SOCKETS; i++)
+        if (d->sockets[i].number) fds[2 + i] = leaf_socket_awaits(d->sockets[i].socket, &wait_us);
     poll(fds, 2 + SOCKETS, (int)((wait_us + MS - 1) / MS));
     if (fds[0].revents) eventfd_read(d->wake_fd, &(eventfd_t){0});
     for (size_t i = 0; i < SOCKETS; i++)

@@ -1,39 +1,24 @@
-/* Each dial looks its name up anew, in a thread that hands the addresses over by a socket pair. So a dial can be given up at any time. It
- * begins at a random address, which spreads leaves over the members behind a name. */
 #include "net/leaf/socket_openssl.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <unistd.h>
 
-#include "core/clock_posix.h"
 #include "core/minmax.h"
 #include "core/os_posix.h"
-#include "core/thread_posix.h"
+#include "net/dial/dialler_posix.h"
 #include "net/options.h"
 #include "net/peers/address.h"
 #include "net/tls/client_openssl.h"
 
-#define ADDRESSES_MAX 32U
-#define CONNECT_US (750 * MS) /* for each address but the last */
-
-struct found {
-    int error; /* of getaddrinfo */
-    size_t count;
-    struct sockaddr_in6 addresses[ADDRESSES_MAX]; /* or sockaddr_in */
-};
-
 struct leaf_socket {
-    enum { LOOKS_UP, CONNECTS, SHAKES_HANDS, IS_OPEN, HAS_FAILED } stage;
+    enum { CONNECTS, SHAKES_HANDS, IS_OPEN, HAS_FAILED } stage;
     int fd;
     SSL *tls; /* NULL: plain */
     struct config *config;
     struct address to;
-    struct found found;
-    size_t first, tried;
-    int64_t connect_us;
+    struct dialler *dialler; /* while it connects */
+    int64_t pause_us;        /* until the dialler's next step */
     bool read_wants_write, is_full, has_read;
     char error[256];
 };
@@ -43,76 +28,19 @@ static void fail(struct leaf_socket *s, const char *what, const char *why) {
     snprintf(s->error, sizeof s->error, "%s: %s", what, why);
 }
 
-/* ---------------------------------------------------------------- the name */
-
-struct question {
-    struct address name;
-    int fd;
-};
-
-static void find(const struct address *name, struct found *out) {
-    struct addrinfo *list;
-    char port[8];
-    snprintf(port, sizeof port, "%u", name->ports.direct);
-    out->error = getaddrinfo(name->host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, &list);
-    if (out->error) return;
-    for (const struct addrinfo *one = list; one && out->count < ADDRESSES_MAX; one = one->ai_next)
-        if (one->ai_addrlen <= sizeof *out->addresses) memcpy(&out->addresses[out->count++], one->ai_addr, one->ai_addrlen);
-    freeaddrinfo(list);
-}
-
-static void *answer(void *question) {
-    struct question *q = question;
-    struct found found = {0};
-    find(&q->name, &found);
-    send(q->fd, &found, sizeof found, MSG_NOSIGNAL);
-    close(q->fd);
-    mem_free(q);
-    return NULL;
-}
-
-static bool ask(struct leaf_socket *s) {
-    int pair[2];
-    pthread_t thread;
-    if (socketpair(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair)) return false;
-    struct question *q = mem_alloc(sizeof *q);
-    *q = (struct question){s->to, pair[1]};
-    s->fd = pair[0];
-    if (thread_start(&thread, answer, q)) return !pthread_detach(thread);
-    close(q->fd);
-    mem_free(q);
-    return false;
-}
-
 /* ---------------------------------------------------------------- the dial */
 
-/* `error`: that of the address before. */
-static void connect_next(struct leaf_socket *s, int error) {
-    s->stage = CONNECTS;
-    s->connect_us = os_mono_us();
-    for (; s->tried < s->found.count; error = errno) {
-        const struct sockaddr_in6 *address = &s->found.addresses[(s->first + s->tried++) % s->found.count];
-        if (s->fd >= 0) close(s->fd);
-        s->fd = socket(address->sin6_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-        if (s->fd >= 0 && (!connect(s->fd, (const struct sockaddr *)address, sizeof *address) || errno == EINPROGRESS)) return;
-    }
-    if (s->found.error)
-        fail(s, "cannot look up the name", gai_strerror(s->found.error));
-    else
-        fail(s, "cannot connect", strerror(error));
-}
-
 static void await_connection(struct leaf_socket *s) {
-    int error = ETIMEDOUT;
-    if (poll(&(struct pollfd){.fd = s->fd, .events = POLLOUT}, 1, 0) > 0)
-        getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
-    else if (s->tried == s->found.count || os_mono_us() - s->connect_us < CONNECT_US)
-        return;
-    if (error) {
-        connect_next(s, error);
+    struct dialler_result result;
+    s->pause_us = dialler_step(s->dialler, &result);
+    if (s->pause_us) return;
+    dialler_close(s->dialler);
+    s->dialler = NULL;
+    s->fd = result.fd;
+    if (s->fd < 0) {
+        fail(s, result.what, result.why);
         return;
     }
-    setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     s->stage = config_bool(s->config, OPTION_UPSTREAM_TLS) ? SHAKES_HANDS : IS_OPEN;
     if (s->stage == IS_OPEN) return;
     struct buf why = {0};
@@ -138,7 +66,6 @@ static void note_tls_stop(struct leaf_socket *s, int result) {
 }
 
 static void go_on_dialling(struct leaf_socket *s) {
-    if (s->stage == LOOKS_UP && recv(s->fd, &s->found, sizeof s->found, 0) > 0) connect_next(s, EADDRNOTAVAIL);
     if (s->stage == CONNECTS) await_connection(s);
     if (s->stage != SHAKES_HANDS) return;
     int result = SSL_connect(s->tls);
@@ -148,21 +75,20 @@ static void go_on_dialling(struct leaf_socket *s) {
         note_tls_stop(s, result);
 }
 
+/* A random first address spreads leaves over the members behind a name. */
 struct leaf_socket *leaf_socket_open(const char *address, struct config *config) {
     struct leaf_socket *s = mem_alloc(sizeof *s);
-    *s = (struct leaf_socket){.fd = -1, .config = config, .first = (uint32_t)os_entropy()};
-    if (!address_read(address, &s->to)) {
+    *s = (struct leaf_socket){.fd = -1, .config = config};
+    if (address_read(address, &s->to))
+        s->dialler =
+            dialler_open(&(struct dialler_config){.host = s->to.host, .port = s->to.ports.direct, .first = (uint32_t)os_entropy()});
+    else
         fail(s, "cannot connect", "this is not host:port");
-    } else if (address_is_ip(s->to.host)) {
-        find(&s->to, &s->found);
-        connect_next(s, EADDRNOTAVAIL);
-    } else if (!ask(s)) {
-        fail(s, "cannot look up the name", "no thread or file descriptor is free");
-    }
     return s;
 }
 
 void leaf_socket_close(struct leaf_socket *s) {
+    dialler_close(s->dialler);
     SSL_free(s->tls);
     if (s->fd >= 0) close(s->fd);
     mem_free(s);
@@ -172,8 +98,10 @@ void leaf_socket_close(struct leaf_socket *s) {
 
 const char *leaf_socket_error(const struct leaf_socket *s) { return s->stage == HAS_FAILED ? s->error : NULL; }
 
-struct pollfd leaf_socket_awaits(const struct leaf_socket *s) {
-    return (struct pollfd){.fd = s->fd, .events = s->stage == CONNECTS || s->read_wants_write || s->is_full ? POLLIN | POLLOUT : POLLIN};
+struct pollfd leaf_socket_awaits(const struct leaf_socket *s, int64_t *wait_us) {
+    if (s->stage == CONNECTS) *wait_us = min_i64(*wait_us, s->pause_us);
+    if (s->stage == HAS_FAILED) *wait_us = 0;
+    return (struct pollfd){.fd = s->fd, .events = s->read_wants_write || s->is_full ? POLLIN | POLLOUT : POLLIN};
 }
 
 size_t leaf_socket_read(struct leaf_socket *s, void *data, size_t room) {

@@ -10,7 +10,7 @@ struct leaf_socket;
 
 struct leaf_socket *leaf_socket_open(const char *address, struct config *config);
 void leaf_socket_close(struct leaf_socket *s);
-struct pollfd leaf_socket_awaits(const struct leaf_socket *s);
+struct pollfd leaf_socket_awaits(const struct leaf_socket *s, int64_t *wait_us); /* may lower the timeout of the poll */
 /* These return how many bytes they have moved. Reading also goes on with the dial, so call it after each poll. `room` must hold a whole
  * record of TLS, or poll would not show the rest. */
 size_t leaf_socket_read(struct leaf_socket *s, void *data, size_t room);

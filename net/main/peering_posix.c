@@ -2,9 +2,16 @@
 
 #include <stdio.h>
 
+#include "core/clock_posix.h"
+#include "core/minmax.h"
 #include "core/os_posix.h"
 #include "gossip/members/joins.h"
-#include "net/peers/lookup_posix.h"
+#include "net/dial/resolver_posix.h"
+
+#define EARLY_LOOKUPS 30U /* nodes that start together appear under their name within seconds */
+#define EARLY_US SECOND_US
+#define LATER_US (5 * SECOND_US)
+#define MISSES_LOGGED 10U /* before that, a name without addresses is usual at a start */
 
 /* -------------------------------------------------------------------- ports */
 
@@ -90,31 +97,71 @@ static void tell_addresses(struct node *node, const char *entry, const char *add
     gossip_join_addresses(node->gossip, entry, addresses);
 }
 
-static void on_found(void *arg, const struct address *name, const char *addresses) {
-    struct app *a = arg;
-    char entry[GOSSIP_ADDRESS_MAX];
-    address_write(name->host, name->ports.direct, entry);
-    tell_addresses(a->node, entry, addresses);
-    replicator_wake(a->replicator);
+static void tell_failure(struct node *node, const char *entry) {
+    if (node->mesh) gossip_join_failed(node->mesh->gossip, entry);
+    gossip_join_failed(node->gossip, entry);
 }
 
-bool peering_names_open(struct app *a, struct peering_names *out) {
-    out->count = 0;
-    for (const char *list = (const char *)a->join.data; *list;) {
-        struct lookup_config config = {.found = on_found, .arg = a};
-        char entry[GOSSIP_ADDRESS_MAX];
-        size_t len = strcspn(list, ",");
-        snprintf(entry, sizeof entry, "%.*s", (int)len, list);
-        list += len + (list[len] != 0);
-        if (!address_read(entry, &config.name) || address_is_ip(config.name.host) || address_is_same(entry, a->address)) continue;
-        tell_addresses(a->node, entry, NULL);
-        out->lookups[out->count] = lookup_open(&config);
-        if (!out->lookups[out->count]) return BUF_FAIL(&a->error, "cannot start a thread");
-        out->count++;
+static void log_lookup(struct join_name *name, const struct resolved *found) {
+    name->misses = found->count ? 0 : name->misses + 1;
+    if (found->has_failed && !name->has_failed)
+        log_line(LOG_WARNING, "join: the lookup of %s has failed (%s), and is repeated. Check the name servers", name->address.host,
+                 found->error);
+    if (name->misses == MISSES_LOGGED)
+        log_line(LOG_NOTICE, "join: no address was found for %s (%s). It is looked up again every few seconds", name->address.host,
+                 found->error);
+    name->has_failed = found->has_failed;
+}
+
+static void tell_answer(struct node *node, const struct join_name *name, const struct resolved *found) {
+    struct buf list = {0};
+    for (uint32_t i = 0; i < found->count; i++) {
+        char ip[INET6_ADDRSTRLEN], address[GOSSIP_ADDRESS_MAX];
+        resolver_write_ip(&found->addresses[i], ip);
+        if (address_write(ip, name->address.ports.direct, address)) buf_printf(&list, "%s,", address);
     }
-    return true;
+    buf_put_byte(&list, 0);
+    tell_addresses(node, name->entry, (const char *)list.data);
+    buf_fini(&list);
+}
+
+static int64_t look_up_names(void *arg) {
+    struct peering_names *names = arg;
+    struct resolved found;
+    int64_t sleep_us = LATER_US;
+    for (struct join_name *name = names->at; name < names->at + names->count; name++) {
+        if (os_mono_us() >= name->due_us && resolver_ask(name->address.host, &found) == RESOLVER_DONE) {
+            name->due_us = os_mono_us() + (name->lookups++ < EARLY_LOOKUPS ? EARLY_US : LATER_US);
+            log_lookup(name, &found);
+            if (found.has_failed)
+                tell_failure(names->app->node, name->entry);
+            else
+                tell_answer(names->app->node, name, &found);
+            replicator_wake(names->app->replicator);
+        }
+        int64_t left_us = name->due_us - os_mono_us();
+        sleep_us = min_i64(sleep_us, left_us > 0 ? left_us : resolver_pause_us(name->due_us));
+    }
+    return sleep_us;
+}
+
+bool peering_names_open(struct app *a, struct peering_names *names) {
+    *names = (struct peering_names){.app = a};
+    bell_init(&names->stepper.bell);
+    for (const char *list = (const char *)a->join.data; *list;) {
+        struct join_name name = {.due_us = os_mono_us()};
+        size_t len = strcspn(list, ",");
+        snprintf(name.entry, sizeof name.entry, "%.*s", (int)len, list);
+        list += len + (list[len] != 0);
+        if (!address_read(name.entry, &name.address) || resolver_is_ip(name.address.host) || address_is_same(name.entry, a->address))
+            continue;
+        tell_addresses(a->node, name.entry, NULL);
+        names->at[names->count++] = name;
+    }
+    return !names->count || stepper_start(&names->stepper, look_up_names, names) || BUF_FAIL(&a->error, "cannot start a thread");
 }
 
 void peering_names_close(struct peering_names *names) {
-    while (names->count) lookup_close(names->lookups[--names->count]);
+    if (names->count) steppers_stop(&names->stepper, 1);
+    bell_fini(&names->stepper.bell);
 }

@@ -18,7 +18,6 @@ bool address_read(const char *text, struct address *out) MUST_CHECK;
 bool address_read_or(const char *text, uint16_t port, struct address *out) MUST_CHECK;
 /* Writes "host:port". Returns false if that is too long. */
 bool address_write(const char *host, uint16_t port, char out[GOSSIP_ADDRESS_MAX]);
-bool address_is_ip(const char *host);
 /* The broadcast port of an address without @: 17379 for the direct port 16379. */
 uint16_t address_implied_port(uint16_t direct);
 /* Writes the address that peers dial, for a node that listens on these ports. `advertise` is an address, or "". */

@@ -17,11 +17,6 @@ static bool is_ipv6(const char *host) {
     return inet_pton(AF_INET6, host, &parsed) == 1;
 }
 
-bool address_is_ip(const char *host) {
-    struct in_addr parsed;
-    return inet_pton(AF_INET, host, &parsed) == 1 || is_ipv6(host);
-}
-
 /* Reads the port after the character at *text, and advances *text. Returns 0 if invalid. */
 static uint16_t read_port(const char **text) {
     char *end;

@@ -15,7 +15,7 @@
  * meanwhile.
  *
  * Locks. `lock` guards the fields that nng's threads use. No function of nng that may wait or call back runs while it is held. `control`
- * is held while links are dialled, hung up, or dialled anew by the watchdog. Callbacks never take `control`, and on_link only notes what
+ * is held while links are dialled, hung up, or dialled anew by the watchdog or the finder. Callbacks never take `control`, and on_link only notes what
  * happened, because nng deadlocks if a callback uses its socket.
  *
  * What to know about nng:
@@ -42,6 +42,7 @@
 #include "core/mem.h"
 #include "core/minmax.h"
 #include "core/thread_posix.h"
+#include "net/dial/target_posix.h"
 #include "net/peers/detours.h"
 #include "net/peers/endings_nng.h"
 #include "net/peers/inbound.h"
@@ -53,7 +54,7 @@
 #define RECONNECT_MS_MAX 5000
 #define REMADE_MAX 4
 #define URL_BYTES DETOUR_URL_BYTES
-#define HOST_BYTES_MAX 255
+#define FINDER_IDLE_US 60000000
 #define LINK_BYTES_LEAST (16U << 10) /* a link may queue so much, or one frame, however full the others are */
 
 _Static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION >= 10, "older versions abort and deadlock on hostile input");
@@ -85,7 +86,8 @@ struct link {
     nng_socket socket;
     nng_dialer dialer;
     nng_aio *aio;
-    char url[URL_BYTES], pub_url[URL_BYTES];
+    char url[URL_BYTES], pub_url[URL_BYTES]; /* with the peer's name, for the log file and the detours */
+    struct peer_ports ports;
     int64_t dialled_ms;
     int64_t disconnected_since_ms; /* 0: it has a connection */
     uint32_t remade;               /* how often its dialler was replaced since then; each time after twice as long */
@@ -112,6 +114,8 @@ struct peers {
     pthread_cond_t room;    /* there is room for received frames */
     struct bell stop;       /* ends the watchdog */
     pthread_t watchdog;
+    struct stepper finder; /* finds the addresses of links that have a name */
+    bool has_finder;
     nng_socket pub;
     nng_aio *pub_aio;
     pthread_mutex_t broadcasting; /* guards pub_aio and pub_limit; taken before `lock` */
@@ -136,6 +140,7 @@ struct peers {
     bool closing;
     struct detours detours;
     struct link links[PEER_LINKS];
+    struct target targets[PEER_LINKS]; /* of the links; guarded by `control` */
 };
 
 static enum status translate(int error) {
@@ -467,6 +472,7 @@ static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe
         slot->id = 0;
         l->interrupted = true;
         if (!l->disconnected_since_ms) l->disconnected_since_ms = mono_ms();
+        bell_ring(&l->peers->finder.bell);
         mark(l);
     }
 }
@@ -485,14 +491,14 @@ static void on_pub_link(nng_pipe pipe, nng_pipe_ev what, void *arg) {
     int fd = what == NNG_PIPE_EV_ADD_POST ? keepalive_start_pipe(pipe) : -1;
     pthread_mutex_lock(&p->lock);
     for (struct link *l = p->links; l < p->links + PEER_LINKS; l++)
-        if (l->peers && l->broadcasts && !l->closing && nng_dialer_id(l->pub_dialer) == dialer) pipe_changed(l, &l->pub_pipe, pipe, what, fd);
+        if (dialer > 0 && l->peers && l->broadcasts && !l->closing && nng_dialer_id(l->pub_dialer) == dialer) pipe_changed(l, &l->pub_pipe, pipe, what, fd);
     pthread_mutex_unlock(&p->lock);
 }
 
 /* Writes an address in nng's form, "tcp://host:port". Returns false if it is malformed. */
 static bool url_of(char url[URL_BYTES], const char *host, uint16_t port) {
     size_t len = strlen(host);
-    if (len > HOST_BYTES_MAX || strpbrk(host, "/?#@% \t\r\n[]")) return false;
+    if (len > TARGET_HOST_BYTES_MAX || strpbrk(host, "/?#@% \t\r\n[]")) return false;
     const char *form = strchr(host, ':') ? "tcp://[%s]:%u" : "tcp://%s:%u";
     return snprintf(url, URL_BYTES, form, len ? host : "0.0.0.0", (unsigned)port) < URL_BYTES;
 }
@@ -512,12 +518,25 @@ static int dial_with(struct link *l, nng_socket socket, const char *url, nng_dia
     return error;
 }
 
+/* A link whose name has no address gets no diallers. */
 static int link_connect(struct link *l) {
-    int error = dial_with(l, l->socket, l->url, &l->dialer);
+    const char *ip = l->peers->targets[l - l->peers->links].ip;
+    char url[URL_BYTES], pub_url[URL_BYTES];
+    if (!*ip) return 0;
+    url_of(url, ip, l->ports.direct);
+    url_of(pub_url, ip, strcmp(l->pub_url, l->url) == 0 ? l->ports.direct : l->ports.broadcast);
+    int error = dial_with(l, l->socket, url, &l->dialer);
     if (error || !l->broadcasts) return error;
-    error = dial_with(l, l->peers->pub, l->pub_url, &l->pub_dialer);
+    error = dial_with(l, l->peers->pub, pub_url, &l->pub_dialer);
     if (error) nng_dialer_close(l->dialer);
     return error;
+}
+
+/* If a new dialler fails to start, the watchdog tries again. */
+static void link_reconnect(struct link *l) {
+    nng_dialer_close(l->dialer);
+    if (l->broadcasts) nng_dialer_close(l->pub_dialer);
+    (void)link_connect(l);
 }
 
 /* Neither kind of socket receives anything, so the limit on received frames is 1 byte. */
@@ -561,6 +580,28 @@ static void push_close(struct link *l) {
     ring_fini(&l->queue);
 }
 
+static int64_t find_addresses(void *arg) {
+    struct peers *p = arg;
+    int64_t sleep_us = FINDER_IDLE_US;
+    pthread_mutex_lock(&p->control);
+    for (int i = 0; i < PEER_LINKS; i++) {
+        pthread_mutex_lock(&p->lock);
+        bool is_open = p->links[i].open, is_connected = p->links[i].pipe.id;
+        pthread_mutex_unlock(&p->lock);
+        if (!is_open) target_end_search(&p->targets[i]);
+        else if (target_step(&p->targets[i], is_connected, &sleep_us)) link_reconnect(&p->links[i]);
+    }
+    pthread_mutex_unlock(&p->control);
+    return sleep_us;
+}
+
+/* The first link with a name starts the thread. `control` is held. */
+static bool wake_finder(struct peers *p) {
+    p->has_finder = p->has_finder || stepper_start(&p->finder, find_addresses, p);
+    bell_ring(&p->finder.bell);
+    return p->has_finder;
+}
+
 /* Sets `open` last, since other threads may call peers_send from then on. */
 enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) {
     assert(link >= 0 && link < PEER_LINKS);
@@ -570,12 +611,13 @@ enum status peers_dial(struct peers *p, int link, const char *host, struct peer_
 
     pthread_mutex_lock(&p->control);
     pthread_mutex_lock(&p->lock);
-    *l = (struct link){.peers = p, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
+    *l = (struct link){.peers = p, .ports = ports, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
     memcpy(l->url, url, sizeof url);
     memcpy(l->pub_url, detours_is_taken(&p->detours, pub_url) ? url : pub_url, sizeof pub_url);
     ring_init(&l->queue, p->config.send_frames_max);
     pthread_mutex_unlock(&p->lock);
-    int error = push_open(l);
+    target_set(&p->targets[link], host, ports.direct);
+    int error = p->targets[link].is_name && !wake_finder(p) ? NNG_ENOMEM : push_open(l);
     if (error) ring_fini(&l->queue);
     else if ((error = link_connect(l))) push_close(l);
     if (!error) {
@@ -655,7 +697,7 @@ static bool has_dead_connection(struct peers *p, struct link *l, int64_t *sleep_
     return is_dead;
 }
 
-/* The watchdog's thread. If a new dialler fails to start, the next round tries again. */
+/* The watchdog's thread. */
 static void *watch(void *arg) {
     struct peers *p = arg;
     int64_t sleep_ms;
@@ -664,9 +706,7 @@ static void *watch(void *arg) {
         pthread_mutex_lock(&p->control);
         for (int i = 0; i < PEER_LINKS; i++) {
             if (!gives_up_broadcast_port(p, &p->links[i]) && !needs_new_dialler(p, &p->links[i]) && !has_dead_connection(p, &p->links[i], &sleep_ms)) continue;
-            nng_dialer_close(p->links[i].dialer);
-            if (p->links[i].broadcasts) nng_dialer_close(p->links[i].pub_dialer);
-            (void)link_connect(&p->links[i]);
+            link_reconnect(&p->links[i]);
         }
         pthread_mutex_unlock(&p->control);
     } while (!bell_sleep(&p->stop, sleep_ms * 1000));
@@ -675,13 +715,12 @@ static void *watch(void *arg) {
 
 /* --- open and close --- */
 
-/* By default nng starts two threads per core for each of its tasks, which is too many. But there must be enough that resolve names: every
- * dial waits for one, even for a plain address, and a name whose servers do not answer keeps one for half a minute. */
+/* By default nng starts two threads per core for each of its tasks, which is too many. */
 static void few_threads(void) {
     nng_init_set_parameter(NNG_INIT_NUM_TASK_THREADS, 2);
     nng_init_set_parameter(NNG_INIT_NUM_EXPIRE_THREADS, 1);
     nng_init_set_parameter(NNG_INIT_NUM_POLLER_THREADS, 1);
-    nng_init_set_parameter(NNG_INIT_NUM_RESOLVER_THREADS, 16);
+    nng_init_set_parameter(NNG_INIT_NUM_RESOLVER_THREADS, 1);
 }
 
 static void prepare_nng(void) {
@@ -708,6 +747,7 @@ static struct peers *peers_new(const struct peers_config *config) {
     p->config = *config;
     p->config.host = NULL; /* the caller's */
     bell_init(&p->stop);
+    bell_init(&p->finder.bell);
     pthread_cond_init(&p->started, NULL);
     pthread_cond_init(&p->quiet, NULL);
     pthread_cond_init(&p->room, NULL);
@@ -730,6 +770,8 @@ static void peers_free(struct peers *p) {
     pthread_cond_destroy(&p->quiet);
     pthread_cond_destroy(&p->room);
     bell_fini(&p->stop);
+    bell_fini(&p->finder.bell);
+    for (int i = 0; i < PEER_LINKS; i++) target_end_search(&p->targets[i]);
     mem_free(p);
 }
 
@@ -769,6 +811,7 @@ no_fd:
 void peers_close(struct peers *p) {
     bell_ring(&p->stop);
     pthread_join(p->watchdog, NULL);
+    if (p->has_finder) steppers_stop(&p->finder, 1);
     for (int i = 0; i < PEER_LINKS; i++) peers_hangup(p, i);
     nng_close(p->pub);
     stop_receiving(p);

@@ -1,5 +1,5 @@
 /* In runs with `names`, nodes join by one name, as by a headless service of Kubernetes. Each node looks it up every few seconds. While faults happen,
- * a lookup lists only some of the nodes that run, or none, and also addresses where no node is any more. */
+ * a lookup lists only some of the nodes that run, or none, and also addresses where no node is any more. Some lookups fail. */
 #include <stdio.h>
 
 #include "gossip/members/joins.h"
@@ -24,17 +24,21 @@ void name_is_asked(struct sim_node *n) {
 
 struct lookup {
     struct sim_node *n;
+    bool fails;
     char addresses[WORLD_NODES_MAX * 32];
 };
 
 static void tell_addresses(void *arg) {
     struct lookup *l = arg;
-    gossip_join_addresses(l->n->node->gossip, NAME, l->addresses);
+    if (l->fails)
+        gossip_join_failed(l->n->node->gossip, NAME);
+    else
+        gossip_join_addresses(l->n->node->gossip, NAME, l->addresses);
 }
 
 void name_is_looked_up(struct sim_node *n) {
     struct world *w = n->world;
-    struct lookup l = {.n = n};
+    struct lookup l = {.n = n, .fails = w->hostile && rng_percent(&w->rare, 20)};
     size_t len = 0;
     for (uint32_t i = 0; i < w->node_count; i++) {
         bool is_listed = w->hostile ? rng_percent(&w->rare, (unsigned)w->swarm->names) : w->nodes[i].node != NULL;

@@ -115,6 +115,42 @@ STORY(a_node_waits_for_its_first_lookup_and_founds_nothing_while_the_name_has_no
     assert_true(joins_may_hide_node(g));
 }
 
+STORY(an_empty_node_waits_out_failed_lookups_and_then_for_the_addresses) {
+    starts();
+    gossip_join_failed(g, "x");
+    pass(200000);
+    assert_false(gossip_has_joined(g));
+    lists("a");
+    pass(2900);
+    assert_false(gossip_has_joined(g));
+    pass(200);
+    assert_true(gossip_has_joined(g));
+}
+
+STORY(a_set_patience_ends_the_wait_for_a_lookup) {
+    config.join_follows_progress = false;
+    starts();
+    gossip_join_failed(g, "x");
+    pass(config.join_patience_ms - 100);
+    assert_false(gossip_has_joined(g));
+    pass(200);
+    assert_true(gossip_has_joined(g));
+}
+
+STORY(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data) {
+    starts();
+    lists("a");
+    for (int beat = 1; beat <= 60; beat++) {
+        introduce('a', "", 0);
+        tells('a', .heartbeat = beat, .number = beat, .shards = "1 0 0 [a3]");
+        member('a')->replication->told.joined = true;
+        pass(beat % 10 ? 1000 : 11000);
+        assert_false(gossip_has_joined(g));
+    }
+    pass(10000);
+    assert_true(gossip_has_joined(g));
+}
+
 STORY(a_silent_address_of_a_name_delays_the_founding_only_for_a_while) {
     starts();
     lists("a,b,m");
@@ -141,6 +177,9 @@ int main(void) {
         cmocka_unit_test(addresses_take_turns_if_there_are_too_few_links),
         cmocka_unit_test(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_founds),
         cmocka_unit_test(a_node_waits_for_its_first_lookup_and_founds_nothing_while_the_name_has_no_address),
+        cmocka_unit_test(an_empty_node_waits_out_failed_lookups_and_then_for_the_addresses),
+        cmocka_unit_test(a_set_patience_ends_the_wait_for_a_lookup),
+        cmocka_unit_test(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data),
         cmocka_unit_test(a_silent_address_of_a_name_delays_the_founding_only_for_a_while),
         cmocka_unit_test(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node),
     };

@@ -229,7 +229,7 @@ TEST(peers_that_cannot_start_leave_nothing_behind) {
     struct peers_config c = small();
     enum status status;
     replicator_close(replicator_open(&c, &status)); /* nng's threads stay */
-    assert_in_range(threads_unjoined, 19, 21);      /* 16 resolve names, whatever the number of cores */
+    assert_in_range(threads_unjoined, 4, 6);        /* whatever the number of cores */
     int before = resources();
     for (int step = 1; step <= 13; step++) {
         fails_in = step;

@@ -21,6 +21,7 @@
 #include <cmocka.h>
 
 #include "core/clock_posix.h"
+#include "net/dial/resolver_posix.h"
 #include "net/peers/endings_nng.h"
 #include "net/peers/peer.h"
 #include "test/unit/held_socket.h"
@@ -340,11 +341,14 @@ static void malformed_addresses_are_refused(void **state) {
 }
 
 static atomic_bool slow_names_end;
+static const char *_Atomic moving_ip; /* of moving.example; NULL: its lookups fail */
 
 /* Replaces the function of libc, also for nng. Some names take until the test lets them end, and then do not exist. */
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **out) {
     int (*libc)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
     *(void **)&libc = dlsym(RTLD_NEXT, "getaddrinfo");
+    const char *ip = moving_ip;
+    if (name && strstr(name, "moving")) return ip ? libc(ip, service, hints, out) : EAI_AGAIN;
     if (!name || !strstr(name, "slow")) return libc(name, service, hints, out);
     while (!slow_names_end) nap_ms(1);
     return EAI_AGAIN;
@@ -360,6 +364,26 @@ static void names_that_are_slow_to_resolve_hold_no_other_link_up(void **state) {
     slow_names_end = true;
     assert_true(up && e.link == 4);
     peers_close(a), peers_close(b);
+}
+
+static void a_link_to_the_last_address_of_a_name_moves_when_dns_is_back(void **state) {
+    (void)state;
+    struct peers_config c = small();
+    struct peers *a = open_with(c), *old = open_with(c);
+    struct resolved found;
+    c.host = "127.0.0.2";
+    struct peers *moved = reopen(c, peers_ports(old).direct);
+    moving_ip = "127.0.0.1";
+    UNTIL(resolver_ask("moving.example", &found) == RESOLVER_DONE);
+    moving_ip = NULL;
+    UNTIL(resolver_ask("moving.example", &found) == RESOLVER_DONE && found.has_failed);
+    assert_int_equal(peers_dial(a, 0, "moving.example", (struct peer_ports){peers_ports(old).direct, 0}), STATUS_OK);
+    await_event(a, PEER_UP, 0);
+    moving_ip = "127.0.0.2";
+    await_event(a, PEER_UP, 0);
+    send_text(a, 0, "found");
+    expect_text(moved, "found");
+    peers_close(a), peers_close(old), peers_close(moved);
 }
 
 static void version_six_addresses_work(void **state) {
@@ -964,6 +988,7 @@ int main(void) {
         cmocka_unit_test(a_frame_too_large_is_refused_before_it_leaves),
         cmocka_unit_test(connections_above_the_limit_are_refused),
         cmocka_unit_test(malformed_addresses_are_refused),
+        cmocka_unit_test(a_link_to_the_last_address_of_a_name_moves_when_dns_is_back),
         cmocka_unit_test(version_six_addresses_work),
         cmocka_unit_test(names_that_are_slow_to_resolve_hold_no_other_link_up),
         cmocka_unit_test(absurd_lengths_end_only_their_connection),
