@@ -248,6 +248,7 @@ static void note_applied(struct archive *a) {
 /* ------------------------------------------------------------ predecessors */
 
 static void begin(struct archive *a);
+static void wait_for_object(struct archive *a, const char *key);
 
 /* Lists the streams of this node's earlier processes. They are dead, but a segment of theirs may still be on its way. */
 static void list_own(struct archive *a) {
@@ -318,6 +319,9 @@ static void close_own_stream(struct archive *a) {
         archive_read_head(a, r->fetch.key, &object, &head)) {
         note_own_head(a, &head);
         segment_head_fini(&head);
+    } else if (q->data.len != r->manifests.keys[r->manifests.count - 1].size && !atomic_load(&a->allows_loss)) {
+        wait_for_object(a, r->fetch.key); /* the closing segment would say that all writes on the disk are stored */
+        return;
     }
     layout_read_segment_key(bytes_str(r->fetch.key), &r->predecessor, &number);
     if (r->by_others && replica_id_compare(r->predecessor, a->config.before) == 0) start_over(a);
@@ -519,7 +523,9 @@ bool read_step(struct archive *a) {
         r->step = READ_CHECKING;
         break;
     case READ_WAITING:
-        if (a->now.mono_us >= r->again_us || atomic_load(&a->allows_loss)) begin(a);
+        if (a->now.mono_us < r->again_us && !atomic_load(&a->allows_loss)) break;
+        if (r->judged) begin(a);
+        else list_own(a);
         break;
     case READ_CHECKING:
         if (listing_over(a, &r->manifests) && is_empty(a, &r->manifests)) begin(a);

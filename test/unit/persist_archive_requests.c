@@ -196,6 +196,17 @@ STORY(an_unreadable_segment_is_no_sign_of_a_second_process) {
     skip_story();
 }
 
+STORY(an_own_stream_is_not_closed_while_its_last_segment_is_withheld) {
+    put_segments(process(1, 1), 0, 1);
+    fail_requests("GET segment/*", STORE_MISSING);
+    boot_and_pass(2 * SECOND);
+    assert_true(status_now().lacks_object && !status_now().closed);
+    script.failing = NULL;
+    pass(5 * SECOND);
+    assert_true(status_now().phase == ARCHIVE_STREAMING && status_now().closed);
+    skip_story();
+}
+
 STORY(a_start_waits_only_for_objects_whose_writes_are_nowhere_else) {
     static const struct {
         const char *missing;
@@ -1644,6 +1655,7 @@ int main(void) {
         cmocka_unit_test(an_object_that_the_store_cannot_take_is_sent_again),
         cmocka_unit_test(a_node_that_serves_outlasts_a_501_for_its_probe),
         cmocka_unit_test(an_unreadable_segment_is_no_sign_of_a_second_process),
+        cmocka_unit_test(an_own_stream_is_not_closed_while_its_last_segment_is_withheld),
         cmocka_unit_test(a_start_waits_only_for_objects_whose_writes_are_nowhere_else),
         cmocka_unit_test(an_own_object_is_known_by_its_nonce),
         cmocka_unit_test(lists_are_read_page_by_page),
