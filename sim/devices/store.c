@@ -25,6 +25,7 @@ struct client {
     int64_t deadline_us;
     void (*ready)(void *arg);
     void *ready_arg;
+    bool has_restored;
 };
 
 /* A request whose work, answer, or both are still to come. */
@@ -196,7 +197,21 @@ static void list(struct bucket_sim *b, struct store_request *r) {
     answer(r, STORE_DONE);
 }
 
-static void carry_out(struct bucket_sim *b, struct store_request *r) {
+/* A 501 for the probe means a store without conditional writes, and rightly ends a start. */
+static void answer_as_proxy(struct bucket_sim *b, struct store_request *r) {
+    b->stats.proxied++;
+    if (r->op == STORE_CREATE && !begins(r->key, bytes_str("probe/")) && rng_percent(&b->rng, 50)) return answer(r, STORE_UNCONDITIONAL);
+    answer(r, r->op == STORE_PUT || r->op == STORE_CREATE ? STORE_TOO_LARGE : STORE_MALFORMED);
+}
+
+static bool withholds(struct bucket_sim *b, const struct store_request *r, const struct object *o) {
+    bool has_data = !begins(r->key, bytes_str("claim/"));
+    bool does = b->faults.withhold && r->op == STORE_GET && o->was_listed && has_data && happens(b, b->faults.withhold);
+    b->stats.withheld += does;
+    return does;
+}
+
+static void carry_out(struct bucket_sim *b, struct store_request *r, bool restores) {
     b->stats.out += b->faults.out;
     b->stats.refused += !b->faults.out && b->faults.refuse;
     if (b->faults.out) return answer(r, STORE_TRANSIENT);
@@ -205,6 +220,7 @@ static void carry_out(struct bucket_sim *b, struct store_request *r) {
         b->stats.expired++;
         return answer(r, STORE_REFUSED);
     }
+    if (b->faults.proxy && happens(b, b->faults.proxy)) return answer_as_proxy(b, r);
     if (r->op == STORE_PUT || r->op == STORE_CREATE) return put(b, r);
     if (r->op == STORE_LIST) return list(b, r);
     struct object *o = find(b, r->key);
@@ -212,7 +228,7 @@ static void carry_out(struct bucket_sim *b, struct store_request *r) {
         if (o) erase(b, o);
         return answer(r, STORE_DONE);
     }
-    if (!o) return answer(r, STORE_MISSING);
+    if (!o || (restores && withholds(b, r, o))) return answer(r, STORE_MISSING);
     if (r->op == STORE_GET) return get(r, o);
     r->size = o->body.len;
     answer(r, STORE_DONE);
@@ -262,7 +278,7 @@ static void part(struct bucket_sim *b, struct call *c) {
 
 static void work(struct bucket_sim *b, struct call *c) {
     c->work_us = NEVER;
-    carry_out(b, c->request);
+    carry_out(b, c->request, c->client && !c->client->has_restored);
     if (!c->client) b->stats.landed += c->request->result == STORE_DONE;
     if (c->fate != FATE_REPEATED) return;
     c->fate = FATE_GOOD;
@@ -406,6 +422,8 @@ struct store store_sim_open(struct bucket_sim *b, const struct store_settings *s
     b->clients++;
     return (struct store){sim_submit, sim_poll, sim_close, client};
 }
+
+void store_sim_end_restore(const struct store *store) { ((struct client *)store->self)->has_restored = true; }
 
 int64_t store_sim_next_us(const struct store *store) {
     const struct client *client = store->self;

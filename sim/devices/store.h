@@ -29,6 +29,8 @@
     X(hidden, "objects not listed yet because they were new")                                          \
     X(short_pages, "pages of lists that ended early")                                                  \
     X(empty_pages, "pages of lists that were empty though more followed")                              \
+    X(proxied, "requests that a proxy answered with an error")                                         \
+    X(withheld, "listed objects that a restore was told are missing")                                  \
     X(expired, "requests that were refused because a token had expired")
 #define BUCKET_STATS(X)                                                                                \
     BUCKET_RUN_STATS(X)                                                                                \
@@ -66,6 +68,8 @@ struct bucket_faults {
     /* A page ends early, as among delete markers, or when the store repeats the key before it and the driver skips that. It may be empty. */
     uint32_t short_page;
     uint32_t expire;     /* the answer is REFUSED: the credentials, or the token of the list, have expired */
+    uint32_t proxy;      /* the answer is TOO_LARGE (413), UNCONDITIONAL (501) or MALFORMED, and nothing is carried out */
+    uint32_t withhold;   /* a restore gets MISSING for a listed object */
     bool keep_objects;   /* the answer to DELETE is REFUSED */
     bool repeat_token;   /* each page is empty, and has the same token */
     int64_t list_lag_us; /* LIST does not show objects that are younger, unless it has shown them before */
@@ -89,6 +93,7 @@ void bucket_sim_stats(const struct bucket_sim *bucket, struct bucket_stats *out)
 
 /* Opens a client. Only requests_max, deadline_ms, ready and ready_arg of the settings are used. */
 struct store store_sim_open(struct bucket_sim *bucket, const struct store_settings *settings);
+void store_sim_end_restore(const struct store *store); /* nothing is withheld from this client any more */
 /* The time at which store_poll next has an answer. The present time: it has one now. INT64_MAX: no request is open. */
 int64_t store_sim_next_us(const struct store *store);
 

@@ -298,6 +298,8 @@ static void pick_store_habits(uint64_t seed, struct swarm *s) {
     s->short_pages = maybe(&rng, 40, 70);
     s->store_expires = maybe(&rng, 20, 20000);
     s->store_locked = rng_percent(&rng, 10);
+    s->store_proxied = maybe(&rng, 20, 20000);
+    s->store_withholds = maybe(&rng, 25, 30);
 }
 
 /* A copy is a peer that the judges do not know. Below level 3 its original has no grace period, and is waited for as long as any cut lasts. */
@@ -636,7 +638,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (given->nodes == SWARM_UNSET) pick_patches(seed, out);
     if (given->nodes == SWARM_UNSET) pick_fields(seed, out);
     if (given->nodes == SWARM_UNSET) pick_users(seed, out);
-    out->short_pages = out->store_expires = out->store_locked = 0;
+    out->short_pages = out->store_expires = out->store_locked = out->store_proxied = out->store_withholds = 0;
     if (given->nodes == SWARM_UNSET) pick_store_habits(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
@@ -674,7 +676,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (!out->disks && !out->voters) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
     if (!out->stores) out->store_fails = out->store_outs = out->list_lag_ms = 0;
     if (!out->stores && !out->voters) out->disks_lost = 0;
-    if (!out->stores) out->short_pages = out->store_expires = out->store_locked = 0;
+    if (!out->stores) out->short_pages = out->store_expires = out->store_locked = out->store_proxied = out->store_withholds = 0;
     if (!out->disks && !out->stores && !out->voters) out->crashes_all = 0;
     if (out->disks || out->stores) out->pods = 0;
     if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;

@@ -90,6 +90,8 @@
     X(list_lag_ms, 0, 1000000, "time until a new object is listed")                                                                 \
     X(short_pages, 0, 90, "percent of the pages of lists that end early, or are empty")                                             \
     X(store_expires, 0, 1000000, "of a million requests to the store, those whose token has expired")                               \
+    X(store_proxied, 0, 1000000, "of a million requests to the store, those that a proxy answers with an error")                    \
+    X(store_withholds, 0, 100, "percent of the listed objects that a restore is told are missing")                                  \
     X(store_locked, 0, 1, "the store refuses to delete")                                                                            \
     X(piece_bytes, 1, 1 << 30, "an answer to a pull is sent in pieces of about this size")                                          \
     X(regions, 0, WORLD_REGIONS_MAX, "regions that the nodes are in; 0: none")                                                      \

@@ -33,6 +33,8 @@ void store_faults(struct world *w) {
     faults.list_lag_us = w->hostile ? w->swarm->list_lag_ms * 1000 : 0;
     faults.short_page = (uint32_t)w->swarm->short_pages * (BUCKET_RATE_ALL / 100);
     faults.expire = w->hostile ? (uint32_t)w->swarm->store_expires : 0;
+    faults.proxy = w->hostile ? (uint32_t)w->swarm->store_proxied : 0;
+    faults.withhold = w->hostile ? (uint32_t)w->swarm->store_withholds * (BUCKET_RATE_ALL / 100) : 0;
     faults.keep_objects = w->hostile && w->swarm->store_locked;
     faults.out = w->hostile && w->store_out;
     for (uint32_t i = 0; i < WORLD_GROUPS_MAX && w->buckets[i]; i++) bucket_sim_faults(w->buckets[i], &faults);
@@ -179,6 +181,7 @@ void node_archives(struct sim_node *n) {
     if (n->loading && now.phase == ARCHIVE_STREAMING) {
         n->loading = false;
         w->loaded_us = w->now_us;
+        store_sim_end_restore(&n->store);
         node_is_up(n);
     }
     if (!n->loading && w->ports.stored && archive_is_flushed(n->archive)) w->ports.stored(w->ports.arg, n->index);
