@@ -203,6 +203,7 @@ int64_t decider_step(struct decider *d) {
     int64_t now_us = node_now(d->config.host->node).mono_us, next_us = now_us + FOLLOW_MS * MS;
     if (atomic_load(&d->config.host->node->room.most)) mem_share_arena();
     atomic_store(&host_consensus(d->config.host)->disk_fails, view.disk_fails);
+    atomic_store(&host_consensus(d->config.host)->refusal, view.leadership ? view.refusal : NULL);
     logged_events_follow(&d->events, view.lineage);
     if (!d->leadership) follow(d, &view);
     if (!d->leadership && view.leadership && !d->is_broken) try_to_lead(d, &view);

@@ -17,7 +17,8 @@ struct consensus {
     struct voter *_Atomic voter;      /* NULL: this node is not a voter */
     _Atomic int64_t backup_behind_ms; /* lag of the Raft backup in the object store */
     _Atomic uint64_t backup_failures;
-    atomic_bool disk_fails; /* see voter_view */
+    atomic_bool disk_fails;      /* see voter_view */
+    const char *_Atomic refusal; /* of writes, while this node leads */
     atomic_bool restore_lacks_object;
     pthread_mutex_t lock; /* guards backup_error; no other lock is taken under it */
     char backup_error[METRIC_TEXT_BYTES];

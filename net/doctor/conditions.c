@@ -6,7 +6,6 @@
 #include "gossip/replication/file_loads.h"
 #include "net/clients/ready.h"
 #include "net/consensus/destination.h"
-#include "net/consensus/raft/voter.h"
 #include "net/consensus/raft/voter_status.h"
 #include "net/doctor/facts.h"
 #include "net/leaf/order.h"
@@ -81,16 +80,11 @@ static const char *disk_remedy(enum status status) {
                                      : "the log file names the error. Check the disk and the rights of dir";
 }
 
-static struct voter_trouble voter_of(const struct host *h) {
-    struct voter *voter = host_consensus(h)->voter;
-    return voter ? voter_trouble(voter) : (struct voter_trouble){0};
-}
-
 /* A node also relays the errors of its upstream, of the leader and of other groups. */
 void find_refused_writes(struct checkup *c) {
     struct keeper_status disk = disk_of(c->host);
     const char *guard = write_guards_refusal(c->host);
-    if (!guard) guard = voter_of(c->host).refusal;
+    if (!guard) guard = host_consensus(c->host)->refusal;
     uint64_t oom = errors_of(c, "OOM"), misconf = errors_of(c, "MISCONF"), few = errors_of(c, "NOREPLICAS");
     bool has_errors = keeps_growing(c, oom + misconf + few);
     if (disk.failure != STATUS_OK || guard) c->streak->rises = 0; /* the condition ends with its cause */
@@ -128,7 +122,7 @@ void find_failing_saves(struct checkup *c) {
     enum status status = disk_of(c->host).last_save;
     if (status != STATUS_OK)
         buf_printf(&c->text, "The last checkpoint was not written: %s. BGSAVE tries again.", disk_remedy(status));
-    else if (voter_of(c->host).disk_fails)
+    else if (host_consensus(c->host)->disk_fails)
         buf_put_str(&c->text, "This voter cannot write its Raft log or its snapshot. Make room in dir, or check the disk.");
 }
 

@@ -149,7 +149,7 @@ void disk_keep_node_id(struct disk *d, uint64_t id) {
     if (fstatat(d->dir, "node-id", &st, 0) == 0 ? st.st_size != 0 : errno != ENOENT) return;
     int file = openat(d->dir, "node-id", O_WRONLY | O_CREAT | O_CLOEXEC, 0640);
     if (file < 0) return;
-    if (dprintf(file, "%016llx\n", (unsigned long long)id) > 0 && fsync(file) == 0) log_line(LOG_NOTICE, "the missing file node-id is written");
+    if (dprintf(file, "%016llx\n", (unsigned long long)id) > 0) fsync(file);
     close(file);
 }
 

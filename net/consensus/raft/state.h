@@ -144,9 +144,6 @@ struct voter {
         int64_t round_us;
     } readiness; /* readiness.c */
 
-    const char *_Atomic refusal; /* for voter_trouble */
-    atomic_bool disk_fails;
-
     struct {
         struct summary summary;
         struct voter_capacity capacity;

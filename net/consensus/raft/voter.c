@@ -27,8 +27,16 @@ static const char *refusal_of(const struct voter *v) {
 static struct voter_view view_of(const struct voter *v) {
     const struct raft_log *l = &v->raft_log;
     uint64_t leadership = v->member.is_broken ? 0 : v->leadership;
-    return (struct voter_view){v->epoch, leadership,   l->lineage, l->before, v->commit, l->snapshot.index, snapshot_is_wanted(v),
-                               l->bytes, refusal_of(v)};
+    return (struct voter_view){v->epoch,
+                               leadership,
+                               l->lineage,
+                               l->before,
+                               v->commit,
+                               l->snapshot.index,
+                               snapshot_is_wanted(v),
+                               l->bytes,
+                               .refusal = refusal_of(v),
+                               .disk_fails = v->disk.has_failed || v->disk.snapshot_failed};
 }
 
 struct voter_view voter_look(struct voter *v) {
@@ -36,10 +44,6 @@ struct voter_view voter_look(struct voter *v) {
     struct voter_view view = view_of(v);
     pthread_mutex_unlock(&v->lock);
     return view;
-}
-
-struct voter_trouble voter_trouble(struct voter *v) {
-    return (struct voter_trouble){v->refusal, v->disk_fails};
 }
 
 static void unlock_after_submit(struct voter *v) {
@@ -199,8 +203,6 @@ static void announce_if_due(struct voter *v) {
 /* A follower applies its entries from time to time, so it is not woken for each. */
 static bool has_news(struct voter *v) {
     struct voter_view was = v->shown, is = v->shown = view_of(v);
-    atomic_store(&v->refusal, is.leadership ? is.refusal : NULL);
-    atomic_store(&v->disk_fails, v->disk.has_failed || v->disk.snapshot_failed);
     return is.epoch != was.epoch || is.leadership != was.leadership || (is.leadership && is.commit != was.commit) ||
            is.wants_snapshot > was.wants_snapshot;
 }

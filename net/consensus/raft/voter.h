@@ -48,13 +48,9 @@ struct voter_view {
     bool wants_snapshot;
     uint64_t log_bytes;  /* after the snapshot */
     const char *refusal; /* a leader's error for writes, or NULL */
-};
-struct voter_view voter_look(struct voter *v);
-struct voter_trouble {
-    const char *refusal; /* NULL unless it leads */
     bool disk_fails;     /* it cannot write its Raft log or its snapshot */
 };
-struct voter_trouble voter_trouble(struct voter *v); /* takes no lock, so a slow disk does not hold up the caller */
+struct voter_view voter_look(struct voter *v);
 
 /* Appends a proposal to the log, and returns the index of its last entry. 0: the leadership is over, and the proposal may or may not be committed. */
 uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposal);
