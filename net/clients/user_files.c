@@ -12,7 +12,7 @@
 struct reading {
     struct host *host;
     struct users users;
-    bool has_default;
+    bool has_any, has_default;
 };
 
 bool user_files_has_aclfile(const struct host *h) {
@@ -44,7 +44,10 @@ static bool define(struct reading *r, const struct bytes *words, size_t count, s
     struct user *user = user_new(rules.all_channels);
     unsigned parts = 0;
     account_drop(twin);
+    r->has_any = true;
     r->has_default |= is_default;
+    for (size_t i = 1; i < count; i++)
+        if (text_starts_with(words[i], ">")) options_warn_of_spaces("a line 'user'", text_from(words[i], 1));
     buf_printf(error, "user '%.*s': ", (int)(words[0].len > 64 ? 64 : words[0].len), (const char *)words[0].data);
     bool good = !is_twice && accounts_is_name(words[0]);
     if (!good) buf_put_str(error, is_twice ? "it has a line already; write all its rules into one" : "a name must not have spaces");
@@ -130,18 +133,35 @@ static void add_requirepass(const struct host *h, struct user *user) {
     buf_fini(&rule);
 }
 
+static bool read_users(struct reading *r, struct buf *error) {
+    struct buf lines = {0};
+    bool has_aclfile = user_files_has_aclfile(r->host);
+    users_init(&r->users);
+    config_string(r->host->config, OPTION_USER, &lines);
+    if (has_aclfile && lines.len) buf_put_str(error, "users are given by 'user' lines and by aclfile; move them all into one place");
+    bool good = has_aclfile ? !lines.len && read_aclfile(r, error) : read_lines(r, NULL, buf_bytes(&lines), error);
+    if (good) add_requirepass(r->host, r->users.fallback->user);
+    if (good && has_aclfile && !r->has_any)
+        log_line(
+            LOG_WARNING,
+            "aclfile has no users, so it leaves all rights to the user 'default', %s; add lines such as: user app on >password ~* +@all",
+            r->users.fallback->user->nopass ? "without a password" : "with requirepass");
+    buf_fini(&lines);
+    return good;
+}
+
 bool user_files_load(struct host *h, struct session *by, struct buf *error) {
     struct reading r = {.host = h};
-    struct buf lines = {0};
-    bool has_aclfile = user_files_has_aclfile(h);
-    users_init(&r.users);
-    config_string(h->config, OPTION_USER, &lines);
-    if (has_aclfile && lines.len) buf_put_str(error, "users are given by 'user' lines and by aclfile; move them all into one place");
-    bool good = has_aclfile ? !lines.len && read_aclfile(&r, error) : read_lines(&r, NULL, buf_bytes(&lines), error);
-    if (good) add_requirepass(h, r.users.fallback->user);
+    bool good = read_users(&r, error);
     if (good) accounts_replace(h, &r.users, by, by);
     users_fini(&r.users);
-    buf_fini(&lines);
+    return good;
+}
+
+bool user_files_check(struct host *h, struct buf *error) {
+    struct reading r = {.host = h};
+    bool good = read_users(&r, error);
+    users_fini(&r.users);
     return good;
 }
 

@@ -36,10 +36,10 @@ static bool take_password(struct bytes text, struct buf *out, struct buf *error)
 }
 
 /* On failure the last password stays, since the file may be in the middle of its renewal. */
-static bool read_password(struct leaf_driver *d, struct buf *error) {
-    char *path = config_c_string(d->host->config, OPTION_UPSTREAM_PASSWORD_FILE);
+bool leaf_driver_read_password(const struct config *config, struct buf *password, struct buf *error) {
+    char *path = config_c_string(config, OPTION_UPSTREAM_PASSWORD_FILE);
     struct buf text = {0}, why = {0};
-    bool good = !*path || (config_read_file(d->host->config, path, &text, &why) && take_password(buf_bytes(&text), &d->password, &why));
+    bool good = !*path || (config_read_file(config, path, &text, &why) && take_password(buf_bytes(&text), password, &why));
     if (!good) buf_printf(error, "upstream-password-file: %.*s", (int)why.len, (const char *)why.data);
     buf_fini(&text);
     buf_fini(&why);
@@ -50,7 +50,7 @@ static bool read_password(struct leaf_driver *d, struct buf *error) {
 static void put_password(void *driver, struct buf *out) {
     struct leaf_driver *d = driver;
     struct buf error = {0};
-    if (!read_password(d, &error) && !d->has_warned)
+    if (!leaf_driver_read_password(d->host->config, &d->password, &error) && !d->has_warned)
         log_line(LOG_WARNING, "%.*s; the last password stays in use", (int)error.len, (const char *)error.data);
     d->has_warned = error.len;
     buf_put_bytes(out, buf_bytes(&d->password));
@@ -82,7 +82,7 @@ struct leaf_driver *leaf_driver_open(struct host *h, struct buf *error) {
     d->host = h;
     d->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     if (d->wake_fd < 0) buf_printf(error, "cannot make an eventfd: %s", strerror(errno));
-    if (d->wake_fd < 0 || !read_password(d, error)) {
+    if (d->wake_fd < 0 || !leaf_driver_read_password(d->host->config, &d->password, error)) {
         leaf_driver_close(d);
         return NULL;
     }

@@ -89,7 +89,8 @@ static bool read_target(const char *text, struct archive_source *source) {
     return source->manifest != 0;
 }
 
-static bool open_past(const struct config *config, const struct store_settings *settings, struct archive_source *source, struct buf *error) {
+static bool open_past(const struct config *config, const struct store_settings *settings, bool only_checks, struct archive_source *source,
+                      struct buf *error) {
     struct buf from = {0}, to = {0}, home = {0};
     config_string(config, OPTION_RESTORE_FROM, &from);
     config_string(config, OPTION_RESTORE_TO, &to);
@@ -107,7 +108,7 @@ static bool open_past(const struct config *config, const struct store_settings *
     } else if (any) {
         struct store_settings only_read = *settings;
         only_read.read_only = true;
-        good = store_open((char *)from.data, &only_read, &source->store, error) == STATUS_OK;
+        good = store_open((char *)from.data, &only_read, only_checks ? NULL : &source->store, error) == STATUS_OK;
     }
     buf_fini(&from);
     buf_fini(&to);
@@ -117,6 +118,16 @@ static bool open_past(const struct config *config, const struct store_settings *
 
 /* ------------------------------------------------------------------- making */
 
+bool archiver_check(const struct config *config, struct buf *error) {
+    struct store_options options;
+    enum status keys = config_read_keys(config, OPTION_OBJECT_STORE_KEY_FILE, KEYRING_OBJECTS, &(struct keyring){0}, error);
+    store_options_read(config, OPTION_OBJECT_STORE, &options);
+    bool good = (keys == STATUS_OK || keys == STATUS_ERR_NOT_FOUND) && open_past(config, &options.settings, true, &(struct archive_source){0}, error) &&
+                store_open(store_options_url(&options), &options.settings, NULL, error) == STATUS_OK;
+    store_options_fini(&options);
+    return good;
+}
+
 bool archiver_open_stores(const struct host *h, struct waker waker, const struct archiver_folders *folders, struct store *home,
                           struct archive_source *source, struct buf *error) {
     struct store_options options;
@@ -125,7 +136,7 @@ bool archiver_open_stores(const struct host *h, struct waker waker, const struct
     options.settings.ready = waker.ring;
     options.settings.ready_arg = waker.arg;
     options.settings.folder = folders ? folders->past : NULL;
-    bool opened = open_past(h->config, &options.settings, source, error);
+    bool opened = open_past(h->config, &options.settings, false, source, error);
     options.settings.folder = folders ? folders->home : NULL;
     opened = opened && store_open(store_options_url(&options), &options.settings, home, error) == STATUS_OK;
     store_options_fini(&options);

@@ -124,12 +124,12 @@ void from_redis_keep_ignoring(const struct config *config) {
     mem_free(path);
 }
 
-bool from_redis_adopt(struct config *config) {
+bool from_redis_adopt(struct config *config, bool marks_dir) {
     struct buf sign = {0};
     bool has_marker = is_in_dir(config, MARKER), has_file = has_their_file(config, &sign);
     if (!has_file && !has_their_option(config, &sign) && has_marker) buf_put_str(&sign, MARKER " in dir");
     if (!sign.len) return false;
-    if (!has_marker) write_marker(config);
+    if (marks_dir && !has_marker) write_marker(config);
     set_default(config, OPTION_SAVE, "3600 1 300 100 60 10000", buf_bytes(&sign));
     /* A stray option is no reason to refuse writes: the node may be a cache of an earlier release, whose disk was never meant for its data. */
     if (has_file && config_integer(config, OPTION_SAVE)) set_default(config, OPTION_STOP_WRITES_ON_BGSAVE_ERROR, "yes", buf_bytes(&sign));

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "core/os_posix.h"
+#include "net/leaf/driver_posix.h"
 #include "net/leaf/wire/link.h"
 #include "net/node/defrag.h"
 #include "net/peers/address.h"
@@ -127,9 +128,18 @@ static bool check_dir(struct app *a) {
     return good;
 }
 
-bool leaf_start_node(struct app *a) {
+bool leaf_check(struct app *a) {
     if (!check_options(a) || !check_addresses(a) || !check_dir(a)) return false;
     if (config_bool(a->config, OPTION_UPSTREAM_TLS) && !tls_client_check(a->config, &a->error)) return false;
+    struct buf password = {0};
+    bool good = leaf_driver_read_password(a->config, &password, &a->error);
+    options_warn_of_spaces("upstream-password-file", buf_bytes(&password));
+    buf_fini(&password);
+    return good;
+}
+
+bool leaf_start_node(struct app *a) {
+    if (!leaf_check(a)) return false;
     a->cluster_name = option_text(a, OPTION_CLUSTER_NAME);
     struct node_config config = {.clock = os_clock(),
                                  .shards = (uint32_t)config_integer(a->config, OPTION_SHARDS),

@@ -5,6 +5,7 @@
 #include "net/main/start_posix.h"
 
 /* False: a->error says why. */
+bool leaf_check(struct app *a); /* the first step of leaf_start_node, which only reads */
 bool leaf_start_node(struct app *a);
 bool leaf_is_not_meant(struct app *a); /* for a node without `upstream` */
 /* For CONFIG SET on a leaf. False: pairs[*failed] is only for members. */

@@ -116,12 +116,23 @@ static bool read_mode(struct app *a, mode_t *mode) {
     return good;
 }
 
+static bool check_bind(struct app *a) {
+    char *bind = option_text(a, OPTION_BIND);
+    struct buf why = {0};
+    bool good = tcp_is_host(bind, &why) || BUF_FAIL(&a->error, "bind: %.*s", (int)why.len, (char *)why.data);
+    buf_fini(&why);
+    mem_free(bind);
+    return good;
+}
+
+bool listeners_check(struct app *a) { return read_mode(a, &(mode_t){0}) && check_bind(a); }
+
 bool listeners_open(struct app *a) {
     static mode_t mode;
-    if (!read_mode(a, &mode)) return false;
+    if (!read_mode(a, &mode) || !check_bind(a)) return false;
     char *bind = option_text(a, OPTION_BIND), *path = option_text(a, OPTION_UNIXSOCKET);
     struct listener listeners[ENDPOINTS + 1];
-    struct buf why = {0}, named = {0};
+    struct buf named = {0};
     struct server_options options = {
         .listeners = listeners, .threads = (int)a->node->threads, .out_bytes_max = a->host.out_bytes_max, .greets_apart = true};
     options.listener_count = list_listeners(a, bind, *path, listeners, &named);
@@ -135,13 +146,10 @@ bool listeners_open(struct app *a) {
     }
     options.quota = &a->host.quota;
     read_limits(a->config, &options);
-    enum status status = tcp_is_host(bind, &why) ? clients_open(&a->host, &options, &a->clients) : STATUS_ERR_INVALID;
-    if (why.len)
-        buf_printf(&a->error, "bind: %.*s", (int)why.len, (char *)why.data);
-    else if (status != STATUS_OK)
+    enum status status = clients_open(&a->host, &options, &a->clients);
+    if (status != STATUS_OK)
         buf_printf(&a->error, "cannot listen for clients on %s %.*s: %s", bind, (int)named.len, (char *)named.data, strerror(errno));
     buf_fini(&named);
-    buf_fini(&why);
     mem_free(bind);
     mem_free(path);
     return status == STATUS_OK;

@@ -4,9 +4,10 @@
 
 #include "net/main/start_posix.h"
 
-/* These two return false on failure, explained in a->error. */
+/* These three return false on failure, explained in a->error. */
 bool listeners_fit_clients(struct app *a); /* lowers maxclients if clients could take all file descriptors */
 bool listeners_open(struct app *a);        /* needs the host */
+bool listeners_check(struct app *a);       /* for check_posix.h */
 void listeners_close(struct app *a);
 
 /* For CONFIG SET. Returns false if the process may not open enough files for a new maxclients; *failed and *error are as in config_set. */

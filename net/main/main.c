@@ -22,6 +22,7 @@
 #include "net/clients/user_files.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/renames.h"
+#include "net/main/check_posix.h"
 #include "net/main/from_redis_posix.h"
 #include "net/doctor/doctor.h"
 #include "net/doctor/health.h"
@@ -97,6 +98,7 @@ static int help(struct app *a) {
            "  anneal-server --port 6381 --upstream 127.0.0.1:6379       a leaf, which keeps copies of what its clients read\n"
            "  anneal-server --backup FILE redis://host:port             back up the cluster of that node\n"
            "  anneal-server --restore FILE redis://host:port            write a backup into a cluster\n"
+           "  anneal-server --check-config FILE [--name value ...]      check options and their files, without starting\n"
            "  anneal-server --help WORD                                 list the options that mention this word\n"
            "  anneal-server --commands                                  list the commands that clients can use\n"
            "  anneal-server --metrics                                   list the fields of INFO\n"
@@ -239,7 +241,7 @@ static bool open_clients(struct app *a) {
                                .run = port_run, .usage = port_usage, .traffic = port_traffic, .memory_bytes = os_memory_bytes, .arg = a};
     a->importer = importer_new(&a->host);
     jobs_init(&a->jobs, wake_sessions, a);
-    bool is_from_redis = !upstream_is_wanted(a->config) && from_redis_adopt(a->config);
+    bool is_from_redis = !upstream_is_wanted(a->config) && from_redis_adopt(a->config, true);
     host_init(&a->host, a->node, a->config, &ports);
     a->host.is_from_redis = is_from_redis;
     a->host.renames = a->renames;
@@ -418,6 +420,24 @@ static void disable_huge_pages(void) {
              strerror(errno));
 }
 
+static int run_node(struct app *a) {
+    if (config_bool(a->config, OPTION_DAEMONIZE) && !is_supervised(a) && daemon_start(&a->error) != STATUS_OK) return complain(a);
+    if (!logfile_open(a->config, &a->error)) return complain(a);
+    options_log_doubts(a->config, a->config_file);
+    if (config_bool(a->config, OPTION_DISABLE_THP)) disable_huge_pages();
+    if (!strings_hash_all_bytes())
+        log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");
+    if (tls_is_wanted(a->config)) tls_reuse_buffers();
+    libraries_release_pages();
+    if (config_integer(a->config, OPTION_MAXMEMORY)) mem_share_arena();
+    from_redis_keep_ignoring(a->config);
+    int signals = take_signals();
+    if (signals < 0) return complain(a);
+    int code = upstream_is_wanted(a->config) ? run_leaf(a, signals) : run_member(a, signals);
+    close(signals);
+    return code;
+}
+
 static int run_main(int argc, char **argv) {
     struct app a = {.config = options_new()};
     if (argc > 1 && (!strcmp(argv[1], "--help") || !strcmp(argv[1], "-h"))) return argc > 2 ? search_help(&a, argv[2]) : help(&a);
@@ -426,20 +446,9 @@ static int run_main(int argc, char **argv) {
     if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return print_list(&a, put_version);
     config_know_memory(a.config, os_memory_bytes);
     if (backup_tool_is_meant(argc, argv)) return backup_tool_run(a.config, argc, argv);
+    bool only_checks = check_take_flag(&argc, argv);
     if (!load_options(&a, argc, argv)) return complain(&a);
-    if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
-    if (!logfile_open(a.config, &a.error)) return complain(&a);
-    options_log_doubts(a.config, a.config_file);
-    if (config_bool(a.config, OPTION_DISABLE_THP)) disable_huge_pages();
-    if (!strings_hash_all_bytes())
-        log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");
-    if (tls_is_wanted(a.config)) tls_reuse_buffers();
-    libraries_release_pages();
-    if (config_integer(a.config, OPTION_MAXMEMORY)) mem_share_arena();
-    from_redis_keep_ignoring(a.config);
-    int signals = take_signals();
-    if (signals < 0) return complain(&a);
-    int code = upstream_is_wanted(a.config) ? run_leaf(&a, signals) : run_member(&a, signals);
+    int code = only_checks ? check_config(&a) : run_node(&a);
     renames_free(a.renames);
     config_free(a.config);
     buf_fini(&a.join);
@@ -447,7 +456,6 @@ static int run_main(int argc, char **argv) {
     mem_free(a.region);
     mem_free(a.group);
     buf_fini(&a.error);
-    close(signals);
     return code;
 }
 

@@ -38,13 +38,11 @@ static uint32_t strangers_max(void) {
     return most ? (uint32_t)most : 1;
 }
 
-static bool listen_for_peers(struct app *a, const char *bind, const char *advertise) {
-    struct peers_config config = PEERS_CONFIG_DEFAULT;
+static bool listen_for_peers(struct app *a, const char *bind, struct peers_config config) {
     enum status status;
     config.host = bind;
     config.frame_bytes_max = GOSSIP_FRAME_BYTES_MAX;
     config.strangers_max = strangers_max();
-    if (!choose_ports(a, advertise, &config)) return false;
     a->replicator = replicator_open(&config, &status);
     if (a->replicator) return true;
     buf_printf(&a->error, "cannot listen for peers on %s, ", bind);
@@ -64,14 +62,14 @@ static bool may_advertise(struct app *a, const char *bind, const char *advertise
 }
 
 /* The entries of the list are separated by commas or spaces. Those without a port get this node's. */
-static bool complete_join(struct app *a, char *list) {
+static bool complete_join(struct app *a, char *list, uint16_t port) {
     char *rest = NULL, text[GOSSIP_ADDRESS_MAX];
     size_t count = 0;
     for (const char *entry = strtok_r(list, ", ", &rest); entry; entry = strtok_r(NULL, ", ", &rest)) {
         struct address at;
         if (++count > GOSSIP_JOINS_MAX)
             return BUF_FAIL(&a->error, "join: more than %d addresses; one that can be reached is enough", GOSSIP_JOINS_MAX);
-        if (!address_read_or(entry, replicator_listens(a->replicator).direct, &at) || !address_write(at.host, at.ports.direct, text))
+        if (!address_read_or(entry, port, &at) || !address_write(at.host, at.ports.direct, text))
             return BUF_FAIL(&a->error, "join: '%s' is not host:port", entry);
         buf_printf(&a->join, "%s%s", a->join.len ? "," : "", text);
     }
@@ -79,16 +77,22 @@ static bool complete_join(struct app *a, char *list) {
     return true;
 }
 
-bool peering_open(struct app *a) {
+static bool read_addresses(struct app *a, bool listens, struct peer_ports *ports) {
     char *bind = option_text(a, OPTION_GOSSIP_BIND), *advertise = option_text(a, OPTION_GOSSIP_ADVERTISE);
     char *join = option_text(a, OPTION_JOIN);
-    bool opened = may_advertise(a, bind, advertise) && listen_for_peers(a, bind, advertise) && complete_join(a, join);
-    if (opened) address_of_node(bind, replicator_listens(a->replicator), advertise, a->address);
+    struct peers_config config = PEERS_CONFIG_DEFAULT;
+    bool good = may_advertise(a, bind, advertise) && choose_ports(a, advertise, &config) && (!listens || listen_for_peers(a, bind, config));
+    *ports = a->replicator ? replicator_listens(a->replicator) : config.ports;
+    address_of_node(bind, *ports, advertise, a->address);
+    good = good && complete_join(a, join, ports->direct ? ports->direct : 1); /* a check has got no free port */
     mem_free(bind);
     mem_free(advertise);
     mem_free(join);
-    return opened;
+    return good;
 }
+
+bool peering_open(struct app *a) { return read_addresses(a, true, &(struct peer_ports){0}); }
+bool peering_check(struct app *a, struct peer_ports *ports) { return read_addresses(a, false, ports); }
 
 /* -------------------------------------------------------------------- names */
 

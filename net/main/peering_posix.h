@@ -8,6 +8,7 @@
 
 /* Sets a->replicator and a->address, and a->join to addresses that all have a port. False: a->error says why. */
 bool peering_open(struct app *a);
+bool peering_check(struct app *a, struct peer_ports *ports); /* sets the addresses, but does not listen */
 
 struct peering_names {
     struct app *app;

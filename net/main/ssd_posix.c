@@ -105,6 +105,16 @@ static bool open_dir(struct ssd_threads *t, const char *dir, struct buf *why) {
     return tier_open(a->node, &config, why) == STATUS_OK;
 }
 
+bool ssd_check(struct app *a) {
+    char *dir = option_text(a, OPTION_SSD_DIR);
+    bool has_dir = *dir;
+    const char *wrong = check_options(a->config, has_dir);
+    mem_free(dir);
+    if (wrong) return BUF_FAIL(&a->error, "%s", wrong);
+    enum status keys = has_dir ? config_read_keys(a->config, OPTION_SSD_KEY_FILE, KEYRING_SSD, &(struct keyring){0}, &a->error) : STATUS_OK;
+    return keys == STATUS_OK || keys == STATUS_ERR_NOT_FOUND;
+}
+
 bool ssd_threads_open(struct app *a) {
     char *dir = option_text(a, OPTION_SSD_DIR);
     const char *wrong = check_options(a->config, *dir);

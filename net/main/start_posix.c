@@ -76,10 +76,17 @@ static bool read_name(struct app *a, int option, char **out) {
                     name, GOSSIP_REGION_MAX - 1);
 }
 
-static bool read_group(struct app *a, struct node_config *config) {
-    if (!read_name(a, OPTION_GROUP, &a->group)) return false;
+static bool read_identity(struct app *a, uint64_t *given_id, struct keyring *keys) {
+    if (!read_node_id(a, given_id) || !load_keys(a, keys)) return false;
+    if (!read_name(a, OPTION_REGION, &a->region) || !read_name(a, OPTION_GROUP, &a->group)) return false;
     if (*a->group && options_voter_only(a->config))
         return BUF_FAIL(&a->error, "a node with voter only holds no merged keys, so it is in no group; set group only on the other nodes");
+    return true;
+}
+
+bool start_check(struct app *a) { return read_identity(a, &(uint64_t){0}, &(struct keyring){0}); }
+
+static bool open_group(struct app *a, struct node_config *config) {
     config->gossip.group = options_voter_only(a->config) ? GOSSIP_VOTER_ONLY : a->group;
     enum status status = *config->gossip.group ? replicator_open_mesh(a->replicator, &config->mesh_transport) : STATUS_OK;
     if (status != STATUS_OK) buf_printf(&a->error, "cannot open links to other groups: %s", status_text(status));
@@ -100,12 +107,12 @@ uint32_t start_thread_count(const struct app *a) {
 bool start_node(struct app *a) {
     uint64_t given, id;
     char *dir = option_text(a, OPTION_DIR);
-    bool good = read_node_id(a, &given) && os_claim_dir(dir, given, &id, &a->error) == STATUS_OK;
-    struct node_config config = {.gossip = {GOSSIP_CONFIG_DEFAULT, .home = home_of(dir), .setting = setting}};
+    struct node_config config = {.gossip = {GOSSIP_CONFIG_DEFAULT, .setting = setting}};
+    bool good = read_identity(a, &given, &config.gossip.keys) && os_claim_dir(dir, given, &id, &a->error) == STATUS_OK;
+    config.gossip.home = home_of(dir);
     mem_free(dir);
     a->cluster_name = option_text(a, OPTION_CLUSTER_NAME);
-    if (!good || !load_keys(a, &config.gossip.keys) || !read_name(a, OPTION_REGION, &a->region)) return false;
-    if (!read_group(a, &config)) return false;
+    if (!good || !open_group(a, &config)) return false;
     config.clock = os_clock();
     config.shards = (uint32_t)config_integer(a->config, OPTION_SHARDS);
     config.cluster_name = a->cluster_name;

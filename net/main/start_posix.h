@@ -39,5 +39,6 @@ uint32_t start_thread_count(const struct app *a);
 void wake_sessions(void *app); /* lets parked sessions try again, also those of leaves */
 /* Needs the replicator and the address. False: a->error says why. */
 bool start_node(struct app *a);
+bool start_check(struct app *a); /* for check_posix.h; needs the address */
 
 #endif

@@ -51,7 +51,7 @@ struct store_settings {
     }
 
 /* ERR_INVALID or ERR_IO, with the reason in *error. Reads the environment and files, and may ask for the instance's
- * role, but sends no request to the store. */
+ * role, but sends no request to the store. If `store` is NULL, it only checks the settings: it creates nothing, and uses no network. */
 enum status store_open(const char *url, const struct store_settings *settings, struct store *store, struct buf *error) MUST_CHECK;
 
 /* The drivers behind store_open. */

@@ -1,6 +1,38 @@
 #include "persist/store/open.h"
 
+#include <errno.h>
+#include <unistd.h>
+
+#include "core/access_posix.h"
 #include "persist/store/aws.h"
+#include "persist/store/s3_request.h"
+
+static enum status cannot_use(const char *what, const char *path, struct buf *error) {
+    buf_printf(error, "%s %s: %s", what, path, strerror(errno));
+    return STATUS_ERR_IO;
+}
+
+static enum status check_dir(const char *path, const struct store_settings *settings, struct buf *error) {
+    bool good = settings->read_only ? access(path, R_OK | X_OK) == 0 : access_to_dir(path, true);
+    return good ? STATUS_OK : cannot_use("object store", path, error);
+}
+
+static enum status check_s3(struct bytes bucket, struct bytes prefix, const struct store_settings *settings, struct buf *error) {
+    struct s3_location location = {0};
+    struct credentials credentials;
+    struct credentials_source source = {0};
+    struct buf why = {0};
+    const char *ca_file = settings->ca_file;
+    if (ca_file && *ca_file && access(ca_file, R_OK) != 0) return cannot_use("object-store-ca-file", ca_file, error);
+    enum status status = s3_location_init(&location, bucket, prefix, settings, error);
+    if (status == STATUS_OK) status = aws_find_credentials(settings, &credentials, &source, &why);
+    if (status != STATUS_OK && why.len) buf_printf(error, "object store: %.*s", (int)why.len, (char *)why.data);
+    explicit_bzero(&credentials, sizeof credentials);
+    credentials_source_fini(&source);
+    s3_location_fini(&location);
+    buf_fini(&why);
+    return status;
+}
 
 static enum status open_s3(const char *rest, const struct store_settings *settings, struct store *store, struct buf *error) {
     struct store_settings resolved = *settings;
@@ -19,7 +51,7 @@ static enum status open_s3(const char *rest, const struct store_settings *settin
     enum status status = aws_find_place(settings, &region, &endpoint, &resolved.variant, &why);
     resolved.region = (const char *)region.data;
     resolved.endpoint = (const char *)endpoint.data;
-    if (status == STATUS_OK) status = store_s3_open(bucket, prefix, &resolved, store, error);
+    if (status == STATUS_OK) status = store ? store_s3_open(bucket, prefix, &resolved, store, error) : check_s3(bucket, prefix, &resolved, error);
     else buf_printf(error, "object store: %.*s", (int)why.len, (char *)why.data);
     buf_fini(&region);
     buf_fini(&endpoint);
@@ -29,7 +61,7 @@ static enum status open_s3(const char *rest, const struct store_settings *settin
 }
 
 enum status store_open(const char *url, const struct store_settings *settings, struct store *store, struct buf *error) {
-    if (strncmp(url, "file:///", 8) == 0) return store_dir_open(url + 7, settings, store, error);
+    if (strncmp(url, "file:///", 8) == 0) return store ? store_dir_open(url + 7, settings, store, error) : check_dir(url + 7, settings, error);
     if (strncmp(url, "s3://", 5) == 0) return open_s3(url + 5, settings, store, error);
     buf_printf(error, "object store %s: want file:///path or s3://bucket/prefix", url);
     return STATUS_ERR_INVALID;

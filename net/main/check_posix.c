@@ -1,0 +1,180 @@
+/* Each part of a start has a check, which runs that part's own code for reading options and files. This file adds the errors that a
+ * start gets from the kernel: a path that cannot be written, and a port that two options share. */
+#include "net/main/check_posix.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "core/access_posix.h"
+#include "core/os_posix.h"
+#include "core/text.h"
+#include "net/clients/user_files.h"
+#include "net/leaf/driver_posix.h"
+#include "net/main/archiver_posix.h"
+#include "net/main/from_redis_posix.h"
+#include "net/main/leaf_posix.h"
+#include "net/main/listeners_posix.h"
+#include "net/main/peering_posix.h"
+#include "net/main/ssd_posix.h"
+#include "net/tls/client_openssl.h"
+#include "net/tls/context_openssl.h"
+#include "net/tls/tls.h"
+
+static unsigned warnings, errors;
+
+static void print_warning(enum log_level level, const char *line) {
+    (void)level;
+    warnings++;
+    fprintf(stderr, "warning: %s\n", line);
+}
+
+static void report(struct app *a, bool good) {
+    errors += !good;
+    if (!good) fprintf(stderr, "anneal-server: %.*s\n", (int)a->error.len, (char *)a->error.data);
+    a->error.len = 0;
+}
+
+/* ------------------------------------------------------------------- files */
+
+static bool access_to_socket(const char *path, bool makes_parents) {
+    errno = ENAMETOOLONG;
+    return strlen(path) < sizeof((struct sockaddr_un){0}.sun_path) && access_to_file(path, makes_parents);
+}
+
+/* A start opens the log file, then creates dir, and then the other paths, which may be in dir. */
+static bool check_path(struct app *a, int option, bool (*has_access)(const char *path, bool makes_parents)) {
+    char *path = option_text(a, option), *dir = option_text(a, OPTION_DIR);
+    bool is_in_new_dir =
+        option != OPTION_DIR && option != OPTION_LOGFILE && text_starts_with(bytes_str(path), dir) && access(dir, F_OK) != 0;
+    bool good = (!*path && option != OPTION_DIR) || has_access(path, is_in_new_dir) ||
+                BUF_FAIL(&a->error, "%s: cannot write to %s: %s", option_table[option].name, path, strerror(errno));
+    mem_free(path);
+    mem_free(dir);
+    return good;
+}
+
+/* A start as root leaves files that the service's user cannot open. */
+static bool check_dir(struct app *a) {
+    struct buf path = {0};
+    config_string(a->config, OPTION_DIR, &path);
+    buf_printf(&path, "/node-id%c", 0);
+    bool good = check_path(a, OPTION_DIR, access_to_dir);
+    if (good && !access_to_file((char *)path.data, true))
+        good = BUF_FAIL(&a->error, "cannot open %s: %s", (char *)path.data, strerror(errno));
+    buf_fini(&path);
+    return good;
+}
+
+static bool check_certificates(struct app *a) {
+    SSL_CTX *context = tls_context_new(a->config, &a->error);
+    if (!context) return false;
+    if (tls_context_expires_s(context) < os_now().wall_ms / 1000)
+        log_line(LOG_WARNING, "a certificate in tls-cert-file has expired, so clients may refuse it");
+    SSL_CTX_free(context);
+    return true;
+}
+
+/* ------------------------------------------------------------------- ports */
+
+static bool covers(struct bytes address, struct bytes other) {
+    return bytes_equal(address, other) ||
+           (text_has(other, ":") ? bytes_is(address, "::") : bytes_is(address, "*") || bytes_is(address, "0.0.0.0"));
+}
+
+static bool share_address(const struct app *a, int bind, int other_bind) {
+    char *list = option_text(a, bind), *other_list = option_text(a, other_bind);
+    bool share = false;
+    for (struct bytes rest = bytes_str(list), one; (one = bytes_take_word(&rest)).len;)
+        for (struct bytes others = bytes_str(other_list), other; (other = bytes_take_word(&others)).len;)
+            share |= covers(one, other) || covers(other, one);
+    mem_free(list);
+    mem_free(other_list);
+    return share;
+}
+
+static bool check_ports(struct app *a, struct peer_ports gossip) {
+    static const struct {
+        int option, bind;
+    } all[] = {
+        {OPTION_GOSSIP_PORT, OPTION_GOSSIP_BIND},
+        {OPTION_GOSSIP_BROADCAST_PORT, OPTION_GOSSIP_BIND},
+        {OPTION_PORT, OPTION_BIND},
+        {OPTION_TLS_PORT, OPTION_BIND},
+        {OPTION_CLUSTER_CLIENT_PORT, OPTION_BIND},
+        {OPTION_CLUSTER_CLIENT_TLS_PORT, OPTION_BIND},
+        {OPTION_SENTINEL_PORT, OPTION_BIND},
+        {OPTION_SENTINEL_TLS_PORT, OPTION_BIND},
+        {OPTION_MEMCACHED_PORT, OPTION_BIND},
+        {OPTION_MEMCACHED_TLS_PORT, OPTION_BIND},
+        {OPTION_HTTP_PORT, OPTION_HTTP_BIND},
+        {OPTION_HTTP_TLS_PORT, OPTION_HTTP_BIND},
+    };
+    long long ports[sizeof all / sizeof *all] = {gossip.direct, gossip.broadcast};
+    for (size_t i = 2; i < sizeof all / sizeof *all; i++) {
+        ports[i] = config_integer(a->config, all[i].option);
+        for (size_t j = 0; ports[i] && j < i; j++)
+            if (ports[i] == ports[j] && share_address(a, all[i].bind, all[j].bind))
+                return BUF_FAIL(&a->error, "%s and %s are both %lld; give each a port of its own", option_table[all[j].option].name,
+                                option_table[all[i].option].name, ports[i]);
+    }
+    return true;
+}
+
+static bool check_http_bind(struct app *a) {
+    if (!config_integer(a->config, OPTION_HTTP_PORT) && !config_integer(a->config, OPTION_HTTP_TLS_PORT)) return true;
+    char *bind = option_text(a, OPTION_HTTP_BIND);
+    struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_PASSIVE, .ai_socktype = SOCK_STREAM}, *found = NULL;
+    bool good = getaddrinfo(bind, "0", &hints, &found) == 0 || BUF_FAIL(&a->error, "http-bind: '%s' is not an IP address", bind);
+    if (found) freeaddrinfo(found);
+    mem_free(bind);
+    return good;
+}
+
+/* --------------------------------------------------------------- the whole */
+
+static void check_member(struct app *a, struct peer_ports *gossip) {
+    a->host.is_from_redis = from_redis_adopt(a->config, false);
+    report(a, leaf_is_not_meant(a));
+    report(a, peering_check(a, gossip));
+    report(a, start_check(a));
+    report(a, check_dir(a));
+    report(a, ssd_check(a) && check_path(a, OPTION_SSD_DIR, access_to_dir));
+    report(a, !archiver_wanted(a->config) || archiver_check(a->config, &a->error));
+}
+
+int check_config(struct app *a) {
+    struct peer_ports gossip = {0};
+    log_to(print_warning, LOG_WARNING);
+    options_log_doubts(a->config, a->config_file);
+    options_warn(a->config, NULL);
+    a->host.config = a->config;
+    if (upstream_is_wanted(a->config))
+        report(a, leaf_check(a));
+    else
+        check_member(a, &gossip);
+    report(a, user_files_check(&a->host, &a->error));
+    report(a, !tls_is_wanted(a->config) || check_certificates(a));
+    report(a, listeners_check(a));
+    report(a, check_http_bind(a));
+    report(a, check_ports(a, gossip));
+    report(a, check_path(a, OPTION_LOGFILE, access_to_file));
+    report(a, check_path(a, OPTION_UNIXSOCKET, access_to_socket));
+    if (errors) return 1;
+    /* A member starts without these files, and needs them for an import. */
+    bool dials_with_tls = config_is_set(a->config, OPTION_TLS_CLIENT_CERT_FILE) || config_is_set(a->config, OPTION_TLS_CLIENT_CA_CERT_FILE);
+    if (dials_with_tls && !tls_client_check(a->config, &a->error)) log_line(LOG_WARNING, "%.*s", (int)a->error.len, (char *)a->error.data);
+    printf("the configuration is valid%s\n", warnings ? ", but see the warnings" : "");
+    return 0;
+}
+
+bool check_take_flag(int *argc, char **argv) {
+    for (int i = 1; i < *argc; i++) {
+        if (strcmp(argv[i], "--check-config") != 0) continue;
+        for (--*argc; i <= *argc; i++) argv[i] = argv[i + 1];
+        return true;
+    }
+    return false;
+}

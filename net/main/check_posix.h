@@ -1,0 +1,12 @@
+/* anneal-server --check-config. It does not listen, dial, lock or write, so it may run beside a node. */
+#ifndef ANNEAL_NET_MAIN_CHECK_POSIX_H
+#define ANNEAL_NET_MAIN_CHECK_POSIX_H
+
+#include "net/main/start_posix.h"
+
+/* Removes --check-config from the arguments, wherever it stands. False: they lack it. */
+bool check_take_flag(int *argc, char **argv);
+/* Needs the loaded options. Prints warnings and errors, and returns the exit code. */
+int check_config(struct app *a);
+
+#endif
