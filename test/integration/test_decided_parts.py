@@ -4,10 +4,11 @@ import os
 import shutil
 
 import pytest
+import redis
 from servers import until
 from test_decided_stored import dumped, in_store, rows, start_anew, stored
 from test_export import exported, loaded, state_in
-from voters import settled, voting
+from voters import retried, settled, voting
 
 pytestmark = pytest.mark.long
 
@@ -38,7 +39,7 @@ def test_a_generation_in_parts_is_restored_whole_or_passed_over(tmp_path):
         cluster.nodes[0].stop()
         shutil.copytree(store, damaged)
         (damaged / newest.relative_to(store) / "0000000002").unlink()
-        copying = ["--restore-from", f"file://{damaged}", *in_store(tmp_path / "copy")]
+        copying = ["--restore-from", f"file://{damaged}", "--restore-allow-loss", "yes", *in_store(tmp_path / "copy")]
         for source, mark, options in (store, "new", []), (damaged, "old", copying):
             expected = {**values, "q:mark": mark}
             assert expected.items() <= dumped(source).items()
@@ -47,17 +48,21 @@ def test_a_generation_in_parts_is_restored_whole_or_passed_over(tmp_path):
             assert c.mget(expected) == list(expected.values())
 
 
-def test_uploads_go_on_while_the_next_generation_waits_for_a_snapshot(tmp_path):
+def test_the_store_gets_all_acknowledged_writes_while_snapshots_fail(tmp_path):
     with voting(1, 1, *in_store(tmp_path)) as (cluster, (c,)):
         stored(c, tmp_path, "first")
         obstacle = os.path.join(cluster.nodes[0].dir, "anneal-votes.new")
         os.mkdir(obstacle)
-        fill(c)
-        until(lambda: "anneal-votes.new" in cluster.nodes[0].output())
-        values, before = fill(c), rows(tmp_path)[-1]
+        values, before = {}, rows(tmp_path)[-1]
+        with pytest.raises(redis.ResponseError, match="MISCONF"):
+            for n in range(2000):
+                value = os.urandom(50_000).hex()
+                c.set(f"q:{n % 100}", value)
+                values[f"q:{n % 100}"] = value
         c.config_set("auto-aof-rewrite-min-size", "1mb")
-        stored(c, tmp_path, "last")
+        until(lambda: values.items() <= dumped(tmp_path).items())
         os.rmdir(obstacle)
+        retried(stored, c, tmp_path, "last", errors=["MISCONF"])
         until(lambda: rows(tmp_path)[-1] != before)
         assert {**values, "q:mark": "last"}.items() <= dumped(tmp_path).items()
 
