@@ -8,7 +8,7 @@
  * that the cluster is new. For that it tells the others its origin:
  *
  *   UNKNOWN   it has met 0.1.0, or has writes of a process that is not a member
- *   WAITING   an address of `join` has not answered; or it has none, and members of an older cluster may dial it within new_cluster_ms
+ *   WAITING   members of an older cluster may still answer at an address of `join`, or dial it.
  *   NEW       nothing that it knows is older than its members
  *
  * A node that is NEW, and knows that all members are, founds the cluster at the highest level that they all know. Only an
@@ -19,11 +19,13 @@
  * cluster. */
 #include "gossip/members/levels.h"
 
+#include "core/minmax.h"
 #include "gossip/members/upgrade.h"
 
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u
-#define SELF_FOUND_WAITS 5 /* a name in `join` that led to this node may get other addresses, so it is looked up several times */
+#define ALONE_WAITS 5      /* a node whose `join` has led to no other node may be partitioned, so it waits longer */
+#define SILENT_MS 6000     /* the least wait for an address of `join` */
 #define STARTS_UNDIALLED 6 /* this many starts without being dialled replace the wait */
 #define HINT_MS 10000      /* an upgrade must be possible for this long before it is logged */
 
@@ -133,7 +135,16 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
 static int64_t wait_us(const struct gossip *g) {
     enum joins_reach reach = joins_reach(g);
     if (reach == JOINS_OTHER_NODE || g->levels.starts >= STARTS_UNDIALLED) return 0;
-    return g->config.new_cluster_ms * MS * (reach == JOINS_SEARCHING ? SELF_FOUND_WAITS : 1);
+    return g->config.new_cluster_ms * MS * (reach == JOINS_SEARCHING ? ALONE_WAITS : 1);
+}
+
+/* An address may never answer. A node that is alone and takes no writes loses nothing by waiting on. */
+static bool awaits_silent_address(const struct gossip *g) {
+    int64_t waited_us = g->now.mono_us - max_i64(g->own.since_us, joins_added_us(g));
+    int64_t most_us = max_i64(g->config.new_cluster_ms, SILENT_MS) * MS;
+    if (!joins_silent(g)) return false;
+    if (has_mesh(g) && g->joins.entries[g->joins.count - 1].first) return true; /* the mesh knows a member there: see joins_hint */
+    return joins_reach(g) == JOINS_OTHER_NODE ? waited_us < most_us : waited_us < ALONE_WAITS * most_us || !g->own.joined;
 }
 
 static bool may_found(const struct gossip *g) {
@@ -157,13 +168,17 @@ bool levels_ask_data(const struct gossip *g) { return g->now.mono_us >= g->level
 static enum origin own_origin(struct gossip *g, bool has_old_data) {
     if (!may_found(g) || has_old_data) return ORIGIN_UNKNOWN;
     if (groups_await_mesh(g) || (has_mesh(g) && g->levels.mesh_origin == ORIGIN_WAITING)) return ORIGIN_WAITING;
-    return joins_silent(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+    return awaits_silent_address(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
 }
 
+/* A member that went down while it waited knew of no older cluster. */
 static enum origin cluster_origin(const struct gossip *g) {
     enum origin least = g->levels.origin;
-    for (uint32_t i = 0; i < g->known_count; i++)
-        if (g->known[i]->levels.origin < least) least = g->known[i]->levels.origin;
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        if (m->levels.origin == ORIGIN_WAITING && member_status_of(g, m) >= MEMBER_DOWN) continue;
+        if (m->levels.origin < least) least = m->levels.origin;
+    }
     return least;
 }
 
@@ -182,7 +197,8 @@ static void look_whether_new(struct gossip *g, bool has_old_data) {
 }
 
 bool levels_are_awaited(const struct gossip *g) {
-    return is_unfounded(g) && g->levels.origin == ORIGIN_NEW && cluster_origin(g) == ORIGIN_WAITING &&
+    return is_unfounded(g) && (g->levels.origin == ORIGIN_NEW || joins_reach(g) == JOINS_OTHER_NODE) &&
+           cluster_origin(g) == ORIGIN_WAITING &&
            g->now.mono_us - g->own.since_us < (g->config.new_cluster_ms + g->config.heartbeat_ms) * MS;
 }
 
@@ -261,9 +277,7 @@ static void hint(struct gossip *g) {
     }
     if (silent && !l->noted_silent && !l->met_older && !g->own.recovered && g->now.mono_us - g->own.since_us >= HINT_MS * MS) {
         l->noted_silent = true;
-        gossip_note(g,
-                    "the format level stays %u until %s answers: a cluster of an older release may be there. If no node will be there, "
-                    "send ANNEAL UPGRADE",
+        gossip_note(g, "the format level stays %u for now: %s has not answered, and a cluster of an older release may be there",
                     gossip_level(g), silent);
     }
 }

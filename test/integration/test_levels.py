@@ -18,7 +18,7 @@ def test_nodes_that_name_each_other_reach_the_highest_level_by_themselves(tmp_pa
 
 
 def test_a_node_that_has_not_reached_its_cluster_writes_the_first_level():
-    with Cluster(1, "--join", "127.0.0.1:1") as cluster:
+    with Cluster(1, "--join", "127.0.0.1:1", "--new-cluster-ms", "3600000") as cluster:
         client = connect(cluster, 0)
         client.set("key", "value")
         try:

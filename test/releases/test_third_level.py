@@ -4,6 +4,7 @@ from loads import PageLoad
 from nodes import LEVELS, Mixed, Nodes, is_upgraded, level, release, upgrade
 from servers import SERVER, agree, connected, until
 from stores import connect, on_directory
+from voters import wipe
 
 TWO_GROUPS = {0: ["--group", "a"], 1: ["--group", "b"]}
 
@@ -36,6 +37,25 @@ def test_either_release_raises_a_cluster_of_both_from_level_1_to_2(old, asked):
         assert levels(cluster) == {1}
         until(lambda: upgrade(connect(cluster, asked)) is None)
         until(lambda: levels(cluster) == {2})
+
+
+def test_f74675ce_at_an_address_that_was_silent_is_refused_and_keeps_its_data(old):
+    with Nodes(old, 3, "--appendonly", "yes") as cluster:
+        until(lambda: levels(cluster) == {2})
+        connect(cluster, 2).set("before", 1)
+        cluster.nodes[2].kill()
+        wipe(cluster, 0)
+        wipe(cluster, 1)
+        for i in 0, 1:
+            cluster.start(i, binary=SERVER, loaded=False)
+        until(lambda: cluster.readiness(0) == "ok" and connect(cluster, 0).info()["format_level"] == 3)
+        connect(cluster, 0).set("apart", 2)
+        cluster.start(2, loaded=False)
+        until(lambda: cluster.readiness(2).startswith("version") and "needs a newer release" in cluster.nodes[2].output())
+        assert cluster.readiness(0) == "ok"
+        cluster.nodes[2].stop()
+        cluster.start(2, binary=SERVER)
+        until(lambda: [c.mget("before", "apart") for c in cluster.clients()] == [[b"1", b"2"]] * 3)
 
 
 def test_a_group_of_f74675ce_is_not_ready_in_an_upgraded_cluster(old):

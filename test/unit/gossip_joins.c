@@ -104,14 +104,15 @@ STORY(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_f
     assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
 }
 
-STORY(a_node_waits_for_its_first_lookup_and_founds_nothing_while_the_name_has_no_address) {
+STORY(a_node_waits_for_its_first_lookup_before_it_serves_or_founds) {
     starts();
     pass(40000);
     assert_false(gossip_has_joined(g));
+    assert_int_equal(gossip_level(g), LEVEL_FIRST);
     lists("");
     assert_true(gossip_has_joined(g));
-    pass(40000);
-    assert_int_equal(gossip_level(g), LEVEL_FIRST);
+    pass(1000);
+    assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
     assert_true(joins_may_hide_node(g));
 }
 
@@ -176,7 +177,7 @@ int main(void) {
         cmocka_unit_test(a_node_with_files_to_load_does_not_seem_joined_to_an_older_release),
         cmocka_unit_test(addresses_take_turns_if_there_are_too_few_links),
         cmocka_unit_test(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_founds),
-        cmocka_unit_test(a_node_waits_for_its_first_lookup_and_founds_nothing_while_the_name_has_no_address),
+        cmocka_unit_test(a_node_waits_for_its_first_lookup_before_it_serves_or_founds),
         cmocka_unit_test(an_empty_node_waits_out_failed_lookups_and_then_for_the_addresses),
         cmocka_unit_test(a_set_patience_ends_the_wait_for_a_lookup),
         cmocka_unit_test(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data),

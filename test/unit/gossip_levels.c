@@ -83,13 +83,38 @@ STORY(a_lone_node_that_an_older_release_dials_keeps_the_first_level) {
 STORY(nodes_that_name_each_other_found_a_cluster_when_all_have_answered) {
     starts_empty("m,a,b");
     joins('a', NEW, 2);
-    pass(60000);
+    pass(5000);
     assert_level(LEVEL_FIRST);
     joins('b', TODAY, 3);
     assert_level(LEVEL_FIRST);
     table_of('b', NEW, 0, EARLIER);
     assert_level(LEVEL_HIGHEST);
     assert_int_equal(t.sent_version, THIRD);
+}
+
+STORY(a_cluster_with_a_silent_address_takes_the_highest_level_before_it_serves) {
+    starts_empty("m,a,b");
+    joins('a', NEW, 2);
+    pass(5000);
+    assert_false(gossip_has_joined(g));
+    pass(1100);
+    assert_level(LEVEL_HIGHEST);
+    assert_true(gossip_has_joined(g));
+}
+
+STORY(a_node_that_reaches_no_address_founds_a_cluster_after_a_longer_wait) {
+    starts_empty("m,a");
+    pass(29000);
+    assert_level(LEVEL_FIRST);
+    pass(2000);
+    assert_level(LEVEL_HIGHEST);
+}
+
+STORY(a_member_that_dies_while_it_waits_does_not_keep_the_first_level) {
+    starts_empty("m,a,b");
+    joins('a', WAITING, 2);
+    pass(12000);
+    assert_level(LEVEL_HIGHEST);
 }
 
 STORY(a_node_with_data_founds_no_cluster) {
@@ -324,6 +349,9 @@ int main(void) {
         cmocka_unit_test(a_lone_node_founds_a_cluster_when_no_member_has_dialled_it),
         cmocka_unit_test(a_lone_node_that_an_older_release_dials_keeps_the_first_level),
         cmocka_unit_test(nodes_that_name_each_other_found_a_cluster_when_all_have_answered),
+        cmocka_unit_test(a_cluster_with_a_silent_address_takes_the_highest_level_before_it_serves),
+        cmocka_unit_test(a_node_that_reaches_no_address_founds_a_cluster_after_a_longer_wait),
+        cmocka_unit_test(a_member_that_dies_while_it_waits_does_not_keep_the_first_level),
         cmocka_unit_test(a_node_with_data_founds_no_cluster),
         cmocka_unit_test(writes_of_a_process_that_is_no_member_show_an_older_cluster),
         cmocka_unit_test(a_node_that_joins_a_waiting_one_serves_no_clients_until_the_cluster_is_founded),
