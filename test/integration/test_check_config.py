@@ -79,7 +79,8 @@ def test_a_doubtful_value_gets_one_warning(tmp_path, text, words):
     assert done.returncode == 0 and words in done.stderr and done.stderr.count("\n") == 1 and "s3cret" not in done.stderr
 
 
-@pytest.mark.parametrize("store", ["object-store file://{folder}/a/b", S3 + "object-store-access-key-id a\nobject-store-secret-access-key b"])
+@pytest.mark.parametrize("store", ["object-store file://{folder}/a/b",
+                                   S3 + "object-store-access-key-id a\nobject-store-secret-access-key b"])
 def test_the_check_opens_no_socket_and_writes_nothing(tmp_path, store):
     if not shutil.which("strace") or os.environ.get("SAN") or run("--version", before=["strace"]).returncode:
         pytest.skip("needs strace, and no sanitizer")

@@ -34,7 +34,8 @@ def answers(client):
 def node(folder, *options, stderr=None):
     port = free_port()
     command = [SERVER, f"--port={port}", f"--gossip-port={free_port()}", f"--dir={folder}", "--shards=2", "--threads=1", *options]
-    process = subprocess.Popen(["timeout", "-k", "5", LIFETIME_S, *command], stderr=stderr, cwd=folder, env={**os.environ, "TZ": "IST-5:30"})
+    process = subprocess.Popen(["timeout", "-k", "5", LIFETIME_S, *command], stderr=stderr, cwd=folder,
+                               env={**os.environ, "TZ": "IST-5:30"})
     try:
         client = redis.Redis("127.0.0.1", port, socket_timeout=60)
         until(lambda: answers(client))
@@ -56,8 +57,9 @@ def stalled(folder, channel):
 
 def test_lines_follow_a_rotation_without_a_signal(tmp_path):
     log, old = tmp_path / "log", tmp_path / "old"
+    rotations = [lambda: log.rename(old), lambda: (log.rename(old), log.touch()), log.unlink, lambda: os.truncate(log, 0)]
     with node(tmp_path, f"--logfile={log}") as (client, _):
-        for i, rotate in enumerate([lambda: log.rename(old), lambda: (log.rename(old), log.touch()), log.unlink, lambda: os.truncate(log, 0)]):
+        for i, rotate in enumerate(rotations):
             rotate()
             say(client, i)
             assert re.findall(r"\0|script: \d", log.read_text()) == [f"script: {i}"]
