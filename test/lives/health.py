@@ -51,7 +51,7 @@ def overlap(spans, began, ended):
 
 def judge_node(name, shown, felt, faults, verdict):
     """A stall of the machine or a freeze gives the node more time, but it must show the fault while that lasts."""
-    for fault in felt:
+    for fault in (span for span in felt if span.ended - span.began >= FELT_S):
         held_s = sum(min(span.ended, fault.ended) - max(span.began, fault.began)
                      for span in overlap(faults, fault.began, fault.began + FELT_S) if span.name in ('stall', 'freeze'))
         if (due := fault.began + FELT_S + held_s) <= fault.ended:
