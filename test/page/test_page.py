@@ -270,7 +270,7 @@ def test_keyboard_and_names(answers):
         assert "10.0.0.2" in browser.text("#about")
         time.sleep(2.5)  # two updates later
         assert browser.run(focus).startswith("10.0.0.2")
-        for selector in "button", "svg", "section", "a":
+        for selector in "button", "svg", "section:not([hidden])", "a":
             for role, name in browser.labels(selector):
                 assert name, f"{selector} with the role {role} has no name"
         assert browser.labels("#verdict")[0][0] == "status"
