@@ -24,7 +24,6 @@
 
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u
-#define ALONE_WAITS 5      /* a node whose `join` has led to no other node may be partitioned, so it waits longer */
 #define SILENT_MS 6000     /* the least wait for an address of `join` */
 #define STARTS_UNDIALLED 6 /* this many starts without being dialled replace the wait */
 #define HINT_MS 10000      /* an upgrade must be possible for this long before it is logged */
@@ -133,9 +132,7 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
 
 /* Returns how long this node waits to be dialled: not at all if it has joined another node. */
 static int64_t wait_us(const struct gossip *g) {
-    enum joins_reach reach = joins_reach(g);
-    if (reach == JOINS_OTHER_NODE || g->levels.starts >= STARTS_UNDIALLED) return 0;
-    return g->config.new_cluster_ms * MS * (reach == JOINS_SEARCHING ? ALONE_WAITS : 1);
+    return joins_reach(g) == JOINS_OTHER_NODE || g->levels.starts >= STARTS_UNDIALLED ? 0 : g->config.new_cluster_ms * MS;
 }
 
 /* An address may never answer. A node that is alone and takes no writes loses nothing by waiting on. */
@@ -144,7 +141,7 @@ static bool awaits_silent_address(const struct gossip *g) {
     int64_t most_us = max_i64(g->config.new_cluster_ms, SILENT_MS) * MS;
     if (!joins_silent(g)) return false;
     if (has_mesh(g) && g->joins.entries[g->joins.count - 1].first) return true; /* the mesh knows a member there: see joins_hint */
-    return joins_reach(g) == JOINS_OTHER_NODE ? waited_us < most_us : waited_us < ALONE_WAITS * most_us || !g->own.joined;
+    return waited_us < most_us || (joins_reach(g) != JOINS_OTHER_NODE && !g->own.joined);
 }
 
 static bool may_found(const struct gossip *g) {

@@ -102,9 +102,9 @@ STORY(a_cluster_with_a_silent_address_takes_the_highest_level_before_it_serves) 
     assert_true(gossip_has_joined(g));
 }
 
-STORY(a_node_that_reaches_no_address_founds_a_cluster_after_a_longer_wait) {
+STORY(a_node_that_reaches_no_address_founds_a_cluster) {
     starts_empty("m,a");
-    pass(29000);
+    pass(5000);
     assert_level(LEVEL_FIRST);
     pass(2000);
     assert_level(LEVEL_HIGHEST);
@@ -350,7 +350,7 @@ int main(void) {
         cmocka_unit_test(a_lone_node_that_an_older_release_dials_keeps_the_first_level),
         cmocka_unit_test(nodes_that_name_each_other_found_a_cluster_when_all_have_answered),
         cmocka_unit_test(a_cluster_with_a_silent_address_takes_the_highest_level_before_it_serves),
-        cmocka_unit_test(a_node_that_reaches_no_address_founds_a_cluster_after_a_longer_wait),
+        cmocka_unit_test(a_node_that_reaches_no_address_founds_a_cluster),
         cmocka_unit_test(a_member_that_dies_while_it_waits_does_not_keep_the_first_level),
         cmocka_unit_test(a_node_with_data_founds_no_cluster),
         cmocka_unit_test(writes_of_a_process_that_is_no_member_show_an_older_cluster),
