@@ -282,10 +282,10 @@
       "while no node writes, poll an S3 store only this often; 0: an idle node polls as often as a busy one")                                        \
     X("segment-interval-ms", SEGMENT_INTERVAL_MS, CONFIG_INTEGER, CONFIG_LIVE, "500", 10, 3600000, "",                                               \
       "send new writes to the store after this many milliseconds at the latest")                                                                     \
-    X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
-      "a start from an object store goes on without missing or damaged objects, and loses their writes; no: it waits for them")                      \
     X("restore-from", RESTORE_FROM, CONFIG_STRING, 0, "", 0, 0, "",                                                                                  \
       "start a new cluster with the data of this object store, which is only read; object-store must be another one")                                \
+    X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
+      "a start from an object store goes on without missing or damaged objects, and loses their writes; no: it waits for them")                      \
     X("restore-to", RESTORE_TO, CONFIG_STRING, 0, "", 0, 0, "",                                                                                      \
       "restore the data as it was at this time, such as 2026-11-21T11:12:13Z, or in the manifest of this number; empty: the latest data")
 
@@ -300,7 +300,7 @@
     X("Decided keys", DECIDED_KEYS)  \
     X("Write-ahead log", APPENDONLY) \
     X("Object store", OBJECT_STORE)  \
-    X("Restoring", RESTORE_ALLOW_LOSS)
+    X("Restoring", RESTORE_FROM)
 
 enum option {
 #define X(name, symbol, kind, flags, initial, least, most, choices, help) OPTION_##symbol,

@@ -4,6 +4,7 @@
 
 #include "gossip/replication/behind.h"
 #include "gossip/replication/file_loads.h"
+#include "gossip/replication/joining.h"
 #include "net/clients/ready.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"
@@ -63,8 +64,11 @@ void find_not_serving(struct checkup *c) {
     bool refuses = atomic_load(&h->loading) || atomic_load(&h->node->refused) || atomic_load(&h->node->leaves) || routing_why_unready(h);
     const char *why = refuses || ready_silent_ms(h) >= READY_SILENT_MS ? ready_why_not(h) : NULL;
     if (!why) return;
-    if (!atomic_load(&h->joining) || !gossip_describe_file_load(h->node->gossip, &c->text)) buf_printf(&c->text, "/readyz says %s.", why);
     c->subject = (uintptr_t)why;
+    bool joins = atomic_load(&h->joining) && !atomic_load(&h->node->refused);
+    if (joins && gossip_describe_file_load(h->node->gossip, &c->text)) return;
+    struct first_copy copy = joins ? gossip_first_copy(h->node->gossip) : (struct first_copy){0};
+    buf_printf(&c->text, "/readyz says %s%s%s.", why, *copy.text ? ": " : "", copy.text);
 }
 
 static struct keeper_status disk_of(const struct host *h) {
@@ -263,6 +267,15 @@ void find_voters_down(struct checkup *c) {
     struct voter_status v;
     if (read_voters(c->host, &v) && v.leader && v.voters_up < v.voters)
         buf_printf(&c->text, "Only %zu of %zu are reachable and can write their Raft log. See ANNEAL VOTERS.", v.voters_up, v.voters);
+}
+
+void find_waiting_rule(struct checkup *c) {
+    struct voter_status v;
+    if (read_voters(c->host, &v) && v.leader && !strcmp(rule_progress(host_rule(c->host)), "waiting"))
+        buf_printf(&c->text,
+                   "All voters need the same decided-keys and decided-databases, and all members must be up. The log file of the leader "
+                   "%016" PRIx64 " says what is missing.",
+                   v.leader);
 }
 
 /* ------------------------------------------------------------------- leaves */

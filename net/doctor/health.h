@@ -23,6 +23,7 @@
     X(failing_join, WARNING, 12, "No address of join leads to another node")                                                               \
     X(members_down, WARNING, 0, "Members are down")                                                                                        \
     X(voters_down, WARNING, 12, "Voters are down")                                                                                         \
+    X(waiting_rule, WARNING, 12, "This node's choice of decided keys is not in effect")                                                    \
     X(region_behind, WARNING, 5, "Writes of another region are late")                                                                      \
     X(store_behind, WARNING, 5, "The object store is behind")                                                                              \
     X(low_format_level, WARNING, 12, "The format level is low")

@@ -21,7 +21,7 @@ CAUSES = {'not_serving': 'start outage overload', 'refused_writes': 'errors disk
           'leaf_offline': 'uplink outage', 'leaf_blocked': 'uplink outage overload', 'failing_saves': 'disk',
           'failing_ssd': 'errors', 'failing_commands': 'errors start outage uplink', 'failing_join': 'outage', 'members_down': 'outage',
           'voters_down': 'outage overload', 'region_behind': 'outage overload', 'store_behind': 'store disk outage stall',
-          'low_format_level': 'old'}
+          'waiting_rule': 'start outage rule', 'low_format_level': 'old'}
 
 
 @functools.cache
@@ -64,7 +64,7 @@ def judge_node(name, shown, felt, faults, verdict):
 
 def judge(life, verdict):
     offset_s = time.time() - time.monotonic()
-    faults = [Span('old', -math.inf, life.newest_since), *life.troubles]
+    faults = [Span('old', -math.inf, life.newest_since), *life.troubles] + [Span('rule', *span) for span in life.rule_changes]
     faults += [Span('outage', outage.began, outage.ended) for outage in life.early_outages + life.outages]
     faults += [Span('stall', *span) for span in life.stalls] + [Span('overload', *span) for span in life.overloads]
     faults += [Span('start', start.began, min([sync.done for sync in life.syncs if sync.done > start.began] + [math.inf]))

@@ -52,6 +52,7 @@ STORY(all_addresses_of_a_name_are_dialled_while_it_lists_them) {
 STORY(a_node_that_has_joined_dials_new_addresses_but_not_those_of_members) {
     starts();
     lists("m");
+    g->config.founds = false; /* the played members know only level 1 */
     pass(7000);
     assert_true(gossip_has_joined(g));
     meet("a", "");
@@ -96,11 +97,9 @@ STORY(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_f
     lists("m");
     pass(5900);
     assert_false(gossip_has_joined(g));
+    assert_int_equal(gossip_level(g), LEVEL_FIRST);
     pass(200);
     assert_true(gossip_has_joined(g));
-    pass(23000);
-    assert_int_equal(gossip_level(g), LEVEL_FIRST);
-    pass(2000);
     assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
 }
 

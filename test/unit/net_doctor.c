@@ -125,7 +125,8 @@ TEST(a_lock_shows_beside_a_busy_cache_once_there_is_a_peer_and_for_a_day) {
     clock_us += INT64_C(24) * 3600 * 1000000;
     assert_like(doctor(), "~merged_locks~");
     clock_us += INT64_C(2) * 3600 * 1000000;
-    assert_like(doctor(), NONE);
+    assert_like(doctor(), "~members_down~"); /* the peer has been silent all that time */
+    assert_int_equal(info(a, "doctor_findings"), 0);
     close_pair();
 }
 

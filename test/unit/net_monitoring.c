@@ -198,7 +198,7 @@ TEST(the_state_has_all_members_and_what_they_say) {
         MEMBER(3, "'suspect','heard':false,'same':true,'behind':0,'missing':0,'lag_us':#,'silent_ms':#,'clock_offset_ms':0") "],'views':["
         "{'id':" ID(2) ",'age_ms':#,'http_port':8080,'port':6380,'keys':2,'memory':#,'clients':1,'commands':0,'conflicts':0,'unheard':[" ID(3) "]},"
         "{'id':" ID(3) ",'age_ms':#,'http_port':0,'port':0,'keys':2,'memory':#,'clients':0,'commands':0,'conflicts':0,'unheard':[]}],"
-        "'finding_count':0,'findings':[],'hot':[],'conflicts':[],'rss':1572864,'buffers':5}");
+        "'health':[],'finding_count':0,'findings':[],'hot':[],'conflicts':[],'rss':1572864,'buffers':5}");
     clock_us += 499000;
     assert_like(page("/state.json"), "{'now_ms':1700001011000,~");
     clock_us += 1000;

@@ -17,9 +17,6 @@
 {{- fail "set leaves.passwordSecret to the name of a secret with the `password` of leaves.user" }}
 {{- end }}
 {{- if and .leaves.caSecret (not .leaves.tls) }}{{ fail "leaves.caSecret needs leaves.tls" }}{{ end }}
-{{- if and .leaves.caSecret (ne (include "anneal.text" .tls.authClients) "no") }}
-{{- fail "a leaf has one list of authorities: with tls.authClients, add the upstream's to ca.crt of tls.secret, and leave out leaves.caSecret" }}
-{{- end }}
 {{- end }}
 
 {{/* The options by which a leaf dials, as JSON. With TLS, it dials the name that the nodes' certificate has. */}}
@@ -32,7 +29,9 @@
 {{- else if or $v.leaves.tls $v.tls.only }}
 {{- $options = dict "upstream" (printf "%s:%d" $service (int $v.tls.port)) "upstream-tls" true "tls-ca-cert-file" "/etc/anneal/tls/ca.crt" }}
 {{- end }}
-{{- if $v.leaves.caSecret }}{{ $_ := set $options "tls-ca-cert-file" "/etc/anneal/upstream-ca/ca.crt" }}{{ end }}
+{{- /* An image of 0.3.0 knows only the first of these options. */}}
+{{- $authorities := ternary "tls-ca-cert-file" "tls-client-ca-cert-file" (eq (include "anneal.text" $v.tls.authClients) "no") }}
+{{- if $v.leaves.caSecret }}{{ $_ := set $options $authorities "/etc/anneal/upstream-ca/ca.crt" }}{{ end }}
 {{- $_ := set $options "upstream-user" ($v.leaves.user | default "default") }}
 {{- $_ := set $options "upstream-password-file" "/etc/anneal/upstream/password" }}
 {{- toJson $options }}
