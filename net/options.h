@@ -287,7 +287,9 @@
     X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
       "a start from an object store goes on without missing or damaged objects, and loses their writes; no: it waits for them")                      \
     X("restore-to", RESTORE_TO, CONFIG_STRING, 0, "", 0, 0, "",                                                                                      \
-      "restore the data as it was at this time, such as 2026-11-21T11:12:13Z, or in the manifest of this number; empty: the latest data")
+      "restore the data as it was at this time, such as 2026-11-21T11:12:13Z, or in the manifest of this number; empty: the latest data")            \
+    X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
+      "a start from an object store goes on without missing or damaged objects, and loses their writes; no: it waits for them")
 
 /* The headings of --help, each with the first option below it. */
 #define OPTION_SECTIONS(X)           \

@@ -180,10 +180,10 @@ struct unread {
     struct manifest manifest; /* the newest one that was read, and its text */
     struct buf text;
 };
-void unread_add(struct unread *l, const char *key);
+void unread_add(struct unread *u, const char *key);
 void unread_set_manifest(struct archive *a, struct bytes text);
 bool unread_find_needed(struct archive *a, char key[LAYOUT_KEY_BYTES]); /* after all is read: true if the writes of this object are lacking */
-void unread_fini(struct unread *l);
+void unread_fini(struct unread *u);
 
 /* ---- read.c ---- */
 

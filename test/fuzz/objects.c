@@ -221,6 +221,7 @@ static void start(struct world *w, struct site *n, uint64_t node, const char *pl
                                     .place = place,
                                     .unconditional = w->unconditional};
     config.settings.segment_us = SECOND / 2;
+    config.settings.allows_loss = w->touched;
     config.segment_bytes = 500;
     config.part_bytes = 100;
     config.poll_us = SECOND;

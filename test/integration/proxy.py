@@ -108,7 +108,8 @@ class Proxy:
         if lengths and len(body) < lengths[0]:
             return False
         method, target = head[0].decode().split()[:2]
-        fault = self._take(f"{method} {target}")
+        asks_size = b"range: bytes=0-0\r\n" in head  # the driver's HEAD
+        fault = self._take(f"{'HEAD' if asks_size else method} {target}")
         if not fault:
             return self._answer(client, method, self._forward(head, body, method))
         return getattr(self, "_" + fault.kind.replace("-", "_"))(client, head, body, method, **fault.options)
@@ -140,7 +141,7 @@ class Proxy:
 
     def _believe(self, client, head, body, method):
         status, headers, text = self._forward(head, body, method)
-        return self._answer(client, method, (200 if status == 412 else status, headers, text))
+        return self._answer(client, method, (200, [("ETag", '"1"')], b"") if status == 412 else (status, headers, text))
 
     def _status(self, client, head, body, method, status, code="", headers=None, body_text=None):
         text = f"<Error><Code>{code}</Code><Message>the proxy says so</Message></Error>" if body_text is None else body_text

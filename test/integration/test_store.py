@@ -198,7 +198,7 @@ UNSURE = [
 def test_requests_that_may_be_repeated_are(client, proxy, kind, options):
     key = f"repeat/{time.monotonic_ns()}"
     assert client.ask("put", key, 1000, 1).result == "DONE"
-    for method, words in (("PUT", ("put", key, 1000, 1)), ("GET", ("get", key)), ("GET", ("head", key)), ("GET", ("list", key, "-", 10)),
+    for method, words in (("PUT", ("put", key, 1000, 1)), ("GET", ("get", key)), ("HEAD", ("head", key)), ("GET", ("list", key, "-", 10)),
                           ("DELETE", ("delete", key))):
         if kind == "hang" and words[0] != "get":
             continue  # it takes its time
@@ -307,7 +307,14 @@ def page(*keys, more="false"):
     return PAGE.format(more=more, keys="".join(f"<Contents><Key>some%2Fprefix%2F{k}</Key><Size>1</Size></Contents>" for k in keys))
 
 
-@pytest.mark.parametrize("body", ["", "x", "<a/>", page("b", "a"), page("a", "a"), page("a")[:-5], page("%zz"), page(more="true"), page("other"),
+@pytest.mark.parametrize("body", ["", "x", "<a/>"])
+def test_a_listing_is_asked_for_again_after_the_page_of_a_proxy(client, proxy, body):
+    proxy.fault("GET ", "status", status=200, body_text=body)
+    answer = client.ask("list", "a", "-", 10)
+    assert answer.result == "DONE" and answer.tries == 2, answer
+
+
+@pytest.mark.parametrize("body", [page("b", "a"), page("a", "a"), page("a")[:-5], page("%zz"), page(more="true"), page("other"),
                                   page("a").replace("some", "else"), page(*(f"a{i:02}" for i in range(11))), page("a").replace(">1<", ">-1<"),
                                   "<!DOCTYPE x [<!ENTITY a 'b'>]>" + page("a"), "<ListBucketResult>" * 100])
 def test_a_listing_that_makes_no_sense_is_none(client, proxy, body):
@@ -441,7 +448,7 @@ def test_the_probe_finds_stores_without_conditions(client, proxy):
     assert client.ask("probe", "probe/2").result == "UNCONDITIONAL"
     proxy.clear()
     proxy.fault("PUT ", "delay", seconds=0)
-    proxy.fault("PUT ", "status", status=200)
+    proxy.fault("PUT ", "status", status=200, headers={"ETag": "1"}, body_text="")
     answer = client.ask("probe", "probe/3")
     assert answer.result == "UNCONDITIONAL" and "If-None-Match" in answer.why, answer
     assert client.ask("list", "probe/", "-", 10).size == 0

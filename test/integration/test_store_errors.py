@@ -38,7 +38,8 @@ def start_empty(cluster, *options):
 
 
 def data_in(store):
-    return {path: path.read_bytes() for kind in ("segment", "checkpoint", "manifest") for path in store.glob(f"{kind}/**/0*") if path.is_file()}
+    paths = [path for kind in ("segment", "checkpoint", "manifest") for path in store.glob(f"{kind}/**/0*")]
+    return {path: path.read_bytes() for path in paths if path.is_file()}
 
 
 @pytest.mark.parametrize("answer, advice", [((413, ""), "size limit"), ((501, ""), "501"), (PAGE, "proxy")])
