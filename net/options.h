@@ -284,8 +284,6 @@
       "send new writes to the store after this many milliseconds at the latest")                                                                     \
     X("restore-from", RESTORE_FROM, CONFIG_STRING, 0, "", 0, 0, "",                                                                                  \
       "start a new cluster with the data of this object store, which is only read; object-store must be another one")                                \
-    X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
-      "a start from an object store goes on without missing or damaged objects, and loses their writes; no: it waits for them")                      \
     X("restore-to", RESTORE_TO, CONFIG_STRING, 0, "", 0, 0, "",                                                                                      \
       "restore the data as it was at this time, such as 2026-11-21T11:12:13Z, or in the manifest of this number; empty: the latest data")            \
     X("restore-allow-loss", RESTORE_ALLOW_LOSS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
