@@ -108,6 +108,7 @@ def test_old_rows_are_deleted_and_a_damaged_one_is_passed_over_if_loss_is_allowe
         assert report.returncode == 1 and rows(tmp_path)[-1].name in report.stdout
         start_anew(cluster)
         until(lambda: status(c)["decided_store_lacks_object"])
+        until(lambda: c.info("health")["health_stalled_restore"])
         c.config_set("restore-allow-loss", "yes")
         assert c.get("q:first") == "1"
         assert "is damaged or missing" in cluster.nodes[0].output()

@@ -156,7 +156,7 @@ def ssd(**changed):
         "voters", "voters restart", "no leader", "voter recovers", "voter slow and full", "voter down", "voter lags", "options of voters",
         "groups restart", "group down", "no slots", "ssd recovers", "ssd fails",
         "store needs checkpoint", "store catches up", "ssd full", "ssd damaged",
-        "region behind", "region catches up", "values missing", "findings",
+        "region behind", "region catches up", "values missing", "findings", "health",
         "leaf well", "leaf reconnects", "leaf offline", "leaf stale", "leaf stale, says its member", "leaves dropped", "leaf refuses"])
 def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
     check_firing(promtool, tmp_path, ALERTS, series, firing)

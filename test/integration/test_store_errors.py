@@ -107,6 +107,7 @@ def test_a_checkpoint_needs_to_be_given_up_only_once(tmp_path):
         shutil.rmtree(tmp_path / "checkpoint")
         c = start_empty(cluster)
         until(lambda: store_info(c).get("lacks_object"))
+        until(lambda: "stalled_restore" in str(c.execute_command("ANNEAL", "DOCTOR")))
         assert store_info(c)["last_error"].startswith("checkpoint/")
         c.config_set("restore-allow-loss", "yes")
         until(lambda: store_info(c)["checkpoints"])

@@ -30,6 +30,7 @@ def test_a_lone_voter_refuses_writes_until_it_can_write_its_snapshot():
             with pytest.raises(redis.ResponseError, match="MISCONF"):
                 refused()
         assert c.get("lock:a") == "held" and c.set("page", 1) and status(c)["decided_disk_failed"]
+        until(lambda: c.info("health")["health_failing_saves"] and c.info("health")["health_refused_writes"])
         obstacle.rmdir()
         assert retried(write, c, errors=["MISCONF"])
 
