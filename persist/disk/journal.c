@@ -360,7 +360,7 @@ enum status journal_start(struct journal *j, const char *name, bool lose) {
     if (!had || failed) j->synced_end = j->written_end;
     if (j->synced_end < j->written_end || j->direct_synced < j->direct_before)
         sync_written(j, old); /* other threads may have written to it after the last sync */
-    status = j->failed;
+    status = j->is_paused ? STATUS_OK : j->failed; /* another thread may have found the disk full meanwhile */
     unlock(j);
     if (had) j->disk.close(j->disk.self, old);
     return status;

@@ -293,6 +293,8 @@ static void begin_log(struct recovering *r) {
         keeper_remove_files(k, &r->empty);
     } else if (status == STATUS_ERR_FULL) {
         wal_set_failure(k, status);
+        if (k->config.disk.remove(k->config.disk.self, KEEPER_CHECKPOINT_TMP) != STATUS_OK) {
+        } /* an unfinished checkpoint may be what fills the disk */
     } else {
         buf_printf(r->error, "cannot begin a log: %s", status_text(status));
         r->status = status;

@@ -64,6 +64,14 @@ def test_writes_resume_without_room_for_a_checkpoint(disk, restarts):
         assert c.info("persistence")["recovery_damaged"] == c.info("persistence")["recovery_gaps"] == 0
 
 
+def test_a_start_frees_the_room_of_an_unfinished_checkpoint(disk):
+    fill(disk)
+    (disk / "other").rename(disk / "anneal-checkpoint.tmp")
+    with Cluster(1, *LOG) as cluster:
+        c = restarted(cluster, "--dir", str(disk))
+        until(lambda: takes(c, "k"))
+
+
 def test_a_new_node_starts_on_a_full_disk(disk):
     fill(disk)
     with Cluster(1, *LOG) as cluster:
