@@ -196,6 +196,13 @@ def test_a_release_of_only_leaves_has_no_nodes(kube, render):
     assert {port["port"] for port in objects["NetworkPolicy"]["spec"]["ingress"][0]["ports"]} == {6380, 8443}
 
 
+def test_a_leaf_checks_its_clients_and_its_upstream_by_different_authorities(render):
+    values = {**EDGE, "leaves": {**EDGE["leaves"], "tls": True, "caSecret": "hub"}, "tls": {"secret": "s", "authClients": "yes"}}
+    options = options_of(render(values), "Deployment")
+    assert options["tls-ca-cert-file"] == "/etc/anneal/tls/ca.crt"
+    assert options["tls-client-ca-cert-file"] == "/etc/anneal/upstream-ca/ca.crt"
+
+
 def test_a_pod_has_time_to_stop(render):
     objects = render({"shutdownTimeoutSeconds": 100, "drainSeconds": 7})
     assert options_of(objects)["shutdown-timeout"] == "100"
