@@ -225,11 +225,12 @@ static void pause_filling(void *filling) {
     lock_to_merge(f->sink, f->shard);
 }
 
-/* An image also gives ghosts their values, although their writes are no news. The shard is locked. */
-static void announce_image(const struct replay_sink *s, const struct wire_reader *reader, uint32_t index) {
+/* An image or a delta also gives ghosts their values, although their writes are no news. The shard is locked. */
+static void announce_refills(const struct replay_sink *s, const struct wire_reader *reader, uint32_t index, bool image) {
     struct vclock upto = {0};
     if (!s->to.values || !s->to.values->has_read || !shard_evicted_count(s->to.shards[index])) return;
-    shard_peek_image(s->to.shards[index], *reader, &upto);
+    if (image) shard_peek_image(s->to.shards[index], *reader, &upto);
+    else shard_peek_delta(s->to.shards[index], *reader, &upto);
     s->to.values->has_read(s->to.values->self, index, &(struct vclock){0}, &upto);
     vclock_fini(&upto);
 }
@@ -238,7 +239,7 @@ static enum status fill(const struct replay_sink *s, struct wire_reader *reader,
     struct shard *shard = s->to.shards[index];
     if (!s->only_fills[index]) return image ? STATUS_OK : shard_skip_delta(shard, reader);
     lock_to_merge(s, shard);
-    if (image) announce_image(s, reader, index);
+    announce_refills(s, reader, index, image);
     enum status status = image ? shard_refill_from_image(shard, reader, pause_filling, &(struct filling){s, shard})
                                : shard_refill_from_delta(shard, reader, s->bases);
     shard_unlock(shard);
@@ -255,7 +256,7 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
     struct vclock before = {0};
     lock_to_merge(s, shard);
     if (s->changed || s->changing) vclock_copy(&before, shard_applied(shard));
-    if (image) announce_image(s, reader, (uint32_t)(number - 1));
+    announce_refills(s, reader, (uint32_t)(number - 1), image);
     enum status status = image ? shard_read_last_piece(shard, reader, &NOTHING, gathered, s->now_ms)
                          : s->is_causal ? shard_offer_delta(shard, reader, s->now_ms)
                                : shard_read_delta_of_series(shard, reader, s->bases, s->now_ms);

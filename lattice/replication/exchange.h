@@ -115,6 +115,8 @@ enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, c
 
 /* Gives `out`, which is empty, the writes that the image at `reader` has applied: none if it is malformed. */
 void shard_peek_image(const struct shard *shard, struct wire_reader reader, struct vclock *out);
+/* The same for a delta, but only if the shard has applied all of it. */
+void shard_peek_delta(const struct shard *shard, struct wire_reader reader, struct vclock *out);
 /* These read a delta or an image only for the values of ghosts. The delta may be this node's own. */
 enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases) MUST_CHECK;
 /* `pause` is called between keys now and then. It may unlock the shard meanwhile, to make room. */

@@ -92,6 +92,26 @@ def test_a_full_node_restarts_from_its_disk_beside_a_newer_checkpoint(tmp_path, 
         assert_has_pages(small)
 
 
+def test_a_full_node_restarts_from_its_disk_beside_segments_that_it_has_applied(tmp_path):
+    """A patched string makes it read the whole series, which has the values of its ghosts."""
+    with Cluster(2, *OPTIONS, *on_directory(tmp_path / "store"), own={0: CACHE + LOG}) as cluster:
+        small, large = connect(cluster, 0), connect(cluster, 1)
+        connected([small, large])
+        large.set("text", page(0))
+        large.append("text", "more")
+        write_pages(large, range(PAGES // 2))
+        agree([small, large])
+        small.save()
+        cluster.nodes[0].kill()
+        large.append("text", "news")
+        flushed(large)
+        cluster.start(0)
+        small = connect(cluster, 0)
+        assert_within_bound(small)
+        assert small.set("probe", 1) and small.wait(1, 60000) == 1
+        assert_has_pages(small, range(PAGES // 2))
+
+
 @pytest.mark.parametrize("away", ["member", "store"])
 def test_resets_keep_to_their_budget_beside_a_store(aws, away):
     with Cluster(2, *OPTIONS, *CACHE, *on_bucket(aws)) as cluster:
