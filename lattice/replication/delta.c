@@ -459,7 +459,6 @@ enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *rea
 void shard_peek_delta(const struct shard *shard, struct wire_reader reader, struct vclock *out) {
     struct delta d = {0};
     if (delta_read_head(&reader, &d) && d.hi <= vclock_get(&shard->context.applied, d.origin)) vclock_raise(out, d.origin, d.hi);
-    parsed_fini(&d.parsed);
 }
 
 bool delta_skip(const struct shard *shard, struct wire_reader *r) {

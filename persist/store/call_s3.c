@@ -23,13 +23,13 @@
  * when a kept connection turns out to be dead. http.sends counts them.
  *
  * A CREATE is always sent in one piece, because radosgw ignores conditions on uploads in parts. */
-#define _GNU_SOURCE /* memmem */
 #include "persist/store/call_s3.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "core/log.h"
+#include "core/text.h"
 #include "persist/store/s3_redirect.h"
 #include "persist/store/sign.h"
 
@@ -281,8 +281,6 @@ static void explain_skew(struct s3_client *s, struct call *c, struct buf *out) {
 
 #define CHECK_PROXY "the answer is not from an object store; check object-store-endpoint and any proxy"
 
-static bool has_text(struct bytes body, const char *text) { return body.len && memmem(body.data, body.len, text, strlen(text)); }
-
 /* True if a success cannot be the store's. Proxies answer 200 with a page for logins or maintenance, or with nothing if no route matches. */
 static bool is_false_success(const struct s3_client *s, struct call *c) {
     struct bytes text = buf_bytes(&c->http.text), type = bytes_str(http_header(&c->http, "Content-Type"));
@@ -291,13 +289,13 @@ static bool is_false_success(const struct s3_client *s, struct call *c) {
     if (status / 100 != 2) return false;
     switch (c->kind) {
     case S3_PUT:
-    case S3_CREATE: return lacks_etag || (text.len && (!has_etag || has_text(type, "html")));
-    case S3_HEAD: return has_text(type, "html") || (!has_etag && status != 206);
+    case S3_CREATE: return lacks_etag || (text.len && (!has_etag || text_has(type, "html")));
+    case S3_HEAD: return text_has(type, "html") || (!has_etag && status != 206);
     case S3_GET:
-        if (has_text(type, "html") || (lacks_etag && http_length(&c->http) == 0)) return true;
-        return !has_etag && (has_text(type, "text/") || has_text(type, "json"));
-    case S3_LIST: return !has_text(text, "ListBucketResult");
-    case S3_COMPLETE: return text.len ? !has_text(text, "CompleteMultipartUpload") && !s3_is_error(text) : lacks_etag;
+        if (text_has(type, "html") || (lacks_etag && http_length(&c->http) == 0)) return true;
+        return !has_etag && (text_has(type, "text/") || text_has(type, "json"));
+    case S3_LIST: return !text_has(text, "ListBucketResult");
+    case S3_COMPLETE: return text.len ? !text_has(text, "CompleteMultipartUpload") && !s3_is_error(text) : lacks_etag;
     default: return false;
     }
 }
