@@ -546,10 +546,11 @@ void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash) {
         shard_evict_key(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
 }
 
+/* coming_us stays: a thread whose own try has just failed reads it next, and would delete keys. */
 static enum room_spill spill_is_done(struct room *room) {
     if (atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) {
         atomic_store(&room->spill.short_us, 0);
-        atomic_store(&room->spill.coming_us, 0);
+        atomic_store(&room->spill.again_us, 0);
         oom_end(&room->oom);
     }
     return ROOM_SPILL_DONE;
