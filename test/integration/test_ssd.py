@@ -1,4 +1,5 @@
 """Values on an SSD: the promises of net/docs/ssd.md, as a user would check them."""
+import concurrent.futures
 import contextlib
 import glob
 import itertools
@@ -254,6 +255,22 @@ def test_full_files_drop_the_oldest_keys_that_were_not_read(tmp_path):
         assert kept[0] == 0 and kept[-1] == 250 and sum(kept) * VALUE >= 0.7 * FILES, str(kept)
         assert number(a, "ssd_evicted_keys") > 0 and number(a, "ssd_written_bytes") <= 3 * number(a, "ssd_moved_bytes")
         until(lambda: a.dbsize() == len(a.keys()))
+
+
+def test_concurrent_writers_lose_no_key_while_the_files_have_room(tmp_path):
+    with nodes(ssd(tmp_path, 256 * MB), options=["--maxmemory-policy", "allkeys-lru", "--threads", "4"]) as (cluster, a):
+        parts = [{f"{writer}:{n}": bytes(8 * VALUE) for n in range(300)} for writer in range(4)]
+        with concurrent.futures.ThreadPoolExecutor(len(parts)) as pool:
+            written = sum(pool.map(lambda part: len(write(stores.connect(cluster, 0), part)), parts))
+        assert a.dbsize() == written
+
+
+def test_keys_that_cannot_move_do_not_empty_the_files(tmp_path):
+    with nodes(ssd(tmp_path), options=["--maxmemory-policy", "allkeys-lru"]) as (_, a):
+        values = write(a, pages(SOME))
+        cool(a)
+        ask(a, (["HSETEX", key, "EX", 100000, "FIELDS", 1, "field", value] for key, value in pages(SOME, "stays").items()))
+        assert number(a, "evicted_keys") > 0 and a.exists(*values) == len(values)
 
 
 @pytest.mark.long
