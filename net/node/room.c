@@ -122,6 +122,14 @@ bool room_evicts(const struct node *node) { return atomic_load(&node->room.most)
 /* The largest nodes then delete large keys like small ones. No node would be sure to have their values, and a checkpoint in the store needs these. */
 static bool keeps_all_values(const struct node *node) { return node->tier || node->archive; }
 
+#define FOLLOWED_FILLS_UP (1U << 31)
+
+/* It ends lower than it begins, since each beginning ages the keys. */
+static bool fills_up(const struct node *node) {
+    unsigned eighths = atomic_load_explicit(&node->room.followed, memory_order_relaxed) & FOLLOWED_FILLS_UP ? 3 : 4;
+    return node_mem_about(node) > atomic_load(&node->room.most) / 8 * eighths;
+}
+
 /* Uses are shared where some node deletes keys: where all evict, and while the larger nodes are away. */
 void room_watch_use(struct node *node, uint32_t index) {
     struct shard *shard = node->shards[index];
@@ -129,12 +137,11 @@ void room_watch_use(struct node *node, uint32_t index) {
     unsigned traits = gossip_company_traits(node->gossip);
     enum company company = gossip_company(node->gossip);
     bool tells = (traits & (COMPANY_ALL_EVICT | COMPANY_UNMET) || company == COMPANY_CUT_OFF) && traits & COMPANY_PEERS && gossip_level(node->gossip) > LEVEL_FIRST;
-    bool fills_up = node_mem_about(node) > atomic_load(&node->room.most) / 2;
     bool hears = company != COMPANY_ALONE && (company != COMPANY_HEARD || traits & COMPANY_UNMET); /* a new member may be no larger */
     /* Hash tags may put most keys into one shard, which a random choice seldom finds. */
     if (shard_resident_count(shard) > 2 * shard_resident_count(node->shards[atomic_load(&node->room.coldest)])) atomic_store(&node->room.coldest, index);
     shard_watch_use(shard, watches_use(node));
-    shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up, .hears = hears,
+    shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up(node), .hears = hears,
                                              .of_large = company == COMPANY_CUT_OFF || keeps_all_values(node)});
 }
 
@@ -699,12 +706,12 @@ bool room_warns(struct node *node) {
     return true;
 }
 
-/* A peer tells its counts only once, and may do so with its next frame. */
+/* A peer tells its counts only once, and may do so with its next frame. A small node may fill up before the next tick. */
 static void follow_company(struct node *node) {
     enum company company = gossip_company(node->gossip);
-    unsigned traits = gossip_company_traits(node->gossip), both = traits << 8 | company;
-    if (atomic_load_explicit(&node->room.followed, memory_order_relaxed) != both) {
-        atomic_store(&node->room.followed, both);
+    unsigned traits = gossip_company_traits(node->gossip), state = (fills_up(node) ? FOLLOWED_FILLS_UP : 0) | traits << 8 | company;
+    if (atomic_load_explicit(&node->room.followed, memory_order_relaxed) != state) {
+        atomic_store(&node->room.followed, state);
         watch_use_now(node);
     }
     if (traits & COMPANY_UNMET || (company != COMPANY_LARGEST && company != COMPANY_CUT_OFF))

@@ -53,7 +53,7 @@ struct room {
     struct oom oom;
     struct oversized oversized;
     _Atomic int64_t heard_us; /* until then, peers may not have told which keys they use */
-    _Atomic unsigned followed; /* the company and its traits that the shards were told of */
+    _Atomic unsigned followed; /* what the shards were told: the company, its traits, and whether memory fills up */
     struct {
         _Atomic int64_t again_us;           /* as above */
         _Atomic int64_t short_us, tried_us; /* since when too little could be spilled, and when last */

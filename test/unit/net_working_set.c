@@ -10,6 +10,7 @@ enum { LOGINS = 20, PAGES = 5, LARGE = 1100, SMALL = 600 }; /* among equal peers
 static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];
 
 static struct home *frozen; /* NULL, or c */
+static bool skips_ticks;
 
 static void step(void) {
     static unsigned steps;
@@ -20,7 +21,7 @@ static void step(void) {
             step_home(h);
             room_follow(h->node);
             node_flush(h->node);
-            if (pass && steps % 5 == 0) node_expire(h->node, 0, 1);
+            if (pass && steps % 5 == 0 && !skips_ticks) node_expire(h->node, 0, 1);
         }
 }
 
@@ -34,6 +35,7 @@ static void open_all(uint32_t shards, const char *first, const char *second, con
 static int close_all(void **state) {
     (void)state;
     frozen = NULL;
+    skips_ticks = false;
     for (struct home *h = a; h <= c && h->node; h++) close_home(h);
     return 0;
 }
@@ -100,6 +102,13 @@ TEST(sessions_that_only_an_equal_peer_reads_stay) {
         assert_int_equal(visit(b, "s", bytes, regulars_on_c), 0);
         close_all(NULL);
     }
+}
+
+TEST(sessions_that_a_peer_reads_stay_on_nodes_that_fill_up_between_two_ticks) {
+    open_all(4, FULL("volatile-lru"), FULL("volatile-lru"), FULL("volatile-lru"));
+    store_regulars(SMALL);
+    skips_ticks = true;
+    assert_int_equal(visit(a, "s", SMALL, regulars_on_c), 0);
 }
 
 static void write_on_larger_node(void) {
@@ -250,6 +259,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(no_user_is_logged_out_during_a_visit),
         CASE(sessions_that_only_an_equal_peer_reads_stay),
+        CASE(sessions_that_a_peer_reads_stay_on_nodes_that_fill_up_between_two_ticks),
         CASE(active_sessions_stay_in_memory_before_a_larger_node),
         CASE(logins_just_before_a_partition_is_noticed_stay_on_small_peers),
         CASE(a_change_of_the_rule_skips_only_keys_that_all_members_lack),
