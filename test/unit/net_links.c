@@ -563,13 +563,18 @@ TEST(queues_for_a_peer_that_does_not_read_keep_their_limits_in_bytes) {
     for (int i = 0; i < 6; i++) assert_int_equal(peers_send(peers, 1 + i / 4, bytes_of(frame, sizeof frame)), i == 3 || i == 5 ? STATUS_ERR_BUSY : STATUS_OK);
     for (frame[0] = 0; frame[0] < 250; frame[0]++) assert_int_equal(peers_broadcast(peers, bytes_of(frame, sizeof frame)), STATUS_OK);
     UNTIL(stats().pauses);
+    /* The socket may still be taking frames from the queue, and only a broadcast counts that queue. */
+    for (int i = 0; i < 100 && queues.bytes[QUEUE_BROADCASTS] < 6 << 20; i++)
+        assert_int_equal(peers_broadcast(peers, bytes_of(frame, sizeof frame)), STATUS_OK);
     assert_int_equal(queues.bytes[QUEUE_LINKS], 1 << 20);
     assert_int_equal(queues.bytes[QUEUE_BROADCASTS], 6 << 20);
     assert_int_equal(queues.bytes[QUEUE_RECEIVED], 3 << 19);
+    frame[0] = 255;
+    assert_int_equal(peers_broadcast(peers, bytes_of(frame, sizeof frame)), STATUS_OK);
     for (bool is_last = false; !is_last;) {
         struct peer_event e;
         while (!peers_next(peers, &e)) await_file(peers_fd(peers), POLLIN);
-        is_last = e.kind == PEER_FRAME && e.bytes.data[0] == 249;
+        is_last = e.kind == PEER_FRAME && e.bytes.data[0] == 255;
         peers_release(&e);
     }
     assert_in_range(stats().frames_received, 24, 200);
