@@ -15,6 +15,7 @@ int command_line_usage(int code) {
     printf("anneal-sim: a cluster of the shipped code in a simulated world\n\n"
            "  --seed N     first seed (1)\n"
            "  --seeds N    how many (1)\n"
+           "  --memory MB  fail a seed that takes more memory (1500 with --ops 1000, more for larger runs)\n"
            "  --shrink     search for the smallest settings with which the first seed still fails\n"
            "  --stop       stop after the first seed that fails\n"
            "  --speed      measure client operations a second: 20 seeds with three nodes, with faults and without disks\n"
@@ -50,13 +51,14 @@ static bool read_number(const char *text, int64_t least, int64_t most, int64_t *
     return *text && !*end && *out >= least && *out <= most;
 }
 
-enum { OPT_SEED = 1000, OPT_SEEDS, OPT_SHRINK, OPT_STOP, OPT_SPEED, OPT_WATCH, OPT_SHOW, OPT_TALLY, OPT_DRAWS, OPT_PROGRESS, OPT_VERBOSE, OPT_HELP };
+enum { OPT_SEED = 1000, OPT_SEEDS, OPT_MEMORY, OPT_SHRINK, OPT_STOP, OPT_SPEED, OPT_WATCH, OPT_SHOW, OPT_TALLY, OPT_DRAWS, OPT_PROGRESS, OPT_VERBOSE, OPT_HELP };
 
 static bool take_option(struct command_line *line, int c, const char *text) {
     int64_t number = 0;
     switch (c) {
     case OPT_SEED: line->seed = strtoull(text, NULL, 10); return true;
     case OPT_SEEDS: line->seeds = strtoull(text, NULL, 10); return line->seeds > 0;
+    case OPT_MEMORY: return read_number(text, 1, INT32_MAX, &line->memory_mb);
     case OPT_SHRINK: return line->shrink = true;
     case OPT_STOP: return line->stop = true;
     case OPT_SPEED: set_speed(line); return line->speed = true;
@@ -82,7 +84,7 @@ bool command_line_read(int argc, char **argv, struct command_line *line, bool *h
     static const struct option fixed[] = {
         {"seed", 1, 0, OPT_SEED}, {"seeds", 1, 0, OPT_SEEDS}, {"shrink", 0, 0, OPT_SHRINK}, {"stop", 0, 0, OPT_STOP},
         {"speed", 0, 0, OPT_SPEED}, {"watch", 1, 0, OPT_WATCH}, {"show", 0, 0, OPT_SHOW}, {"progress", 0, 0, OPT_PROGRESS},
-        {"tally", 0, 0, OPT_TALLY}, {"draws", 0, 0, OPT_DRAWS}, {"verbose", 0, 0, OPT_VERBOSE}, {"help", 0, 0, OPT_HELP}};
+        {"tally", 0, 0, OPT_TALLY}, {"draws", 0, 0, OPT_DRAWS}, {"verbose", 0, 0, OPT_VERBOSE}, {"memory", 1, 0, OPT_MEMORY}, {"help", 0, 0, OPT_HELP}};
     enum { FIXED = sizeof fixed / sizeof *fixed };
     struct option options[OPTIONS_MAX] = {{0}};
     assert(FIXED + swarm_count < (int)(sizeof options / sizeof *options)); /* an empty one is the end */

@@ -6,6 +6,7 @@
 
 struct command_line {
     uint64_t seed, seeds;
+    int64_t memory_mb; /* 0: the limit follows from the size of the run */
     struct swarm given;
     bool verbose, shrink, speed, stop, progress, show, tally, draws;
     const char *watch;

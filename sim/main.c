@@ -5,10 +5,12 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "core/minmax.h"
 #include "sim/command_line.h"
 #include "sim/far/far.h"
 #include "sim/groups/groups.h"
@@ -21,9 +23,11 @@
 #include "sim/judges/stopping.h"
 #include "sim/leaves/leaves.h"
 
-/* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
+/* A seed may take SEED_SECONDS of processor time and SEED_MB of memory, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240
+#define SEED_MB 1000
 #define SEED_OPS 2000
+#define MEMORY_CHECK_US 10000
 #define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, one with groups and SSDs, one with pages, and two with leaves */
 #define SSD_BYTES 200000
 
@@ -155,6 +159,7 @@ static struct {
     uint64_t seed;
     const struct swarm *given;
     const struct swarm *tallied; /* NULL without --tally, and between runs */
+    volatile int64_t memory_mb;  /* never falls, since the peak is that of the whole process */
 } now_running;
 
 static void begin_run(const struct command_line *line, uint64_t seed, struct swarm *swarm) {
@@ -182,6 +187,8 @@ static void on_crash(int number) {
     signal(SIGALRM, SIG_DFL);
     alarm(5);
     if (number == SIGPROF) printf("seed %llu: stopped, since it has used up its processor time\n", (unsigned long long)now_running.seed);
+    else if (number == SIGVTALRM)
+        printf("seed %llu: stopped, since it takes over %lld MB of memory\n", (unsigned long long)now_running.seed, (long long)now_running.memory_mb);
     else printf("seed %llu: signal %d\n", (unsigned long long)now_running.seed, number);
     print_tally();
     command_line_replay(now_running.seed, now_running.given);
@@ -193,11 +200,24 @@ static void catch_crashes(void) {
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) signal(numbers[i], on_crash);
 }
 
+/* An rlimit would not do, since sanitizers reserve terabytes. */
+static void check_memory(int number) {
+    struct rusage usage;
+    if (getrusage(RUSAGE_SELF, &usage) == 0 && usage.ru_maxrss / 1024 > now_running.memory_mb) on_crash(number);
+}
+
+static void limit_memory(int64_t mb) {
+    now_running.memory_mb = max_i64(now_running.memory_mb, mb);
+    sigaction(SIGVTALRM, &(struct sigaction){.sa_handler = check_memory, .sa_flags = SA_RESTART}, NULL);
+    setitimer(ITIMER_VIRTUAL, &(struct itimerval){.it_value.tv_usec = MEMORY_CHECK_US, .it_interval.tv_usec = MEMORY_CHECK_US}, NULL);
+}
+
 /* SIGPROF ends a seed that would run for ever. The limit is in processor time, so that a busy machine does not matter. Ordinary seeds
  * need less than a twentieth of it, or less than a tenth in builds with sanitizers. */
-static void limit_time(int64_t ops) {
+static void limit_run(const struct command_line *line, int64_t ops) {
     struct itimerval limit = {.it_value.tv_sec = SEED_SECONDS + SEED_SECONDS * ops / SEED_OPS};
     setitimer(ITIMER_PROF, &limit, NULL);
+    limit_memory(line->memory_mb ? line->memory_mb : SEED_MB + SEED_MB * ops / SEED_OPS);
 }
 
 static bool run_without_groups(const struct command_line *line, uint64_t seed, struct total *total) {
@@ -207,7 +227,7 @@ static bool run_without_groups(const struct command_line *line, uint64_t seed, s
     run->verbose = line->verbose;
     run->watch = line->watch;
     begin_run(line, seed, &run->swarm);
-    limit_time(run->swarm.ops);
+    limit_run(line, run->swarm.ops);
     run_seed(run);
     print_tally();
     bool failed = run->failed;
@@ -228,7 +248,7 @@ static bool run_without_groups(const struct command_line *line, uint64_t seed, s
 static bool run_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
     struct swarm swarm;
     begin_run(line, seed, &swarm);
-    limit_time(swarm.ops + swarm.nodes * swarm.nodes / 4);
+    limit_run(line, swarm.ops + swarm.nodes * swarm.nodes / 4);
     struct group_result result = groups_run(seed, &swarm, line->verbose, line->watch);
     print_tally();
     total->failed += result.has_failed;
@@ -240,7 +260,7 @@ static bool run_with_groups(const struct command_line *line, uint64_t seed, stru
 static bool run_with_pages(const struct command_line *line, uint64_t seed, struct total *total) {
     struct swarm swarm;
     begin_run(line, seed, &swarm);
-    limit_time(0);
+    limit_run(line, 0);
     struct far_result result = far_run(seed, &swarm, line->verbose);
     print_tally();
     total->failed += result.has_failed;
@@ -252,7 +272,7 @@ static bool run_with_pages(const struct command_line *line, uint64_t seed, struc
 static bool run_with_leaves(const struct command_line *line, uint64_t seed, struct total *total) {
     struct swarm swarm;
     begin_run(line, seed, &swarm);
-    limit_time(swarm.ops + swarm.leaf_nodes);
+    limit_run(line, swarm.ops + swarm.leaf_nodes);
     struct edge_result result = edge_run(seed, &swarm, line->verbose);
     print_tally();
     total->failed += result.has_failed;

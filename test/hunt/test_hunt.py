@@ -37,6 +37,12 @@ def test_each_row_is_complete(page, table, cells):
     assert [row for row in tables.rows(page, table) if len(row) != cells or not all(row)] == []
 
 
+def test_a_seed_that_outgrows_its_memory_fails():
+    with pytest.raises(subprocess.CalledProcessError) as failure:
+        shell(f"{kinds.BUILD}/anneal-sim --seed 1 --ops 100000 --memory 1", cwd=tables.HERE.parents[1])
+    assert "takes over 1 MB of memory\nreplay: build/anneal-sim --seed 1 " in failure.value.stdout
+
+
 @pytest.fixture
 def records(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
