@@ -1,9 +1,12 @@
 /* A node in the middle of a large merge, and the work that names no keys to the gate. */
+#include "gossip/replication/replication.h"
+#include "lattice/cache/reclaim.h"
 #include "lattice/key_history.h"
 #include "lattice/merging.h"
 #include "lattice/replication/state.h"
 #include "net/clients/waiters.h"
 #include "net/node/invalidations.h"
+#include "net/node/reclaim.h"
 #include "test/unit/net_talk.h"
 #include "test/unit/net_tell.h"
 
@@ -114,6 +117,17 @@ static void blocked_clients_can_be_woken(void **state) {
     assert_true(waiters_try_wake(p->host.waiters));
 }
 
+/* A full node tries after each step of gossip, so each answer would bring a new question to all peers. */
+static void a_reclaim_that_waits_for_the_merge_asks_for_no_digests(void **state) {
+    (void)state;
+    shard_lock(shard);
+    reclaim_later(shard, ref_of("{t}k-old").hash, LEAVES_EXPIRED);
+    shard_unlock(shard);
+    assert_false(node_reclaim(p->node, true));
+    assert_false(node_reclaim(p->node, false));
+    assert_false(p->node->gossip->replication->digests.ask_acks);
+}
+
 #define MERGING(test) cmocka_unit_test_setup_teardown(test, begin, end)
 
 int main(void) {
@@ -124,6 +138,7 @@ int main(void) {
         MERGING(the_history_of_a_merged_key_has_its_removal),
         MERGING(a_logout_from_another_region_does_not_wait),
         MERGING(blocked_clients_can_be_woken),
+        MERGING(a_reclaim_that_waits_for_the_merge_asks_for_no_digests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
