@@ -558,12 +558,16 @@ static bool has_rivals(const struct shard *shard, uint64_t key_hash, const struc
     return values > 1;
 }
 
-/* An expiry that came apart from an evicted string may belong to a value that this one has replaced. */
+static bool has_expiry_of_others(const struct shard *shard, uint64_t key_hash, struct dot value) {
+    uint32_t origin;
+    return ghosts_expiry(shard, key_hash, &origin) != EXPIRY_NEVER && origin != dot_replica(value);
+}
+
+/* An expiry that came apart from an evicted string, or from another node, may belong to a value that this one has replaced. */
 static bool has_loose_expiry(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     struct ghost ghost;
-    if (!key || !key_has_expiry(key)) return false;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (ghost.field_hash == KIND_STRING && !ghost.timed) return true;
+        if (ghost.field_hash == KIND_STRING && !ghost.timed) return (key && key_has_expiry(key)) || has_expiry_of_others(shard, key_hash, ghost.dot);
     return false;
 }
 

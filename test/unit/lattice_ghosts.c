@@ -409,6 +409,26 @@ static void an_evicted_expiry_is_unsure_when_concurrent_values_are_back(void **s
     assert_non_null(shard_find(node[A], named("k"), END + 1));
 }
 
+static void an_evicted_string_does_not_end_by_the_evicted_expiry_of_another_value(void **state) {
+    (void)state;
+    begin();
+    set(A, "k", zeros(100));
+    push(A, B);
+    expire(A, "k", END);
+    push(A, C);
+    evict_everything(C);
+    assert_false(shard_expiry_is_unsure(node[C], named("k")));
+    now++;
+    set(B, "k", zeros(101));
+    push(A, B);
+    push(B, C);
+    evict_everything(C);
+    assert_int_equal(shard_evicted_count(node[C]), 2);
+    assert_non_null(shard_find(node[B], named("k"), END + 1));
+    assert_true(shard_may_be_evicted(node[C], 0, named("k").hash, END + 1));
+    assert_true(shard_expiry_is_unsure(node[C], named("k")));
+}
+
 /* The key has nothing but its expiry once the reset is forgotten. */
 static void an_evicted_key_with_a_deleted_counter_lives_until_its_end(void **state) {
     (void)state;
@@ -548,6 +568,7 @@ int main(void) {
         CASE(flushdb_is_one_write_if_all_ghosts_are_of_its_database),
         CASE(a_key_with_increments_keeps_them_and_its_expiry),
         CASE(an_evicted_expiry_is_unsure_when_concurrent_values_are_back),
+        CASE(an_evicted_string_does_not_end_by_the_evicted_expiry_of_another_value),
         CASE(an_evicted_key_with_a_deleted_counter_lives_until_its_end),
         CASE(large_collections_are_evicted_and_come_back_in_their_order),
         CASE(a_large_collection_that_must_stay_is_not_looked_at_again_at_once),
