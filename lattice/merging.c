@@ -219,6 +219,16 @@ static void list_internal(const struct shard *shard, struct buf *hashes) {
             buf_put(hashes, &(uint64_t){key_hash(shard, key)}, sizeof(uint64_t));
 }
 
+/* Earlier merges have left these keys to be repaired, which the next command does. */
+static void list_due_repairs(const struct shard *shard, struct buf *hashes) {
+    const struct shard_cache *cache = cache_of(shard);
+    const uint64_t *hash;
+    for (size_t i = 0; i < cache->doubts.count; i++) buf_put(hashes, &cache->doubts.items[i].key_hash, sizeof *hash);
+    for (struct sorted_at at = {0}; (hash = sorted_next(&replication_of(shard)->remainders.found, &at)); at.at++)
+        buf_put(hashes, hash, sizeof *hash);
+    if (cache->strays.len) buf_put_bytes(hashes, buf_bytes(&cache->strays));
+}
+
 /* Internal keys, such as revocations, bear on commands that do not name them. So they go first, with the keys that they make this node
  * repair. */
 static void merge_internal(struct merge *m) {
@@ -228,6 +238,7 @@ static void merge_internal(struct merge *m) {
     list_internal(gathered, &list);
     size_t sent = list.len / sizeof(uint64_t);
     list_internal(shard, &list);
+    list_due_repairs(shard, &list);
     const uint64_t *hashes = (void *)list.data;
     for (size_t i = 0; i < sent; i++) key_each(gathered, shard_key_by_hash(gathered, hashes[i]), gathered_comes, shard);
     for (size_t i = 0; i < list.len / sizeof *hashes; i++) merge_early(m, hashes[i], false);

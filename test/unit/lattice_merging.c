@@ -210,6 +210,24 @@ static void a_watch_breaks_before_its_key_has_its_turn(void **state) {
     merge_free(m);
 }
 
+/* A has yet to repair the key that C has made anew, when the answer with its TTL refresh comes. */
+static void a_repair_that_is_due_finds_its_key_merged(void **state) {
+    (void)state;
+    diverge(1);
+    sadd(A, "session", "old");
+    expire(A, "session", now + 10);
+    take_all(&cast, A, B);
+    expire(B, "session", now + 1000000);
+    now += 20;
+    sadd(C, "session", "new");
+    push(C, A);
+    struct merge *m = pull(true);
+    shard_remove_void(node[A], now, true);
+    shard_finish_merge(node[A]);
+    assert_int_equal(key_field_count(stored(A, "session"), KEY_SET), 2);
+    merge_free(m);
+}
+
 static void a_large_key_that_is_replaced_stays_listed(void **state) {
     (void)state;
     diverge(1);
@@ -232,6 +250,7 @@ int main(void) {
         CASE(a_flush_also_removes_keys_that_are_not_merged_yet),
         CASE(eviction_spares_keys_until_they_are_merged),
         CASE(a_watch_breaks_before_its_key_has_its_turn),
+        CASE(a_repair_that_is_due_finds_its_key_merged),
         CASE(a_large_key_that_is_replaced_stays_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
