@@ -446,16 +446,30 @@ void mend_lacks_less(struct shard *shard, uint64_t key_hash) {
         doubt(shard, key_hash)->lives_meet = true;
 }
 
-/* False if the key has a weak expiry that lasts as long. Also if this node has written a loser's expiry, which its next one would
- * replace: that value shows again if a DEL removes only the winner. The winner's node writes the weak one then. */
+/* False if the key has this expiry, or a weak one that lasts as long. Also if this node has written a loser's expiry, which its
+ * next one would replace: that value shows again if a DEL removes only the winner. The winner's node writes the weak one then. */
 static bool may_write_weak(const struct shard *shard, const struct key *key, int64_t at_ms) {
     struct view view;
     const struct element *expiry = key_expiry_element(key, &view);
     for (uint32_t i = 0; i < expiry->sibling_count; i++) {
         const struct sibling *one = &expiry->siblings[i];
         if (marks_of(one->clock) == MARK_WEAK ? expiry_time(one->data) >= at_ms : dot_replica(one->dot) == self_of(shard)) return false;
+        if (expiry_time(one->data) == at_ms && lifetime_would_count(shard, key, one)) return false;
     }
     return true;
+}
+
+/* True if another node has changed the string after a weak expiry had followed the lost one. Only that node knows which one it saw. */
+static bool is_left_to_writer(const struct shard *shard, const struct key *key, const struct doubt *one) {
+    struct view views[2];
+    const struct element *string = key_string_element(key, &views[0]), *expiry = key_expiry_element(key, &views[1]);
+    if (!one->lost_clock || string->sibling_count != 1 || dot_is_own(string->siblings->dot, shard)) return false;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
+        int64_t written_ms = clock_ms(expiry->siblings[i].clock);
+        bool is_between = clock_ms(one->lost_clock) < written_ms && written_ms < clock_ms(string->siblings->clock);
+        if (is_between && marks_of(expiry->siblings[i].clock) == MARK_WEAK) return true;
+    }
+    return false;
 }
 
 /* True if a node with a fast clock created the key. That write may be the oldest, whatever its timestamp. */
@@ -472,7 +486,8 @@ static bool restore_lost(struct shard *shard, struct key *key, const struct doub
     if (each_write(key, is_later, &survivor)) return false;
     if (is_of_old_life(key, one->lost_ms)) return false;
     bool covers = !lifetime_lacks_expiry(shard, key);
-    if (covers ? !was_covered(shard, key, one) : !may_write_weak(shard, key, one->lost_ms)) return false;
+    if (covers ? !was_covered(shard, key, one) : !may_write_weak(shard, key, one->lost_ms) || is_left_to_writer(shard, key, one))
+        return false;
     uint64_t clock = lifetime_weak_clock(shard, key, covers ? clock_ms(one->lost_clock) : now_ms, covers);
     key_restore_expiry(shard, key, one->lost_ms, clock, now_ms);
     return true;

@@ -308,6 +308,41 @@ static void an_expire_after_both_sets_counts(void) {
     lives_until(END);
 }
 
+/* D sees the last APPEND beside an expiry that its writer had already lost. */
+static void an_append_under_a_restored_expiry_gets_no_older_one(void) {
+    set_ex(A, "short", END);
+    meet();
+    set_ex(A, "long", LATER_END);
+    carry(A, C);
+    carry(A, D);
+    set_ex(C, "lasting", EXPIRY_NEVER);
+    now += 10;
+    append_to(B, 1);
+    push(B, C);
+    shard_remove_void(node[C], now, true);
+    carry(C, A);
+    carry(B, A);
+    now += 10;
+    append_to(A, 2);
+    push(A, D);
+    carry(C, D);
+    meet();
+    lives_until(END);
+}
+
+static void an_expiry_that_comes_after_concurrent_appends_is_not_written_again(void) {
+    set_ex(A, "v", END);
+    carry(A, B);
+    append_to(A, 1);
+    now++;
+    append_to(B, 2);
+    push(B, C);
+    carry(A, C);
+    assert_int_equal(shard_own(node[C]), 0);
+    meet();
+    lives_until(END);
+}
+
 /* Clients have seen that the key does not expire, and HDEL changes no key's expiry. */
 static void the_last_field_without_an_expiry_is_removed(void) {
     hset(A, "k", "old", "v");
@@ -620,6 +655,8 @@ int main(void) {
         STORY(a_loser_does_not_end_with_the_expiry_of_another_loser),
         STORY(a_loser_of_an_expired_key_is_no_base_for_a_new_counter),
         STORY(an_expire_after_both_sets_counts),
+        STORY(an_append_under_a_restored_expiry_gets_no_older_one),
+        STORY(an_expiry_that_comes_after_concurrent_appends_is_not_written_again),
         STORY(the_last_field_without_an_expiry_is_removed),
         STORY(a_key_that_was_prolonged_elsewhere_comes_back_whole),
         STORY(a_confirmation_covers_only_what_was_asked_for),
