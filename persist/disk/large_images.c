@@ -68,7 +68,8 @@ void large_images_step(struct keeper *k) {
         shard_unlock(shard);
         pthread_mutex_unlock(&k->pieces);
     }
-    enum status status = journal_write(k->log);
+    bool syncs = is_done && k->wal == WAL_ON && atomic_load(&k->sync) != SYNC_NO; /* the image has missed this second's sync */
+    enum status status = syncs ? journal_sync(k->log) : journal_write(k->log);
     if (status != STATUS_OK) (is_done ? wal_set_lost : wal_set_failure)(k, status); /* a last piece is of no use in the next log */
     if (is_done) next_shard(k);
 }

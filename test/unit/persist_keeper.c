@@ -1100,7 +1100,7 @@ enum { PULLED_KEYS = 20000 };
 static struct key_ref pulled_key(struct world *w, const int *number) { return shard_ref(w->shards[0], bytes_of(number, sizeof *number)); }
 
 /* Kills the node after so many steps, between which clients delete keys and the peer writes. True if the image was logged by then. */
-static bool log_large_image(int steps) {
+static bool log_large_image(int steps, bool loses_power) {
     struct world w, peer;
     struct replay_counts counts = {0};
     struct buf image = {0};
@@ -1124,9 +1124,14 @@ static bool log_large_image(int steps) {
     }
     bool is_logged = !keeper_lags(w.keeper, 0);
     uint64_t before = digest(&w);
-    restart(&w);
-    assert_int_equal(shard_key_count(w.shards[0]), is_logged ? PULLED_KEYS - 9 * steps : 0);
-    assert_int_equal(digest(&w) == before, is_logged);
+    if (loses_power) {
+        restart_machine(&w);
+        assert_in_range(shard_key_count(w.shards[0]), PULLED_KEYS - 10 * steps, PULLED_KEYS);
+    } else {
+        restart(&w);
+        assert_int_equal(shard_key_count(w.shards[0]), is_logged ? PULLED_KEYS - 9 * steps : 0);
+        assert_int_equal(digest(&w) == before, is_logged);
+    }
     buf_fini(&image);
     close_world(&w);
     close_world(&peer);
@@ -1135,8 +1140,13 @@ static bool log_large_image(int steps) {
 
 static void a_large_image_is_logged_in_steps_and_counts_only_as_a_whole(void **state) {
     (void)state;
-    assert_false(log_large_image(2));
-    assert_true(log_large_image(8));
+    assert_false(log_large_image(2, false));
+    assert_true(log_large_image(8, false));
+}
+
+static void a_large_image_is_synced_when_it_is_whole(void **state) {
+    (void)state;
+    assert_true(log_large_image(8, true));
 }
 
 static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void **state) {
@@ -1540,6 +1550,7 @@ int main(void) {
         cmocka_unit_test(writes_during_a_start_over_come_back),
         cmocka_unit_test(a_type_that_is_not_known_comes_back),
         cmocka_unit_test(a_large_image_is_logged_in_steps_and_counts_only_as_a_whole),
+        cmocka_unit_test(a_large_image_is_synced_when_it_is_whole),
         cmocka_unit_test(a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it),
         cmocka_unit_test(a_file_that_is_removed_while_the_directory_is_listed_is_left_out),
         cmocka_unit_test(a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_start),
