@@ -6,7 +6,9 @@
 
 #include <cmocka.h>
 
+#include "lattice/storage/state.h"
 #include "net/commands/engine/dependencies.h"
+#include "test/unit/net_talk.h"
 
 static const struct replica_id WRITER = {1, 1};
 
@@ -58,8 +60,30 @@ static void items_survive_many_processes_and_fail_if_cut(void **state) {
     buf_fini(&read);
 }
 
+static void read_after_a_retired_write(int64_t ahead_ms, const char *reply) {
+    struct key_ref ref;
+    uint32_t shard = node_locate(p->node, bytes_str("k"), &ref), replica;
+    struct named_dot dot = {{77, 1}, 1};
+    uint64_t clock = (uint64_t)(node_now(p->node).wall_ms + ahead_ms) << 16;
+    assert_int_equal(replicas_intern(p->node->replicas, dot.process, &replica), STATUS_OK);
+    vclock_raise(&p->node->shards[shard]->context.applied, replica, DOT_COUNTER_MAX);
+    struct dependencies *all = a.session->dependencies = dependencies_new(&(struct dependencies_config){0});
+    dependencies_add(all, &(struct dependency){DEPENDS_STRING, .shard = shard, .id = ref.hash, .clock = clock, .count = 1, .dots = &dot});
+    talk(&a, "GET k", reply);
+    a.session->dependencies = NULL;
+    dependencies_drop(all);
+}
+
+static void a_string_from_a_clock_far_ahead_hides_no_later_one(void **state) {
+    (void)state;
+    talk(&b, "SET k v", "+OK");
+    read_after_a_retired_write(1000, "nil");
+    read_after_a_retired_write(3600000, "v");
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(only_states_that_the_member_has_are_folded),
-                                       cmocka_unit_test(items_survive_many_processes_and_fail_if_cut)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_states_that_the_member_has_are_folded), cmocka_unit_test(items_survive_many_processes_and_fail_if_cut),
+        cmocka_unit_test_setup_teardown(a_string_from_a_clock_far_ahead_hides_no_later_one, begin_talk, end_talk)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -189,6 +189,8 @@ static enum finding compare_value(const struct look *l, enum arrival arrival) {
     if (may_return && l->use->flags & USE_DELETE) return IN_DOUBT;
     if (is_same) return compare_expiry(l, arrival);
     if (is_string(p) && here.clock > seen->clock) return CURRENT;
+    if (arrival == RETIRED && clock_ms(seen->clock) > l->call->now_ms + CLOCK_AHEAD_MS_MAX)
+        return CURRENT; /* later writes have earlier clocks */
     bool is_replaced = seen->kind == DEPENDS_STRING && here.digest && !here.has_increments && here.clock < seen->clock;
     if (is_replaced && (has_expired || arrival != AWAITED)) return OUTDATED;
     return has_expired && !ages_of(l).has_old ? CURRENT : may_be_older(arrival);
