@@ -589,7 +589,7 @@ $(BUILD)/test/unit/persist_crc32c: LDLIBS += -Wl,--wrap=pthread_once,--wrap=geta
 $(BUILD)/test/unit/net_vm: LDLIBS += -Wl,--wrap=memcmp
 $(BUILD)/test/unit/lattice_held_work: LDLIBS += -Wl,--wrap=evicted_due,--wrap=ghosts_next
 
-SIM_WRAPPED := gossip_fetch node_fetch_optional drops_sift resets_join resets_to_tell shard_take_step shard_end_lost shard_end_lost_items shard_write_held records_add records_add_bare shard_reset shard_evict shard_cull_record spill_cull_any shard_expire_early
+SIM_WRAPPED := mend_lifetimes gossip_fetch node_fetch_optional drops_sift resets_join resets_to_tell shard_take_step shard_end_lost shard_end_lost_items shard_write_held records_add records_add_bare shard_reset shard_evict shard_cull_record spill_cull_any shard_expire_early
 $(BUILD)/anneal-sim $(SIM_TESTS): LDLIBS += $(addprefix -Wl$(comma)--wrap=,$(SIM_WRAPPED))
 $(BUILD)/anneal-sim: $(call obj,$(SIM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/mem.h"
+#include "lattice/storage/lifetime.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/resets.h"
 #include "sim/judges/retired.h"
@@ -517,6 +518,13 @@ void limits_end(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.rooms || r->swarm.caps); i++) client_limit(r, i, 0);
 }
 
+/* When a node's time is set back, its next tick shows the expired keys again, except those that are about to expire. */
+static void pass_steps_back(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) client_expires(r, i);
+    world_run(r->world, world_now_us(r->world) + INT64_C(1000) * STEP_BACK_MS);
+    settle(r);
+}
+
 void check_settled(struct run *r) {
     uint32_t nodes = world_node_count(r->world);
     editions_finish(r);
@@ -527,6 +535,7 @@ void check_settled(struct run *r) {
     for (uint32_t i = 0; i < nodes; i++)
         if (world_node(r->world, i)) client_expires(r, i);
     settle(r);
+    if (!r->failed && (r->swarm.skew_ms || r->swarm.jumps || r->swarm.drift || r->swarm.lives)) pass_steps_back(r);
     for (int times = 0; times < 2 && r->swarm.revokes && !r->failed; times++) { /* what is void is removed by each node that has it */
         for (uint32_t i = 0; i < nodes; i++) client_expires(r, i);
         settle(r);

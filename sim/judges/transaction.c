@@ -11,6 +11,7 @@
  * must run if the shard has not changed. */
 #include <stdio.h>
 
+#include "lattice/merging.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
@@ -89,8 +90,13 @@ static bool read_now(struct run *r, uint32_t index, const struct triple *t, char
     return read_triple(r, index, client_ask(r, index, 1, (const char *[]){"EXEC"}), t, shown);
 }
 
-/* A hash of the triple's shard, without the writes that were removed again. */
+/* A hash of the triple's shard, without the writes that were removed again. A merge in slices may have yet to reach the triple. */
 static uint64_t content_of(const struct node *node, const struct triple *t) {
+    const char *names[] = {t->string, t->hash, t->sorted};
+    struct shard *shard = node->shards[node_shard_of(node, bytes_str(t->string))];
+    shard_lock(shard);
+    for (size_t i = 0; i < 3; i++) shard_merge_key(shard, journal_key(node, 0, names[i]));
+    shard_unlock(shard);
     return gossip_digest(node->gossip, node_shard_of(node, bytes_str(t->string)));
 }
 
