@@ -124,7 +124,8 @@ static void pulls_expire(struct gossip *g) {
         if (m && m->up && (v->pull.sums || is_awaited(g, m, &v->pull))) continue;
         if (m && m->up) raise_pull_timeout(g, m, v->pull.asked_us);
         g->stats.pulls_failed++;
-        if (m && m->up && v->pull.received && v->pull.repeats++ < REPEATS_MAX)
+        bool may_be_scanning = m && v->pull.scan_ms && member_has_link(g, m); /* a new token would restart its scan */
+        if (m && m->up && (v->pull.received || may_be_scanning) && v->pull.repeats++ < REPEATS_MAX)
             pull_send(g, s, m);
         else
             pull_end(g, v);

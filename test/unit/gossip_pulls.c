@@ -458,6 +458,16 @@ STORY(a_piece_is_asked_for_again_eight_times) {
     sends('a', answer_of('a', 1)); /* the node ends with a piece in its hands */
 }
 
+/* A peer that several nodes ask may need longer than any timeout, and would begin anew for each new pull. */
+STORY(a_comparison_of_a_large_shard_is_asked_for_again_with_its_token) {
+    begin_long_pull();
+    g->replication->shards[1].pull.scan_ms = 100;
+    uint64_t token = t.pulled[1].token;
+    pass(1000);
+    expect("1000 a: pull 1[]");
+    assert_int_equal(t.pulled[1].token, token);
+}
+
 STORY(a_damaged_answer_makes_the_node_begin_again) {
     config.applied.changed = on_changed;
     begin_long_pull();
@@ -700,6 +710,7 @@ int main(void) {
         cmocka_unit_test(each_piece_is_asked_for_once_and_used_once),
         cmocka_unit_test(pieces_count_as_a_queue_until_the_last_one),
         cmocka_unit_test(a_piece_is_asked_for_again_eight_times),
+        cmocka_unit_test(a_comparison_of_a_large_shard_is_asked_for_again_with_its_token),
         cmocka_unit_test(a_damaged_answer_makes_the_node_begin_again),
         cmocka_unit_test(a_shard_is_pulled_again_after_a_slow_script),
         cmocka_unit_test(a_peer_with_increments_whose_reset_is_forgotten_is_told_to_start_over),
