@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "gossip/replication/replication.h"
 #include "lattice/cache/receipts.h"
 #include "sim/groups/trial.h"
 #include "sim/world/world_state.h"
@@ -117,6 +118,34 @@ static void a_node_that_has_stood_still_writes_by_the_new_map(void **state) {
     says(1, "+OK", "SET " KEY " v");
     trial_run(t, SECOND_US);
     says(2, ":1", "EXISTS " KEY);
+}
+
+/* n0 takes over as the coordinator before it has the receipts of the last attempt. */
+static void a_member_that_returns_and_resumes_a_move_keeps_its_writes(void **state) {
+    (void)state;
+    open_groups(2, false);
+    unsigned tag = 0;
+    char key[16];
+    do snprintf(key, sizeof key, "%u", tag++);
+    while (slot_of(bytes_str(key)) >= SLOTS / 2 || node_shard_of(world_node(t->world, 0), bytes_str(key)));
+    says(0, "+OK", "SET %s 1", key);
+    calm_await(t, "a write");
+    world_isolate(t->world, 0);
+    world_gives_up(t->world, 0);
+    says(0, "+OK", "SET %s 22", key);
+    trial_run(t, 3 * SECOND_US);
+    says(1, "+OK", "ANNEAL FORGET 0000000000000001");
+    says(1, ":8192", "ANNEAL DRAIN g0 LIMIT 1");
+    trial_run(t, SECOND_US);
+    world_heal(t->world);
+    for (uint32_t i = 0; i < 2; i++) world_node(t->world, i)->gossip->replication->pulls.running += UINT16_MAX; /* so that no pull begins */
+    trial_run(t, SECOND_US / 2);
+    says(1, ":", "ANNEAL DRAIN g0 LIMIT 1mb");
+    trial_run(t, 2 * SECOND_US);
+    for (uint32_t i = 0; i < 2; i++) world_node(t->world, i)->gossip->replication->pulls.running -= UINT16_MAX;
+    calm_await(t, "the return");
+    trial_run(t, SECOND_US);
+    says(2, ":2", "STRLEN %s", key);
 }
 
 static void a_node_that_has_stood_still_serves_in_a_partition(void **state) {
@@ -534,6 +563,7 @@ int main(void) {
         cmocka_unit_test_teardown(one_node_of_each_group_starts_without_the_others, close_groups),
         cmocka_unit_test_teardown(a_lone_node_serves_once_its_peers_are_forgotten, close_groups),
         cmocka_unit_test_teardown(a_node_that_has_stood_still_writes_by_the_new_map, close_groups),
+        cmocka_unit_test_teardown(a_member_that_returns_and_resumes_a_move_keeps_its_writes, close_groups),
         cmocka_unit_test_teardown(a_node_that_has_stood_still_serves_in_a_partition, close_groups),
         cmocka_unit_test_teardown(keys_that_have_moved_without_a_node_are_deleted_there, close_groups),
         cmocka_unit_test_teardown(late_writes_of_a_forgotten_node_follow_their_slots, close_groups),

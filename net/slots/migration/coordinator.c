@@ -163,8 +163,8 @@ static void start_move(struct migrator *m) {
     request_map(m, MOVE_TELL, 0);
     c->sends_expect = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
     request_expect(m);
-    request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0});        /* finds a failing disk or store before writes are frozen */
-    if (c->move.course == COURSE_RETURN) request_await(m, c->self); /* for sweep_last_attempt */
+    request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0}); /* finds a failing disk or store before writes are frozen */
+    if (c->move.done || c->move.course == COURSE_RETURN) request_await(m, c->self); /* sweep_last_attempt needs the receipts */
     enter(m, TELLING);
 }
 
