@@ -64,6 +64,7 @@ struct key_version {
     int64_t ttl_us;                                             /* it takes effect so long after its command */
     int64_t sent_us, done_us;
     int64_t everywhere_us; /* since then all members have it; 0: unknown */
+    uint32_t member;       /* the upstream of the leaf that wrote it */
 };
 
 struct edge_key {
@@ -73,6 +74,7 @@ struct edge_key {
     uint64_t hash;    /* as members have it */
     size_t pad_bytes;
     int64_t stale_us;
+    const struct edge_site *mover; /* this leaf has written through a second member before all had its last version */
     bool is_secret;
     bool is_closed;       /* it gets no more writes */
     bool may_vanish;      /* a FLUSHALL was concurrent with its writes */

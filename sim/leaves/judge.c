@@ -260,7 +260,8 @@ static unsigned judge_sight(struct edge *e, const struct edge_site *site, const 
     if (!loss) count_read(e, site->leaf, a, sent_us);
     const char *breach = version < d.least || version == VERSIONS_MAX ? d.breach : NULL;
     if (!breach && version > a->most) breach = "shows a later write of the same pipeline";
-    if (s.is_partial && !(k->shape == SHAPE_COUNTER && may_be_deleted(e, k))) breach = "shows a part of a key";
+    bool may_overtake = k->mover && k->mover != site; /* increments of different members arrive in any order */
+    if (s.is_partial && !(k->shape == SHAPE_COUNTER && (may_be_deleted(e, k) || may_overtake))) breach = "shows a part of a key";
     if (s.version && s.version < a->least && e->swarm->groups == 1 && outlasts_loss(k, a->least)) loss = EXCUSE_NONE;
     if (breach && !excuse(loss, loss) && !excuse(miss, miss)) fail(e, site, k, s.version, breach);
     return breach || miss || (loss && !s.version) ? 0 : version;
@@ -292,6 +293,12 @@ static void refuse(struct edge_key *k) {
     k->writer = NULL;
 }
 
+static void note_member(const struct edge_site *site, struct edge_key *k) {
+    const struct key_version *before = &k->versions[k->last - 1];
+    k->versions[k->last].member = site->leaf->upstream;
+    if (k->last > 1 && before->state == VERSION_DONE && !before->everywhere_us && before->member != site->leaf->upstream) k->mover = site;
+}
+
 /* A blind write may have met a member that had restarted, and lacked the last version. */
 static void end_write(struct edge *e, struct edge_site *site, struct edge_client *c, struct edge_key *k, bool is_done) {
     struct key_version *v = &k->versions[k->last];
@@ -301,6 +308,7 @@ static void end_write(struct edge *e, struct edge_site *site, struct edge_client
     if (site->leaf) ++*(is_done ? &e->counts.writes : &e->counts.unsure);
     if (!is_done) return;
     e->counts.secrets += k->is_secret;
+    if (site->leaf) note_member(site, k);
     v->state = VERSION_DONE;
     v->done_us = edge_now(e);
     if (!v->ttl_us) note_shown(e, site, c, k, k->last);
