@@ -162,6 +162,7 @@ static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
 
 /* Returns how many writes and messages of clients there were. */
 static uint64_t send_new(struct gossip *g) {
+    posts_before_writes(g);
     uint64_t writes = publish_dirty(g);
     return writes + posts_send(g);
 }

@@ -8,11 +8,12 @@
  * A region whose nodes are all small and full always gets ghosts.
  *
  * A delta may be long without any large value, as for a hash with many short fields. It goes as bulk, in its own bundle. Later deltas of
- * its shard follow it there, since they cannot be applied before it. Messages of PUBLISH keep their order in the same way. */
+ * its shard follow it there, since they cannot be applied before it, and so do the deltas that are tied to these. Messages of PUBLISH keep their order in the same way. */
 #include "gossip/members/bundles.h"
 
 #include "core/big_endian.h"
 #include "core/compress.h"
+#include "lattice/replication/feed.h"
 #include "lattice/replication/lean.h"
 
 #define MIDDLE_VALUE_BYTES 256U
@@ -76,17 +77,38 @@ static bool copy_delta(const struct sifting *s, const struct shard *shard, struc
     return delta_copy_lean(shard, &again, MIDDLE_VALUE_BYTES, out);
 }
 
+/* Deltas that are tied to each other, or a single one. */
+struct tied_deltas {
+    struct buf bytes, shards;
+    bool is_long;
+};
+
+static void put_tied(struct sifting *s, struct tied_deltas *tied, struct buf lists[LENGTHS]) {
+    const uint32_t *shards = (const void *)tied->shards.data;
+    for (size_t i = 0; tied->is_long && i < tied->shards.len / sizeof *shards; i++) length_of(s, shards[i], true);
+    buf_put_bytes(&lists[tied->is_long ? LONG : SHORT], buf_bytes(&tied->bytes));
+    tied->bytes.len = tied->shards.len = 0;
+    tied->is_long = false;
+}
+
 /* Reads DELTAS behind its kind, and makes up to two lists of it. Both get the question for a receipt. */
 static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf lists[LENGTHS]) {
     struct buf delta = {0};
+    struct tied_deltas tied = {0};
     const uint8_t *begun = r->at;
     for (uint32_t shard; message_next_shard(s->g, r, &shard); begun = r->at) {
         delta.len = 0;
         buf_put_bytes(&delta, between(begun, r->at));
         r->bad = !copy_delta(s, s->g->config.shards[shard], r, &delta);
         s->has_ghosts = s->has_ghosts || delta.len < between(begun, r->at).len;
-        buf_put_bytes(&lists[length_of(s, shard, delta.len >= LONG_BYTES)], buf_bytes(&delta));
+        buf_put_bytes(&tied.bytes, buf_bytes(&delta));
+        buf_put(&tied.shards, &shard, sizeof shard);
+        tied.is_long |= length_of(s, shard, delta.len >= LONG_BYTES) == LONG;
+        if (!feed_is_tied(begun)) put_tied(s, &tied, lists);
     }
+    put_tied(s, &tied, lists);
+    buf_fini(&tied.bytes);
+    buf_fini(&tied.shards);
     buf_fini(&delta);
     if (lists[SHORT].len || !lists[LONG].len) buf_put_bytes(&lists[SHORT], between(begun, r->end));
     if (lists[LONG].len) buf_put_bytes(&lists[LONG], between(begun, r->end));

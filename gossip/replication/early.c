@@ -15,6 +15,8 @@ struct early_head {
     size_t len;
 };
 
+size_t early_bytes_max(const struct gossip *g) { return queues_limit(g->config.queues, QUEUE_EARLY, EARLY_BYTES_MAX); }
+
 void early_drop(struct gossip *g, uint32_t shard) {
     struct buf *early = &g->replication->shards[shard].early;
     g->replication->pulls.early_bytes -= early->len;
@@ -24,7 +26,7 @@ void early_drop(struct gossip *g, uint32_t shard) {
 void early_keep(struct gossip *g, uint32_t shard, const struct member *from, struct bytes front, struct bytes delta) {
     struct buf *early = &g->replication->shards[shard].early;
     struct early_head head = {from->id, front.len + delta.len + 1};
-    size_t bytes = sizeof head + head.len, most = queues_limit(g->config.queues, QUEUE_EARLY, EARLY_BYTES_MAX);
+    size_t bytes = sizeof head + head.len, most = early_bytes_max(g);
     if (g->replication->pulls.early_bytes + bytes > most) early_drop(g, shard);
     if (g->replication->pulls.early_bytes + bytes > most) return;
     buf_put(early, &head, sizeof head);

@@ -1,4 +1,4 @@
-/* Sends this node's writes to its peers, and applies theirs.
+/* Sends this node's writes to its peers. apply.c reads these messages.
  *
  *   DELTAS := (shard + 1, delta)* 0 [question for a receipt, see receipts.c]
  *   AFTER  := shard vector DELTAS
@@ -8,15 +8,16 @@
  * connected, no delta is made: peers will see in the next digest what they lack, and pull it. The same happens if a delta is larger
  * than peers accept, such as four values of 400 MB.
  *
+ * The deltas of tied shards (lattice/replication/ties.h) follow each other in one message, and all but the last are marked (feed_read_tied).
+ * Pacing never holds them: steady MSETs tie all shards, so all writes would wait for one large value.
+ *
  * Deltas of different nodes may be applied in any order, but not before a reset that their sender had (lattice/replication/resets.h).
  * One that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/members/bundles.h"
 #include "gossip/replication/grace.h"
-#include "gossip/replication/prefixes.h"
-#include "lattice/replication/feed.h"
-#include "lattice/replication/missed_patches.h"
-#include "lattice/replication/resets.h"
+#include "gossip/replication/replication.h"
+#include "lattice/replication/ties.h"
 #include "lattice/cache/purges.h"
 
 #define BATCH_BYTES (64u << 10)
@@ -27,7 +28,6 @@
 #define PACE_BYTES_US 10 /* 10 MB/s */
 #define PACE_MS_MAX 1000
 #define PASS_MS 5   /* no frame is read during a pass over the shards */
-#define RESET_MS 20 /* a delta waits so long for a reset, before both are pulled */
 #define SLOW_MS 10 /* a shard that a slow script has is tried again after so long */
 #define MESSAGE_BYTES_MAX ((size_t)(MESSAGE_FRAMES_MAX - 1) * (GOSSIP_FRAME_BYTES_MAX / 2)) /* what does not fit is pulled, in pieces */
 
@@ -99,46 +99,10 @@ static void send_unsent(struct gossip *g, uint32_t index) {
     transfer_broadcast(g, &w);
 }
 
-static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
-    struct shard *shard = g->config.shards[index];
-    struct wire_writer apart;
-    bool in_order = shard_has_untagged(shard);
-    call_before_send(g, index);
-    if (in_order) batch_open(g, w = &apart);
-    size_t before = w->body.len;
-    bool has_patches = shard_last_patch(shard) > g->replication->shards[index].published;
-    bool made = feed_read(shard, FEED_PEERS, &g->replication->shards[index].published, w) == STATUS_OK;
-    g->stats.deltas_sent += made;
-    if (has_patches) bundles_note_patches(g, w->body.len - before);
-    if (in_order && made) send_after(g, index, shard_applied(shard), w);
-    if (in_order) wire_fini(w);
-    if (!made) send_unsent(g, index);
-}
-
-/* Adds a delta of the shard to the message, unless there is none (w is NULL). This fails if the log no longer has all writes since the
- * last delta, or if the message becomes too long. Peers will then pull. Returns how many writes there were. */
-static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writer *w) {
-    struct shard *shard = g->config.shards[index];
-    struct shard_view *v = &g->replication->shards[index];
-    if (!shard_view_enter_merging(g, index)) {
-        v->not_before_us = g->now.mono_us + SLOW_MS * MS;
-        v->held = hold(g, v);
-        return 0;
-    }
-    uint64_t own = shard_own(shard), before = v->published;
-    if (w && own > before) add_delta(g, index, w);
-    else if (own > before) feed_skip(shard, FEED_PEERS);
-    v->published = own;
-    if (is_alone(g)) shard_stable(shard, shard_applied(shard));
-    stable_note_resets(g, shard);
-    shard_unlock(shard);
-    if (own > before) shard_view_changed(g, index);
-    return own - before;
-}
-
 static void pace(struct gossip *g, struct shard_view *v, size_t bytes) {
     int64_t wait_us = bytes < LARGE_BYTES ? 0 : (int64_t)bytes / PACE_BYTES_US;
     v->not_before_us = g->now.mono_us + (wait_us < PACE_MS_MAX * MS ? wait_us : PACE_MS_MAX * MS);
+    if (wait_us && v->not_before_us > g->replication->publish.paced_until_us) g->replication->publish.paced_until_us = v->not_before_us;
 }
 
 /* Small writes to a shard that is paced are not held if other regions wait for them. Only a trial shows how long their delta is. */
@@ -171,6 +135,8 @@ int64_t publish_held(struct gossip *g) {
 }
 
 void publish_hold_nothing(struct gossip *g) {
+    if (g->replication->publish.paced_until_us <= g->now.mono_us && !g->replication->publish.held_due_us) return;
+    g->replication->publish.paced_until_us = 0;
     for (uint32_t s = 0; s < g->config.shard_count; s++) g->replication->shards[s].not_before_us = 0;
     if (g->replication->publish.held_due_us) g->replication->publish.held_due_us = g->now.mono_us;
     publish_held(g);
@@ -182,7 +148,7 @@ static void put_off(struct gossip *g, uint32_t index) {
 }
 
 /* Most deltas have one write, so their time goes into cache misses. These overlap if they are asked for together. */
-static void prefetch(const struct gossip *g, uint32_t index) {
+void shard_view_prefetch(const struct gossip *g, uint32_t index) {
     const struct shard_view *v = &g->replication->shards[index];
     __builtin_prefetch(&v->published);
     __builtin_prefetch(&v->not_before_us);
@@ -195,164 +161,158 @@ static bool pass_must_stop(struct gossip *g) {
     return gossip_level(g) >= LEVEL_FAR_LINKS && g->config.clock.now(g->config.clock.self).mono_us >= g->now.mono_us + PASS_MS * MS;
 }
 
+struct pass {
+    struct gossip *g;
+    bool heard, expected; /* there are peers; a client will wait for their receipts */
+    bool has_overflowed;  /* the tied shards at hand did not fit into one message */
+    struct wire_writer w;
+    size_t empty;
+    uint64_t mutations;
+    uint64_t *marks; /* the shards that are left */
+};
+
+static void next_batch(struct pass *p) {
+    batch_send(p->g, &p->w);
+    batch_open(p->g, &p->w);
+}
+
+enum tie { NOT_TIED, TIED_TO_NEXT, TIED_LAST };
+
+/* This fails if the log no longer has all writes since the last delta, or if the delta is too long for a message. Peers will then pull. */
+static void add_delta(struct pass *p, uint32_t index, enum tie tie) {
+    struct gossip *g = p->g;
+    struct shard *shard = g->config.shards[index];
+    struct shard_view *v = &g->replication->shards[index];
+    struct wire_writer apart, *w = &p->w;
+    bool in_order = shard_has_untagged(shard);
+    call_before_send(g, index);
+    if (in_order && tie && gossip_level(g) >= LEVEL_FAR_LINKS) feed_follow_all(shard);
+    else if (in_order) batch_open(g, w = &apart);
+    size_t before = w->body.len;
+    uint64_t after = v->published;
+    bool has_patches = shard_last_patch(shard) > after;
+    enum status status = (tie == TIED_TO_NEXT ? feed_read_tied : feed_read)(shard, FEED_PEERS, &v->published, w);
+    if (status == STATUS_ERR_TOO_LARGE && tie && before > p->empty) {
+        next_batch(p);
+        p->has_overflowed = true;
+        before = p->empty;
+        status = feed_read(shard, FEED_PEERS, &after, w);
+    }
+    g->stats.deltas_sent += status == STATUS_OK;
+    if (has_patches) bundles_note_patches(g, w->body.len - before);
+    pace(g, v, w == &apart ? 0 : w->body.len - before);
+    if (w == &apart && status == STATUS_OK) send_after(g, index, shard_applied(shard), w);
+    if (w == &apart) wire_fini(w);
+    if (status != STATUS_OK) send_unsent(g, index);
+}
+
+/* Unlocks the shard, which the caller has locked. */
+static void publish_locked(struct pass *p, uint32_t index, enum tie tie) {
+    struct gossip *g = p->g;
+    struct shard *shard = g->config.shards[index];
+    struct shard_view *v = &g->replication->shards[index];
+    uint64_t own = shard_own(shard), before = v->published;
+    if (p->heard && own > before) add_delta(p, index, tie);
+    else if (own > before) feed_skip(shard, FEED_PEERS);
+    if (tie) shard_untie(shard, FEED_PEERS, NULL);
+    v->published = own;
+    v->held = false;
+    v->tied_since_us = 0;
+    if (is_alone(g)) shard_stable(shard, shard_applied(shard));
+    stable_note_resets(g, shard);
+    shard_unlock(shard);
+    if (own > before) shard_view_changed(g, index);
+    if (p->heard && p->expected) receipts_want(g, index, own);
+    p->mutations += own - before;
+}
+
+static void await_script(struct gossip *g, uint32_t index) {
+    g->replication->shards[index].not_before_us = g->now.mono_us + SLOW_MS * MS;
+    hold(g, &g->replication->shards[index]);
+}
+
+/* A slow script has a further shard that is tied to these. */
+static bool may_await_script(struct gossip *g, const struct tied *tied) {
+    bool may = true;
+    for (uint32_t i = 0; i < tied->count; i++) {
+        int64_t *since_us = &g->replication->shards[tied->shards[i]].tied_since_us;
+        if (!*since_us) *since_us = g->now.mono_us;
+        may = may && g->now.mono_us - *since_us < TIED_SCRIPT_MS * MS;
+    }
+    return may;
+}
+
+static void publish_tied(struct pass *p, uint32_t first) {
+    struct gossip *g = p->g;
+    struct tied tied;
+    bool waits = !tied_lock_all(&tied, g->config.shards[first], FEED_PEERS) && may_await_script(g, &tied);
+    if (!tied.count) await_script(g, first);
+    for (uint32_t i = 0; i < tied.count; i++) {
+        uint32_t index = tied.shards[i];
+        if (p->has_overflowed) { /* the window may be full now. The shard is still dirty */
+            shard_unlock(g->config.shards[index]);
+            continue;
+        }
+        p->marks[index / 64] &= ~(UINT64_C(1) << index % 64);
+        if (waits) {
+            shard_unlock(g->config.shards[index]);
+            await_script(g, index);
+        } else {
+            publish_locked(p, index, i + 1 < tied.count ? TIED_TO_NEXT : TIED_LAST);
+        }
+    }
+}
+
+static void publish_shard(struct pass *p, uint32_t index) {
+    struct gossip *g = p->g;
+    struct shard *shard = g->config.shards[index];
+    struct shard_view *v = &g->replication->shards[index];
+    bool may_hold = v->not_before_us > g->now.mono_us && (v->tied_since_us || (!shard_is_tied(shard, FEED_PEERS) && !are_small(g, index)));
+    if (may_hold && hold(g, v)) return;
+    if (!shard_view_enter_merging(g, index)) {
+        await_script(g, index);
+    } else if (!shard_is_tied(shard, FEED_PEERS)) {
+        publish_locked(p, index, NOT_TIED);
+    } else if (!p->heard) {
+        call_before_send(g, index); /* or the store would take half a second's writes under the locks of all shards */
+        publish_locked(p, index, TIED_LAST);
+    } else {
+        shard_unlock(shard);
+        publish_tied(p, index);
+    }
+}
+
 /* A pass over the shards stops when the window is full or its time is over, and the next call goes on from there. */
 uint64_t publish_dirty(struct gossip *g) {
-    uint64_t mutations = 0;
     if (!atomic_exchange(&g->pace.any_dirty, DIRTY_NOT)) return 0;
-    bool heard = publish_has_peers(g), expected = atomic_load_explicit(&g->replication->receipts.expected, memory_order_relaxed);
-    struct wire_writer w;
-    if (heard) batch_open(g, &w);
-    size_t empty = heard ? w.body.len : 0;
+    uint64_t marks[TIED_SHARDS_MAX / 64];
+    struct pass p = {g, publish_has_peers(g), atomic_load_explicit(&g->replication->receipts.expected, memory_order_relaxed), .marks = marks};
+    if (p.heard) batch_open(g, &p.w);
+    p.empty = p.w.body.len;
     uint32_t first = g->replication->publish.turn;
     g->replication->publish.turn = 0;
+    for (uint32_t at = 0; at < g->config.shard_count; at += 64) marks[at / 64] = lanes_take_marks(&g->replication->publish.dirty, at / 64);
     for (uint32_t at = 0; at < g->config.shard_count; at += 64) {
-        uint64_t bits = lanes_take_marks(&g->replication->publish.dirty, at / 64);
-        for (uint64_t rest = bits; rest; rest &= rest - 1) prefetch(g, at + (uint32_t)__builtin_ctzll(rest));
-        for (; bits; bits &= bits - 1) {
-            uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
+        uint64_t *bits = &marks[at / 64];
+        for (uint64_t rest = *bits; rest; rest &= rest - 1) shard_view_prefetch(g, at + (uint32_t)__builtin_ctzll(rest));
+        while (*bits) {
+            uint32_t index = at + (uint32_t)__builtin_ctzll(*bits);
+            *bits &= *bits - 1;
             if (index < first || g->replication->publish.turn) {
                 put_off(g, index);
                 continue;
             }
-            if (!are_small(g, index) && hold(g, &g->replication->shards[index])) continue;
-            size_t before = heard ? w.body.len : 0;
-            mutations += publish_shard(g, index, heard ? &w : NULL);
-            if (heard && expected) receipts_want(g, index, g->replication->shards[index].published);
-            if (heard && !g->replication->shards[index].held) pace(g, &g->replication->shards[index], w.body.len - before);
-            if (heard && w.body.len >= BATCH_BYTES) {
-                batch_send(g, &w);
-                batch_open(g, &w);
-                if (pass_must_stop(g)) g->replication->publish.turn = index + 1;
-            }
+            publish_shard(&p, index);
+            if (p.w.body.len < BATCH_BYTES && !p.has_overflowed) continue;
+            next_batch(&p);
+            p.has_overflowed = false;
+            if (pass_must_stop(g)) g->replication->publish.turn = index + 1;
         }
     }
-    if (expected && mutations) atomic_store_explicit(&g->replication->receipts.expected, false, memory_order_relaxed);
-    if (heard && (w.body.len > empty || receipts_are_due(g)))
-        batch_send(g, &w);
-    else if (heard)
-        wire_fini(&w);
-    return mutations;
-}
-
-/* A message without the deltas that were not applied. In the disk log they could remove the base of a later patch. */
-struct sifted {
-    struct buf done;
-    const uint8_t *rest;
-};
-
-static void leave_out(struct sifted *s, const uint8_t *from, const uint8_t *to) {
-    buf_put(&s->done, s->rest, (size_t)(from - s->rest));
-    s->rest = to;
-}
-
-#define MISSED_BYTES_MAX (4u << 20)
-
-static void note_patches(struct gossip *g, const struct shard *shard, struct wire_reader delta) {
-    struct buf *missed = &g->replication->missed_patches;
-    if (missed->len > queues_limit(g->config.queues, QUEUE_EARLY, MISSED_BYTES_MAX)) missed->len = 0;
-    if (shard_lacks_values(shard)) missed_patches_note(missed, shard, delta);
-}
-
-/* `unblocked` gets the numbers of the shards to which an awaited reset has come. It may be NULL. */
-static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message, struct buf *unblocked) {
-    bool any = false;
-    struct sifted sifted = {.rest = message.data};
-    struct bytes front = bytes_of(message.data, (size_t)(r->at - message.data));
-    bool is_late = replica_is_retired(g->config.replicas, from->replica); /* the sender starts over when it hears the history */
-    uint32_t index;
-    for (const uint8_t *begun = r->at; message_next_shard(g, r, &index); begun = r->at) {
-        struct shard *shard = g->config.shards[index];
-        prefetch(g, index);
-        g->stats.deltas_received++;
-        if (is_late || !shard_view_enter(g, index)) {
-            r->bad = shard_skip_delta(shard, r) != STATUS_OK;
-            leave_out(&sifted, begun, r->at);
-            if (!is_late && !r->bad) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
-            continue; /* unless they are late, the next digest of the peer tells that these writes are missing, and they are pulled */
-        }
-        uint64_t patches = shard_paths(shard)->patches_read;
-        struct wire_reader delta = *r;
-        shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
-        bool awaited = shard_awaits_reset(shard);
-        enum status status = shard_offer_delta(shard, r, g->now.wall_ms);
-        bool awaits = shard_awaits_reset(shard);
-        if (unblocked && awaited && !awaits) buf_put(unblocked, &index, sizeof index);
-        shard_set_prefix_sink(shard, (struct prefix_sink){0});
-        bool has_patches = shard_paths(shard)->patches_read != patches;
-        uint64_t have = vclock_get(shard_applied(shard), from->replica);
-        stable_note_resets(g, shard);
-        if (has_patches && from->near) bundles_note_patches(g, (size_t)(r->at - begun));
-        if (status == STATUS_OK && has_patches) note_patches(g, shard, delta);
-        if (status == STATUS_OK && g->config.applied.arriving) g->config.applied.arriving(g->config.applied.self, index);
-        shard_unlock(shard);
-        any = any || status == STATUS_OK;
-        if (status == STATUS_OK) {
-            shard_view_changed(g, index);
-        } else if (status == STATUS_ERR_GAP) {
-            g->stats.deltas_gap++;
-            leave_out(&sifted, begun, r->at);
-            early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
-            vclock_raise(&from->replication->digests.latest[index], from->replica, have + 1);
-            shard_view_behind(g, index, (awaits ? RESET_MS * MS : 0) + (from->flow ? 0 : round_trip_us(from))); /* without a flow, it may only be late */
-        } else {
-            r->bad = true;
-        }
-    }
-    if (!r->bad) message.len = (size_t)(r->at - message.data); /* a question for a receipt is not kept */
-    if (sifted.done.len) leave_out(&sifted, message.data + message.len, NULL);
-    if (any && g->config.applied.deltas) g->config.applied.deltas(g->config.applied.self, sifted.done.len ? buf_bytes(&sifted.done) : message);
-    buf_fini(&sifted.done);
-}
-
-void publish_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct buf unblocked = {0};
-    read_deltas(g, r, from, message_with(r)->bytes, &unblocked);
-    for (size_t i = 0; i < unblocked.len / sizeof(uint32_t); i++) early_retry(g, ((const uint32_t *)(const void *)unblocked.data)[i]);
-    buf_fini(&unblocked);
-    if (!r->bad && r->at < r->end) receipts_answer(g, r, from);
-}
-
-void publish_read_again(struct gossip *g, struct bytes message, struct member *from) {
-    struct wire_reader r;
-    if (wire_open(&r, message, g->config.replicas) != STATUS_OK) return;
-    wire_read_u64(&r); /* its kind */
-    read_deltas(g, &r, from, message, NULL);
-    wire_close(&r);
-}
-
-void publish_read_unsent(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t index = wire_read_u64(r), counter = wire_read_u64(r);
-    r->bad = r->bad || index >= g->config.shard_count || !counter || counter > DOT_COUNTER_MAX;
-    if (r->bad || from->near) return;
-    vclock_raise(&from->replication->digests.latest[index], from->replica, counter);
-    shard_view_behind(g, (uint32_t)index, 0);
-}
-
-/* True if this node has applied all writes of other nodes that the sender had. If not, it will pull. */
-static bool has_caught_up(struct gossip *g, uint32_t index, const struct vclock *theirs, struct member *from) {
-    shard_view_look(g, index);
-    VCLOCK_EACH(e, theirs) {
-        if (e->replica == from->replica || e->counter <= vclock_get(&g->replication->shards[index].applied, e->replica)) continue;
-        g->stats.deltas_gap++;
-        vclock_raise(&from->replication->digests.latest[index], from->replica, vclock_get(theirs, from->replica));
-        shard_view_behind(g, index, 0);
-        return false;
-    }
-    return true;
-}
-
-void publish_read_after(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct vclock theirs = {0};
-    struct wire_reader inner;
-    uint64_t index = wire_read_u64(r);
-    wire_read_vclock(r, &theirs);
-    struct bytes deltas = wire_read_bytes(r);
-    r->bad = r->bad || index >= g->config.shard_count || wire_open(&inner, deltas, g->config.replicas) != STATUS_OK;
-    if (!r->bad) {
-        if (wire_read_u64(&inner) != MESSAGE_DELTAS) inner.bad = true;
-        else if (has_caught_up(g, (uint32_t)index, &theirs, from)) read_deltas(g, &inner, from, deltas, NULL);
-        r->bad = inner.bad;
-        wire_close(&inner);
-    }
-    vclock_fini(&theirs);
+    if (p.expected && p.mutations) atomic_store_explicit(&g->replication->receipts.expected, false, memory_order_relaxed);
+    if (p.heard && (p.w.body.len > p.empty || receipts_are_due(g)))
+        batch_send(g, &p.w);
+    else if (p.heard)
+        wire_fini(&p.w);
+    return p.mutations;
 }

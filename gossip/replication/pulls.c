@@ -58,6 +58,7 @@ void pulls_forget(struct gossip *g, struct member *m) {
 void pulls_forget_all(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) pull_end(g, &g->replication->shards[s]);
     for (uint32_t s = 0; s < g->config.shard_count; s++) early_drop(g, s);
+    for (uint32_t i = 0; i < g->member_count; i++) deferred_drop(g, g->members[i]);
     pull_slices_forget(g);
 }
 
@@ -186,7 +187,7 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         uint32_t s = (first + i) % g->config.shard_count;
         if (!wants_pull(g, m, s, patience_us)) continue;
         shard_view_look(g, s);
-        if (!is_source(g, m, s) || stable_delays_pull(g, s, m)) continue;
+        if (!is_source(g, m, s) || deferred_delays_pull(g, s) || stable_delays_pull(g, s, m)) continue;
         if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
         if (!open && !g->own.joined && (room_of_self(g) != UINT64_MAX || gossip_spill_memory(g)))
             room_send(g, m, true); /* so that the answers fit */
@@ -261,9 +262,10 @@ static void pull_from_all(struct gossip *g) {
 
 int64_t pulls_tick(struct gossip *g) {
     if (g->now.mono_us < g->replication->pulls.next_us) return g->replication->pulls.next_us;
+    deferred_retry(g);
     pulls_expire(g);
     pull_from_all(g);
-    bool waiting = g->replication->pulls.running > 0;
+    bool waiting = g->replication->pulls.running || g->replication->pulls.deferred_count;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         check_behind(g, s);
         waiting = waiting || g->replication->shards[s].behind_since_us;
@@ -289,7 +291,7 @@ void pulls_begin(struct gossip *g, struct member *m) {
 
 void pulls_end(struct gossip *g, struct member *m) {
     struct member_pulls *p = &m->replication->pulls;
-    (void)g;
+    deferred_drop(g, m);
     for (uint32_t i = 0; i < p->request_count; i++) pull_request_fini(&p->requests[i]);
     mem_free(p->requests);
     *p = (struct member_pulls){.timeout_raised_us = p->timeout_raised_us};
@@ -372,7 +374,8 @@ static bool goes_in_slices(const struct gossip *g, const struct pull_request *re
  * keys, too. */
 static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request, uint64_t piece_bytes) {
     struct shard *shard = g->config.shards[request->shard];
-    if (!shard_view_enter(g, request->shard)) return false; /* the peer retries after its timeout */
+    if (g->replication->shards[request->shard].tied_since_us) return false; /* the answer would have a part of a command */
+    if (!shard_view_enter(g, request->shard)) return false;                 /* the peer retries after its timeout */
     struct shard_refinement finer;
     bool was_long = is_long(request), needs_finer = !request->rest.len && shard_wants_finer(shard, &request->summary, &finer);
     if (!needs_finer && goes_in_slices(g, request)) {

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_GOSSIP_REPLICATION_H
 #define ANNEAL_GOSSIP_REPLICATION_H
 
+#include "core/fifo.h"
 #include "gossip/members/state.h"
 
 /* A pull of a peer that waits to be answered. */
@@ -41,6 +42,9 @@ struct shard_view {
     bool stale;                         /* the view is out of date */
     int64_t not_before_us;              /* throttles sending after large values */
     bool held;                          /* writes wait for not_before_us */
+    int64_t tied_since_us;              /* since when they wait for a tied shard that a slow script has; 0: they do not */
+    int64_t catches_up_until_us;        /* until then, tied deltas of peers do not wait for this shard */
+    bool has_deferred;                  /* deltas of peers wait in deferred.c */
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* when to pull writes that a peer has and this shard lacks; 0: none */
     int64_t resets_us;                  /* since when resets wait for members under memory pressure; 0: they do not */
@@ -123,6 +127,7 @@ struct member_replication {
         uint32_t shards;      /* shards whose use counts were sent */
         bool had_joined;      /* when sending began */
     } uses;
+    struct fifo deferred;      /* deferred.c */
     uint64_t *receipts;        /* receipts.c. For each shard: it has had this node's values up to this counter; NULL: it has sent none */
     struct holdings *holdings; /* holdings.c; NULL: it has never lacked a value */
     struct logged *logged;     /* logged.c; NULL: it reports no write-ahead log */
@@ -158,8 +163,9 @@ struct replication {
         LINE_GAP(before);
         struct lanes dirty; /* a bit for each shard with writes that were not sent */
         LINE_GAP(behind);
-        int64_t held_due_us; /* when the first shard is no longer held; 0: none is */
-        uint32_t turn;       /* the shard before which a full window has stopped the last pass; 0: none has */
+        int64_t held_due_us;    /* when the first shard is no longer held; 0: none is */
+        int64_t paced_until_us; /* the latest not_before_us */
+        uint32_t turn;          /* the shard before which a full window has stopped the last pass; 0: none has */
     } publish;
     struct receipts { /* receipts.c */
         struct receipt_shard {
@@ -181,7 +187,8 @@ struct replication {
     struct { /* pulls.c */
         uint32_t running;
         uint32_t turn;      /* the shard that may pull first */
-        size_t early_bytes; /* of all shards */
+        size_t early_bytes; /* of all shards, with the deferred deltas */
+        size_t deferred_count;
         int64_t next_us;
         int64_t slices_us;                /* when pull_slices.c goes on */
         uint32_t slice_turn, answer_turn; /* the shard and the member that it looks at first */
@@ -296,24 +303,38 @@ static inline uint64_t mix(uint64_t a, uint64_t b) {
     return rng_mix(&state);
 }
 
-/* publish.c: sends own writes, and applies those of peers. */
+#define TIED_SCRIPT_MS 5000 /* tied deltas wait so long for a slow script. Redis answers BUSY from then on */
+
+/* publish.c: sends own writes. */
 uint64_t publish_dirty(struct gossip *g); /* returns how many writes there were */
 /* Locks a shard. False: a slow script has it, so come back later. */
 bool shard_view_enter(struct gossip *g, uint32_t index) MUST_CHECK;
 /* shard_view_enter also fails while an answer is being merged (lattice/merging.h). This does not. */
 bool shard_view_enter_merging(struct gossip *g, uint32_t index) MUST_CHECK;
+void shard_view_prefetch(const struct gossip *g, uint32_t index);
 void pull_slices_tick(struct gossip *g);
 int64_t publish_held(struct gossip *g);      /* shards that are no longer held become dirty again; returns when to call next */
-void publish_hold_nothing(struct gossip *g); /* this node leaves: all writes can be sent at once */
+void publish_hold_nothing(struct gossip *g); /* the next pass sends all writes */
 bool publish_has_peers(const struct gossip *g);
 void call_before_send(struct gossip *g, uint32_t shard); /* calls config.before_send, with the shard's lock */
+
+/* apply.c: applies the writes of peers. */
 message_reader publish_read, publish_read_after, publish_read_unsent;
 void publish_read_again(struct gossip *g, struct bytes message, struct member *from); /* DELTAS that early.c has kept */
+/* DELTAS that deferred.c has kept for so long. False: they go on waiting. */
+bool publish_read_deferred(struct gossip *g, struct bytes message, struct member *from, int64_t waited_us);
+
+/* deferred.c: tied deltas that wait together. */
+void deferred_keep(struct gossip *g, struct member *from, struct bytes front, struct bytes deltas);
+void deferred_retry(struct gossip *g);
+bool deferred_delays_pull(const struct gossip *g, uint32_t shard);
+member_listener deferred_drop;
 
 /* early.c. `front` is the delta's message up to its first delta. */
 void early_keep(struct gossip *g, uint32_t shard, const struct member *from, struct bytes front, struct bytes delta);
 void early_apply(struct gossip *g, uint32_t shard); /* after an answer; deltas that are still early stay */
 void early_retry(struct gossip *g, uint32_t shard); /* after an awaited reset has arrived */
+size_t early_bytes_max(const struct gossip *g);
 void early_drop(struct gossip *g, uint32_t shard);
 
 /* receipts.c: peers say at once that they have applied this node's writes. */

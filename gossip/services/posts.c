@@ -118,7 +118,8 @@ static bool write_batch(struct gossip *g, struct wire_writer *w, uint64_t *count
     wire_u64(w, ++p->number);
     post_marks_begin_batch(g, w);
     pthread_mutex_lock(&p->lock);
-    for (; p->first && w->body.len < BATCH_BYTES && write_first(g, w); pop(p)) {
+    for (; p->due_bytes && w->body.len < BATCH_BYTES && write_first(g, w); pop(p)) {
+        p->due_bytes -= weight(&p->first->post);
         *count += p->first->kind < POSTED_TOKENS;
         any = true;
     }
@@ -129,12 +130,22 @@ static bool write_batch(struct gossip *g, struct wire_writer *w, uint64_t *count
     return any;
 }
 
+/* A message may announce what another connection has written. So it follows a whole pass over the shards, in which pacing holds nothing back. */
+void posts_before_writes(struct gossip *g) {
+    struct posts *p = &g->services->posts;
+    if (!atomic_load(&p->waiting) || g->replication->publish.turn) return;
+    pthread_mutex_lock(&p->lock);
+    p->due_bytes = p->bytes;
+    pthread_mutex_unlock(&p->lock);
+    publish_hold_nothing(g);
+}
+
 uint64_t posts_send(struct gossip *g) {
     uint64_t sent = 0;
     bool heard = publish_has_peers(g);
     while (atomic_load(&g->services->posts.waiting)) {
         struct wire_writer w;
-        if (sent && window_opens_us(g)) { /* the rest is sent when there is room */
+        if (!g->services->posts.due_bytes || g->replication->publish.turn || (sent && window_opens_us(g))) { /* the rest is sent later */
             atomic_store(&g->pace.any_dirty, DIRTY_NEW);
             break;
         }

@@ -57,6 +57,7 @@ struct posts {
     struct waiting_post *first, **end;
     uint64_t bytes;                   /* their memory */
     uint64_t counted;                 /* see queues_count */
+    uint64_t due_bytes;               /* the first so many came before the last pass over the shards; guarded by the lock of gossip */
     atomic_bool waiting;              /* there are any */
     uint64_t number;                  /* batches sent so far; guarded by the lock of gossip */
     const struct post_filter *filter; /* may be NULL; guarded by the lock of gossip */
@@ -189,7 +190,8 @@ static inline bool posts_concern(const struct gossip *g, const struct member *m)
 }
 void posts_follow_members(struct gossip *g);
 void posts_init(struct gossip *g);
-uint64_t posts_send(struct gossip *g); /* returns how many there were */
+void posts_before_writes(struct gossip *g); /* call before publish_dirty, and posts_send after it */
+uint64_t posts_send(struct gossip *g);      /* returns how many there were */
 message_reader posts_read;
 void posts_free(struct gossip *g);
 

@@ -386,6 +386,20 @@ static bool lacks_base(const struct shard *shard, const struct parsed *p) {
     return false;
 }
 
+static enum status check_turn(struct shard *shard, const struct delta *d, uint64_t applied) {
+    if (applied >= d->hi) return STATUS_OK;
+    if (meets_reserved(shard, d)) return STATUS_ERR_BUSY;
+    return applied < d->lo || lacks_base(shard, &d->parsed) || resets_delay(shard, &d->parsed.resets, d->origin) ? STATUS_ERR_GAP : STATUS_OK;
+}
+
+enum status shard_check_delta(struct shard *shard, struct wire_reader *reader) {
+    shard_assert_held(shard);
+    struct delta d = {0};
+    enum status status = parse_delta(shard, reader, &d) ? check_turn(shard, &d, vclock_get(&shard->context.applied, d.origin)) : STATUS_ERR_MALFORMED;
+    parsed_fini(&d.parsed);
+    return status;
+}
+
 static enum status read_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
     shard_assert_held(shard);
     struct delta d = {0};
@@ -397,9 +411,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
         goto out;
     }
     uint64_t applied = vclock_get(&shard->context.applied, d.origin);
-    bool is_reserved = may_wait && applied < d.hi && meets_reserved(shard, &d);
-    bool gap = applied < d.lo || is_reserved || (may_wait && applied < d.hi && lacks_base(shard, &d.parsed));
-    gap = gap || (may_wait && applied < d.hi && resets_delay(shard, &d.parsed.resets, d.origin));
+    bool gap = may_wait ? check_turn(shard, &d, applied) != STATUS_OK : applied < d.lo;
     for (size_t i = 0; i < d.parsed.unit_count && !gap; i++)
         gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;
     if (d.parsed.has_patchables && !patches_find_bases(shard, &d.parsed, reader->source, bases, !gap)) gap = true;

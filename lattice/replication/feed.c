@@ -1,5 +1,6 @@
 #include "lattice/replication/feed.h"
 
+#include "core/big_endian.h"
 #include "lattice/replication/state.h"
 
 #define LOG_SHARE 4u    /* a delta is kept for other readers if it takes at most this part of the log's limit */
@@ -30,13 +31,9 @@ static enum status encode(struct shard *shard, enum feed_reader reader, uint64_t
     struct feed *f = &replication_of(shard)->feed;
     size_t begun = wire_part_begin(w);
     uint64_t upto;
-    wire_u64(w, shard->index + 1);
     struct delta_series series = {.is_closed = reader == FEED_STORE, .after = f->series_after};
     enum status status = delta_write(shard, w, after, &upto, &series);
-    if (status != STATUS_OK) {
-        w->body.len = begun;
-        return status;
-    }
+    if (status != STATUS_OK) return status;
     shard->paths.deltas_encoded++;
     if (series.is_closed && series.has_patchables) {
         f->base_bytes += series.whole_bytes;
@@ -50,7 +47,8 @@ static enum status encode(struct shard *shard, enum feed_reader reader, uint64_t
     return STATUS_OK;
 }
 
-enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *w) {
+/* The shard's number stands at `begun`. */
+static enum status read_delta(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *w, size_t begun) {
     shard_assert_held(shard);
     struct feed *f = &replication_of(shard)->feed;
     uint64_t after = *position, own = shard_own(shard);
@@ -61,7 +59,26 @@ enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *po
     shard->paths.deltas_shared += shared;
     if (f->delta.bytes.len && (f->upto != own || !is_expected(f, f->after))) wire_part_empty(&f->delta, KEPT_BYTES);
     overtaken_tidy(shard);
+    if (status != STATUS_OK) w->body.len = begun;
     return status;
+}
+
+enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *w) {
+    size_t begun = w->body.len;
+    wire_u64(w, shard->index + 1);
+    return read_delta(shard, reader, position, w, begun);
+}
+
+enum status feed_read_tied(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *w) {
+    uint8_t number[5] = {FEED_TIED_TAG};
+    put_big_endian(number + 1, shard->index + 1, sizeof number - 1);
+    buf_put(&w->body, number, sizeof number);
+    return read_delta(shard, reader, position, w, w->body.len - sizeof number);
+}
+
+void feed_follow_all(struct shard *shard) {
+    resets_join(shard, shard_applied(shard));
+    wire_part_empty(&replication_of(shard)->feed.delta, KEPT_BYTES);
 }
 
 void feed_set_series(struct shard *shard, uint64_t after) { replication_of(shard)->feed.series_after = after; }

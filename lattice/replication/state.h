@@ -51,6 +51,7 @@ struct feed {
     } readers[FEED_READERS];
     struct wire_part delta; /* the writes (after, upto], encoded, for the next reader at `after`; may be empty */
     uint64_t after, upto;
+    bool is_tied[FEED_READERS];        /* ties.h */
     bool has_patchables;               /* `delta` has long strings, which are encoded differently for the object store */
     uint64_t series_after, base_bytes; /* the object store's current series */
 };

@@ -39,6 +39,7 @@ struct shard_config {
     uint32_t large;              /* elements from which a collection has a tally (tally.h); 0: SHARD_LARGE */
     struct recent *new_keys;     /* gets the keys that writes of peers have created, with the times of these writes; or NULL */
     struct heat_policy *heat;    /* of all shards of a node (heat.h); free it after them. NULL: the shard has its own */
+    struct ties *ties;           /* of all shards of a node (ties.h), or NULL */
 };
 
 /* ------------------------------------------------------------------- reading */

@@ -9,6 +9,7 @@
 #include "gossip/services/touched.h"
 #include "lattice/cache/ttls.h"
 #include "lattice/merging.h"
+#include "lattice/replication/ties.h"
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
 #include "net/node/invalidations.h"
@@ -290,6 +291,8 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     return gossip_new(&gossip);
 }
 
+static struct ties_locks locks_for_ties(struct node *node);
+
 static struct node *make(const struct node_config *config) {
     assert(config->shards >= 1);
     assert(config->shards <= NODE_SHARDS_MAX);
@@ -312,9 +315,10 @@ static struct node *make(const struct node_config *config) {
     if (replicas_intern(node->replicas, self, &index) != STATUS_OK) assert(false);
     node->conflicts = conflicts_new();
     purges_init(&node->purges, node_shard_of(node, bytes_str(PURGES_KEY)));
-    struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
-                                 &node->purges, config->large, &node->new_keys, &node->room.heat};
     node->shards = mem_zero(config->shards, sizeof *node->shards);
+    node->ties = ties_new(node->shards, config->shards, locks_for_ties(node));
+    struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
+                                 &node->purges, config->large, &node->new_keys, &node->room.heat, node->ties};
     node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
     node->threads = config->threads ? config->threads : 1;
@@ -355,6 +359,7 @@ static void unmake(struct node *node) {
     gossip_free(node->gossip);
     for (uint32_t i = 0; i < node->shard_count; i++) shard_free(node->shards[i]);
     mem_free(node->shards);
+    ties_free(node->ties);
     if (node->tier) tier_free(node->tier);
     lanes_fini(&node->seats);
     mem_free((void *)node->writes_seen);
@@ -519,6 +524,24 @@ bool node_grow(struct node *node) {
     bool locked = pthread_mutex_trylock(&node->growing) == 0;
     while (!locked && !atomic_load(&node->slow_growing)) locked = lock_until(&node->growing, patience(node));
     return locked;
+}
+
+static bool begin_growing(void *node) { return node_grow(node); }
+static void end_growing(void *node) { pthread_mutex_unlock(&((struct node *)node)->growing); }
+
+/* While a slow script has `growing`, only a timeout prevents a deadlock. */
+static bool lock_tied(void *self, uint32_t index, bool may_wait) {
+    struct node *node = self;
+    struct shard *shard = node->shards[index];
+    if (may_wait) return lock_unless_slow(node, index);
+    return shard_try_lock(shard) || (!shard_is_slow(shard) && shard_lock_until(shard, patience(node)));
+}
+
+static struct ties_locks locks_for_ties(struct node *node) { return (struct ties_locks){begin_growing, lock_tied, end_growing, node}; }
+
+void node_tie(struct node *node, const uint32_t *shards, size_t count) {
+    if (count > 1) ties_add(node->ties, shards, count);
+    if (node->keeper) keeper_dirty_together(node->keeper, shards, count);
 }
 
 static void leave(struct node *node, const uint32_t *shards, size_t count) {

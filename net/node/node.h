@@ -55,6 +55,7 @@ struct node {
     struct shard **shards;
     uint32_t shard_count, threads;
     struct lanes seats; /* of readers: see lattice/readers.h */
+    struct ties *ties;
     LINE_GAP(before_growing);
     pthread_mutex_t growing;
     LINE_GAP(behind_growing);
@@ -167,6 +168,8 @@ bool node_enter(struct node *node, uint32_t shard) MUST_CHECK;
 bool node_enter_several(struct node *node, const uint32_t *shards, size_t count) MUST_CHECK;
 /* Opens a shard to readers and enters it (lattice/readers.h). False: a slow script has it, or it was closed again at once. */
 bool node_open(struct node *node, uint32_t shard, unsigned reader) MUST_CHECK;
+/* A command is about to unlock these shards. Its writes reach peers, the write-ahead log and the object store together. */
+void node_tie(struct node *node, const uint32_t *shards, size_t count);
 bool node_grow(struct node *node) MUST_CHECK; /* locks node->growing */
 /* The script that has a shard locked, or node->growing, is slow. It says so before it goes on, and takes it back before it unlocks. */
 void node_set_slow(struct node *node, uint32_t shard, bool slow);

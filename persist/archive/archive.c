@@ -155,6 +155,7 @@ struct archive *archive_new(const struct archive_config *config) {
     a->source = config->source.store.submit ? &a->config.source.store : &a->config.store;
     lanes_init(&a->dirty, words);
     a->stream.owed = mem_zero(words, sizeof *a->stream.owed);
+    a->stream.tied = mem_zero(words, sizeof *a->stream.tied);
     a->stream.flushed = mem_zero(config->shard_count, sizeof *a->stream.flushed);
     a->stream.series.after = mem_zero(config->shard_count, sizeof *a->stream.series.after);
     a->stream.sending = mem_zero(config->shard_count, sizeof *a->stream.sending);
@@ -214,6 +215,7 @@ void archive_free(struct archive *a) {
     buf_fini(&a->stream.body);
     pthread_mutex_destroy(&a->stream.lock);
     mem_free(a->stream.owed);
+    mem_free(a->stream.tied);
     mem_free(a->stream.flushed);
     mem_free(a->stream.series.after);
     mem_free(a->stream.sending);

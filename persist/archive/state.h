@@ -259,6 +259,7 @@ struct stream {
     _Atomic uint64_t *stored; /* by shard: own writes up to here are stored */
     atomic_bool sending_owed;       /* the segment that is being uploaded has owed images */
     int64_t next_us, relieved_us, told_us;
+    int64_t retry_us; /* no segment is made before, since a slow script has had a shard */
     uint32_t next_dirty, next_owed; /* the shards with which the next segment begins, so that each gets its turn */
     atomic_bool overflowed;   /* writes have found no room to wait, and the log has not said so yet */
     atomic_bool any_owed;
@@ -273,6 +274,7 @@ struct stream {
     uint64_t *flushed; /* by shard: own writes up to here were captured, into `pending` or an image */
     struct series series;
     uint64_t *owed;    /* one bit for each shard: its whole image must be sent */
+    uint64_t *tied;    /* one bit for each shard: it has the rest of a command whose first part is in `pending` */
 };
 void stream_step(struct archive *a);
 /* Called when a checkpoint contains everything in our stream. Garbage collection always keeps the last segment of a

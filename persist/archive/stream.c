@@ -5,15 +5,17 @@
  *                                                   An image of the whole shard goes into the segment instead
  *
  * Writes are captured before peers hear of them (archive_capture), or when a segment is made. Only one segment is
- * uploaded at a time, so the stream has no gaps.
+ * uploaded at a time, so the stream has no gaps. A segment has all tied shards of a command, or none (lattice/replication/ties.h).
  *
  * If the segment's place is taken by another object, either the cluster has given up this node and closed its stream,
  * or a second copy of this process is running. */
 #include "lattice/cache/lacked.h"
+#include "lattice/replication/ties.h"
 #include "persist/archive/state.h"
 
 #define LIST_LAG_US 60000000
 #define RELIEVE_US 100000
+#define SLOW_US 10000 /* a shard that a slow script has is tried again after so long */
 #define LIST_AGAIN_US 1000000
 #define TELL_US 60000000
 #define LAST_BYTES_MAX 65536u /* a larger last segment is followed by an empty one, so that it can be deleted */
@@ -53,6 +55,16 @@ uint32_t stream_owed_shards(struct archive *a) {
     return count;
 }
 
+/* True if `pending` has only a part of a command. *shard then has more of it. Call with the stream's lock. */
+static bool lacks_tied(const struct archive *a, uint32_t *shard) {
+    for (uint32_t at = 0; at < a->config.shard_count; at += 64) {
+        if (!a->stream.tied[at / 64]) continue;
+        *shard = at + (uint32_t)__builtin_ctzll(a->stream.tied[at / 64]);
+        return true;
+    }
+    return false;
+}
+
 /* Makes a batch of `pending`. Call with the stream's lock. */
 static void end_batch(struct archive *a) {
     struct stream *s = &a->stream;
@@ -82,9 +94,10 @@ static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
     pthread_mutex_lock(&s->lock);
     uint64_t after = s->flushed[shard];
     size_t before = waiting_bytes(s);
-    bool owed = s->owed[shard / 64] & bit_of(shard), full = before + s->pending.empty >= archive_waiting_bytes(a);
+    uint64_t room = archive_waiting_bytes(a) * (s->tied[shard / 64] & bit_of(shard) ? 2 : 1);
+    bool owed = s->owed[shard / 64] & bit_of(shard), full = before + s->pending.empty >= room;
     if (!owed && after < shard_own(a->config.shards[shard])) {
-        if (s->pending.wire.body.len - s->pending.empty >= a->config.segment_bytes) end_batch(a);
+        if (s->pending.wire.body.len - s->pending.empty >= a->config.segment_bytes && !lacks_tied(a, &(uint32_t){0})) end_batch(a);
         if (full && !even_if_full && !atomic_load(&s->any_owed)) atomic_store(&s->overflowed, true);
         feed_set_series(a->config.shards[shard], s->series.after[shard]);
         if (archive_shard_is_large(a, shard)) replay_reserve(a->config.shards[shard], &s->pending.wire.body);
@@ -94,12 +107,49 @@ static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
         else owe(s, shard);
     }
     if (s->owed[shard / 64] & bit_of(shard)) feed_owe(a->config.shards[shard], FEED_STORE);
+    s->tied[shard / 64] &= ~bit_of(shard);
+    shard_untie(a->config.shards[shard], FEED_STORE, s->tied);
     bool fills = before < archive_segment_bytes(a) && waiting_bytes(s) >= archive_segment_bytes(a);
     pthread_mutex_unlock(&s->lock);
     if (fills && a->config.wake) a->config.wake(a->config.wake_arg);
 }
 
 void archive_capture(struct archive *a, uint32_t shard) { capture(a, shard, false); }
+
+/* Captures the shard and those that are tied to it, and takes them out of the set `marks`, if there is one. False: a slow script has one. */
+static bool capture_tied(struct archive *a, uint32_t shard, uint64_t *marks) {
+    struct tied tied;
+    bool has_all = tied_lock_all(&tied, a->config.shards[shard], FEED_STORE);
+    for (uint32_t i = 0; i < tied.count; i++) {
+        uint32_t index = tied.shards[i];
+        if (has_all) capture(a, index, i == 0);
+        else archive_dirty(a, index);
+        if (marks) marks[index / 64] &= ~bit_of(index);
+        shard_unlock(a->config.shards[index]);
+    }
+    return has_all;
+}
+
+static void capture_dirty(struct archive *a, uint32_t index, uint64_t *marks) {
+    struct shard *shard = a->config.shards[index];
+    if (!shard_is_tied(shard, FEED_STORE) && shard_try_lock(shard)) {
+        capture(a, index, true);
+        shard_unlock(shard);
+    } else if (!shard_ties(shard) || !capture_tied(a, index, marks)) {
+        archive_dirty(a, index);
+        a->stream.retry_us = a->now.mono_us + SLOW_US;
+    }
+}
+
+/* Takes the stream's lock at a moment when the oldest waiting writes are whole commands. False: a slow script has the rest of one. */
+static bool lock_when_whole(struct archive *a) {
+    for (uint32_t shard;;) {
+        pthread_mutex_lock(&a->stream.lock);
+        if (a->stream.batch_count || !lacks_tied(a, &shard)) return true;
+        pthread_mutex_unlock(&a->stream.lock);
+        if (!capture_tied(a, shard, NULL)) return false;
+    }
+}
 
 bool archive_may_forget(struct archive *a, uint32_t shard, const struct vclock *unstored, bool insists) {
     struct stream *s = &a->stream;
@@ -142,21 +192,23 @@ static bool gather(struct archive *a, int64_t since_us) {
             rest = true;
             continue;
         }
-        shard_lock(a->config.shards[index]);
-        capture(a, index, true);
-        shard_unlock(a->config.shards[index]);
+        capture_dirty(a, index, marks);
         bytes = stream_waiting_bytes(a);
     }
-    if (rest) atomic_store(&a->dirty_us, since_us);
+    if (rest || a->stream.retry_us > a->now.mono_us) atomic_store(&a->dirty_us, since_us);
     mem_free(marks);
     return rest;
 }
 
-/* Moves the oldest waiting writes into the segment. False: the node has started over, so the segment belongs to the old replica. */
+/* Moves the oldest waiting writes into the segment. False: the node has started over, so the segment belongs to the old replica. Or a slow
+ * script is in the way. */
 static bool take_pending(struct archive *a, struct segment_head *head, struct buf *body, bool *is_all) {
     struct stream *s = &a->stream;
     size_t before = body->len;
-    pthread_mutex_lock(&s->lock);
+    if (!lock_when_whole(a)) {
+        s->retry_us = a->now.mono_us + SLOW_US;
+        return false;
+    }
     if (atomic_load(&a->reset)) {
         pthread_mutex_unlock(&s->lock);
         return false;
@@ -331,7 +383,7 @@ static bool send_segment(struct archive *a) {
         s->shows_series = head.series != 0;
     } else {
         end_sending(a); /* the last segment may have taken along what was owed while it was made */
-        if (!atomic_load(&s->any_owed)) atomic_store(&a->out_us, 0);
+        if (!atomic_load(&s->any_owed) && s->retry_us <= a->now.mono_us) atomic_store(&a->out_us, 0);
     }
     archive_count(a, segment_images, head.image_count);
     head.members = (struct bytes){0};
@@ -355,6 +407,10 @@ static bool must_show_end(struct archive *a) {
 /* True if a segment should be made now. A flush or a large amount of waiting writes does not wait for segment_us. */
 static bool is_due(struct archive *a) {
     struct stream *s = &a->stream;
+    if (a->now.mono_us < s->retry_us) {
+        archive_wake_by(a, s->retry_us);
+        return false;
+    }
     pthread_mutex_lock(&a->lock);
     bool any = a->members_new;
     pthread_mutex_unlock(&a->lock);

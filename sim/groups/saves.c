@@ -71,12 +71,13 @@ static void await_logs_and_store(struct trial *t) {
     for (uint32_t i = 0; i < t->nodes; i++) world_enter(t->world, i, sync_log, world_node(t->world, i)->keeper);
 }
 
-static void rename_sessions(struct trial *t, bool may_cross) {
+static void rename_sessions(struct trial *t, bool may_cross, bool has_crossed[SESSIONS]) {
     bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_FAR_LINKS;
     for (unsigned n = 0; n < SESSIONS; n++) {
         if (!may_cross) trial_run(t, SECOND_US / 200); /* lets a checkpoint go on */
-        if (crosses || group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n)))
-            calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
+        bool stays = group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n));
+        has_crossed[n] = crosses && !stays;
+        if (crosses || stays) calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
     }
     calm_await(t, "some renames");
     if (excuse(EXCUSE_GROUP_SYNCED_BEFORE_CRASH, true)) await_logs_and_store(t);
@@ -118,7 +119,14 @@ static void crash_after_one_save(struct trial *t, bool is_worst) {
     crash_groups(t, is_worst ? WORLD_GROUPS_MAX : trial_draw(t, 2 * t->swarm->groups));
 }
 
-/* A session that was saved has one name after the crash: its old one, or its new one. */
+static bool has_lost_power(const struct trial *t) {
+    for (uint32_t i = 0; i < t->nodes; i++)
+        if (world_lost_power(t->world, i)) return true;
+    return false;
+}
+
+/* A session that was saved has one name after the crash: its old one, or its new one. A RENAME across groups is two writes, and a power failure
+ * may take the unsynced second one, the delete. */
 static void crash_with_sessions(struct trial *t, bool crosses, bool migrates) {
     server_send(t, 0, NULL);
     for (unsigned n = 0; n < SESSIONS; n++) calm_expect(t, calm_ask(t, 0, "SET saved:%u v", n), "+OK", "for a session");
@@ -126,12 +134,16 @@ static void crash_with_sessions(struct trial *t, bool crosses, bool migrates) {
     saves_await_all(t);
     if (t->has_failed) return;
     for (uint32_t i = 0; i < t->nodes && !crosses; i++) keeper_save(world_node(t->world, i)->keeper, true); /* runs amid the renames */
-    rename_sessions(t, crosses);
+    bool has_crossed[SESSIONS];
+    rename_sessions(t, crosses, has_crossed);
     finish_checkpoints(t);
     if (migrates) finals_begin_move(t, trial_draw(t, t->nodes));
     crash_after_one_save(t, !crosses || !migrates);
-    for (unsigned n = 0; n < SESSIONS; n++)
-        calm_expect(t, calm_ask(t, 0, "DEL saved:%u renamed:%u", n, n * n), ":1", "for the names of a saved session after a crash");
+    for (unsigned n = 0; n < SESSIONS; n++) {
+        struct bytes reply = calm_ask(t, 0, "DEL saved:%u renamed:%u", n, n * n);
+        bool has_lost_delete = has_crossed[n] && has_lost_power(t) && reply_begins(reply, ":2");
+        if (!has_lost_delete) calm_expect(t, reply, ":1", "for the names of a saved session after a crash");
+    }
 }
 
 /* Renames across groups and migrations each ask for a temporary log, so the later rounds have one of them or none. A restart ends the log. */

@@ -51,6 +51,7 @@
     X(triples, "triples of keys that transactions had written as one")                                 \
     X(watched, "transactions that ran, since their watched keys had not changed")                      \
     X(broken, "transactions that did nothing, since a watched key had changed")                        \
+    X(untagged, "such triples without a hash tag that were read while they arrived")                   \
     X(scripts, "scripts that wrote or read such triples")                                              \
     X(libraries, "libraries of functions that were loaded")                                            \
     X(copies_told, "messages to clients that a key had changed of which they had a copy")             \
@@ -239,7 +240,7 @@ struct run {
     uint32_t attempt; /* journal_count() when that command was last tried */
     bool refusal_has_cause; /* the last error was MISCONF of a node whose log fails, or OOM of one that is full */
     int64_t waited_us; /* by all clients, for values and for room */
-    uint32_t first_triple; /* see transaction.c */
+    uint32_t first_triple, next_untagged; /* see transaction.c */
     struct issued issued[ORIGINS_MAX];
     uint32_t issued_count;
     struct seen_before {

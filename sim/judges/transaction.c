@@ -7,11 +7,15 @@
  * All three keys are in one shard. So every node must show the same number three times, or none, at any moment: a peer gets the writes of a
  * transaction to a shard together, and of concurrent transactions one wins everywhere, because the writes of each have one clock.
  *
+ * Other triples have no hash tag, and are used only once. A client of another node reads them while their writes arrive. It may see a part
+ * only if that node is catching up: it has missed a delta, or gets the writes by a pull or from the store.
+ *
  * Some clients watch the keys first, and let time pass before they write. EXEC must then do nothing if the keys have changed meanwhile, and
  * must run if the shard has not changed. */
 #include <stdio.h>
 
 #include "lattice/merging.h"
+#include "persist/archive/archive.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
@@ -20,10 +24,11 @@
 
 struct triple {
     char string[16], hash[16], sorted[16];
+    bool *is_torn; /* gets the verdict on a triple without a hash tag */
 };
 
 static struct triple pick_triple(struct run *r) {
-    struct triple t;
+    struct triple t = {0};
     unsigned number = r->first_triple + (unsigned)rng_below(world_rng(r->world), TRIPLES);
     snprintf(t.string, sizeof t.string, "{x%u}s", number);
     snprintf(t.hash, sizeof t.hash, "{x%u}h", number);
@@ -76,7 +81,9 @@ static bool read_triple(struct run *r, uint32_t index, struct bytes reply, const
     bool has_lost = (strcmp(texts[0], texts[2]) != 0 && far_value_was_lost(r, index, t->string)) ||
                     (strcmp(texts[1], texts[2]) != 0 && far_value_was_lost(r, index, t->hash));
     if (has_lost) return false;
-    if (strcmp(texts[0], texts[1]) != 0 || strcmp(texts[0], texts[2]) != 0)
+    bool is_torn = strcmp(texts[0], texts[1]) != 0 || strcmp(texts[0], texts[2]) != 0;
+    if (t->is_torn) *t->is_torn = is_torn;
+    else if (is_torn)
         run_fail(r, index, "%s, %s and %s show \"%s\", \"%s\" and \"%s\", though all transactions write all three", t->string, t->hash, t->sorted,
                  texts[0], texts[1], texts[2]);
     memcpy(shown, texts[0], 16);
@@ -137,6 +144,61 @@ static void write_watched(struct run *r, uint32_t index, const struct triple *t)
     if (strcmp(before, now) != 0) run_fail(r, index, "EXEC ran, though %s was \"%s\" at its WATCH and is \"%s\" now", t->string, before, now);
 }
 
+#define LOOKS 12
+#define PAGES 2u         /* of a run */
+#define PAGE_BYTES 70000 /* fills a message, and makes pacing hold its shard */
+
+/* A number that changes when the node catches up or restarts. 0: the node does not run. */
+static uint64_t catch_ups(struct run *r, uint32_t index) {
+    const struct node *node = world_node(r->world, index);
+    struct gossip_stats gossip;
+    struct archive_status store = {0};
+    if (!node || world_stands_still(r->world, index)) return 0;
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        if (shard_is_merging(node->shards[i])) return 0;
+    gossip_stats(node->gossip, &gossip);
+    if (node->archive) archive_status(node->archive, 0, &store);
+    return self_of(node).incarnation + gossip.deltas_gap + gossip.answers_received + store.read_objects;
+}
+
+/* Only the arrival of the rest tells whether the node had to catch up for it. */
+static void read_on_arrival(struct run *r, uint32_t reader, const struct triple *t, uint64_t before) {
+    char shown[16] = "";
+    bool was_torn = false;
+    for (int i = 0; i < LOOKS && (!*shown || *t->is_torn); i++) {
+        world_run(r->world, world_now_us(r->world) + 1 + (r->swarm.batch_us + r->swarm.latency_us + r->swarm.far_us) * 2 / LOOKS);
+        if (!before || catch_ups(r, reader) != before || !read_now(r, reader, t, shown)) return;
+        was_torn = was_torn || *t->is_torn;
+    }
+    if (!*shown || *t->is_torn || catch_ups(r, reader) != before) return;
+    if (was_torn) run_fail(r, reader, "has shown a part of the transaction on %s, %s and %s, though it kept up", t->string, t->hash, t->sorted);
+    r->counts.untagged++;
+}
+
+static void write_untagged(struct run *r, uint32_t index) {
+    static char page[PAGE_BYTES];
+    const struct swarm *s = &r->swarm;
+    struct triple t = {.is_torn = &(bool){false}};
+    char beside[24];
+    uint32_t reader = (uint32_t)rng_below(world_rng(r->world), world_node_count(r->world)), number = r->next_untagged++;
+    uint64_t before = catch_ups(r, reader);
+    bool has_page = number < PAGES && !s->rooms && !s->caps && !s->link_kbit;
+    snprintf(t.string, sizeof t.string, "xu%us", number);
+    snprintf(t.hash, sizeof t.hash, "xu%uh", number);
+    snprintf(t.sorted, sizeof t.sorted, "xu%uz", number);
+    snprintf(beside, sizeof beside, "{%s}page", t.hash);
+    if (has_page) client_ask(r, index, 3, (const char *[]){"SET", beside, memset(page, 'p', sizeof page - 1)});
+    if (is_script(r)) {
+        script_writes(r, index, t.string, t.hash, t.sorted, "1");
+    } else {
+        client_ask(r, index, 1, (const char *[]){"MULTI"});
+        ask_writes(r, index, &t);
+        client_ask(r, index, 1, (const char *[]){"EXEC"});
+    }
+    read_on_arrival(r, reader, &t, before);
+    if (catch_ups(r, index)) client_ask(r, index, 5, (const char *[]){"DEL", t.string, t.hash, t.sorted, beside});
+}
+
 void transaction_acts(struct run *r, uint32_t index) {
     struct rng *rng = world_rng(r->world);
     struct triple t = pick_triple(r);
@@ -145,7 +207,9 @@ void transaction_acts(struct run *r, uint32_t index) {
         library_acts(r, index);
         return;
     }
-    if (rng_percent(rng, 30)) {
+    if (rng_percent(rng, 15)) {
+        write_untagged(r, index);
+    } else if (rng_percent(rng, 30)) {
         write_watched(r, index, &t);
     } else if (rng_percent(rng, 50)) {
         if (is_script(r)) read_triple(r, index, script_reads(r, index, t.string), &t, shown);

@@ -54,22 +54,14 @@ def test_a_message_follows_a_paced_write(pair, form):
         replies.result()
 
 
-@long
-def test_a_message_passes_the_paced_write_of_another_client(pair):
+def test_a_message_follows_the_paced_write_of_another_client(pair):
     cluster, clients = pair
-    publisher = client(cluster, 0)
-
-    def passes():
+    with subscribed(clients[1]) as subscriber:
         pace(clients)
         clients[0].set("page", "new")
-        publisher.pipeline(transaction=False).set("other", 1).publish("changes", "other").execute()
-        assert subscriber.get_message(timeout=60)["data"] == "other"
-        has_passed = clients[1].strlen("page") == PACED_BYTES
-        agree(clients)
-        return has_passed
-
-    with subscribed(clients[1]) as subscriber:
-        until(passes)
+        client(cluster, 0).publish("changes", "page")
+        assert subscriber.get_message(timeout=60)["data"] == "page"
+        assert clients[1].strlen("page") == 3
 
 
 @long

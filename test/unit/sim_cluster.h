@@ -47,7 +47,8 @@ static inline const char *ask(unsigned index, const char *const *argv) {
 static inline void open_cluster(uint64_t seed, struct swarm *swarm) {
     selected = (unsigned)(seed % 3);
     nodes = (unsigned)swarm->nodes;
-    swarm->shards = swarm->writers = 1;
+    swarm->writers = 1;
+    if (!swarm->shards) swarm->shards = 1;
     swarm->log_bytes = swarm->waiting_bytes = swarm->piece_bytes = 1 << 20;
     swarm->heartbeat_ms = swarm->batch_us = swarm->latency_us = 1000;
     swarm->gone_ms = 86400000;

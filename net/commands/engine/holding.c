@@ -137,7 +137,7 @@ void holding_end(struct holding *h) {
     struct node *node = h->call->node;
     if (h->backed_up || touching_matters(h->call)) tell_backups(h);
     if (h->every && h->slow) say_all_slow(h, false);
-    if (h->writes && node->keeper) keeper_dirty_together(node->keeper, h->shards, h->count);
+    if (h->writes) node_tie(node, h->shards, h->count);
     while (h->count) {
         uint32_t shard = h->shards[--h->count];
         if (h->slow) say_slow(h, shard, false);

@@ -179,7 +179,7 @@ static void unlock(const struct call *call, uint32_t shard) { session_unlock(cal
 
 void command_unlock(const struct call *calls, struct command_locks *locks) {
     assert(locks->lock_count == lock_count_of(calls->node, locks)); /* no other thread has locked these shards meanwhile */
-    if (unlikely(locks->count > 1) && calls->node->keeper) keeper_dirty_together(calls->node->keeper, locks->index, locks->count);
+    if (unlikely(locks->count > 1)) node_tie(calls->node, locks->index, locks->count);
     for (size_t i = locks->count; i > 0; i--) unlock(calls, locks->index[i - 1]);
     command_chosen(locks);
 }
