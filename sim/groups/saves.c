@@ -1,6 +1,7 @@
 /* Nodes with `save` and no write-ahead log. A write that a group's checkpoints had must outlast any crash, wherever its key moves. */
 #include <stdio.h>
 
+#include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 #include "sim/groups/trial.h"
 
@@ -43,7 +44,20 @@ void saves_await_all(struct trial *t) {
 
 /* ----------------------------------------------------- a crash in a migration */
 
+static bool store_catches_up(struct trial *t) {
+    for (uint32_t i = 0; t->swarm->stores && i < t->nodes; i++)
+        if (archive_owes(world_node(t->world, i)->archive)) return true;
+    return false;
+}
+
+static void await_store(struct trial *t) {
+    world_flush(t->world);
+    for (int64_t end_us = trial_now(t) + PATIENCE_US; !world_is_flushed(t->world) && trial_now(t) < end_us;)
+        world_run(t->world, trial_now(t) + SECOND_US / 10);
+}
+
 static void crash_groups(struct trial *t, uint32_t spared) {
+    if (excuse(EXCUSE_GROUP_SYNCED_BEFORE_CRASH, store_catches_up(t))) await_store(t);
     for (uint32_t i = 0; i < t->nodes; i++)
         if (!trial_is_in(t, i, spared)) world_crash(t->world, i, 1 + trial_draw(t, 5 * SECOND_US));
     trial_run(t, 5 * SECOND_US);
@@ -57,20 +71,6 @@ static const struct group_id *owner_of(struct trial *t, const char *prefix, unsi
     return &ranges_find(&host_group(&t->servers[0].host)->map.claims, slot_of(bytes_str(key)))->owner;
 }
 
-static void sync_log(void *keeper) {
-    enum status status = keeper_sync(keeper);
-    (void)status; /* a node with only `save` syncs nothing here */
-}
-
-/* A crash may take any part of the writes that a log has not synced, or that the store lacks. */
-static void await_logs_and_store(struct trial *t) {
-    world_flush(t->world);
-    trial_run(t, 3 * SECOND_US);
-    for (int64_t end_us = trial_now(t) + PATIENCE_US; t->swarm->stores && !world_is_flushed(t->world) && trial_now(t) < end_us;)
-        world_run(t->world, trial_now(t) + SECOND_US / 10);
-    for (uint32_t i = 0; i < t->nodes; i++) world_enter(t->world, i, sync_log, world_node(t->world, i)->keeper);
-}
-
 static void rename_sessions(struct trial *t, bool may_cross, bool has_crossed[SESSIONS]) {
     bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_FAR_LINKS;
     for (unsigned n = 0; n < SESSIONS; n++) {
@@ -80,7 +80,6 @@ static void rename_sessions(struct trial *t, bool may_cross, bool has_crossed[SE
         if (crosses || stays) calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
     }
     calm_await(t, "some renames");
-    if (excuse(EXCUSE_GROUP_SYNCED_BEFORE_CRASH, true)) await_logs_and_store(t);
 }
 
 static bool is_saving(struct trial *t) {

@@ -46,6 +46,7 @@
     X(GROUP_STALE_AFTER_FAULT)                                                                                                             \
     X(GROUP_REFUSAL)                                                                                                                       \
     X(GROUP_REFUSED_WROTE)                                                                                                                 \
+    X(GROUP_SYNCED_BEFORE_CRASH)                                                                                                           \
     X(GROUP_STAYS_FROZEN)
 
 #define X(name) EXCUSE_##name,

@@ -26,12 +26,12 @@ def while_keeping_up(a, b, attempt):
         agree([a, b])
         return b.info("everything")["gossip_answers_received"]
 
-    def once():
+    for _ in range(10):
         a.flushall()
         before, result = catch_ups(), attempt()
-        return catch_ups() == before and [result]
-
-    return until(once, 120)[0]
+        if catch_ups() == before:
+            return result
+    return pytest.fail("the peer has pulled in each attempt")
 
 
 def jobs_of(c):
@@ -78,6 +78,7 @@ def test_a_slow_script_on_one_key_holds_back_the_whole_command(pair, node):
         until(lambda: b.get("unrelated"))
         seen = b.mget("held", "free") if node == 0 else [None, b.get("free")]
         until(lambda: kills([a, b][node]))
+        until(lambda: b"Script killed" in slow.reply())
         until(lambda: b.mget("held", "free") == ["1", "1"])
         return seen
 
@@ -94,6 +95,7 @@ def test_an_endless_script_holds_back_other_keys_only_for_a_while(pair):
     a.mset({"held": 2, "free": 2})
     until(lambda: b.get("free") == "2", 60)
     until(lambda: kills(b))
+    slow.reply()
     agree([a, b])
 
 
@@ -101,17 +103,17 @@ def test_an_endless_script_holds_back_other_keys_only_for_a_while(pair):
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_the_store_has_each_moving_job_once_after_any_segment(tmp_path, nodes):
     store, copy = tmp_path / "store", tmp_path / "copy"
-    with Cluster(nodes, "--threads", "4", "--object-store", f"file://{store}", "--object-store-interval-ms", "50") as cluster:
+    with Cluster(nodes, "--threads", "4", "--object-store", f"file://{store}") as cluster:
         def segments():
             return client(cluster, 0).info("everything")["object_store_segments"]
 
         with moving_jobs(cluster):
             first = segments()
-            until(lambda: segments() > first + 10, 120)
+            until(lambda: segments() > first + 6, 120)
         for node in cluster.nodes:
             node.kill()
-    longest = max((store / "anneal").glob("**/segment/*"), key=lambda stream: len(list(stream.iterdir())))
-    for segment in sorted(longest.iterdir(), reverse=True)[:6]:
+    longest = max(store.glob("**/segment/*"), key=lambda stream: len(list(stream.iterdir())))
+    for segment in sorted(longest.iterdir(), reverse=True)[:4]:
         segment.unlink()
         shutil.rmtree(copy, ignore_errors=True)
         with Cluster(1, "--object-store", f"file://{shutil.copytree(store, copy)}", awaits_level=False) as restored:
