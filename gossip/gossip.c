@@ -9,6 +9,7 @@
 #include "gossip/services/lost_writes.h"
 #include "gossip/services/post_marks.h"
 #include "gossip/services/services.h"
+#include "lattice/loans.h"
 
 #define X(number, name, reader, flags) [number] = {reader, flags},
 static const struct kind_row kinds[MESSAGE_KINDS] = {MESSAGES(X)};
@@ -493,9 +494,9 @@ uint64_t gossip_digest(struct gossip *g, int64_t shard) {
     uint64_t sum = 0;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (shard >= 0 && shard != s) continue;
-        shard_lock(g->config.shards[s]);
+        shard_borrow(g->config.shards[s]);
         uint64_t state = shard_digest(g->config.shards[s]) ^ (s + 1) * UINT64_C(0x9e3779b97f4a7c15);
-        shard_unlock(g->config.shards[s]);
+        shard_give_back(g->config.shards[s]);
         sum += rng_mix(&state);
     }
     return sum;

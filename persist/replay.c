@@ -8,6 +8,7 @@
 #include "core/buf_taken.h"
 #include "core/mem.h"
 #include "lattice/cache/lacked.h"
+#include "lattice/loans.h"
 #include "lattice/merging.h"
 #include "lattice/replication/answer_slices.h"
 #include "lattice/replication/image.h"
@@ -80,7 +81,7 @@ bool replay_slice_memory(const struct replay *r, uint32_t index, struct replay_s
         s->image = image_begin(shard, &s->wire, elements, s->holds);
     }
     image_prepare(s->image);
-    shard_lock(shard);
+    if (!shard_lock_or_give_up(shard)) return false;
     replay_reserve(shard, &s->wire.body);
     s->has_memory = !shard_merge_slice(shard) && image_go_on(s->image);
     if (s->has_memory) note_rest(shard, s, applied);
@@ -100,10 +101,10 @@ static bool add_spilled(struct shard *shard, struct replay_slices *s) {
     for (next = keys; next < keys + count; next++) {
         message.len = 0;
         bool is_read = s->holds->read(s->holds->self, *next, &message);
-        shard_lock(shard);
+        shard_borrow(shard);
         bool is_whole = spilled_rest_add(&s->rest, shard, is_read ? &(struct spill_record){.message = buf_bytes(&message)} : NULL, &s->wire);
         if (!is_whole && !replay_hangs(s->holds)) shard_want(shard, next->key_hash, true);
-        shard_unlock(shard);
+        shard_give_back(shard);
         s->has_ghosts = s->has_ghosts || !is_whole;
         s->has_unread = s->has_unread || !is_whole;
     }

@@ -81,6 +81,10 @@ void feed_follow_all(struct shard *shard) {
     wire_part_empty(&replication_of(shard)->feed.delta, KEPT_BYTES);
 }
 
+bool feed_reaches(const struct shard *shard, uint64_t position) {
+    return vclock_get(&replication_of(shard)->forgotten, shard->config.self) <= position && replication_of(shard)->unlisted <= position;
+}
+
 void feed_set_series(struct shard *shard, uint64_t after) { replication_of(shard)->feed.series_after = after; }
 
 uint64_t feed_take_base_bytes(struct shard *shard) {

@@ -35,6 +35,8 @@ static inline bool feed_is_tied(const uint8_t *number) { return *number == FEED_
 /* Peers apply the next delta only after all writes that the shard has now. From format level 3 on (resets.h). */
 void feed_follow_all(struct shard *shard);
 
+bool feed_reaches(const struct shard *shard, uint64_t position); /* false: feed_read would find a gap */
+
 /* The object store's deltas form **series**. A patch (patches.h) only has a base that is in its series, so a reader of the whole series needs
  * nothing else. The current one has the writes after `after`. */
 void feed_set_series(struct shard *shard, uint64_t after);

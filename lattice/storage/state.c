@@ -17,6 +17,8 @@ void note_holder(struct shard *shard, bool held) {
     __atomic_store_n(&shard->holder, held ? &of_this_thread : NULL, __ATOMIC_RELAXED);
 }
 
+void note_borrower(struct shard *shard) { __atomic_store_n(&shard->holder, &of_this_thread, __ATOMIC_RELAXED); }
+
 void shard_assert_held(const struct shard *shard) {
     assert(!shard->config.shared || entered == shard || __atomic_load_n(&shard->holder, __ATOMIC_RELAXED) == &of_this_thread);
 }

@@ -70,17 +70,18 @@ static inline uint64_t ghosts_count(const struct ghosts *g) { return g->strings.
  * In all three, the members that every command uses stand together, and shard_expect prefetches them. */
 struct shard {
     pthread_mutex_t lock;
-    uint64_t last_read;  /* atomic: see shard_is_hot */
-    uint64_t own_marked; /* see shard_mark_own */
-    uint64_t own_bytes;  /* see shard_bytes_since_mark */
-    struct latch latch;  /* readers.h */
-    unsigned level;      /* atomic: see level.h */
-    bool slow;           /* atomic: see shard_set_slow */
-    bool tells_all;      /* the hooks want every change, with its hash */
-    bool may_mend;       /* false: no merge has left writes to be made (shard_has_void) */
-    uint64_t told_quick; /* the quick estimate of the memory when `told_bytes` was reported */
-    struct base *bases;  /* one for each other database that has had keys here */
-    struct homes {       /* atomic: the table that key_guess read last; may be stale */
+    uint64_t last_read;   /* atomic: see shard_is_hot */
+    uint64_t own_marked;  /* see shard_mark_own */
+    uint64_t own_bytes;   /* see shard_bytes_since_mark */
+    struct latch latch;   /* readers.h */
+    unsigned level;       /* atomic: see level.h */
+    bool slow;            /* atomic: see shard_set_slow */
+    _Atomic uint8_t loan; /* loans.h */
+    bool tells_all;       /* the hooks want every change, with its hash */
+    bool may_mend;        /* false: no merge has left writes to be made (shard_has_void) */
+    uint64_t told_quick;  /* the quick estimate of the memory when `told_bytes` was reported */
+    struct base *bases;   /* one for each other database that has had keys here */
+    struct homes {        /* atomic: the table that key_guess read last; may be stale */
         uintptr_t slots;
         uint32_t cap;
     } homes;
@@ -150,10 +151,12 @@ struct handle {
 #ifdef LOCKS_CHECKED
 void shard_assert_held(const struct shard *shard);
 void note_holder(struct shard *shard, bool held);
+void note_borrower(struct shard *shard);     /* this thread takes over from the holder (loans.h) */
 void note_reader(const struct shard *shard); /* this thread has entered it (readers.h); NULL: it has left */
 #else
 static inline void shard_assert_held(const struct shard *shard) { (void)shard; }
 static inline void note_holder(const struct shard *shard, bool held) { (void)shard, (void)held; }
+static inline void note_borrower(const struct shard *shard) { (void)shard; }
 static inline void note_reader(const struct shard *shard) { (void)shard; }
 #endif
 static inline void count_lock_wait(struct shard *shard) { __atomic_store_n(&shard->lock_waits, shard->lock_waits + 1, __ATOMIC_RELAXED); }

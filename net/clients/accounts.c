@@ -96,6 +96,10 @@ struct account *accounts_install(struct host *h, struct bytes name, struct user 
 /* With `everywhere`, the changes of other nodes are applied first. */
 static struct shared_users *begin(struct host *h, bool everywhere, struct session *by) {
     struct shared_users *shared = everywhere ? h->accounts->shared : NULL;
+    if (shared && by) { /* waits for a slow script first, since other threads wait for `changing` */
+        session_lock(by, h->node, h->node->code.shard);
+        session_unlock(by, h->node, h->node->code.shard);
+    }
     pthread_mutex_lock(&h->accounts->changing);
     if (shared) shared_users_follow(shared, true, by);
     return shared;

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "lattice/loans.h"
 #include "net/clients/evicted_names.h"
 #include "net/clients/host.h"
 #include "net/clients/pubsub_leaves.h"
@@ -216,9 +217,9 @@ void events_choose(struct events *e) {
     pthread_mutex_lock(&e->switching);
     bool on = wanted(e->host);
     for (uint32_t i = 0; on != e->on && i < node->shard_count; i++) {
-        shard_lock(node->shards[i]);
+        shard_borrow(node->shards[i]);
         shard_observe_changes(node->shards[i], on ? &e->observer : NULL);
-        shard_unlock(node->shards[i]);
+        shard_give_back(node->shards[i]);
     }
     if (!on) evicted_names_fini(&e->names, e->host->node);
     e->on = on;

@@ -97,6 +97,12 @@ void session_list_writes(struct session *s) {
     if (!s->written && gossip_lists_writes(s->host->node->gossip)) s->written = written_new(s->wrote);
 }
 
+void session_lock(struct session *s, struct node *node, uint32_t shard) {
+    if (node_enter_merging(node, shard)) return;
+    if (s && s->takes_long && node_has_slow(node) && !s->wait.hurries) s->takes_long(s->owner);
+    node_lock(node, shard);
+}
+
 bool session_unlock(struct session *s, struct node *node, uint32_t shard) {
     if (unlikely(gossip_lists_writes(node->gossip)) && s && shard_wrote_since_mark(node->shards[shard])) {
         if (!s->written) s->written = written_new(s->wrote);
@@ -144,9 +150,11 @@ struct unsettled {
 };
 
 void session_unsettled(struct session *s, struct buf *out, size_t from, size_t to) {
-    if (s->unsettled.writes && s->host->node->keeper && (to > from || (s->request_tag && !s->wait.parked)))
-        buf_put(&s->unsettled.places, &(struct unsettled){from, to, s->request_tag}, sizeof(struct unsettled));
     s->unsettled.replies = out;
+    if (!s->unsettled.writes && !s->unsettled.awaits_commit) return;
+    s->unsettled.awaits_commit = false;
+    if (s->host->node->keeper && (to > from || (s->request_tag && !s->wait.parked)))
+        buf_put(&s->unsettled.places, &(struct unsettled){from, to, s->request_tag}, sizeof(struct unsettled));
     s->unsettled.writes = s->unsettled.writes && s->wait.parked && wait_must_end(&s->wait); /* its reply depends on all slices */
 }
 

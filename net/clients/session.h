@@ -90,6 +90,7 @@ struct session {
         struct session *next;        /* in its worker's list, while `listed` */
         bool listed;
         bool writes; /* the current command has written */
+        bool awaits_commit; /* see session_awaits_commit */
     } unsettled;
     struct session_routing *routing; /* belongs to net/routing; NULL while the client needs none */
     const struct import_hints *imports; /* belongs to an import (net/import/writer.h), which also writes while the node loads; else NULL */
@@ -136,6 +137,12 @@ enum written_since { SINCE_WAIT = 1, SINCE_MESSAGE = 2 }; /* the client's last W
 bool session_next_written(const struct session *s, enum written_since since, uint32_t *shard); /* the first one from *shard on */
 void session_forget_written(struct session *s, enum written_since since);
 void session_copy_written(struct session *to, const struct session *from, enum written_since since); /* replaces those of `to` */
+/* node_lock for a command that cannot be set aside. If it must wait for a slow script, another thread takes over the other clients. */
+void session_lock(struct session *s, struct node *node, uint32_t shard);
+/* A write that changes nothing waits for the log, too: a DEL may find its key deleted by an unlogged write. `s` may be NULL. */
+static inline void session_awaits_commit(struct session *s) {
+    if (s && !s->wait.begun) s->unsettled.awaits_commit = true;
+}
 /* Called after each command, whose reply is out[from, to). If the command wrote, notes that its reply depends on the disk log. */
 void session_unsettled(struct session *s, struct buf *out, size_t from, size_t to);
 /* The writes of this client are in the disk log. If that failed, the replies to them become errors. */

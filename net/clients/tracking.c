@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "lattice/loans.h"
 #include "lattice/values/hash.h"
 #include "net/clients/session.h"
 #include "net/options.h"
@@ -349,12 +350,12 @@ static void listen(struct trackers *t, bool on) {
     const struct node *node = t->host->node;
     if (!t->shards) t->shards = mem_zero(node->shard_count, sizeof *t->shards);
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        shard_lock(node->shards[i]);
+        shard_borrow(node->shards[i]);
         shard_track(node->shards[i], on && !t->host->upstream ? &t->tracker : NULL);
         pthread_mutex_lock(&t->lock);
         if (!on) forget_all(t, &t->shards[i]);
         pthread_mutex_unlock(&t->lock);
-        shard_unlock(node->shards[i]);
+        shard_give_back(node->shards[i]);
     }
     if (!on) tracking_elsewhere_flushed(t);
 }

@@ -1,6 +1,7 @@
 #include "net/clients/transaction.h"
 
 #include "core/hot.h"
+#include "lattice/loans.h"
 #include "net/clients/session.h"
 
 /* A short transaction is one allocation with its commands. */
@@ -104,9 +105,9 @@ bool transaction_is_broken(const struct transaction *t, int64_t now_ms) {
 void transaction_unwatch(struct transaction *t, bool locked) {
     while (t->watches) {
         struct watching *w = t->watches;
-        if (!locked) shard_lock(w->shard);
+        if (!locked) shard_borrow(w->shard);
         shard_unwatch(w->shard, w->ref);
-        if (!locked) shard_unlock(w->shard);
+        if (!locked) shard_give_back(w->shard);
         t->watches = w->next;
         mem_free(w);
     }

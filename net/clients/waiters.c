@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "lattice/loans.h"
 #include "net/clients/session.h"
 
 /* A session in one queue. */
@@ -172,9 +173,9 @@ static void wake_shard(struct of_shard *of) {
 
 void waiters_wake(struct waiters *w) {
     for (uint32_t i = 0; i < w->shard_count; i++) {
-        shard_lock(w->shards[i].shard);
+        shard_borrow(w->shards[i].shard);
         wake_shard(&w->shards[i]);
-        shard_unlock(w->shards[i].shard);
+        shard_give_back(w->shards[i].shard);
     }
 }
 
@@ -206,7 +207,7 @@ static void drop(struct of_shard *of, struct awaited *key) {
 }
 
 /* The key's shard is locked. */
-static void leave(struct waiters *all, struct waiter *w) {
+static void leave(struct waiters *all, struct waiter *w, enum loan loan) {
     struct of_shard *of = &all->shards[w->shard];
     struct awaited *key = w->key;
     struct queue *queue = &key->queues[w->type];
@@ -215,8 +216,8 @@ static void leave(struct waiters *all, struct waiter *w) {
     if (!--key->count) {
         drop(of, key);
     } else if (!w->prev && queue->first) {
-        const struct key *there = shard_find(of->shard, w->ref, node_now(of->node).wall_ms);
-        if (key->group || (there && key_type(of->shard, there) == w->type)) wake_first(key, w->type);
+        const struct key *there = loan ? NULL : shard_find(of->shard, w->ref, node_now(of->node).wall_ms);
+        if (loan || key->group || (there && key_type(of->shard, there) == w->type)) wake_first(key, w->type);
     }
 }
 
@@ -227,9 +228,8 @@ static void leave_all(struct session *s, void *state) {
     for (size_t i = 0; i < p->count; i++) {
         struct waiter *w = p->of[i];
         struct shard *shard = all->host->node->shards[w->shard];
-        shard_lock(shard);
-        leave(all, w);
-        shard_unlock(shard);
+        leave(all, w, shard_borrow(shard));
+        shard_give_back(shard);
         mem_free(w);
     }
     worker_drop_ready(s->worker, s);

@@ -194,6 +194,7 @@ void node_hear_posts(struct node *node, void (*hear)(void *arg, const struct pos
 
 void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     node->keeper = keeper;
+    node->logs = keeper && keeper_config_of(keeper)->logs;
     if (!keeper && node->tier) tier_release_persistence(node->tier);
     find_databases(node);
     if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
@@ -551,11 +552,15 @@ static void leave(struct node *node, const uint32_t *shards, size_t count) {
 bool node_enter_several(struct node *node, const uint32_t *shards, size_t count) {
     size_t held = 0;
     if (!count) return true;
-    if (!node_enter_merging(node, shards[held++])) return false;
-    while (held < count && node_try_lock(node, shards[held])) held++;
-    if (held == count) return true;
-    leave(node, shards, held);
-    if (!node_grow(node)) return false;
+    for (;; held = 0) {
+        if (!node_enter_merging(node, shards[held++])) return false;
+        while (held < count && node_try_lock(node, shards[held])) held++;
+        if (held == count) return true;
+        leave(node, shards, held);
+        if (node_grow(node)) break;
+        if (!node_wait(node, shards[held])) return false; /* a slow script has `growing`, but perhaps none of these shards */
+        node_unlock(node, shards[held]);
+    }
     for (held = 0; held < count && node_enter_merging(node, shards[held]);) held++;
     if (held < count) leave(node, shards, held);
     pthread_mutex_unlock(&node->growing);
@@ -584,10 +589,16 @@ static void finish_merge(struct node *node, uint32_t shard) {
     keep_own_writes(node, shard);
 }
 
+INLINED void node_note_read(const struct node *node, uint32_t shard) {
+    struct keeper *keeper = unlikely(node->logs) && node->threads > 1 ? node->keeper : NULL;
+    if (keeper) keeper_read(keeper, shard);
+}
+
 bool node_unlock(struct node *node, uint32_t shard) {
     bool wrote = shard_wrote_since_mark(node->shards[shard]);
     if (wrote) gossip_dirty(node->gossip, shard); /* before others can read it, for tokens */
     if (wrote && atomic_load_explicit(&node->room.most, memory_order_relaxed)) unconfirmed_note(node, shard);
+    if (!wrote) node_note_read(node, shard);
     shard_unlock(node->shards[shard]);
     if (wrote) keep_own_writes(node, shard);
     return wrote;

@@ -78,6 +78,7 @@ struct node {
     struct defrag *defrag; /* the server sets it; NULL: allocations stay where they are */
     struct salvage *salvage;
     struct conflicts *conflicts; /* the last concurrent writes that met */
+    atomic_bool logs;              /* it has a write-ahead log */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */
     struct archive *_Atomic archive; /* the object store; NULL: there is none, or it is not open yet */
     struct {
@@ -160,6 +161,7 @@ uint64_t node_write_count(const struct node *node); /* writes of all nodes that 
 void node_lock(struct node *node, uint32_t shard);
 bool node_try_lock(struct node *node, uint32_t shard) MUST_CHECK; /* false: another thread has it */
 bool node_unlock(struct node *node, uint32_t shard);
+void node_note_read(const struct node *node, uint32_t shard); /* see keeper_read; node_unlock calls it */
 /* These wait for other commands, but not for a slow script: then they return false, and have locked nothing. */
 bool node_wait(struct node *node, uint32_t shard) MUST_CHECK; /* the same as node_enter_merging, but slower if the shard is free */
 MUST_CHECK static inline bool node_enter_merging(struct node *node, uint32_t shard) { return node_try_lock(node, shard) || node_wait(node, shard); }

@@ -216,13 +216,14 @@ bool routing_hold_monitor_lines(struct session *s, struct bytes lines) {
 }
 
 void routing_hold_reply(struct session *s, struct buf *out, size_t from) {
-    bool has_text = out->len > from, writes = s->unsettled.writes && !s->wait.parked;
+    bool has_text = out->len > from, writes = (s->unsettled.writes || s->unsettled.awaits_commit) && !s->wait.parked;
     if (!routing_has_pending(s) || !(has_text || (writes && s->request_tag))) return;
     struct forwarded *e = add_local(s, NULL, has_text ? bytes_of(out->data + from, out->len - from) : bytes_str(""));
     e->is_muted = false;
     e->writes = writes;
     s->routing->owes_commit |= writes && s->host->node->keeper;
     s->unsettled.writes &= !writes;
+    s->unsettled.awaits_commit = false;
     out->len = from;
 }
 

@@ -2,6 +2,7 @@
 
 #include "core/minmax.h"
 #include "gossip/services/touched.h"
+#include "lattice/loans.h"
 #include "lattice/replication/quiet.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"
@@ -111,10 +112,10 @@ static void release(struct reserved *r) {
 static void lock_and_release(struct renamed_keys *keys, struct reserved *r) {
     struct shard *shard = r->shard;
     if (!shard) return;
-    shard_lock(shard);
+    shard_borrow(shard);
     keys->delayed = shard_waiting_write(shard, keys->delayed_hash = r->hash);
     release(r);
-    shard_unlock(shard);
+    shard_give_back(shard);
 }
 
 static void release_both(struct renamed_keys *keys, struct node *node) {

@@ -13,6 +13,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "lattice/loans.h"
 #include "persist/archive/state.h"
 
 #define NOTE_US INT64_C(10000000) /* at most one failure is logged in this time */
@@ -77,9 +78,9 @@ int64_t archive_random(struct archive *a, int64_t below) {
 struct vclock *archive_applied(struct archive *a) {
     struct vclock *applied = mem_zero(a->config.shard_count, sizeof *applied);
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
-        shard_lock(a->config.shards[s]);
+        shard_borrow(a->config.shards[s]);
         vclock_copy(&applied[s], shard_applied(a->config.shards[s]));
-        shard_unlock(a->config.shards[s]);
+        shard_give_back(a->config.shards[s]);
     }
     return applied;
 }

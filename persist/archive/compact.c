@@ -16,6 +16,7 @@
  *
  * The new manifest also keeps naming all objects of the one before whose writes are not in the new images. */
 #include "lattice/cache/lacked.h"
+#include "lattice/loans.h"
 #include "persist/archive/state.h"
 
 #define JITTER_US INT64_C(3000000)
@@ -142,9 +143,9 @@ static bool has_grown(struct archive *a, unsigned times) {
 static bool has_most_values(struct archive *a, bool is_overdue) {
     uint32_t whole = 0;
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
-        shard_lock(a->config.shards[s]);
+        shard_borrow(a->config.shards[s]);
         whole += !shard_lacked_count(a->config.shards[s]) || (is_overdue && shard_cut_to_values(a->config.shards[s], NULL));
-        shard_unlock(a->config.shards[s]);
+        shard_give_back(a->config.shards[s]);
     }
     return 2 * whole >= a->config.shard_count;
 }

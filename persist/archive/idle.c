@@ -7,6 +7,7 @@
  * Claims (claim.c). A process that seldom writes looks for other claims only every SLOW_WATCH_US. It first creates the **idle mark**,
  * which makes a new process of its node wait that much longer. It deletes the mark when it writes steadily, and when it stops.
  * Releases before format level 3 do not look for the mark. */
+#include "lattice/loans.h"
 #include "lattice/values/hash.h"
 #include "persist/archive/state.h"
 
@@ -26,10 +27,10 @@ static uint64_t hash_of_state(struct archive *a) {
     hash = with_number(with_number(hash, atomic_load(&a->rewrite_percent)), atomic_load(&a->rewrite_bytes_min));
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
         struct shard *shard = a->config.shards[s];
-        shard_lock(shard);
+        shard_borrow(shard);
         VCLOCK_EACH(e, shard_applied(shard)) hash = with_number(hash, e->counter);
         hash = with_number(hash, shard_lacked_count(shard) != 0);
-        shard_unlock(shard);
+        shard_give_back(shard);
     }
     pthread_mutex_lock(&a->lock);
     for (size_t i = 0; i < a->tails.alive_count; i++) hash += with_number(a->tails.alive[i].node, a->tails.alive[i].incarnation);

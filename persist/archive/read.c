@@ -10,6 +10,7 @@
  * had been deleted by then.
  *
  * If writes are lacking at the end (unread.c), reading begins again after a pause. No segment or checkpoint is stored or deleted meanwhile. */
+#include "lattice/loans.h"
 #include "persist/archive/state.h"
 
 #define PAUSE_US INT64_C(1000000)
@@ -429,11 +430,11 @@ static void owe_rest(struct archive *a) {
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
         struct shard *shard = a->config.shards[s];
         bool other_store = a->source != &a->config.store;
-        shard_lock(shard);
+        shard_borrow(shard);
         const struct vclock *applied = shard_applied(shard);
         static const struct vclock nothing;
         bool owed = !vclock_covers(other_store ? &nothing : &a->reader.stored[s], applied);
-        shard_unlock(shard);
+        shard_give_back(shard);
         if (owed) stream_owe(a, s);
         pthread_mutex_lock(&a->stream.lock);
         if (!other_store) vclock_join(&a->stream.imaged[s], &a->reader.stored[s]);

@@ -11,6 +11,7 @@
  * forget resets of which that process has not heard.
  *
  * Retired replicas are not asked about. So a node that has started over **rereads** the whole store, unless peers bring their writes. */
+#include "lattice/loans.h"
 #include "persist/archive/state.h"
 
 /* Wait this long after a death: a segment may still arrive, and a process that stops regularly stores its last writes
@@ -264,9 +265,9 @@ static bool is_less_here(struct archive *a) {
     bool any = t->reread.runs;
     if (replicas_intern(a->config.replicas, t->id, &index) != STATUS_OK) return false;
     for (uint32_t s = 0; s < a->config.shard_count && !any; s++) {
-        shard_lock(a->config.shards[s]);
+        shard_borrow(a->config.shards[s]);
         any = vclock_get(shard_applied(a->config.shards[s]), index) < t->stored[s];
-        shard_unlock(a->config.shards[s]);
+        shard_give_back(a->config.shards[s]);
     }
     return any;
 }
@@ -279,9 +280,9 @@ static bool is_more_here(struct archive *a, bool owe) {
     bool any = false;
     if (replicas_intern(a->config.replicas, t->id, &index) != STATUS_OK) return false;
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
-        shard_lock(a->config.shards[s]);
+        shard_borrow(a->config.shards[s]);
         bool more = vclock_get(shard_applied(a->config.shards[s]), index) > t->stored[s];
-        shard_unlock(a->config.shards[s]);
+        shard_give_back(a->config.shards[s]);
         any = any || more;
         if (more && owe) stream_owe(a, s);
     }
@@ -363,9 +364,9 @@ static bool begin_asked(struct archive *a) {
 static uint32_t count_shards_without(struct archive *a, struct dot step) {
     uint32_t count = 0;
     for (uint32_t s = 0; s < a->config.shard_count && step.v; s++) {
-        shard_lock(a->config.shards[s]);
+        shard_borrow(a->config.shards[s]);
         count += vclock_get(shard_applied(a->config.shards[s]), dot_replica(step)) < dot_counter(step);
-        shard_unlock(a->config.shards[s]);
+        shard_give_back(a->config.shards[s]);
     }
     return count;
 }

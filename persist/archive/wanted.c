@@ -7,6 +7,7 @@
  * Nodes read heads when they start, and those of dead processes. A living writer says in its digests that it is not durable, and then its
  * peers read its heads too (tail.c). */
 #include "lattice/cache/lacked.h"
+#include "lattice/loans.h"
 #include "persist/archive/state.h"
 
 #define AGAIN_US INT64_C(5000000) /* after a checkpoint that has not brought all */
@@ -71,10 +72,10 @@ static bool is_here(struct archive *a, uint32_t shard) {
     struct vclock here = {0};
     bool any = false;
     if (!writes || !writes->count) return false;
-    shard_lock(a->config.shards[shard]);
+    shard_borrow(a->config.shards[shard]);
     vclock_copy(&here, shard_applied(a->config.shards[shard]));
     bool has_values = !shard_lacked_count(a->config.shards[shard]) || shard_cut_to_values(a->config.shards[shard], &here);
-    shard_unlock(a->config.shards[shard]);
+    shard_give_back(a->config.shards[shard]);
     VCLOCK_EACH(e, writes) any |= vclock_get(&here, e->replica) >= e->counter;
     vclock_fini(&here);
     return has_values && any;

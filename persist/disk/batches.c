@@ -13,12 +13,16 @@
  * A transaction **ties** the shards that it has written: their next deltas must be in one record. Its thread locks them all at once to read
  * them. If that fails, or a thread meets another one's tie, wal_gather stops all passes and logs the writes of all threads.
  *
+ * A delta cannot be read once a script has written to its shard. So the script first reads the earlier writes into the record of the next
+ * gather, which takes no system call. Commits then skip the shard until the script ends.
+ *
  * Locks, from outer to inner: the lane's commit, `stop`, the lane's pass, the keeper's `pieces`, shards, the journal. */
 #include "persist/disk/batches.h"
 
 #include <limits.h>
 
 #include "core/mem.h"
+#include "lattice/loans.h"
 #include "persist/disk/keeper_state.h"
 
 #define TIED_MAX 32U /* most shards that a pass locks at once */
@@ -28,7 +32,8 @@
 struct logged {
     uint64_t position; /* own writes up to here are in the journal once the claim has ended */
     struct section claim;
-    unsigned tie; /* 0, the lane + 1, or SEVERAL_LANES */
+    unsigned tie; /* 0, the lane + 1, or SEVERAL_LANES, which only a gather reads */
+    bool has_gap; /* writes before `position` need an image */
     LINE_GAP(before_next);
 };
 
@@ -37,6 +42,8 @@ void batches_init(struct batches *b, uint32_t shard_count) {
     lanes_init(&b->dirty, b->words);
     lanes_init(&b->tied, b->words);
     lanes_init(&b->skipped, b->words);
+    lanes_init(&b->seen, b->words);
+    pthread_mutex_init(&b->gathered_lock, NULL);
     sections_init(&b->commits);
     sections_init(&b->passes);
     pthread_mutex_init(&b->stop, NULL);
@@ -46,6 +53,9 @@ void batches_fini(struct batches *b) {
     lanes_fini(&b->dirty);
     lanes_fini(&b->tied);
     lanes_fini(&b->skipped);
+    lanes_fini(&b->seen);
+    if (b->has_gathered) wire_fini(&b->gathered.wire);
+    pthread_mutex_destroy(&b->gathered_lock);
     sections_fini(&b->commits);
     sections_fini(&b->passes);
     pthread_mutex_destroy(&b->stop);
@@ -70,6 +80,26 @@ static void mark_for_all_threads(struct batches *b, uint32_t shard) {
     atomic_fetch_or(lanes_at(&b->dirty, 0) + shard / 64, UINT64_C(1) << (shard % 64));
 }
 
+static bool has_unlogged(const struct keeper *k, uint32_t shard) {
+    const struct logged *l = &k->batches.logged[shard];
+    return l->tie || l->position != shard_own(k->config.shards[shard]) || !sections_has_ended(&k->batches.passes, l->claim);
+}
+
+void keeper_read(struct keeper *k, uint32_t shard) {
+    if (has_unlogged(k, shard)) lanes_mark(&k->batches.seen, shard);
+}
+
+static void mark_seen(struct batches *b, unsigned lane) {
+    _Atomic uint64_t *seen = lanes_at(&b->seen, lane);
+    for (size_t word = 0; word < b->words; word++)
+        if (atomic_load(&seen[word])) atomic_fetch_or(lanes_at(&b->dirty, lane) + word, atomic_exchange(&seen[word], 0));
+}
+
+void batches_mark_seen(struct batches *b) {
+    mark_seen(b, 0);
+    mark_seen(b, lanes_own(&b->seen));
+}
+
 /* A shard that was only read counts if it has unlogged writes: an acknowledged COPY must not outlast the write that it has copied.
  * Nor may any write outlast an earlier command that held all shards: SWAPDB writes one shard, but changes which keys all later writes mean. */
 void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count) {
@@ -79,11 +109,10 @@ void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t coun
     for (size_t i = 0; i < count; i++) written += shard_wrote_since_mark(k->config.shards[shards[i]]);
     for (size_t i = 0; written && i < count; i++) {
         const struct shard *shard = k->config.shards[shards[i]];
-        const struct logged *l = &b->logged[shards[i]];
         bool wrote = shard_wrote_since_mark(shard);
         if (wrote && written > 1) tie(b, shards[i]);
         if (wrote && count == k->config.shard_count) mark_for_all_threads(b, shards[i]);
-        if (wrote || l->position != shard_own(shard) || !sections_has_ended(&b->passes, l->claim)) lanes_mark(&b->dirty, shards[i]);
+        if (wrote || has_unlogged(k, shards[i])) lanes_mark(&b->dirty, shards[i]);
     }
     if (written > 1 && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);
 }
@@ -113,6 +142,67 @@ bool batches_are_logged(const struct batches *b) {
     return true;
 }
 
+/* ------------------------------------------------------------------ gathers */
+
+static void read_delta(struct keeper *k, struct replay_deltas *deltas, uint32_t shard) {
+    struct logged *l = &k->batches.logged[shard];
+    l->tie = 0;
+    l->has_gap |= !replay_deltas_add_locked(deltas, &k->shards, shard, FEED_DISK, &l->position);
+}
+
+static void leave_to_gather(struct batches *b, uint32_t shard) {
+    b->logged[shard].tie = SEVERAL_LANES;
+    lanes_mark(&b->dirty, shard);
+}
+
+/* A gather that runs meanwhile must look at a script's shard again, since the delta may need an image. */
+static void read_for_gather(struct keeper *k, uint32_t shard, bool is_script) {
+    struct batches *b = &k->batches;
+    pthread_mutex_lock(&b->gathered_lock);
+    if (!b->has_gathered) replay_deltas_begin(&b->gathered, &k->shards);
+    b->has_gathered = true;
+    if (!b->is_resetting) read_delta(k, &b->gathered, shard);
+    if (is_script) leave_to_gather(b, shard);
+    if (is_script && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);
+    pthread_mutex_unlock(&b->gathered_lock);
+}
+
+void keeper_script_writes(struct keeper *k, const uint32_t *shards, size_t count) {
+    for (size_t i = 0; wal_is_on(k) && i < count; i++)
+        if (k->batches.logged[shards[i]].position != shard_own(k->config.shards[shards[i]])) read_for_gather(k, shards[i], true);
+}
+
+bool batches_skip_script(struct batches *b, uint32_t shard) {
+    b->logged[shard].tie = 0;
+    return !b->logged[shard].has_gap;
+}
+
+bool batches_gather(struct keeper *k, uint32_t shard) {
+    read_for_gather(k, shard, false);
+    bool has_gap = k->batches.logged[shard].has_gap;
+    k->batches.logged[shard].has_gap = false;
+    return !has_gap;
+}
+
+bool batches_end_gather(struct keeper *k) {
+    struct batches *b = &k->batches;
+    struct buf message = {0};
+    pthread_mutex_lock(&b->gathered_lock);
+    bool ends = !atomic_exchange(&k->has_spanned, false), has_any = ends && b->has_gathered && replay_deltas_end(&b->gathered, &message);
+    if (ends) b->has_gathered = false;
+    pthread_mutex_unlock(&b->gathered_lock);
+    if (has_any) journal_give(k->log, RECORD_DELTAS, &message);
+    return ends;
+}
+
+void batches_set_resetting(struct batches *b, bool is_resetting) {
+    pthread_mutex_lock(&b->gathered_lock);
+    if (b->has_gathered) wire_fini(&b->gathered.wire);
+    b->has_gathered = false;
+    b->is_resetting = is_resetting;
+    pthread_mutex_unlock(&b->gathered_lock);
+}
+
 /* ------------------------------------------------------------------- passes */
 
 void batches_stop(struct batches *b) {
@@ -136,12 +226,6 @@ static struct section enter_pass(struct batches *b, unsigned lane) {
     return own;
 }
 
-bool batches_read(struct keeper *k, struct replay_deltas *deltas, uint32_t shard) {
-    struct logged *l = &k->batches.logged[shard];
-    l->tie = 0;
-    return replay_deltas_add_locked(deltas, &k->shards, shard, FEED_DISK, &l->position);
-}
-
 void batches_set_position(struct batches *b, uint32_t shard, uint64_t position) { b->logged[shard].position = position; }
 
 struct pass {
@@ -149,7 +233,6 @@ struct pass {
     struct section own;
     struct replay_deltas deltas;
     struct buf claims; /* of other passes, on shards that this one has skipped */
-    struct buf gaps;   /* shards whose deltas cannot be built */
     bool is_second, needs_gather;
 };
 
@@ -161,7 +244,9 @@ static bool is_claimed(const struct pass *p, uint32_t shard) {
 static void claim_and_read(struct pass *p, uint32_t shard) {
     struct logged *l = &p->k->batches.logged[shard];
     uint64_t before = l->position;
-    if (!batches_read(p->k, &p->deltas, shard)) buf_put(&p->gaps, &shard, sizeof shard);
+    read_delta(p->k, &p->deltas, shard);
+    if (l->has_gap) leave_to_gather(&p->k->batches, shard);
+    p->needs_gather |= l->has_gap;
     if (l->position != before) l->claim = p->own;
 }
 
@@ -183,7 +268,8 @@ static bool read_tied(struct pass *p) {
     while (held < count && shard_try_lock(p->k->config.shards[tied[held]])) held++;
     bool may_read = held == count && list_tied(b, p->own.lane, again) == count;
     for (size_t i = 0; may_read && i < held; i++)
-        may_read = b->logged[tied[i]].tie == p->own.lane + 1 && !is_claimed(p, tied[i]) && !wal_owes_image(p->k, tied[i]);
+        may_read = b->logged[tied[i]].tie == p->own.lane + 1 && !is_claimed(p, tied[i]) && !wal_owes_image(p->k, tied[i]) &&
+                   feed_reaches(p->k->config.shards[tied[i]], b->logged[tied[i]].position);
     for (size_t i = 0; i < held; i++) {
         if (may_read) {
             uint64_t others = ~(UINT64_C(1) << (tied[i] % 64));
@@ -197,9 +283,9 @@ static bool read_tied(struct pass *p) {
 }
 
 /* Call with the shard's lock. False: the shard is left to the second pass, or to wal_gather. */
-static bool try_read(struct pass *p, uint32_t shard) {
+static bool try_read(struct pass *p, uint32_t shard, enum loan loan) {
     const struct logged *l = &p->k->batches.logged[shard];
-    if (l->tie || wal_owes_image(p->k, shard)) {
+    if (l->tie || loan == LOAN_HALF_WRITTEN || wal_owes_image(p->k, shard)) {
         p->needs_gather = true;
         return false;
     }
@@ -217,16 +303,10 @@ static void read_marked(struct pass *p) {
     for (uint32_t word = 0; word < b->words; word++)
         for (uint64_t bits = atomic_load(&marks[word]) ? atomic_exchange(&marks[word], 0) : 0; bits; bits &= bits - 1) {
             uint32_t shard = word * 64 + (uint32_t)__builtin_ctzll(bits);
-            shard_lock(p->k->config.shards[shard]);
-            if (!try_read(p, shard)) atomic_fetch_or(&skipped[word], bits & -bits);
-            shard_unlock(p->k->config.shards[shard]);
+            enum loan loan = shard_borrow(p->k->config.shards[shard]);
+            if (!try_read(p, shard, loan)) atomic_fetch_or(&skipped[word], bits & -bits);
+            shard_give_back(p->k->config.shards[shard]);
         }
-}
-
-static void log_gaps(struct pass *p) {
-    const uint32_t *shards = (const void *)p->gaps.data;
-    for (size_t i = 0; i < p->gaps.len / sizeof *shards; i++) wal_log_image(p->k, shards[i]);
-    buf_fini(&p->gaps);
 }
 
 static void await_claims(struct pass *p) {
@@ -240,9 +320,8 @@ static bool run_pass(struct keeper *k, unsigned lane, bool is_second) {
     struct pass p = {.k = k, .own = enter_pass(&k->batches, lane), .is_second = is_second};
     struct buf message = {0};
     replay_deltas_begin(&p.deltas, &k->shards);
-    p.needs_gather = k->wal != WAL_ON || !read_tied(&p);
+    if (k->wal != WAL_ON || !read_tied(&p)) p.needs_gather = true;
     if (!p.needs_gather) read_marked(&p);
-    if (p.gaps.len) log_gaps(&p);
     if (replay_deltas_end(&p.deltas, &message)) journal_append(k->log, RECORD_DELTAS, &message);
     sections_leave(&k->batches.passes, p.own);
     if (p.claims.len) await_claims(&p);

@@ -6,6 +6,7 @@
 #include <assert.h>
 
 #include "core/minmax.h"
+#include "lattice/loans.h"
 #include "persist/disk/keeper_state.h"
 
 #define SECURE_US 2000
@@ -81,13 +82,8 @@ static enum status begin_log(struct keeper *k) {
     return status;
 }
 
-static void begin_checkpoint(struct keeper *k, struct now now) {
+static void begin_files(struct keeper *k, struct now now) {
     struct disk_port *disk = &k->config.disk;
-    pthread_mutex_lock(&k->lock);
-    k->was_wanted = k->wanted;
-    k->wanted = false;
-    k->status.saving = true;
-    pthread_mutex_unlock(&k->lock);
     wal_resume(k);
     k->healing = k->is_lost;
     k->rewrite_at_us = now.mono_us + REWRITE_AGAIN_US;
@@ -95,7 +91,6 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
     k->image_synced = k->log_end = 0;
     k->large.is_awaited = false;
     large_images_drop(k); /* its pieces are in the old log */
-    k->was_needed = atomic_exchange(&k->needs_checkpoint, false);
     if (!k->config.logs && now.mono_us >= k->log_until_us && wal_is_on(k)) temporary_log_stop(k);
     if (spills(k)) k->config.values->begin(k->config.values->replay.self);
     enum status status = begin_log(k);
@@ -111,6 +106,16 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
     k->image_level = keeper_add_header(k, k->image);
     keeper_add_members(k, k->image);
     if (status != STATUS_OK) end_checkpoint(k, status, now.wall_ms);
+}
+
+static void begin_checkpoint(struct keeper *k, struct now now) {
+    pthread_mutex_lock(&k->lock);
+    k->was_wanted = k->wanted;
+    k->wanted = false;
+    k->status.saving = true;
+    pthread_mutex_unlock(&k->lock);
+    k->was_needed = atomic_exchange(&k->needs_checkpoint, false);
+    begin_files(k, now);
 }
 
 /* A log without a name becomes the end of the checkpoint, so that one rename makes both count. */
@@ -207,7 +212,25 @@ uint64_t keeper_save(struct keeper *k, bool after) {
     return number;
 }
 
+/* A temporary log would grow for as long as a script keeps the next shard. */
+static bool has_waited_too_long(struct keeper *k) {
+    uint32_t shard = k->image_shard < k->config.shard_count ? k->image_shard : k->large.shard;
+    if (k->wal != WAL_STARTING || k->log_end || !shard_is_slow(k->config.shards[shard])) return false;
+    if (journal_bytes(k->log) < max_u64(atomic_load(&k->rewrite_bytes_min), 2 * journal_bytes(k->image))) return false;
+    enum loan loan = shard_borrow(k->config.shards[shard]);
+    shard_give_back(k->config.shards[shard]);
+    return loan != LOAN_NONE;
+}
+
+static void begin_again(struct keeper *k, struct now now) {
+    journal_free(k->image);
+    replay_slices_fini(&k->slices);
+    temporary_log_stop(k);
+    begin_files(k, now);
+}
+
 int64_t checkpoint_step(struct keeper *k, struct now now) {
+    if (k->image && has_waited_too_long(k)) begin_again(k, now);
     if (k->image) k->rewrite_at_us = now.mono_us + REWRITE_AGAIN_US;
     if (k->image)
         continue_checkpoint(k, now);

@@ -1,4 +1,5 @@
 /* Writes the image of a shard as records of a log or a checkpoint. */
+#include "lattice/loans.h"
 #include "lattice/merging.h"
 #include "persist/disk/keeper_state.h"
 
@@ -12,8 +13,20 @@ static size_t image_bytes_max(const struct keeper *k) {
     return bytes < k->config.image_bytes_max ? bytes : k->config.image_bytes_max;
 }
 
-void image_records_give(struct journal *to, const struct replay_pieces *pieces, struct buf *piece) {
+/* Pieces take effect with the last one, so only that one is in the log's group. */
+void image_records_give(struct keeper *k, struct journal *to, const struct replay_pieces *pieces, struct buf *piece) {
+    if (to == k->log && pieces->rest.len) journal_end_group(to);
+    if (to == k->log && !pieces->rest.len) {
+        journal_begin_group(to);
+        k->group.has_pieces |= pieces->link != 0;
+    }
     journal_give(to, pieces->rest.len ? RECORD_PIECE : pieces->link ? RECORD_LAST_PIECE : RECORD_IMAGE, piece);
+}
+
+static void borrow_merged(struct shard *shard) {
+    if (shard_borrow(shard) != LOAN_HALF_WRITTEN && !shard_is_merging(shard)) return;
+    shard_give_back(shard);
+    shard_lock_merged(shard);
 }
 
 /* Writes an image of a shard. Clients decide how large a shard gets, so a large image is written in several records,
@@ -22,16 +35,16 @@ enum status image_records_write(struct keeper *k, struct journal *to, uint32_t i
     struct replay_pieces pieces = {0};
     struct buf piece = {0};
     enum status status = STATUS_OK;
-    shard_lock_merged(k->config.shards[index]);
+    borrow_merged(k->config.shards[index]);
     if (to != k->log) follow_level(k);
     do {
         replay_write_locked_piece(&k->shards, index, &pieces, image_bytes_max(k), &piece);
-        image_records_give(to, &pieces, &piece);
-        if (pieces.rest.len || (pieces.link && to == k->log)) status = journal_write(to); /* a pause would divide them among two logs */
+        image_records_give(k, to, &pieces, &piece);
+        if (pieces.rest.len) status = journal_write(to);
     } while (pieces.rest.len && status == STATUS_OK);
     if (to == k->log) wal_note_imaged(k, index);
     if (to == k->log && pieces.link) atomic_store(&k->large.is_broken, true);
-    shard_unlock(k->config.shards[index]);
+    shard_give_back(k->config.shards[index]);
     replay_pieces_fini(&pieces);
     return status;
 }

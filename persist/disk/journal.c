@@ -22,7 +22,10 @@
 #include "persist/disk/sections.h"
 
 static const uint8_t MAGIC[4] = {'A', 'N', 'R', 'L'};
+static const uint8_t TOGETHER[8] = {'t', 'o', 'g', 'e', 't', 'h', 'e', 'r'};
 
+#define MARKER_PAYLOAD_BYTES 16U
+#define MARKER_BYTES (JOURNAL_HEADER_BYTES + MARKER_PAYLOAD_BYTES)
 #define KEPT_BYTES (256u << 10) /* of the buffer, for the next records */
 #define DIRECT_BYTES (1u << 30) /* the kernel would split a much longer write */
 
@@ -41,8 +44,9 @@ struct journal {
     uint64_t losses;              /* how often that has happened */
     uint64_t direct_synced, direct_before; /* of direct_bytes: synced or lost; in earlier files */
     uint64_t bytes;      /* of whole records that went from the buffer to this file */
+    uint64_t group_from; /* the position of the open group's first marker */
     int file;
-    bool open, switching;
+    bool open, switching, has_group;
     atomic_bool writing, syncing; /* a thread is doing that; both may happen at the same time */
     _Atomic enum status failed;
     bool is_paused;
@@ -136,6 +140,8 @@ void journal_free(struct journal *j) {
     mem_free(j);
 }
 
+static bool takes_records(const struct journal *j) { return j->is_paused || (j->open && j->failed == STATUS_OK); }
+
 /* `owner` has the payload, and may be used up. It may be NULL. */
 static void add(struct journal *j, uint16_t kind, struct bytes payload, struct buf *owner) {
     uint8_t header[JOURNAL_HEADER_BYTES];
@@ -145,7 +151,7 @@ static void add(struct journal *j, uint16_t kind, struct bytes payload, struct b
         j->pause_bytes += JOURNAL_HEADER_BYTES + payload.len;
         j->is_paused = j->pause_bytes <= queues_limit(j->queues, QUEUE_DISK, j->pause_bytes_max);
     }
-    if (j->is_paused || (j->open && j->failed == STATUS_OK)) {
+    if (takes_records(j)) {
         buf_put(&j->added, header, sizeof header);
         if (owner) buf_put_taken(&j->added, owner);
         else buf_put_bytes(&j->added, payload);
@@ -160,6 +166,44 @@ void journal_add(struct journal *j, uint16_t kind, struct bytes payload) { add(j
 void journal_give(struct journal *j, uint16_t kind, struct buf *payload) {
     add(j, kind, buf_bytes(payload), payload);
     buf_fini(payload);
+}
+
+static void make_marker(uint8_t marker[MARKER_BYTES], uint64_t bytes) {
+    uint8_t *payload = marker + JOURNAL_HEADER_BYTES;
+    bytes = htole64(bytes);
+    memcpy(payload, TOGETHER, sizeof TOGETHER);
+    memcpy(payload + sizeof TOGETHER, &bytes, sizeof bytes);
+    make_header(marker, JOURNAL_MARKER_KIND, bytes_of(payload, MARKER_PAYLOAD_BYTES));
+}
+
+static void add_marker(struct journal *j) {
+    uint8_t marker[MARKER_BYTES];
+    make_marker(marker, 0);
+    buf_put(&j->added, marker, sizeof marker);
+    j->added_end += sizeof marker;
+}
+
+void journal_begin_group(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    if (!j->has_group && takes_records(j)) {
+        j->has_group = true;
+        j->group_from = j->added_end;
+        add_marker(j);
+    }
+    unlock(j);
+}
+
+void journal_end_group(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    uint64_t bytes = j->added_end - j->group_from;
+    if (j->has_group && takes_records(j)) {
+        assert(bytes <= j->added.len);
+        make_marker(j->added.data + j->added.len - bytes, bytes);
+        add_marker(j);
+    }
+    j->has_group = false;
+    pthread_cond_broadcast(&j->done);
+    unlock(j);
 }
 
 /* The part that a failed append leaves is not cut off, since another thread's record may follow it. Readers skip it. */
@@ -282,7 +326,7 @@ static enum status advance(struct journal *j, bool sync) {
     uint64_t goal = j->added_end, direct = sync ? lanes_sum(&j->direct_bytes) : 0, losses = j->losses;
     while (((sync ? j->synced_end : j->written_end) < goal || j->direct_synced < direct) && j->failed == STATUS_OK) {
         bool write = j->written_end < goal;
-        if (write ? j->writing : j->syncing)
+        if (write ? j->writing || j->has_group : j->syncing)
             pthread_cond_wait(&j->done, &j->lock);
         else if (write)
             write_added(j);
@@ -455,6 +499,22 @@ static bool is_record(struct reader *r, uint16_t *kind, struct bytes *payload) {
     return get_u32(header + 12) == record_crc(header, *payload);
 }
 
+/* True if the reader is at the first marker of a group, and the file has neither the second one nor any later record. */
+static bool is_torn_group(struct reader *r, uint16_t kind, struct bytes payload) {
+    uint64_t bytes;
+    if (kind != JOURNAL_MARKER_KIND || payload.len != MARKER_PAYLOAD_BYTES || memcmp(payload.data, TOGETHER, sizeof TOGETHER) != 0) return false;
+    memcpy(&bytes, payload.data + sizeof TOGETHER, sizeof bytes);
+    bytes = le64toh(bytes);
+    if (!bytes || bytes > INT64_MAX / 2) return false;
+    struct reader end = {.disk = r->disk, .file = r->file, .start = r->start + r->at + bytes};
+    end.status = r->disk->read(r->disk->self, r->file, end.start, MARKER_BYTES, &end.window); /* fill would read much more */
+    while (fill(&end, 1) && !is_record(&end, &kind, &payload)) end.at++;
+    bool is_torn = !fill(&end, 1);
+    if (end.status != STATUS_OK) r->status = end.status;
+    buf_fini(&end.window);
+    return is_torn;
+}
+
 #define HOLE_BYTES 8U /* a hole may be only the end of a sector */
 
 static enum status read_all(struct reader *r, bool (*visit)(void *arg, uint16_t kind, struct bytes payload),
@@ -476,6 +536,10 @@ static enum status read_all(struct reader *r, bool (*visit)(void *arg, uint16_t 
             report->damaged_bytes += skipped;
             if (refused) refused(arg, r->start + r->at - skipped, skipped);
             skipped = zeros = 0;
+        }
+        if (is_torn_group(r, kind, payload)) {
+            for (; fill(r, 1); r->at = r->window.len) skipped += r->window.len - r->at;
+            break;
         }
         report->records++;
         report->bytes += JOURNAL_HEADER_BYTES + payload.len;

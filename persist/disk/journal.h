@@ -18,7 +18,11 @@
  * If a write or sync fails, the journal has failed and ignores further records until journal_start. What was not
  * synced may be lost, so the caller must then write everything that it wants to keep to other files.
  *
- * A journal may **pause** instead if the disk is full. Writes and syncs fail then, but all records stay in memory. */
+ * A journal may **pause** instead if the disk is full. Writes and syncs fail then, but all records stay in memory.
+ *
+ * The records of a **group** count together: a reader skips them all if the file ends among them. Two markers enclose them:
+ *
+ *   marker := "together" bytes:8    a payload of JOURNAL_MARKER_KIND. `bytes` leads from the first marker to the second, which has 0 */
 #ifndef ANNEAL_PERSIST_DISK_JOURNAL_H
 #define ANNEAL_PERSIST_DISK_JOURNAL_H
 
@@ -26,6 +30,7 @@
 #include "persist/disk/disk.h"
 
 #define JOURNAL_HEADER_BYTES 16u
+#define JOURNAL_MARKER_KIND 5U /* RECORD_END, which older releases ignore in a log */
 #define JOURNAL_PAYLOAD_BYTES_MAX ((size_t)1 << 31)
 
 struct journal;
@@ -55,6 +60,9 @@ void journal_give(struct journal *j, uint16_t kind, struct buf *payload);
 /* journal_give that writes the record at once, unless added ones must precede it. Then neither this call nor journal_write takes a
  * lock that lanes share. journal_write must follow, and reports errors. */
 void journal_append(struct journal *j, uint16_t kind, struct buf *payload);
+/* Between these, the records of all threads join the group, and writes and syncs wait. No new file may be started. Repeated calls do nothing. */
+void journal_begin_group(struct journal *j);
+void journal_end_group(struct journal *j);
 /* Adds written bytes of another journal's file. Add nothing else until they end with a whole record. From the thread that starts `from`. */
 enum status journal_add_copy(struct journal *j, struct journal *from, uint64_t at, size_t len) MUST_CHECK;
 uint64_t journal_written_bytes(struct journal *j); /* in the current file */

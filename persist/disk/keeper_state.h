@@ -29,8 +29,16 @@ struct large_images {
     struct replay_pieces pieces;
     unsigned failures;
     bool keeps_log;
+    bool is_ending;        /* the last piece is due */
     bool is_awaited;       /* by the checkpoint */
     atomic_bool is_broken; /* a start would not read the next piece as a sequel of the last one */
+};
+
+/* The images of the current gather. Guarded by batches_stop. */
+struct image_group {
+    bool is_open;    /* the thread holds `pieces` */
+    bool has_new;    /* an image has come since the dirty shards were read */
+    bool has_pieces; /* a last piece is of no use in the next log */
 };
 
 struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has one, and its members are grouped by thread
@@ -60,6 +68,8 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
     atomic_bool has_spanned;  /* a write to several shards has ended during the current pass of a gather */
     atomic_bool is_awaited;   /* a peer waits for the images of changed shards */
     _Atomic uint32_t imaging; /* shard + 1 whose bit in `changed` may be taken, and whose image is not logged yet */
+    struct image_group group;
+    _Atomic uint64_t messages; /* odd while a peer's message is applied and not logged */
     struct backlog backlog;
     atomic_bool backlogged;                                         /* it has got a message since the last gather */
     enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
@@ -108,10 +118,13 @@ void wal_follow_feeds(struct keeper *k, bool holds);
 void wal_gather(struct keeper *k);
 enum status wal_commit(struct keeper *k, bool sync); /* the writes of all threads */
 bool wal_owes_image(struct keeper *k, uint32_t index);
+/* These three need batches_stop. The last one must follow the others. */
+void wal_open_group(struct keeper *k);
 void wal_log_image(struct keeper *k, uint32_t index);
+void wal_gather_locked(struct keeper *k, bool is_snapshot);
 bool wal_has_changed(struct keeper *k, uint32_t index);
 void wal_note_imaged(struct keeper *k, uint32_t index); /* the shard is still locked */
-bool wal_log_changed(struct keeper *k, bool large_too); /* true if it has left out a large shard */
+bool wal_log_changed(struct keeper *k, bool large_too); /* true if it has left out a shard that is large, or a script's */
 enum status wal_catch_up(struct keeper *k);
 bool wal_secure(struct keeper *k);
 void wal_step(struct keeper *k, struct now now);
@@ -132,7 +145,7 @@ enum status temporary_log_name(struct keeper *k);
 void temporary_log_stop(struct keeper *k);
 
 /* image_records.c */
-void image_records_give(struct journal *to, const struct replay_pieces *pieces, struct buf *piece);
+void image_records_give(struct keeper *k, struct journal *to, const struct replay_pieces *pieces, struct buf *piece);
 enum status image_records_write(struct keeper *k, struct journal *to, uint32_t index);
 enum status image_records_continue(struct keeper *k);
 

@@ -107,8 +107,8 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
             r->k->config.values->members_read(r->k->config.values->replay.self, payload);
         past_read_appended(r->k->config.replicas, payload);
         break;
-    case RECORD_END:
-        r->ended = true;
+    case RECORD_END: /* or, with a payload, the marker of a group */
+        r->ended |= !payload.len;
         break;
     default:
         r->counts.malformed++;

@@ -24,6 +24,7 @@ void keeper_save_soon(struct keeper *k) { k->needs_checkpoint = true; }
 enum status temporary_log_start(struct keeper *k) {
     enum status status = k->config.disk.remove(k->config.disk.self, KEEPER_LOG_TMP);
     batches_stop(&k->batches); /* the header comes first */
+    batches_set_resetting(&k->batches, false);
     if (status == STATUS_OK) status = journal_start(k->log, KEEPER_LOG_TMP, true);
     unsigned level = keeper_add_header(k, k->log);
     batches_resume(&k->batches);

@@ -5,13 +5,20 @@
  *   a pull is answered -> the shard is changed --> within a second: an image of the shard ----------------------------> log
  *
  * A **gather** stops the batches of all threads and logs their writes as one record. It serves whatever needs an order among threads:
- * checkpoints, WAITAOF, images, the backlog, and transactions that overlap. */
+ * checkpoints, WAITAOF, images, the backlog, and transactions that overlap.
+ *
+ * An image may have half of a RENAME, this node's or a peer's. So it forms a group (journal.h) with a gather, and with the peer's message. */
+#include <sched.h>
+
+#include "lattice/loans.h"
 #include "lattice/merging.h"
 #include "lattice/replication/answer_slices.h"
 #include "lattice/replication/resets.h"
 #include "persist/disk/keeper_state.h"
 
 #define SYNC_US 1000000
+
+static _Thread_local bool applies_message;
 
 static void set_bit(_Atomic uint64_t *bits, atomic_bool *any, uint32_t at) {
     uint64_t bit = UINT64_C(1) << (at % 64);
@@ -58,13 +65,26 @@ static void write_if_full(struct keeper *k) {
     if (status != STATUS_OK) wal_set_failure(k, status);
 }
 
-/* Logs an image of a shard. If that fails, no write is acknowledged. */
-void wal_log_image(struct keeper *k, uint32_t index) {
-    pthread_mutex_lock(&k->pieces);
-    enum status status = image_records_write(k, k->log, index);
+void wal_open_group(struct keeper *k) {
+    if (!k->group.is_open) pthread_mutex_lock(&k->pieces);
+    k->group.is_open = k->group.has_new = true;
+}
+
+static void close_group(struct keeper *k) {
+    journal_end_group(k->log);
+    enum status status = k->group.has_pieces ? journal_write(k->log) : STATUS_OK;
     if (status != STATUS_OK) wal_set_lost(k, status);
+    k->group = (struct image_group){0};
     pthread_mutex_unlock(&k->pieces);
     write_if_full(k);
+}
+
+/* Logs an image of a shard. If that fails, no write is acknowledged. A group is in memory, so one that is too large is split. */
+void wal_log_image(struct keeper *k, uint32_t index) {
+    if (k->group.is_open && journal_unwritten_bytes(k->log) > wal_unwritten_bytes_max(k)) close_group(k);
+    wal_open_group(k);
+    enum status status = image_records_write(k, k->log, index);
+    if (status != STATUS_OK) wal_set_lost(k, status);
 }
 
 /* True if the shard has changes that no record describes yet. */
@@ -86,11 +106,24 @@ static void log_if_changed(struct keeper *k, uint32_t index) {
     atomic_store(&k->imaging, 0);
 }
 
-/* Waits out a slow script first, since batches_stop makes all threads wait that commit. */
-static void await_script(struct shard *shard) {
-    if (!shard_is_slow(shard)) return;
-    shard_lock(shard);
-    shard_unlock(shard);
+/* Waits until the peer's message that is being applied is in the log or the backlog. */
+static void await_message(struct keeper *k) {
+    uint64_t number = atomic_load(&k->messages);
+    while (number % 2 && !applies_message && atomic_load(&k->messages) == number) sched_yield();
+}
+
+/* False: a script has written to the shard, and the gather has all earlier writes. It waits for the script only if they need an image. */
+static bool borrow_to_read(struct keeper *k, uint32_t index) {
+    struct shard *shard = k->config.shards[index];
+    if (shard_borrow(shard) != LOAN_HALF_WRITTEN) return true;
+    const struct unlogged *u = &k->unlogged[index];
+    bool needs_image = !batches_skip_script(&k->batches, index) || u->has_reset || (u->has_changes && k->sync == SYNC_ALWAYS);
+    shard_give_back(shard);
+    if (needs_image)
+        shard_lock(shard);
+    else
+        await_message(k);
+    return needs_image;
 }
 
 /* Adds the writes of clients to all dirty shards. Without `waits`, a locked shard stays dirty, and the result is false.
@@ -99,7 +132,7 @@ static void await_script(struct shard *shard) {
  * Example: a peer replaced x by y, which is not logged, and a client deletes the key. The deletion names only y, so
  * after a restart x would be back. The other policies may lose the last second anyway, and log the image at once only if it has
  * a reset: a counter would else come back with a value that it has never had. */
-static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bool waits) {
+static bool read_dirty_shards(struct keeper *k, bool waits) {
     bool always = atomic_load(&k->sync) == SYNC_ALWAYS, has_all = true;
     for (uint32_t at = 0; at < k->config.shard_count; at += 64)
         for (uint64_t bits = batches_take_marks(&k->batches, at / 64); bits; bits &= bits - 1) {
@@ -108,14 +141,14 @@ static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bo
             if (always) atomic_store(&k->imaging, index + 1);
             bool changed = always && has_unlogged_changes(k, index);
             if (waits) {
-                shard_lock(k->config.shards[index]);
+                if (!borrow_to_read(k, index)) continue;
             } else if (!shard_try_lock(k->config.shards[index])) {
                 keeper_dirty(k, index);
                 has_all = false;
                 continue;
             }
-            bool reached = batches_read(k, deltas, index);
-            shard_unlock(k->config.shards[index]);
+            bool reached = batches_gather(k, index);
+            shard_give_back(k->config.shards[index]);
             if (!reached || changed)
                 wal_log_image(k, index);
             else if (atomic_load(&k->unlogged[index].has_reset))
@@ -129,27 +162,32 @@ static bool read_dirty_shards(struct keeper *k, struct replay_deltas *deltas, bo
  *
  * A pass locks one shard at a time, so it may read half of another thread's RENAME. The next pass reads the other half. With `is_snapshot`,
  * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits in its commit. */
-static void gather_locked(struct keeper *k, bool is_snapshot) {
+static void log_dirty_shards(struct keeper *k, bool is_snapshot) {
     atomic_store(&k->gathering, true);
     if (atomic_exchange(&k->backlogged, false) || batches_has_marks(&k->batches)) {
-        struct replay_deltas deltas;
-        struct buf message = {0};
         size_t waiting = backlog_bytes(&k->backlog); /* the patches before these messages have marked their shards by now */
-        replay_deltas_begin(&deltas, &k->shards);
         bool has_all;
-        do has_all = read_dirty_shards(k, &deltas, is_snapshot || !k->is_lazy);
-        while (atomic_exchange(&k->has_spanned, false) || (is_snapshot && batches_has_marks(&k->batches)));
-        if (replay_deltas_end(&deltas, &message)) journal_give(k->log, RECORD_DELTAS, &message);
+        do has_all = read_dirty_shards(k, is_snapshot || !k->is_lazy);
+        while ((is_snapshot && batches_has_marks(&k->batches)) || !batches_end_gather(k));
         if (waiting && has_all) backlog_write(&k->backlog, waiting, k->log, RECORD_DELTAS);
     }
     atomic_store(&k->gathering, false);
+}
+
+void wal_gather_locked(struct keeper *k, bool is_snapshot) {
+    do {
+        if (k->group.has_new || is_snapshot) await_message(k);
+        k->group.has_new = false;
+        log_dirty_shards(k, is_snapshot);
+    } while (k->group.has_new);
+    if (k->group.is_open) close_group(k);
 }
 
 /* A thread that comes while another one gathers waits for it. Otherwise it could believe that its write is in the log before it is. */
 void wal_gather(struct keeper *k) {
     if (!atomic_load(&k->backlogged) && batches_are_logged(&k->batches)) return;
     batches_stop(&k->batches);
-    gather_locked(k, false);
+    wal_gather_locked(k, false);
     batches_resume(&k->batches);
 }
 
@@ -183,6 +221,7 @@ static enum status commit_own(struct keeper *k, bool sync) {
 
 enum status keeper_commit(struct keeper *k) {
     if (!wal_is_on(k)) return STATUS_OK;
+    batches_mark_seen(&k->batches);
     enum status status = commit_own(k, atomic_load(&k->sync) == SYNC_ALWAYS);
     return k->config.logs ? status : STATUS_OK;
 }
@@ -203,8 +242,14 @@ static void wait_for_image(struct keeper *k, uint32_t shard) {
     backlog_hold(&k->backlog);
 }
 
+static void set_applying(struct keeper *k, bool applies) {
+    applies_message = applies;
+    if (atomic_load(&k->messages) % 2 != applies) atomic_fetch_add(&k->messages, 1);
+}
+
 /* Emptying the backlog takes the locks of shards, for which gossip must not wait. So while it is full, images replace further messages. */
 void keeper_arriving(struct keeper *k, uint32_t shard) {
+    if (k->message == MESSAGE_NONE) set_applying(k, true);
     if (k->message == MESSAGE_NONE) k->message = backlog_bytes(&k->backlog) > wal_unwritten_bytes_max(k) ? MESSAGE_DROPPED : MESSAGE_LOGGED;
     if (k->message == MESSAGE_DROPPED)
         keeper_changed(k, shard);
@@ -223,6 +268,7 @@ void keeper_deltas(struct keeper *k, struct bytes message) {
         atomic_store(&k->backlogged, true);
     else if (logs)
         journal_add(k->log, RECORD_DELTAS, message);
+    set_applying(k, false);
     if (logs) write_if_full(k);
     if (wal_is_on(k) && !atomic_load(&k->unwritten)) atomic_store(&k->unwritten, true);
     if (!atomic_exchange(&k->any_arriving, false)) return;
@@ -241,7 +287,10 @@ void keeper_flush_peers(struct keeper *k) {
     if (status != STATUS_OK) wal_set_failure(k, status);
 }
 
-void keeper_reset_begin(struct keeper *k) { batches_stop(&k->batches); }
+void keeper_reset_begin(struct keeper *k) {
+    batches_stop(&k->batches); /* until keeper_reset */
+    batches_set_resetting(&k->batches, true);
+}
 
 void keeper_reset(struct keeper *k) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
@@ -249,6 +298,7 @@ void keeper_reset(struct keeper *k) {
         batches_set_position(&k->batches, s, 0);
         shard_unlock(k->config.shards[s]);
     }
+    batches_set_resetting(&k->batches, false);
     atomic_store(&k->large.is_broken, true);
     backlog_clear(&k->backlog, k->config.shard_count);
     if (wal_is_on(k)) journal_add(k->log, RECORD_RESET, (struct bytes){0});
@@ -257,11 +307,10 @@ void keeper_reset(struct keeper *k) {
     } /* commit has recorded the failure, and a new checkpoint will follow */
 }
 
-/* It waits out a slow script, too. */
-static bool is_large(struct shard *shard) {
-    shard_lock(shard);
-    bool is = shard_is_merging(shard) || shard_is_large(shard);
-    shard_unlock(shard);
+/* True if the image is left to large_images.c, which also waits for a script without holding up commits. */
+static bool is_for_later(struct shard *shard, bool large_too) {
+    bool is = shard_borrow(shard) == LOAN_HALF_WRITTEN || (!large_too && (shard_is_merging(shard) || shard_is_large(shard)));
+    shard_give_back(shard);
     return is;
 }
 
@@ -270,12 +319,13 @@ bool wal_log_changed(struct keeper *k, bool large_too) {
     if (!atomic_exchange(&k->any_changed, false)) return false;
     for (uint32_t at = 0; at < k->config.shard_count; at++) {
         if (!has_bit(k->changed, at)) continue;
-        if (is_large(k->config.shards[at]) && !large_too && wal_is_on(k)) {
+        if (is_for_later(k->config.shards[at], large_too) && wal_is_on(k)) {
             has_large = true;
             continue;
         }
         batches_stop(&k->batches);
         log_if_changed(k, at);
+        wal_gather_locked(k, false);
         batches_resume(&k->batches);
     }
     if (has_large) atomic_store(&k->any_changed, true);
@@ -305,9 +355,8 @@ void wal_hold_feeds(struct keeper *k) {
 void wal_follow_feeds(struct keeper *k, bool holds) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
         struct shard *shard = k->config.shards[s];
-        await_script(shard);
         batches_stop(&k->batches);
-        shard_lock(shard);
+        shard_borrow(shard);
         batches_set_position(&k->batches, s, shard_own(shard));
         k->unlogged[s].has_changes = false;
         atomic_store(&k->unlogged[s].has_reset, false);
@@ -316,7 +365,7 @@ void wal_follow_feeds(struct keeper *k, bool holds) {
             feed_hold(shard, FEED_DISK, shard_own(shard));
         else
             feed_skip(shard, FEED_DISK);
-        shard_unlock(shard);
+        shard_give_back(shard);
         batches_resume(&k->batches);
     }
 }
@@ -345,10 +394,9 @@ enum status wal_start(struct keeper *k, bool lose) {
 
 /* The images are of different moments: a key that was renamed between two of them is in neither. The log brings them all to this moment. */
 enum status wal_catch_up(struct keeper *k) {
-    for (uint32_t s = 0; s < k->config.shard_count; s++) await_script(k->config.shards[s]);
     wal_log_changed(k, true);
     batches_stop(&k->batches);
-    gather_locked(k, true);
+    wal_gather_locked(k, true);
     k->log_end = journal_bytes(k->log);
     batches_resume(&k->batches);
     enum status status = k->wal == WAL_STARTING ? journal_write(k->log) : journal_sync(k->log);

@@ -227,9 +227,12 @@ static const char *record_name(uint16_t kind) {
     return names[kind < RECORD_KINDS ? kind : 0];
 }
 
+static bool is_marker(uint16_t kind, struct bytes payload) { return kind == JOURNAL_MARKER_KIND && payload.len; }
+
 static void print_record(const struct directory *d, uint16_t kind, struct bytes payload) {
     uint32_t shard;
-    json_t *line = json_pack("{s:I, s:s, s:I}", "offset", (json_int_t)d->at, "kind", record_name(kind), "bytes", (json_int_t)payload.len);
+    const char *name = is_marker(kind, payload) ? "group" : record_name(kind);
+    json_t *line = json_pack("{s:I, s:s, s:I}", "offset", (json_int_t)d->at, "kind", name, "bytes", (json_int_t)payload.len);
     if (kind == RECORD_HEADER) json_object_set_new(line, "text", inspect_json(payload));
     bool image = kind == RECORD_IMAGE || kind == RECORD_PIECE || kind == RECORD_LAST_PIECE;
     if (image && d->state.shards && state_image_shard(&d->state, payload, &shard))
@@ -249,7 +252,7 @@ static void take_image(struct directory *d, uint16_t kind, struct bytes payload)
 static bool take_record(void *arg, uint16_t kind, struct bytes payload) {
     struct directory *d = arg;
     struct file *f = d->file;
-    f->records[kind < RECORD_KINDS ? kind : 0]++;
+    if (!is_marker(kind, payload)) f->records[kind < RECORD_KINDS ? kind : 0]++;
     if (d->print) print_record(d, kind, payload);
     if (kind == RECORD_HEADER && keeper_header_level(payload) > d->level) d->level = keeper_header_level(payload);
     if (f->kind == FILE_CHECKPOINT && kind != RECORD_HEADER && kind != RECORD_MEMBERS) d->covering = f->number;

@@ -263,7 +263,7 @@ static void a_transaction_waits(void) {
 static void the_server_stops(void) {
     assert_int_equal(p->node->slow_count, 16);
     mono_us += 5000000;
-    talk(&b, "SCRIPT KILL; EVAL '' 0; FUNCTION STATS", "-UNKILLABLE... -" SCRIPTS_BUSY_SCRIPT " [running_script [...functions_count :1]]]");
+    talk(&b, "SCRIPT KILL; EVAL '' 1 k; FUNCTION STATS", "-UNKILLABLE... -" SCRIPTS_BUSY_SCRIPT " [running_script [...functions_count :1]]]");
     p->host.scripts->ends = true;
 }
 

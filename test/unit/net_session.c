@@ -552,6 +552,12 @@ static void appendfsync_holds_from_its_reply_on(void **state) {
     says(&c, "CONFIG SET appendfsync always\r\nSET a 2\r\n", "+OK\r\n+OK\r\n");
     assert_int_equal(worker_commit(&p->worker), STATUS_OK);
     assert_int_equal(syncs, 1);
+    struct client other = connect(p);
+    says(&other, "DEL a\r\n", ":1\r\n");
+    says(&c, "DEL a\r\n", ":0\r\n");
+    assert_true(c.session->unsettled.listed); /* the other client may be on another thread */
+    assert_int_equal(worker_commit(&p->worker), STATUS_OK);
+    hang_up(&other);
     disk_fails = true; /* what was written is not acknowledged; the other replies stay */
     assert_true(send(&c, "PING\r\nSET a 3\r\nGET b\r\nSET b 4\r\nPING\r\n"));
     assert_int_equal(worker_commit(&p->worker), STATUS_ERR_IO);

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "core/lanes.h"
+#include "lattice/loans.h"
 #include "persist/disk/keeper.h"
 #include "sim/devices/disk.h"
 
@@ -16,7 +17,7 @@ enum { SHARDS = 70, LANES = 3, THREADS = 5, WRITES = 120 };
 
 struct write {
     uint32_t shards[2]; /* the same one twice, or those of a transaction in ascending order */
-    bool is_acknowledged;
+    bool is_script, is_acknowledged;
 };
 
 static struct world {
@@ -123,6 +124,11 @@ static void restart(void (*end)(struct disk_sim *)) {
     start();
 }
 
+static void without_pieces(void) {
+    w.config.image_bytes_max = 0;
+    restart(disk_sim_kill);
+}
+
 static void set_key(struct shard *shard, const struct write *one) {
     uintptr_t key = (uintptr_t)one;
     shard_set(shard, shard_ref(shard, bytes_of(&key, sizeof key)), bytes_str("v"), false, 1);
@@ -134,6 +140,7 @@ static void run_write(const struct write *one) {
         struct shard *shard = w.shards[one->shards[i]];
         shard_lock(shard);
         shard_mark_own(shard);
+        if (one->is_script) keeper_script_writes(w.keeper, &one->shards[i], 1);
         set_key(shard, one);
     }
     if (count > 1) keeper_dirty_together(w.keeper, one->shards, count);
@@ -337,6 +344,119 @@ static void a_new_log_does_not_part_the_pieces_of_an_image(void **state) {
     close_world();
 }
 
+static void a_commit_logs_the_writes_that_its_thread_has_seen(void **state) {
+    (void)state;
+    open_world(1, SYNC_ALWAYS, false);
+    const struct write *seen = write_in(1, 1, 1);
+    lane_of_thread = 2;
+    shard_lock(w.shards[1]);
+    keeper_read(w.keeper, 1);
+    shard_unlock(w.shards[1]);
+    commit(write_in(2, 2, 2));
+    restart(disk_sim_crash);
+    assert_true(has_part(seen, 0));
+    close_world();
+}
+
+static void *commit_and_end(void *write) {
+    commit(write);
+    w.running = 0;
+    return NULL;
+}
+
+static void a_commit_passes_a_script_and_has_none_of_its_writes(void **state) {
+    (void)state;
+    for (int writes = 0; writes < 2; writes++) {
+        open_world(1, SYNC_ALWAYS, false);
+        struct write *before = write_in(1, 0, 1), *of_script = w.writes[2];
+        shard_lock(w.shards[0]);
+        if (writes) keeper_script_writes(w.keeper, of_script->shards, 1);
+        if (writes) set_key(w.shards[0], of_script);
+        shard_set_slow(w.shards[0], true);
+        w.running = 1;
+        pthread_t thread = begin(commit_and_end, before);
+        for (; w.running; usleep(100)) shard_lend(w.shards[0], writes);
+        pthread_join(thread, NULL);
+        shard_unlock(w.shards[0]);
+        restart(disk_sim_crash);
+        assert_true(before->is_acknowledged && !has_part(of_script, 0));
+        check_writes();
+        close_world();
+    }
+}
+
+/* --------------------------------------------------------------------- images */
+
+static void note_first_log(void *bytes, const char *name, uint64_t size) {
+    if (strcmp(name, "anneal-log.00000000000000000001") == 0) *(uint64_t *)bytes = size;
+}
+
+/* The log has the write, and has all or nothing of it wherever its last bytes are cut off. */
+static void check_each_end_of_log(const struct write *one) {
+    uint64_t bytes = 0;
+    int file;
+    restart(disk_sim_kill);
+    assert_true(has_part(one, 0) && has_part(one, 1));
+    assert_int_equal(w.disk.list(w.sim, note_first_log, &bytes), STATUS_OK);
+    while (has_part(one, 0)) {
+        assert_int_equal(w.disk.open(w.sim, "anneal-log.00000000000000000001", &file), STATUS_OK);
+        assert_int_equal(w.disk.cut(w.sim, file, bytes -= 8), STATUS_OK);
+        w.disk.close(w.sim, file);
+        restart(disk_sim_kill);
+        assert_int_equal(has_part(one, 0), has_part(one, 1));
+        assert_int_equal(w.recovery.damaged + w.recovery.malformed, 0);
+    }
+    close_world();
+}
+
+static void *log_image_of_first_shard(void *arg) {
+    shard_lock(w.shards[0]);
+    keeper_changed(w.keeper, 0);
+    shard_unlock(w.shards[0]);
+    keeper_step(w.keeper, (struct now){1, 0});
+    return arg;
+}
+
+static void an_image_counts_only_with_the_rest_of_a_transaction(void **state) {
+    (void)state;
+    open_world(1, SYNC_NO, false);
+    check_each_end_of_log(log_image_of_first_shard(write_in(1, 0, 1)));
+    for (int has_pieces = 0; has_pieces < 2; has_pieces++) {
+        open_world(1, SYNC_NO, true);
+        for (size_t i = 0; has_pieces && i < WRITES; i++) run_write(&w.writes[2][i]);
+        commit(write_in(1, 0, 1));
+        check_each_end_of_log(w.writes[1]);
+    }
+}
+
+static void an_image_counts_only_with_the_message_of_a_peer(void **state) {
+    (void)state;
+    open_world(1, SYNC_NO, false);
+    struct shard_config config = {.replicas = w.config.replicas, .log_bytes_max = 1 << 20};
+    assert_int_equal(replicas_intern(config.replicas, (struct replica_id){2, 1}, &config.self), STATUS_OK);
+    struct shard *shards[] = {shard_new(0, &config), shard_new(1, &config)};
+    struct replay peer = {shards, 2, config.replicas, NULL}, here = {w.shards, SHARDS, config.replicas, NULL};
+    struct replay_deltas deltas;
+    struct buf message = {0};
+    w.writes[1][0] = (struct write){.shards = {0, 1}};
+    replay_deltas_begin(&deltas, &peer);
+    for (uint32_t s = 0; s < 2; s++) {
+        set_key(shards[s], w.writes[1]);
+        assert_true(replay_deltas_add_locked(&deltas, &peer, s, FEED_PEERS, &(uint64_t){0}));
+        shard_free(shards[s]);
+    }
+    assert_true(replay_deltas_end(&deltas, &message));
+    replay_read_deltas(&(struct replay_sink){.to = here, .now_ms = 1, .counts = &(struct replay_counts){0}}, buf_bytes(&message));
+    for (uint32_t s = 0; s < 2; s++) keeper_arriving(w.keeper, s);
+    pthread_t keeper = begin(log_image_of_first_shard, NULL);
+    usleep(20000);
+    keeper_deltas(w.keeper, buf_bytes(&message));
+    pthread_join(keeper, NULL);
+    keeper_flush_peers(w.keeper);
+    buf_fini(&message);
+    check_each_end_of_log(w.writes[1]);
+}
+
 /* -------------------------------------------------------------- random orders */
 
 struct client {
@@ -352,7 +472,7 @@ static void *write_batches(void *client) {
     for (size_t at = 0, committed = 0; at < WRITES && !w.is_dead; at++) {
         uint32_t first = SHARDS - 2 - (uint32_t)rng_below(&c->rng, w.shards_used), second = first;
         if (rng_percent(&c->rng, w.transaction_percent)) second += 1 + (uint32_t)rng_below(&c->rng, SHARDS - 1 - first);
-        writes[at] = (struct write){.shards = {first, second}};
+        writes[at] = (struct write){.shards = {first, second}, .is_script = w.transaction_percent && at % 4 == 0};
         run_write(&writes[at]);
         if (rng_percent(&c->rng, 10)) usleep(1);
         if (rng_percent(&c->rng, 60)) continue;
@@ -379,7 +499,7 @@ static void run_clients(struct rng *rng) {
     for (unsigned i = 0; i < THREADS; i++) pthread_join(clients[i].thread, NULL);
 }
 
-/* With short replication logs, images replace deltas. These runs have no transactions, since an image may have half of one. */
+/* With short replication logs, images replace deltas. Several images in pieces are no group, so runs with pieces have no transactions. */
 static void acknowledged_writes_and_whole_transactions_survive_crashes_and_torn_appends(void **state) {
     (void)state;
     lane_of_thread = 0;
@@ -388,7 +508,8 @@ static void acknowledged_writes_and_whole_transactions_survive_crashes_and_torn_
         rng_seed(&rng, seed);
         open_world(seed, seed % 2 ? SYNC_ALWAYS : SYNC_NO, seed % 5 == 0);
         w.shards_used = rng_percent(&rng, 50) ? 8 : SHARDS - 1;
-        w.transaction_percent = w.has_short_logs ? 0 : 10 * (uint32_t)rng_below(&rng, 3);
+        if (seed % 15) without_pieces();
+        w.transaction_percent = w.config.image_bytes_max ? 0 : 10 * (uint32_t)rng_below(&rng, 3);
         w.dies_when_torn = rng_percent(&rng, 80);
         w.until_torn = 1 + (int)rng_below(&rng, 250);
         run_clients(&rng);
@@ -409,6 +530,10 @@ int main(void) {
         cmocka_unit_test(a_transaction_of_any_width_is_one_record),
         cmocka_unit_test(a_sync_covers_the_writes_of_all_threads),
         cmocka_unit_test(a_new_log_does_not_part_the_pieces_of_an_image),
+        cmocka_unit_test(a_commit_logs_the_writes_that_its_thread_has_seen),
+        cmocka_unit_test(a_commit_passes_a_script_and_has_none_of_its_writes),
+        cmocka_unit_test(an_image_counts_only_with_the_rest_of_a_transaction),
+        cmocka_unit_test(an_image_counts_only_with_the_message_of_a_peer),
         cmocka_unit_test(acknowledged_writes_and_whole_transactions_survive_crashes_and_torn_appends),
     };
     alarm(600); /* ends a deadlock */

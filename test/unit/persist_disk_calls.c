@@ -291,22 +291,22 @@ STORY(changes_of_peers_are_logged_as_one_image) {
     keeper_changed(w.keeper, 127);
     after_ms(0);
     after_ms(1000);
-    EXPECT("append log.1 image image; sync log.1");
+    EXPECT("append log.1 end image end end image end; sync log.1");
     keeper_changed(w.keeper, 70);
     write_to(70);
     after_ms(1000);
-    EXPECT("append log.1 image deltas; sync log.1");
+    EXPECT("append log.1 end image deltas end; sync log.1");
     keeper_arriving(w.keeper, 70);
     write_to(6);
     write_to(70);
     keeper_deltas(w.keeper, bytes_str("of a peer"));
     write_to(70);
-    EXPECT("append log.1 deltas; sync log.1; append log.1 image deltas; sync log.1; append log.1 deltas deltas; sync log.1");
+    EXPECT("append log.1 deltas; sync log.1; append log.1 end image deltas end; sync log.1; append log.1 deltas deltas; sync log.1");
     keeper_set_sync(w.keeper, SYNC_NO);
     keeper_changed(w.keeper, 1);
     write_to(1);
     assert_int_equal(keeper_close(w.keeper), STATUS_OK);
-    EXPECT("append log.1 deltas; append log.1 image; sync log.1");
+    EXPECT("append log.1 deltas; append log.1 end image end; sync log.1");
 }
 
 STORY(the_logs_of_shards_keep_writes_until_they_are_committed) {
@@ -332,7 +332,7 @@ STORY(a_reset_drops_earlier_images_also_when_threads_read_them) {
     set(0, "new", 1);
     keeper_changed(w.keeper, 0);
     after_ms(0);
-    EXPECT("append log.1 reset; sync log.1; append log.1 deltas; sync log.1; append log.1 image; sync log.1");
+    EXPECT("append log.1 reset; sync log.1; append log.1 deltas; sync log.1; append log.1 end image end; sync log.1");
     start();
     EXPECT("sync log.1; append log.2 header; sync log.2; logs+1; images+2; messages+2");
     assert_true(has(0, "new") && has(1, "k") && !has(1, "old"));
@@ -431,8 +431,8 @@ STORY(a_large_image_is_written_piece_by_piece) {
     set(1, "c", 100);
     keeper_changed(w.keeper, 1);
     after_ms(0);
-    EXPECT("append log.1 piece; append log.1 piece; append log.1 piece; append log.1 last-piece; sync log.1");
-    w.failing = "append *last-piece";
+    EXPECT("append log.1 piece; append log.1 piece; append log.1 piece; append log.1 end last-piece end; sync log.1");
+    w.failing = "append *last-piece end";
     keeper_changed(w.keeper, 1);
     assert_int_equal(keeper_close(w.keeper), STATUS_ERR_FULL);
     forget_story();

@@ -7,6 +7,7 @@
 #include "gossip/services/parting.h"
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
+#include "lattice/loans.h"
 #include "net/slots/group.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
@@ -28,9 +29,10 @@ struct asking {
 
 static const struct wait_reason ACKS = {.name = "acks", .state_bytes = sizeof(struct asking), .in_handler = true, .is_for_nodes = true};
 
-static bool take_mark(struct call *call, uint32_t index, void *marks) {
-    ((struct gossip_mark *)marks)[index].counter = shard_own(call->node->shards[index]);
-    return true;
+/* The writes of a script that still runs are left out, since no peer can have them. */
+static void take_mark(struct shard *shard, struct gossip_mark *mark) {
+    mark->counter = shard_borrow(shard) ? shard_own_before_script(shard) : shard_own(shard);
+    shard_give_back(shard);
 }
 
 /* Notes how many writes this node has made in each shard that the client has written to since its last WAIT. A peer that has applied so
@@ -45,7 +47,7 @@ static void take_marks(struct call *call) {
         s->marks = mem_realloc(s->marks, count * sizeof *s->marks);
         for (uint32_t i = 0; i < count; i++) s->marks[i] = (struct gossip_mark){.shard = i, .incarnation = incarnation};
     }
-    for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) call_shard(call, shard, take_mark, s->marks);
+    for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) take_mark(call->node->shards[shard], &s->marks[shard]);
     session_forget_written(s, SINCE_WAIT);
 }
 

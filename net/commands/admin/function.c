@@ -288,8 +288,7 @@ static void put_running(struct call *call) {
 }
 
 static void function_stats(struct call *call) {
-    const struct libraries *all = call_interpreter(call)->libraries; /* while a slow script has their shard, those that were there before */
-    if (!all || !node_is_slow(call->node, call->node->code.shard)) all = libraries_of(call);
+    const struct libraries *all = libraries_of(call);
     resp_map(call->out, 2);
     put_running(call);
     resp_bulk(call->out, bytes_str("engines"));

@@ -157,6 +157,7 @@ static const char *stops(void *arg) {
         if (e->moves) return "The script moves to another thread.";
         begin_slow(e);
     }
+    holding_lend(&e->holding);
     if (e->dry.commands && ++e->dry_looks > DRY_LOOKS_MOST) return "The dry run ends.";
     if (r->slow && e->holding.writes) atomic_store(&r->has_written, true);
     if (atomic_load(&h->scripts->ends) && scripts_is_too_slow(r, h, now_us)) return "The server stops.";
@@ -316,7 +317,7 @@ static void leave_job(struct session *s, void *state) {
 
 static const struct wait_reason JOB = {.name = "script job", .state_bytes = sizeof(struct script_job *), .in_handler = true, .cancel = leave_job};
 
-/* The write-ahead log reads writes from their shards. So a later commit would wait for a slow script, and SCRIPT KILL behind it. */
+/* Earlier writes may need an image of their shard, for which a later commit would wait until the script ends. */
 static void log_earlier_writes(const struct call *call) {
     if (call->node->keeper && !call->in_transaction && !call->session->background) keeper_flush(call->node->keeper);
 }
@@ -337,11 +338,7 @@ static void begin_job(struct call *call) {
 bool call_collects(struct call *call) {
     struct session *s = call->session;
     struct script_job **kept = wait_state(s, &JOB), *j = kept ? *kept : NULL;
-    if (!j) {
-        bool must_wait = !s->background && !call->in_transaction && node_is_slow(call->node, call->node->code.shard);
-        if (must_wait) command_set_aside(call);
-        return must_wait;
-    }
+    if (!j) return false;
     if (!atomic_load(&j->job.done)) {
         call_park(call, &JOB, INT64_MAX);
         return true;
@@ -352,6 +349,7 @@ bool call_collects(struct call *call) {
     }
     resp_take_over(call->out, &j->out);
     s->closing |= j->session.closing;
+    s->unsettled.awaits_commit = j->session.unsettled.awaits_commit;
     if (session_remote(s)) buf_pour(&session_remote(&j->session)->posts, &session_remote(s)->posts);
     s->wait.worked_us = j->took_us;
     if (s->report) report_add(s->report, j->session.report);

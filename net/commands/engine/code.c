@@ -1,5 +1,6 @@
 #include "net/commands/engine/code.h"
 
+#include "lattice/loans.h"
 #include "net/node/stamps.h"
 #include "net/routing/routing.h"
 
@@ -32,6 +33,16 @@ static void with_shard(struct call *call, struct access *a, const struct bytes *
     call_tell_groups(call, &a->news);
 }
 
+/* Scripts cannot change code, so it may be read beside a slow one. */
+static void read_shard(struct call *call, struct access *a, struct bytes name, call_visit act) {
+    buf_put_byte(&a->field, (uint8_t)a->kind);
+    buf_put_bytes(&a->field, name);
+    if (!call->holds_every_shard) shard_borrow(shard_of(call));
+    act(call, call->node->code.shard, a);
+    if (!call->holds_every_shard) shard_give_back(shard_of(call));
+    buf_fini(&a->field);
+}
+
 /* Threads compare this number to learn that they must look again. */
 static void note_change(const struct call *call) { atomic_fetch_add(&call->node->code.changes, 1); }
 
@@ -48,7 +59,7 @@ static bool get(struct call *call, uint32_t index, void *arg) {
 
 bool code_get(struct call *call, enum code_kind kind, struct bytes name, struct buf *out) {
     struct access a = {.kind = kind, .out = out};
-    with_shard(call, &a, &name, get);
+    read_shard(call, &a, name, get);
     return a.found;
 }
 
@@ -95,7 +106,7 @@ static bool each(struct call *call, uint32_t index, void *arg) {
 
 void code_each(struct call *call, enum code_kind kind, void (*visit)(void *arg, struct bytes name, struct bytes text), void *arg) {
     struct access a = {.kind = kind, .visit = visit, .arg = arg};
-    with_shard(call, &a, NULL, each);
+    read_shard(call, &a, (struct bytes){0}, each);
 }
 
 /* Names of fields, each with its length before it: removing a field moves others. */

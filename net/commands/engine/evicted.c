@@ -303,17 +303,18 @@ static bool may_wait_in_place(const struct call *call) {
 }
 
 /* Returns the time afterwards. */
-static int64_t sleep_a_little(const struct node *node, int64_t waited_us) {
+static int64_t sleep_a_little(const struct call *call, int64_t waited_us) {
+    if (call->holding) holding_lend(call->holding);
     int64_t sleep_us = IN_PLACE_US_LEAST + waited_us / 8;
     nanosleep(&(struct timespec){.tv_nsec = 1000 * (sleep_us < IN_PLACE_US_MOST ? sleep_us : IN_PLACE_US_MOST)}, NULL);
-    return mono_us(node);
+    return mono_us(call->node);
 }
 
 void call_wait_in_place(const struct call *call, bool (*is_over)(const void *arg), const void *arg) {
     if (!may_wait_in_place(call)) return;
     int64_t began_us = mono_us(call->node), now_us = began_us;
     say_slow(call, true);
-    while (!is_over(arg) && now_us - began_us < patience_us(call, true)) now_us = sleep_a_little(call->node, now_us - began_us);
+    while (!is_over(arg) && now_us - began_us < patience_us(call, true)) now_us = sleep_a_little(call, now_us - began_us);
     say_slow(call, false);
 }
 
@@ -332,7 +333,7 @@ bool call_fetch_in_place(const struct call *call, uint32_t index, uint64_t hash)
     enum fetch_news news;
     say_slow(call, true);
     while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, is_needed, gives_up(call, hash, now_us - began_us))) == FETCH_COMING)
-        now_us = sleep_a_little(node, now_us - began_us);
+        now_us = sleep_a_little(call, now_us - began_us);
     say_slow(call, false);
     if (news == FETCH_FAILED) return tidy_up(call, index, takes_for_absent(call, index, hash));
     return tidy_up(call, index, news != FETCH_IS_LOST || room_end_lost(node, index, hash, 0));

@@ -158,7 +158,7 @@ static const struct wait_reason PAUSE = {.name = "client pause"};
 static bool may_write(struct call *call) {
     const struct command *c = call->command;
     if (!c->declares_no_writes) return c->flags & (COMMAND_WRITE | COMMAND_PUBLISHES) || c->import == IMPORT_AS_WRITE;
-    return node_is_slow(call->node, call->node->code.shard) || !c->declares_no_writes(call);
+    return !c->declares_no_writes(call);
 }
 
 static OUTLINED bool waits_in_write_pause(struct call *call) {

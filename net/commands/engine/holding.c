@@ -2,6 +2,7 @@
 
 #include <time.h>
 
+#include "lattice/loans.h"
 #include "net/clients/session.h"
 #include "persist/disk/keeper.h"
 
@@ -30,7 +31,14 @@ static void say_slow(const struct holding *h, uint32_t shard, bool slow) { node_
 /* Waits for a slow script. So this one is slow as well. */
 static void wait_for(struct holding *h, uint32_t shard) {
     holding_slow(h);
-    node_lock(h->call->node, shard);
+    while (!node_wait(h->call->node, shard)) {
+        holding_lend(h);
+        nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+    }
+}
+
+static void tell_log(const struct holding *h, const uint32_t *shards, size_t count) {
+    if (h->call->node->keeper) keeper_script_writes(h->call->node->keeper, shards, count);
 }
 
 static enum held lock_one(struct holding *h, uint32_t shard) {
@@ -43,6 +51,7 @@ static enum held lock_one(struct holding *h, uint32_t shard) {
     note(h, shard);
     if (h->slow) say_slow(h, shard, true);
     if (h->writes) join_clock(h, shard);
+    if (h->writes) tell_log(h, &shard, 1);
     return HELD;
 }
 
@@ -53,6 +62,7 @@ static bool begin_writing(struct holding *h) {
     if (!h->heavy && pthread_mutex_trylock(&h->call->node->growing) != 0) return false;
     if (h->slow && !h->heavy) node_set_slow_growing(h->call->node, true);
     h->heavy = h->writes = true;
+    tell_log(h, h->shards, h->count);
     for (size_t i = 0; i < h->count; i++) {
         uint64_t tick = shard_tick(h->call->node->shards[h->shards[i]], h->call->now_ms);
         if (tick > h->clock) h->clock = tick;
@@ -102,6 +112,7 @@ enum held holding_begin(struct holding *h, struct call *call, bool heavy, bool w
 enum held holding_add(struct holding *h, struct call *command) {
     struct command_locks locks;
     enum held held = HELD;
+    holding_lend(h);
     command->holds_every_shard = h->every;
     if (!h->every) {
         command_choose(command, true, &locks);
@@ -127,6 +138,13 @@ void holding_slow(struct holding *h) {
     if (h->call->session && h->call->session->takes_long) h->call->session->takes_long(h->call->session->owner);
 }
 
+void holding_lend(const struct holding *h) {
+    const struct node *node = h->call->node;
+    if (!h->slow || !loans_are_asked()) return;
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        if (holds(h, i)) shard_lend(node->shards[i], (h->writes || h->every) && shard_wrote_since_mark(node->shards[i]));
+}
+
 static void tell_backups(struct holding *h) {
     for (uint32_t i = 0; i < h->call->node->shard_count && h->writes && !h->backed_up; i++)
         if (holds(h, i)) touching_add_shard(&h->touching, h->call->node, i);
@@ -138,6 +156,7 @@ void holding_end(struct holding *h) {
     if (h->backed_up || touching_matters(h->call)) tell_backups(h);
     if (h->every && h->slow) say_all_slow(h, false);
     if (h->writes) node_tie(node, h->shards, h->count);
+    if (h->writes && node->logs) session_awaits_commit(h->call->session);
     while (h->count) {
         uint32_t shard = h->shards[--h->count];
         if (h->slow) say_slow(h, shard, false);

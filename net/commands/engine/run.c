@@ -162,6 +162,8 @@ static INLINED bool lock(struct call *calls, size_t count, bool group, struct co
     }
     locks->lock_count = lock_count_of(calls->node, locks);
     if (flags & COMMAND_WRITE) hold_clock(calls, locks);
+    if (group && flags & COMMAND_SCRIPT && calls->node->keeper) keeper_script_writes(calls->node->keeper, locks->index, locks->count);
+    if (flags & COMMAND_WRITE && unlikely(calls->node->logs)) session_awaits_commit(calls->session);
     return true;
 }
 
@@ -185,7 +187,7 @@ void command_unlock(const struct call *calls, struct command_locks *locks) {
 }
 
 bool call_shard(struct call *call, uint32_t index, call_visit visit, void *arg) {
-    if (!call->holds_every_shard) node_lock(call->node, index);
+    if (!call->holds_every_shard) session_lock(call->session, call->node, index);
     bool more = visit(call, index, arg);
     if (!call->holds_every_shard) unlock(call, index);
     return more;

@@ -1,5 +1,6 @@
 #include "net/commands/engine/slices.h"
 
+#include "lattice/loans.h"
 #include "lattice/merging.h"
 #include "lattice/replication/quiet.h"
 #include "net/clients/events.h"
@@ -33,9 +34,9 @@ static void end(struct session *s, void *state) {
     struct slices *job = state;
     (void)s;
     for (struct reserved_key *key = job->keys; job->key_count; job->key_count--, key++) {
-        shard_lock(key->shard);
+        shard_borrow(key->shard);
         release(key);
-        shard_unlock(key->shard);
+        shard_give_back(key->shard);
     }
     mem_free(job->keys);
     events_drop(job->events);

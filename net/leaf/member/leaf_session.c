@@ -278,15 +278,6 @@ static void free_closed(struct leaf_sessions *all) {
     while (all->closed.first) free_session(all->closed.first->item);
 }
 
-/* The end of a watch locks its shard, and a runner that waits for a slow script could not take SCRIPT KILL. */
-static void free_closed_without_waiting(struct leaf_sessions *all) {
-    for (struct fifo_link *link = all->closed.first, *next; link; link = next) {
-        struct leaf_session *s = link->item;
-        next = link->behind;
-        if (!s->client->transaction || s->client->wait.parked || !node_has_slow(all->host->node)) free_session(s);
-    }
-}
-
 static void schedule_due(struct leaf_sessions *all, int64_t now_us) {
     for (struct session *client; (client = worker_next_ready(worker_of(all)));) schedule(client->for_leaf);
     for (struct deadline *first; (first = deadlines_first(&all->deadlines)) && first->at_us <= now_us;) {
@@ -310,7 +301,7 @@ int64_t leaf_sessions_step(struct leaf_sessions *all, int64_t now_us) {
     static const struct outbox_receiver receiver = {on_message, on_full};
     struct worker *worker = worker_of(all);
     bool has_work = all->closed.first;
-    free_closed_without_waiting(all); /* first, since a client that has left must not pop an item */
+    free_closed(all); /* first, since a client that has left must not pop an item */
     schedule_due(all, now_us);
     has_work |= all->runnable.first != NULL;
     serve_runnable(all, now_us);

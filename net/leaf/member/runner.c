@@ -96,7 +96,6 @@ static void step_aside(struct leaf_runner *r) {
 void leaves_run(struct leaves *all, unsigned thread) {
     struct leaf_runner *r = &all->runners[thread];
     if (r->is_aside || !r->is_woken || !atomic_exchange(&r->is_woken, false)) return;
-    if (node_has_slow(all->host->node)) step_aside(r); /* UNWATCH, or the start of events or tracking, would wait for the script */
     int served = 0;
     while (served < LEAVES_A_STEP && serve_next(r)) served++;
     int64_t now_us = node_now(all->host->node).mono_us, due_us = served == LEAVES_A_STEP ? now_us : INT64_MAX;
