@@ -497,6 +497,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     uint32_t vain = search.vain;
     if (!search.is_done && (is_hindered || node_has_slow(node))) return false;
     if (!search.is_done && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
+    if (!search.is_done && company == COMPANY_ALONE && !node->tier) delete_ghosts(node, 0, how, &rng);
     bool made = search.is_done || !bytes_over(node, most);
     if (made && search.keys) oom_end(&node->room.oom);
     /* Values can go as soon as another node is known to have them. */

@@ -158,6 +158,21 @@ TEST(a_write_is_refused_while_the_node_with_the_value_is_away) {
     close_all();
 }
 
+TEST(a_node_that_is_left_alone_deletes_its_evicted_keys_before_it_answers_oom) {
+    open_all(LIMITED, "", NULL);
+    ask(a, "SET k %0100d EX 999", 0);
+    evict_all(a);
+    gossip_leave(b->node->gossip, node_now(b->node));
+    exchange();
+    close_home(b);
+    ask(a, "CONFIG SET maxmemory-policy volatile-lru\nSET lasting %05000d", 0);
+    ask(a, "CONFIG SET maxmemory 4000");
+    live_ms(200);
+    assert_like(await(a, "SET more v"), "-OOM ~");
+    assert_string_equal(ask(a, "DBSIZE"), ":1\r\n");
+    close_all();
+}
+
 static void restart(struct home *h, const char *options) {
     close_home(h);
     live_ms(100);
@@ -267,6 +282,7 @@ int main(void) {
         cmocka_unit_test(revocations_beyond_their_share_are_refused_and_delete_nothing),
         cmocka_unit_test(a_key_that_all_nodes_have_evicted_is_absent_for_every_command),
         cmocka_unit_test(a_write_is_refused_while_the_node_with_the_value_is_away),
+        cmocka_unit_test(a_node_that_is_left_alone_deletes_its_evicted_keys_before_it_answers_oom),
         cmocka_unit_test(large_nodes_that_start_again_in_turn_lose_no_value),
         cmocka_unit_test(a_small_node_that_joins_never_holds_much_more_than_its_limit),
         cmocka_unit_test(a_node_that_stops_hands_over_the_values_that_only_it_has),
