@@ -294,6 +294,20 @@ def test_full_files_drop_only_keys_with_an_expiry_if_the_policy_says_so(tmp_path
 
 # ---------------------------------------------------------------------------- restarts
 
+def test_files_stay_until_the_last_checkpoint_does_not_need_them(tmp_path):
+    with nodes(ssd(tmp_path), options=["--save", "3600 1"]) as (cluster, c):
+        values = pages(SOME)
+        write(c, values)
+        c.save()
+        ask(c, [("RENAME", key, b"new:" + key) for key in values])
+        cool(c)
+        cluster.nodes[0].kill()
+        c = started(cluster, 0)
+        check(c, values)
+        c.flushall()
+        until(lambda: c.save() and size_of(tmp_path) < MEMORY)
+
+
 def saved(client):
     client.bgsave()
     until(lambda: not number(client, "rdb_bgsave_in_progress"))

@@ -131,9 +131,13 @@ static uint64_t remove_dead(struct tier *t, int64_t now_us) {
     bool is_tried = now_us < t->remove_us, is_allowed = false;
     for (const struct ssd_file *f = files_of(t); f < files_of(t) + count_files(t); f++) {
         if (f->live_bytes || !may_go(f, is_tight(&s, 0)) || (t->task.kind && t->task.scan.file.number == f->number)) continue;
+        if (persistence_checkpoint_needs(t, f->slot) && !is_tight(&s, 0)) continue;
         if (!is_tried) is_allowed = ssd_sync(t->ssd) == STATUS_OK && persistence_allows_removal(t) && !awaits_dead_record(t);
         is_tried = true;
-        if (!is_allowed || !ssd_remove(t->ssd, f->slot)) staying += f->bytes + 1;
+        if (!is_allowed || !ssd_remove(t->ssd, f->slot))
+            staying += f->bytes + 1;
+        else
+            t->freeing_saves[f->slot] = 0;
     }
     if (staying && now_us >= t->remove_us) t->remove_us = now_us + IDLE_MS * MS / 2;
     ssd_list(t->ssd, &t->files);

@@ -66,6 +66,17 @@ bool persistence_allows_removal(struct tier *t) {
     return has_loaded && !t->owes_checkpoint && (!s.logs || keeper_secure(keeper, false, false));
 }
 
+/* Without a write-ahead log, a crash goes back to the last checkpoint. A key that was renamed or overwritten since needs its old record. */
+bool persistence_checkpoint_needs(struct tier *t, uint32_t dead_slot) {
+    struct keeper_status s = {0};
+    struct keeper *keeper = t->node->keeper;
+    uint64_t *freeing = &t->freeing_saves[dead_slot];
+    if (keeper) keeper_status(keeper, &s);
+    if (s.logs || (!s.checkpoint_bytes && !s.saving)) return false;
+    if (!*freeing) *freeing = s.saves + 1 + s.saving;
+    return s.saves < *freeing || s.last_save != STATUS_OK;
+}
+
 /* ---------------------------------------------------------------- the store */
 
 static void hold_files(void *tier, bool holds) { ssd_hold(((struct tier *)tier)->ssd, holds); }

@@ -66,6 +66,7 @@ struct tier {
     int64_t vain_since_us;
     bool owes_checkpoint; /* the last one may need records that count as dead */
     uint64_t awaited_save;
+    uint64_t freeing_saves[PLACE_SLOTS]; /* for a dead file, the first checkpoint that does not need it; else 0 */
     bool store_runs;
 };
 
@@ -88,6 +89,7 @@ void task_end(struct tier *t);
 void tier_note_missing(struct tier *t, uint32_t shard); /* it has lost values */
 void tier_make_room(void *tier);                        /* waits for the disk if it must */
 bool persistence_allows_removal(struct tier *t);        /* a restart would need no record that is dead now */
+bool persistence_checkpoint_needs(struct tier *t, uint32_t dead_slot);
 void persistence_follow_store(struct tier *t);
 void persistence_init(struct tier *t);
 
