@@ -113,7 +113,9 @@ static void retry(const struct call *call, struct renaming *r) {
     if (!r->retries++) r->until_us = call->mono_us + RETRIES_US;
     r->reads = 0;
     if (call->mono_us >= r->until_us) {
-        finish(call, r, bytes_str("-TRYAGAIN one of the two keys stays busy, or is moving to another group; the source is unchanged\r\n"));
+        finish(call, r,
+               bytes_str("-TRYAGAIN one of the two keys stays busy, or is moving to another group, or its node has only save and is "
+                         "writing a checkpoint; the source is unchanged\r\n"));
     } else if (r->stage == DELETING && !r->has_yielded) { /* the target stays reserved, so no client has used the outdated copy */
         r->has_yielded = true;
         read_source(call, r);

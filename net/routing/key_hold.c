@@ -21,9 +21,9 @@ bool uses_checkpoints(const struct host *host, const struct keeper_status *disk)
     return disk->checkpoint_bytes || disk->log_bytes || disk->saving || config_integer(host->config, OPTION_SAVE);
 }
 
-void key_hold_renames(struct host *host, int64_t now_us) {
+bool key_hold_renames(struct host *host, int64_t now_us) {
     struct keeper *keeper = host->node->keeper;
-    if (keeper && config_integer(host->config, OPTION_SAVE)) keeper_log_until(keeper, now_us + RENAMES_US);
+    return !keeper || !config_integer(host->config, OPTION_SAVE) || keeper_log_until(keeper, now_us + RENAMES_US) != STATUS_ERR_BUSY;
 }
 
 bool has_larger_peer(const struct node *node) {

@@ -23,7 +23,8 @@ bool key_hold_values(struct key_hold *h, struct node *node, uint32_t first_shard
 bool key_hold_store(struct key_hold *h, struct node *node); /* the object store, if there is one, has this node's writes */
 /* Both, for all shards, and then the disk. Without a write-ahead log, that takes a checkpoint. ERR_BUSY: ask again. */
 enum status key_hold_all(struct key_hold *h, struct host *host, int64_t now_us) MUST_CHECK;
-/* A key is renamed to or from this group. Groups write their checkpoints at different times, so a node with only `save` needs a log. */
-void key_hold_renames(struct host *host, int64_t now_us);
+/* A key is renamed to or from this group. Groups write their checkpoints at different times, so a node with only `save` needs a log.
+ * False: the log is about to begin. A disk that fails refuses no RENAME. */
+bool key_hold_renames(struct host *host, int64_t now_us) MUST_CHECK;
 
 #endif

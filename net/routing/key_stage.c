@@ -38,7 +38,6 @@ bool key_stage_add(struct key_stage *s, struct node *node, struct bytes records)
         append(s, bytes_of(records.data, records.len - u.rest.len));
         s->is_whole = !key_transfer_goes_on(&t);
         s->key_bytes = t.slice.key_bytes;
-        s->elements = t.slice.type == KEY_STRING ? 0 : t.slice.most;
     }
     if (s->key_bytes) count(s, node, max_u64(s->bytes, min_u64(s->key_bytes, GROWTH_MOST * s->bytes)));
     return s->first && !u.bad;

@@ -59,6 +59,9 @@ static int64_t number_at(const struct call *call, size_t at) {
 }
 
 static bool has_flag(const struct call *call, enum step_flag flag) { return number_at(call, ARG_FLAGS) & flag; }
+static bool awaits_log(const struct call *call) {
+    return has_flag(call, STEP_MOVES) && !key_hold_renames(call->session->host, call->mono_us);
+}
 
 static const struct wait_reason *reason_of(const struct call *call) { return call->command->flags & COMMAND_ADDS ? &WRITING : &WORKING; }
 
@@ -209,6 +212,7 @@ static enum step_result check_source(const struct call *call, struct renamed_key
 
 static enum step_result reserve_source(const struct call *call, struct renamed_keys *keys, const struct place *place) {
     if (!place->key) return STEP_MISSING;
+    if (awaits_log(call)) return STEP_AGAIN;
     keys->cursor = (struct key_cursor){0};
     keys->until_ms = key_expiry(place->key);
     keys->has_field_expiries = place->type == KEY_HASH && key_has_field_expiries(place->key);
@@ -312,7 +316,7 @@ static enum step_result reserve_target(const struct call *call, struct renamed_k
     if (!has_flag(call, STEP_FIRST) && !keys->stage.first) return STEP_AGAIN;
     keys->replaces = place_exists(call, place, NULL);
     if (keys->replaces && !has_flag(call, STEP_REPLACES)) return STEP_EXISTS;
-    return reserve(&keys->target, call, place) ? STEP_DONE : STEP_AGAIN;
+    return !awaits_log(call) && reserve(&keys->target, call, place) ? STEP_DONE : STEP_AGAIN;
 }
 
 /* A copy that cannot fit beside the old value must not evict other keys first. */
@@ -358,16 +362,15 @@ static bool write_record(struct call *call, struct renamed_keys *keys, struct pl
     return false;
 }
 
-/* As within a group, only a large collection replaces a value in slices: a crash of this node between two of them leaves neither value. */
+/* A value is replaced in one step. A crash between two slices would leave neither value, and this group cannot redo the copy. */
 static void step_write(struct call *call) {
     struct renamed_keys *keys = keys_of(call->session);
     struct reserved *r = &keys->target;
     struct place place = place_of(call);
     if (!wait_must_end(&call->session->wait) && !stage_records(call, keys, &place)) return;
-    bool is_one_step = call->session->wait.hurries || (keys->replaces && keys->stage.elements <= shard_step_most(place.shard));
+    bool is_one_step = call->session->wait.hurries || keys->replaces;
     if (!is_one_step && waits_for_peers(call, &place, progress_of(call))) return;
     resume_events(call, r);
-    if (!is_one_step && !keys->is_cleared && thins(call, r, &place)) return;
     do {
         if (!write_record(call, keys, &place)) return;
     } while (is_one_step && keys->stage.first);
@@ -454,7 +457,6 @@ static void run_on_key(struct call *call, const struct slot_map *map) {
         resp_integer(call->out, STEP_AGAIN);
         return;
     }
-    if (has_flag(call, STEP_MOVES)) key_hold_renames(s->host, call->mono_us);
     s->routing->located_at = has_key ? changes : 0;
     gate_run(call);
     if (!s->wait.parked || !hurries || s->wait.begun) return;

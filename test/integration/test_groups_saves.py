@@ -44,12 +44,18 @@ def test_a_renamed_key_has_one_name_after_a_crash_in_a_migration():
 def test_a_key_that_is_renamed_across_groups_has_one_name_if_only_one_group_has_saved(saver):
     with grouped("ab", *SAVE) as (cluster, clients):
         fill(clients)
-        clients[0].rename(KEYS[0], key_in(1, 2))
-        fill(clients)  # waits for the checkpoints with which the logs begin
         pairs = rename_all(clients[0], 1)
         clients[saver].save()
         crash_all(cluster, clients)
         assert [clients[0].exists(*pair) for pair in pairs] == [1] * len(KEYS)
+
+
+def test_the_first_rename_across_groups_waits_for_the_logs():
+    with grouped("ab", *SAVE) as (cluster, clients):
+        old, new = key_in(0, 2), key_in(1, 2)
+        clients[0].set(old, "v")
+        until(lambda: all([c.save() and not logs(cluster, i) for i, c in enumerate(clients)]), 60)
+        assert clients[0].rename(old, new) and logs(cluster, 0) and logs(cluster, 1)
 
 
 def test_the_copies_of_a_cancelled_migration_stay_deleted():
