@@ -37,6 +37,7 @@ uint64_t gossip_catch_up(struct gossip *g, struct catch_up *c, struct now now, i
     gossip_enter(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
+        if (c->skips_down && member_status_of(g, m) != MEMBER_UP) continue;
         if (member_may_hold(m) && !m->unidentified && !has_token(c, m) && !take_token(g, c, m)) node = m->id.node;
     }
     pthread_mutex_unlock(&g->lock);

@@ -11,6 +11,7 @@ struct gossip;
 struct catch_up {
     struct now began;
     struct buf tokens; /* of the members that have sent a digest since */
+    bool skips_down;   /* the caller may set it: members that are not up are left out */
 };
 
 /* Returns the id of a member whose writes may still be missing, or 0. `now` has the cluster's time. Needs gossip_flush, as writes do. */

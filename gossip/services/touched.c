@@ -141,6 +141,7 @@ uint64_t touched_poll(struct gossip *g, struct touched_poll *p, int64_t mono_us)
     for (uint32_t i = 0; i < g->known_count && gossip_level(g) >= LEVEL_FAR_LINKS; i++) {
         struct member *m = g->known[i];
         if (!member_may_hold(m) || m->unidentified || has_answered(p, m->id)) continue;
+        if (p->skips_down && member_status_of(g, m) != MEMBER_UP) continue;
         if (asks && m->present && m->up) send_to(g, m, p, false);
         missing = m->id.node;
     }

@@ -13,10 +13,11 @@ void touched_set_flag(struct gossip *g, atomic_bool *is_noting); /* it is kept t
 void touched_note(struct gossip *g, const uint32_t *ranges, size_t count, int64_t mono_us);
 bool touched_must_wait(struct gossip *g, int64_t mono_us); /* a backup has paused writes of several keys */
 
-/* Begins a round on all members, and gathers the keys of the round before. The caller sets the first three. The rest starts as 0. */
+/* Begins a round on all members, and gathers the keys of the round before. The caller sets the first four. The rest starts as 0. */
 struct touched_poll {
     uint64_t backup, round; /* rounds count from 1; UINT64_MAX ends the backup */
     uint64_t pause_ms;      /* writes of several keys wait so long, or until the next round */
+    bool skips_down;        /* members that are not up are left out */
     struct buf ranges;
     uint64_t members; /* a checksum of the processes that have answered */
     struct buf answered;

@@ -1,6 +1,7 @@
 #include "persist/rdb/export.h"
 
 #include "core/version.h"
+#include "lattice/values/key_ranges.h"
 
 enum { TYPE_STRING = 0, OP_LIBRARY = 0xf5, OP_AUX = 0xfa, OP_EXPIRY_MS = 0xfc, OP_DATABASE = 0xfe, OP_END = 0xff };
 
@@ -11,6 +12,7 @@ enum { TYPE_STRING = 0, OP_LIBRARY = 0xf5, OP_AUX = 0xfa, OP_EXPIRY_MS = 0xfc, O
 #define CODE_OF_LIBRARY 'l'
 
 #define TAGS_A_CALL 1024U
+#define LOOKS_MOST 4096U
 #define DUMP_FOOTER_BYTES 10U
 
 static void need(struct rdb_export *e, unsigned version) {
@@ -80,22 +82,28 @@ void rdb_export_string(struct rdb_export *e, struct rdb_name key, struct bytes v
     add_to_checksum(e, out, from);
 }
 
+void rdb_export_value(struct rdb_export *e, struct rdb_name key, struct bytes type_and_value, struct buf *out) {
+    size_t from = out->len;
+    put_name(e, key, type_and_value.data[0], out);
+    buf_put(out, type_and_value.data + 1, type_and_value.len - 1);
+    add_to_checksum(e, out, from);
+}
+
 /* dump := type value version (2) checksum (8) */
 bool rdb_export_dump(struct rdb_export *e, struct rdb_name key, struct bytes dump, struct buf *out) {
     if (dump.len <= DUMP_FOOTER_BYTES) return false;
     need(e, dump.data[dump.len - DUMP_FOOTER_BYTES]);
-    if (!out) return true;
-    size_t from = out->len;
-    put_name(e, key, dump.data[0], out);
-    buf_put(out, dump.data + 1, dump.len - 1 - DUMP_FOOTER_BYTES);
-    add_to_checksum(e, out, from);
+    if (out) rdb_export_value(e, key, bytes_of(dump.data, dump.len - DUMP_FOOTER_BYTES), out);
     return true;
 }
 
+struct rdb_name rdb_export_name(const struct rdb_export *e, const struct key *key) {
+    return (struct rdb_name){database_selected(&e->order, database_of(key_name(key))), database_shown(key_name(key)), key_expiry(key)};
+}
+
 static void put_key(struct rdb_export *e, const struct rdb_key *k, const struct rdb_form *form, struct buf *out) {
-    unsigned database = database_selected(&e->order, database_of(key_name(k->key)));
     size_t from = out->len;
-    put_name(e, (struct rdb_name){database, database_shown(key_name(k->key)), key_expiry(k->key)}, form->type, out);
+    put_name(e, rdb_export_name(e, k->key), form->type, out);
     rdb_put_value(out, k, form);
     add_to_checksum(e, out, from);
 }
@@ -149,6 +157,32 @@ enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, str
     if (end < TABLE_TAGS) return end == e->until ? RDB_GOES_ON : RDB_EVICTED;
     e->passed = e->cursor = 0;
     return RDB_SHARD_DONE;
+}
+
+enum rdb_progress rdb_export_keys_in(struct rdb_export *e, struct shard *shard, struct bytes ranges, uint32_t shards, struct buf *out) {
+    uint32_t count = key_ranges_per_shard(shards);
+    if (!ranges.len) return rdb_export_keys(e, shard, out);
+    for (uint32_t nth = key_range_of(0, shards, e->cursor); nth < count; nth++) {
+        if (!key_ranges_have(ranges, nth)) continue;
+        if (e->cursor < key_range_start(nth, shards)) e->cursor = key_range_start(nth, shards);
+        while (nth + 1 < count && key_ranges_have(ranges, nth + 1)) nth++;
+        uint32_t until = e->until = key_range_start(nth + 1, shards);
+        enum rdb_progress progress = rdb_export_keys(e, shard, out);
+        e->until = 0;
+        if (progress != RDB_GOES_ON || e->cursor < until) return progress;
+    }
+    e->passed = e->cursor = 0;
+    return RDB_SHARD_DONE;
+}
+
+/* A later pass wants few keys, which lie far apart. They still fill `out`, or each would cost a round trip. */
+size_t rdb_export_evicted_in(const struct rdb_export *e, const struct shard *shard, struct bytes ranges, uint32_t shards, uint64_t *out,
+                             size_t most) {
+    size_t count = rdb_export_evicted(e, shard, out, 1);
+    for (uint64_t hash = out[0], looks = 0; count < most && looks < LOOKS_MOST && ++hash && shard_evicted_keys(shard, hash, &hash, 1);
+         looks++)
+        if (!ranges.len || key_ranges_have(ranges, key_range_of(0, shards, table_tag(hash)))) out[count++] = hash;
+    return count;
 }
 
 void rdb_export_keys_of(struct rdb_export *e, unsigned version, uint64_t count, struct bytes keys, struct buf *out) {

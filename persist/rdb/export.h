@@ -3,7 +3,7 @@
  *   file := "REDIS" version | (0xfa name text)* | (0xf5 library)* | key* | 0xff | checksum
  *   key  := [0xfe database] [0xfc expiry] type name value
  *
- * The version comes first and depends on the data, so the shards are scanned twice. The first pass has no `out`, and only looks.
+ * The version comes first and depends on the data, so it takes a first pass. Without `out`, that only looks.
  *
  * The keys of a shard go in the order of their hashes. So the shard may be unlocked and changed between two calls: a key that exists all
  * the time is written, and none is written twice, which Redis would not load.
@@ -51,12 +51,19 @@ void rdb_export_libraries(struct rdb_export *e, struct shard *shard, struct buf 
 enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, struct buf *out) MUST_CHECK;
 /* Stores the hashes of the next evicted keys, and returns how many. */
 size_t rdb_export_evicted(const struct rdb_export *e, const struct shard *shard, uint64_t *out, size_t most);
+/* These two take only the keys in `ranges` (lattice/values/key_ranges.h), which begin with those of this shard. Empty: all keys. */
+enum rdb_progress rdb_export_keys_in(struct rdb_export *e, struct shard *shard, struct bytes ranges, uint32_t shards,
+                                     struct buf *out) MUST_CHECK;
+size_t rdb_export_evicted_in(const struct rdb_export *e, const struct shard *shard, struct bytes ranges, uint32_t shards, uint64_t *out,
+                             size_t most);
 /* For data outside the shards. */
 struct rdb_name {
     unsigned database; /* as clients select it */
     struct bytes name;
     int64_t expiry;
 };
+struct rdb_name rdb_export_name(const struct rdb_export *e, const struct key *key);
+void rdb_export_value(struct rdb_export *e, struct rdb_name key, struct bytes type_and_value, struct buf *out);
 void rdb_export_library(struct rdb_export *e, struct bytes code, struct buf *out);
 void rdb_export_string(struct rdb_export *e, struct rdb_name key, struct bytes value, struct buf *out);
 bool rdb_export_dump(struct rdb_export *e, struct rdb_name key, struct bytes dump, struct buf *out) MUST_CHECK; /* false: too short */

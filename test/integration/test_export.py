@@ -7,6 +7,7 @@ import shutil
 import socket
 import subprocess
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -286,11 +287,35 @@ def test_an_export_waits_for_its_reader_while_writes_go_on(lone):
             data += f.read(500_000)
         data += f.read()
     assert data.endswith(mark)
-    assert "may lack one that was renamed" in lone.nodes[0].output()
+    assert "may lack" not in lone.nodes[0].output()
     with loaded(data[: -len(mark)]) as server:
         got = dict(zip(values, client(server.port).execute_command("MGET", *values)))
     assert {key for key in values if got[key] != values[key]} <= {b"key:%d" % turn for turn in range(10)}
     assert all(got[key] in (values[key], b"changed") for key in values)
+
+
+def test_an_export_has_each_key_once_that_clients_keep_renaming(lone):
+    c = client(lone.ports[0])
+    run(c, [("SET", f"{i}:0", f"{i:0300}") for i in range(2000)])
+    with ThreadPoolExecutor() as pool:
+        export, turn = pool.submit(exported, lone.ports[0]), 0
+        while not export.done():
+            run(c, [("RENAME", f"{i}:{turn}", f"{i}:{turn + 1}") for i in range(100)])
+            turn += 1
+    with loaded(export.result()) as server:
+        assert sorted(int(value) for _, value, _ in state_in(server.port).values()) == list(range(2000))
+
+
+def without_temporary_file(cluster):
+    os.mkdir(f"{cluster.nodes[0].dir}/anneal-export.0.tmp")
+
+
+def test_a_node_whose_disk_fails_exports_with_a_warning(lone):
+    run(client(lone.ports[0]), [("SET", i, f"{i:01000}") for i in range(500)])
+    without_temporary_file(lone)
+    with loaded(exported(lone.ports[0])) as server:
+        assert state_in(server.port) == state_in(lone.ports[0])
+    until(lambda: "since dir cannot take a temporary copy" in lone.nodes[0].output())
 
 
 @pytest.mark.parametrize("ending", ["CLIENT UNBLOCK {id}", "CLIENT UNBLOCK {id} ERROR", "ACL SETUSER default resetkeys"])
@@ -383,6 +408,7 @@ def test_a_field_that_begins_to_expire_during_the_export_keeps_its_expiry(lone):
     c, keys = client(lone.ports[0]), [f"hash:{i}" for i in range(100)]
     fill_beyond_buffers(c)
     run(c, [("HSET", key, "f", "v") for key in keys])
+    without_temporary_file(lone)
     with begun(lone.ports[0]) as (f, mark):
         run(c, [("HPEXPIREAT", key, FAR_MS, "FIELDS", 1, "f") for key in keys])
         data = f.read()

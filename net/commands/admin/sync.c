@@ -2,9 +2,11 @@
  *
  *   reply := "$EOF:" mark CRLF | file | mark             then the connection closes
  *
- * The client is parked meanwhile. Each call of the handler takes a few keys, unless the client has not read the last ones, so the file is
- * never in memory. Both passes fetch evicted values. A failure in the first pass is an error. In the second one no reply fits any more: the
- * connection closes without the mark, and the log file has the reason.
+ * The client is parked meanwhile, and each call of the handler takes a few keys. They go to a spool first (sync_spool.h), in passes that end
+ * when no key has moved during one (sync_rounds.h). The spool is then sent as fast as the client reads. If it has failed, the shards are read
+ * once more instead, so a node with a full disk can still export.
+ *
+ * Once the file has begun, no error fits any more: the connection closes without the mark, and the log file has the reason.
  *
  * The decided keys are exported by the leader before the first pass (sync_decided.h), and are the last ones of the file. */
 #include <inttypes.h>
@@ -14,10 +16,14 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/slices.h"
 #include "net/node/tier/tier.h"
 #include "net/commands/admin/sync_decided.h"
+#include "net/commands/admin/sync_rounds.h"
+#include "net/commands/admin/sync_spool.h"
 #include "net/routing/fan_out.h"
 #include "net/routing/forward.h"
+#include "persist/disk/keeper.h"
 #include "persist/rdb/export.h"
 
 #define MARK_BYTES 40
@@ -67,15 +73,16 @@ static void cmd_replconf(struct call *call) {
 struct sync {
     struct rdb_export export;
     struct sync_decided decided;
+    struct sync_rounds rounds;
+    struct sync_spool spool;
     enum { SYNC_LOOKS, SYNC_SENDS, SYNC_SENT } stage;
     bool has_libraries; /* this pass has taken them */
     bool has_reply;     /* the file has the leader's last reply */
-    uint32_t shard;
+    uint32_t shard, shards;
     uint32_t self;    /* this node's replica; changes when the node drops its data */
     int64_t moved_us; /* time of the last progress */
     int64_t asked_us; /* start of the wait for the value `awaited`; 0: not waiting */
     uint64_t awaited;
-    uint64_t writes; /* node_write_count when the file began */
     uint64_t pinned[FETCHED_TOGETHER];
     size_t pins;
     char mark[MARK_BYTES + 1];
@@ -89,6 +96,8 @@ static void unpin(struct node *node, struct sync *sync) {
 static void end_sync(struct session *s, void *state) {
     struct sync *sync = state;
     unpin(s->host->node, sync);
+    sync_rounds_end(s->host->node, &sync->rounds);
+    sync_spool_fini(&sync->spool);
     if (sync->stage != SYNC_LOOKS) s->closing = true;
     if (sync->stage == SYNC_SENDS) log_line(LOG_WARNING, "the export to %s has ended before its file was complete", s->peer);
 }
@@ -98,11 +107,25 @@ static const struct wait_reason SYNC = {.name = "export", .state_bytes = sizeof(
 static const char EVICTED[] = "TRYAGAIN values were evicted here, and no other node has sent them in time. Export from a node without "
                               "maxmemory, or when all nodes are up and evicted-reads-ms is not 0";
 
+static bool has_keys(const struct call *call) { return !(call->session->sync_wishes & WISH_NO_KEYS); }
+
+static struct bytes ranges_of_shard(const struct sync *sync) {
+    const struct buf *all = &sync->rounds.poll.ranges;
+    size_t len = key_ranges_per_shard(sync->shards) / 8;
+    return all->len ? bytes_of(all->data + sync->shard * len, len) : (struct bytes){0};
+}
+
+static bool spool_key(void *arg, const struct rdb_key *key) {
+    struct sync *sync = arg;
+    return sync_spool_add(&sync->spool, &sync->export, key, key_range_of(sync->shard, sync->shards, sync->export.cursor));
+}
+
 /* Asks for the next evicted keys of the shard, which is locked. False: the first one has not come in time. */
 static bool fetch(const struct call *call, struct sync *sync) {
     int64_t patience_us = patience_of_writes_us(call->session->host);
     uint64_t hashes[FETCHED_TOGETHER];
-    size_t count = rdb_export_evicted(&sync->export, call->node->shards[sync->shard], hashes, FETCHED_TOGETHER);
+    size_t count = rdb_export_evicted_in(&sync->export, call->node->shards[sync->shard], ranges_of_shard(sync), sync->shards, hashes,
+                                         FETCHED_TOGETHER);
     if (!sync->asked_us || sync->awaited != hashes[0]) sync->asked_us = call->mono_us;
     sync->awaited = hashes[0];
     if (!patience_us || call->mono_us - sync->asked_us > patience_us) return false;
@@ -119,7 +142,11 @@ static bool fetch(const struct call *call, struct sync *sync) {
 
 /* Takes some keys of the present shard, which is locked. Returns an error, or NULL. */
 static const char *take_keys(const struct call *call, struct sync *sync, struct buf *out, bool *waits) {
-    enum rdb_progress progress = rdb_export_keys(&sync->export, call->node->shards[sync->shard], out);
+    struct shard *shard = call->node->shards[sync->shard];
+    *waits = call_meets_busy(call, shard);
+    if (*waits) return NULL;
+    enum rdb_progress progress =
+        rdb_export_keys_in(&sync->export, shard, ranges_of_shard(sync), sync->shards, out ? out : &sync->spool.chunk);
     *waits = progress == RDB_EVICTED;
     if (progress == RDB_EVICTED) return fetch(call, sync) ? NULL : EVICTED;
     if (progress == RDB_UNKNOWN_TYPE) return "ERR a key has a type that this version of anneal does not know. Export from a newer node";
@@ -131,12 +158,14 @@ static const char *take_keys(const struct call *call, struct sync *sync, struct 
     return NULL;
 }
 
-/* Locks one shard for a moment. Returns an error, or NULL. */
+/* Locks one shard for a moment, or sends a chunk of the spool. Returns an error, or NULL. */
 static const char *step(const struct call *call, struct sync *sync, bool *waits) {
     struct node *node = call->node;
     struct buf *out = sync->stage == SYNC_SENDS ? call->out : NULL;
     uint32_t index = sync->has_libraries ? sync->shard : node->code.shard;
     const char *error = NULL;
+    if (out && sync->has_libraries && !sync_spool_is_empty(&sync->spool))
+        return sync_spool_send(&sync->spool, &sync->export, out) ? NULL : "ERR cannot read the temporary file in dir";
     *waits = !node_enter(node, index);
     if (*waits) return NULL;
     if (!sync->has_libraries && !out) sync->self = shard_self(node->shards[index]);
@@ -147,18 +176,20 @@ static const char *step(const struct call *call, struct sync *sync, bool *waits)
     } else {
         rdb_export_libraries(&sync->export, node->shards[index], out);
         sync->has_libraries = true;
-        sync->shard = call->session->sync_wishes & WISH_NO_KEYS ? node->shard_count : 0;
+        sync->shard = out && sync->spool.has_failed ? 0 : sync->shards; /* the first pass begins with a round */
     }
     node_unlock(node, index);
+    sync_spool_flush(&sync->spool);
     return error;
 }
 
 static bool is_pass_done(const struct call *call, const struct sync *sync) {
-    return sync->has_libraries && sync->shard == call->node->shard_count;
+    return sync->has_libraries && sync->shard == call->node->shard_count &&
+           (sync->stage == SYNC_LOOKS || sync_spool_is_empty(&sync->spool));
 }
 
 static void take_decided(const struct call *call, struct sync *sync, struct buf *out) {
-    if (!(call->session->sync_wishes & WISH_NO_KEYS)) sync_decided_take(call, &sync->decided, &sync->export, out);
+    if (has_keys(call)) sync_decided_take(call, &sync->decided, &sync->export, out);
 }
 
 static bool is_decided(const void *rule, unsigned database, struct bytes name) {
@@ -172,8 +203,21 @@ static void begin_file(const struct call *call, struct sync *sync) {
     take_decided(call, sync, NULL);
     rdb_export_begin(&sync->export, call->out);
     sync->stage = SYNC_SENDS;
-    sync->writes = node_write_count(call->node);
+    sync->export.takes = NULL;
     sync->has_libraries = false;
+}
+
+/* Begins another pass, or the file. False: members have yet to answer. */
+static bool end_pass(const struct call *call, struct sync *sync) {
+    enum round_result result = has_keys(call) && !sync->spool.has_failed ? sync_rounds_next(call, &sync->rounds) : ROUND_DONE;
+    if (result == ROUND_READS) {
+        if (sync->rounds.poll.ranges.len) sync_spool_begin_pass(&sync->spool, buf_bytes(&sync->rounds.poll.ranges));
+        sync->shard = 0;
+    } else if (result == ROUND_DONE) {
+        sync_rounds_end(call->node, &sync->rounds);
+        begin_file(call, sync);
+    }
+    return result != ROUND_WAITS;
 }
 
 /* Output would be held behind a forwarded request, so a call either takes a reply or asks for the next. Returns false after the last. */
@@ -194,8 +238,8 @@ static void end_file(const struct call *call, struct sync *sync) {
     buf_put_str(call->out, sync->mark);
     sync->stage = SYNC_SENT;
     log_line(LOG_NOTICE, "exported %" PRIu64 " keys to %s", sync->export.keys, call->session->peer);
-    if (sync->export.keys && node_write_count(call->node) != sync->writes)
-        log_line(LOG_WARNING, "keys were written during that export, so it may lack one that was renamed. --backup takes a whole copy");
+    const char *doubt = sync->spool.has_failed ? "dir cannot take a temporary copy" : sync->rounds.doubt;
+    if (doubt) log_line(LOG_WARNING, "that export may lack a key that was renamed meanwhile, since %s. --backup takes a whole copy", doubt);
 }
 
 static void fail(const struct call *call, const struct sync *sync, const char *error) {
@@ -213,7 +257,7 @@ static void go_on(struct call *call, struct sync *sync) {
         if (!adds_decided(call, sync)) end_file(call, sync);
         return;
     }
-    if (!error && is_pass_done(call, sync) && sync->stage == SYNC_LOOKS) begin_file(call, sync);
+    if (!error && !waits && is_pass_done(call, sync)) waits = !end_pass(call, sync);
     for (bool more = !error && !waits; more;) {
         error = step(call, sync, &waits);
         if (!waits || call->out->len > before) sync->moved_us = call->mono_us;
@@ -254,6 +298,10 @@ static void cmd_sync(struct call *call) {
         sync->export = (struct rdb_export){.replicas = call->node->replicas, .order = databases_order(&call->node->databases)};
         sync->export.arg = host_rule(call->session->host);
         sync->export.skips = sync->export.arg ? is_decided : NULL;
+        sync->export.takes = spool_key;
+        sync->export.taker = sync;
+        sync->shards = call->node->shard_count;
+        sync->spool.disk = call->node->keeper ? &keeper_config_of(call->node->keeper)->disk : NULL;
         sync->moved_us = call->mono_us;
     }
 }

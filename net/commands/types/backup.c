@@ -135,21 +135,6 @@ static bool is_asked_for(const struct paging *p, uint32_t shards_ahead, uint32_t
     return !p->ranges.len || key_ranges_have(buf_bytes(&p->ranges), key_range_of(shards_ahead, p->shards, tag));
 }
 
-/* rdb_export_keys, for the ranges that were asked for. */
-static enum rdb_progress take_keys(struct paging *p, struct shard *shard) {
-    uint32_t count = key_ranges_per_shard(p->shards);
-    if (!p->ranges.len) return rdb_export_keys(&p->walk, shard, &p->entries);
-    for (uint32_t nth = key_range_of(0, p->shards, p->walk.cursor); nth < count; nth++) {
-        if (!key_ranges_have(buf_bytes(&p->ranges), nth)) continue;
-        if (p->walk.cursor < key_range_start(nth, p->shards)) p->walk.cursor = key_range_start(nth, p->shards);
-        while (nth + 1 < count && key_ranges_have(buf_bytes(&p->ranges), nth + 1)) nth++;
-        p->walk.until = key_range_start(nth + 1, p->shards);
-        enum rdb_progress progress = rdb_export_keys(&p->walk, shard, &p->entries);
-        if (progress != RDB_GOES_ON || p->walk.cursor < p->walk.until) return progress;
-    }
-    return RDB_SHARD_DONE;
-}
-
 /* ------------------------------------------------------------- evicted values */
 
 /* A page may cost a round trip to another region. Short ones would be read more slowly than clients write. */
@@ -160,19 +145,10 @@ static uint64_t page_times(const struct node *node) {
 
 static bool is_full(const struct paging *p) { return p->entries.len >= RDB_EXPORT_BYTES + p->walk.more_bytes; }
 
-/* A later pass wants few keys, which lie far apart. They still fill the window, or each would cost a round trip. */
-static size_t next_evicted(const struct paging *p, const struct shard *shard, uint64_t *hashes, size_t most) {
-    size_t count = rdb_export_evicted(&p->walk, shard, hashes, 1);
-    for (uint64_t hash = hashes[0], looks = 0; count < most && looks < LOOKS_MOST && ++hash && shard_evicted_keys(shard, hash, &hash, 1);
-         looks++)
-        if (is_asked_for(p, 0, table_tag(hash))) hashes[count++] = hash;
-    return count;
-}
-
 /* Asks for the evicted key at the cursor, and for the next ones. False: they are left to the next page. */
 static bool fetch(const struct call *call, struct paging *p, const struct shard *shard) {
     uint64_t hashes[WINDOW_MOST];
-    size_t count = next_evicted(p, shard, hashes, p->pins ? 1 : p->asked.window);
+    size_t count = rdb_export_evicted_in(&p->walk, shard, buf_bytes(&p->ranges), p->shards, hashes, p->pins ? 1 : p->asked.window);
     bool is_pinned = false, is_beyond = p->pins > 0;
     for (size_t i = 0; i < p->pins; i++) {
         is_pinned |= p->pinned[i] == hashes[0];
@@ -264,7 +240,7 @@ static const char *fill(const struct call *call, struct paging *p, struct shard 
     if (call_meets_busy(call, shard)) return WAITS;
     p->walk.now_ms = call->now_ms;
     if (p->page.cursor < TABLE_TAGS) {
-        enum rdb_progress progress = take_keys(p, shard);
+        enum rdb_progress progress = rdb_export_keys_in(&p->walk, shard, buf_bytes(&p->ranges), p->shards, &p->entries);
         if (progress == RDB_UNKNOWN_TYPE) return "ERR a key has a type that this version of anneal does not know; use a newer node";
         if (p->walk.cursor != p->page.cursor) p->moved_us = call->mono_us;
         p->page.cursor = progress == RDB_SHARD_DONE ? TABLE_TAGS : p->walk.cursor;
