@@ -1,5 +1,6 @@
 /* Finds expired keys, and removes them once they need not be held (held.h). */
 #include "lattice/cache/lacked.h"
+#include "lattice/cache/unfinished.h"
 #include "lattice/cache/writes.h"
 
 #define KEYS_READ_A_STEP 4U /* to read the next key of a table is so much quicker than to look one up */
@@ -48,6 +49,7 @@ static void look_at(struct pass *p, uint64_t hash) {
     bool is_held = !is_note && !(key && database_of(key_name(key)) == DATABASE_REVOKED);
     if (is_note && !notes_may_go(shard, key, &origin)) return;
     int64_t from_ms = key && revoked_stays(shard, key) ? p->now_ms + LOOK_AGAIN_MS : turn_ms(p, origin, at_ms);
+    if (unfinished_is_kept(shard, hash, p->now_ms)) from_ms = p->now_ms + LOOK_AGAIN_MS;
     if (from_ms <= p->now_ms && !(is_held && cache_of(shard)->held.has_members)) {
         finish(p, key, hash);
     } else if (is_held) {
@@ -76,6 +78,7 @@ static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     if (cache_of(shard)->held.has_members) from_ms = p->now_ms + (has_waited || held_goes_first(shard, origin) ? 0 : CONFIRMED_GRACE_MS);
     if (cache_of(shard)->held.has_members && lacked_may_last(shard, hash, p->now_ms)) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
     if (!(key && key_verdict(key) == VERDICT_NEVER) && held_is_spared(shard, hash)) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
+    if (unfinished_is_kept(shard, hash, p->now_ms)) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
     if (from_ms <= p->now_ms) {
         finish(p, key, hash);
     } else {

@@ -6,6 +6,7 @@
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/shortcuts.h"
+#include "lattice/cache/unfinished.h"
 #include "lattice/values/score.h"
 
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
@@ -288,7 +289,7 @@ bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     revival_key_deleted(shard, ref.hash, now_ms);
     if (!key && !evicted) return false;
     bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
-    if (!visible && key_is_unfinished(shard, key)) return false;
+    if (!visible && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
     if (visible || evicted || key_has_leftovers(key))
         remove_all(shard, key, ref.hash, CAUSE_NONE, visible && shard_level(shard) >= LEVEL_FAR_LINKS, now_ms);

@@ -41,6 +41,7 @@
 #include "net/main/logfile_posix.h"
 #include "net/metrics.h"
 #include "net/options.h"
+#include "net/routing/redo.h"
 #include "net/main/peering_posix.h"
 #include "net/peers/replicator_nng.h"
 #include "net/main/reload_posix.h"
@@ -231,6 +232,7 @@ static void join(struct app *a, struct load_peers *peers) {
     write_guards_count_peers(&a->host);
     doctor_tick(&a->host);
     if (peers->is_stopped) return; /* it may lack keys */
+    redo_tick(&a->host);
     atomic_store(&a->host.loading, false);
     atomic_store(&a->host.joining, false);
 }

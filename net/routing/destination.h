@@ -91,6 +91,7 @@ struct router {
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     struct expiry_events *expiry_events;
     struct copy_index *copy_index;
+    struct redo *redo;             /* NULL: no copy was interrupted */
     struct copy_lines *copy_lines; /* NULL: the node is in no group */
     struct line_user kills;        /* script_kill.h */
     LINE_GAP(before_counters);

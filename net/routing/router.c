@@ -7,6 +7,7 @@
 #include "net/routing/script_kill.h"
 #include "net/routing/forward.h"
 #include "net/routing/message_queue.h"
+#include "net/routing/redo.h"
 #include "net/routing/reply_posts.h"
 
 static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination};
@@ -28,6 +29,7 @@ void routing_open(struct host *h) {
 void routing_close(struct host *h) {
     for (size_t i = KIND_COUNT; i--;) KINDS[i]->close(h);
     copy_index_free(host_copy_index(h));
+    redo_stop(h);
     reply_posts_free(h->router->posts);
     h->router->posts = NULL;
     message_queue_free(h->router->messages);
@@ -96,6 +98,7 @@ void routing_tick(struct worker *w) {
     reply_posts_run_queued(w->host);
     message_queue_tick(w->host->router->messages);
     if (w->number == 0 && host_copy_index(w->host)) copy_index_tick(host_copy_index(w->host));
+    if (w->number == 0 && !w->host->front && !atomic_load(&w->host->loading)) redo_tick(w->host);
     if (w->routing && w->routing->hot_cache) tick_hot_cache(w, w->alive_us);
     for (size_t i = 0; w->number == 0 && i < KIND_COUNT; i++)
         if (KINDS[i]->tick) KINDS[i]->tick(w->host);

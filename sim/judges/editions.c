@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "net/resp/client.h"
+#include "net/routing/redo.h"
 #include "net/server/request.h"
 #include "sim/judges/run.h"
 
@@ -138,6 +139,7 @@ static void read_one(void *arg) {
     const struct act *a = arg;
     struct buf query = {0};
     open_publisher(a);
+    redo_tick(a->p->reader->host);
     uint32_t recent = a->r->edition_names < 8 ? a->r->edition_names : 8;
     uint32_t name = a->r->edition_names - 1 - (uint32_t)rng_below(world_rng(a->r->world), recent);
     const char *const *read = shape_of(name)->read;

@@ -9,6 +9,7 @@ import shutil
 import threading
 
 import pytest
+from groups import grouped, key_in
 from servers import Cluster, until
 from test_durable import connect
 from test_inspect import inspect
@@ -77,3 +78,33 @@ def test_a_log_has_each_job_once_wherever_a_crash_ends_it(tmp_path):
     for size in sorted(random.Random(1).sample(range(log.stat().st_size), 40), reverse=True):
         os.truncate(log, size)
         assert jobs_in(copy) == list(range(JOBS)), size
+
+
+def rank(client, key, players):
+    client.zadd(key, {f"{key}:{i}": i for i in range(players)})
+
+
+def crash_within(cluster, i, command):
+    """Ends the node's write-ahead log in the middle of what the command has written."""
+    log = max(pathlib.Path(cluster.nodes[i].dir).glob("anneal-log.*"))
+    before = log.stat().st_size
+    command()
+    cluster.nodes[i].kill()
+    os.truncate(log, (before + log.stat().st_size) // 2)
+
+
+def test_a_large_rename_that_a_crash_interrupts_is_whole_after_the_restart():
+    with Cluster(1, "--appendonly", "yes", "--new-cluster-ms", "0") as cluster:
+        c = connect(cluster, 0)
+        rank(c, "ranking", 5), rank(c, "next", 20000)
+        crash_within(cluster, 0, lambda: c.rename("next", "ranking"))
+        cluster.start(0)
+        assert (connect(cluster, 0).zcard("ranking"), connect(cluster, 0).dbsize()) == (20000, 1)
+
+
+def test_a_crash_in_a_large_copy_across_groups_leaves_the_old_target():
+    with grouped("ab", "--appendonly", "yes") as (cluster, (c, _)):
+        source, target = key_in(0, 2), key_in(1, 2)
+        rank(c, target, 5), rank(c, source, 20000)
+        crash_within(cluster, 1, lambda: c.copy(source, target, replace=True))
+        assert f"{target}:4" in str(inspect(cluster.nodes[1].dir, "dump").stdout)

@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include "lattice/storage/state.h"
 #include "net/backup/take.h"
+#include "net/routing/redo.h"
 #include "test/unit/net_home.h"
 
 enum { PAIRS = 12, LARGE = 8, MANY = 200 };
@@ -10,7 +11,10 @@ static struct home *const a = &homes[1], *const b = &homes[2];
 static void live_s(int seconds) {
     for (int i = 0; i < 5 * seconds; i++) {
         talk_ms(200);
-        for (struct home *h = a; h <= b; h++) node_expire(h->node, 0, 1);
+        for (struct home *h = a; h <= b; h++) {
+            redo_tick(&h->host);
+            node_expire(h->node, 0, 1);
+        }
     }
 }
 
@@ -106,6 +110,22 @@ static void back_up_beside_moves(int64_t patience_us, bool is_whole) {
 
 TEST(a_backup_has_each_key_once_that_another_node_keeps_moving) { back_up_beside_moves(30000000, true); }
 TEST(a_backup_that_may_not_pause_such_moves_fails) { back_up_beside_moves(0, false); }
+
+TEST(an_export_has_each_key_once_that_another_node_keeps_moving) {
+    open_both();
+    for (int i = 0; i < PAIRS; i++) ask(b, "SADD %c0 m", 'A' + i);
+    a->look_us = 1000; /* so a call reads one shard */
+    ask(a, "REPLCONF capa eof rdb-only 1\nSYNC");
+    for (int turn = 0; !goes_on(a); talk_ms(100))
+        for (int i = 0; i < PAIRS && goes_on(b); i++) move(turn++);
+    for (int i = 0; i < PAIRS; i++) {
+        int found = 0;
+        for (size_t at = 0; at + 6 < a->out.len; at++) found += a->out.data[at] == 'A' + i && !memcmp(a->out.data + at + 2, "\1\1m", 3);
+        assert_int_equal(found, 1);
+    }
+    assert_true(goes_on(b) && !a->node->backs_up && !b->node->backs_up);
+    close_both();
+}
 
 TEST(a_backup_deletes_no_key_that_a_forgotten_member_brings_back) {
     open_home(1, "maxmemory 1mb\nmaxmemory-policy allkeys-lru\nenable-debug-command yes\n");
@@ -271,6 +291,83 @@ TEST(a_copy_whose_clock_was_hours_ahead_blocks_its_key_for_seconds) {
     close_both();
 }
 
+/* ------------------------------------------------------ a crash in a copy */
+
+static void interrupt(const char *add, const char *command, int slices) {
+    open_both();
+    for (int i = 0; i < MANY; i++) ask(a, "%s old 1 %d\n%s new 1 x%d", add, i, add, i / 2);
+    ask(a, "SELECT 1\nSET new v\nSELECT 0");
+    live_s(1);
+    ask(a, "%s", command);
+    do talk_ms(100);
+    while (slices-- && !goes_on(a));
+    a->cut_off = true;
+}
+
+/* The node gets its data back from its peer. */
+static void restart(void) {
+    close_home(a);
+    open_home(1, "");
+    live_s(12);
+    assert_int_equal(gossip_digest(a->node->gossip, -1), gossip_digest(b->node->gossip, -1));
+    assert_int_equal(shard_database_counts(shard_with(b, "old"), DATABASE_SETTINGS).keys, 0);
+}
+
+TEST(a_crash_after_any_slice_leaves_the_old_target_or_the_new_one) {
+    for (int is_thick = 0; is_thick < 2; is_thick++)
+        for (int slices = 0; slices < 110; slices += slices < 3 || (slices > 48 && slices < 53) || slices > 97 ? 1 : 23) {
+            interrupt(is_thick ? "ZINCRBY" : "ZADD", "RENAME old new", slices);
+            restart();
+            assert_string_equal(ask(b, "ZCARD old\nZCARD new\nTTL new"), slices ? ":0\r\n:200\r\n:-1\r\n" : ":200\r\n:100\r\n:-1\r\n");
+            close_both();
+        }
+}
+
+TEST(a_copy_that_is_redone_undoes_no_write) {
+    static const char *const stories[][3] = {
+        {"RENAME old new", "PING", ":0\r\n:200\r\n~"},
+        {"RENAME old new", "ZADD new 1 m", ":200\r\n:1\r\n~"},
+        {"RENAME old new", "DEL new", ":200\r\n:0\r\n~"},
+        {"RENAME old new", "REVOKE new EX 999", ":200\r\n:0\r\n~"},
+        {"RENAME old new", "ZADD old 1 m", ":201\r\n:201\r\n~"},
+        {"RENAME old new", "ZREM old 1", ":0\r\n:199\r\n~"},
+        {"RENAME old new", "DEL old\nZADD old 1 m", ":1\r\n:0\r\n~"},
+        {"RENAME old new", "FLUSHALL", ":0\r\n:0\r\n~"},
+        {"COPY old new REPLACE", "PING", ":200\r\n:200\r\n~"},
+        {"COPY old new DB 1 REPLACE", "PING", ":200\r\n:100\r\n+OK\r\n:200\r\n:0\r\n"},
+        {"MOVE old 1", "PING", ":200\r\n:100\r\n~:0\r\n"},
+    };
+    for (size_t i = 0; i < sizeof stories / sizeof *stories; i++) {
+        interrupt("ZADD", stories[i][0], 3);
+        live_s(8);
+        ask(b, "%s", stories[i][1]);
+        finish(b);
+        restart();
+        assert_like(ask(b, "ZCARD old\nZCARD new\nSELECT 1\nZCARD new\nZCARD old"), stories[i][2]);
+        close_both();
+    }
+}
+
+TEST(a_peer_redoes_a_copy_only_when_its_writer_cannot_return) {
+    interrupt("ZADD", "RENAME old new", 3);
+    live_s(15);
+    assert_string_equal(ask(b, "ANNEAL FORGET 1"), "+OK\r\n");
+    live_s(15);
+    assert_string_equal(ask(b, "ZCARD old\nANNEAL FORGET 1 FINAL"), ":200\r\n+OK\r\n");
+    live_s(3);
+    assert_string_equal(ask(b, "ZCARD old\nZCARD new"), ":0\r\n:200\r\n");
+    close_both();
+}
+
+TEST(a_delete_of_the_target_leaves_the_copy_of_a_partitioned_writer_whole) {
+    interrupt("ZADD", "EXPIRE old 999\nRENAME old new", 3);
+    for (int i = 0; i < 8; i++, live_s(1)) assert_false(goes_on(a));
+    assert_string_equal(ask(b, "DEL new"), ":0\r\n");
+    heal();
+    assert_like(ask(b, "ZCARD new\nTTL new"), ":200\r\n:9#\r\n");
+    close_both();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_backup_has_each_key_once_that_another_node_keeps_moving),
@@ -283,6 +380,11 @@ int main(void) {
         cmocka_unit_test(a_flush_or_delete_of_the_first_slices_leaves_the_copy_whole),
         cmocka_unit_test(a_trim_that_stops_is_a_shorter_trim),
         cmocka_unit_test(a_copy_whose_clock_was_hours_ahead_blocks_its_key_for_seconds),
+        cmocka_unit_test(an_export_has_each_key_once_that_another_node_keeps_moving),
+        cmocka_unit_test(a_crash_after_any_slice_leaves_the_old_target_or_the_new_one),
+        cmocka_unit_test(a_copy_that_is_redone_undoes_no_write),
+        cmocka_unit_test(a_peer_redoes_a_copy_only_when_its_writer_cannot_return),
+        cmocka_unit_test(a_delete_of_the_target_leaves_the_copy_of_a_partitioned_writer_whole),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

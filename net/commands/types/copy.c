@@ -1,5 +1,6 @@
 #include "net/commands/types/copy.h"
 
+#include "lattice/intents.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/types/stream.h"
 #include "net/routing/key_transfer.h"
@@ -92,7 +93,7 @@ static void copy_at_once(struct call *call, const struct place *from, const stru
 /* ---------------------------------------------------------------- in slices */
 
 enum { STAGE, CURSOR, COPIED }; /* the job's numbers */
-enum { CLEARS, THINS_TARGET, FILLS, THINS_SOURCE, DONE };
+enum { BEGINS, CLEARS, THINS_TARGET, FILLS, THINS_SOURCE, DONE };
 
 static bool is_full(const struct batch *b) { return b->count >= shard_slice(b->from->shard) || b->sent_bytes >= SLICE_BYTES; }
 
@@ -140,23 +141,29 @@ static bool fill(struct slices *job, struct call *call, struct place *from, stru
     return !more;
 }
 
-/* Returns true if the key is thick, and so is still there. */
-static bool delete_unless_thick(const struct call *call, struct place *place) {
+/* Returns true if the key is thick, and a hidden part of it is left. */
+static bool begin_delete(const struct call *call, struct place *place) {
     call_place_again(call, place);
-    if (key_is_thick(place->shard, place->key)) return true;
+    if (key_is_thick(place->shard, place->key)) return shard_thin(place->shard, place->ref.hash, call->now_ms);
     shard_delete(place->shard, place->ref, call->now_ms);
     return false;
 }
 
+/* The intent takes a step of its own, so that it is logged and sent before the target changes. From then until the copy is whole, each step
+ * leaves the target unfinished, which lets net/routing/redo.h tell that no client has written it. */
 static uint64_t do_slice(struct slices *job, struct call *call, struct place *from, struct place *to, bool moves) {
+    struct intent intent = {replicas_id(call->node->replicas, shard_self(from->shard)), moves, from->ref.name, .target = to->ref.name};
     uint64_t stage = job->numbers[STAGE];
-    if (stage == THINS_TARGET) return shard_thin(to->shard, to->ref.hash, call->now_ms) ? THINS_TARGET : FILLS;
+    if (stage == BEGINS && place_exists(call, to, NULL)) return intent_write(from->shard, &intent, call->now_ms), CLEARS;
     if (stage == THINS_SOURCE) return shard_thin(from->shard, from->ref.hash, call->now_ms) ? THINS_SOURCE : DONE;
-    if (stage == CLEARS && delete_unless_thick(call, to)) return THINS_TARGET;
+    if (stage <= CLEARS && begin_delete(call, to)) return THINS_TARGET;
+    if (stage == THINS_TARGET && shard_thin(to->shard, to->ref.hash, call->now_ms)) return THINS_TARGET;
     call_place_again(call, from);
     call_place_again(call, to);
-    if (!fill(job, call, from, to)) return FILLS;
-    return moves && delete_unless_thick(call, from) ? THINS_SOURCE : DONE;
+    while (!fill(job, call, from, to))
+        if (job->numbers[COPIED]) return FILLS;
+    intent_remove(from->shard, &intent, call->now_ms);
+    return moves && begin_delete(call, from) ? THINS_SOURCE : DONE;
 }
 
 static bool is_worth_slices(const struct place *from, const struct place *to) {
