@@ -37,6 +37,7 @@ ifneq ($(SAN),)
 BUILD   := build/$(SAN)
 SANFLAGS := -fsanitize=$(SAN) -fno-sanitize-recover=all -fno-omit-frame-pointer -DLOCKS_CHECKED
 endif
+IS_CHECKED := $(filter -DLOCKS_CHECKED,$(SANFLAGS) $(CPPFLAGS) $(OPT))
 
 # Libraries are found by pkg-config, also those that test/deps/headers.sh has unpacked. They are looked for when a recipe needs them.
 HEADERS := build/headers
@@ -106,7 +107,7 @@ INSPECT := $(call sources,persist/inspect)
 NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main/main.c net/package/%,$(call sources,net)))
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
-LTO     ?= $(if $(SAN)$(findstring clang,$(CC)),,-flto=auto)
+LTO     ?= $(if $(SAN)$(IS_CHECKED)$(findstring clang,$(CC)),,-flto=auto)
 SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands memcached node resp routing script server) net/reply.c \
            gossip/gossip.c gossip/members/time.c gossip/services/acks.c gossip/services/written.c persist/disk/keeper.c persist/disk/wal.c
 # On x86-64, gcc clears a struct with rep stos, which takes longer to start than vector stores take in all.
@@ -144,7 +145,7 @@ FUZZ_BINARIES := $(patsubst %,$(FUZZ)/%,$(FUZZ_TARGETS))
 # The node again, built to count its steps (test/costs/README.md). Without optimising, it builds in a fraction of the time.
 COUNTED := $(BUILD)/counted
 COUNTED_FILES := $(filter-out persist/% gossip/members/% core/config% $(addsuffix /%,$(addprefix net/,http import script tls users)),$(SANS_IO))
-COUNTED_CALLS := memcpy memmove memset memcmp memchr calloc shard_lock shard_try_lock shard_lock_until shard_unlock
+COUNTED_CALLS := memcpy memmove memset memcmp memchr calloc shard_lock shard_try_lock shard_try_lock_first shard_lock_until shard_unlock
 
 # A store on the command line, for the integration tests.
 STORE_CLIENT := $(BUILD)/test/integration/store
@@ -588,6 +589,13 @@ $(BUILD)/describe: $(call obj,net/package/describe.c)
 $(BUILD)/test/unit/persist_crc32c: LDLIBS += -Wl,--wrap=pthread_once,--wrap=getauxval
 $(BUILD)/test/unit/net_vm: LDLIBS += -Wl,--wrap=memcmp
 $(BUILD)/test/unit/lattice_held_work: LDLIBS += -Wl,--wrap=evicted_due,--wrap=ghosts_next
+
+# The simulator and some unit tests always check the order of locks. In a checked build, the server does so too.
+LOCKS_WRAPPED := lock_init rwlock_init lock_try_first lanes_lock_all latch_enter latch_leave latch_close \
+                 $(addprefix pthread_mutex_,init lock clocklock trylock unlock) $(addprefix pthread_rwlock_,rdlock wrlock unlock)
+ORDER_CHECKED := $(CORE_TESTS) $(SIM_TESTS) $(BUILD)/anneal-sim $(if $(IS_CHECKED),$(BUILD)/anneal-server)
+$(ORDER_CHECKED): $(call obj,sim/locks/checker.c)
+$(ORDER_CHECKED): LDLIBS += $(if $(findstring musl,$(shell $(CC) -dumpmachine)),,$(addprefix -Wl$(comma)--wrap=,$(LOCKS_WRAPPED)))
 
 SIM_WRAPPED := mend_lifetimes gossip_fetch node_fetch_optional drops_sift resets_join resets_to_tell shard_take_step shard_end_lost shard_end_lost_items shard_write_held records_add records_add_bare shard_reset shard_evict shard_cull_record spill_cull_any shard_expire_early
 $(BUILD)/anneal-sim $(SIM_TESTS): LDLIBS += $(addprefix -Wl$(comma)--wrap=,$(SIM_WRAPPED))

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 /* ------------------------------------------------------------------ values */
@@ -362,8 +363,8 @@ struct config *config_new(const struct config_option *table, size_t count) {
     c->table = table;
     c->count = count;
     c->values = mem_zero(count, sizeof *c->values);
-    pthread_mutex_init(&c->lock, NULL);
-    pthread_mutex_init(&c->setting, NULL);
+    lock_init(&c->lock, LOCK_CONFIG_TEXTS);
+    lock_init(&c->setting, LOCK_CONFIG_SETTING);
     for (size_t i = 0; i < count; i++) {
         struct buf error = {0};
         int64_t number;

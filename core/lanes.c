@@ -1,5 +1,6 @@
 #include "core/lanes.h"
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 #define PAIR_BYTES ((size_t)2 * LINE_BYTES) /* CPUs fetch cache lines in pairs */
@@ -52,9 +53,9 @@ bool lanes_has_marks(const struct lanes *l, unsigned lane, size_t words) {
     return false;
 }
 
-void lanes_init_lock(struct lanes *l) {
+void lanes_init_lock(struct lanes *l, enum lock_rank rank) {
     lanes_init(l, (sizeof(pthread_mutex_t) + sizeof(uint64_t) - 1) / sizeof(uint64_t));
-    for (unsigned i = 0; i < l->count; i++) pthread_mutex_init(lanes_mutex(l, i), NULL);
+    for (unsigned i = 0; i < l->count; i++) lock_init(lanes_mutex(l, i), rank);
 }
 
 void lanes_fini_lock(struct lanes *l) {

@@ -53,8 +53,9 @@ bool lanes_has_marks(const struct lanes *l, unsigned lane, size_t words);
 
 /* ---------------------------------------- a lock for data that seldom change */
 
+enum lock_rank; /* core/locks.h */
 /* A reader locks its own lane, and a writer locks all. */
-void lanes_init_lock(struct lanes *l);
+void lanes_init_lock(struct lanes *l, enum lock_rank rank);
 void lanes_fini_lock(struct lanes *l);
 static inline pthread_mutex_t *lanes_mutex(const struct lanes *l, unsigned lane) { return (pthread_mutex_t *)(void *)lanes_at(l, lane); }
 static inline void lanes_lock_own(struct lanes *l) { pthread_mutex_lock(lanes_mutex(l, lanes_own(l))); }

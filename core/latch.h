@@ -7,7 +7,7 @@
  * readers have left. It looks only at the seats of those that have entered since the latch was opened, so closing costs no more than
  * their reads have saved. The idea is that of BRAVO (Dice and Kogan, 2019).
  *
- * A thread that has entered must not wait for a lock. Starts as {0}. */
+ * A thread that has entered holds LOCK_LATCH (core/lock_order.h). Starts as {0}. */
 #ifndef ANNEAL_CORE_LATCH_H
 #define ANNEAL_CORE_LATCH_H
 

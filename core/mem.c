@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/locks.h"
+
 static const struct mem_port *port; /* NULL: libc's */
 
 void mem_use(const struct mem_port *other) { port = other; }
@@ -73,15 +75,16 @@ void mem_share_arena(void) {
     is_arena_shared = shares = true;
 }
 
+STATIC_LOCK(arenas_lock, LOCK_ARENAS)
+
 void mem_own_arena(unsigned number) {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     static unsigned arenas[OWN_ARENAS];
     unsigned *arena = &arenas[number % OWN_ARENAS];
     if (!mallctl || is_arena_shared) return;
-    pthread_mutex_lock(&lock);
+    pthread_mutex_lock(&arenas_lock);
     if (!*arena) mallctl("arenas.create", arena, &(size_t){sizeof *arena}, NULL, 0);
     mallctl("thread.arena", NULL, NULL, arena, sizeof *arena);
-    pthread_mutex_unlock(&lock);
+    pthread_mutex_unlock(&arenas_lock);
 }
 
 void mem_drop_thread_cache(void) {

@@ -3,6 +3,8 @@
 #include <signal.h>
 #include <time.h>
 
+#include "core/locks.h"
+
 bool thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg) {
     static const int faults[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};
     sigset_t blocked, before;
@@ -20,7 +22,7 @@ void bell_init(struct bell *bell) {
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&bell->rings, &monotonic);
     pthread_condattr_destroy(&monotonic);
-    pthread_mutex_init(&bell->lock, NULL);
+    lock_init(&bell->lock, LOCK_BELL);
     bell->rung = false;
 }
 

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "gossip/services/far_values.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/lost_writes.h"
@@ -58,17 +59,17 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     g->replication = &whole->replication;
     g->services = &whole->services;
     g->member_bytes = sizeof(struct whole_member);
-    pthread_mutex_init(&g->lock, NULL);
-    pthread_mutex_init(&g->keys_lock, NULL);
-    pthread_mutex_init(&g->services->awaited.lock, NULL);
+    lock_init(&g->lock, config->is_mesh ? LOCK_MESH_GOSSIP : LOCK_GOSSIP);
+    lock_init(&g->keys_lock, LOCK_GOSSIP_KEYS);
+    lock_init(&g->services->awaited.lock, LOCK_AWAITED);
     posts_init(g);
     lines_init(g);
     fetches_init(g);
-    pthread_mutex_init(&g->services->asks.sent.lock, NULL);
+    lock_init(&g->services->asks.sent.lock, LOCK_ASKS);
     express_init(g);
     touched_init(g);
     lost_writes_init(g);
-    pthread_mutex_init(&g->services->key_names.polls.lock, NULL);
+    lock_init(&g->services->key_names.polls.lock, LOCK_KEY_NAMES);
     receipts_init(g);
     written_init(g);
     struct clock_port *clock = &g->config.clock;

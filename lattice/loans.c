@@ -17,7 +17,7 @@ static bool lock_within(struct shard *shard, int64_t us) {
 }
 
 static bool lock_unless_slow(struct shard *shard) {
-    bool locked = shard_try_lock(shard);
+    bool locked = shard_try_lock_first(shard);
     while (!locked && !shard_is_slow(shard)) locked = lock_within(shard, PATIENCE_US);
     return locked;
 }

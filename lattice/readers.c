@@ -1,6 +1,7 @@
 #define _GNU_SOURCE /* pthread_mutex_clocklock */
 #include "lattice/readers.h"
 
+#include "core/locks.h"
 #include "core/patient.h"
 #include "lattice/cache/state.h"
 
@@ -29,7 +30,7 @@ bool shard_is_hot(struct shard *shard, unsigned reader, uint64_t key_hash) {
 }
 
 bool shard_open(struct shard *shard, unsigned reader, int64_t until_us) {
-    bool waits = pthread_mutex_trylock(&shard->lock) != 0;
+    bool waits = !lock_try_first(&shard->lock);
     if (waits && !lock_until(&shard->lock, until_us)) return false;
     if (waits) count_lock_wait(shard);
     latch_open(&shard->latch, reader);

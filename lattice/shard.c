@@ -4,6 +4,7 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "core/patient.h"
 #include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
@@ -27,7 +28,7 @@ struct shard *shard_new(uint32_t index, const struct shard_config *config) {
     storage_init(shard);
     cache_of(shard)->held = HELD_EMPTY;
     cache_of(shard)->fields = FIELDS_EMPTY;
-    pthread_mutex_init(&shard->lock, NULL);
+    lock_init(&shard->lock, config->shared ? LOCK_SHARD : LOCK_EXEMPT);
     return shard;
 }
 
@@ -156,6 +157,12 @@ static inline bool has_changed(const struct shard *shard) {
 
 bool shard_try_lock(struct shard *shard) {
     if (pthread_mutex_trylock(&shard->lock) != 0) return false;
+    acquired(shard);
+    return true;
+}
+
+bool shard_try_lock_first(struct shard *shard) {
+    if (!lock_try_first(&shard->lock)) return false;
     acquired(shard);
     return true;
 }

@@ -30,6 +30,7 @@ void shard_lock(struct shard *shard);
 bool shard_try_lock(struct shard *shard) MUST_CHECK;
 /* The same, but waits until this time of the monotonic clock. */
 bool shard_lock_until(struct shard *shard, int64_t mono_us) MUST_CHECK;
+bool shard_try_lock_first(struct shard *shard) MUST_CHECK; /* for a caller that will wait if it fails: see lock_try_first */
 /* The thread that has the lock will keep it for long. Others then do not wait, if they can come back later. Any thread may ask, without the lock. */
 void shard_set_slow(struct shard *shard, bool slow);
 bool shard_is_slow(const struct shard *shard);

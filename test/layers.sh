@@ -72,9 +72,10 @@ net/main: core lattice/ gossip/ persist/ net/
 net/package: net/options.h
 
 sim/devices: core persist/disk persist/store
+sim/locks: core
 sim/recount: core lattice/
 sim/connection: core net/
-sim/world: core lattice/ gossip/ persist/ net/ sim/devices
+sim/world: core lattice/ gossip/ persist/ net/ sim/devices sim/locks
 sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/recount sim/connection sim/world
 sim/maelstrom: core lattice/ gossip/ persist/ net/ sim/devices sim/connection
 sim/groups: core lattice/ gossip/ persist/backup persist/disk net/ sim/connection sim/world sim/judges
@@ -93,6 +94,9 @@ hidden "$forms|struct (part|run) |(key|handle)(->|\.)(parts|loose|verdict|string
     "only storage knows forms" || exit 1
 hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging_read|replication/(answer_|fine_sums|lean|refill|remainders|units\.h)|cache/(candidates|copied|dots|evict|lacked|oldest|spill|uses)' \
     "only storage, answers and eviction know ghosts" || exit 1
+
+! grep -rnE --include='*.[ch]' 'pthread_(mutex|rwlock|spin)_init|PTHREAD_[A-Z_]*(MUTEX|RWLOCK)_INITIALIZER' core lattice gossip persist net |
+    grep -v '^core/locks\.c:' | sed 's|$| <- a lock needs a rank: see core/locks.h (test/layers.sh)|' | grep . || exit 1
 
 # shellcheck disable=SC2046 # no source has a space in its name
 rooms | awk '

@@ -70,7 +70,7 @@ static bool hold(struct gossip *g, struct shard_view *v) {
 
 bool shard_view_enter_merging(struct gossip *g, uint32_t index) {
     struct shard *shard = g->config.shards[index];
-    bool locked = shard_try_lock(shard);
+    bool locked = shard_try_lock_first(shard);
     while (!locked && !shard_is_slow(shard)) locked = shard_lock_until(shard, g->config.clock.now(g->config.clock.self).mono_us + PATIENCE_US);
     return locked;
 }

@@ -14,7 +14,7 @@
  * Limits. A node tells of KEYS_MAX keys, at most every SEND_MS. A key for which the last client has just been served stays in the list for
  * LINGER_MS, since workers come back for the next item.
  *
- * `lock` guards all of this. It is taken last, so shards may be locked. */
+ * `lock` guards all of this. */
 #include <stdlib.h>
 
 #include "gossip/services/services.h"

@@ -16,6 +16,7 @@
  *
  * The sender keeps a copy until digests show that all far members have the original. It repeats copies that are not acknowledged, so they
  * also come first after a partition. A full queue drops its oldest copies, whose originals still arrive by the usual way. */
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "gossip/express.h"
 
@@ -84,7 +85,7 @@ static bool has_original(const struct vclock *applied, const struct queued_copy 
     return vclock_get(applied, dot_replica(c->original)) >= dot_counter(c->original);
 }
 
-void express_init(struct gossip *g) { pthread_mutex_init(&g->services->express.lock, NULL); }
+void express_init(struct gossip *g) { lock_init(&g->services->express.lock, LOCK_EXPRESS); }
 
 void express_free(struct gossip *g) {
     struct express *e = &g->services->express;

@@ -23,7 +23,7 @@ struct express_cursor {
 struct express {
     atomic_bool is_on; /* there are other members, and the format level allows copies */
     atomic_bool has_own;
-    pthread_mutex_t lock; /* of `own`. It is taken last, so shards may be locked */
+    pthread_mutex_t lock; /* of `own` */
     struct express_queue own, held;
     struct express_cursor near; /* of all neighbours, which acknowledge nothing */
     int64_t tidy_us;

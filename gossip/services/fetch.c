@@ -20,6 +20,7 @@
  * a write, which would be refused otherwise. For a plain read, and for filling, the fetch was in vain.
  *
  * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself. */
+#include "core/locks.h"
 #include "gossip/services/far_values.h"
 #include "gossip/services/holders.h"
 
@@ -743,7 +744,7 @@ enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t k
 
 /* The numbers of messages differ from those of earlier processes of this node, whose answers may still arrive. */
 void fetches_init(struct gossip *g) {
-    pthread_mutex_init(&g->services->fetches.open.lock, NULL);
+    lock_init(&g->services->fetches.open.lock, LOCK_FETCHES);
     g->services->fetches.number = g->config.self.incarnation >> 2;
 }
 

@@ -10,9 +10,10 @@
  * and the sender goes back to the last confirmed byte. Bytes that stay unconfirmed may only be late. So the sender repeats just
  * the last few, which the receiver confirms or finds too early.
  *
- * `lines.lock` guards the head of the list, and `out`, `closing` and `shown` of each line. It is taken last. The lock of gossip guards the rest. */
+ * `lines.lock` guards the head of the list, and `out`, `closing` and `shown` of each line. The lock of gossip guards the rest. */
 #include "gossip/services/lines.h"
 
+#include "core/locks.h"
 #include "core/pack.h"
 #include "gossip/services/line_pace.h"
 #include "gossip/services/services.h"
@@ -422,7 +423,7 @@ uint64_t lines_bytes(struct gossip *g) {
 
 void lines_init(struct gossip *g) {
     struct lines *all = lines_of(g);
-    pthread_mutex_init(&all->lock, NULL);
+    lock_init(&all->lock, LOCK_LINES);
     all->own_node = g->config.self.node;
     all->numbers = (g->config.self.incarnation >> 2) + 1; /* no other process of this node has these */
     all->next_us = INT64_MAX;

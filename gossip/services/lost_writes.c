@@ -2,6 +2,7 @@
  * replica index share their answers, and displace no others. */
 #include "gossip/services/lost_writes.h"
 
+#include "core/locks.h"
 #include "core/sorted.h"
 #include "gossip/services/services.h"
 
@@ -9,7 +10,7 @@
 #define CHECK_MS 100
 
 struct lost_writes {
-    pthread_mutex_t lock; /* of `asked`, `count` and `unknown`; taken last */
+    pthread_mutex_t lock; /* of `asked`, `count` and `unknown` */
     struct asked {
         struct replica_id process;
         bool has_all;
@@ -26,7 +27,7 @@ struct lost_writes {
 
 void lost_writes_init(struct gossip *g) {
     g->services->lost_writes = mem_zero(1, sizeof *g->services->lost_writes);
-    pthread_mutex_init(&g->services->lost_writes->lock, NULL);
+    lock_init(&g->services->lost_writes->lock, LOCK_LOST_WRITES);
 }
 
 void lost_writes_free(struct gossip *g) {

@@ -8,7 +8,8 @@
  *
  * The queue is bounded. It grows while peers take no broadcasts (window.c), and when it is full, further messages are dropped.
  *
- * `posts.lock` guards the queue. It is taken last, so shards may be locked. */
+ * `posts.lock` guards the queue. */
+#include "core/locks.h"
 #include "gossip/services/post_marks.h"
 #include "gossip/services/post_order.h"
 #include "gossip/services/services.h"
@@ -37,7 +38,7 @@ static struct waiting_post *copy_of(const struct post *post) {
 }
 
 void posts_init(struct gossip *g) {
-    pthread_mutex_init(&g->services->posts.lock, NULL);
+    lock_init(&g->services->posts.lock, LOCK_POSTS);
     g->services->posts.end = &g->services->posts.first;
 }
 

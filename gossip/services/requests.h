@@ -10,7 +10,7 @@
 #include "core/table.h"
 
 struct requests {
-    pthread_mutex_t lock; /* guards the table and its requests. It is taken last, so shards may be locked */
+    pthread_mutex_t lock; /* guards the table and its requests */
     struct table table;   /* holds no memory while it is empty */
     struct mem_account account;
 };

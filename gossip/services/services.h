@@ -141,7 +141,7 @@ struct services {
         atomic_bool lists;
         uint64_t *unlisted;              /* for each shard: own writes up to this counter may be in no list */
         uint32_t shards;                 /* for which that is known */
-        pthread_mutex_t lock;            /* guards the sets below, and is taken last */
+        pthread_mutex_t lock;            /* guards the sets below */
         struct dot_set *_Atomic evicted; /* for each shard: own writes that were evicted unconfirmed; NULL: none so far */
     } written;
     struct holders { /* holders.c */

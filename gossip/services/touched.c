@@ -4,6 +4,7 @@
  * A member that has missed the round before, as after a restart, answers with all keys. */
 #include "gossip/services/touched.h"
 
+#include "core/locks.h"
 #include "gossip/services/services.h"
 
 #define BACKUPS_MOST 4U
@@ -12,7 +13,7 @@
 #define REPEAT_MS 200
 
 struct touched {
-    pthread_mutex_t lock; /* of `backups`. It is taken last */
+    pthread_mutex_t lock; /* of `backups` */
     struct backup_notes {
         uint64_t backup, round;
         int64_t ends_us, paused_until_us;
@@ -40,7 +41,7 @@ static void drop_ended(struct touched *t, int64_t mono_us) {
 
 void touched_init(struct gossip *g) {
     g->services->touched = mem_zero(1, sizeof(struct touched));
-    pthread_mutex_init(&g->services->touched->lock, NULL);
+    lock_init(&g->services->touched->lock, LOCK_TOUCHED);
 }
 
 void touched_free(struct gossip *g) {

@@ -12,6 +12,7 @@
  * eviction has given up, and a node that may do so lists writes too. */
 #include "gossip/services/written.h"
 
+#include "core/locks.h"
 #include "gossip/members/bundles.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/holders.h"
@@ -98,7 +99,7 @@ void written_tick(struct gossip *g) {
     }
 }
 
-void written_init(struct gossip *g) { pthread_mutex_init(&g->services->written.lock, NULL); }
+void written_init(struct gossip *g) { lock_init(&g->services->written.lock, LOCK_WRITTEN); }
 
 void written_free(struct gossip *g) {
     struct listing *l = &g->services->written;

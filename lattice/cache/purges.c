@@ -1,6 +1,7 @@
 #include "lattice/cache/purges.h"
 
 #include "core/big_endian.h"
+#include "core/locks.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/state.h"
 
@@ -10,7 +11,7 @@
 
 void purges_init(struct purges *p, uint32_t shard) {
     *p = (struct purges){.shard = shard, .most = PURGES_MOST};
-    lanes_init_lock(&p->lock);
+    lanes_init_lock(&p->lock, LOCK_PURGES);
 }
 
 void purges_listen(struct purges *p, purge_visit *listener, void *arg) {

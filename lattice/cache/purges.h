@@ -19,7 +19,7 @@
  * All shards of a node look purges up in one table, `struct purges`, which follows that hash. A node that finds a purged value removes it by a write of
  * its own, like DEL. So merges know nothing of purges.
  *
- * Threads: functions that take a shard need its lock. The table has a lock of its own, which is taken last. */
+ * Threads: functions that take a shard need its lock. The table has a lock of its own. */
 #ifndef ANNEAL_LATTICE_PURGES_H
 #define ANNEAL_LATTICE_PURGES_H
 

@@ -2,6 +2,7 @@
 
 #include <stdatomic.h>
 
+#include "core/locks.h"
 #include "lattice/values/database.h"
 #include "lattice/replication/state.h"
 #include "lattice/values/stream.h"
@@ -22,7 +23,7 @@ struct conflicts {
 
 struct conflicts *conflicts_new(void) {
     struct conflicts *c = mem_zero(1, sizeof *c);
-    pthread_mutex_init(&c->lock, NULL);
+    lock_init(&c->lock, LOCK_CONFLICTS);
     return c;
 }
 

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 #include "core/rng.h"
 #include "lattice/values/past.h"
@@ -35,7 +36,7 @@ struct replicas {
 
 struct replicas *replicas_new(void) {
     struct replicas *replicas = mem_zero(1, sizeof *replicas);
-    pthread_mutex_init(&replicas->lock, NULL);
+    lock_init(&replicas->lock, LOCK_REPLICAS);
     replicas->chunks[0] = mem_zero(CHUNK, sizeof(struct replica));
     replicas->past = past_new();
     replicas->count = 1;

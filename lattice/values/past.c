@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 
 #include "core/big_endian.h"
+#include "core/locks.h"
 #include "core/mem.h"
 #include "core/rng.h"
 
@@ -28,7 +29,7 @@ struct lines {
 };
 
 struct past {
-    pthread_mutex_t lock; /* taken after a shard's */
+    pthread_mutex_t lock;
     struct lines lines;
     uint32_t self;
     atomic_bool self_retired;
@@ -108,7 +109,7 @@ static bool forget_up_to(struct line *line, uint64_t number) {
 
 struct past *past_new(void) {
     struct past *p = mem_zero(1, sizeof *p);
-    pthread_mutex_init(&p->lock, NULL);
+    lock_init(&p->lock, LOCK_PAST);
     return p;
 }
 

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "net/clients/session.h"
 #include "net/clients/shared_users.h"
 #include "net/options.h"
@@ -11,7 +12,7 @@ void accounts_open(struct host *h) {
     users_init(&a->users);
     guesses_init(&a->guesses);
     denials_init(&a->denials);
-    pthread_mutex_init(&a->changing, NULL);
+    lock_init(&a->changing, LOCK_ACCOUNTS);
     if (config_bool(h->config, OPTION_ACL_REPLICATE)) a->shared = shared_users_new(h);
     accounts_follow_password(h, NULL);
 }

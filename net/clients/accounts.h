@@ -16,7 +16,7 @@ struct accounts {
     struct users users;
     struct guesses guesses;
     struct denials denials;
-    pthread_mutex_t changing;    /* taken before shards, and before the host's lock */
+    pthread_mutex_t changing;
     struct shared_users *shared; /* NULL without acl-replicate */
     atomic_bool were_changed;    /* by a command, so CONFIG REWRITE writes them */
 };

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/hot.h"
+#include "core/locks.h"
 #include "core/mem.h"
 #include "net/clients/host.h"
 
@@ -179,7 +180,7 @@ void host_counts_reset(struct host_counts *c) {
     pthread_mutex_unlock(&c->lock);
 }
 
-void host_counts_init(struct host_counts *c) { pthread_mutex_init(&c->lock, NULL); }
+void host_counts_init(struct host_counts *c) { lock_init(&c->lock, LOCK_COUNTS); }
 
 void host_counts_fini(struct host_counts *c) {
     while (c->first) {

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "lattice/loans.h"
 #include "net/clients/evicted_names.h"
 #include "net/clients/host.h"
@@ -12,7 +13,7 @@
 struct events {
     struct host *host;
     struct shard_observer observer;
-    pthread_mutex_t switching; /* held while the shards begin or end to tell of changes; taken before their locks */
+    pthread_mutex_t switching; /* held while the shards begin or end to tell of changes */
     bool on;
     struct evicted_names names; /* guarded by `switching` */
     _Atomic int64_t of_leaves;
@@ -241,7 +242,7 @@ struct events *events_new(struct host *host) {
     e->host = host;
     host->events = e; /* events_chosen reads it */
     e->observer = (struct shard_observer){on_changed, on_unlocks, e, wants_evictions};
-    pthread_mutex_init(&e->switching, NULL);
+    lock_init(&e->switching, LOCK_EVENTS_SWITCHING);
     events_choose(e);
     return e;
 }

@@ -1,5 +1,6 @@
 #include "net/clients/host.h"
 
+#include "core/locks.h"
 #include "net/clients/accounts.h"
 #include "net/clients/events.h"
 #include "net/clients/pubsub.h"
@@ -49,7 +50,7 @@ static void init_for_keys(struct host *h) {
     h->limits = (struct request_limits)REQUEST_LIMITS_DEFAULT;
     h->started = node_now(node);
     h->router = routing_new();
-    pthread_mutex_init(&h->lock, NULL);
+    lock_init(&h->lock, LOCK_HOST);
     lanes_init(&h->commands, 1);
     host_counts_init(&h->counts);
     latencies_init(&h->latencies);

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 #include "lattice/values/hash.h"
 #include "net/clients/worker.h"
@@ -34,7 +35,7 @@ void hotkeys_init(struct hotkeys *h, uint64_t seed) {
     *h = (struct hotkeys){.every = 1, .seed = seed};
     rng_seed(&h->rng, seed);
     plan(h);
-    pthread_mutex_init(&h->lock, NULL);
+    lock_init(&h->lock, LOCK_HOTKEYS);
 }
 
 void hotkeys_fini(struct hotkeys *h) {

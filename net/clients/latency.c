@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "core/locks.h"
 #include "net/clients/host.h"
 #include "net/options.h"
 
@@ -11,7 +12,7 @@ const char *const latency_event_names[LATENCY_EVENT_COUNT] = {
 #undef X
 };
 
-void latencies_init(struct latencies *l) { pthread_mutex_init(&l->lock, NULL); }
+void latencies_init(struct latencies *l) { lock_init(&l->lock, LOCK_LATENCY); }
 void latencies_fini(struct latencies *l) { pthread_mutex_destroy(&l->lock); }
 
 static void add(struct latency_history *of, int64_t at_s, uint32_t ms) {

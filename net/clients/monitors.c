@@ -2,9 +2,10 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "net/clients/session.h"
 
-void monitors_init(struct monitors *m) { pthread_mutex_init(&m->lock, NULL); }
+void monitors_init(struct monitors *m) { lock_init(&m->lock, LOCK_MONITORS); }
 
 void monitors_fini(struct monitors *m) {
     assert(!m->first);

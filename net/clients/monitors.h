@@ -4,7 +4,7 @@
  * clock, so a pipeline that runs at that moment may go on unseen for up to 16 commands. Messages go through outboxes (outbox.h): a client
  * that reads too slowly is disconnected, and delays nobody.
  *
- * Threads: a lock guards the list. It is taken last. */
+ * Threads: a lock guards the list. */
 #ifndef ANNEAL_NET_CLIENTS_MONITORS_H
 #define ANNEAL_NET_CLIENTS_MONITORS_H
 

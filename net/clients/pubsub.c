@@ -12,6 +12,7 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "core/table.h"
 #include "net/clients/pubsub_leaves.h"
 #include "net/clients/session.h"
@@ -360,7 +361,7 @@ uint64_t pubsub_names(struct channels *c, enum subject subject) {
 struct channels *channels_new(struct host *host) {
     struct channels *c = mem_zero(1, sizeof *c);
     c->host = host;
-    pthread_mutex_init(&c->lock, NULL);
+    lock_init(&c->lock, LOCK_PUBSUB);
     node_hear_posts(host->node, on_posted, subscribers_of, c);
     if (host->node->mesh) node_hear_posts(host->node->mesh, on_posted, subscribers_of, c);
     return c;

@@ -8,7 +8,7 @@
  * Messages reach the clients through their outboxes (outbox.h), so a slow client delays nobody, and is disconnected if too many wait.
  * They are in RESP2, and begin with '*'. For clients that speak RESP3, resp/client.c makes a '>' of it.
  *
- * Threads: a lock guards the subscribers of all channels. It is taken last, so shards may be locked, and gossip. */
+ * Threads: a lock guards the subscribers of all channels. */
 #ifndef ANNEAL_NET_CLIENTS_PUBSUB_H
 #define ANNEAL_NET_CLIENTS_PUBSUB_H
 

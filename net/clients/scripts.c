@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "lattice/values/hash.h"
 #include "net/clients/counts.h"
 #include "net/clients/host.h"
@@ -53,7 +54,7 @@ static void set_decided(struct scripts *front, struct scripts *decided) {
 struct scripts *scripts_new(struct host *host) {
     struct scripts *s = mem_zero(1, sizeof *s);
     s->host = host;
-    pthread_mutex_init(&s->lock, NULL);
+    lock_init(&s->lock, host->front ? LOCK_DECIDED_SCRIPTS : LOCK_SCRIPTS);
     if (host->front) set_decided(host->front->scripts, s);
     return s;
 }

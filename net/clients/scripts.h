@@ -88,7 +88,7 @@ struct scripts {
     uint64_t heard;           /* a hash of how often all nodes have called SCRIPT FLUSH; 0: not looked yet */
     _Atomic uint64_t looked;  /* node.code.changes + 1 when that was read */
     struct interpreter *interpreters;
-    struct scripts *decided;   /* while this node is the Raft leader: those of host_init_behind. Their lock is taken after this one */
+    struct scripts *decided;   /* while this node is the Raft leader: those of host_init_behind */
     struct interpreter *spare; /* of threads that have ended, for the next ones */
     _Atomic uint64_t quick[SCRIPTS_QUICK_SLOTS];
     atomic_bool ends; /* the server stops, and waits for scripts until busy-reply-threshold */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/big_endian.h"
+#include "core/locks.h"
 #include "core/log.h"
 #include "net/clients/host.h"
 #include "net/clients/pubsub.h"
@@ -61,7 +62,7 @@ static void put_host(const struct beacon *b, const char *address, char out[GOSSI
 
 void sentinel_init(struct host *h) {
     h->sentinel = mem_zero(1, sizeof *h->sentinel);
-    pthread_mutex_init(&h->sentinel->lock, NULL);
+    lock_init(&h->sentinel->lock, LOCK_SENTINEL);
     find_own_ip(h->config, h->sentinel->ip);
 }
 

@@ -2,6 +2,7 @@
 
 #include <pthread.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 struct slowlog {
@@ -12,7 +13,7 @@ struct slowlog {
 
 struct slowlog *slowlog_new(void) {
     struct slowlog *log = mem_zero(1, sizeof *log);
-    pthread_mutex_init(&log->lock, NULL);
+    lock_init(&log->lock, LOCK_SLOWLOG);
     return log;
 }
 

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "core/locks.h"
 #include "lattice/loans.h"
 #include "lattice/values/hash.h"
 #include "net/clients/session.h"
@@ -36,7 +37,7 @@ struct read_key {
 struct trackers {
     struct host *host;
     struct shard_tracker tracker;
-    pthread_mutex_t switching; /* held while the shards begin or end to tell of changes; taken before their locks */
+    pthread_mutex_t switching; /* held while the shards begin or end to tell of changes */
     pthread_mutex_t lock;
     struct tracking *list;
     _Atomic uint64_t clients, broadcasts, keys;
@@ -524,9 +525,9 @@ struct trackers *trackers_new(struct host *host) {
     t->host = host;
     t->tracker = (struct shard_tracker){on_changed, t};
     t->keys_max = most ? (most + host->node->shard_count - 1) / host->node->shard_count : UINT64_MAX;
-    pthread_mutex_init(&t->switching, NULL);
-    pthread_mutex_init(&t->lock, NULL);
-    pthread_mutex_init(&t->elsewhere_lock, NULL);
+    lock_init(&t->switching, LOCK_TRACKING_SWITCHING);
+    lock_init(&t->lock, LOCK_TRACKING);
+    lock_init(&t->elsewhere_lock, LOCK_TRACKING_ELSEWHERE);
     return t;
 }
 

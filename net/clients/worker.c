@@ -1,5 +1,6 @@
 #include "net/clients/worker.h"
 
+#include "core/locks.h"
 #include "net/clients/accounts.h"
 #include "net/clients/events.h"
 #include "net/clients/scripts.h"
@@ -13,7 +14,7 @@
 
 void worker_init_aside(struct worker *w, struct host *host) {
     *w = (struct worker){.host = host, .number = UINT32_MAX, .counts = counts_new(host)};
-    pthread_mutex_init(&w->ready_lock, NULL);
+    lock_init(&w->ready_lock, LOCK_WORKER_READY);
     hotkeys_init(&w->hotkeys, host->run_id[0]);
 }
 
@@ -45,7 +46,7 @@ void worker_split(struct session *s) {
     struct session **at = &usual->unsettled;
     if (!usual->interpreter) usual->interpreter = interpreter_new(s->host->scripts); /* a transaction may be slow, too */
     *own = (struct worker){.host = s->host, .interpreter = usual->interpreter};
-    pthread_mutex_init(&own->ready_lock, NULL);
+    lock_init(&own->ready_lock, LOCK_WORKER_READY);
     hotkeys_init(&own->hotkeys, 0);
     usual->interpreter = interpreter_borrow(s->host->scripts);
     while (s->unsettled.listed && *at != s) at = &(*at)->unsettled.next;

@@ -1,6 +1,7 @@
 #include "net/consensus/backup.h"
 
 #include "core/buf_taken.h"
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/consensus/destination.h"
@@ -354,7 +355,7 @@ struct backup *backup_new(const struct backup_config *config) {
     struct backup *b = mem_zero(1, sizeof *b);
     b->config = *config;
     b->raft_backup = (struct raft_backup){.store = config->store, .clock = config->host->node->clock, .keys = config->keys};
-    pthread_mutex_init(&b->lock, NULL);
+    lock_init(&b->lock, LOCK_RAFT_BACKUP);
     return b;
 }
 

@@ -1,5 +1,6 @@
 #include "net/consensus/destination.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
@@ -12,7 +13,7 @@
 
 static void open_consensus(struct host *h) {
     struct consensus *c = h->router->consensus = mem_zero(1, sizeof *c);
-    pthread_mutex_init(&c->lock, NULL);
+    lock_init(&c->lock, LOCK_RAFT_BACKUP_ERROR);
     c->route = route_new(h, DESTINATION_LEADER);
     c->rule_participant = rule_participant_new(h);
     c->voter_table = voter_table_new(&(struct voter_table_config){node_wide(h->node),

@@ -20,7 +20,7 @@ struct consensus {
     atomic_bool disk_fails;      /* see voter_view */
     const char *_Atomic refusal; /* of writes, while this node leads */
     atomic_bool restore_lacks_object;
-    pthread_mutex_t lock; /* guards backup_error; no other lock is taken under it */
+    pthread_mutex_t lock; /* guards backup_error */
     char backup_error[METRIC_TEXT_BYTES];
 };
 static inline struct consensus *host_consensus(const struct host *h) { return h->router->consensus; }

@@ -8,6 +8,7 @@
 
 #include "core/bytes.h"
 #include "core/clock_posix.h"
+#include "core/locks.h"
 #include "core/mem.h"
 #include "core/minmax.h"
 #include "core/thread_posix.h"
@@ -27,7 +28,7 @@ struct name {
     char host[];
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards all names; no other lock is taken under it */
+STATIC_LOCK(lock, LOCK_RESOLVER) /* guards all names */
 static struct name *names;
 
 static bool is_answer(int error) { return !error || error == EAI_NONAME || error == EAI_NODATA; }

@@ -1,6 +1,7 @@
 #include "net/doctor/doctor.h"
 
 #include "core/config_line.h"
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "core/text.h"
@@ -16,11 +17,11 @@
 
 struct doctor {
     struct evidence evidence;
-    pthread_mutex_t examining; /* guards the next fields; taken before the lock of gossip */
+    pthread_mutex_t examining; /* guards the next fields */
     struct facts facts;
     int64_t tick_us;
     uint64_t logged[LOGGED_MAX], logged_count; /* ids of findings */
-    pthread_mutex_t lock;                      /* guards `findings`; taken last */
+    pthread_mutex_t lock;                      /* guards `findings` */
     struct finding *findings;
 };
 
@@ -169,9 +170,9 @@ void doctor_open(struct host *h) {
     struct doctor *d = h->doctor = mem_zero(1, sizeof *d);
     d->facts.config = h->config;
     h->health = health_new();
-    pthread_mutex_init(&d->evidence.lock, NULL);
-    pthread_mutex_init(&d->examining, NULL);
-    pthread_mutex_init(&d->lock, NULL);
+    lock_init(&d->evidence.lock, LOCK_DOCTOR_EVIDENCE);
+    lock_init(&d->examining, LOCK_DOCTOR_EXAMINING);
+    lock_init(&d->lock, LOCK_DOCTOR_FINDINGS);
     conflicts_hear_undone(h->node->conflicts, hear_undone_delete, h);
 }
 

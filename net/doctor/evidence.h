@@ -1,6 +1,6 @@
 /* Remembers the risky things that clients have done, by key pattern. It has a fixed size, and takes no new patterns of a kind that is full.
  *
- * Threads: any. Its lock is taken last. */
+ * Threads: any. */
 #ifndef ANNEAL_NET_DOCTOR_EVIDENCE_H
 #define ANNEAL_NET_DOCTOR_EVIDENCE_H
 

@@ -1,3 +1,4 @@
+#include "core/locks.h"
 #include "core/log.h"
 #include "net/clients/host.h"
 #include "net/doctor/conditions.h"
@@ -28,8 +29,8 @@ const struct metric_table health_metrics = METRIC_TABLE("health_", ROW(critical,
 #undef X
 
 struct health {
-    pthread_mutex_t ticking; /* taken before the lock of gossip */
-    pthread_mutex_t lock;    /* guards the texts; taken last */
+    pthread_mutex_t ticking;
+    pthread_mutex_t lock; /* guards the texts */
     int64_t tick_us;
     struct state {
         struct streak streak;
@@ -104,8 +105,8 @@ struct health_counts health_count(const struct host *h) {
 
 struct health *health_new(void) {
     struct health *health = mem_zero(1, sizeof *health);
-    pthread_mutex_init(&health->ticking, NULL);
-    pthread_mutex_init(&health->lock, NULL);
+    lock_init(&health->ticking, LOCK_HEALTH_TICKING);
+    lock_init(&health->lock, LOCK_HEALTH_TEXTS);
     return health;
 }
 

@@ -5,13 +5,14 @@
 #include <unistd.h>
 
 #include "core/clock_posix.h"
+#include "core/locks.h"
 #include "core/thread_posix.h"
 
 struct importer *importer_new(struct host *host) {
     struct importer *i = mem_zero(1, sizeof *i);
     i->host = host;
     i->shown = (struct import_status){.import_state = "none"};
-    pthread_mutex_init(&i->lock, NULL);
+    lock_init(&i->lock, LOCK_IMPORTER);
     return i;
 }
 

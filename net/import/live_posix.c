@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "core/clock_posix.h"
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/import/follow_posix.h"
@@ -237,7 +238,7 @@ const char *importer_follow(struct importer *i, struct bytes url, bool is_cluste
     l->is_cluster = is_cluster;
     l->owner = (struct link_owner){waits, goes_on, &i->stops, i->host->config, l};
     l->link = (struct link){.owner = &l->owner, .silence_s = SILENCE_S};
-    pthread_mutex_init(&l->lock, NULL);
+    lock_init(&l->lock, LOCK_LIVE_IMPORT);
     const char *error = source_url_read(url, &l->url);
     source_url_name(&l->url, source, sizeof source);
     if (!error) error = importer_start(i, source, run, l);

@@ -1,5 +1,6 @@
 #include "net/import/writer.h"
 
+#include "core/locks.h"
 #include "persist/disk/keeper.h"
 
 #define TURN_COMMANDS 1024u
@@ -11,7 +12,7 @@ void writer_init(struct writer *w, struct host *host, struct counts *counts, boo
         (struct session){.host = host, .worker = &w->worker, .counts = counts, .peer = "import", .authenticated = true, .background = true};
     w->session.imports = &w->hints;
     w->session.import_mode = IMPORT_PLAIN;
-    pthread_mutex_init(&w->worker.ready_lock, NULL);
+    lock_init(&w->worker.ready_lock, LOCK_WORKER_READY);
     hotkeys_init(&w->worker.hotkeys, 0);
     login_init(&w->session);
 }

@@ -1,5 +1,6 @@
 #include "net/leaf/broadcasts.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
@@ -14,7 +15,7 @@ struct prefixes {
 
 struct broadcasts {
     struct host *host;
-    pthread_mutex_t lock; /* taken before those of tracking */
+    pthread_mutex_t lock;
     uint64_t connection, changes;
     struct prefixes told;
     uint64_t sent, flush_at; /* numbers of PREFIXES. Clients may miss changes until flush_at is confirmed */
@@ -142,7 +143,7 @@ void broadcasts_run(struct broadcasts *b, struct call *call) {
 struct broadcasts *broadcasts_new(struct host *h) {
     struct broadcasts *b = mem_zero(1, sizeof *b);
     b->host = h;
-    pthread_mutex_init(&b->lock, NULL);
+    lock_init(&b->lock, LOCK_LEAF_BROADCASTS);
     return b;
 }
 

@@ -2,6 +2,7 @@
  * knows neither is ended after a while, and the one that was idle longest makes room if there are too many. */
 #include "net/leaf/forwarding.h"
 
+#include "core/locks.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/renames.h"
 #include "net/leaf/wire/commands.h"
@@ -477,7 +478,7 @@ struct forwarding_counts forwarding_counts(const struct host *h) {
 static void *open_service(struct host *h) {
     struct forwarding *f = mem_zero(1, sizeof *f);
     f->host = h;
-    pthread_mutex_init(&f->lock, NULL);
+    lock_init(&f->lock, LOCK_LEAF_FORWARDING);
     h->router->sole = &leaf_destination;
     return f;
 }

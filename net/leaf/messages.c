@@ -2,6 +2,7 @@
  * connection, as they do when a Redis goes away, so a new connection begins with none. */
 #include "net/leaf/messages.h"
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/clients/events.h"
@@ -160,7 +161,7 @@ static void *open_service(struct host *h) {
     struct messages *m = mem_zero(1, sizeof *m);
     m->host = h;
     m->broadcasts = broadcasts_new(h);
-    pthread_mutex_init(&m->lock, NULL);
+    lock_init(&m->lock, LOCK_LEAF_MESSAGES);
     pubsub_observe(h->channels, (struct pubsub_observer){on_counted, m});
     events_choose(h->events); /* the host is a leaf now, whose shards make no events */
     return m;

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/leaf/copies/copies.h"
@@ -136,7 +137,7 @@ void order_note_purge(struct upstream *u, uint64_t tag, uint64_t clock, bool is_
 static void *open_order(struct host *h) {
     struct order *o = mem_alloc(sizeof *o);
     *o = (struct order){h, dependencies_new(&(struct dependencies_config){0}), .stats.behind_node = "none"};
-    pthread_mutex_init(&o->lock, NULL);
+    lock_init(&o->lock, LOCK_LEAF_ORDER);
     return o;
 }
 

@@ -2,6 +2,7 @@
  * trip. Connections end only in upstream_step and upstream_closed, so never while a service runs. */
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/leaf/upstream_private.h"
@@ -46,7 +47,7 @@ void upstream_open(struct host *h) {
     u->heartbeat_us = h->started.mono_us;
     u->stale_ms = INT32_MAX;
     u->status = (struct upstream_status){.address = "none", .last_error = "none"};
-    pthread_mutex_init(&u->lock, NULL);
+    lock_init(&u->lock, LOCK_LEAF_UPSTREAM);
     channel_init(&u->channel);
     SERVICES_EACH (i, open) u->states[i] = upstream_services[i]->open(h);
 }

@@ -49,7 +49,7 @@ struct upstream {
     int64_t dial_us, tick_us, connecting_us;
     uint64_t *logged; /* for each address: the hash of its last error */
 
-    pthread_mutex_t lock; /* guards the rest, and is taken last */
+    pthread_mutex_t lock; /* guards the rest */
     struct upstream_driver driver;
     struct channel channel;
     struct user *user;

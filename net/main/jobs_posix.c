@@ -1,5 +1,6 @@
 #include "net/main/jobs_posix.h"
 
+#include "core/locks.h"
 #include "core/mem.h"
 #include "core/thread_posix.h"
 
@@ -10,7 +11,7 @@ struct running_job {
 
 void jobs_init(struct jobs *jobs, void (*wake)(void *arg), void *arg) {
     *jobs = (struct jobs){.wake = wake, .arg = arg};
-    pthread_mutex_init(&jobs->lock, NULL);
+    lock_init(&jobs->lock, LOCK_JOBS);
     pthread_cond_init(&jobs->ended, NULL);
 }
 

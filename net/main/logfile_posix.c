@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/locks.h"
 #include "core/text.h"
 #include "core/thread_posix.h"
 #include "net/main/log_format_posix.h"
@@ -42,7 +43,7 @@ static struct {
     atomic_bool is_busy; /* lines are queued, or being written */
 } queue;
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the queue, or else the regular file */
+STATIC_LOCK(lock, LOCK_LOG_FILE) /* guards the queue, or else the regular file */
 static pthread_cond_t has_lines = PTHREAD_COND_INITIALIZER;
 
 /* ----------------------------------------------------------------- writing */

@@ -6,6 +6,7 @@
  * fruitless pass leaves are a floor, and the next pass waits for new ones. */
 #include "net/node/defrag.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "net/node/node.h"
 #include "net/options.h"
@@ -40,7 +41,7 @@ struct defrag *defrag_new(struct node *node, const struct config *config) {
     struct defrag *d = mem_zero(1, sizeof *d);
     d->node = node;
     d->config = config;
-    pthread_mutex_init(&d->lock, NULL);
+    lock_init(&d->lock, LOCK_DEFRAG);
     return d;
 }
 

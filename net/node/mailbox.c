@@ -1,5 +1,7 @@
 #include "net/node/mailbox.h"
 
+#include "core/locks.h"
+
 #define KEPT_BYTES (256U << 10)
 #define ARRIVED_BYTES_MAX (32U << 20)
 
@@ -24,7 +26,7 @@ static void on_closed(void *arg, uint64_t line) { put(arg, &(struct letter){.lin
 
 void mailbox_init(struct mailbox *m, struct gossip *gossip, struct waker waker) {
     *m = (struct mailbox){.user = {.message = on_message, .closed = on_closed, .arg = m}, .gossip = gossip, .waker = waker};
-    pthread_mutex_init(&m->lock, NULL);
+    lock_init(&m->lock, LOCK_MAILBOX);
 }
 
 static bool is_full(void *arg) {

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "core/hot.h"
+#include "core/locks.h"
 #include "core/patient.h"
 #include "gossip/lines.h"
 #include "gossip/services/touched.h"
@@ -327,7 +328,7 @@ static struct node *make(const struct node_config *config) {
     for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_seat_readers(node->shards[i], &node->seats);
     databases_init(node);
     node->salvage = salvage_new(node);
-    pthread_mutex_init(&node->growing, NULL);
+    lock_init(&node->growing, LOCK_GROWING);
     node->code.shard = node_locate(node, bytes_str(NODE_CODE), &node->code.key);
     node->gossip = start_gossip(node, config, self, index);
     touched_set_flag(node->gossip, &node->backs_up);
@@ -421,7 +422,7 @@ static int64_t patience(const struct node *node) { return node->clock.now(node->
 
 /* False: a slow script has the shard. */
 static bool lock_unless_slow(const struct node *node, uint32_t shard) {
-    bool free = shard_try_lock(node->shards[shard]);
+    bool free = shard_try_lock_first(node->shards[shard]);
     while (!free && !shard_is_slow(node->shards[shard])) free = shard_lock_until(node->shards[shard], patience(node));
     return free;
 }
@@ -502,6 +503,12 @@ bool node_try_lock(struct node *node, uint32_t shard) {
     return true;
 }
 
+bool node_try_lock_first(struct node *node, uint32_t shard) {
+    if (unlikely(!shard_try_lock_first(node->shards[shard]))) return false;
+    locked(node, shard);
+    return true;
+}
+
 bool node_wait(struct node *node, uint32_t shard) {
     bool free = lock_unless_slow(node, shard);
     if (free) locked(node, shard);
@@ -522,7 +529,7 @@ bool node_open(struct node *node, uint32_t shard, unsigned reader) {
 }
 
 bool node_grow(struct node *node) {
-    bool locked = pthread_mutex_trylock(&node->growing) == 0;
+    bool locked = lock_try_first(&node->growing);
     while (!locked && !atomic_load(&node->slow_growing)) locked = lock_until(&node->growing, patience(node));
     return locked;
 }

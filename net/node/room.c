@@ -1,5 +1,6 @@
 #include "net/node/room.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "gossip/services/holders.h"
 #include "lattice/cache/heat.h"
@@ -44,7 +45,7 @@ static uint64_t step_for(const struct node *node, uint64_t most) {
 }
 
 void room_init(struct room *room) {
-    pthread_mutex_init(&room->pins.lock, NULL);
+    lock_init(&room->pins.lock, LOCK_ROOM_PINS);
     oom_init(&room->oom);
     shedding_init(&room->shedding);
     room->pins.hashes.width = sizeof(uint64_t);

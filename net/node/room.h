@@ -74,7 +74,7 @@ struct room {
     struct heat_policy heat;
     struct loading *loading;
     struct shedding shedding;
-    struct {                  /* hashes of keys that stay, since clients wait for them. `lock` is taken last */
+    struct {                  /* hashes of keys that stay, since clients wait for them */
         pthread_mutex_t lock;
         struct sorted hashes;
         struct mem_account account;

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "core/heap.h"
+#include "core/locks.h"
 #include "core/log.h"
 #include "lattice/cache/dots.h"
 #include "lattice/cache/revoked.h"
@@ -35,7 +36,7 @@ struct loading {
     atomic_bool is_over;
     _Atomic uint64_t reserved;      /* of the limit, for objects that a larger node has written */
     unsigned small_objects;         /* in a row since then */
-    pthread_mutex_t lock;           /* guards what follows; taken before a shard's */
+    pthread_mutex_t lock;           /* guards what follows */
     uint32_t next;                  /* shard */
     uint64_t vain_bytes;            /* nothing could go at this size */
     uint64_t kept_log, kept_resets; /* bytes that had to stay */
@@ -268,7 +269,7 @@ struct loading *loading_new(struct node *node) {
         .make_room = make_room_for_store, .has_read = note_stored, .reserve = reserve, .wants_dropped = wants_dropped, .self = l};
     l->droppable = mem_zero(node->shard_count, sizeof *l->droppable);
     l->earlier = mem_zero(node->shard_count, sizeof *l->earlier);
-    pthread_mutex_init(&l->lock, NULL);
+    lock_init(&l->lock, LOCK_ROOM_LOADING);
     return l;
 }
 

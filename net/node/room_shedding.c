@@ -1,5 +1,6 @@
 #include "net/node/room_shedding.h"
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "lattice/cache/shed.h"
 #include "net/node/node.h"
@@ -10,7 +11,7 @@
 #define AGAIN_PART 32U
 
 void shedding_init(struct shedding *t) {
-    pthread_mutex_init(&t->lock, NULL);
+    lock_init(&t->lock, LOCK_ROOM_SHEDDING);
     t->kept = SHED_ALL;
 }
 

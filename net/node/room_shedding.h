@@ -14,9 +14,9 @@
 #include "core/bytes.h"
 
 struct shedding {
-    pthread_mutex_t lock; /* taken before a shard's */
-    uint32_t kept;        /* see shard_shed */
-    uint64_t vain_bytes;  /* nothing could go at this size */
+    pthread_mutex_t lock;
+    uint32_t kept;       /* see shard_shed */
+    uint64_t vain_bytes; /* nothing could go at this size */
     atomic_bool has_members;
     bool is_finished;
 };

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "gossip/replication/resync.h"
 #include "lattice/cache/deleted.h"
@@ -22,10 +23,10 @@
 
 struct salvage {
     struct node *node;
-    pthread_mutex_t dir_lock; /* taken before the locks of shards */
+    pthread_mutex_t dir_lock;
     struct disk_port dir;
     int64_t named_ms;
-    pthread_mutex_t counts_lock; /* taken after them */
+    pthread_mutex_t counts_lock;
     struct counts {
         struct shard *shard; /* NULL: none wait */
         uint64_t entries, left_out;
@@ -340,8 +341,8 @@ void salvage_after_reset(struct salvage *s) {
 struct salvage *salvage_new(struct node *node) {
     struct salvage *s = mem_zero(1, sizeof *s);
     s->node = node;
-    pthread_mutex_init(&s->dir_lock, NULL);
-    pthread_mutex_init(&s->counts_lock, NULL);
+    lock_init(&s->dir_lock, LOCK_SALVAGE_DIR);
+    lock_init(&s->counts_lock, LOCK_SALVAGE_COUNTS);
     for (uint32_t i = 0; i < node->shard_count; i++) shard_report_drops(node->shards[i], (struct drop_listener){take_increment, s});
     return s;
 }

@@ -38,6 +38,7 @@
 #include <unistd.h>
 
 #include "core/clock_posix.h"
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/mem.h"
 #include "core/minmax.h"
@@ -118,7 +119,7 @@ struct peers {
     bool has_finder;
     nng_socket pub;
     nng_aio *pub_aio;
-    pthread_mutex_t broadcasting; /* guards pub_aio and pub_limit; taken before `lock` */
+    pthread_mutex_t broadcasting; /* guards pub_aio and pub_limit */
     struct pub_limit pub_limit;
     struct queues *queues; /* changes under both locks */
     uint64_t counted[QUEUE_KIND_COUNT];
@@ -751,9 +752,9 @@ static struct peers *peers_new(const struct peers_config *config) {
     pthread_cond_init(&p->started, NULL);
     pthread_cond_init(&p->quiet, NULL);
     pthread_cond_init(&p->room, NULL);
-    pthread_mutex_init(&p->lock, NULL);
-    pthread_mutex_init(&p->control, NULL);
-    pthread_mutex_init(&p->broadcasting, NULL);
+    lock_init(&p->lock, LOCK_PEERS);
+    lock_init(&p->control, LOCK_PEERS_CONTROL);
+    lock_init(&p->broadcasting, LOCK_PEERS_BROADCASTING);
     ring_init(&p->received, config->recv_frames_max);
     pub_limit_init(&p->pub_limit, config->broadcast_frames_max);
     return p;

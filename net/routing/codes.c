@@ -1,5 +1,6 @@
 #include "net/routing/codes.h"
 
+#include "core/locks.h"
 #include "core/table.h"
 #include "net/clients/scripts.h"
 
@@ -16,7 +17,7 @@ void codes_add(struct codes **all, struct bytes text) {
     struct script *script = script_new(text);
     if (!*all) {
         *all = codes_keep(mem_zero(1, sizeof **all));
-        pthread_mutex_init(&(*all)->lock, NULL);
+        lock_init(&(*all)->lock, LOCK_FORWARDED_SCRIPTS);
     }
     pthread_mutex_lock(&(*all)->lock);
     table_insert(&(*all)->scripts, script->hash, script, &(*all)->account);

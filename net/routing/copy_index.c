@@ -5,6 +5,7 @@
 #include "net/routing/copy_index.h"
 
 #include "core/hash_set.h"
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "lattice/cache/copied.h"
 #include "net/options.h"
@@ -347,7 +348,7 @@ struct copy_index *copy_index_new(struct host *host) {
     struct copy_index *x = mem_zero(1, sizeof *x);
     x->host = host;
     x->follower = (struct shard_follower){on_changed, on_reset, x};
-    lanes_init_lock(&x->lock);
+    lanes_init_lock(&x->lock, LOCK_COPY_INDEX);
     purges_listen(&host->node->purges, on_purge, x);
     host->node->databases.arg = x;
     host->node->databases.swaps = on_swap;

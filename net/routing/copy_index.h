@@ -3,7 +3,7 @@
  * A **holder** is a leaf of this node, or a node of another group that has leaves (copy_lines.h). An entry pairs the id of a key with a
  * holder. The key's next change removes the entry, and tells the holder. So add the entry before the key is read.
  *
- * Threads: any. The index's lock is taken after those of shards, routes and purges. */
+ * Threads: any. */
 #ifndef ANNEAL_NET_ROUTING_COPY_INDEX_H
 #define ANNEAL_NET_ROUTING_COPY_INDEX_H
 

@@ -1,6 +1,7 @@
 /* The member's end of copy_lines.h. */
 #include "net/routing/copy_lines.h"
 
+#include "core/locks.h"
 #include "net/options.h"
 #include "net/routing/copy_index.h"
 
@@ -136,7 +137,7 @@ void copy_lines_each_age(struct copy_lines *c, void (*visit)(void *arg, uint64_t
 struct copy_lines *copy_lines_new(struct host *host) {
     struct copy_lines *c = mem_zero(1, sizeof *c);
     c->host = host;
-    pthread_mutex_init(&c->lock, NULL);
+    lock_init(&c->lock, LOCK_COPY_LINES);
     return c;
 }
 

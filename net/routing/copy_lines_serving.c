@@ -1,4 +1,5 @@
 /* The serving node's end of copy_lines.h. */
+#include "core/locks.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/options.h"
 #include "net/routing/copy_index.h"
@@ -59,7 +60,7 @@ static struct downstream_copies *copies_of(struct downstream *peer) {
     c->holder.kind = &node;
     c->worker = peer->worker;
     c->most = (uint64_t)config_integer(c->worker->host->config, OPTION_LEAF_MAX_COPIES);
-    pthread_mutex_init(&c->lock, NULL);
+    lock_init(&c->lock, LOCK_COPY_LINES_SERVING);
     copy_index_join(host_copy_index(c->worker->host), &c->holder);
     peer->copies = c;
     return c;

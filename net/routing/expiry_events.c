@@ -1,5 +1,6 @@
 #include "net/routing/expiry_events.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/clients/events.h"
@@ -35,7 +36,7 @@ struct expiry_events {
 
 struct expiry_events *expiry_events_new(void) {
     struct expiry_events *all = mem_zero(1, sizeof *all);
-    pthread_mutex_init(&all->lock, NULL);
+    lock_init(&all->lock, LOCK_EXPIRY_EVENTS);
     return all;
 }
 

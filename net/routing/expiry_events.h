@@ -7,7 +7,7 @@
  * A node may notice an expiry late, as when it reads the key's name from its SSD. So a key that has moved away still counts if it expired
  * before the transfer ended. Later expiries do not count, since the new owner may have changed the TTL.
  *
- * Threads: any. The lock is taken last. */
+ * Threads: any. */
 #ifndef ANNEAL_NET_ROUTING_EXPIRY_EVENTS_H
 #define ANNEAL_NET_ROUTING_EXPIRY_EVENTS_H
 

@@ -1,5 +1,6 @@
 #include "net/routing/message_queue.h"
 
+#include "core/locks.h"
 #include "gossip/services/post_order.h"
 #include "net/routing/forward.h"
 
@@ -116,7 +117,7 @@ void message_queue_tick(struct message_queue *m) {
 struct message_queue *message_queue_new(struct host *host) {
     struct message_queue *m = mem_zero(1, sizeof *m);
     m->host = host;
-    pthread_mutex_init(&m->lock, NULL);
+    lock_init(&m->lock, LOCK_MESSAGE_QUEUE);
     return m;
 }
 

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "core/pack_at.h"
 #include "net/clients/scripts.h"
@@ -1031,7 +1032,7 @@ static void take_message(struct downstreams *peers, uint64_t line, uint64_t node
     if (!peer) {
         peer = mem_alloc(sizeof *peer);
         *peer = (struct downstream){.next = peers->first, .whole = peer, .line = line, .node = node, .worker = peers->worker};
-        pthread_mutex_init(&peer->copies_lock, NULL);
+        lock_init(&peer->copies_lock, LOCK_REMOTE_COPIES);
         peers->first = peer;
     }
     peer->messages++;

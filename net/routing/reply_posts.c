@@ -1,5 +1,6 @@
 #include "net/routing/reply_posts.h"
 
+#include "core/locks.h"
 #include "net/commands/engine/command.h"
 #include "net/routing/forward.h"
 #include "persist/disk/keeper.h"
@@ -8,7 +9,7 @@
 
 struct reply_posts {
     pthread_mutex_t running; /* guards `taken` */
-    pthread_mutex_t lock;    /* guards `queued` and changes of has_any; taken last */
+    pthread_mutex_t lock;    /* guards `queued` and changes of has_any */
     struct buf queued, taken;
     atomic_bool has_any;
 };
@@ -40,8 +41,8 @@ bool reply_posts_add(const struct session *s, enum post_kind kind, struct bytes 
 
 struct reply_posts *reply_posts_new(void) {
     struct reply_posts *p = mem_zero(1, sizeof *p);
-    pthread_mutex_init(&p->running, NULL);
-    pthread_mutex_init(&p->lock, NULL);
+    lock_init(&p->running, LOCK_REPLY_POSTS_RUNNING);
+    lock_init(&p->lock, LOCK_REPLY_POSTS);
     return p;
 }
 

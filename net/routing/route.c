@@ -1,5 +1,6 @@
 #include "net/routing/route.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "core/pack_at.h"
 #include "core/queues.h"
@@ -684,7 +685,7 @@ struct route *route_new(struct host *host, unsigned destination) {
     r->kind = destination_kind(destination);
     if (!r->kind->is_starting) r->link.heard_us = now_us(r) + 1;
     r->user = (struct line_user){.message = on_message, .closed = on_closed, .arg = r};
-    pthread_mutex_init(&r->lock, NULL);
+    lock_init(&r->lock, LOCK_ROUTE);
     forget_codes(r);
     return r;
 }

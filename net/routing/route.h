@@ -2,7 +2,7 @@
  *
  * While the line is full, requests stay with their clients, which take turns. So they count in maxmemory-clients, and end with the client.
  *
- * Threads: any. The route's lock is taken after that of gossip, and guards the fields marked "guarded". */
+ * Threads: any. The route's lock guards the fields marked "guarded". */
 #ifndef ANNEAL_NET_ROUTING_ROUTE_H
 #define ANNEAL_NET_ROUTING_ROUTE_H
 

@@ -1,5 +1,6 @@
 #include "net/routing/slot_map.h"
 
+#include "core/locks.h"
 #include "net/routing/destination.h"
 
 struct group_id group_named(struct bytes text) {
@@ -18,7 +19,7 @@ struct slot_map *slot_map_new(struct node *node, const char *group) {
     a->names[GROUP_OWN] = group_named(bytes_str(group));
     atomic_store(&a->named, GROUP_OWN + 1);
     atomic_store(&a->changes, 1);
-    pthread_mutex_init(&a->lock, NULL);
+    lock_init(&a->lock, LOCK_SLOT_MAP);
     return a;
 }
 

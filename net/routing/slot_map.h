@@ -3,7 +3,7 @@
  * A change for one shard is published while that shard is locked. So a command that has checked its keys under their locks may write them,
  * and a migration that has frozen a shard sees all such writes.
  *
- * Group numbers are local to this node, and are never reused. The slot map's lock is taken last. */
+ * Group numbers are local to this node, and are never reused. */
 #ifndef ANNEAL_NET_ROUTING_SLOT_MAP_H
 #define ANNEAL_NET_ROUTING_SLOT_MAP_H
 

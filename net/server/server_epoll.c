@@ -39,6 +39,7 @@
 #include "core/clock_posix.h"
 #include "core/hot.h"
 #include "core/lanes.h"
+#include "core/locks.h"
 #include "core/mem.h"
 #include "core/order.h"
 #include "net/server/greeter.h"
@@ -843,7 +844,7 @@ static bool thread_init(struct server *s, int index) {
     struct thread *t = &s->threads[index];
     t->server = s;
     t->index = index;
-    pthread_mutex_init(&t->lock, NULL);
+    lock_init(&t->lock, LOCK_SERVER_THREAD);
     pthread_cond_init(&t->left, NULL);
     t->epoll = epoll_create1(EPOLL_CLOEXEC);
     t->wake = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);

@@ -4,6 +4,7 @@
  * requests have not run. If it dies, reads are sent again, and clients whose writes may have run lose their connections. */
 #include <stdlib.h>
 
+#include "core/locks.h"
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/sentinel.h"
@@ -28,7 +29,7 @@ static void open_group(struct host *h) {
     g->roster = roster_new(h->node);
     g->slot_map->copies = h->router->copy_index;
     g->events = event_stream_new(h);
-    pthread_mutex_init(&g->lock, NULL);
+    lock_init(&g->lock, LOCK_GROUP);
     buf_fini(&name);
     h->router->grouped = g;
     h->router->slot_map = g->slot_map;

@@ -1,6 +1,7 @@
 /*   record := time counters item      counters := (source counter)*, as one text */
 #include "net/slots/event_stream.h"
 
+#include "core/locks.h"
 #include "lattice/merging.h"
 #include "lattice/values/hash.h"
 #include "net/routing/event_backlog.h"
@@ -15,7 +16,7 @@
 
 struct event_stream {
     struct host *host;
-    pthread_mutex_t lock;        /* taken after a shard's */
+    pthread_mutex_t lock;
     struct buf waiting;          /* items for the next step */
     struct vclock *sent;         /* by shard: the writes whose events were queued */
     struct event_cursor changes; /* of `sent`, since the last step */
@@ -188,7 +189,7 @@ struct event_stream *event_stream_new(struct host *h) {
     struct event_stream *s = mem_zero(1, sizeof *s);
     s->host = h;
     s->sent = mem_zero(h->node->shard_count, sizeof *s->sent);
-    pthread_mutex_init(&s->lock, NULL);
+    lock_init(&s->lock, LOCK_EVENT_STREAM);
     return s;
 }
 

@@ -11,6 +11,7 @@
  * While clients purge, some buckets always differ by news in flight. So bytes that brought no news delay the next exchange. */
 #include "net/slots/global_state.h"
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 
@@ -83,7 +84,7 @@ struct global_state *global_state_new(struct node *node) {
     struct global_state *c = mem_zero(1, sizeof *c);
     c->node = node;
     c->mesh = node->mesh->gossip;
-    pthread_mutex_init(&c->lock, NULL);
+    lock_init(&c->lock, LOCK_GLOBAL_STATE);
     mailbox_init(&c->mailbox, c->mesh, (struct waker){ring, c});
     rng_seed(&c->rng, node->clock.entropy(node->clock.self));
     purges_share(&node->purges);

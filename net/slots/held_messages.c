@@ -3,7 +3,8 @@
  * Each publishing node has its own queue, so one that is far or lost delays only its own messages. They wait in two rounds: `first` for
  * tokens that were asked for, and `later` behind it. So a stream of writes and messages cannot delay the oldest for ever.
  *
- * `lock` is taken after those of gossip and of routes. The thread that holds `stepping` owns first.tokens and `refresh`, and alone removes publishers. */
+ * The thread that holds `stepping` owns first.tokens and `refresh`, and alone removes publishers. */
+#include "core/locks.h"
 #include "gossip/services/post_order.h"
 #include "net/clients/pubsub.h"
 #include "net/routing/copy_index.h"
@@ -234,8 +235,8 @@ struct held_messages *held_messages_new(struct host *host) {
     struct held_messages *m = mem_zero(1, sizeof *m);
     m->host = host;
     m->filter = (struct post_filter){take_tokens, holds, m};
-    pthread_mutex_init(&m->lock, NULL);
-    pthread_mutex_init(&m->stepping, NULL);
+    lock_init(&m->lock, LOCK_HELD_MESSAGES);
+    lock_init(&m->stepping, LOCK_HELD_MESSAGES_STEPPING);
     gossip_filter_posts(host->node->gossip, &m->filter);
     gossip_filter_posts(host->node->mesh->gossip, &m->filter);
     return m;

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "core/locks.h"
+
 #define EVERY_US 500000
 #define EVERY_US_A_NODE 10000 /* each announcement goes to each node, so large clusters post less often */
 #define FRESH_TIMES 4
@@ -68,7 +70,7 @@ static void on_announcement(void *roster, uint64_t node, struct bytes packed) {
 struct roster *roster_new(struct node *node) {
     struct roster *r = mem_zero(1, sizeof *r);
     r->node = node;
-    pthread_mutex_init(&r->lock, NULL);
+    lock_init(&r->lock, LOCK_ROSTER);
     gossip_hear_announcements(node_wide(node), TOPIC_GROUPS, on_announcement, r);
     return r;
 }

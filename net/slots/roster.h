@@ -4,7 +4,7 @@
  *
  * It is packed as core/pack.h says. The last two parts are sent from format level 3 on.
  *
- * Threads: any. The roster's lock is taken after that of the mesh. */
+ * Threads: any. */
 #ifndef ANNEAL_NET_SLOTS_ROSTER_H
 #define ANNEAL_NET_SLOTS_ROSTER_H
 

@@ -1,5 +1,6 @@
 #include "net/slots/runners.h"
 
+#include "core/locks.h"
 #include "core/sorted.h"
 #include "lattice/values/hash.h"
 #include "net/routing/codes.h"
@@ -302,7 +303,7 @@ struct runners *runners_new(struct host *host, const struct thread_port *threads
         worker_init_aside(&r->worker, host);
         r->worker.outboxes.wake = wake;
         r->worker.outboxes.arg = r;
-        pthread_mutex_init(&r->lock, NULL);
+        lock_init(&r->lock, LOCK_RUNNERS);
     }
     return all;
 }

@@ -1,15 +1,16 @@
 #include "net/slots/seen_writes.h"
 
+#include "core/locks.h"
 #include "net/routing/route.h"
 
 struct seen_writes {
-    pthread_mutex_t lock; /* taken last */
+    pthread_mutex_t lock;
     struct group_tokens tokens;
 };
 
 struct seen_writes *seen_writes_new(void) {
     struct seen_writes *w = mem_zero(1, sizeof *w);
-    pthread_mutex_init(&w->lock, NULL);
+    lock_init(&w->lock, LOCK_SEEN_WRITES);
     return w;
 }
 

@@ -1,6 +1,7 @@
 /* The publisher's end of message_order.h. Each message follows the tokens of the writes since the last one:
  *
  *     tokens := (group token)* */
+#include "core/locks.h"
 #include "gossip/services/post_order.h"
 #include "net/clients/session.h"
 #include "net/slots/message_order.h"
@@ -79,7 +80,7 @@ struct sent_messages *sent_messages_new(struct host *host) {
     struct sent_messages *m = mem_zero(1, sizeof *m);
     m->host = host;
     m->self = gossip_self(host->node->gossip);
-    pthread_mutex_init(&m->lock, NULL);
+    lock_init(&m->lock, LOCK_SENT_MESSAGES);
     return m;
 }
 

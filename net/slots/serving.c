@@ -1,10 +1,9 @@
 /* The owner of the downstreams is the serving thread during its step, and otherwise the holder of `lock`. So the thread that reads a line
  * passes requests straight to their runner, and the runner sends the replies itself. Neither waits for a step, which may wait for a shard:
- * the first leaves the message in the mailbox, and the second keeps its replies until it is woken again.
- *
- * `lock` is taken after that of gossip, and its holder locks no shard. */
+ * the first leaves the message in the mailbox, and the second keeps its replies until it is woken again. */
 #include "net/slots/serving.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "gossip/services/post_order.h"
 #include "gossip/trips.h"
@@ -367,7 +366,7 @@ bool serving_is_drained(const struct serving *g) { return !atomic_load(&g->has_o
 
 struct serving *serving_new(struct host *host, struct waker waker, const struct thread_port *threads, unsigned thread_count) {
     struct serving *g = mem_zero(1, sizeof *g + thread_count * sizeof *g->timers);
-    pthread_mutex_init(&g->lock, NULL);
+    lock_init(&g->lock, LOCK_GROUP_SERVING);
     g->thread_count = thread_count;
     g->runners = runners_new(host, threads, thread_count);
     g->host = host;

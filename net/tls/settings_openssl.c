@@ -4,6 +4,7 @@
  * Files that were refused are tried again, since time alone may make them valid. */
 #include "net/tls/settings_openssl.h"
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/mem.h"
 #include "net/clients/host.h"
@@ -102,8 +103,8 @@ bool tls_is_wanted(const struct config *config) {
 struct tls *tls_open(struct host *host, struct buf *error) {
     struct tls *tls = mem_zero(1, sizeof *tls);
     tls->host = host;
-    pthread_mutex_init(&tls->changing, NULL);
-    pthread_mutex_init(&tls->lock, NULL);
+    lock_init(&tls->changing, LOCK_TLS_CHANGING);
+    lock_init(&tls->lock, LOCK_TLS_CONTEXT);
     if (tls_reload(tls, error)) {
         tls->watcher = tls_watcher_open(check_interval_s(tls), check_files, tls);
         if (tls->watcher) return tls;

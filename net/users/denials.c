@@ -1,5 +1,6 @@
 #include "net/users/denials.h"
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 #define TEXT_BYTES_MAX 1024U
@@ -75,7 +76,7 @@ size_t denials_each(struct denials *d, size_t most, void (*visit)(void *arg, con
 
 void denials_init(struct denials *d) {
     *d = (struct denials){0};
-    pthread_mutex_init(&d->lock, NULL);
+    lock_init(&d->lock, LOCK_DENIALS);
 }
 
 void denials_fini(struct denials *d) {

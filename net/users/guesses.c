@@ -4,6 +4,7 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 #define SLOTS 2048U
@@ -31,7 +32,7 @@ struct guess_tables {
 
 void guesses_init(struct guesses *g) {
     g->tables = NULL;
-    pthread_mutex_init(&g->lock, NULL);
+    lock_init(&g->lock, LOCK_GUESSES);
 }
 
 void guesses_fini(struct guesses *g) {

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 struct account *account_keep(struct account *a) {
@@ -32,7 +33,7 @@ struct user *users_first_default(void) {
 
 void users_init(struct users *u) {
     *u = (struct users){0};
-    pthread_mutex_init(&u->lock, NULL);
+    lock_init(&u->lock, LOCK_USERS);
     u->fallback = users_set(u, bytes_str(USER_DEFAULT), users_first_default());
 }
 

@@ -1,7 +1,6 @@
 /* The users of a node, by name. An **account** is a name with its present user (user.h) and with what its connections share.
  *
- * Threads: any thread may read. Only one at a time may call users_set and users_delete; net/clients/accounts.h sees to that. The lock in
- * here is taken last. */
+ * Threads: any thread may read. Only one at a time may call users_set and users_delete; net/clients/accounts.h sees to that. */
 #ifndef ANNEAL_NET_USERS_USERS_H
 #define ANNEAL_NET_USERS_USERS_H
 

@@ -13,6 +13,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "lattice/loans.h"
 #include "persist/archive/state.h"
 
@@ -163,8 +164,8 @@ struct archive *archive_new(const struct archive_config *config) {
     a->stream.stored = mem_zero(config->shard_count, sizeof *a->stream.stored);
     a->stream.imaged = mem_zero(config->shard_count, sizeof *a->stream.imaged);
     a->reader.stored = mem_zero(config->shard_count, sizeof *a->reader.stored);
-    pthread_mutex_init(&a->lock, NULL);
-    pthread_mutex_init(&a->stream.lock, NULL);
+    lock_init(&a->lock, LOCK_ARCHIVE);
+    lock_init(&a->stream.lock, LOCK_ARCHIVE_STREAM);
     replay_deltas_begin(&a->stream.pending, &a->shards);
     archive_set(a, &config->settings);
     if (replicas_intern(config->replicas, config->self, &a->self_index) != STATUS_OK) assert(false);

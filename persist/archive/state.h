@@ -263,7 +263,7 @@ struct stream {
     uint32_t next_dirty, next_owed; /* the shards with which the next segment begins, so that each gets its turn */
     atomic_bool overflowed;   /* writes have found no room to wait, and the log has not said so yet */
     atomic_bool any_owed;
-    pthread_mutex_t lock; /* guards what follows; taken while a shard is locked, never the other way round */
+    pthread_mutex_t lock; /* guards what follows */
     struct replay_deltas pending; /* own writes that were captured and not sent yet */
     struct batch {                /* earlier ones, oldest first. Each fills a segment, since a small node could not read a larger one */
         struct replay_deltas deltas;

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <pthread.h>
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/mem.h"
 #include "core/minmax.h"
@@ -33,7 +34,7 @@ struct spool *spool_new(const struct spool_config *config) {
     struct spool *s = mem_zero(1, sizeof *s);
     s->config = *config;
     s->references = 1;
-    pthread_mutex_init(&s->lock, NULL);
+    lock_init(&s->lock, LOCK_RAFT_SPOOL);
     return s;
 }
 

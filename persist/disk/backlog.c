@@ -1,5 +1,6 @@
 #include "persist/disk/backlog.h"
 
+#include "core/locks.h"
 #include "core/mem.h"
 
 static void count(struct backlog *b) {
@@ -9,7 +10,7 @@ static void count(struct backlog *b) {
 
 void backlog_init(struct backlog *b, uint32_t shard_count, struct queues *queues) {
     *b = (struct backlog){.patches = mem_zero(shard_count, sizeof *b->patches), .queues = queues};
-    pthread_mutex_init(&b->lock, NULL);
+    lock_init(&b->lock, LOCK_BACKLOG);
 }
 
 void backlog_fini(struct backlog *b) {

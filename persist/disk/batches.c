@@ -21,6 +21,7 @@
 
 #include <limits.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 #include "lattice/loans.h"
 #include "persist/disk/keeper_state.h"
@@ -43,10 +44,10 @@ void batches_init(struct batches *b, uint32_t shard_count) {
     lanes_init(&b->tied, b->words);
     lanes_init(&b->skipped, b->words);
     lanes_init(&b->seen, b->words);
-    pthread_mutex_init(&b->gathered_lock, NULL);
-    sections_init(&b->commits);
-    sections_init(&b->passes);
-    pthread_mutex_init(&b->stop, NULL);
+    lock_init(&b->gathered_lock, LOCK_WAL_GATHERED);
+    sections_init(&b->commits, LOCK_WAL_COMMITS);
+    sections_init(&b->passes, LOCK_WAL_PASSES);
+    lock_init(&b->stop, LOCK_WAL_STOP);
 }
 
 void batches_fini(struct batches *b) {

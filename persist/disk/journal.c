@@ -17,6 +17,7 @@
 #include <pthread.h>
 
 #include "core/buf_taken.h"
+#include "core/locks.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"
 #include "persist/disk/sections.h"
@@ -92,9 +93,9 @@ struct journal *journal_new(const struct disk_port *disk) {
     struct journal *j = mem_zero(1, sizeof *j);
     j->disk = *disk;
     if (!disk->append_shared) j->disk.append_shared = disk->append;
-    sections_init(&j->appends);
+    sections_init(&j->appends, LOCK_JOURNAL_APPENDS);
     lanes_init(&j->direct_bytes, 1);
-    pthread_mutex_init(&j->lock, NULL);
+    lock_init(&j->lock, LOCK_JOURNAL);
     pthread_cond_init(&j->done, NULL);
     return j;
 }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/locks.h"
 #include "core/mem.h"
 #include "lattice/storage/level.h"
 #include "persist/disk/keeper_state.h"
@@ -59,8 +60,8 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->next_number = 1;
     k->level = shard_level(config->shards[0]);
     buf_put(&k->cluster, config->cluster, strlen(config->cluster) + 1);
-    pthread_mutex_init(&k->pieces, NULL);
-    pthread_mutex_init(&k->lock, NULL);
+    lock_init(&k->pieces, LOCK_KEEPER_PIECES);
+    lock_init(&k->lock, LOCK_KEEPER);
     batches_init(&k->batches, config->shard_count);
     k->changed = mem_zero(words, sizeof *k->changed);
     k->arriving = mem_zero(words, sizeof *k->arriving);

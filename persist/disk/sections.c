@@ -1,7 +1,9 @@
 #include "persist/disk/sections.h"
 
-void sections_init(struct sections *s) {
-    lanes_init_lock(&s->locks);
+#include "core/locks.h"
+
+void sections_init(struct sections *s, enum lock_rank rank) {
+    lanes_init_lock(&s->locks, rank);
     lanes_init(&s->numbers, 1);
 }
 

@@ -17,7 +17,7 @@ struct section {
     unsigned lane;
 };
 
-void sections_init(struct sections *s);
+void sections_init(struct sections *s, enum lock_rank rank);
 void sections_fini(struct sections *s);
 struct section sections_enter(struct sections *s, unsigned lane);
 void sections_leave(struct sections *s, struct section own);

@@ -1,5 +1,6 @@
 /* An object store answers later, from another thread. anneal-inspect sends one request at a time and waits for its
  * answer. */
+#include "core/locks.h"
 #include "core/os_posix.h"
 #include "persist/inspect/store.h"
 
@@ -12,7 +13,7 @@ static void on_ready(void *arg) {
 
 bool remote_open(struct remote *r, struct inspect *i) {
     struct store_settings *settings = &i->store.settings;
-    pthread_mutex_init(&r->lock, NULL);
+    lock_init(&r->lock, LOCK_INSPECTOR);
     pthread_cond_init(&r->answered, NULL);
     settings->clock = os_clock();
     settings->ready = on_ready;

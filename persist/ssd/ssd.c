@@ -1,5 +1,6 @@
 /* Puts records, writes them, and reads them back. */
 #include "core/big_endian.h"
+#include "core/locks.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/ssd/state.h"
 
@@ -26,8 +27,8 @@ struct ssd *ssd_new(const struct ssd_config *config) {
     s->next_number = 1;
     s->status.limit_bytes = (int64_t)config->bytes_max;
     s->status.file_bytes = within(config->bytes_max / SSD_FILES, FILE_BYTES_LEAST, PLACE_OFFSET_MAX);
-    pthread_mutex_init(&s->writing, NULL);
-    pthread_mutex_init(&s->lock, NULL);
+    lock_init(&s->writing, LOCK_SSD_WRITING);
+    lock_init(&s->lock, LOCK_SSD);
     return s;
 }
 

@@ -31,7 +31,7 @@ struct piece {
 struct ssd {
     struct ssd_config config;
     _Atomic uint64_t nonces, read_bytes;
-    pthread_mutex_t writing; /* is taken before `lock`, and held while the disk is written */
+    pthread_mutex_t writing; /* held while the disk is written */
     pthread_mutex_t lock;    /* guards what follows, and the files */
     struct file *files[PLACE_SLOTS];
     uint32_t slot_end, next_slot, holds;

@@ -2,10 +2,12 @@
 
 #include <assert.h>
 
+#include "core/locks.h"
+
 void work_queue_init(struct work_queue *queue, const struct store_settings *settings) {
     *queue = (struct work_queue){.requests_max = settings->requests_max, .clock = settings->clock, .ready = settings->ready,
                                  .ready_arg = settings->ready_arg};
-    pthread_mutex_init(&queue->lock, NULL);
+    lock_init(&queue->lock, LOCK_STORE_QUEUE);
     pthread_cond_init(&queue->work, NULL);
     store_queue_init(&queue->waiting);
     store_queue_init(&queue->answered);

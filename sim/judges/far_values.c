@@ -109,9 +109,15 @@ static bool locate(struct run *r, uint32_t index, const char *key, struct locate
     return true;
 }
 
-static bool is_lacked(const struct located *key) {
+/* A judge may run under the lock of another node's shard, so it must not wait. */
+static struct shard *lock_shard_of(const struct located *key) {
     struct shard *shard = key->node->shards[key->shard];
-    shard_lock(shard);
+    if (!shard_try_lock(shard)) assert(false);
+    return shard;
+}
+
+static bool is_lacked(const struct located *key) {
+    struct shard *shard = lock_shard_of(key);
     bool lacks = shard_lacks_key(shard, key->hash);
     shard_unlock(shard);
     return lacks;
@@ -158,8 +164,7 @@ bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const
 static bool is_member(struct run *r, uint32_t index) { return world_node(r->world, index) && !world_times_given_up(r->world, index); }
 
 static bool is_held(const struct located *key) {
-    struct shard *shard = key->node->shards[key->shard];
-    shard_lock(shard);
+    struct shard *shard = lock_shard_of(key);
     bool holds = shard_holds_whole(shard, key->hash, 0);
     shard_unlock(shard);
     return holds;

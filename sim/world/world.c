@@ -10,6 +10,7 @@
 #include "net/node/room_loading.h"
 #include "net/node/mesh.h"
 #include "net/routing/locate.h"
+#include "sim/locks/checker.h"
 #include "sim/world/world_state.h"
 
 #define BASE_WALL_MS INT64_C(1700000000000)
@@ -120,6 +121,7 @@ static bool runs(struct sim_node *n, uint64_t *ends, void (*code)(void *arg), vo
     n->world->deaths++;
     events_take(); /* they are in a variable of the thread, which all nodes share here */
     tracking_runs(NULL);
+    lock_checker_forget();
     bool dark = node_is_dark(n);
     ++*(dark ? &n->world->stats.blackouts : ends);
     if (n->world->verbose && dark) printf("%10lld n%u ends during a disk operation%s\n", (long long)n->world->now_us, n->index, n->dark_power ? ", with its machine" : "");

@@ -37,6 +37,7 @@ WRAP(memchr);
 WRAP(calloc);
 WRAP(shard_lock);
 WRAP(shard_try_lock);
+WRAP(shard_try_lock_first);
 WRAP(shard_lock_until);
 WRAP(shard_unlock);
 
@@ -57,6 +58,7 @@ void __wrap_shard_lock(struct shard *shard) {
     note_lock(true);
 }
 bool __wrap_shard_try_lock(struct shard *shard) { return note_lock(__real_shard_try_lock(shard)); }
+bool __wrap_shard_try_lock_first(struct shard *shard) { return note_lock(__real_shard_try_lock_first(shard)); }
 bool __wrap_shard_lock_until(struct shard *shard, int64_t mono_us) { return note_lock(__real_shard_lock_until(shard, mono_us)); }
 
 void __wrap_shard_unlock(struct shard *shard) {

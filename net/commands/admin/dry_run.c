@@ -35,6 +35,11 @@ static struct node *copies_new(const struct node *of) {
     return node_new(&config);
 }
 
+/* The script holds other shards, so it must not wait. No other thread uses this one. */
+static void lock_copies(struct node *copies) {
+    if (!shard_try_lock(copies->shards[0])) assert(false);
+}
+
 static bool copy_value(struct dry_run *run, struct call restore, const struct rdb_key *from, struct bytes name) {
     struct buf dump = {0}, reply = {0};
     struct rdb_form form;
@@ -79,7 +84,7 @@ static bool run_on_copies(struct dry_run *run, struct node *copies, const struct
     twin.database = command->database;
     twin.names = call_names(command);
     bool runs = !(command->command->flags & COMMAND_CLIENT);
-    shard_lock(copies->shards[0]);
+    lock_copies(copies);
     for (size_t i = 0; i < d->count && runs; i++) runs = copy_key(run, &twin, command, &d->at[i]);
     if (runs) gate_run_locked(&twin);
     shard_unlock(copies->shards[0]);
@@ -124,7 +129,7 @@ bool dry_run_command(struct dry_run *run, struct node **copies, struct call *com
 }
 
 void dry_run_fini(struct dry_run *run, struct node *copies) {
-    shard_lock(copies->shards[0]);
+    lock_copies(copies);
     shard_reset(copies->shards[0], shard_self(copies->shards[0]));
     shard_unlock(copies->shards[0]);
     sorted_fini(&run->copied, &run->account);

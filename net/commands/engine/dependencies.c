@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "core/fifo.h"
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "core/table.h"
 #include "lattice/values/hash.h"
@@ -318,7 +319,7 @@ void dependencies_end_request(struct dependencies *all, struct buf *told) {
 struct dependencies *dependencies_new(const struct dependencies_config *config) {
     struct dependencies *all = mem_zero(1, sizeof *all);
     all->config = *config;
-    pthread_mutex_init(&all->lock, NULL);
+    lock_init(&all->lock, LOCK_DEPENDENCIES);
     return dependencies_keep(all);
 }
 

@@ -87,7 +87,7 @@ static void sort(struct command_locks *locks) {
     }
 }
 
-/* Locks are taken in the order of the shards, so that two commands never wait for each other. False: any shard may be needed. */
+/* False: any shard may be needed. */
 static bool choose_shards(struct call *calls, size_t count, struct command_locks *locks) {
     size_t most = 0, chosen = 0;
     for (size_t i = 0; i < count; i++) most += command_specs(calls[i].command)->any ? calls[i].argc : 0;

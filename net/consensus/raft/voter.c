@@ -1,4 +1,5 @@
 /* The functions of voter.h that are about the log, and the voter's step. */
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
@@ -274,7 +275,7 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error) {
     v->announced.capacity = VOTER_CAPACITY_UNKNOWN;
     v->succession.ceiling = UINT64_MAX;
     readiness_begin(v);
-    pthread_mutex_init(&v->lock, NULL);
+    lock_init(&v->lock, LOCK_VOTER);
     mailbox_init(&v->mail, config->gossip, config->own);
     mailbox_init(&v->snapshot_mail, config->gossip, config->own);
     mailbox_limit(&v->mail);

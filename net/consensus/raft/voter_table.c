@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 
+#include "core/locks.h"
 #include "lattice/values/hash.h"
 
 #define COPY_WAIT_MS 15000   /* commands wait so long for keys that are being copied */
@@ -318,7 +319,7 @@ struct lineage voter_table_lineage(struct voter_table *t) {
 struct voter_table *voter_table_new(const struct voter_table_config *config) {
     struct voter_table *t = mem_zero(1, sizeof *t);
     t->config = *config;
-    pthread_mutex_init(&t->lock, NULL);
+    lock_init(&t->lock, LOCK_VOTER_TABLE);
     voter_table_follow_options(t);
     gossip_hear_announcements(config->gossip, TOPIC_VOTERS, on_announcement, t);
     return t;

@@ -1,7 +1,7 @@
 /* A node's knowledge of the voters, from their announcements (gossip/lines.h): who leads, who votes, and which keys are decided. Every node has a
  * voter table. Safety never depends on it: a leader that is outdated cannot commit, and a leader checks each key against its own rule.
  *
- * Threads: any. The voter table's lock is taken after that of gossip and that of the voter. */
+ * Threads: any. */
 #ifndef ANNEAL_NET_CONSENSUS_RAFT_VOTER_TABLE_H
 #define ANNEAL_NET_CONSENSUS_RAFT_VOTER_TABLE_H
 

@@ -1,5 +1,6 @@
 #include "net/consensus/rule_change/participant.h"
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
 #include "lattice/replication/quiet.h"
@@ -50,8 +51,8 @@ struct rule_participant {
     struct host *host;
     struct node *node;
     struct mailbox mail;
-    pthread_mutex_t lock;       /* held by a tick that steps */
-    pthread_mutex_t waker_lock; /* taken last */
+    pthread_mutex_t lock; /* held by a tick that steps */
+    pthread_mutex_t waker_lock;
     struct waker waker;
     bool has_thread;
     atomic_bool has_new_rule;
@@ -317,8 +318,8 @@ struct rule_participant *rule_participant_new(struct host *host) {
     struct rule_participant *p = mem_zero(1, sizeof *p);
     p->host = host;
     p->node = host->node;
-    pthread_mutex_init(&p->lock, NULL);
-    pthread_mutex_init(&p->waker_lock, NULL);
+    lock_init(&p->lock, LOCK_RULE_CHANGE);
+    lock_init(&p->waker_lock, LOCK_RULE_CHANGE_WAKER);
     mailbox_init(&p->mail, node_wide(p->node), (struct waker){ring, p});
     gossip_listen(node_wide(p->node), LINE_RULE, &p->mail.user);
     return p;

@@ -1,4 +1,5 @@
 /* The service: its state, and the ends and beginnings of connections. */
+#include "core/locks.h"
 #include "lattice/storage/level.h"
 #include "net/leaf/copies/state.h"
 #include "net/users/user.h"
@@ -25,7 +26,7 @@ static void *open_copies(struct host *h) {
     all->ids.forgotten.width = sizeof(uint64_t);
     lanes_init(&all->hits, 1);
     lanes_init(&all->stale_hits, 1);
-    pthread_mutex_init(&all->fetches.lock, NULL);
+    lock_init(&all->fetches.lock, LOCK_LEAF_FETCHES);
     for (uint32_t i = 0; i < h->node->shard_count; i++) shard_set_level(h->node->shards[i], LEVEL_HIGHEST);
     h->node->prefetch = (struct node_prefetch){copies_expect, copies_guess, all};
     host_set_room(h);

@@ -125,8 +125,8 @@ struct copies {
     _Atomic uint64_t table_bytes;
     _Atomic uint64_t unleased_bytes; /* fetched for reads such as GETLEASE, since the last one that found no fresh value */
     struct {
-        pthread_mutex_t lock; /* taken after a shard's */
-        struct table sent;    /* by number */
+        pthread_mutex_t lock;
+        struct table sent; /* by number */
         struct mem_account account;
         struct fifo unsent;
         struct buf frame;

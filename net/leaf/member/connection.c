@@ -4,6 +4,7 @@
  * All memory of a leaf counts as that of its connection, so maxmemory-clients bounds all leaves together. */
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "gossip/replication/resync.h"
 #include "net/leaf/member/leaves_private.h"
@@ -241,7 +242,7 @@ static void *open_leaf(struct session *s) {
     snprintf(leaf->info.user, sizeof leaf->info.user, "%.*s", (int)account->name.len, (const char *)account->name.data);
     snprintf(leaf->info.address, sizeof leaf->info.address, "%s", s->peer);
     outbox_keep(s->outbox);
-    pthread_mutex_init(&leaf->lock, NULL);
+    lock_init(&leaf->lock, LOCK_MEMBER_LEAF);
     channel_init(&leaf->channel);
     greet(leaf);
     leaves_add(leaf);

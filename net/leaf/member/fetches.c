@@ -5,6 +5,7 @@
  * evicted values have further ones, and a session that is parked gets no more work while another may be opened. An idle leaf has none. */
 #include "net/leaf/member/fetches.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "core/text.h"
 #include "net/clients/accounts.h"
@@ -332,7 +333,7 @@ static void take_while_busy(void *state, struct unpacker *frame) {
 static void *open_lock(struct host *h) {
     pthread_mutex_t *lock = mem_alloc(sizeof(pthread_mutex_t));
     (void)h;
-    pthread_mutex_init(lock, NULL);
+    lock_init(lock, LOCK_MEMBER_FETCHES);
     return lock;
 }
 

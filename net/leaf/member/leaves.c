@@ -1,4 +1,5 @@
 /* Assigns leaves to runners, keeps the runners' deadlines, and checks every few seconds whether each leaf is alive. */
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "net/leaf/member/leaves_private.h"
 
@@ -10,7 +11,7 @@
 void leaves_open(struct host *h) {
     h->leaves = mem_zero(1, sizeof *h->leaves);
     h->leaves->host = h;
-    pthread_mutex_init(&h->leaves->lock, NULL);
+    lock_init(&h->leaves->lock, LOCK_MEMBER_LEAVES);
 }
 
 void leaves_close(struct host *h) {

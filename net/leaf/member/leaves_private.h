@@ -34,7 +34,7 @@ struct leaves {
     bool has_threads;
     atomic_bool is_served, says_goodbye;
     atomic_size_t count;
-    pthread_mutex_t lock;  /* guards the rest, and is taken before a leaf's */
+    pthread_mutex_t lock;  /* guards the rest */
     struct fifo connected; /* in the order of check_us */
     struct leaves_status past;
 };
@@ -60,7 +60,7 @@ struct leaf {
     struct fifo_link connected, due;
     int64_t check_us;
 
-    pthread_mutex_t lock; /* guards the rest, and is taken last */
+    pthread_mutex_t lock; /* guards the rest */
     struct channel channel;
     struct buf inbox; /* service and text of each frame for its runner */
     size_t charged, arriving;

@@ -2,6 +2,7 @@
  * If that grows too long, the subscriptions with the most bytes in it end. So a flood on one channel leaves the others their messages. */
 #include "net/leaf/member/messages.h"
 
+#include "core/locks.h"
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/clients/events.h"
@@ -311,7 +312,7 @@ void messages_prepare_tracking(struct session *s, bool tracks, uint32_t writer) 
 static void *open_totals(struct host *h) {
     struct totals *totals = mem_zero(1, sizeof *totals);
     (void)h;
-    pthread_mutex_init(&totals->lock, NULL);
+    lock_init(&totals->lock, LOCK_MEMBER_MESSAGES);
     return totals;
 }
 

@@ -51,7 +51,7 @@ struct tier {
         int64_t at_us;
     } progress; /* when tier_lags first saw so many written bytes */
 
-    pthread_mutex_t lock; /* is taken last, and guards these: */
+    pthread_mutex_t lock; /* guards these: */
     struct buf requests, deferred;
     size_t requests_at;
     uint64_t reads, read_us;

@@ -1,6 +1,7 @@
 /* The port of the shards, and the readers. */
 #include <stdio.h>
 
+#include "core/locks.h"
 #include "core/log.h"
 #include "net/node/tier/state.h"
 
@@ -57,8 +58,8 @@ enum status tier_open(struct node *node, const struct tier_config *config, struc
     t->port = (struct spill_port){
         port_put, port_release, port_want, port_read_now, t, config->bytes_max / 8 < KEY_BYTES_MAX ? config->bytes_max / 8 : KEY_BYTES_MAX};
     t->searches = mem_zero(node->shard_count, sizeof *t->searches);
-    pthread_mutex_init(&t->lock, NULL);
-    pthread_rwlock_init(&t->persistence_lock, NULL);
+    lock_init(&t->lock, LOCK_TIER);
+    rwlock_init(&t->persistence_lock, LOCK_TIER_PERSISTENCE);
     persistence_init(t);
     node->tier = t;
     room_begin_replay(&node->room);

@@ -1,6 +1,7 @@
 #include "net/node/tier/watchdog_posix.h"
 
 #include "core/clock_posix.h"
+#include "core/locks.h"
 #include "core/mem.h"
 #include "core/thread_posix.h"
 
@@ -120,7 +121,7 @@ struct watchdog *watchdog_open(const struct replay_values *ssd, const atomic_boo
     w->patience_us = patience_us;
     w->values = (struct replay_values){
         .make_room = make_room, .has_read = has_read, .hold = hold, .expect = expect, .read = read_next, .hangs = hangs, .self = w};
-    pthread_mutex_init(&w->callers, NULL);
+    lock_init(&w->callers, LOCK_SSD_WATCHDOG);
     bell_init(&w->thread.bell);
     bell_init(&w->ended);
     if (stepper_start(&w->thread, step, w)) return w;
