@@ -26,6 +26,11 @@ bool key_hold_renames(struct host *host, int64_t now_us) {
     return !keeper || !config_integer(host->config, OPTION_SAVE) || keeper_log_until(keeper, now_us + RENAMES_US) != STATUS_ERR_BUSY;
 }
 
+void key_hold_renamed(struct node *node) {
+    enum status status = node->keeper ? keeper_sync_any_log(node->keeper) : STATUS_OK;
+    (void)status; /* keeper_failure reports it */
+}
+
 bool has_larger_peer(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF);

@@ -26,5 +26,7 @@ enum status key_hold_all(struct key_hold *h, struct host *host, int64_t now_us) 
 /* A key is renamed to or from this group. Groups write their checkpoints at different times, so a node with only `save` needs a log.
  * False: the log is about to begin. A disk that fails refuses no RENAME. */
 bool key_hold_renames(struct host *host, int64_t now_us) MUST_CHECK;
+/* Syncs any log at the target. A power failure could otherwise take both names of a key that was written long ago. */
+void key_hold_renamed(struct node *node);
 
 #endif

@@ -403,6 +403,7 @@ static bool has_peer(const struct node *node) {
 }
 
 static void step_await(struct call *call) {
+    if (!call->session->wait.begun) key_hold_renamed(call->node);
     if (call->session->wait.begun || has_peer(call->node))
         command_at(command_right(call->command))->handler(call);
     else
