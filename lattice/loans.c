@@ -33,9 +33,12 @@ enum loan shard_borrow(struct shard *shard) {
     askers++;
     while (!is_lent(shard) && !lock_within(shard, POLL_US)) continue;
     askers--;
-    if (!is_lent(shard)) return shard->loan = LOAN_NONE;
+    if (!is_lent(shard)) {
+        shard->loan = LOAN_NONE;
+        return LOAN_NONE;
+    }
     note_borrower(shard);
-    return (enum loan)shard->loan;
+    return (enum loan)atomic_load(&shard->loan);
 }
 
 void shard_give_back(struct shard *shard) {

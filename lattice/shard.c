@@ -110,6 +110,7 @@ void shard_reset(struct shard *shard, uint32_t self) {
     cache_of(shard)->fields = FIELDS_EMPTY;
     shard->tells_keys = shard->spill != NULL;
     shard->config.self = self;
+    shard->own_logged = 0;
     shard->told_quick = UINT64_MAX / 2; /* the total hears of it, however small the shard was */
     watched_reset(shard);
 }

@@ -149,6 +149,9 @@ uint64_t shard_own(const struct shard *shard);
 /* Between these two calls, has this node written to the shard? */
 void shard_mark_own(struct shard *shard);
 bool shard_wrote_since_mark(const struct shard *shard);
+/* Remembers that the write-ahead log has all own writes up to the mark, so that reads need not ask it. */
+void shard_note_logged(struct shard *shard);
+bool shard_is_logged(const struct shard *shard);
 /* A hash of the live content: equal on nodes whose copies are equal. */
 uint64_t shard_digest(const struct shard *shard);
 /* Estimates the key's memory from `samples` of its fields; 0: from all. */

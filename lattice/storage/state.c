@@ -39,6 +39,8 @@ void shard_mark_own(struct shard *shard) {
     shard->own_bytes = 0;
 }
 bool shard_wrote_since_mark(const struct shard *shard) { return shard_own(shard) != shard->own_marked; }
+void shard_note_logged(struct shard *shard) { shard->own_logged = shard->own_marked; }
+bool shard_is_logged(const struct shard *shard) { return shard->own_logged == shard->own_marked; }
 uint64_t shard_write_count(const struct shard *shard) {
     uint64_t count = shard->retired_writes;
     VCLOCK_EACH(e, &shard->context.applied) count += replica_is_past(shard->config.replicas, e->replica) ? 0 : e->counter;

@@ -96,6 +96,7 @@ struct shard {
     void *allocation;  /* the block that contains the shard */
     const struct hooks *hooks;
     struct type_ages *type_ages;
+    uint64_t own_logged; /* see shard_note_logged */
     uint64_t told_bytes; /* the memory last reported to config.total */
     struct spill *spill; /* cache/spill.h; NULL: no value goes to a file */
     uint64_t clock;

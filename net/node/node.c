@@ -596,16 +596,17 @@ static void finish_merge(struct node *node, uint32_t shard) {
     keep_own_writes(node, shard);
 }
 
-INLINED void node_note_read(const struct node *node, uint32_t shard) {
-    struct keeper *keeper = unlikely(node->logs) && node->threads > 1 ? node->keeper : NULL;
-    if (keeper) keeper_read(keeper, shard);
+OUTLINED bool node_note_read(const struct node *node, uint32_t shard) {
+    struct keeper *keeper = node->keeper;
+    return keeper && node->threads > 1 && keeper_read(keeper, shard);
 }
 
 bool node_unlock(struct node *node, uint32_t shard) {
     bool wrote = shard_wrote_since_mark(node->shards[shard]);
     if (wrote) gossip_dirty(node->gossip, shard); /* before others can read it, for tokens */
     if (wrote && atomic_load_explicit(&node->room.most, memory_order_relaxed)) unconfirmed_note(node, shard);
-    if (!wrote) node_note_read(node, shard);
+    if (!wrote && unlikely(node->logs) && !shard_is_logged(node->shards[shard]) && !node_note_read(node, shard))
+        shard_note_logged(node->shards[shard]);
     shard_unlock(node->shards[shard]);
     if (wrote) keep_own_writes(node, shard);
     return wrote;

@@ -162,7 +162,7 @@ void node_lock(struct node *node, uint32_t shard);
 bool node_try_lock(struct node *node, uint32_t shard) MUST_CHECK; /* false: another thread has it */
 bool node_try_lock_first(struct node *node, uint32_t shard) MUST_CHECK; /* before node_wait: see lock_try_first */
 bool node_unlock(struct node *node, uint32_t shard);
-void node_note_read(const struct node *node, uint32_t shard); /* see keeper_read; node_unlock calls it */
+bool node_note_read(const struct node *node, uint32_t shard); /* see keeper_read; node_unlock calls it */
 /* These wait for other commands, but not for a slow script: then they return false, and have locked nothing. */
 bool node_wait(struct node *node, uint32_t shard) MUST_CHECK; /* the same as node_enter_merging, but slower if the shard is free */
 MUST_CHECK static inline bool node_enter_merging(struct node *node, uint32_t shard) { return node_try_lock_first(node, shard) || node_wait(node, shard); }

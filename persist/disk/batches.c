@@ -86,8 +86,10 @@ static bool has_unlogged(const struct keeper *k, uint32_t shard) {
     return l->tie || l->position != shard_own(k->config.shards[shard]) || !sections_has_ended(&k->batches.passes, l->claim);
 }
 
-void keeper_read(struct keeper *k, uint32_t shard) {
-    if (has_unlogged(k, shard)) lanes_mark(&k->batches.seen, shard);
+bool keeper_read(struct keeper *k, uint32_t shard) {
+    if (!has_unlogged(k, shard)) return false;
+    lanes_mark(&k->batches.seen, shard);
+    return true;
 }
 
 static void mark_seen(struct batches *b, unsigned lane) {

@@ -99,8 +99,9 @@ void keeper_dirty(struct keeper *k, uint32_t shard);
 void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count);
 /* A script holds these shards, and is about to write. Their earlier writes are read now, so that no commit waits for its end. */
 void keeper_script_writes(struct keeper *k, const uint32_t *shards, size_t count);
-/* A client has read the shard, which is still locked or entered. The thread's next keeper_commit logs the writes that it may have seen. */
-void keeper_read(struct keeper *k, uint32_t shard);
+/* A client has read the shard, which is still locked or entered. The thread's next keeper_commit logs the writes that it may have seen.
+ * False: the log has them all. */
+bool keeper_read(struct keeper *k, uint32_t shard);
 /* Call before the replies to clients are sent. Logs the writes of this thread and of threads that serve no clients,
  * and makes them as durable as the policy demands. */
 enum status keeper_commit(struct keeper *k) MUST_CHECK;

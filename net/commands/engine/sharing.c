@@ -29,7 +29,7 @@ bool sharing_run(struct call *call, bool (*needs_preparing)(const struct call *c
     if (runs) {
         call->no_touch = true;
         call->command->handler(call);
-        node_note_read(call->node, index);
+        if (call->node->logs) node_note_read(call->node, index);
     }
     shard_leave(shard, reader);
     return runs;
