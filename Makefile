@@ -590,10 +590,15 @@ $(BUILD)/test/unit/persist_crc32c: LDLIBS += -Wl,--wrap=pthread_once,--wrap=geta
 $(BUILD)/test/unit/net_vm: LDLIBS += -Wl,--wrap=memcmp
 $(BUILD)/test/unit/lattice_held_work: LDLIBS += -Wl,--wrap=evicted_due,--wrap=ghosts_next
 
-# The simulator and some unit tests always check the order of locks. In a checked build, the server does so too.
+# The simulator and unit tests always check the order of locks. In a checked build, the server does so too.
 LOCKS_WRAPPED := lock_init rwlock_init lock_try_first lanes_lock_all latch_enter latch_leave latch_close \
                  $(addprefix pthread_mutex_,init lock clocklock trylock unlock) $(addprefix pthread_rwlock_,rdlock wrlock unlock)
-ORDER_CHECKED := $(CORE_TESTS) $(SIM_TESTS) $(BUILD)/anneal-sim $(if $(IS_CHECKED),$(BUILD)/anneal-server)
+# In these tests, one thread locks shards on behalf of two nodes, or of a script and a client.
+ORDER_IGNORED := $(patsubst %,$(BUILD)/test/unit/net_%,far_ghosts lean oom revoke script_runs)
+ORDER_CHECKED := $(CORE_TESTS) $(filter-out $(ORDER_IGNORED),$(NET_TESTS)) $(SIM_TESTS) $(BUILD)/anneal-sim \
+                 $(if $(IS_CHECKED),$(BUILD)/anneal-server)
+# It reads the mutexes of nng, too, whose atomics a sanitizer does not see.
+$(call obj,sim/locks/checker.c): SANFLAGS :=
 $(ORDER_CHECKED): $(call obj,sim/locks/checker.c)
 $(ORDER_CHECKED): LDLIBS += $(if $(findstring musl,$(shell $(CC) -dumpmachine)),,$(addprefix -Wl$(comma)--wrap=,$(LOCKS_WRAPPED)))
 

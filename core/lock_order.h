@@ -6,7 +6,7 @@
  *
  * The simulator and builds with LOCKS_CHECKED abort on a wrong order. Many neighbours are never held together, so a new nesting may only
  * need a line moved. Each line names the file that creates the lock. Define RANK before including this list. */
-
+#ifdef RANK
 /* Held for a whole job, which may run commands or ask gossip. */
 RANK(LOCK_LIVE_IMPORT)            /* net/import/live_posix.c */
 RANK(LOCK_TIER_PERSISTENCE)       /* net/node/tier/tier.c */
@@ -155,3 +155,4 @@ RANK(LOCK_CONFIG_SETTING)    /* core/config.c */
 RANK(LOCK_CONFIG_TEXTS)      /* core/config.c */
 RANK(LOCK_ARENAS)            /* core/mem.c */
 RANK(LOCK_LOG_FILE)          /* net/main/logfile_posix.c */
+#endif

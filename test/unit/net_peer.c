@@ -820,7 +820,8 @@ static void await_received(struct peers *p, uint64_t count) {
 /* The taker gets no frame while another one waits for the consumer, or is being handled. */
 static void no_frame_overtakes_another(void **state) {
     (void)state;
-    struct taker t = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
+    struct taker t = {.changed = PTHREAD_COND_INITIALIZER};
+    pthread_mutex_init(&t.lock, NULL);
     struct peers *a = open_with(small()), *b = open_with(small());
     struct peer_event e;
     peers_take(b, on_take, NULL, &t);
@@ -866,7 +867,8 @@ static void *end_taking(void *arg) {
 
 static void the_taker_is_not_called_after_it_was_removed(void **state) {
     (void)state;
-    struct taker t = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER, .wants = true, .stays = true};
+    struct taker t = {.changed = PTHREAD_COND_INITIALIZER, .wants = true, .stays = true};
+    pthread_mutex_init(&t.lock, NULL);
     struct peers *a = open_with(small()), *b = open_with(small());
     struct ender e = {.peers = b, .taker = &t};
     pthread_t thread;
