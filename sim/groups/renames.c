@@ -61,6 +61,14 @@ static void log_in(struct trial *t, uint32_t first, uint32_t second, unsigned n,
     calm_expect(t, calm_reply(t, first, words), l->is_renamed ? "+OK" : "$-1", "for RENAME");
 }
 
+/* A RENAME goes on after its client has hung up. The partition of a later login could leave both of its names. */
+static void await_hung_up(struct trial *t, uint32_t index, const struct login_of_user *logins, unsigned count) {
+    int64_t end_us = trial_now(t) + 20 * SECOND_US;
+    for (unsigned n = 0; n < count; n++)
+        while (logins[n].upset == UPSET_HANG_UP && trial_now(t) < end_us && number_of(t, calm_ask(t, index, "EXISTS guest:%u", n)))
+            trial_run(t, SECOND_US / 20);
+}
+
 /* True if the name has the whole session. A part of it is a failure. */
 static bool has_session(struct trial *t, uint32_t index, const char *name, unsigned n, const struct login_of_user *l, long *lates) {
     long late = number_of(t, calm_ask(t, index, "HEXISTS %s:%u late", name, n));
@@ -109,6 +117,7 @@ void renames_check(struct trial *t) {
     finals_begin_move(t, first);
     for (unsigned n = 0; n < SESSIONS && !t->has_failed; n++) {
         if (n % 2) judge_transaction(t, second, n);
+        if (logins[n].upset == UPSET_PARTITION) await_hung_up(t, second, logins, n);
         log_in(t, first, second, n, &logins[n]);
     }
     calm_await(t, "a plan");

@@ -8,6 +8,7 @@
 #include "net/clients/accounts.h"
 #include "net/commands/engine/command.h"
 #include "net/options.h"
+#include "net/routing/redo.h"
 #include "net/server/request.h"
 #include "net/node/tier/tier.h"
 #include "persist/disk/keeper.h"
@@ -440,6 +441,10 @@ static void expire(void *arg) {
     struct client *c = &q->r->clients[q->index]; /* before its first command there is no worker */
     while (node_reclaim(world_node(q->r->world, q->index), q->r->seed % 2) && rng_percent(world_rng(q->r->world), 95)) continue;
     q->r->counts.expired += c->session ? worker_expire(&c->worker) : node_expire(world_node(q->r->world, q->index), 0, 1);
+    if (q->r->is_over && q->r->swarm.editions) { /* until then, editions.c does this part of the tick */
+        client_up(q->r, q->index);
+        redo_tick(&c->host);
+    }
     defragment(c, world_node(q->r->world, q->index), q->r->seed);
 }
 
