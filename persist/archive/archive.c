@@ -292,6 +292,7 @@ bool archive_is_secure(struct archive *a) {
     pthread_mutex_lock(&a->lock);
     bool waits = a->members_new || a->sending_members || a->status.checkpointing;
     pthread_mutex_unlock(&a->lock);
+    waits = waits || atomic_load(&a->tails.has_unread); /* their images may have more writes of the replicas that a step would retire */
     return archive_phase(a) == ARCHIVE_STOPPED || (!waits && !archive_owes(a) && !atomic_load(&a->save));
 }
 

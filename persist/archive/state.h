@@ -362,6 +362,7 @@ struct tails {
     } *asked;
     uint32_t asked_count;
     bool stale;               /* the node has started over since the current stream was begun */
+    atomic_bool has_unread;   /* after a resync, streams of dead processes wait to be read */
     struct reread {
         _Atomic uint32_t shards; /* that lack the writes of retired replicas since the node has started over; UINT32_MAX: not counted yet */
         uint32_t attempts_left;

@@ -547,6 +547,7 @@ void tail_step(struct archive *a) {
     struct tails *t = &a->tails;
     if (atomic_exchange(&t->must_hurry, false)) hurry_for_stop(a);
     look_for_retired(a);
+    atomic_store(&t->has_unread, t->reread.attempts_left && (t->lost_count || t->step != TAIL_IDLE));
     switch (t->step) {
     case TAIL_IDLE: /* alternates between the two, so that processes which keep writing cannot delay the answers for gossip */
         if (begin_reread(a)) break;

@@ -135,6 +135,23 @@ static void a_node_whose_stream_was_closed_while_it_was_down_starts_over(void **
     }
 }
 
+static void a_node_that_starts_over_retires_no_replica_while_streams_wait_to_be_read(void **state) {
+    (void)state;
+    struct world w;
+    open_world(&w, 1);
+    struct site *a, *b;
+    start_two(&w, &a, &b);
+    stop(a);
+    on_closed(b, b->id);
+    archive_alive(b->archive, NULL, 0);
+    for (int seconds = 0; !b->archive->tails.lost_count; seconds++, run(&w, SECOND)) assert_true(seconds < 600);
+    run(&w, 5 * SECOND);
+    assert_false(has(b, 1, "streamed") || archive_is_secure(b->archive));
+    run(&w, 30 * SECOND);
+    assert_true(has(b, 1, "streamed") && archive_is_secure(b->archive));
+    close_world(&w);
+}
+
 static void a_closed_stream_is_found_hours_later(void **state) {
     (void)state;
     struct world w;
@@ -972,6 +989,7 @@ int main(void) {
         cmocka_unit_test(second_process_of_a_node_stops), cmocka_unit_test(two_copies_of_one_process_do_not_both_stream),
         cmocka_unit_test(data_from_the_disk_is_not_stored_before_the_cluster_could_reject_it), cmocka_unit_test(a_node_that_starts_over_reads_closed_streams_again),
         cmocka_unit_test(a_node_whose_stream_was_closed_while_it_was_down_starts_over),
+        cmocka_unit_test(a_node_that_starts_over_retires_no_replica_while_streams_wait_to_be_read),
         cmocka_unit_test(a_closed_stream_is_found_hours_later), cmocka_unit_test(a_stream_that_was_closed_and_deleted_counts_as_closed),
         cmocka_unit_test(a_node_that_starts_over_during_a_step_stores_all_later_writes),
         cmocka_unit_test(a_checkpoint_from_before_a_node_started_over_gets_no_manifest), cmocka_unit_test(asking_about_a_stream_does_not_close_it),
