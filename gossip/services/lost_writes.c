@@ -100,7 +100,7 @@ static void check(struct gossip *g) {
     atomic_store(&l->has_new, false);
     l->next_us = g->now.mono_us + CHECK_MS * MS;
     check_unknown(g);
-    if (!atomic_exchange(&l->is_wanted, false)) return;
+    atomic_store(&l->is_wanted, false);
     pthread_mutex_lock(&l->lock);
     for (size_t i = 0; i < l->count && i < ASKED_MAX; i++) {
         struct asked one = l->asked[i];
