@@ -109,6 +109,7 @@ static bool lock_tied(struct reading *m, struct tied *tied) {
             m->r->at = begun;
             break;
         }
+        shard_view_prefetch(m->g, index);
         waits |= must_wait(m, tied, index);
         goes_on = feed_is_tied(begun);
     }

@@ -395,7 +395,9 @@ static enum status check_turn(struct shard *shard, const struct delta *d, uint64
 enum status shard_check_delta(struct shard *shard, struct wire_reader *reader) {
     shard_assert_held(shard);
     struct delta d = {0};
+    table_fetch(shard->context.applied.at);
     enum status status = parse_delta(shard, reader, &d) ? check_turn(shard, &d, vclock_get(&shard->context.applied, d.origin)) : STATUS_ERR_MALFORMED;
+    for (size_t i = 0; i < d.parsed.unit_count && i < LOOK_AHEAD; i++) shard_hint(shard, d.parsed.units[i].key_hash, SHARD_HINT_PLACE); /* it is read next */
     parsed_fini(&d.parsed);
     return status;
 }
