@@ -303,8 +303,6 @@ static inline uint64_t mix(uint64_t a, uint64_t b) {
     return rng_mix(&state);
 }
 
-#define TIED_SCRIPT_MS 5000 /* tied deltas wait so long for a slow script. Redis answers BUSY from then on */
-
 /* publish.c: sends own writes. */
 uint64_t publish_dirty(struct gossip *g); /* returns how many writes there were */
 /* Locks a shard. False: a slow script has it, so come back later. */

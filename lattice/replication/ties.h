@@ -11,6 +11,7 @@
 #include "lattice/replication/feed.h"
 
 #define TIED_SHARDS_MAX 4096U
+#define TIED_SCRIPT_MS 5000 /* tied deltas wait so long for a slow script. Redis answers BUSY from then on */
 
 /* The node's way to lock shards in any order. No function waits for a slow script. */
 struct ties_locks {

@@ -259,6 +259,7 @@ struct stream {
     _Atomic uint64_t *stored; /* by shard: own writes up to here are stored */
     atomic_bool sending_owed;       /* the segment that is being uploaded has owed images */
     int64_t next_us, relieved_us, told_us;
+    int64_t slow_since_us; /* since when each attempt has met a slow script; 0: the last one has not */
     int64_t retry_us; /* no segment is made before, since a slow script has had a shard */
     uint32_t next_dirty, next_owed; /* the shards with which the next segment begins, so that each gets its turn */
     atomic_bool overflowed;   /* writes have found no room to wait, and the log has not said so yet */

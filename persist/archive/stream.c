@@ -116,13 +116,23 @@ static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
 
 void archive_capture(struct archive *a, uint32_t shard) { capture(a, shard, false); }
 
+static void meet_script(struct archive *a) {
+    a->stream.retry_us = a->now.mono_us + SLOW_US;
+    if (!a->stream.slow_since_us) a->stream.slow_since_us = a->now.mono_us;
+}
+
+/* Through its ties, an endless script would keep all writes from the store. */
+static bool may_await_script(const struct archive *a) {
+    return !a->stream.slow_since_us || a->now.mono_us - a->stream.slow_since_us < TIED_SCRIPT_MS * INT64_C(1000);
+}
+
 /* Captures the shard and those that are tied to it, and takes them out of the set `marks`, if there is one. False: a slow script has one. */
 static bool capture_tied(struct archive *a, uint32_t shard, uint64_t *marks) {
     struct tied tied;
     bool has_all = tied_lock_all(&tied, a->config.shards[shard], FEED_STORE);
     for (uint32_t i = 0; i < tied.count; i++) {
         uint32_t index = tied.shards[i];
-        if (has_all) capture(a, index, i == 0);
+        if (has_all || !may_await_script(a)) capture(a, index, i == 0);
         else archive_dirty(a, index);
         if (marks) marks[index / 64] &= ~bit_of(index);
         shard_unlock(a->config.shards[index]);
@@ -137,7 +147,7 @@ static void capture_dirty(struct archive *a, uint32_t index, uint64_t *marks) {
         shard_unlock(shard);
     } else if (!shard_ties(shard) || !capture_tied(a, index, marks)) {
         archive_dirty(a, index);
-        a->stream.retry_us = a->now.mono_us + SLOW_US;
+        meet_script(a);
     }
 }
 
@@ -147,8 +157,13 @@ static bool lock_when_whole(struct archive *a) {
         pthread_mutex_lock(&a->stream.lock);
         if (a->stream.batch_count || !lacks_tied(a, &shard)) return true;
         pthread_mutex_unlock(&a->stream.lock);
-        if (!capture_tied(a, shard, NULL)) return false;
+        if (!capture_tied(a, shard, NULL)) break;
     }
+    meet_script(a);
+    if (may_await_script(a)) return false;
+    pthread_mutex_lock(&a->stream.lock);
+    memset(a->stream.tied, 0, (a->config.shard_count + 63) / 64 * sizeof *a->stream.tied);
+    return true;
 }
 
 bool archive_may_forget(struct archive *a, uint32_t shard, const struct vclock *unstored, bool insists) {
@@ -205,10 +220,7 @@ static bool gather(struct archive *a, int64_t since_us) {
 static bool take_pending(struct archive *a, struct segment_head *head, struct buf *body, bool *is_all) {
     struct stream *s = &a->stream;
     size_t before = body->len;
-    if (!lock_when_whole(a)) {
-        s->retry_us = a->now.mono_us + SLOW_US;
-        return false;
-    }
+    if (!lock_when_whole(a)) return false;
     if (atomic_load(&a->reset)) {
         pthread_mutex_unlock(&s->lock);
         return false;
@@ -293,7 +305,9 @@ static void gather_owed(struct archive *a, struct segment_head *head, struct buf
     for (uint32_t i = 0; i < a->config.shard_count; i++) {
         uint32_t shard = (first + i) % a->config.shard_count;
         if (!is_owed(s, shard)) continue;
-        if (!archive_segment_may_image(a, shard)) {
+        bool is_slow = shard_is_slow(a->config.shards[shard]);
+        if (is_slow) s->retry_us = a->now.mono_us + atomic_load(&a->segment_us);
+        if (is_slow || !archive_segment_may_image(a, shard)) {
             atomic_store(&s->any_owed, true);
             continue;
         }
@@ -385,6 +399,7 @@ static bool send_segment(struct archive *a) {
         end_sending(a); /* the last segment may have taken along what was owed while it was made */
         if (!atomic_load(&s->any_owed) && s->retry_us <= a->now.mono_us) atomic_store(&a->out_us, 0);
     }
+    if (s->retry_us <= a->now.mono_us) s->slow_since_us = 0;
     archive_count(a, segment_images, head.image_count);
     head.members = (struct bytes){0};
     segment_head_fini(&head);

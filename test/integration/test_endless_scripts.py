@@ -24,12 +24,12 @@ def send(port, *commands):
     return connection
 
 
-def begin(port, script, in_transaction=False, before="MSET {held}before 1 before 1"):
+def begin(port, script, in_transaction=False):
     """The script has been quick so far, and follows writes that are not logged yet."""
     client, endless = redis.Redis(port=port), ["EVAL", script, 1, "{held}k", "half"]
     for _ in range(3):
         client.eval(script, 1, "{held}k")
-    connection = send(port, before, *(["MULTI", endless, "EXEC"] if in_transaction else [endless]))
+    connection = send(port, "MSET {held}before 1 before 1", *(["MULTI", endless, "EXEC"] if in_transaction else [endless]))
     probe = Connection(port)
     until(lambda: (probe.ask(b"GET", b"{held}k") or b"").startswith(b"BUSY"))
     return connection
@@ -52,7 +52,8 @@ def test_no_client_makes_the_thread_wait(script, in_transaction):
         client, waits = redis.Redis(port=port, socket_timeout=30), Connection(port)
         assert client.set("{held}expires", 1, px=100) and waits.ask(b"SET", b"{held}mine", b"1") == b"+OK"
         assert waits.ask(b"WATCH", b"{held}k") == b"+OK"
-        leave = [send(port, c) for c in ["WATCH {held}k", "CLIENT TRACKING on", "XREAD BLOCK 0 STREAMS {held}s $"] + 20 * ["BLPOP {held}q 0"]]
+        waits = ["WATCH {held}k", "CLIENT TRACKING on", "XREAD BLOCK 0 STREAMS {held}s $"] + 20 * ["BLPOP {held}q 0"]
+        leave = [send(port, c) for c in waits]
         until(lambda: client.info()["blocked_clients"] == 21)
         kept = [send(port, "BLPOP {held}q 0.05"), begin(port, script, in_transaction)]
         for connection in leave:
@@ -106,7 +107,7 @@ def test_the_store_gets_other_shards_and_shutdown_nosave_ends_the_script(tmp_pat
             return sum(f.stat().st_size for f in tmp_path.rglob("*") if f.is_file()) > 100000
 
     options = [*OPTIONS, "--appendonly", "yes", "--object-store", f"file://{tmp_path}"]
-    with Cluster(1, *options) as cluster, begin(cluster.ports[0], WRITES, before="SET {held}before 1"):
+    with Cluster(1, *options) as cluster, begin(cluster.ports[0], WRITES):
         client = redis.Redis(port=cluster.ports[0], socket_timeout=30)
         assert client.bgrewriteaof() and client.set("beside", os.urandom(100000))
         until(has_value)

@@ -4,7 +4,7 @@ import os
 
 import pytest
 from groups import client, plan, settle
-from servers import Cluster, agree, until
+from servers import Cluster, until
 from slow_links import linked
 from test_forwarded_order import HERE, THERE, subscribed, target_of
 

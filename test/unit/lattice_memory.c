@@ -363,7 +363,7 @@ static void a_shard_that_starts_over_keeps_nothing_for_its_readers_but_waits_for
     feed_hold(node[A], FEED_DISK, 0);
     set(A, "k", "v");
     assert_int_equal(feed_read(node[A], FEED_PEERS, &peers, &w), STATUS_OK);
-    size_t len = w.body.len;
+    size_t len = w.body.len - 1; /* without the shard's number */
     node[A]->config.log_bytes_max = 4 * len;
     assert_int_equal(feed_read(node[A], FEED_DISK, &disk, &w), STATUS_OK);
     set(A, "k", "v");
