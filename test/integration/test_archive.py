@@ -311,7 +311,7 @@ def test_kill_9_under_load(store, policy, with_store):
             end = time.monotonic() + 0.1 + 0.05 * (round_ % 7)
             if with_store and round_ % 3 == 2:
                 control.bgsave()
-            while time.monotonic() < end or (not policy and not all(judge.least)):
+            while time.monotonic() < end or (with_store and not (policy and round_) and not all(judge.least)):
                 assert time.monotonic() < end + SLOW_S, "nothing is ever stored"
                 if with_store:
                     judge.look()

@@ -52,8 +52,8 @@ def test_no_client_makes_the_thread_wait(script, in_transaction):
         client, waits = redis.Redis(port=port, socket_timeout=30), Connection(port)
         assert client.set("{held}expires", 1, px=100) and waits.ask(b"SET", b"{held}mine", b"1") == b"+OK"
         assert waits.ask(b"WATCH", b"{held}k") == b"+OK"
-        waits = ["WATCH {held}k", "CLIENT TRACKING on", "XREAD BLOCK 0 STREAMS {held}s $"] + 20 * ["BLPOP {held}q 0"]
-        leave = [send(port, c) for c in waits]
+        commands = ["WATCH {held}k", "CLIENT TRACKING on", "XREAD BLOCK 0 STREAMS {held}s $"] + 20 * ["BLPOP {held}q 0"]
+        leave = [send(port, c) for c in commands]
         until(lambda: client.info()["blocked_clients"] == 21)
         kept = [send(port, "BLPOP {held}q 0.05"), begin(port, script, in_transaction)]
         for connection in leave:
@@ -101,6 +101,7 @@ def test_the_temporary_log_of_a_checkpoint_stays_short_and_the_checkpoint_ends_l
         assert redis.Redis(port=cluster.ports[0]).mget("{held}before", "beside") == [b"1", b"last"]
 
 
+@pytest.mark.long
 def test_the_store_gets_other_shards_and_shutdown_nosave_ends_the_script(tmp_path):
     def has_value():
         with contextlib.suppress(FileNotFoundError):

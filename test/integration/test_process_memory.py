@@ -159,6 +159,8 @@ def test_requests_for_a_frozen_node_stay_within_the_limit():
             assert_peak(c, 16 + 32 + 2)
         finally:
             os.kill(pid, signal.SIGCONT)
+        # A read is retried if the node has just become suspect, where a writer would be disconnected.
+        until(lambda: c.pipeline(False).exists("a").execute(raise_on_error=False) == [1])
         until(lambda: c.pipeline(False).set("a", 1).execute(raise_on_error=False) == [True])
 
 
