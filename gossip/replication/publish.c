@@ -17,6 +17,7 @@
 #include "gossip/members/bundles.h"
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
+#include "gossip/replication/smallest.h"
 #include "lattice/replication/ties.h"
 #include "lattice/cache/purges.h"
 
@@ -242,10 +243,19 @@ static bool may_await_script(struct gossip *g, const struct tied *tied) {
     return may;
 }
 
+/* Steady transactions tie any number of writes. A node with maxmemory takes a message at once, and can make room only afterwards. */
+static uint64_t tied_bytes_max(const struct gossip *g) {
+    uint64_t most = MESSAGE_BYTES_MAX;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->up) most = queues_limit_with(member_memory(g->members[i]), QUEUE_PIECES, most);
+    return most;
+}
+
 static void publish_tied(struct pass *p, uint32_t first) {
     struct gossip *g = p->g;
     struct tied tied;
     bool waits = !tied_lock_all(&tied, g->config.shards[first], FEED_PEERS) && may_await_script(g, &tied);
+    size_t longest = 0; /* one large value does not count, since it would be a message anyway */
     if (!tied.count) await_script(g, first);
     for (uint32_t i = 0; i < tied.count; i++) {
         uint32_t index = tied.shards[i];
@@ -258,7 +268,10 @@ static void publish_tied(struct pass *p, uint32_t first) {
             shard_unlock(g->config.shards[index]);
             await_script(g, index);
         } else {
+            size_t before = p->w.body.len;
             publish_locked(p, index, i + 1 < tied.count ? TIED_TO_NEXT : TIED_LAST);
+            if (p->w.body.len > before + longest) longest = p->w.body.len - before;
+            if (p->w.body.len > longest + BATCH_BYTES && p->w.body.len - longest > tied_bytes_max(g)) p->has_overflowed = true;
         }
     }
 }

@@ -12,6 +12,7 @@
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/prefixes.h"
 #include "gossip/replication/pull_slices.h"
+#include "gossip/replication/smallest.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/quiet.h"
 
@@ -337,8 +338,7 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 
 /* A piece must fit into the queues of both nodes. */
 uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) {
-    uint64_t memory = m->replication->room.spill_memory ? m->replication->room.spill_memory : room_of(m);
-    return queues_limit_with(memory, QUEUE_PIECES, queues_limit(g->config.queues, QUEUE_PIECES, g->config.piece_bytes));
+    return queues_limit_with(member_memory(m), QUEUE_PIECES, queues_limit(g->config.queues, QUEUE_PIECES, g->config.piece_bytes));
 }
 
 #define LARGE_ANSWER_BYTES 256u

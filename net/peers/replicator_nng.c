@@ -110,11 +110,12 @@ static void take_events(struct peers *peers, struct node *owner) {
         struct gossip_event event = event_of(&e);
         struct node *node = e.kind == PEER_FRAME ? node_of_frame(owner, e.bytes) : owner;
         uint64_t bytes = node->tier ? node_mem_about(node) : UINT64_MAX;
+        bool is_part = event.frame.len == GOSSIP_FRAME_BYTES_MAX; /* of a message that takes its memory later */
         gossip_step(node->gossip, &event, node_now(node));
         peers_release(&e);
         expire_revive(node);
         room_follow(node);
-        if (node_mem_about(node) > bytes && await_ssd(node)) return;
+        if ((is_part || node_mem_about(node) > bytes) && await_ssd(node)) return;
     }
 }
 
