@@ -154,8 +154,12 @@ static uint64_t catch_ups(struct run *r, uint32_t index) {
     struct gossip_stats gossip;
     struct archive_status store = {0};
     if (!node || world_stands_still(r->world, index)) return 0;
-    for (uint32_t i = 0; i < node->shard_count; i++)
-        if (shard_is_merging(node->shards[i])) return 0;
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        shard_lock(node->shards[i]);
+        bool merges = shard_is_merging(node->shards[i]);
+        shard_unlock(node->shards[i]);
+        if (merges) return 0;
+    }
     gossip_stats(node->gossip, &gossip);
     if (node->archive) archive_status(node->archive, 0, &store);
     return self_of(node).incarnation + gossip.deltas_gap + gossip.answers_received + store.read_objects;
