@@ -8,7 +8,8 @@
  * A region whose nodes are all small and full always gets ghosts.
  *
  * A delta may be long without any large value, as for a hash with many short fields. It goes as bulk, in its own bundle. Later deltas of
- * its shard follow it there, since they cannot be applied before it, and so do the deltas that are tied to these. Messages of PUBLISH keep their order in the same way. */
+ * its shard follow it there, since they cannot be applied before it. So do the deltas that are tied to any of these. Messages of PUBLISH
+ * keep their order in the same way. */
 #include "gossip/members/bundles.h"
 
 #include "core/big_endian.h"

@@ -44,10 +44,10 @@ struct shard_view {
     bool held;                          /* writes wait for not_before_us */
     int64_t tied_since_us;              /* since when they wait for a tied shard that a slow script has; 0: they do not */
     int64_t catches_up_until_us;        /* until then, tied deltas of peers do not wait for this shard */
-    bool has_deferred;                  /* deltas of peers wait in deferred.c */
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* when to pull writes that a peer has and this shard lacks; 0: none */
     int64_t resets_us;                  /* since when resets wait for members under memory pressure; 0: they do not */
+    bool has_deferred;                  /* deltas of peers wait in deferred.c */
     bool wants_cells;                   /* the next pull compares cells: the peer's replication log is too short */
     bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
     struct replica_id differs_from;     /* the member that differed */

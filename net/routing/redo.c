@@ -101,7 +101,7 @@ static void list_interrupted(struct node *node, bool starts, struct buf *out) {
         intents_list(node->shards[i], node_now(node).wall_ms, &all);
         node_unlock(node, i);
     }
-    for (struct unpacker u = {buf_bytes(&all), false}, before = u; intent_unpack(&u, &intent); before = u) {
+    for (struct unpacker u = {buf_bytes(&all), false}, before = u; all.data && intent_unpack(&u, &intent); before = u) {
         keep_target(node, &intent, starts ? node_now(node).wall_ms + FILLING_MS : 0);
         if (gossip_successor(node->gossip, intent.writer)) buf_put(out, before.rest.data, before.rest.len - u.rest.len);
     }

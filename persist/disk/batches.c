@@ -14,9 +14,7 @@
  * them. If that fails, or a thread meets another one's tie, wal_gather stops all passes and logs the writes of all threads.
  *
  * A delta cannot be read once a script has written to its shard. So the script first reads the earlier writes into the record of the next
- * gather, which takes no system call. Commits then skip the shard until the script ends.
- *
- * Locks, from outer to inner: the lane's commit, `stop`, the lane's pass, the keeper's `pieces`, shards, the journal. */
+ * gather, which takes no system call. Commits then skip the shard until the script ends. */
 #include "persist/disk/batches.h"
 
 #include <limits.h>
