@@ -25,7 +25,7 @@ bool intent_remove(struct shard *shard, const struct intent *intent, int64_t now
 void intents_list(struct shard *shard, int64_t now_ms, struct buf *out);              /* appends them, for intent_unpack */
 bool intent_unpack(struct unpacker *u, struct intent *out) MUST_CHECK;
 
-/* What clients have done to the source since. `source` may be NULL. It takes O(N). */
+/* The source may have changed since its intent was written. `source` may be NULL. It takes O(N). */
 enum source_fate { SOURCE_UNWRITTEN, SOURCE_WRITTEN, SOURCE_GONE /* or replaced */ };
 enum source_fate intent_source_fate(const struct intent *intent, const struct key *source);
 

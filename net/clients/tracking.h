@@ -5,7 +5,7 @@
  * table. The messages are in RESP3. A client that speaks RESP2 gets them only if another client redirects them to it, and it has
  * subscribed to a channel (resp/client.c).
  *
- * Threads: a shard's table is guarded by the shard's lock. What clients have chosen is guarded by a lock of its own.
+ * Threads: a shard's table is guarded by the shard's lock. The clients' tracking options have a lock of their own.
  * While no client tracks keys, shards tell of no changes. */
 #ifndef ANNEAL_NET_CLIENTS_TRACKING_H
 #define ANNEAL_NET_CLIENTS_TRACKING_H
