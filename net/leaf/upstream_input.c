@@ -115,6 +115,7 @@ static void take_greeting(struct upstream *u, struct unpacker *frame) {
     set_rights(u, user, cluster);
     pthread_mutex_lock(&u->lock);
     u->status.round_trip = (upstream_now_us(u) - u->dialled.dialled_us) / 2; /* TCP's handshake, and the login */
+    u->channel.revision = link_revision(frame);
     u->connection = ++u->status.connections;
     pthread_mutex_unlock(&u->lock);
     follow_time(u, cluster_ms, u->dialled.dialled_us);

@@ -47,6 +47,13 @@ static void end_with(struct leaf *leaf, enum link_item item, const char *why) {
 }
 
 bool leaf_has_failed(const struct leaf *leaf) { return leaf->has_failed; }
+
+unsigned leaf_revision(struct leaf *leaf) {
+    pthread_mutex_lock(&leaf->lock);
+    unsigned revision = leaf->channel.revision;
+    pthread_mutex_unlock(&leaf->lock);
+    return revision;
+}
 void leaf_fail(struct leaf *leaf, const char *why) { end_with(leaf, LINK_ERROR, why); }
 
 void leaf_refuse(struct leaf *leaf) {
@@ -162,12 +169,14 @@ static void take_ring(void *client, struct bytes message, struct buf *out) {
 
 static void take_ping(struct leaf *leaf, struct unpacker *frame, struct now now) {
     uint64_t asked_us = unpack_number(frame);
+    unsigned revision = link_revision(frame);
     const char *why = why_unfit(leaf_host(leaf));
     if (why) leaf_fail(leaf, why);
     if (why || frame->bad) return;
     leaf->pinged_us = now.mono_us;
     SERVICES_EACH (i, heartbeat) member_services[i]->heartbeat(leaf->states[i]);
     pthread_mutex_lock(&leaf->lock);
+    leaf->channel.revision = revision;
     if (!leaf->has_failed) link_send(&leaf->channel, LINK_PONG, (uint64_t[]){asked_us, (uint64_t)now.wall_ms}, 2);
     pthread_mutex_unlock(&leaf->lock);
 }

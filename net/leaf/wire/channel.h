@@ -17,6 +17,7 @@ struct channel {
     struct fifo bulk[LEAF_SERVICES]; /* frames */
     size_t bulk_bytes;               /* their memory */
     unsigned turn;                   /* the service that has sent the last piece */
+    unsigned revision;               /* of the other end */
     bool is_held;                    /* the other end wants no bulk pieces now */
     bool has_queued;                 /* the link has been full, which ends the slow start */
     struct congestion congestion;

@@ -8,6 +8,8 @@
 #include "core/pack.h"
 
 #define LEAF_PROTOCOL 1
+/* Each end tells its revision (link.h), and gets only the items that this knows. 0.3.0 tells none, which counts as 0. */
+#define LEAF_REVISION 1U
 
 enum leaf_service {
     LEAF_LINK,     /* heartbeats, flow control, and the reason for a close */

@@ -7,6 +7,7 @@ static void send_item(struct channel *c, enum link_item item, const uint64_t *nu
     pack_number(&frame, item);
     for (size_t i = 0; i < count; i++) pack_number(&frame, numbers[i]);
     if (text) pack_text(&frame, *text);
+    if (item == LINK_PING || item == LINK_GREETING) pack_number(&frame, LEAF_REVISION);
     channel_send(c, LEAF_LINK, LANE_URGENT, buf_bytes(&frame));
     buf_fini(&frame);
 }

@@ -1,11 +1,11 @@
 /* The service LEAF_LINK. Each frame is urgent, and has one item. A later release may append fields. The leaf sends:
  *
- *   PING      asked-us                    by its own clock
+ *   PING      asked-us revision           its first frame. asked-us: by its own clock
  *   REPORT    numbers                     those of LEAF_REPORT
  *
  * The member sends:
  *
- *   GREETING  cluster databases now-ms user        its first frame. user: name and rules as in ACL SETUSER, without passwords
+ *   GREETING  cluster databases now-ms user revision      its first frame. user: name and rules as in ACL SETUSER, without passwords
  *   PONG      asked-us now-ms             now-ms: the cluster's time
  *   HOLD      1 or 0                      the leaf shall keep its bulk pieces back, or go on
  *   GOODBYE                               the member stops soon, but still answers
@@ -39,6 +39,9 @@ void link_send_text(struct channel *c, enum link_item item, const uint64_t *numb
 void link_send_report(struct channel *c, const struct leaf_report *report);
 struct leaf_report link_take_report(struct unpacker *frame);
 static inline int64_t link_number(struct unpacker *frame) { return (int64_t)unpack_at_most(frame, LINK_NUMBER_MAX); }
+static inline unsigned link_revision(struct unpacker *frame) {
+    return unpack_more(frame) ? (unsigned)unpack_at_most(frame, UINT16_MAX) : 0;
+}
 bool link_is_name(struct bytes name); /* of a leaf */
 
 #endif
