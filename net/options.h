@@ -214,7 +214,7 @@
       "a node counts for min-replicas-to-write until it is down, or silent for more than this many seconds; 0: turns that option off")               \
     X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \
       "seconds for which a node that stops waits until other nodes have its writes; if some are lost then, the exit code is 2")                      \
-    X("upstream", UPSTREAM, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST, "", 0, 0, "",                                                                 \
+    X("upstream", UPSTREAM, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                                   \
       "makes this node a leaf: HOST:PORT of client ports of members, separated by commas; empty: it is a member")                                    \
     X("upstream-user", UPSTREAM_USER, CONFIG_STRING, 0, "default", 0, 0, "",                                                                         \
       "the user that a leaf logs in as; the leaf and its clients can do only what this user may")                                                    \
@@ -228,6 +228,10 @@
       "name under which members list this leaf; empty: the machine's name and the port")                                                             \
     X("leaf-stale-ms", LEAF_STALE_MS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_FALLBACK, "5000", 0, 2592000000, "",            \
       "how long a leaf serves copies without hearing its upstream: a number, then rules by prefix, such as 5000 page: 3600000 sess: 1000")           \
+    X("leaf-serve-expired", LEAF_SERVE_EXPIRED, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                 \
+      "prefixes of keys whose copies an offline leaf also serves past their expiry, within leaf-stale-ms, such as page:; empty: none")               \
+    X("leaf-defer-refresh", LEAF_DEFER_REFRESH, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                 \
+      "prefixes of keys whose TTL a leaf extends on its copy, and on the upstream in the background, such as sess:; empty: none")                    \
     X("leaf-max-value-bytes", LEAF_MAX_VALUE_BYTES, CONFIG_BYTES, CONFIG_LIVE, "4mb", 0, 64 << 20, "",                                               \
       "a leaf keeps no copy of a larger key, and forwards its reads")                                                                                \
     X("leaf-max-copies", LEAF_MAX_COPIES, CONFIG_INTEGER, CONFIG_LIVE, "4000000", 1, 1000000000, "",                                                 \

@@ -28,22 +28,11 @@ static const char STOPS[] = "the leaf stops";
 const struct metric_table upstream_metrics = METRIC_TABLE("upstream_", UPSTREAM_METRICS(X));
 #undef X
 
-bool upstream_is_wanted(const struct config *config) {
-    char *list = config_c_string(config, OPTION_UPSTREAM);
-    bool is_wanted = *list;
-    mem_free(list);
-    return is_wanted;
-}
-
 void upstream_open(struct host *h) {
     struct upstream *u = h->upstream = mem_zero(1, sizeof *u);
-    char *rest = NULL;
     u->host = h;
     u->user_name = config_c_string(h->config, OPTION_UPSTREAM_USER);
-    u->list = config_c_string(h->config, OPTION_UPSTREAM);
-    u->addresses = mem_zero(strlen(u->list), sizeof *u->addresses);
-    for (char *one = strtok_r(u->list, ", ", &rest); one; one = strtok_r(NULL, ", ", &rest)) u->addresses[u->address_count++] = one;
-    u->logged = mem_zero(u->address_count, sizeof *u->logged);
+    upstream_addresses_read(u);
     u->heartbeat_us = h->started.mono_us;
     u->stale_ms = INT32_MAX;
     u->status = (struct upstream_status){.address = "none", .last_error = "none"};
@@ -68,10 +57,8 @@ void upstream_close(struct host *h) {
     channel_clear(&u->channel);
     user_drop(u->user);
     pthread_mutex_destroy(&u->lock);
-    mem_free(u->addresses);
+    upstream_addresses_free(u);
     mem_free(u->user_name);
-    mem_free(u->list);
-    mem_free(u->logged);
     mem_free(u);
     h->upstream = NULL;
 }
@@ -160,50 +147,61 @@ static void put_command(struct dialled *d, const struct bytes *argv, size_t argc
     d->replies_due++;
 }
 
-void upstream_put_login(struct upstream *u, struct dialled *d) {
+void upstream_dial(struct upstream *u, struct dialled *d, size_t address, const char *leaf_name) {
     struct buf password = {0};
-    char *name = config_c_string(u->host->config, OPTION_LEAF_NAME);
     char digits[24];
     struct bytes version = bytes_of(digits, bytes_from_i64(LEAF_PROTOCOL, digits));
-    const char *told = *name ? name : u->driver.name ? u->driver.name : "leaf";
+    *d = (struct dialled){.socket = ++u->sockets, .dialled_us = upstream_now_us(u)};
+    d->silent_us = d->unanswered_us = d->goodbye_us = INT64_MAX;
+    snprintf(d->address, sizeof d->address, "%s", u->addresses[address].text);
     if (u->driver.put_password) u->driver.put_password(u->driver.arg, &password);
     if (password.len || strcmp(u->user_name, USER_DEFAULT) != 0)
         put_command(d, (struct bytes[]){bytes_str("AUTH"), bytes_str(u->user_name), buf_bytes(&password)}, 3);
-    put_command(d, (struct bytes[]){bytes_str("ANNEAL"), bytes_str("LEAF"), version, bytes_str(told), bytes_str(u->user_name)}, 5);
+    put_command(d, (struct bytes[]){bytes_str("ANNEAL"), bytes_str("LEAF"), version, bytes_str(leaf_name), bytes_str(u->user_name)}, 5);
     buf_fini(&password);
+    u->driver.dial(u->driver.arg, d->socket, d->address);
+}
+
+static void dial(struct upstream *u) {
+    char *name = config_c_string(u->host->config, OPTION_LEAF_NAME);
+    pthread_mutex_lock(&u->lock);
+    *u->leaving = 0;
+    snprintf(u->status.address, sizeof u->status.address, "%s", u->addresses[u->next].text);
+    pthread_mutex_unlock(&u->lock);
+    upstream_dial(u, &u->dialled, u->next, *name ? name : u->driver.name ? u->driver.name : "leaf");
     mem_free(name);
 }
 
-static void dial(struct upstream *u, int64_t now_us) {
-    u->dialled = (struct dialled){
-        .socket = ++u->sockets, .dialled_us = now_us, .silent_us = INT64_MAX, .unanswered_us = INT64_MAX, .goodbye_us = INT64_MAX};
-    pthread_mutex_lock(&u->lock);
-    *u->leaving = 0;
-    snprintf(u->status.address, sizeof u->status.address, "%s", u->addresses[u->next]);
-    pthread_mutex_unlock(&u->lock);
-    upstream_put_login(u, &u->dialled);
-    u->driver.dial(u->driver.arg, u->dialled.socket, u->addresses[u->next]);
+int64_t upstream_jitter_us(const struct upstream *u, int64_t mean_us) {
+    const struct clock_port *clock = &u->host->node->clock;
+    return mean_us / 2 + (int64_t)(clock->entropy(clock->self) % (uint64_t)mean_us);
 }
 
 /* The pause is random, so that the leaves of a member do not all come back at once. */
 static void plan_dial(struct upstream *u, int64_t now_us) {
-    const struct clock_port *clock = &u->host->node->clock;
     bool has_lasted = u->dialled.was_online && now_us - u->dialled.dialled_us >= LASTING_US;
     u->failures = has_lasted ? 0 : u->dialled.was_online ? 1 : u->failures + 1;
     u->flaps = has_lasted ? 0 : u->flaps + u->dialled.was_online;
-    u->next = has_lasted && u->next ? 0 : (u->next + 1) % u->address_count;
-    if (u->dialled.moves) u->next = u->probe.address;
+    if (!u->dialled.why_moves) u->next = has_lasted && u->next ? 0 : (u->next + 1) % u->address_count;
     u->dial_us = now_us;
     if (has_lasted || (u->failures % u->address_count && !u->dialled.was_online)) return;
     uint64_t doublings = max_u64(sub_or_zero(failed_rounds(u), 1), sub_or_zero(u->flaps, QUICK_FLAPS));
-    uint64_t pause_us = (uint64_t)PAUSE_US_FIRST << min_u64(doublings, PAUSE_DOUBLINGS);
-    u->dial_us += (int64_t)(pause_us / 2 + clock->entropy(clock->self) % pause_us);
+    u->dial_us += upstream_jitter_us(u, PAUSE_US_FIRST << min_u64(doublings, PAUSE_DOUBLINGS));
 }
 
 void upstream_hold_commands(struct upstream *u) {
     if (u->stage != UPSTREAM_ONLINE) return;
     u->connecting_us = upstream_now_us(u);
     u->stage = UPSTREAM_CONNECTING;
+}
+
+/* As after a member's goodbye, the open commands get their replies first. */
+void upstream_move(struct upstream *u, size_t address, const char *why) {
+    log_line(LOG_NOTICE, "upstream %s: %s; moving to %s", u->dialled.address, why, u->addresses[address].text);
+    u->next = address;
+    u->dialled.why_moves = why;
+    u->dialled.goodbye_us = min_i64(u->dialled.goodbye_us, upstream_now_us(u));
+    upstream_hold_commands(u);
 }
 
 static void tell_offline(struct upstream *u) {
@@ -213,7 +211,7 @@ static void tell_offline(struct upstream *u) {
 /* The text may be a stranger's, and goes into INFO and replies. */
 static void note_error(struct upstream *u, const char *why) {
     u->status.failures++;
-    snprintf(u->status.last_error, sizeof u->status.last_error, "%.120s: %.256s", u->addresses[u->next], why);
+    snprintf(u->status.last_error, sizeof u->status.last_error, "%.120s: %.256s", u->dialled.address, why);
     for (char *c = u->status.last_error; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
 }
@@ -221,8 +219,8 @@ static void note_error(struct upstream *u, const char *why) {
 /* A lasting failure is logged once for each address. */
 static void log_error(struct upstream *u) {
     uint64_t hash = hash_content(bytes_str(u->status.last_error), 0);
-    if (u->dialled.was_online || hash != u->logged[u->next]) log_line(LOG_WARNING, "upstream %s", u->status.last_error);
-    u->logged[u->next] = hash;
+    if (u->dialled.was_online || hash != u->addresses[u->next].logged) log_line(LOG_WARNING, "upstream %s", u->status.last_error);
+    u->addresses[u->next].logged = hash;
 }
 
 void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
@@ -235,7 +233,7 @@ void upstream_closed(struct upstream *u, uint64_t socket, const char *why) {
     note_error(u, *u->leaving ? u->leaving : why);
     channel_clear(&u->channel);
     pthread_mutex_unlock(&u->lock);
-    if (why != STOPS) log_error(u);
+    if (why != STOPS && !u->dialled.why_moves) log_error(u);
     if (!u->dialled.was_refused) u->refusals = 0;
     plan_dial(u, now_us);
     dialled_fini(&u->dialled);
@@ -308,11 +306,11 @@ static const char *why_hang_up(struct upstream *u, int64_t now_us) {
     const struct dialled *d = &u->dialled;
     int64_t patience_us = timeout_us(u);
     if (upstream_is_leaving(u)) return u->leaving;
-    if (!u->connection)
+    if (!u->connection && !d->why_moves)
         return now_us - d->dialled_us > patience_us * (int64_t)min_u64(failed_rounds(u) + 1, 4) ? "it does not answer" : NULL;
     if (d->silent_us < now_us - patience_us || d->unanswered_us < now_us - 8 * patience_us) return "it has stopped answering";
     if (d->goodbye_us <= now_us && (d->goodbye_us < now_us - patience_us / 2 || !upstream_is_busy(u)))
-        return d->moves ? "it reaches no majority of the members" : "the member stops";
+        return d->why_moves ? d->why_moves : "the member stops";
     return NULL;
 }
 
@@ -322,7 +320,8 @@ static void go_online_if_ready(struct upstream *u) {
     if (!is_ready || u->dialled.goodbye_us != INT64_MAX) return;
     u->dialled.was_online = true;
     u->stage = UPSTREAM_ONLINE;
-    log_line(LOG_NOTICE, "upstream %s: online", u->addresses[u->next]);
+    log_line(LOG_NOTICE, "upstream %s: online", u->dialled.address);
+    upstream_probe_restart(u);
     SERVICES_EACH (i, online) upstream_services[i]->online(u->states[i]);
 }
 
@@ -351,10 +350,11 @@ static void write_out(struct upstream *u) {
 int64_t upstream_step(struct upstream *u) {
     int64_t now_us = upstream_now_us(u);
     u->is_rung = false;
+    if (now_us >= u->tick_us) upstream_addresses_follow(u);
     upstream_probe_step(u, now_us);
     const char *why = u->dialled.socket ? why_hang_up(u, now_us) : NULL;
     if (why) hang_up(u, why);
-    if (!u->dialled.socket && now_us >= u->dial_us) dial(u, now_us);
+    if (!u->dialled.socket && now_us >= u->dial_us) dial(u);
     follow_stage(u, now_us);
     if (now_us >= u->tick_us) {
         u->tick_us = now_us + TICK_US;

@@ -123,12 +123,18 @@ static void take_greeting(struct upstream *u, struct unpacker *frame) {
     SERVICES_EACH (i, greeted) upstream_services[i]->greeted(u->states[i]);
 }
 
+void dialled_note_pong(struct dialled *d, int64_t trip_us, struct unpacker *rest) {
+    d->trips_us[d->pongs++ % DIALLED_TRIPS] = trip_us;
+    d->leaves = unpack_more(rest) ? link_number(rest) : -1;
+}
+
 static void take_pong(struct upstream *u, struct unpacker *frame) {
     struct dialled *d = &u->dialled;
     int64_t asked_us = d->dialled_us + (int64_t)unpack_at_most(frame, (uint64_t)(d->pinged_us - d->dialled_us));
     int64_t cluster_ms = link_number(frame), trip_us = upstream_now_us(u) - asked_us;
     if (frame->bad) return;
     d->unanswered_us = INT64_MAX;
+    dialled_note_pong(d, trip_us, frame);
     pthread_mutex_lock(&u->lock);
     u->status.round_trip = u->heartbeat_us <= d->dialled_us ? trip_us : (3 * u->status.round_trip + trip_us) / 4;
     u->heartbeat_us = asked_us;

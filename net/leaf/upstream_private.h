@@ -1,4 +1,4 @@
-/* Shared by upstream.c, which chooses members and keeps time, and upstream_input.c, which reads what they send. */
+/* Shared by upstream.c, which dials members and keeps time, and the other upstream_*.c. */
 #ifndef ANNEAL_NET_LEAF_UPSTREAM_PRIVATE_H
 #define ANNEAL_NET_LEAF_UPSTREAM_PRIVATE_H
 
@@ -7,26 +7,41 @@
 #include "net/leaf/wire/channel.h"
 
 #define UPSTREAM_WHY_BYTES 256
+#define DIALLED_TRIPS 8U
 
 /* One connection, from its dial on. */
 struct dialled {
     uint64_t socket;      /* 0: there is none */
     unsigned replies_due; /* of the login, before frames begin */
     bool was_online, was_refused;
-    bool moves; /* the leaf leaves it for the address of the last probe */
+    const char *why_moves; /* NULL, unless the leaf leaves it for the address `next` */
+    char address[300];
     struct buf in, out;
     struct channel_reader reader;
     int64_t dialled_us, pinged_us, reported_us;
     int64_t silent_us, unanswered_us; /* the first PING since the last byte, and since the last PONG; INT64_MAX: none */
     int64_t goodbye_us;               /* INT64_MAX: the member has not said it */
+    int64_t trips_us[DIALLED_TRIPS];  /* of the last PONGs */
+    uint64_t pongs;
+    int64_t leaves; /* of the member, by its last PONG; -1: it does not tell */
+};
+
+struct upstream_address {
+    const char *text;
+    uint64_t logged;      /* the hash of its last error */
+    uint64_t good_probes; /* in a row */
+    int64_t probe_us;     /* when the next one is due */
+    int64_t trip_us;      /* INT64_MAX: unknown */
 };
 
 /* upstream_probe.c */
 struct probe {
     struct dialled dialled;
-    size_t address, count;
-    int64_t due_us;
-    int64_t reached; /* as its member has told; -1: not yet */
+    size_t address;
+    size_t count;    /* since the upstream has lost its majority */
+    int64_t due_us;  /* of the next one of those */
+    int64_t reached; /* as its member has told; 0: not yet */
+    bool has_failed;
 };
 
 struct upstream {
@@ -40,14 +55,14 @@ struct upstream {
     /* Only the driver's thread uses these. */
     struct dialled dialled;
     struct probe probe;
-    char *user_name, *list, **addresses;
+    char *user_name, *list;
+    struct upstream_address *addresses;
     size_t address_count, next;
-    uint64_t sockets, cluster;
+    uint64_t sockets, cluster, list_hash;
     uint64_t failures; /* since the last connection that lasted */
     uint64_t flaps;    /* times that the leaf was online since then */
     uint64_t refusals; /* dials in a row whose login was refused */
     int64_t dial_us, tick_us, connecting_us;
-    uint64_t *logged; /* for each address: the hash of its last error */
 
     pthread_mutex_t lock; /* guards the rest */
     struct upstream_driver driver;
@@ -67,9 +82,17 @@ static inline int64_t upstream_now_us(const struct upstream *u) { return node_no
 void upstream_ping(struct upstream *u);
 bool upstream_is_leaving(struct upstream *u);
 void upstream_hold_commands(struct upstream *u); /* ONLINE becomes CONNECTING */
-void upstream_put_login(struct upstream *u, struct dialled *d);
+void upstream_dial(struct upstream *u, struct dialled *d, size_t address, const char *leaf_name);
+void upstream_move(struct upstream *u, size_t address, const char *why); /* `why` must last */
+int64_t upstream_jitter_us(const struct upstream *u, int64_t mean_us);
+void dialled_note_pong(struct dialled *d, int64_t trip_us, struct unpacker *rest);
 void dialled_fini(struct dialled *d);
 
+void upstream_addresses_read(struct upstream *u);
+void upstream_addresses_follow(struct upstream *u);
+void upstream_addresses_free(struct upstream *u);
+
+void upstream_probe_restart(struct upstream *u); /* all addresses are due soon */
 void upstream_probe_step(struct upstream *u, int64_t now_us);
 void upstream_probe_received(struct upstream *u, struct bytes bytes);
 void upstream_probe_closed(struct upstream *u); /* by the driver */

@@ -62,9 +62,31 @@ bool leaf_is_not_meant(struct app *a) {
     return good;
 }
 
+/* An entry with @ is not shown, since it may have a password. */
+static bool check_address(const char *entry, struct buf *error) {
+    struct address at;
+    if (strpbrk(entry, "@/"))
+        return BUF_FAIL(error, "upstream takes host:port, not a URL; see upstream-user, upstream-password-file and upstream-tls");
+    return (address_read(entry, &at) && config_is_host(bytes_str(at.host))) ||
+           BUF_FAIL(error, "upstream: '%.200s' is not host:port, such as cache.example.com:6379 or [::1]:6379", entry);
+}
+
+static bool check_addresses(struct bytes text, struct buf *error) {
+    struct buf list = {0};
+    char *rest = NULL;
+    buf_put_bytes(&list, text);
+    buf_put_byte(&list, 0);
+    const char *entry = strtok_r((char *)list.data, ", ", &rest);
+    bool good = check_address(entry ? entry : "", error);
+    while (good && (entry = strtok_r(NULL, ", ", &rest))) good = check_address(entry, error);
+    buf_fini(&list);
+    return good;
+}
+
 /* The default is allowed, so that `appendonly no` is no error. */
 static bool allows(size_t option, struct bytes value, struct buf *error) {
     const char *why = NULL;
+    if (option == OPTION_UPSTREAM) return check_addresses(value, error);
     for (size_t i = 0; i < sizeof FOR_MEMBERS / sizeof *FOR_MEMBERS; i++)
         if (option >= FOR_MEMBERS[i].first && option <= FOR_MEMBERS[i].last) why = FOR_MEMBERS[i].why;
     if (!why || !value.len || is_default(option, value)) return true;
@@ -72,9 +94,14 @@ static bool allows(size_t option, struct bytes value, struct buf *error) {
                     option == OPTION_APPENDONLY ? "Set appendonly no" : "Set it only on members");
 }
 
+static bool member_allows(size_t option, struct bytes value, struct buf *error) {
+    return option != OPTION_UPSTREAM || !value.len || BUF_FAIL(error, "this node is a member; a leaf must have upstream from its start");
+}
+
 bool leaf_allows(const struct app *a, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) {
     for (size_t i = 0, option; i < count; i++) {
-        if (!config_find(a->config, pairs[i].name, &option) || allows(option, pairs[i].value, error)) continue;
+        if (!config_find(a->config, pairs[i].name, &option) || (a->host.upstream ? allows : member_allows)(option, pairs[i].value, error))
+            continue;
         *failed = i;
         return false;
     }
@@ -91,24 +118,6 @@ static bool check_options(struct app *a) {
             good = BUF_FAIL(&a->error, "leaf-name must have at most %d bytes, and no spaces or control characters", LEAF_NAME_MAX);
         buf_fini(&value);
     }
-    return good;
-}
-
-/* An entry with @ is not shown, since it may have a password. */
-static bool check_address(const char *entry, struct buf *error) {
-    struct address at;
-    if (strpbrk(entry, "@/"))
-        return BUF_FAIL(error, "upstream takes host:port, not a URL; see upstream-user, upstream-password-file and upstream-tls");
-    return (address_read(entry, &at) && config_is_host(bytes_str(at.host))) ||
-           BUF_FAIL(error, "upstream: '%.200s' is not host:port, such as cache.example.com:6379 or [::1]:6379", entry);
-}
-
-static bool check_addresses(struct app *a) {
-    char *list = option_text(a, OPTION_UPSTREAM), *rest = NULL;
-    const char *entry = strtok_r(list, ", ", &rest);
-    bool good = check_address(entry ? entry : "", &a->error);
-    while (good && (entry = strtok_r(NULL, ", ", &rest))) good = check_address(entry, &a->error);
-    mem_free(list);
     return good;
 }
 
@@ -129,7 +138,7 @@ static bool check_dir(struct app *a) {
 }
 
 bool leaf_check(struct app *a) {
-    if (!check_options(a) || !check_addresses(a) || !check_dir(a)) return false;
+    if (!check_options(a) || !check_dir(a)) return false;
     if (config_bool(a->config, OPTION_UPSTREAM_TLS) && !tls_client_check(a->config, &a->error)) return false;
     struct buf password = {0};
     bool good = leaf_driver_read_password(a->config, &password, &a->error);

@@ -184,7 +184,7 @@ static enum status port_rewrite(void *arg, struct buf *error) {
 
 static enum status port_set(void *arg, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) {
     struct app *a = arg;
-    if (a->host.upstream && !leaf_allows(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
+    if (!leaf_allows(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
     if (!listeners_allow(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
     enum status status = a->tls ? tls_set_options(a->tls, pairs, count, failed, error) : config_set(a->config, pairs, count, failed, error);
     if (status == STATUS_OK) listeners_follow_options(a);

@@ -131,8 +131,9 @@ struct sim_leaf {
     struct sim_socket *sockets;
     struct leaf_path {
         int64_t stalled_until_us[DIRECTIONS];
-        int64_t heard_us; /* when bytes of the member last arrived */
-    } * paths;            /* to each member */
+        int64_t detour_us; /* on top of leaf_us */
+        int64_t heard_us;  /* when bytes of the member last arrived */
+    } * paths;             /* to each member */
     int64_t skew_ms, tick_us;
     int64_t paused_until_us; /* it is down, or stands still */
     int64_t troubled_us;     /* its link has been healthy since then */
@@ -233,6 +234,8 @@ void edge_pushes_check(struct edge *e, const struct sim_leaf *l, const struct ed
 /* finals.c, crowd.c */
 void edge_await_leaves(struct edge *e);
 void edge_finals_agree(struct edge *e);
+void edge_choice_check(struct edge *e);    /* choice.c */
+void edge_choice_make_way(struct edge *e); /* the other leaves keep off n0, so the first one has no reason to move */
 void edge_finals_check(struct edge *e);
 void edge_measure_crowd(struct edge *e);
 

@@ -172,6 +172,7 @@ static void check_deleted_user(struct edge *e, struct sim_leaf *l) {
 
 void edge_finals_check(struct edge *e) {
     struct sim_leaf *l = e->leaves;
+    edge_choice_make_way(e);
     write_pages(e, 0, PAGES);
     restart(e, l);
     read_pages(l, 0, PAGES, "after a restart");

@@ -65,7 +65,10 @@ static void run_with_faults(struct edge *e) {
     run_clients(e, e->swarm->ops / 4);
     edge_await_leaves(e);
     edge_finals_agree(e);
-    if (e->swarm->leaf_room || !edge_draw(e, 5)) edge_finals_check(e);
+    if (e->swarm->leaf_room || !edge_draw(e, 5))
+        edge_finals_check(e);
+    else if (!edge_draw(e, 5))
+        edge_choice_check(e);
 }
 
 struct edge_result edge_run(uint64_t seed, const struct swarm *swarm, bool is_verbose) {

@@ -23,6 +23,7 @@
     X(invalidations, "values that a leaf invalidated for a tracking client")                                                               \
     X(messages, "messages after which a leaf had to show their write")                                                                     \
     X(switches, "changes of a leaf's upstream")                                                                                            \
+    X(choices, "runs whose leaves had to spread, and to find the nearer member")                                                           \
     X(lagging, "changes to a member with other writes than the last one")                                                                  \
     X(stalls, "links of leaves that stalled")                                                                                              \
     X(one_way, "links of leaves that stalled in one direction")                                                                            \

@@ -49,7 +49,7 @@ size_t sim_socket_write(struct sim_socket *s, enum direction d, struct bytes byt
     for (size_t left = len, part; left; left -= part) {
         part = edge_draw(e, 3) ? min_u64(left, 1400) : 1 + edge_draw(e, (int64_t)min_u64(left, 1400));
         stream->sent_us = max_i64(stream->sent_us, edge_now(e)) + 1 + (int64_t)part * 8000 / e->swarm->leaf_kbit;
-        struct segment_of_stream segment = {stream->sent_us + e->swarm->leaf_us, part};
+        struct segment_of_stream segment = {stream->sent_us + e->swarm->leaf_us + s->leaf->paths[s->member].detour_us, part};
         buf_put(&stream->segments, &segment, sizeof segment);
     }
     memory_switch(caller);

@@ -193,7 +193,7 @@ int main(void) {
         LEAF(only_refusals_of_all_members_revoke),
         LEAF(black_holes_delay_only_the_first_errors),
         LEAF(a_leaf_that_is_dropped_again_and_again_dials_less_often),
-        LEAF(a_pause_of_the_leaf_is_no_far_link),
+        TALK_WITH(a_pause_of_the_leaf_is_no_far_link, "upstream one:1\nupstream-user edge"),
         TALK(a_failed_login_makes_no_leaf_of_the_default_user),
         TALK(a_silent_leaf_is_disconnected),
         TALK(a_leaf_may_leave_16_mb_unread),

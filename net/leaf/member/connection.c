@@ -177,7 +177,7 @@ static void take_ping(struct leaf *leaf, struct unpacker *frame, struct now now)
     SERVICES_EACH (i, heartbeat) member_services[i]->heartbeat(leaf->states[i]);
     pthread_mutex_lock(&leaf->lock);
     leaf->channel.revision = revision;
-    if (!leaf->has_failed) link_send(&leaf->channel, LINK_PONG, (uint64_t[]){asked_us, (uint64_t)now.wall_ms}, 2);
+    if (!leaf->has_failed) link_send(&leaf->channel, LINK_PONG, (uint64_t[]){asked_us, (uint64_t)now.wall_ms, leaves_count(leaf->all)}, 3);
     pthread_mutex_unlock(&leaf->lock);
 }
 
@@ -213,6 +213,8 @@ static bool take_data(void *client, struct bytes *query, struct buf *out) {
     for (struct frame frame; !leaf->has_failed && channel_read(&leaf->reader, query, &frame); leaf->reader.is_bad = frame.body.bad) {
         if (frame.service == LEAF_LINK)
             take_link(leaf, &frame.body, now);
+        else if (leaf->is_probe)
+            unpack_fail(&frame.body);
         else
             pass_on(leaf, &frame);
     }
@@ -250,6 +252,7 @@ static void *open_leaf(struct session *s) {
     snprintf(leaf->info.name, sizeof leaf->info.name, "%.*s", (int)s->name.len, (const char *)s->name.data);
     snprintf(leaf->info.user, sizeof leaf->info.user, "%.*s", (int)account->name.len, (const char *)account->name.data);
     snprintf(leaf->info.address, sizeof leaf->info.address, "%s", s->peer);
+    leaf->is_probe = strcmp(leaf->info.name, LEAF_NAME_OF_PROBE) == 0;
     outbox_keep(s->outbox);
     lock_init(&leaf->lock, LOCK_MEMBER_LEAF);
     channel_init(&leaf->channel);

@@ -84,8 +84,8 @@ void leaves_add(struct leaf *leaf) {
     fifo_add(&all->connected, &leaf->connected, leaf);
     leaf->runner = choose_runner(all, leaf->session->worker->number);
     leaf->runner->leaf_count++;
-    all->count++;
-    all->past.connections++;
+    all->count += !leaf->is_probe;
+    all->past.connections += !leaf->is_probe;
     unlock_as_due(all, leaf);
     waker_ring(&all->timer);
 }
@@ -95,7 +95,7 @@ void leaves_remove(struct leaf *leaf) {
     pthread_mutex_lock(&all->lock);
     fifo_remove(&all->connected, &leaf->connected);
     leaf->runner->leaf_count--;
-    all->count--;
+    all->count -= !leaf->is_probe;
     all->past.dropped += atomic_exchange(&leaf->has_failed, true);
     all->past.received_bytes += leaf->info.received_bytes;
     all->past.sent_bytes += leaf->info.sent_bytes;

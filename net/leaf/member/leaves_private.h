@@ -33,7 +33,7 @@ struct leaves {
     atomic_uint runner_count;
     bool has_threads;
     atomic_bool is_served, says_goodbye;
-    atomic_size_t count;
+    atomic_size_t count;   /* without probes */
     pthread_mutex_t lock;  /* guards the rest */
     struct fifo connected; /* in the order of check_us */
     struct leaves_status past;
@@ -46,6 +46,7 @@ struct leaf {
     struct outbox *outbox;
     void *states[LEAF_SERVICES];
     int64_t since_us;
+    bool is_probe;
     _Atomic int64_t pinged_us, heard_us;
     atomic_bool is_attached, has_failed, is_rung;
 

@@ -22,9 +22,9 @@ void leaves_status(struct leaves *all, struct leaves_status *out) {
     int64_t now_us = node_now(all->host->node).mono_us;
     pthread_mutex_lock(&all->lock);
     *out = all->past;
+    out->connected = (int64_t)all->count;
     for (const struct fifo_link *link = all->connected.first; link; link = link->behind) {
         struct leaf_info info = info_of(link->item, now_us);
-        out->connected++;
         out->received_bytes += info.received_bytes;
         out->sent_bytes += info.sent_bytes;
         out->buffer_bytes += (int64_t)info.buffer_bytes;
@@ -46,7 +46,8 @@ size_t leaves_list(struct leaves *all, struct leaf_info **out) {
     int64_t now_us = node_now(all->host->node).mono_us;
     pthread_mutex_lock(&all->lock);
     *out = mem_zero(all->count + 1, sizeof **out);
-    for (const struct fifo_link *link = all->connected.first; link; link = link->behind) (*out)[count++] = info_of(link->item, now_us);
+    for (const struct fifo_link *link = all->connected.first; link; link = link->behind)
+        if (!((const struct leaf *)link->item)->is_probe) (*out)[count++] = info_of(link->item, now_us);
     pthread_mutex_unlock(&all->lock);
     qsort(*out, count, sizeof **out, by_name);
     return count;

@@ -6,7 +6,7 @@
  * The member sends:
  *
  *   GREETING  cluster databases now-ms user revision      its first frame. user: name and rules as in ACL SETUSER, without passwords
- *   PONG      asked-us now-ms             now-ms: the cluster's time
+ *   PONG      asked-us now-ms leaves      now-ms: the cluster's time. leaves: how many it serves, from revision 1 on
  *   HOLD      1 or 0                      the leaf shall keep its bulk pieces back, or go on
  *   GOODBYE                               the member stops soon, but still answers
  *   ERROR     text                        its last frame
@@ -23,6 +23,7 @@
 enum link_item { LINK_CONFIRM, LINK_PING, LINK_REPORT, LINK_GREETING, LINK_PONG, LINK_HOLD, LINK_GOODBYE, LINK_ERROR, LINK_REVOKED };
 
 #define LEAF_NAME_MAX 100
+#define LEAF_NAME_OF_PROBE "(probe)"              /* its connection may only ping, and does not count as a leaf */
 #define LINK_NUMBER_MAX ((UINT64_C(1) << 52) - 1) /* so sums and differences cannot overflow */
 
 /* A leaf behind NAT cannot be scraped, so it tells its member. stale_ms: the age of its last heartbeat. */
