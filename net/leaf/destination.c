@@ -27,18 +27,28 @@ static void refuse(struct call *call, const char *code, const struct command *c)
 #define ABORTED "EXECABORT Transaction discarded because of:"
 
 struct plan {
-    bool goes_upstream, has_local;
+    bool goes_upstream, has_local, needs_member;
     const struct command *refused, *login; /* login: it would change the protocol or the rights of the commands behind it */
 };
 
 static struct plan plan_of(const struct transaction *t) {
-    struct plan p = {.goes_upstream = t->watches_elsewhere};
+    struct plan p = {.goes_upstream = t->watches_elsewhere, .needs_member = t->watches_elsewhere || t->writes};
     for (const struct queued *q = t->first; q; q = q->next) {
         *(command_may_go_upstream(q->command) ? &p.goes_upstream : &p.has_local) = true;
+        p.needs_member |= command_on_leaf(q->command) == ON_LEAF_UPSTREAM;
         if (command_on_leaf(q->command) == ON_LEAF_REFUSED) p.refused = q->command;
         if (q->command->flags & COMMAND_NO_AUTH) p.login = q->command;
     }
     return p;
+}
+
+/* A transaction with commands for the leaf itself is not held, since the client's next commands may depend on them. */
+static bool reads_copies(struct call *exec, const struct plan *p) {
+    if (p->needs_member) return false;
+    if (!routing_has_pending(exec->session) && answers(LEAF_COPIES, exec)) return true;
+    if (!p->has_local) return requests_hold(exec);
+    requests_fetch(exec);
+    return false;
 }
 
 static void begin_exec(struct call *exec) {
@@ -50,7 +60,7 @@ static void begin_exec(struct call *exec) {
         gate_run(exec);
     else if (p.login)
         buf_printf(exec->out, "-" ABORTED " the transaction runs upstream, and '%s' cannot be part of it\r\n", p.login->name);
-    else if (requests_forward(exec, p.has_local) && p.has_local)
+    else if (!reads_copies(exec, &p) && requests_forward(exec, p.has_local) && p.has_local)
         forward_park(s, exec->argv, exec->argc);
     if (!s->wait.parked) transaction_discard(s);
 }

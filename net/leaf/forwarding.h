@@ -23,9 +23,12 @@ struct forwarding_counts forwarding_counts(const struct host *h);
 
 /* The state of a client's batch, for its own thread (requests.c). */
 struct leaf_batch {
-    struct forwarded *held, *last_held; /* linked by `later` */
-    uint64_t written[16];               /* a bit for the hash of each key that the batch writes */
-    bool has_watch, has_forwarded;
+    struct held *last_held; /* until the batch is sent */
+    struct buf used_keys;   /* the hashes of the keys of the requests behind the first held read */
+    uint64_t last_barrier;  /* the number of the last request that no held read may run after */
+    uint64_t written[16];   /* a Bloom filter of the keys that the batch writes */
+    bool has_watch, has_forwarded, writes_any_key;
+    bool has_missed; /* the first held read must be forwarded */
 };
 struct leaf_batch *forwarding_batch(struct sender *sender);
 

@@ -1,13 +1,14 @@
 /* The seam by which services answer commands on the leaf itself. destination.c names the services.
  *
- * A client's batch (net/routing/forward.h) has forwarded requests first, and **held reads** behind them. A held read begins its fetches at
- * once, and runs when all earlier replies are appended. So a pipeline of misses takes one round trip, and reads keep their order. If a
- * request follows, the held reads are forwarded ahead of it, since they must not see its write.
+ * A client's batch (net/routing/forward.h) has forwarded requests and **held reads**. A held read begins its fetches at once, and runs when
+ * all earlier replies are appended. So a pipeline of misses takes one round trip, and reads keep their order. Ahead of a request, only a
+ * hit stays held, and only if no later request uses its keys. The EXEC of a transaction that only reads counts as one read.
  *
  * The client's thread calls all functions, for admitted calls, with no lock held. `state` is the service's (upstream.h). */
 #ifndef ANNEAL_NET_LEAF_LOCAL_COMMANDS_H
 #define ANNEAL_NET_LEAF_LOCAL_COMMANDS_H
 
+#include "net/clients/transaction.h"
 #include "net/commands/engine/command.h"
 
 enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD };
@@ -20,8 +21,9 @@ struct local_commands {
     bool (*answer)(void *state, struct call *call);
 
     /* Of LEAF_COPIES. `hold` begins the fetches that the call needs, if any, and returns a handle. NULL: forward the call.
-     * is_behind: the batch has forwarded requests. */
-    void *(*hold)(void *state, struct call *call, bool is_behind);
+     * is_behind: the batch has forwarded requests. is_written: these may write a key of the call. */
+    void *(*hold)(void *state, struct call *call, bool is_behind, bool is_written);
+    bool (*stays)(void *state, void *handle, struct call *call); /* later requests are about to leave. False: forward the call, too */
     /* The held read's turn has come. It must not park, so the call has in_transaction. After LOCAL_WAITS, any thread calls worker_add_ready
      * for the session to have it resumed again. LOCAL_FORWARD gives TRYAGAIN if the leaf is offline. */
     enum local_outcome (*resume)(void *state, void *handle, struct call *call);
@@ -30,6 +32,16 @@ struct local_commands {
 
     /* Before any command leaves, also one of a transaction. call->database is the selected one. */
     void (*forwards)(void *state, struct call *call);
+    void (*refuses)(void *state, struct call *call); /* in place of `forwards`, while the leaf is offline */
 };
+
+/* Walks over the commands that an EXEC runs, or else over the call itself. */
+struct call_walk {
+    struct call call;
+    const struct queued *next;
+    bool is_single;
+};
+struct call_walk call_walk(const struct call *call);
+bool call_walk_next(struct call_walk *w); /* skips queued commands for the leaf itself */
 
 #endif

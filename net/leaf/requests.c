@@ -8,6 +8,8 @@
 #include "net/leaf/wire/commands.h"
 #include "net/routing/forward_call.h"
 
+#define LATER_WORDS 512U /* the filter errs for 1 key in 200 if a batch uses 1,000 */
+
 static void *state_of(const struct session *s, enum leaf_service service) { return upstream_state(s->host->upstream, service); }
 static bool is_offline(const struct session *s) { return upstream_stage(s->host->upstream) == UPSTREAM_OFFLINE; }
 
@@ -19,24 +21,84 @@ static struct leaf_batch *batch_of(struct session *s) {
 
 bool requests_have_watch(struct session *s) { return batch_of(s)->has_watch; }
 
-/* Returns true if the batch may write a key of the call. */
-static bool look_up_keys(struct leaf_batch *b, const struct call *call, bool writes) {
-    struct description d = {.made = false};
-    bool is_written = false;
-    description_make(call, &d);
-    for (size_t i = 0; i < d.keys; i++) {
-        uint64_t bit = hash_content(call->argv[d.at[i].at], 0) % (8 * sizeof b->written);
-        is_written |= b->written[bit / 64] >> bit % 64 & 1;
-        b->written[bit / 64] |= (uint64_t)writes << bit % 64;
-    }
-    if (writes && call->command->flags & (COMMAND_SCRIPT | COMMAND_EVERY_SHARD)) memset(b->written, 0xff, sizeof b->written);
-    description_fini(&d);
-    return is_written;
+struct call_walk call_walk(const struct call *call) {
+    struct call_walk w = {*call, .is_single = !call_is_exec(call)};
+    if (w.is_single) return w;
+    w.next = call->session->transaction->first;
+    w.call.in_transaction = true;
+    return w;
 }
 
-static void tell_services(struct call *call) {
-    for (enum leaf_service i = 0; i < LEAF_SERVICES; i++)
-        if (local_commands[i] && local_commands[i]->forwards) local_commands[i]->forwards(state_of(call->session, i), call);
+bool call_walk_next(struct call_walk *w) {
+    bool has_call = w->is_single;
+    for (w->is_single = false; w->next && !has_call; w->next = w->next->next) {
+        const struct queued *q = w->next;
+        unsigned selected;
+        w->call.command = q->command;
+        w->call.argv = q->argv;
+        w->call.argc = q->argc;
+        if (q->command->flags & COMMAND_SELECTS && call_is_database(&w->call, q->argv[1], &selected)) w->call.database = (uint8_t)selected;
+        has_call = command_may_go_upstream(q->command);
+    }
+    return has_call;
+}
+
+static void tell_services(struct call *call, bool is_refused) {
+    for (enum leaf_service i = 0; i < LEAF_SERVICES; i++) {
+        const struct local_commands *l = local_commands[i];
+        if (l && (is_refused ? l->refuses : l->forwards)) (is_refused ? l->refuses : l->forwards)(state_of(call->session, i), call);
+    }
+}
+
+static void run_nothing(struct call *call) { (void)call; }
+
+/* Also shows the commands in MONITOR. A held EXEC runs while its client is parked, which counts nothing. */
+static void count_queued(const struct call *exec) {
+    for (struct call_walk w = call_walk(exec); call_walk_next(&w);) command_timed(exec->session, &w.call, exec->out->len, run_nothing);
+}
+
+/* ------------------------------------------------------ the keys of a batch */
+
+/* A Bloom filter. */
+struct filter {
+    uint64_t *words;
+    size_t count;
+};
+
+/* Returns true if the filter had the hash before. */
+static bool filter_probe(struct filter f, uint64_t hash, bool adds) {
+    uint64_t *word = &f.words[hash % f.count], bits = UINT64_C(1) << (hash >> 58) | UINT64_C(1) << (hash >> 52) % 64;
+    bool had = (*word & bits) == bits;
+    if (adds) *word |= bits;
+    return had;
+}
+
+static bool filter_probe_keys(struct filter f, const struct call *call, bool adds) {
+    bool had_any = false;
+    for (struct call_walk w = call_walk(call); call_walk_next(&w);) {
+        struct description d = {.made = false};
+        description_make(&w.call, &d);
+        for (size_t i = 0; i < d.keys; i++) had_any |= filter_probe(f, hash_content(w.call.argv[d.at[i].at], 0), adds);
+        description_fini(&d);
+    }
+    return had_any;
+}
+
+static struct filter written_by(struct leaf_batch *b) { return (struct filter){b->written, sizeof b->written / sizeof *b->written}; }
+
+/* Returns false if the call may also use keys that it does not name. */
+static bool note_keys(struct leaf_batch *b, const struct call *call, bool writes) {
+    struct description d = {.made = false};
+    description_make(call, &d);
+    for (size_t i = 0; i < d.keys; i++) {
+        uint64_t hash = hash_content(call->argv[d.at[i].at], 0);
+        filter_probe(written_by(b), hash, writes);
+        if (b->last_held) buf_put(&b->used_keys, &hash, sizeof hash);
+    }
+    description_fini(&d);
+    bool uses_any_key = call->command->flags & (COMMAND_SCRIPT | COMMAND_EVERY_SHARD);
+    b->writes_any_key |= writes && uses_any_key;
+    return !uses_any_key && !call->command->fan_out && d.count == d.keys;
 }
 
 /* ------------------------------------------------------------------ packing */
@@ -65,25 +127,41 @@ static struct forwarded *add_request(const struct call *call, struct forward_opt
 
 /* --------------------------------------------------------------- held reads */
 
-/* A held read as a call again. Its session has the database and the CLIENT CACHING of that time. */
+struct held {
+    struct forwarded *request;
+    void *handle;
+    struct transaction *transaction; /* of an EXEC */
+    struct held *earlier;
+    size_t later_keys; /* where those of later requests begin in `used_keys` */
+};
+
+/* A held read as a call again. Its session has the database, the transaction and the CLIENT CACHING of that time. */
 struct held_call {
     struct call call;
     struct packed_command command;
+    struct held *held;
+    struct transaction *transaction;
+    const struct name *names;
     unsigned selected;
     bool flips_caching;
 };
 
 static void held_call_begin(struct held_call *r, const struct forwarded *e, struct buf *out) {
+    static const struct bytes EXEC = {(const uint8_t *)"exec", 4};
     struct session *s = e->sender->session;
     struct unpacker u = {buf_bytes(&e->bytes), false};
     struct now now = node_now(s->host->node);
     *r = (struct held_call){.selected = s->database, .flips_caching = s->tracking && tracking_notes_reads(s) != e->tracks};
+    r->held = e->held;
+    r->names = s->names.newest;
+    r->transaction = s->transaction;
+    s->transaction = r->held->transaction;
     s->database = (unsigned)commands_unpack_head(&u).database;
-    commands_unpack_command(&u, SIZE_MAX, &r->command);
+    if (!s->transaction) commands_unpack_command(&u, SIZE_MAX, &r->command);
     r->call = (struct call){s->host->node,
                             e->command,
-                            r->command.argv,
-                            r->command.argc,
+                            s->transaction ? &EXEC : r->command.argv,
+                            s->transaction ? 1 : r->command.argc,
                             out,
                             now.wall_ms,
                             now.mono_us,
@@ -99,126 +177,155 @@ static void held_call_end(struct held_call *r) {
     struct session *s = r->call.session;
     if (r->flips_caching) tracking_except(s, !tracking_excepts(s));
     s->database = r->selected;
+    r->held->transaction = s->transaction;
+    transaction_return(s, r->transaction);
+    names_forget(&s->names, r->names);
     mem_free(r->command.argv);
 }
 
-static struct forwarded *release_first(struct leaf_batch *b) {
-    struct forwarded *e = b->held;
-    local_commands[LEAF_COPIES]->release(state_of(e->sender->session, LEAF_COPIES), e->held);
-    b->held = e->later;
-    e->held = e->later = NULL;
+static void release(struct forwarded *e) {
+    struct held *h = e->held;
+    local_commands[LEAF_COPIES]->release(state_of(e->sender->session, LEAF_COPIES), h->handle);
+    if (h->transaction) transaction_free(h->transaction);
+    mem_free(h);
+    e->held = NULL;
     e->is_paused = false;
-    return e;
-}
-
-static void forward_held(struct leaf_batch *b) {
-    while (b->held) {
-        struct forwarded *e = release_first(b);
-        struct held_call r;
-        held_call_begin(&r, e, NULL);
-        tell_services(&r.call);
-        held_call_end(&r);
-        e->writes = command_has_effects(e->command);
-        forward_queue(e);
-    }
+    e->writes = command_has_effects(e->command);
 }
 
 /* A read of a key that the batch writes would find its copy invalid, and take a second round trip. */
 bool requests_hold(struct call *call) {
     struct session *s = call->session;
     struct leaf_batch *b = batch_of(s);
-    if (s->routing->writes && look_up_keys(b, call, false)) return false;
-    void *handle = local_commands[LEAF_COPIES]->hold(state_of(s, LEAF_COPIES), call, b->has_forwarded);
+    if (b->writes_any_key) return false;
+    bool is_written = s->routing->writes && filter_probe_keys(written_by(b), call, false);
+    void *handle = local_commands[LEAF_COPIES]->hold(state_of(s, LEAF_COPIES), call, b->has_forwarded, is_written);
     if (!handle) return false;
+    if (call_is_exec(call)) {
+        count_queued(call);
+        s->routing->bytes += s->transaction->bytes;
+    }
     struct forwarded *e = add_request(call, (struct forward_options){0});
-    e->held = handle;
+    struct held *h = mem_alloc(sizeof *h);
+    *h = (struct held){e, handle, transaction_take(s), b->last_held, b->used_keys.len};
+    e->held = b->last_held = h;
     e->is_paused = true;
-    *(b->held ? &b->last_held->later : &b->held) = e;
-    b->last_held = e;
     if (s->routing->count == 1) worker_add_ready(s->worker, s); /* no reply will wake it */
     return true;
 }
 
+void requests_fetch(struct call *call) {
+    void *state = state_of(call->session, LEAF_COPIES), *handle = local_commands[LEAF_COPIES]->hold(state, call, false, false);
+    if (handle) local_commands[LEAF_COPIES]->release(state, handle);
+}
+
+/* A held read runs after the later requests. It must not see their writes, or a newer value than their reads. */
+static void release_conflicting(struct leaf_batch *b, struct held *h) {
+    struct filter later = {(uint64_t[LATER_WORDS]){0}, LATER_WORDS};
+    const uint64_t *hashes = (const void *)b->used_keys.data;
+    for (size_t count = b->used_keys.len / sizeof *hashes; h;) {
+        struct forwarded *e = h->request;
+        struct held_call r;
+        while (count > h->later_keys / sizeof *hashes) filter_probe(later, hashes[--count], true);
+        held_call_begin(&r, e, NULL);
+        bool stays = e->number > b->last_barrier && !filter_probe_keys(later, &r.call, false) &&
+                     local_commands[LEAF_COPIES]->stays(state_of(r.call.session, LEAF_COPIES), h->handle, &r.call);
+        if (!stays) filter_probe_keys(later, &r.call, true);
+        held_call_end(&r);
+        h = h->earlier;
+        if (!stays) release(e);
+    }
+}
+
+static bool is_open_request(const struct forwarded *e) { return !e->held && !forwarded_has_ended(e); }
+
+static void send_open_requests(struct sender *sender) {
+    sender->unsent = NULL;
+    for (struct forwarded *e = sender->session->routing->first; e; e = e->next)
+        if (is_open_request(e)) forward_queue(e);
+    forward_send_queued(sender);
+}
+
+static void send_batch(struct sender *sender) {
+    struct leaf_batch *b = forwarding_batch(sender);
+    struct held *h = b->last_held;
+    b->last_held = NULL;
+    while (h && h->request->number > sender->last_unsent->number) h = h->earlier;
+    if (h) release_conflicting(b, h);
+    buf_fini(&b->used_keys);
+    (h ? send_open_requests : forwarding_send)(sender);
+}
+
 static enum local_outcome run_held(struct forwarded *e) {
-    struct session *s = e->sender->session;
-    const struct name *names = s->names.newest;
     struct buf reply = {0};
     struct held_call r;
     held_call_begin(&r, e, &reply);
-    enum local_outcome outcome = local_commands[LEAF_COPIES]->resume(state_of(s, LEAF_COPIES), e->held, &r.call);
+    enum local_outcome outcome = local_commands[LEAF_COPIES]->resume(state_of(r.call.session, LEAF_COPIES), r.held->handle, &r.call);
     held_call_end(&r);
-    names_forget(&s->names, names);
     buf_fini(outcome == LOCAL_ANSWERED ? &e->bytes : &reply);
     if (outcome == LOCAL_ANSWERED) e->bytes = reply;
     return outcome;
 }
 
-/* If one held read is forwarded, the rest go with it, or each could take a round trip of its own. */
+static void release_all(struct sender *sender) {
+    for (struct forwarded *e = sender->session->routing->first; e; e = e->next)
+        if (e->held) release(e);
+    forwarding_batch(sender)->last_held = NULL;
+}
+
+/* If one held read is forwarded, the rest go with it, or each could take a round trip of its own. A session has one batch at a time, so
+ * the replies of later requests must come first. */
+static void forward_held(struct forwarded *first) {
+    struct forwarded *open = first;
+    while (open && !is_open_request(open)) open = open->next;
+    if (open) {
+        forwarding_resume(open);
+        return;
+    }
+    release_all(first->sender);
+    send_open_requests(first->sender);
+}
+
 static void resume_held(struct forwarded *e) {
     struct session *s = e->sender->session;
     struct leaf_batch *b = forwarding_batch(e->sender);
-    enum local_outcome outcome = s->closing ? LOCAL_FORWARD : run_held(e);
-    if (outcome == LOCAL_WAITS) return;
-    if (outcome == LOCAL_ANSWERED || s->closing || is_offline(s)) {
-        release_first(b)->state = outcome == LOCAL_ANSWERED ? FORWARDED_REPLIED : FORWARDED_REFUSED;
-        return;
+    enum local_outcome outcome = s->closing || b->has_missed ? LOCAL_FORWARD : run_held(e);
+    b->has_missed = outcome == LOCAL_FORWARD && !s->closing && !is_offline(s);
+    if (b->has_missed) {
+        forward_held(e);
+    } else if (outcome != LOCAL_WAITS) {
+        release(e);
+        e->state = outcome == LOCAL_ANSWERED ? FORWARDED_REPLIED : FORWARDED_REFUSED;
     }
-    forward_held(b);
-    forward_send_queued(e->sender);
 }
 
 static void resume(struct forwarded *paused) { (paused->held ? resume_held : forwarding_resume)(paused); }
 
 static void drop_sender(struct sender *sender) {
-    while (forwarding_batch(sender)->held) release_first(forwarding_batch(sender));
+    release_all(sender);
+    buf_fini(&forwarding_batch(sender)->used_keys);
     forwarding_drop_sender(sender);
 }
 
-const struct carrier leaf_carrier = {forwarding_add_sender, drop_sender, forwarding_send, forwarding_unblock, resume};
+const struct carrier leaf_carrier = {forwarding_add_sender, drop_sender, send_batch, forwarding_unblock, resume};
 
 /* --------------------------------------------------------------- forwarding */
 
-static bool note_call(struct leaf_batch *b, struct call *call) {
-    bool writes = command_has_effects(call->command);
-    tell_services(call);
-    if (writes) look_up_keys(b, call, true);
-    return writes;
-}
-
-static void run_nothing(struct call *call) { (void)call; }
-
-/* Also counts the commands, and shows them in MONITOR. Returns true if one writes. */
-static bool note_queued(struct leaf_batch *b, const struct call *exec) {
-    struct session *s = exec->session;
-    unsigned selected = s->database;
-    bool writes = false;
-    for (const struct queued *q = s->transaction->first; q; q = q->next) {
-        struct call call = {exec->node,
-                            q->command,
-                            q->argv,
-                            q->argc,
-                            exec->out,
-                            exec->now_ms,
-                            exec->mono_us,
-                            s,
-                            .in_transaction = true,
-                            .database = (uint8_t)selected};
-        if (q->command->flags & COMMAND_SELECTS) call_is_database(&call, q->argv[1], &selected);
-        if (!command_may_go_upstream(q->command)) continue;
-        writes |= note_call(b, &call);
-        command_timed(s, &call, exec->out->len, run_nothing);
-    }
-    return writes;
-}
-
+/* A held read that is forwarded late would wait behind a request that blocks, and end a WATCH. */
 void requests_add(struct call *call, bool is_alone) {
     struct session *s = call->session;
     const struct command *c = call->command;
     struct leaf_batch *b = batch_of(s);
-    forward_held(b);
-    bool writes = call_is_exec(call) ? note_queued(b, call) : note_call(b, call);
     bool blocks = c->flags & COMMAND_WAITS || c->fan_out == FAN_OUT_WRITES || c->fan_out == FAN_OUT_AWAIT;
+    bool writes = false, is_barrier = blocks || c->watches;
+    for (struct call_walk w = call_walk(call); call_walk_next(&w);) {
+        tell_services(&w.call, false);
+        writes |= command_has_effects(w.call.command);
+        is_barrier |= !note_keys(b, &w.call, command_has_effects(w.call.command));
+    }
+    if (call_is_exec(call)) count_queued(call);
     forward_queue(add_request(call, (struct forward_options){.writes = writes, .blocks = blocks, .is_alone = is_alone}));
+    if (is_barrier) b->last_barrier = s->routing->numbers;
     if (c->watches) transaction_watch_elsewhere(s, DESTINATION_SOLE, call->argc - 1);
     b->has_forwarded = true;
     b->has_watch |= c->watches;
@@ -226,6 +333,7 @@ void requests_add(struct call *call, bool is_alone) {
 
 bool requests_forward(struct call *call, bool is_alone) {
     if (is_offline(call->session)) {
+        for (struct call_walk w = call_walk(call); call_walk_next(&w);) tell_services(&w.call, true);
         forwarding_put_down_error(call->session->host, DESTINATION_SOLE, call->out);
         return false;
     }

@@ -12,7 +12,8 @@ extern const struct carrier leaf_carrier;
  * False: it has appended an error instead. */
 bool requests_forward(struct call *call, bool is_alone);
 void requests_add(struct call *call, bool is_alone); /* like requests_forward, but an offline leaf refuses it later */
-bool requests_hold(struct call *call);               /* false: the call must be forwarded */
+bool requests_hold(struct call *call);               /* takes the transaction of an EXEC. False: the call must be forwarded */
+void requests_fetch(struct call *call);              /* makes copies for a read that cannot be held */
 bool requests_have_watch(struct session *s);
 
 #endif

@@ -19,6 +19,13 @@ static void leave_saying(struct upstream *u, struct bytes text) {
     upstream_leave(u, why);
 }
 
+bool upstream_has_same_name(struct upstream *u) {
+    pthread_mutex_lock(&u->lock);
+    uint64_t cluster = u->cluster;
+    pthread_mutex_unlock(&u->lock);
+    return cluster == hash_content(bytes_str(u->host->node->cluster_name), LEAF_PROTOCOL);
+}
+
 /* Takes the reference to `user`. NULL: the leaf has no rights. */
 static void set_rights(struct upstream *u, struct user *user, uint64_t cluster) {
     struct user *old = u->user;
@@ -26,8 +33,8 @@ static void set_rights(struct upstream *u, struct user *user, uint64_t cluster) 
     pthread_mutex_lock(&u->lock);
     u->user = user;
     u->status.revocations += is_revoked;
-    pthread_mutex_unlock(&u->lock);
     u->cluster = cluster;
+    pthread_mutex_unlock(&u->lock);
     user_drop(old);
     if (!is_revoked) return;
     SERVICES_EACH (i, revoked) upstream_services[i]->revoked(u->states[i]);

@@ -199,7 +199,7 @@ def test_a_purge_concerns_only_its_tag(site):
     leaf.client.mget("hard", "soft", "other")
     run(leaf.client, "PURGE h", "PURGE s SOFT")
     with offline(leaf, wire):
-        assert is_refused(leaf, "GET hard") and is_refused(leaf, "GETLEASE soft 1000")
+        assert is_refused(leaf, "GET hard") and leaf.client.execute_command("GETLEASE", "soft", 1000)[1:] == [1, None]
         assert run(leaf.client, "GET soft", "GETLEASE other 1000") == [b"2", [b"3", 0, None]]
     value, is_stale, lease = leaf.client.execute_command("GETLEASE", "soft", 60000)
     assert (value, is_stale) == (b"2", 1) and lease

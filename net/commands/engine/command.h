@@ -156,6 +156,18 @@ enum on_leaf {
     ON_LEAF_UPSTREAM,
     ON_LEAF_REFUSED,  /* only a member can run it */
 };
+/* How a write removes data, if its key specifications do not say so. A leaf that refuses it drops its copies (net/leaf/copies). */
+enum removes {
+    REMOVES_BY_FLAGS,
+    REMOVES_ALWAYS,
+    REMOVES_TAGGED,
+    REMOVES_AFTER_S, /* argument 2 is an expiry, as for the next four */
+    REMOVES_AFTER_MS,
+    REMOVES_AT_S,
+    REMOVES_AT_MS,
+    REMOVES_BY_EXPTIME, /* memcached's */
+    REMOVES_BY_OPTION,  /* argument 2 may be EX, PX, EXAT or PXAT */
+};
 
 struct attached;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
@@ -186,6 +198,7 @@ struct command {
     void (*brings)(struct call *call, struct attached *to);
     bool (*declares_no_writes)(struct call *call); /* its script has the flag no-writes. Nothing is locked */
     bool is_independent; /* PING, MULTI: it need not wait for the forwarded commands before it */
+    enum removes removes : 8;
     bool only_looks; /* it leaves the idle time of its keys as it is */
     const char *as; /* a command without a name of its own is allowed to users who may run this one */
     enum { SHARES_NOTHING, SHARES_SMALL, SHARES_ANY } shares; /* the keys that it reads without a lock: sharing.h */

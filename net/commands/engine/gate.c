@@ -11,6 +11,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
+#include "net/commands/engine/copied.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/idle.h"
@@ -291,6 +292,7 @@ static bool needs_preparing(const struct call *call) {
 }
 
 enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) {
+    if (unlikely(copied_exec.may_run)) return copied_exec.may_run(copied_exec.arg, calls, count) ? GATE_RUN : GATE_WAIT;
     enum verdict verdict =
         waiter->session && !waiter->session->wait.begun && needs_fence(waiter) ? routing_fence_all(waiter, calls, count) : GATE_RUN;
     if (verdict != GATE_RUN) return verdict;

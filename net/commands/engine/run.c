@@ -11,6 +11,7 @@
 #include "persist/disk/keeper.h"
 
 _Thread_local struct copied_key copied_key;
+_Thread_local struct copied_exec copied_exec;
 
 /* ------------------------------------------------------------------ locking */
 

@@ -80,6 +80,14 @@ static void cmd_purge(struct call *call) {
 
 /* ------------------------------------------------------------------ leases */
 
+/* After a soft purge, only the member knows the version. */
+static void read_copied(struct cached *out) {
+    out->version = copied_key.version;
+    out->stale = copied_key.is_stale;
+    out->leased = copied_key.is_leased;
+    if (out->stale && !out->leased) copy_leaves_to_member();
+}
+
 void cached_read(const struct call *call, const struct place *place, struct cached *out) {
     out->place = *place;
     out->leased = shard_read_lease(place->shard, place->ref, call->now_ms, &out->lease);
@@ -89,8 +97,11 @@ void cached_read(const struct call *call, const struct place *place, struct cach
     if (!place->key) return;
     bool noted = shard_read_note(place->shard, place->key, &out->note);
     out->stale = noted && (out->note.stale || note_purges(place->shard, &out->note).clock[PURGE_SOFT]);
-    if (copied_key.is_stale) copy_leaves_to_member();
-    out->version = copied_key.is_copy ? copied_key.version : shard_version(place->shard, place->key, noted ? &out->note : NULL);
+    if (copied_key.is_copy) {
+        read_copied(out);
+        return;
+    }
+    out->version = shard_version(place->shard, place->key, noted ? &out->note : NULL);
     out->leased = out->leased && out->lease.version == out->version;
 }
 
@@ -102,7 +113,10 @@ bool cached_needs_refresh(const struct call *call, const struct cached *c, int64
 }
 
 void cached_lease(const struct call *call, struct cached *c, int64_t until_ms) {
-    if (copy_leaves_to_member()) return;
+    if (copy_leaves_to_member()) {
+        copied_key.lease_ms = c->place.key ? (uint32_t)(until_ms - call->now_ms) : 0;
+        return;
+    }
     if (!c->leased) {
         uint64_t token = shard_new_version(c->place.shard, call->now_ms);
         if (!c->place.key) c->version = token;
@@ -169,7 +183,8 @@ static const struct command rows[] = {
     {"tag", cmd_tag, -3, COMMAND_WRITE | COMMAND_ADDS, USES("RW access update 1"), "-denyoom", "key tag [tag ...]", "1.0.0", "O(N) for N tags",
      "Give tags to the value at a key, for PURGE"},
     {"purge", cmd_purge, -2, COMMAND_WRITE | COMMAND_EVERY_SHARD | COMMAND_ANY_KEY, NO_KEYS, "", "tag [tag ...] [SOFT]", "1.0.0", "O(N) for N tags",
-     "Remove all values with these tags on all nodes, or with SOFT mark them as stale", .in_forwarded = IN_FORWARDED_ALONG},
+     "Remove all values with these tags on all nodes, or with SOFT mark them as stale", .in_forwarded = IN_FORWARDED_ALONG,
+     .removes = REMOVES_TAGGED},
     {"getlease", cmd_getlease, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_LOOKS | COMMAND_SEES_REVOKED, USES("RW access update 1"), "-denyoom",
      "key milliseconds [EARLY milliseconds]", "1.0.0", "O(1)", "Get a string, whether it is stale, and a lease if this client is to compute a new one",
      .on_leaf = ON_LEAF_COPY},

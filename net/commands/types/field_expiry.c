@@ -263,13 +263,13 @@ static void cmd_hsetex(struct call *call) {
 #define EACH "O(N log M) for N fields, of M that expire"
 static const struct command rows[] = {
     {"hexpire", cmd_hexpire, -6, WRITES, USES("RW update 1"), "fast", "key seconds [NX|XX|GT|LT] " FIELDS, "7.4.0", EACH,
-     "Let fields expire after some seconds", TELLS_TAKING(NULL), .asks = true},
+     "Let fields expire after some seconds", TELLS_TAKING(NULL), .asks = true, .removes = REMOVES_AFTER_S},
     {"hpexpire", cmd_hpexpire, -6, WRITES, USES("RW update 1"), "fast", "key milliseconds [NX|XX|GT|LT] " FIELDS, "7.4.0", EACH,
-     "Let fields expire after some milliseconds", TELLS_TAKING(NULL), .asks = true},
+     "Let fields expire after some milliseconds", TELLS_TAKING(NULL), .asks = true, .removes = REMOVES_AFTER_MS},
     {"hexpireat", cmd_hexpireat, -6, WRITES, USES("RW update 1"), "fast", "key unix-time-seconds [NX|XX|GT|LT] " FIELDS, "7.4.0", EACH,
-     "Let fields expire at a time, in seconds", TELLS_TAKING(NULL), .asks = true},
+     "Let fields expire at a time, in seconds", TELLS_TAKING(NULL), .asks = true, .removes = REMOVES_AT_S},
     {"hpexpireat", cmd_hpexpireat, -6, WRITES, USES("RW update 1"), "fast", "key unix-time-milliseconds [NX|XX|GT|LT] " FIELDS, "7.4.0",
-     EACH, "Let fields expire at a time, in milliseconds", TELLS_TAKING(NULL), .asks = true, .expiry = {.at = 2}},
+     EACH, "Let fields expire at a time, in milliseconds", TELLS_TAKING(NULL), .asks = true, .expiry = {.at = 2}, .removes = REMOVES_AT_MS},
     {"hpersist", cmd_hpersist, -5, WRITES, USES("RW update 1"), "fast", "key " FIELDS, "7.4.0", EACH, "Remove the expiries of fields", .asks = true},
     {"httl", cmd_httl, -5, COMMAND_READ, USES("RO access 1"), "fast nondeterministic_output", "key " FIELDS, "7.4.0", "O(N) for N fields",
      "Get the seconds until fields expire"},
@@ -281,7 +281,7 @@ static const struct command rows[] = {
      "Get when fields expire, in milliseconds"},
     {"hgetex", cmd_hgetex, -5, WRITES, USES("RW access update 1"), "fast",
      "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] " FIELDS, "8.0.0", EACH,
-     "Get the values of fields, and change their expiries", TELLS_TAKING(NULL), .asks = true},
+     "Get the values of fields, and change their expiries", TELLS_TAKING(NULL), .asks = true, .removes = REMOVES_BY_OPTION},
     {"hsetex", cmd_hsetex, -6, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "fast",
      "key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] "
      "FIELDS numfields field value [field value ...]", "8.0.0", EACH, "Set fields and their expiries", TELLS_TAKING(NULL),

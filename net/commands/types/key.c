@@ -207,13 +207,14 @@ static const struct command rows[] = {
      .on_leaf = ON_LEAF_UPSTREAM},
     {"type", cmd_type, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Get the type of a key", .only_looks = true, .shares = SHARES_ANY},
     {"expire", cmd_expire, -3, COMMAND_WRITE | COMMAND_QUICK, USES("RW update 1"), "fast", "key seconds [NX | XX | GT | LT]", "1.0.0", "O(1)",
-     "Let a key expire after seconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
+     "Let a key expire after seconds", .asks = true, PARTIAL(KEY_NONE, partial_exact), .removes = REMOVES_AFTER_S},
     {"pexpire", cmd_pexpire, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)",
-     "Let a key expire after milliseconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
+     "Let a key expire after milliseconds", .asks = true, PARTIAL(KEY_NONE, partial_exact), .removes = REMOVES_AFTER_MS},
     {"expireat", cmd_expireat, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key unix-time-seconds [NX | XX | GT | LT]", "1.2.0", "O(1)",
-     "Let a key expire at a Unix time in seconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
+     "Let a key expire at a Unix time in seconds", .asks = true, PARTIAL(KEY_NONE, partial_exact), .removes = REMOVES_AT_S},
     {"pexpireat", cmd_pexpireat, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key unix-time-milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)",
-     "Let a key expire at a Unix time in milliseconds", .asks = true, PARTIAL(KEY_NONE, partial_exact), .import = IMPORT_NEEDS_KEY, .expiry = {.at = 2}},
+     "Let a key expire at a Unix time in milliseconds", .asks = true, PARTIAL(KEY_NONE, partial_exact), .import = IMPORT_NEEDS_KEY, .expiry = {.at = 2},
+     .removes = REMOVES_AT_MS},
     {"persist", cmd_persist, 2, COMMAND_WRITE, USES("RW update 1"), "fast", "key", "2.2.0", "O(1)", "Remove the expiry of a key", .asks = true,
      PARTIAL(KEY_NONE, partial_exact), .import = IMPORT_NEEDS_KEY},
     {"ttl", cmd_ttl, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access exists 1"), "fast nondeterministic_output", "key", "1.0.0", "O(1)",
@@ -238,6 +239,6 @@ COMMAND_TABLE(key_commands, "generic", rows);
 static const struct command revoke_rows[] = {
     {"revoke", cmd_revoke, -4, COMMAND_WRITE | COMMAND_SEES_REVOKED, USES("RW access update blind 1:-3,1,0"), "",
      "key [key ...] (EX seconds | PX milliseconds)", "1.0.0", "O(N) for N keys", "Delete keys on all nodes, and let no write bring them back for a time",
-     .split = SPLIT_SUM},
+     .split = SPLIT_SUM, .removes = REMOVES_ALWAYS},
 };
 COMMAND_TABLE(revoke_commands, "generic", revoke_rows);

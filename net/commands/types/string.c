@@ -428,7 +428,7 @@ static const struct command rows[] = {
     {"getdel", cmd_getdel, 2, COMMAND_WRITE | COMMAND_LOOKS, USES("RW access delete 1"), "fast", "key", "6.2.0", "O(1)", "Return a string and delete its key", .asks = true},
     {"getex", cmd_getex, -2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast",
      "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", "6.2.0", "O(1)",
-     "Get a string and set when it expires", .asks = true},
+     "Get a string and set when it expires", .asks = true, .removes = REMOVES_BY_OPTION},
     {"mget", cmd_mget, -2, COMMAND_READ, USES("RO access 1:-1,1,0"), "fast request_policy:multi_shard", "key [key ...]", "1.0.0", "O(N) for N keys",
      "Get the strings at many keys", .split = SPLIT_LIST},
     {"mset", cmd_mset, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1:-1,2,0"),

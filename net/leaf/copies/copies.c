@@ -44,6 +44,7 @@ static void take_greeting(void *state) {
         copies_unlock(all, i);
     }
     fetches_set_connection(all, upstream_connection(all->host->upstream));
+    copies_end_written(all);
 }
 
 static void disconnect(struct copies *all, struct copy *c, const void *arg) {

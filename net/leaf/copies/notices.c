@@ -133,6 +133,8 @@ static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum
     if (u->bad) return END_FAILED;
     if (c->state == STATE_INVALID) c->first_epoch = all->epoch;
     c->vouched_us = f->asked_us;
+    c->is_only_leased = f->mark & MARK_ONLY_LEASED;
+    c->leased_until_ms = (int64_t)(f->mark / MARK_LEASE);
     copy_set_state(all, c, f->outcome);
     tags_apply_recent(all, c, f->purges);
     if (f->kind == FETCH_IF_CHANGED) atomic_fetch_add(&all->counts.fetches, 1);
@@ -151,6 +153,8 @@ static void take_about_fetch(struct copies *all, enum copy_notice notice, struct
     copies_lock(all, shard);
     if (notice == COPY_STARTED)
         take_start(all, f, unpack_number(u));
+    else if (notice == COPY_LEASED)
+        f->mark = unpack_number(u);
     else
         fetch_end(all, f, take_answer(all, f, notice, u));
     copies_unlock(all, shard);

@@ -31,18 +31,21 @@ struct copy {
     enum copy_content content : 8;
     enum copy_state state : 8;
     uint8_t uses;
-    bool needed_member : 1;   /* the last read that may also write, such as GETLEASE, was forwarded */
-    bool is_marked_stale : 1; /* by STALE or a soft purge */
-    bool is_read : 1;         /* since this leaf last wrote the key */
-    bool is_used : 1;         /* since the last USED */
-    bool was_used : 1;        /* since copies last cooled down */
-    bool refetches : 1;       /* at the next INVALID */
-    bool is_unreachable : 1;  /* by its last answer */
+    bool needed_member : 1;    /* the last read that may also write, such as GETLEASE, was forwarded */
+    bool is_marked_stale : 1;  /* by STALE, a soft purge or a lease */
+    bool is_only_leased : 1;   /* so clients do not see that mark */
+    bool ends_at_greeting : 1; /* a write has waited for a connection */
+    bool is_read : 1;          /* since this leaf last wrote the key */
+    bool is_used : 1;          /* since the last USED */
+    bool was_used : 1;         /* since copies last cooled down */
+    bool refetches : 1;        /* at the next INVALID */
+    bool is_unreachable : 1;   /* by its last answer */
     bool has_id : 1;
     bool is_in_main : 1;
 
     uint32_t first_epoch, last_epoch; /* the content held at the ends of these epochs; last_epoch counts only if it is suspect */
     uint64_t id, digest;
+    int64_t leased_until_ms;
     struct copy_fetch *fetch; /* at most one, so that answers never go back in time; may be NULL */
     struct copy_tags *tags;   /* may be NULL */
     struct fifo_link queued;
@@ -65,6 +68,7 @@ struct copy_fetch {
     struct copy *copy;
     uint64_t number, digest;
     uint64_t purges; /* tags.heard at its STARTED */
+    uint64_t mark;   /* by its LEASED */
     int64_t asked_us;
     enum copy_state outcome; /* of the copy that it brings. A fetch is **spoiled** unless that is STATE_VALID */
     enum fetch_flag kind;
@@ -79,8 +83,8 @@ struct held_read {
     struct session *session;
     int64_t began_us;
     atomic_size_t open; /* waiters that still have a fetch */
-    bool has_failed, is_behind, is_miss;
-    size_t count;
+    bool has_failed, is_behind, is_miss, may_need_member;
+    size_t count, keys;
     struct fetch_waiter {
         struct fifo_link link;
         struct held_read *read;
@@ -123,6 +127,7 @@ struct copies {
 #undef X
     } counts;
     _Atomic uint64_t table_bytes;
+    atomic_bool has_waiting_writes;  /* a copy may have ends_at_greeting */
     _Atomic uint64_t unleased_bytes; /* fetched for reads such as GETLEASE, since the last one that found no fresh value */
     struct {
         pthread_mutex_t lock;
@@ -260,6 +265,7 @@ void ids_end_connection(struct copies *all);
 
 void tags_add(struct copies *all, struct copy *c, const struct note *note);
 void tags_remove(struct copies *all, struct copy *c);
+bool tags_have_any(const struct copy *c, const struct sorted *hashes);
 void tags_take_purge(struct copies *all, struct heard_purge purge);
 void tags_apply_recent(struct copies *all, struct copy *c, uint64_t heard); /* the purges since tags.heard had this value */
 
@@ -270,14 +276,17 @@ void eviction_enqueue(struct copies *all, struct copy *c);
 void eviction_dequeue(struct copies *all, struct copy *c);
 void eviction_make_room(struct copies *all);
 
-/* --------------------------------------------- notices.c, sweeps.c, writes.c */
+/* --------------------------------- notices.c, removals.c, sweeps.c, writes.c */
 
 void notices_take(void *state, struct unpacker *frame);
 void copies_suspect(struct copies *all, const struct slot_set *slots); /* NULL: all */
 void sweep_restart_checks(struct copies *all);
 void sweep_checks(struct copies *all, int64_t now_us);
 void sweep_uses(struct copies *all, int64_t now_us);
+bool call_removes(const struct call *call, const struct key_use *use); /* the key, or a part of it */
 bool copies_user_may(const struct copies *all, const struct call *call);
 void copies_note_forwarded(void *state, struct call *call);
+void copies_note_refused(void *state, struct call *call);
+void copies_end_written(struct copies *all); /* when a connection begins */
 
 #endif

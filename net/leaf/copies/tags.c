@@ -58,11 +58,26 @@ static bool is_purged(const struct copy *c, const struct heard_purge *purge) {
     return false;
 }
 
+bool tags_have_any(const struct copy *c, const struct sorted *hashes) {
+    for (size_t i = 0; c->tags && i < c->tags->count; i++)
+        if (sorted_has(hashes, c->tags->at[i].tag.hash)) return true;
+    return false;
+}
+
+/* A soft purge ends the lease. The next one invalidates the copy, which is then revalidated at once, in case the leaf goes offline. */
+static void mark_stale(struct copy *c) {
+    if (!c->is_marked_stale) c->digest += DIGEST_OF_STALE;
+    c->is_marked_stale = true;
+    c->is_only_leased = false;
+    c->leased_until_ms = 0;
+    c->refetches |= c->is_read;
+}
+
 static void apply(struct copies *all, struct copy *c, const void *arg) {
     const struct heard_purge *purge = arg;
     if (!is_purged(c, purge)) return;
     if (purge->how == PURGE_SOFT)
-        c->is_marked_stale = true;
+        mark_stale(c);
     else
         copy_invalidate(all, c);
 }

@@ -1,4 +1,6 @@
-/* A forwarded write ends the copies that it may change. The member's INVALID precedes the reply, but both may be lost with the link. */
+/* A forwarded write ends the copies that it may change. The member's INVALID precedes the reply, but both may be lost with the link.
+ *
+ * A refused write ends them only if it would remove data, as a logout does. An offline leaf cannot replace a copy, so the others leave it. */
 #include "net/commands/engine/permit.h"
 #include "net/leaf/copies/state.h"
 
@@ -14,13 +16,32 @@ static void end_copy(struct copies *all, struct copy *c) {
     if (c->fetch) c->fetch->outcome = STATE_INVALID;
 }
 
+/* Without a connection, the write may yet be refused. The flag is set between two looks, so that no greeting misses it. */
+static bool waits_for_greeting(struct copies *all) {
+    if (all->connection) return false;
+    all->has_waiting_writes = true;
+    return !all->connection;
+}
+
+static void end_if_written(struct copies *all, struct copy *c, const void *arg) {
+    (void)arg;
+    if (c->ends_at_greeting) end_copy(all, c);
+    c->ends_at_greeting = false;
+}
+
+void copies_end_written(struct copies *all) {
+    if (atomic_exchange(&all->has_waiting_writes, false)) copies_visit_all(all, end_if_written, NULL);
+}
+
 /* A key that is read and written in turn, like a sliding session, is fetched again as soon as the write has run. */
 static void end_named(struct copies *all, const struct call *call, const struct key_use *use) {
     struct key_ref ref;
     uint32_t shard = use_shard(call, use, &ref);
     copies_lock(all, shard);
     struct copy *c = copy_find(all, shard, ref.hash);
-    if (c) {
+    if (c && c->state == STATE_SUSPECT && !call_removes(call, use) && waits_for_greeting(all)) {
+        c->ends_at_greeting = true;
+    } else if (c) {
         end_copy(all, c);
         c->refetches |= c->is_read && copy_has_content(c);
         c->is_read = false;
@@ -41,17 +62,34 @@ static void end_in_databases(struct copies *all, struct copy *c, const void *arg
     if (scope != FAN_OUT_DATABASE || database == call->database) end_copy(all, c);
 }
 
-void copies_note_forwarded(void *state, struct call *call) {
-    struct copies *all = state;
+static void end_if_tagged(struct copies *all, struct copy *c, const void *tags) {
+    if (tags ? tags_have_any(c, tags) : c->tags != NULL) end_copy(all, c);
+}
+
+/* Copies have only the hashes of their tags, whose seed is the cluster's name. Without that name, any tag may be the purged one. */
+static void end_purged(struct copies *all, const struct call *call) {
+    struct mem_account account = {0};
+    struct sorted tags = {.width = sizeof(uint64_t)};
+    if (call->argc > 2 && bytes_is(call->argv[call->argc - 1], "soft")) return;
+    for (size_t i = 1; i < call->argc; i++) sorted_add(&tags, &(uint64_t){hash_key(&all->node->seed, call->argv[i])}, &account);
+    copies_visit_all(all, end_if_tagged, upstream_has_same_name(all->host->upstream) ? &tags : NULL);
+    sorted_fini(&tags, &account);
+}
+
+static void end_copies(struct copies *all, const struct call *call, bool is_refused) {
     const struct command *command = call->command;
     struct description d = {.made = false};
     bool writes = command->flags & COMMAND_WRITE || (command->flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT;
     if (command->on_leaf == ON_LEAF_COPY) return; /* it changes no value */
-    if (!writes || upstream_stage(all->host->upstream) == UPSTREAM_OFFLINE || !copies_user_may(all, call)) return;
-    if (command->fan_out == FAN_OUT_DATABASE || command->fan_out == FAN_OUT_DATABASES || command->fan_out == FAN_OUT_SWAP)
+    if (!writes || !copies_user_may(all, call)) return;
+    if (command->fan_out == FAN_OUT_DATABASE || command->fan_out == FAN_OUT_DATABASES || (command->fan_out == FAN_OUT_SWAP && !is_refused))
         copies_visit_all(all, end_in_databases, call);
+    if (command->removes == REMOVES_TAGGED && (is_refused || !copies_are_online(all))) end_purged(all, call);
     description_make(call, &d);
     for (size_t i = 0; i < d.keys; i++)
-        if (!(d.at[i].flags & USE_RO)) end_named(all, call, &d.at[i]);
+        if (!(d.at[i].flags & USE_RO) && (!is_refused || call_removes(call, &d.at[i]))) end_named(all, call, &d.at[i]);
     description_fini(&d);
 }
+
+void copies_note_forwarded(void *state, struct call *call) { end_copies(state, call, false); }
+void copies_note_refused(void *state, struct call *call) { end_copies(state, call, true); }

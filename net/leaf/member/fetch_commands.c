@@ -17,6 +17,7 @@ struct reading {
     struct fetch_question question;
     struct place place;
     struct note note;
+    uint64_t mark;
     struct buf rest; /* of the reply */
 };
 
@@ -80,9 +81,20 @@ static bool put_record(struct reading *r) {
 
 /* ------------------------------------------------------------------ answers */
 
-static uint64_t digest_of(const struct key_summary *summary, bool is_stale) { return (summary->digest + (is_stale ? 2 : 0)) | 1; }
+static uint64_t digest_of(const struct key_summary *summary, bool is_stale) {
+    return (summary->digest + (is_stale ? DIGEST_OF_STALE : 0)) | 1;
+}
 static bool has_lease(const struct reading *r) {
     return shard_read_lease(r->place.shard, r->place.ref, r->call->now_ms, &(struct lease){0});
+}
+
+static uint64_t mark_of(const struct reading *r) {
+    const struct place *p = &r->place;
+    struct lease lease;
+    bool is_stale = r->note.stale || note_purges(p->shard, &r->note).clock[PURGE_SOFT];
+    if (!shard_read_lease(p->shard, p->ref, r->call->now_ms, &lease)) return is_stale ? MARK_STALE : 0;
+    bool is_in_force = p->type == KEY_STRING && lease.version == shard_version(p->shard, p->key, &r->note);
+    return (is_stale ? MARK_STALE : MARK_ONLY_LEASED) + (is_in_force ? MARK_LEASE * (uint64_t)lease.until_ms : 0);
 }
 
 static uint64_t cas_of(const struct reading *r) {
@@ -96,13 +108,14 @@ static unsigned answer_same(struct reading *r, uint64_t version, int64_t until_m
     return COPY_SAME;
 }
 
-/* A value with a lease counts as stale, so that the leaf forwards the commands that show leases. */
+/* A value with a lease counts as stale, so that a leaf of 0.3.0 forwards the commands that show leases. */
 static unsigned answer_present(struct reading *r) {
     const struct place *p = &r->place;
     if (!(r->question.types >> p->type & 1) || is_longer(p, r->question.bytes_max)) return COPY_UNCOPIED;
     shard_read_note(p->shard, p->key, &r->note);
     uint64_t version = cas_of(r);
-    r->note.stale = r->note.stale || note_purges(p->shard, &r->note).clock[PURGE_SOFT] || has_lease(r);
+    r->mark = mark_of(r);
+    r->note.stale = r->mark != 0;
     struct key_summary summary = shard_summarise_key(p->shard, p->ref.hash);
     uint64_t digest = digest_of(&summary, r->note.stale);
     if (digest == r->question.digest) return answer_same(r, version, key_expiry(p->key));
@@ -171,7 +184,7 @@ static void cmd_fetch(struct call *call) {
     struct reading r = {.call = call};
     struct buf reply = {0};
     pack_number(&reply, answer(&r));
-    pack_number(&reply, r.note.stale);
+    pack_number(&reply, r.mark);
     pack_number(&reply, r.note.tag_count);
     for (uint32_t i = 0; i < r.note.tag_count; i++) {
         pack_number(&reply, r.note.tags[i].hash);

@@ -6,7 +6,7 @@
  *   leaf_used key
  *
  *   question := id flags digest bytes-max types
- *   reply    := answer is-stale count (tag clock)* rest      a bulk string. rest: the leaf's item, behind its `fetch` */
+ *   reply    := answer mark count (tag clock)* rest          a bulk string. rest: the leaf's item, behind its `fetch` */
 #ifndef ANNEAL_NET_LEAF_MEMBER_FETCH_COMMANDS_H
 #define ANNEAL_NET_LEAF_MEMBER_FETCH_COMMANDS_H
 

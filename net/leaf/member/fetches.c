@@ -133,6 +133,14 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
     buf_fini(&item);
 }
 
+static void tell_lease(struct fetches *all, const struct fetch *f, uint64_t mark) {
+    struct buf rest = {0};
+    if (mark <= MARK_STALE || !leaf_revision(all->leaf)) return;
+    pack_number(&rest, mark);
+    tell(all, COPY_LEASED, f, buf_bytes(&rest));
+    buf_fini(&rest);
+}
+
 static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f);
 
 static enum copy_notice failure_of(struct bytes reply) { return text_starts_with(reply, "-CLUSTERDOWN") ? COPY_UNREACHABLE : COPY_FAILED; }
@@ -140,11 +148,12 @@ static enum copy_notice failure_of(struct bytes reply) { return text_starts_with
 static void answer(struct fetches *all, enum fetch_command command, const struct fetch *f, struct bytes reply) {
     struct unpacker u = {reply.len && reply.data[0] == '$' ? reply_take_text(&reply) : bytes_str(""), false};
     uint64_t notice = unpack_number(&u);
-    bool is_stale = unpack_number(&u);
+    uint64_t mark = unpack_number(&u);
+    if (notice == COPY_VALUE || notice == COPY_SAME) tell_lease(all, f, mark);
     for (size_t left = unpack_count(&u); left; left--) {
         struct tag tag = {.hash = unpack_number(&u)};
         tag.clock = unpack_number(&u);
-        invalidations_note_tag(&all->invalidations, tag, is_stale);
+        invalidations_note_tag(&all->invalidations, tag, mark & MARK_STALE);
     }
     if (notice == COPY_VALUE) charge_value(all, u.rest.len);
     if (notice == ANSWER_COLD && command == COMMAND_OF_FETCH)

@@ -9,6 +9,7 @@
  *
  *   STARTED  fetch id         before it reads the key. The key's next change sends INVALID, once. Several keys may share an id
  *   INVALID  id               also spoils each open fetch that has STARTED with this id
+ *   LEASED   fetch mark       ahead of the answer, if the value has a lease. From revision 1 on
  *   FLUSHED                   INVALID for all ids
  *   SUSPECT  slots            changes of these keys may have been missed, as after a reconnect. It spoils their open fetches
  *   SILENT   age-ms slots     for the keys of another group, the next heartbeat counts as so much older
@@ -36,6 +37,10 @@
 #include "net/leaf/wire/frames.h"
 
 #define FETCHES_OPEN_MAX 4096U /* of one leaf */
+#define DIGEST_OF_STALE 2U     /* is added for a value that is stale or has a lease */
+
+/* A mark has these flags, plus MARK_LEASE times the end of the value's lease in Unix milliseconds, if that is in force. */
+enum copy_mark { MARK_STALE = 1, MARK_ONLY_LEASED = 2, MARK_LEASE = 4 };
 
 enum fetch_flag {
     FETCH_PLAIN,
@@ -59,6 +64,7 @@ enum copy_notice {
     COPY_FAILED,
     COPY_UNREACHABLE,
     COPY_TRACKED,
+    COPY_LEASED,
     COPY_NOTICES
 };
 
