@@ -13,6 +13,7 @@
 #include <assert.h>
 
 #include "core/locks.h"
+#include "core/minmax.h"
 #include "core/table.h"
 #include "net/clients/pubsub_leaves.h"
 #include "net/clients/session.h"
@@ -34,6 +35,8 @@ struct subscription {
     uint64_t count;                           /* of the clients that it stands for */
     struct subscription *next, *prev;         /* of the topic */
     struct subscription *next_own, *prev_own; /* of the client; the latest is first */
+    _Atomic uint32_t waiting_bytes;           /* in the outbox; counted only with a filter */
+    bool is_refused;                          /* by the filter; guarded by the lock */
 };
 
 struct subscriber {
@@ -44,7 +47,7 @@ struct subscriber {
     struct mem_account account;
     size_t bytes; /* of its subscriptions and their topics */
     uint64_t marks; /* that are on their way to the client */
-    struct event_filter filter;
+    struct message_filter filter;
     bool is_cut; /* it is being disconnected; guarded by the lock */
 };
 
@@ -73,13 +76,14 @@ static struct subscription *find_own(const struct session *s, enum subject subje
 
 /* ---------------------------------------------------------------- messages */
 
-static struct message *message_of(const char *kind, const struct bytes *parts, size_t count) {
+static struct message *message_of(const char *kind, const struct bytes *parts, size_t count, size_t *len) {
     struct buf text = {0};
     buf_reserve(&text, parts[0].len + parts[count - 1].len + 96); /* so that it seldom grows */
     resp_array(&text, count + 1);
     resp_bulk(&text, bytes_str(kind));
     for (size_t i = 0; i < count; i++) resp_bulk(&text, parts[i]);
     struct message *m = message_new(buf_bytes(&text));
+    *len = text.len;
     buf_fini(&text);
     return m;
 }
@@ -88,14 +92,30 @@ static bool hears(const struct subscriber *of, const struct keyspace_event *even
     return !of->is_cut && (!event || (of->filter.wants ? of->filter.wants(of->filter.arg, event) : event->is_chosen));
 }
 
+static bool admits(struct subscription *one, const char *kind, size_t len) {
+    const struct message_filter *filter = &one->session->subscriber->filter;
+    if (!filter->admits) return true;
+    if (one->is_refused) return false;
+    if (filter->admits(filter->arg, len, one->waiting_bytes)) {
+        one->waiting_bytes += (uint32_t)len;
+        return true;
+    }
+    struct message *last = message_of(kind, (struct bytes[]){name_of(one->topic)}, 1, &len);
+    outbox_send(one->session->outbox, last);
+    message_drop(last);
+    one->is_refused = true;
+    return false;
+}
+
 /* `event` is NULL for a message of PUBLISH. */
 static uint64_t send_all(const struct topic *topic, enum subject subject, const struct post *post, const struct keyspace_event *event) {
     const struct bytes parts[] = {name_of(topic), post->channel, post->text};
-    struct message *m =
-        subject == SUBJECT_PATTERN ? message_of("pmessage", parts, 3) : message_of(post->sharded ? "smessage" : "message", parts + 1, 2);
+    const char *kind = subject == SUBJECT_PATTERN ? "pmessage" : post->sharded ? "smessage" : "message";
+    size_t len;
+    struct message *m = subject == SUBJECT_PATTERN ? message_of(kind, parts, 3, &len) : message_of(kind, parts + 1, 2, &len);
     message_count(m, &topic->first->session->host->quota.bytes);
-    for (const struct subscription *one = topic->first; one; one = one->next)
-        if (hears(one->session->subscriber, event)) outbox_send(one->session->outbox, m);
+    for (struct subscription *one = topic->first; one; one = one->next)
+        if (hears(one->session->subscriber, event) && admits(one, kind, len)) outbox_send(one->session->outbox, m);
     message_drop(m);
     return topic->count;
 }
@@ -318,10 +338,16 @@ void pubsub_subscribe_for(struct session *s, enum subject subject, struct bytes 
     pthread_mutex_unlock(&s->host->channels->lock);
 }
 
-void pubsub_filter_events(struct session *s, struct event_filter filter) {
+void pubsub_filter(struct session *s, struct message_filter filter) {
     assert(!s->subscriber);
     s->subscriber = mem_zero(1, sizeof *s->subscriber);
     s->subscriber->filter = filter;
+}
+
+/* The message may be of an earlier subscription to that name. */
+void pubsub_taken(struct session *s, enum subject subject, struct bytes name, size_t len) {
+    struct subscription *one = find_own(s, subject, name);
+    if (one) one->waiting_bytes -= (uint32_t)min_u64(len, one->waiting_bytes);
 }
 
 /* --------------------------------------------------------------- questions */

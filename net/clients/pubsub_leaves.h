@@ -29,11 +29,16 @@ struct keyspace_event {
     unsigned database;
     struct bytes key;
 };
-struct event_filter {
-    bool (*wants)(void *arg, const struct keyspace_event *event); /* any thread, with the lock of pub/sub held */
+/* Any thread calls these functions, with the lock of pub/sub held. */
+struct message_filter {
+    bool (*wants)(void *arg, const struct keyspace_event *event);
+    /* For a message of `len` bytes, whose subscription has `waiting_bytes` in the outbox. After false, that subscription gets only a last
+     * message, which ends behind the subscription's name. */
+    bool (*admits)(void *arg, size_t len, size_t waiting_bytes);
     void *arg;
 };
-void pubsub_filter_events(struct session *s, struct event_filter filter); /* before its first subscription */
+void pubsub_filter(struct session *s, struct message_filter filter);                       /* before its first subscription */
+void pubsub_taken(struct session *s, enum subject subject, struct bytes name, size_t len); /* an admitted message has left the outbox */
 /* pubsub_tell for an event. A subscriber without a filter gets it if it is chosen. */
 void pubsub_tell_event(struct channels *c, const struct post *post, const struct keyspace_event *event);
 

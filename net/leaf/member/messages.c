@@ -18,6 +18,7 @@
 
 #define BACKLOG_BYTES_MAX (16U << 20)
 #define OUTBOX_BYTES_MAX (64U << 20) /* that wait for the runner; leaves share these messages */
+#define OUTBOX_BYTES_MIN (64U << 10) /* that may wait even if other clients fill maxmemory-clients */
 #define SUBSCRIPTION_BYTES_MAX (16U << 20)
 #define FRAME_BYTES 16384U
 #define CHANGES_TOPIC 2U /* the topics of subscriptions are odd */
@@ -44,8 +45,9 @@ struct listener {
     struct leaf_session *session; /* NULL until it is needed */
     struct user *user;
     _Atomic int64_t event_classes;
-    uint64_t writer_tag; /* the high half of its clients' NOLOOP numbers, so that a leaf can mute no other client */
-    uint32_t writer;     /* of the next invalidation */
+    atomic_size_t outbox_bytes; /* of pub/sub */
+    uint64_t writer_tag;        /* the high half of its clients' NOLOOP numbers, so that a leaf can mute no other client */
+    uint32_t writer;            /* of the next invalidation */
     struct message_backlog backlog;
     enum { ROOM_UNKNOWN, ROOM_AWAITED, ROOM_GRANTED } room; /* granted: one frame leaves, even if other services have filled the link */
     struct fifo_link changed;
@@ -168,11 +170,34 @@ static bool wants_event(void *listener, const struct keyspace_event *event) {
     return (event->is_chosen || !(event->classes & ~atomic_load(&l->event_classes))) && may_read(l->user, &event->database, event->key);
 }
 
-static void add_post(struct listener *l, struct bytes message) {
+/* Publishers can outrun the runner, and at maxmemory-clients the server would disconnect other clients. A subscription may take only as
+ * much as is still free, so the busiest ones end first. */
+static bool admits(void *listener, size_t len, size_t waiting_bytes) {
+    struct listener *l = listener;
+    const struct host *h = l->all->host;
+    size_t limit = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS), used = l->outbox_bytes + len;
+    size_t share = limit / 8 * (waiting_bytes + len > OUTBOX_BYTES_MIN ? 6 : 7); /* an eighth is kept for quiet subscriptions */
+    size_t room = min_u64(sub_or_zero(OUTBOX_BYTES_MAX / 2, used), limit ? sub_or_zero(share, h->quota.bytes) : SIZE_MAX);
+    if (used > OUTBOX_BYTES_MIN && waiting_bytes >= room) return false;
+    l->outbox_bytes += len;
+    return true;
+}
+
+static void take_post(struct listener *l, struct bytes message) {
+    struct session *s = leaf_session_client(l->session);
+    bool is_subscribed = pubsub_accepts(s, message);
+    size_t len = message.len;
     reply_take_line(&message);
     uint8_t kind = reply_take_text(&message).data[0];
     enum subject subject = kind == 'p' ? SUBJECT_PATTERN : kind == 's' ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
     struct bytes name = reply_take_text(&message);
+    if (!message.len) {
+        if (is_subscribed) end_subscription(l, subject, name, "its messages come faster than the member passes them on");
+        return;
+    }
+    l->outbox_bytes -= len;
+    pubsub_taken(s, subject, name, len);
+    if (!is_subscribed) return;
     struct buf item = item_about(MESSAGE_POSTED, subject, name);
     while (message.len) pack_text(&item, reply_take_text(&message));
     add_item(l, (hash_key(&l->all->host->node->seed, name) + 2 * (uint64_t)subject) | 1, &item);
@@ -202,10 +227,12 @@ static void on_message(void *listener, struct bytes message) {
     if (message.len == sizeof writer) { /* see tracking_noloop */
         memcpy(&writer, message.data, sizeof writer);
         l->writer = writer >> 32 == l->writer_tag ? (uint32_t)writer : 0;
+    } else if (message.len && message.data[0] == '*') {
+        take_post(l, message);
     } else if (pubsub_accepts(leaf_session_client(l->session), message)) {
-        (message.data[0] == '*' ? add_post : add_change)(l, message);
-        note_change(l);
+        add_change(l, message);
     }
+    note_change(l);
 }
 
 static void on_lost(void *listener) { leaf_fail(((struct listener *)listener)->leaf, "its member has lost messages for its clients"); }
@@ -217,7 +244,7 @@ static struct session *session_of(struct listener *l) {
     struct session *s = leaf_session_client(l->session);
     l->user = user_keep(s->login.user);
     outbox_limit(s->outbox, OUTBOX_BYTES_MAX);
-    pubsub_filter_events(s, (struct event_filter){wants_event, l});
+    pubsub_filter(s, (struct message_filter){wants_event, admits, l});
     return s;
 }
 
