@@ -475,6 +475,17 @@ void tracking_pass_on(struct session *s, struct bytes message) {
     message_drop(m);
 }
 
+void tracking_flush_before_error(const struct session *s, struct buf *out, size_t at) {
+    const struct tracking_choice *choice = tracking_choice(s);
+    struct bytes code = bytes_str("-TRYAGAIN"), flush = bytes_str(TRACKING_ALL_CHANGED);
+    size_t len = out->len - at;
+    if (!s->host->upstream || !s->resp3 || !choice || choice->redirect) return;
+    if (len < code.len || !bytes_equal(code, bytes_of(out->data + at, code.len))) return;
+    buf_put_bytes(out, flush);
+    memmove(out->data + at + flush.len, out->data + at, len);
+    memcpy(out->data + at, flush.data, flush.len);
+}
+
 uint64_t trackers_prefix_changes(const struct trackers *t) { return atomic_load(&t->prefix_changes); }
 
 void trackers_each_prefix(struct trackers *t, void (*visit)(void *arg, uint64_t session_id, struct bytes prefix), void *arg) {

@@ -75,6 +75,9 @@ void tracking_broadcast(struct trackers *t, struct bytes key, uint32_t writer); 
 void tracking_pass_on(struct session *s, struct bytes message);                  /* of the client's session on the member */
 uint64_t trackers_prefix_changes(const struct trackers *t);                      /* counts up when the prefixes may have changed */
 void trackers_each_prefix(struct trackers *t, void (*visit)(void *arg, uint64_t session_id, struct bytes prefix), void *arg);
+/* On a leaf: if the error at `at` is TRYAGAIN, puts an invalidation of all keys in front of it. Otherwise redis-py keeps a placeholder in
+ * its cache, and its next read of that key hangs. */
+void tracking_flush_before_error(const struct session *s, struct buf *out, size_t at);
 /* On a member: replaces the prefixes of a session with BCAST, and misses no change meanwhile. */
 void tracking_set_prefixes(struct session *s, const struct bytes *prefixes, size_t count);
 /* On a member: the session stands for a client whose tracking_noloop is `number`. */

@@ -5,6 +5,7 @@
 #include "core/locks.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/renames.h"
+#include "net/leaf/blocking.h"
 #include "net/leaf/wire/commands.h"
 
 #define SHORT_BYTES 1024U /* such a batch does not wait for longer ones */
@@ -26,6 +27,7 @@ struct forwarding {
     struct mem_account account;
     uint64_t numbers;
     struct fifo waiting, sent, idle, idle_with_state; /* clients */
+    struct fifo blocked;                              /* clients whose blocking command waits while the leaf is offline */
     struct commands_budget budget;                    /* 0 until the member has told it */
     size_t flight_bytes, ended_bytes;
     struct buf frame;
@@ -44,7 +46,7 @@ struct client {
     enum leaf_lane lane; /* of its last batch, which later items must not overtake */
     size_t bytes, cost;  /* of the batch */
     size_t flight_bytes; /* its part of those of all clients */
-    int64_t idle_us, vouched_us;
+    int64_t idle_us, vouched_us, blocked_until_us;
     bool has_told_rules, has_tracked, has_state;
     bool has_written, has_lost_writes; /* in this session; in an earlier one */
     bool awaits_wait;                  /* no WAIT has confirmed its last writes, or told of their loss */
@@ -217,9 +219,52 @@ static bool try_send(struct client *c) {
     return true;
 }
 
+/* The caller frees argv. */
+static struct packed_command command_of(const struct forwarded *e) {
+    struct unpacker u = {buf_bytes(&e->bytes), false};
+    struct packed_command command = {0};
+    commands_unpack_head(&u);
+    commands_unpack_command(&u, SIZE_MAX, &command);
+    return command;
+}
+
+/* Refuses a batch, except for a blocking command at its end (blocking.h). */
+static void keep_only_blocking(struct client *c) {
+    while (c->sender.open->later) end_request(c, FORWARDED_REFUSED);
+    struct packed_command last = command_of(c->sender.open);
+    int64_t timeout_us = blocking_timeout_us(c->sender.open->command, last.argv, last.argc);
+    mem_free(last.argv);
+    if (!timeout_us) {
+        end_request(c, FORWARDED_REFUSED);
+        return;
+    }
+    int64_t now_us = node_now(c->all->host->node).mono_us;
+    c->blocked_until_us = c->sends < SENDS_MAX ? now_us + timeout_us : now_us;
+    measure_batch(c);
+    move(c, &c->all->blocked);
+    wake(c);
+}
+
+/* At its timeout the client is disconnected, since a null reply would claim that there are no items. */
+static void review_blocked(struct forwarding *f, int64_t now_us) {
+    for (const struct fifo_link *link = f->blocked.first; link;) {
+        struct client *c = link->item;
+        link = link->behind;
+        if (c->sender.open->unblock) {
+            end_request(c, FORWARDED_REFUSED);
+        } else if (c->blocked_until_us <= now_us) {
+            c->sender.open->bytes.len = 0;
+            c->sender.open->flags |= REPLY_CLOSES;
+            end_request(c, FORWARDED_REPLIED);
+        } else if (f->connection) {
+            move(c, &f->waiting);
+        }
+    }
+}
+
 static void send_waiting(struct forwarding *f) {
     for (bool goes_on = true; goes_on && f->waiting.first;) goes_on = try_send(first_of(&f->waiting));
-    while (f->waiting.first && upstream_stage(f->host->upstream) == UPSTREAM_OFFLINE) give_up(first_of(&f->waiting), FORWARDED_REFUSED);
+    while (f->waiting.first && upstream_stage(f->host->upstream) == UPSTREAM_OFFLINE) keep_only_blocking(first_of(&f->waiting));
 }
 
 /* Copies what the driver's thread needs of the client's session. */
@@ -381,10 +426,8 @@ static void online(void *state) {
 
 static bool ends_with_relative_read(const struct forwarded *e) {
     while (e->later) e = e->later;
-    struct unpacker u = {buf_bytes(&e->bytes), false};
-    struct packed_command command = {0};
-    commands_unpack_head(&u);
-    bool is_relative = e->blocks && commands_unpack_command(&u, SIZE_MAX, &command) && commands_is_relative(command.argv, command.argc);
+    struct packed_command command = command_of(e);
+    bool is_relative = e->blocks && commands_is_relative(command.argv, command.argc);
     mem_free(command.argv);
     return is_relative;
 }
@@ -400,7 +443,7 @@ static void lose_session(struct client *c) {
     if (was_sent && (e->is_logged || ends_with_relative_read(e)))
         give_up(c, FORWARDED_UNKNOWN);
     else if (c->sends >= SENDS_MAX)
-        give_up(c, FORWARDED_REFUSED);
+        keep_only_blocking(c);
     else
         move(c, &c->all->waiting);
 }
@@ -431,6 +474,7 @@ static void tick(void *state, int64_t now_us) {
     struct forwarding *f = state;
     pthread_mutex_lock(&f->lock);
     for (struct client *c; (c = first_of(&f->idle)) && now_us - c->idle_us > IDLE_US;) end_session(c);
+    review_blocked(f, now_us);
     send_waiting(f);
     pthread_mutex_unlock(&f->lock);
 }

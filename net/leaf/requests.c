@@ -5,6 +5,7 @@
 #include "net/clients/tracking.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/timed.h"
+#include "net/leaf/blocking.h"
 #include "net/leaf/wire/commands.h"
 #include "net/routing/forward_call.h"
 
@@ -332,7 +333,7 @@ void requests_add(struct call *call, bool is_alone) {
 }
 
 bool requests_forward(struct call *call, bool is_alone) {
-    if (is_offline(call->session)) {
+    if (is_offline(call->session) && !blocking_timeout_us(call->command, call->argv, call->argc)) {
         for (struct call_walk w = call_walk(call); call_walk_next(&w);) tell_services(&w.call, true);
         forwarding_put_down_error(call->session->host, DESTINATION_SOLE, call->out);
         return false;

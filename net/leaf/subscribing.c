@@ -5,6 +5,8 @@
 #include "net/leaf/requests.h"
 #include "net/leaf/wire/messages.h"
 
+#define RETRY_US 100000
+
 bool subscribing_is_local(enum subject subject, struct bytes name) {
     if (subject != SUBJECT_CHANNEL) return false;
     return bytes_equal(name, bytes_str("__redis__:invalidate")) || bytes_equal(name, bytes_str(SENTINEL_CHANNEL));
@@ -13,13 +15,16 @@ bool subscribing_is_local(enum subject subject, struct bytes name) {
 /* A client that has subscribed in vain is disconnected, since the later commands of its batch have built on that. */
 static void confirm(struct session *s, const struct command *command, struct bytes confirmations, size_t parts, struct buf *out) {
     struct buf reply = {0};
+    bool is_refused = s->routing->first->state == FORWARDED_REFUSED;
     (void)command, (void)parts;
     forward_take_reply(s, &reply);
-    if (reply_is_error(buf_bytes(&reply))) {
+    if (reply_is_error(buf_bytes(&reply)) && !is_refused) {
         buf_put_bytes(out, buf_bytes(&reply));
         s->closing |= confirmations.len > 0;
+    } else if (is_refused || !confirmations.len) { /* the upstream is lost, or its user's rights have changed */
+        s->closing = true;
     } else if (!s->closing) {
-        buf_put_bytes(out, confirmations.len ? confirmations : bytes_str("-TRYAGAIN the rights of the upstream user have changed\r\n"));
+        buf_put_bytes(out, confirmations);
     }
     buf_fini(&reply);
 }
@@ -40,10 +45,9 @@ static void subscribe(struct call *call, struct call *remote) {
 }
 
 void subscribing_run(struct call *call) {
-    static const struct wait_reason UPSTREAM = {.name = "upstream"};
+    static const struct wait_reason UPSTREAM = {.name = "upstream", .is_told = true};
     const struct command *c = call->command;
     enum subject subject = c->flags & COMMAND_HEARS_PATTERNS ? SUBJECT_PATTERN : *c->keys ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
-    enum upstream_stage stage = upstream_stage(call->session->host->upstream);
     struct bytes *argv = mem_alloc(call->argc * sizeof *argv);
     struct call remote = *call;
     bool fits = true;
@@ -57,12 +61,10 @@ void subscribing_run(struct call *call) {
         resp_error(call->out, "ERR on a leaf, the name of a channel or pattern may take at most 64 KB");
     else if (remote.argc == 1)
         gate_run(call);
-    else if (stage == UPSTREAM_ONLINE)
+    else if (upstream_stage(call->session->host->upstream) == UPSTREAM_ONLINE || routing_has_pending(call->session))
         subscribe(call, &remote);
-    else if (stage == UPSTREAM_CONNECTING && !routing_has_pending(call->session))
-        call_park(call, &UPSTREAM, INT64_MAX);
     else
-        forwarding_put_down_error(call->session->host, DESTINATION_SOLE, call->out);
+        call_park(call, &UPSTREAM, call->mono_us + RETRY_US);
     mem_free(argv);
 }
 

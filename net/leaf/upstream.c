@@ -116,9 +116,10 @@ void upstream_status(struct upstream *u, struct upstream_status *out) {
     snprintf(out->state, sizeof out->state, "%s", STAGES[stage]);
 }
 
+/* BullMQ knows an outage by the word ECONNREFUSED. After other errors it retries without a pause, and drops the result of its job. */
 void upstream_put_down_error(struct upstream *u, struct buf *out) {
     pthread_mutex_lock(&u->lock);
-    buf_printf(out, "-TRYAGAIN this leaf has no upstream: %s\r\n",
+    buf_printf(out, "-TRYAGAIN this leaf has no upstream: %s (retry as after ECONNREFUSED)\r\n",
                u->status.failures ? u->status.last_error : "no member has answered yet");
     pthread_mutex_unlock(&u->lock);
 }

@@ -27,6 +27,7 @@ static OUTLINED void count_reply(struct session *s, struct buf *out, size_t befo
         s->refused = false;
         s->erred = true;
         if (s->reword_error) s->reword_error(out, before, s->request_tag);
+        tracking_flush_before_error(s, out, before);
     }
     if ((s->reply_mode == REPLY_OFF || s->reply_mode == REPLY_SKIPPING) && !is_message(s, out, before)) out->len = before;
     if (s->reply_mode == REPLY_SKIPPING) s->reply_mode = REPLY_ON;

@@ -128,6 +128,10 @@ struct sim_leaf {
     struct host host;
     struct worker worker;
     struct connection own; /* of the last checks */
+    struct edge_subscriber {
+        struct connection connection;
+        bool is_killed, has_message;
+    } subscriber;
     struct sim_socket *sockets;
     struct leaf_path {
         int64_t stalled_until_us[DIRECTIONS];
@@ -230,6 +234,9 @@ bool edge_pushes_announce(const struct edge *e, struct edge_client *c); /* may p
 void edge_pushes_deliver(void *session, struct bytes message);
 void edge_pushes_take(struct edge *e, struct edge_site *site, struct edge_client *c, struct bytes push);
 void edge_pushes_check(struct edge *e, const struct sim_leaf *l, const struct edge_key *k, unsigned version); /* that members have */
+void edge_subscriber_step(struct sim_leaf *l);
+bool edge_subscriber_kill(void *leaf, uint64_t session_id);
+void edge_subscribers_check(struct edge *e);
 
 /* finals.c, crowd.c */
 void edge_await_leaves(struct edge *e);

@@ -65,6 +65,7 @@ static void run_with_faults(struct edge *e) {
     run_clients(e, e->swarm->ops / 4);
     edge_await_leaves(e);
     edge_finals_agree(e);
+    edge_subscribers_check(e);
     if (e->swarm->leaf_room || !edge_draw(e, 5))
         edge_finals_check(e);
     else if (!edge_draw(e, 5))

@@ -89,7 +89,7 @@ static void start(struct sim_leaf *l) {
     edge_say(l->edge, "%s starts, with a clock that is %lld ms ahead", l->site.name, (long long)l->skew_ms);
     configure(l);
     l->node = node_new(&config);
-    host_init(&l->host, l->node, l->config, &(struct host_ports){.wake = wake_clients, .arg = l});
+    host_init(&l->host, l->node, l->config, &(struct host_ports){.wake = wake_clients, .kill = edge_subscriber_kill, .arg = l});
     worker_init(&l->worker, &l->host);
     l->worker.outboxes.wake = wake_clients;
     l->worker.outboxes.arg = l;
@@ -101,6 +101,7 @@ static void end(void *leaf) {
     struct sim_leaf *l = leaf;
     edge_clients_end(l->edge, &l->site, false);
     connection_close(&l->own);
+    connection_close(&l->subscriber.connection);
     upstream_drive(l->host.upstream, NULL);
     worker_fini(&l->worker);
     host_fini(&l->host);
@@ -175,6 +176,7 @@ static void step_clients(void *leaf) {
     while (worker_next_ready(&l->worker)) continue;
     outboxes_deliver(&l->worker.outboxes, &(struct outbox_receiver){.message = edge_pushes_deliver});
     connection_serve(&l->own);
+    edge_subscriber_step(l);
     int64_t next_us = min_i64(edge_clients_step(l->edge, &l->site, &l->worker), l->tick_us);
     worker_flush(&l->worker);
     world_set_timer(l->edge->trial->world, &l->client_timer, min_i64(next_us, edge_due_us(l->own.session)));

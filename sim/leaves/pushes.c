@@ -1,5 +1,5 @@
 /* One client of each leaf speaks RESP3. It keeps what it reads, by CLIENT TRACKING, and after the faults it hears writers announce their
- * versions. */
+ * versions. Another one only subscribes, amid the faults, and once for each connection as libraries do. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -66,4 +66,39 @@ void edge_pushes_check(struct edge *e, const struct sim_leaf *l, const struct ed
     unsigned kept = l->site.clients[0].kept[k->number];
     if (e->swarm->caches && kept && kept != version)
         trial_fail(e->trial, "%s has not told a tracking client that version %u of %s has changed", l->site.name, kept, k->name);
+}
+
+/* ----------------------------------------------------------- the subscriber */
+
+bool edge_subscriber_kill(void *leaf, uint64_t session_id) {
+    struct edge_subscriber *s = &((struct sim_leaf *)leaf)->subscriber;
+    bool is_found = s->connection.session && s->connection.session->id == session_id;
+    s->is_killed |= is_found;
+    return is_found;
+}
+
+void edge_subscriber_step(struct sim_leaf *l) {
+    struct edge_subscriber *s = &l->subscriber;
+    struct connection *c = &s->connection;
+    if (!l->edge->swarm->posts || l->edge->swarm->measures) return;
+    if (s->is_killed || connection_is_lost(c)) {
+        connection_close(c);
+        s->is_killed = false;
+        edge_connect(l->edge, c, &l->worker);
+        c->session->owner = c;
+        words_put(c, "SUBSCRIBE healed");
+    }
+    connection_serve(c);
+    for (struct bytes reply; connection_reply(c, &reply);) {
+        s->has_message |= reply_begins(reply, "*3\r\n$7\r\nmessage");
+        if (reply_begins(reply, "-")) trial_fail(l->edge->trial, "%s refuses a subscriber: %.*s", l->site.name, (int)reply.len, reply.data);
+    }
+}
+
+void edge_subscribers_check(struct edge *e) {
+    if (!e->swarm->posts || e->trial->has_failed) return;
+    SIM_LEAVES_EACH (l, e) calm_ask(e->trial, l->upstream, "PUBLISH healed 1");
+    edge_pass(e, SECOND_US + edge_trip_us(e));
+    SIM_LEAVES_EACH (l, e)
+        if (!l->subscriber.has_message) trial_fail(e->trial, "after the faults, the subscriber of %s gets no message", l->site.name);
 }

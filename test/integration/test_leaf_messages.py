@@ -104,9 +104,10 @@ def test_subscribers_end_with_the_connection_and_caches_are_flushed():
         reader.invalidated_before(ALL)
         assert reader.run("GET k") is None
         reader.invalidated_before(ALL)
-        assert reader.run("SUBSCRIBE news").startswith(b"TRYAGAIN")
+        reader.write("SUBSCRIBE news")
         late = Client(leaf, "SUBSCRIBE __redis__:invalidate", "CLIENT TRACKING ON BCAST")
         wire.heal()
+        assert reader.next() == [b"subscribe", b"news", b":1"]
         late.invalidated_before(ALL)
         member.set("k", 1)
         late.invalidated_before(b"k")

@@ -92,7 +92,7 @@ static void black_holes_delay_only_the_first_errors(void **state) {
     while (u->status.failures < 12) {
         talk(&a, "GET k", REFUSED);
         talk(&b, "SET k v", REFUSED);
-        talk(&c, "SUBSCRIBE c", REFUSED);
+        talk(&c, "PUBLISH c m", REFUSED);
         pass(STEP_US);
     }
 }

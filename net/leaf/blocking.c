@@ -1,0 +1,23 @@
+#include "net/leaf/blocking.h"
+
+#include <stdlib.h>
+
+#define UNLIMITED_US 1e15
+
+static int64_t parse_us(struct bytes number, double unit_us) {
+    char text[32] = "", *end;
+    if (!number.len || number.len >= sizeof text) return 0;
+    memcpy(text, number.data, number.len);
+    double us = strtod(text, &end) * unit_us;
+    if (*end || !(us >= 0)) return 0;
+    return (int64_t)(us > 0 && us < UNLIMITED_US ? us + 1 : UNLIMITED_US);
+}
+
+int64_t blocking_timeout_us(const struct command *c, const struct bytes *argv, size_t argc) {
+    if (!(c->flags & COMMAND_WAITS) || !command_specs(c)->any) return 0;
+    const char *timeout = strstr(c->syntax, "timeout"); /* lists and sorted sets have it first or last */
+    if (timeout) return parse_us(argv[timeout == c->syntax ? 1 : argc - 1], 1e6);
+    for (size_t i = 1; i + 1 < argc && !bytes_is(argv[i], "streams"); i += bytes_is(argv[i], "group") ? 3 : 1)
+        if (bytes_is(argv[i], "block")) return parse_us(argv[i + 1], 1e3);
+    return 0;
+}
