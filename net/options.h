@@ -236,6 +236,8 @@
       "a leaf keeps no copy of a larger key, and forwards its reads")                                                                                \
     X("leaf-max-copies", LEAF_MAX_COPIES, CONFIG_INTEGER, CONFIG_LIVE, "4000000", 1, 1000000000, "",                                                 \
       "how many copies a member tracks for one leaf; beyond that it invalidates others")                                                             \
+    X("leaf-missing-writes-ms", LEAF_MISSING_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE, "5000", 0, 2592000000, "",                                      \
+      "how long a member refuses a leaf the keys whose writes the leaf has seen elsewhere; 0: while those writes may still arrive")                  \
     X("group", GROUP, CONFIG_STRING, 0, "", 0, 0, "",                                                                                                \
       "name of the group of nodes that hold the same keys as this one; each group owns a part of the slots; empty: every node holds every key")      \
     X("groups", GROUPS, CONFIG_INTEGER, 0, "1", 1, 200, "",                                                                                          \

@@ -9,8 +9,13 @@
 #define ASKED_MAX (2 * (size_t)MEMBERS_MAX)
 #define CHECK_MS 100
 
+struct silence {
+    struct replica_id process; /* the latest one of its node */
+    int64_t us, earlier_us;    /* of that process, and of the node's earlier ones */
+};
+
 struct lost_writes {
-    pthread_mutex_t lock; /* of `asked`, `count` and `unknown` */
+    pthread_mutex_t lock; /* guards the fields above `account` */
     struct asked {
         struct replica_id process;
         bool has_all;
@@ -20,6 +25,8 @@ struct lost_writes {
         bool has_all;
         struct sorted except; /* ids of nodes */
     } unknown;
+    struct sorted silences; /* by node */
+    int64_t uptime_us;
     struct mem_account account;
     atomic_bool is_used, is_wanted, has_new;
     int64_t next_us;
@@ -33,6 +40,7 @@ void lost_writes_init(struct gossip *g) {
 void lost_writes_free(struct gossip *g) {
     pthread_mutex_destroy(&g->services->lost_writes->lock);
     sorted_fini(&g->services->lost_writes->unknown.except, &g->services->lost_writes->account);
+    sorted_fini(&g->services->lost_writes->silences, &g->services->lost_writes->account);
     mem_free(g->services->lost_writes->asked);
     mem_free(g->services->lost_writes);
 }
@@ -95,11 +103,27 @@ static void check_unknown(struct gossip *g) {
     pthread_mutex_unlock(&l->lock);
 }
 
+static void check_silences(struct gossip *g) {
+    struct lost_writes *l = g->services->lost_writes;
+    struct sorted silences = {.width = sizeof(struct silence)};
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        struct silence one = {m->id, member_silence_us(g, m, m->heard_us), member_silence_us(g, m, m->found_us)};
+        sorted_add(&silences, &one, &l->account);
+    }
+    pthread_mutex_lock(&l->lock);
+    sorted_fini(&l->silences, &l->account);
+    l->silences = silences;
+    l->uptime_us = g->own.begun ? g->now.mono_us - g->own.since_us : 0;
+    pthread_mutex_unlock(&l->lock);
+}
+
 static void check(struct gossip *g) {
     struct lost_writes *l = g->services->lost_writes;
     atomic_store(&l->has_new, false);
     l->next_us = g->now.mono_us + CHECK_MS * MS;
     check_unknown(g);
+    check_silences(g);
     atomic_store(&l->is_wanted, false);
     pthread_mutex_lock(&l->lock);
     for (size_t i = 0; i < l->count && i < ASKED_MAX; i++) {
@@ -142,6 +166,15 @@ bool gossip_has_all_of(struct gossip *g, struct replica_id process) {
     if (!atomic_exchange(&l->is_used, true)) atomic_store(&l->has_new, true);
     if (!atomic_exchange(&l->is_wanted, true)) wake_sleeper(g);
     return has_all;
+}
+
+int64_t gossip_silence_us(struct gossip *g, struct replica_id process) {
+    struct lost_writes *l = g->services->lost_writes;
+    pthread_mutex_lock(&l->lock);
+    const struct silence *s = sorted_get(&l->silences, process.node);
+    int64_t us = !s ? l->uptime_us : s->process.incarnation == process.incarnation ? s->us : s->earlier_us;
+    pthread_mutex_unlock(&l->lock);
+    return us;
 }
 
 struct gossip_reach gossip_reach(struct gossip *g) {

@@ -9,6 +9,8 @@ struct gossip;
 /* True if the process has ended or was given up, and no member has more of its writes. The answer is that of the last check, so the first
  * one is false. Any thread, with any locks held. */
 bool gossip_has_all_of(struct gossip *g, struct replica_id process);
+/* Call it after gossip_has_all_of. The time since this node has heard of the process, as of the same check. */
+int64_t gossip_silence_us(struct gossip *g, struct replica_id process);
 
 /* The rest needs no lock held. */
 void gossip_check_ended(struct gossip *g); /* checks the processes that were asked about now, instead of at the next tick */

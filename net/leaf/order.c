@@ -90,15 +90,15 @@ static void note_refusal(struct order *o, unsigned long long node) {
     snprintf(o->stats.behind_node, sizeof o->stats.behind_node, "%016llx", node);
     if (!may_log(o, &o->log_refusal_us)) return;
     log_line(LOG_WARNING,
-             "the upstream lacks writes of node %016llx that this leaf has seen, so their keys get TRYAGAIN. If that lasts, "
-             "bring back the members that are down, or remove them with ANNEAL FORGET",
+             "the upstream lacks writes of node %016llx that this leaf has seen, so their keys get TRYAGAIN for its "
+             "leaf-missing-writes-ms. If that lasts, bring back the members that are down, or remove them with ANNEAL FORGET",
              node);
 }
 
 static void note_loss(struct order *o, unsigned long long node) {
     o->stats.lost_writes++;
     if (may_log(o, &o->log_loss_us))
-        log_line(LOG_WARNING, "the cluster has lost writes of node %016llx that this leaf had seen; keys may show older values", node);
+        log_line(LOG_WARNING, "the leaf goes on without writes of node %016llx that it had seen; keys may show older values", node);
 }
 
 static void note_reach(struct order *o, uint32_t reached, uint32_t members) {

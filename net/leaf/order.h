@@ -11,7 +11,7 @@
     X(dependencies, GAUGE, COUNT, "recently used keys that a new upstream would check one by one")                                         \
     X(behind_refusals, COUNTER, COUNT, "commands and fetches refused because the upstream lacks writes that the leaf has seen")            \
     X(behind_node, TEXT, NONE, "the node whose writes it lacked at the last refusal; start that node again, or forget it")                 \
-    X(lost_writes, COUNTER, COUNT, "keys or shards that may have gone back, because the cluster has lost writes that the leaf had seen")
+    X(lost_writes, COUNTER, COUNT, "keys or shards that may have gone back, because writes that the leaf had seen are lost or overdue")
 struct order_stats {
     ORDER_METRICS(METRIC_FIELD)
 };

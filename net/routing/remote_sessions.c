@@ -530,10 +530,13 @@ static void read_dependencies(struct session *s, struct unpacker *u) {
     const struct host *h = s->host;
     struct bytes items;
     if (!host_slot_map(h) || !take_dependencies(u, &items)) return;
-    if (!s->dependencies)
+    if (!s->dependencies) {
         s->dependencies = dependencies_new(&(struct dependencies_config){.seed = h->run_id[0],
                                                                          .group = dependency_group(host_slot_map(h)->names[GROUP_OWN].text),
-                                                                         .source = dependency_source(gossip_self(node_wide(h->node)))});
+                                                                         .source = dependency_source(gossip_self(node_wide(h->node))),
+                                                                         .options = h->config});
+        dependencies_begin_wait(s->dependencies, node_now(h->node).mono_us);
+    }
     dependencies_unpack(s->dependencies, items, dependencies_add);
 }
 

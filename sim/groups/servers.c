@@ -102,6 +102,7 @@ static void open_server(struct trial *t, uint32_t index) {
     snprintf(text, sizeof text, "group g%u\ngroups %u\nshutdown-timeout 0\n", swarm_group(t->swarm, index),
              1 + swarm_group(t->swarm, (uint32_t)(t->nodes - t->swarm->late - 1)));
     s->config = config_new(option_table, OPTION_COUNT);
+    if (t->swarm->leaf_waits) configure(s, "leaf-missing-writes-ms 0\n");
     s->trial = t;
     configure(s, t->swarm->ungrouped ? "shutdown-timeout 0\n" : text);
     if (swarm_only_saves(t->swarm, index)) configure(s, "save 3600 1\n");

@@ -24,7 +24,9 @@
 #define SECRET "secret" /* is in each name and value that this user may not read */
 #define PAGE_STALE_MS 30000
 #define SESSION_STALE_MS 1000
-#define OTHER_STALE_MS 5000 /* the default */
+#define OTHER_STALE_MS 5000          /* the default */
+#define RECOVERY_US (10 * SECOND_US) /* errors for missing writes end within this time, by default */
+#define LACKS_WRITES "-TRYAGAIN the upstream lacks"
 #define EDGE_KEYS_MAX 300U
 #define VERSIONS_MAX 16U
 #define ELEMENTS 3U /* of each collection */
@@ -82,6 +84,7 @@ struct edge_key {
     enum excuse loss;     /* why members may have lost one of its writes */
     unsigned count, last; /* versions; the latest that was not refused */
     unsigned replicated;  /* the latest that all members have had */
+    unsigned missing;     /* leaves may go on without the versions up to this one, while their members lack them */
     const struct edge_site *writer;
     uint64_t upsets; /* of the trial, when `last` was sent */
     struct key_version versions[VERSIONS_MAX];
@@ -221,6 +224,7 @@ void edge_judge_reply(struct edge *e, struct edge_site *site, struct edge_client
                       struct bytes reply); /* empty: the connection was lost */
 void edge_judge_wait(struct edge *e, const struct sim_leaf *l, const struct edge_request *r);
 void edge_judge_look(struct edge *e);
+void edge_judge_move(struct edge *e);                    /* another process may serve a leaf from now on */
 void edge_judge_forget(struct edge *e, uint32_t member); /* what it has shown */
 void edge_judge_doubt(void *edge, int64_t since_us, enum excuse why);
 int64_t edge_trip_us(const struct edge *e);

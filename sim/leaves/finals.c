@@ -129,6 +129,43 @@ static void check_offline(struct edge *e, struct sim_leaf *l) {
     expect_kept(l, 2, before_bytes, "after a reconnect");
 }
 
+/* ------------------------------------------------------------ a lost member */
+
+static void stall_path(struct sim_leaf *l, uint32_t member, int64_t until_us) {
+    for (enum direction d = 0; d < DIRECTIONS; d++) l->paths[member].stalled_until_us[d] = until_us;
+}
+
+/* The member goes silent with its last writes, and the leaf's next connection is reset during the wait. */
+static void lose_upstream(struct edge *e, struct sim_leaf *l) {
+    world_isolate(e->trial->world, l->upstream);
+    expect(l, sim_leaf_ask(l, "DEL sess:out"), ":1", "in a partition");
+    expect(l, sim_leaf_ask(l, "SET item:string new"), "+OK", "in a partition");
+    expect(l, sim_leaf_ask(l, "INCR item:count"), ":2", "in a partition");
+    stall_path(l, l->upstream, edge_now(e) + RECOVERY_US + 5 * SECOND_US);
+    edge_pass(e, RECOVERY_US / 2);
+    edge_faults_reset(l);
+    edge_pass(e, RECOVERY_US / 2);
+}
+
+static void check_lost_member(struct edge *e, struct sim_leaf *l) {
+    const char *when = "10 s after the loss of its member";
+    sim_leaf_ask(l, "MSET sess:out old item:string old");
+    sim_leaf_ask(l, "INCR item:count");
+    settle(e);
+    lose_upstream(e, l);
+    expect(l, sim_leaf_ask(l, "GET sess:out"), "$-1", when);
+    struct bytes reply = sim_leaf_ask(l, "GET item:string");
+    if (!reply_begins(reply, "$3\r\nnew")) expect(l, reply, e->swarm->leaf_waits ? LACKS_WRITES : "$-1", when);
+    if (!e->swarm->leaf_waits) expect(l, sim_leaf_ask(l, "INCR item:count"), ":", when);
+    world_mend(e->trial->world);
+    edge_pass(e, 5 * SECOND_US);
+    settle(e);
+    edge_await_leaves(e);
+    when = "after the missing writes have arrived";
+    expect(l, sim_leaf_ask(l, "MGET sess:out item:string"), "*2\r\n$-1\r\n$3\r\nnew", when);
+    expect(l, sim_leaf_ask(l, "INCR item:count"), e->swarm->leaf_waits ? ":3" : ":4", when);
+}
+
 /* -------------------------------------------------------- memory and rights */
 
 static void restart(struct edge *e, struct sim_leaf *l) {
@@ -180,6 +217,7 @@ void edge_finals_check(struct edge *e) {
     if (edge_has_right_clocks(e)) check_purge(e, l);
     check_offline(e, l);
     if (e->swarm->leaf_room && e->swarm->leaf_nodes > 1) check_small_leaf(e, &e->leaves[1]);
+    if (e->swarm->groups == 1 && e->trial->nodes > 1 && e->swarm->gone_ms > SETTLE_US / 1000) check_lost_member(e, l);
     pry(e, l);
     check_deleted_user(e, l);
 }

@@ -25,12 +25,24 @@ static void fail(struct edge *e, const struct edge_site *site, const struct edge
 
 /* --------------------------------------------------------- what members have */
 
+/* A write that is on its way may then run without the one before it. */
+void edge_judge_move(struct edge *e) {
+    if (e->swarm->leaf_waits || edge_now(e) > e->healed_us) return;
+    KEYS_EACH (k, e) {
+        if (k->versions[k->last].everywhere_us || k->database == DECIDED_DATABASE) continue;
+        k->missing = k->last;
+        if (k->last > 1 && k->versions[k->last].state == VERSION_OPEN && !k->versions[k->last - 1].everywhere_us)
+            k->has_rivals = k->is_closed = true;
+    }
+}
+
 void edge_judge_forget(struct edge *e, uint32_t member) {
     struct edge_member *m = &e->members[member];
     memset(m->shown_us, 0, e->key_count * sizeof *m->shown_us);
     memset(m->site.shown, 0, e->key_count);
     KEYS_EACH (k, e)
         for (unsigned i = 0; i < k->count; i++) k->versions[i].everywhere_us = 0;
+    edge_judge_move(e);
 }
 
 void edge_judge_doubt(void *edge, int64_t since_us, enum excuse why) {
@@ -221,7 +233,7 @@ static bool raise_demand(struct demand *d, unsigned least, const char *breach) {
 
 static struct demand demand_of(struct edge *e, const struct sim_leaf *l, const struct asked_key *a, int64_t sent_us) {
     const struct edge_key *k = a->key;
-    struct demand d = {a->least, "goes back behind what it has shown or acknowledged"};
+    struct demand d = {a->least > k->missing ? a->least : 0, "goes back behind what it has shown or acknowledged"};
     int64_t left_us = sent_us - edge_trip_us(e);
     for (unsigned i = 0; k->database == DECIDED_DATABASE && i < k->count; i++)
         if (k->versions[i].state == VERSION_DONE && !k->versions[i].ttl_us && k->versions[i].done_us < sent_us)
@@ -246,6 +258,11 @@ static bool outlasts_loss(const struct edge_key *k, unsigned version) {
     return version > k->replicated && (k->shape == SHAPE_KEYS || k->versions[version].kind != BY_VALUE);
 }
 
+/* A string is a miss while the leaf's member lacks its latest write. */
+static bool may_be_hidden(const struct edge *e, const struct sim_leaf *l, const struct edge_key *k, int64_t sent_us) {
+    return k->shape == SHAPE_KEYS && sent_us < e->healed_us && version_upstream(e, l, k, sent_us) < k->missing;
+}
+
 /* Returns the version that the leaf has shown. */
 static unsigned judge_sight(struct edge *e, const struct edge_site *site, const struct asked_key *a, int64_t sent_us, struct sight s) {
     const struct edge_key *k = a->key;
@@ -256,13 +273,16 @@ static unsigned judge_sight(struct edge *e, const struct edge_site *site, const 
     if (s.wrong) fail(e, site, k, s.version, s.wrong);
     if (s.version && k->versions[s.version].state == VERSION_REFUSED) fail(e, site, k, s.version, "shows a write that was refused");
     if (d.least == VERSIONS_MAX) fail(e, site, k, s.version, "serves a key although it has heard no member for leaf-stale-ms");
-    if (k->has_rivals || (!s.version && may_be_deleted(e, k))) return 0;
+    if (k->has_rivals || (!s.version && (may_be_deleted(e, k) || may_be_hidden(e, site->leaf, k, sent_us)))) return 0;
     if (!loss) count_read(e, site->leaf, a, sent_us);
     const char *breach = version < d.least || version == VERSIONS_MAX ? d.breach : NULL;
     if (!breach && version > a->most) breach = "shows a later write of the same pipeline";
     bool may_overtake = k->mover && k->mover != site; /* increments of different members arrive in any order */
     if (s.is_partial && !(k->shape == SHAPE_COUNTER && (may_be_deleted(e, k) || may_overtake))) breach = "shows a part of a key";
-    if (s.version && s.version < a->least && e->swarm->groups == 1 && outlasts_loss(k, a->least)) loss = EXCUSE_NONE;
+    if (s.version && s.version < a->least && outlasts_loss(k, a->least)) {
+        breach = "goes back behind a logout or string that it has shown or acknowledged";
+        if (e->swarm->groups == 1) loss = EXCUSE_NONE;
+    }
     if (breach && !excuse(loss, loss) && !excuse(miss, miss)) fail(e, site, k, s.version, breach);
     return breach || miss || (loss && !s.version) ? 0 : version;
 }
@@ -347,6 +367,9 @@ void edge_judge_reply(struct edge *e, struct edge_site *site, struct edge_client
     if (error.len) edge_say(e, "%s answers for %s: %.*s", site->name, name, (int)error.len, error.data);
     if (site->leaf && !is_well && r->kind != REQUEST_OTHER && (r->sent_us > e->healed_us || (error.len && r->count && !is_passing(error))))
         trial_fail(e->trial, "%s fails a command on %s: %.*s", site->name, name, (int)error.len, error.data);
+    if (reply_begins(error, LACKS_WRITES) && !e->swarm->leaf_waits && e->swarm->groups == 1 &&
+        r->sent_us > site->leaf->troubled_us + RECOVERY_US)
+        trial_fail(e->trial, "%s still refuses %s for missing writes", site->name, name);
     e->counts.refusals += site->leaf && error.len;
     if (r->kind == REQUEST_READ && is_well) judge_read(e, site, c, reply);
     if (r->kind == REQUEST_FLUSH) end_flush(e, site, c, is_well);

@@ -132,6 +132,7 @@ static void note_heard(struct sim_leaf *l, uint32_t member) {
     struct edge *e = l->edge;
     const struct node *was = world_node(e->trial->world, l->upstream), *is = world_node(e->trial->world, member);
     if (member != l->upstream && l->received_bytes) {
+        edge_judge_move(e);
         e->counts.switches++;
         e->counts.lagging += e->swarm->groups == 1 && was && is && gossip_digest(was->gossip, -1) != gossip_digest(is->gossip, -1);
     }

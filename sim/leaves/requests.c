@@ -76,6 +76,7 @@ static bool may_write(const struct edge *e, const struct edge_site *site, const 
     const struct key_version *last = &k->versions[k->last];
     if (k->is_closed || k->count == VERSIONS_MAX || last->state != VERSION_DONE) return false;
     if (!k->last || last->everywhere_us || k->database == DECIDED_DATABASE) return true;
+    if (site->leaf && k->last <= k->missing) return false;
     return k->writer == site && site->shown[k->number] == k->last && (site->leaf || k->upsets == e->trial->upsets);
 }
 
@@ -133,7 +134,7 @@ static void put_write(struct edge *e, const struct edge_site *site, struct edge_
     struct edge_key *k = r->keys[0].key;
     char words[WORDS_BYTES];
     r->kind = REQUEST_WRITE;
-    r->is_blind = site->shown[k->number] != k->last;
+    r->is_blind = site->shown[k->number] != k->last || (k->last && k->last <= k->missing);
     for (struct edge_request *earlier = c->requests; earlier < c->requests + c->count; earlier++)
         for (struct asked_key *a = earlier->keys; a < earlier->keys + earlier->count; a++)
             if (a->key == k) a->most = k->last;

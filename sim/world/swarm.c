@@ -709,6 +709,7 @@ static void pick_leaves(uint64_t seed, const struct swarm *given, struct swarm *
         s.disks = 1, s.sync = 2, s.gone_ms = INT64_C(86400000);
         s.rots = s.ssd_rots = s.disks_lost = s.leaves = s.forgets = 0;
     }
+    s.leaf_waits = rng_percent(&rng, 50);
     if (given->measures > 0) {
         s.groups = s.ungrouped = 1, s.nodes = 3, s.shards = 16, s.leaf_us = 50000, s.leaf_kbit = 10000;
         s.leaf_room = s.leaf_pads = s.leaf_skew_ms = s.ssds = s.voters = s.disks = s.saves = 0;

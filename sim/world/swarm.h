@@ -171,6 +171,7 @@
     X(leaf_skew_ms, 0, 100000000, "most that the clock of a leaf is ahead or behind")                                               \
     X(leaf_room, 0, 1 << 30, "maxmemory of every second leaf; 0: that of the others")                                               \
     X(leaf_pads, 0, 100, "with leaves, percent of the keys whose values have pad_bytes more")                                       \
+    X(leaf_waits, 0, 1, "1: members have leaf-missing-writes-ms 0, so leaves wait until writes are lost")                           \
     X(measures, 0, 1, "1: a run with groups, leaves or --load has the server's settings and only the given faults, and prints figures")
 
 struct swarm {

@@ -1,4 +1,4 @@
-"""A leaf never goes back to an older value, also when it changes its upstream."""
+"""With the long wait for missing writes, a leaf never goes back to an older value, also when it changes its upstream."""
 import contextlib
 import socket
 import time
@@ -6,13 +6,19 @@ import time
 import pytest
 import redis
 
+import leaves
 from groups import grouped, key_in
-from leaves import Leaf, Wire, connect, members
+from leaves import Leaf, Wire, connect
 from servers import PATIENCE, agree, connected, until
 
 pytestmark = pytest.mark.long
 BEHIND = "lacks writes that this leaf has seen"
 READ = "return redis.call('get', KEYS[1] or ARGV[1])"
+LONG_WAIT = "--leaf-missing-writes-ms", "0"
+
+
+def members(count, *options):
+    return leaves.members(count, *LONG_WAIT, *options)
 
 
 def gossip(client, how):
@@ -238,7 +244,7 @@ def test_folded_dependencies_still_hold():
 
 
 def test_dependencies_hold_in_another_group():
-    with grouped("abb") as (cluster, _), moving(cluster.ports[1]) as (leaf, move):
+    with grouped("abb", *LONG_WAIT) as (cluster, _), moving(cluster.ports[1]) as (leaf, move):
         clients = [connect(port) for port in cluster.ports]
         written, session, same = (key_in(1, 2, name) for name in ("written", "session", "same"))
         clients[1].mset({written: "old", session: "old", same: "old"})

@@ -43,6 +43,19 @@ static void only_states_that_the_member_has_are_folded(void **state) {
     dependencies_drop(all);
 }
 
+static void a_logout_outlasts_the_values_and_misses_of_a_busy_leaf(void **state) {
+    (void)state;
+    struct dependencies *all = dependencies_new(&(struct dependencies_config){0});
+    struct dependency read = {DEPENDS_ABSENT, .is_fetch = true, .count = 1, .dots = &(struct named_dot){WRITER, 7}};
+    add(all, DEPENDS_ABSENT, 0, 7);
+    for (; read.id < 40000; read.id++) {
+        read.kind = read.id % 2 ? DEPENDS_STRING : DEPENDS_ABSENT;
+        dependencies_add(all, &read);
+    }
+    assert_int_equal(counter_of(all, DEPENDS_ABSENT, 0), 7);
+    dependencies_drop(all);
+}
+
 static void items_survive_many_processes_and_fail_if_cut(void **state) {
     (void)state;
     struct buf bytes = {0}, sent = {0}, read = {0};
@@ -81,9 +94,44 @@ static void a_string_from_a_clock_far_ahead_hides_no_later_one(void **state) {
     read_after_a_retired_write(3600000, "v");
 }
 
+#define LACKS "-TRYAGAIN the upstream lacks writes that this leaf has seen; see INFO leaf"
+
+/* Client `a` becomes one of a leaf that has just come, and has seen this write to k. Returns the key's shard. */
+static struct shard *come_with_write(uint64_t counter) {
+    struct key_ref ref;
+    uint32_t shard = node_locate(p->node, bytes_str("k"), &ref);
+    struct named_dot dot = {{77, 1}, counter};
+    dependencies_drop(a.session->dependencies);
+    struct dependencies *all = a.session->dependencies =
+        dependencies_new(&(struct dependencies_config){.options = a.session->host->config});
+    dependencies_add(all, &(struct dependency){DEPENDS_VALUE, .shard = shard, .id = ref.hash, .count = 1, .dots = &dot});
+    dependencies_begin_wait(all, mono_us);
+    return p->node->shards[shard];
+}
+
+static void a_command_waits_then_is_refused_and_then_runs_without_a_write(void **state) {
+    (void)state;
+    uint32_t replica;
+    assert_int_equal(replicas_intern(p->node->replicas, (struct replica_id){77, 1}, &replica), STATUS_OK);
+    struct shard *shard = come_with_write(1);
+    talk(&a, "MULTI;INCR k;EXEC", "+OK +QUEUED");
+    vclock_raise(&shard->context.applied, replica, 1);
+    talk(&a, "", "[:1]");
+    come_with_write(2);
+    takes(&a, "INCR k", SECOND_US, LACKS);
+    mono_us += 4 * SECOND_US - 1;
+    talk(&a, "DEL k;FLUSHALL", LACKS " " LACKS);
+    mono_us++;
+    talk(&a, "INCR k", ":2");
+    dependencies_drop(a.session->dependencies);
+    a.session->dependencies = NULL;
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_states_that_the_member_has_are_folded), cmocka_unit_test(items_survive_many_processes_and_fail_if_cut),
+        cmocka_unit_test(a_logout_outlasts_the_values_and_misses_of_a_busy_leaf),
+        TALK(a_command_waits_then_is_refused_and_then_runs_without_a_write),
         cmocka_unit_test_setup_teardown(a_string_from_a_clock_far_ahead_hides_no_later_one, begin_talk, end_talk)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

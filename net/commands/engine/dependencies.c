@@ -12,8 +12,8 @@
 
 #define LAST_TOLD 128U
 
-enum list { SHARDS, PURGES, HELD, RECENT, LISTS };
-static const size_t BYTES_MAX[LISTS] = {[PURGES] = 128U << 10, [HELD] = 2U << 20, [RECENT] = 2U << 20};
+enum list { SHARDS, PURGES, HELD, LOGOUTS, RECENT, LISTS };
+static const size_t BYTES_MAX[LISTS] = {[PURGES] = 128U << 10, [HELD] = 2U << 20, [LOGOUTS] = 2U << 20, [RECENT] = 2U << 20};
 
 struct entry {
     struct dependency d;
@@ -27,6 +27,7 @@ struct entry {
 struct dependencies {
     struct dependencies_config config;
     atomic_uint references;
+    _Atomic int64_t waits_since_us;
     pthread_mutex_t lock; /* of the rest */
     struct table entries;
     struct mem_account account;
@@ -149,15 +150,21 @@ static const struct entry *covering(const struct dependencies *all, const struct
     return applied;
 }
 
+static bool may_be_logout(const struct dependency *d) { return d->kind >= DEPENDS_ABSENT && d->count; }
+
 /* A lost logout can be repeated only while its key is known, so logouts may stay in half of HELD. */
-static void make_room(struct dependencies *all) {
-    while (all->lists[RECENT].bytes > BYTES_MAX[RECENT]) {
-        struct entry *e = oldest(all, RECENT);
+static void shorten(struct dependencies *all, enum list list) {
+    while (all->lists[list].bytes > BYTES_MAX[list]) {
+        struct entry *e = oldest(all, list);
         unlist(all, e);
         enlist(all, e, HELD);
-        bool is_logout = e->d.kind >= DEPENDS_ABSENT && e->d.count;
-        if (covering(all, &e->d) && !(is_logout && all->lists[HELD].bytes < BYTES_MAX[HELD] / 2)) fold(all, e);
+        if (covering(all, &e->d) && !(may_be_logout(&e->d) && all->lists[HELD].bytes < BYTES_MAX[HELD] / 2)) fold(all, e);
     }
+}
+
+static void make_room(struct dependencies *all) {
+    shorten(all, LOGOUTS);
+    shorten(all, RECENT);
     while (all->lists[HELD].bytes > BYTES_MAX[HELD]) fold(all, oldest(all, HELD));
     while (all->lists[PURGES].bytes > BYTES_MAX[PURGES]) discard(all, oldest(all, PURGES));
 }
@@ -182,11 +189,14 @@ static void fold_stable(struct dependencies *all, const struct dependency *stabl
 
 /* ------------------------------------------------------------------- adding */
 
-/* Two sessions may collect their replies from another group in either order. */
+/* Two sessions may collect their replies from another group in either order.
+ * Logouts have their own list, so that the values and misses of a busy leaf do not displace them. */
 static void add_state(struct dependencies *all, const struct dependency *d) {
     const struct entry *applied = of_shard(all, DEPENDS_APPLIED, d), *old = find(all, d);
     if (applied && old && old->source == applied->d.digest && old->order > applied->d.clock) return;
-    struct entry *e = put(all, d, RECENT);
+    bool is_logout = may_be_logout(d) && (!d->is_fetch || d->kind == DEPENDS_REVOKED || (old && old->list == LOGOUTS));
+    struct entry *e = put(all, d, is_logout ? LOGOUTS : RECENT);
+    e->d.is_fetch &= !is_logout; /* so the next member chooses the same list */
     e->source = applied ? applied->d.digest : 0;
     e->order = applied ? applied->d.clock : 0;
 }
@@ -294,7 +304,8 @@ void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, c
 
 struct dependencies_size dependencies_size(struct dependencies *all) {
     pthread_mutex_lock(&all->lock);
-    struct dependencies_size size = {all->lists[HELD].count + all->lists[RECENT].count, all->account.held, all->told_count};
+    struct dependencies_size size = {0, all->account.held, all->told_count};
+    for (enum list list = HELD; list <= RECENT; list++) size.keys += all->lists[list].count;
     for (enum list list = 0; list < LISTS; list++) size.bytes += all->lists[list].bytes;
     pthread_mutex_unlock(&all->lock);
     return size;
@@ -324,6 +335,8 @@ struct dependencies *dependencies_new(const struct dependencies_config *config) 
 }
 
 const struct dependencies_config *dependencies_config(const struct dependencies *all) { return &all->config; }
+void dependencies_begin_wait(struct dependencies *all, int64_t now_us) { all->waits_since_us = now_us; }
+int64_t dependencies_waited_us(const struct dependencies *all, int64_t now_us) { return now_us - all->waits_since_us; }
 
 struct dependencies *dependencies_keep(struct dependencies *all) {
     if (all) atomic_fetch_add(&all->references, 1);

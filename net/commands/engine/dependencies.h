@@ -2,7 +2,7 @@
  * again. monotonic.h makes and checks them, and net/leaf/README.md has the design.
  *
  * A table of them is kept by the leaf, by its member, and for one request by a node of another group. It is bounded: old dependencies are
- * **folded** into one vector for all other keys of their shard. That loses precision, but no safety.
+ * **folded** into one vector for all other keys of their shard. That puts more keys in doubt, and a folded logout cannot be repeated.
  *
  *   item    := kind group shard id clock digest until-ms is-fetch is-expiry has-sibling count (process counter)*
  *   process := index [node incarnation]       the next unused index defines a process, for the rest of the connection
@@ -32,7 +32,7 @@ enum dependency_kind {
     DEPENDS_APPLIED, /* its vector, ahead of each state. digest: its dependency_source. clock: orders the states of one source */
     DEPENDS_ENDED,   /* these processes have no further writes, so FOLDED is lowered */
     DEPENDS_REFUSED, /* a command got TRYAGAIN for lack of these writes */
-    DEPENDS_LOST,    /* a command has run without them, since they will never come */
+    DEPENDS_LOST,    /* a command has run without them, since they are lost or overdue */
     /* News of the connection. */
     DEPENDS_STABLE,   /* all members have the states from before the last STABLE, if their source is one of these processes */
     DEPENDS_COMPLETE, /* the leaf has sent its table; the member has taken it */
@@ -77,12 +77,16 @@ struct dependencies_config {
     /* Gets the items of dependencies_tell, with the table locked. NULL: they wait for dependencies_end_request. */
     void (*send)(void *arg, struct bytes items);
     void *arg;
+    const struct config *options; /* of a member */
 };
 struct dependencies *dependencies_new(const struct dependencies_config *config);
 struct dependencies *dependencies_keep(struct dependencies *all); /* another reference. These two take NULL */
 void dependencies_drop(struct dependencies *all);
 void dependencies_close(struct dependencies *all); /* ends the calls of `send`, and drops the reference */
 const struct dependencies_config *dependencies_config(const struct dependencies *all);
+/* The wait for missing writes begins with a connection or remote session, and again when a leaf has handed its table over. */
+void dependencies_begin_wait(struct dependencies *all, int64_t now_us);
+int64_t dependencies_waited_us(const struct dependencies *all, int64_t now_us);
 
 void dependencies_add(struct dependencies *all, const struct dependency *d);
 /* Passes an item on to the leaf. It is also added, unless this node's own data make that needless. */

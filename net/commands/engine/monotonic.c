@@ -1,6 +1,6 @@
 /* A node that has applied the dots of a dependency has **met** it. Otherwise the key is compared with the state that the leaf has seen:
  *
- *   the leaf has seen       the key here          while the writes may come      when they are lost
+ *   the leaf has seen       the key here          while the writes are awaited   when they are lost or overdue
  *   any state               the same, or newer    the command runs               it runs
  *   an absence, a flush     was removed there     the key counts as absent       the same, and a logout is repeated
  *   a string                may be older          TRYAGAIN                       the key counts as absent
@@ -8,7 +8,9 @@
  *   another value, FOLDED   may be older          TRYAGAIN                       the command runs, and the leaf logs that
  *
  * A write that replaces the key always runs. A plain DEL does not, since the missing write would bring the key back.
- * A repeated write spares all that the first one had not seen. */
+ * A repeated write spares all that the first one had not seen.
+ *
+ * Writes are **overdue** after leaf-missing-writes-ms. They may still arrive, and then merge like any concurrent write. */
 #include "net/commands/engine/monotonic.h"
 
 #include "core/minmax.h"
@@ -21,29 +23,41 @@
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
 #include "net/commands/engine/steps.h"
+#include "net/options.h"
 
 #define REVOKED_MS_MAX (INT64_C(3650) * 86400 * 1000)
+#define PARKING_US SECOND_US /* at the start of the wait, commands are parked instead of refused: a healthy member lags less */
 
 /* ------------------------------------------------------------------ vectors */
 
 /* RETIRED: no vector tells any more how many writes of the process have arrived. */
-enum arrival { ARRIVED, RETIRED, LOST, AWAITED };
+enum arrival { ARRIVED, RETIRED, LOST, OVERDUE, AWAITED };
 
 static uint64_t applied_of(struct node *node, uint32_t shard, struct replica_id process) {
     uint32_t replica = replicas_find(node->replicas, process);
     return replica ? vclock_get(shard_applied(node->shards[shard]), replica) : 0;
 }
 
-static enum arrival arrival_of_dot(struct node *node, uint32_t shard, struct named_dot dot) {
-    uint64_t applied = applied_of(node, shard, dot.process);
-    if (applied >= dot.counter) return applied == DOT_COUNTER_MAX ? RETIRED : ARRIVED;
-    return gossip_has_all_of(node->gossip, dot.process) ? LOST : AWAITED;
+/* The writer's silence counts, so a leaf that moves again does not wait again. The leaf's own member has had all unmet dependencies since
+ * the handover, so it also gives up on a writer that only lags. A node of another group gets new ones with each request. */
+static bool is_overdue(const struct dependencies *all, struct node *node, struct replica_id writer) {
+    const struct dependencies_config *config = dependencies_config(all);
+    int64_t limit_us = config_integer(config->options, OPTION_LEAF_MISSING_WRITES_MS) * MS;
+    int64_t waited_us = config->source ? 0 : dependencies_waited_us(all, node_now(node).mono_us);
+    int64_t silence_us = config->source || waited_us >= PARKING_US ? gossip_silence_us(node->gossip, writer) : 0;
+    return limit_us && max_i64(waited_us, silence_us) >= limit_us;
 }
 
-static enum arrival arrival_of(struct node *node, const struct dependency *d, struct named_dot *missing) {
+static enum arrival arrival_of_dot(const struct dependencies *all, struct node *node, uint32_t shard, struct named_dot dot) {
+    uint64_t applied = applied_of(node, shard, dot.process);
+    if (applied >= dot.counter) return applied == DOT_COUNTER_MAX ? RETIRED : ARRIVED;
+    return gossip_has_all_of(node->gossip, dot.process) ? LOST : is_overdue(all, node, dot.process) ? OVERDUE : AWAITED;
+}
+
+static enum arrival arrival_of(const struct dependencies *all, struct node *node, const struct dependency *d, struct named_dot *missing) {
     enum arrival worst = ARRIVED;
     for (uint32_t i = 0; i < d->count; i++) {
-        enum arrival one = arrival_of_dot(node, d->shard, d->dots[i]);
+        enum arrival one = arrival_of_dot(all, node, d->shard, d->dots[i]);
         if (one <= worst) continue;
         worst = one;
         *missing = d->dots[i];
@@ -51,7 +65,9 @@ static enum arrival arrival_of(struct node *node, const struct dependency *d, st
     return worst;
 }
 
-bool monotonic_is_met(struct node *node, const struct dependency *d) { return arrival_of(node, d, &(struct named_dot){0}) == ARRIVED; }
+bool monotonic_is_met(const struct dependencies *all, struct node *node, const struct dependency *d) {
+    return arrival_of(all, node, d, &(struct named_dot){0}) == ARRIVED;
+}
 
 static struct dependency in_shard(const struct dependencies *all, enum dependency_kind kind, uint32_t shard, uint64_t id) {
     return (struct dependency){kind, dependencies_config(all)->group, shard, .id = id};
@@ -80,7 +96,8 @@ bool monotonic_review(struct dependencies *all, struct node *node, uint32_t shar
     if (!dependencies_find(all, &folded)) return true;
     for (uint32_t i = 0; i < folded.count; i++) {
         struct named_dot dot = folded.dots[i];
-        enum arrival arrival = arrival_of_dot(node, shard, dot);
+        enum arrival arrival = arrival_of_dot(all, node, shard, dot);
+        if (arrival == OVERDUE) arrival = LOST;
         if (arrival == LOST) tell_dot(all, DEPENDS_LOST, shard, dot);
         dot.counter = arrival == LOST ? applied_of(node, shard, dot.process) : 0;
         if (arrival == LOST || arrival == RETIRED) tell_dot(all, DEPENDS_ENDED, shard, dot);
@@ -147,7 +164,7 @@ static bool is_evicted(const struct look *l) { return shard_is_evicted(l->place.
 static bool is_string(const struct place *p) { return p->key && key_type(p->shard, p->key) == KEY_STRING && !key_is_counter(p->key); }
 static struct key_ages ages_of(const struct look *l) { return key_ages(l->place.shard, l->place.key, was_applied, l); }
 static int64_t seen_expiry(const struct look *l) { return l->seen.until_ms ? l->seen.until_ms : EXPIRY_NEVER; }
-static enum finding may_be_older(enum arrival arrival) { return arrival == AWAITED ? IN_DOUBT : arrival == LOST ? SET_BACK : CURRENT; }
+static enum finding may_be_older(enum arrival arrival) { return arrival == AWAITED ? IN_DOUBT : arrival >= LOST ? SET_BACK : CURRENT; }
 
 /* The writes of a retired or forgotten process have mostly arrived, and may have been undone since. */
 static bool surely_lacks(const struct look *l, enum arrival arrival) {
@@ -158,7 +175,7 @@ static enum finding compare_absence(struct look *l, enum arrival arrival) {
     const struct place *p = &l->place;
     struct key_ages ages = ages_of(l);
     bool is_unrevoked = l->seen.until_ms > l->call->now_ms && shard_revoked_until(p->shard, p->ref.hash) == INT64_MIN;
-    if (is_unrevoked && (ages.has_old || surely_lacks(l, arrival))) return UNREVOKED;
+    if (is_unrevoked && (ages.has_old || arrival == OVERDUE || surely_lacks(l, arrival))) return UNREVOKED;
     if (is_unrevoked && arrival == AWAITED) return IN_DOUBT;
     if (is_evicted(l)) return arrival == AWAITED ? IN_DOUBT : UNREAD;
     if (!ages.has_old || (l->seen.is_expiry && ages.has_new_expiry)) return CURRENT;
@@ -168,7 +185,7 @@ static enum finding compare_absence(struct look *l, enum arrival arrival) {
     return arrival == AWAITED || l->seen.kind == DEPENDS_FLUSH ? OUTDATED : LOGGED_OUT;
 }
 
-/* An extension that may still come is not repeated, since that would win over a later, shorter TTL. The expired key is held for it. */
+/* An extension that is awaited is not repeated, since that would win over a later, shorter TTL. The expired key is held for it. */
 static enum finding compare_expiry(const struct look *l, enum arrival arrival) {
     int64_t here_ms = key_expiry(l->place.key);
     if (here_ms == seen_expiry(l)) return CURRENT;
@@ -176,6 +193,16 @@ static enum finding compare_expiry(const struct look *l, enum arrival arrival) {
     if (ages.has_new_expiry || !(ages.has_old_expiry || surely_lacks(l, arrival))) return CURRENT;
     if (seen_expiry(l) <= l->call->now_ms) return OUTDATED;
     return arrival != AWAITED ? TTL_LOST : here_ms < seen_expiry(l) ? TTL_AWAITED : IN_DOUBT;
+}
+
+static bool only_reads(const struct call *call) { return !(call->command->flags & (COMMAND_WRITE | COMMAND_WAITS)); }
+
+/* These write the whole string. If they began with an empty one, a bitmap would lose all its bits, even if the overdue write arrived. */
+static bool edits_string(const struct call *call) {
+    static const char *const names[] = {"append", "setrange", "setbit", "bitfield", "bitop", "pfadd", "pfmerge"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(command_at(command_right(call->command))->name, names[i]) == 0) return true;
+    return false;
 }
 
 static enum finding compare_value(const struct look *l, enum arrival arrival) {
@@ -191,6 +218,10 @@ static enum finding compare_value(const struct look *l, enum arrival arrival) {
     if (is_string(p) && here.clock > seen->clock) return CURRENT;
     if (arrival == RETIRED && clock_ms(seen->clock) > l->call->now_ms + CLOCK_AHEAD_MS_MAX)
         return CURRENT; /* later writes have earlier clocks */
+    if (arrival == OVERDUE && seen->kind == DEPENDS_STRING && !has_expired) {
+        if (edits_string(l->call)) return SET_BACK;
+        if (!p->key && only_reads(l->call)) return OUTDATED; /* keeps the dependency, since an older value may arrive first */
+    }
     bool is_replaced = seen->kind == DEPENDS_STRING && here.digest && !here.has_increments && here.clock < seen->clock;
     if (is_replaced && (has_expired || arrival != AWAITED)) return OUTDATED;
     return has_expired && !ages_of(l).has_old ? CURRENT : may_be_older(arrival);
@@ -198,7 +229,7 @@ static enum finding compare_value(const struct look *l, enum arrival arrival) {
 
 static enum finding compare(struct look *l) {
     enum dependency_kind kind = l->seen.kind;
-    enum arrival arrival = arrival_of(l->call->node, &l->seen, &l->missing);
+    enum arrival arrival = arrival_of(l->call->session->dependencies, l->call->node, &l->seen, &l->missing);
     if (arrival == ARRIVED || place_is_revoked(l->call, &l->place)) return CURRENT;
     if (kind == DEPENDS_FOLDED && monotonic_review(l->call->session->dependencies, l->call->node, l->shard)) return CURRENT;
     return kind >= DEPENDS_ABSENT && kind <= DEPENDS_FLUSH ? compare_absence(l, arrival) : compare_value(l, arrival);
@@ -237,7 +268,6 @@ static void judge(struct look *l) {
 /* ------------------------------------------------------- before the handler */
 
 static struct bytes name_of(const struct look *l) { return l->call->argv[l->use->at]; }
-static bool only_reads(const struct call *call) { return !(call->command->flags & (COMMAND_WRITE | COMMAND_WAITS)); }
 
 /* No client sends such a command with a key. */
 static bool is_fetch(const struct call *call) { return call->command->flags & COMMAND_NO_AUTH && only_reads(call); }
@@ -278,9 +308,23 @@ static enum remedy remedy_of(const struct look *l) {
     return l->finding != UNREVOKED && (may_send(l, "del", 2) || may_send(l, "set", 3)) ? DELETE : REFUSE;
 }
 
+/* In another group, each new client begins a wait. So those are parked only while the writer is heard. */
+static int64_t parking_left_us(const struct call *call, struct replica_id writer) {
+    const struct dependencies *all = call->session->dependencies;
+    if (call->in_transaction || (dependencies_config(all)->source && gossip_silence_us(call->node->gossip, writer) > 2 * PARKING_US))
+        return 0;
+    return PARKING_US - dependencies_waited_us(all, call->mono_us);
+}
+
 static enum verdict refuse(struct call *call, const struct look *l) {
-    tell_dot(call->session->dependencies, DEPENDS_REFUSED, l->shard, l->missing);
+    static const struct wait_reason WRITES = {.name = "writes that a leaf has seen"};
+    int64_t left_us = parking_left_us(call, l->missing.process);
     if (call->shown) ask_finish(call, NULL);
+    if (left_us > 0) {
+        call_park(call, &WRITES, call->mono_us + left_us);
+        return GATE_WAIT;
+    }
+    tell_dot(call->session->dependencies, DEPENDS_REFUSED, l->shard, l->missing);
     return gate_refuse(call, "TRYAGAIN the upstream lacks writes that this leaf has seen; see INFO leaf");
 }
 
@@ -338,8 +382,9 @@ enum verdict monotonic_gather(struct call *waiter, const struct call *calls, siz
 
 static bool is_awaited_value(void *look, const struct dependency *d) {
     struct look *l = look;
-    if (d->shard != l->shard || d->group != dependencies_config(l->call->session->dependencies)->group) return false;
-    return (d->kind <= DEPENDS_VALUE || d->kind == DEPENDS_FOLDED) && arrival_of(l->call->node, d, &l->missing) == AWAITED;
+    const struct dependencies *all = l->call->session->dependencies;
+    if (d->shard != l->shard || d->group != dependencies_config(all)->group) return false;
+    return (d->kind <= DEPENDS_VALUE || d->kind == DEPENDS_FOLDED) && arrival_of(all, l->call->node, d, &l->missing) == AWAITED;
 }
 
 static bool judge_shard(struct call *call, uint32_t shard, void *look) {
@@ -353,19 +398,22 @@ static bool judge_shard(struct call *call, uint32_t shard, void *look) {
 bool monotonic_refuses_flush(struct call *call) {
     struct look l = {.call = call};
     if (monotonic_applies(call)) call_each_shard(call, 0, judge_shard, &l);
-    return l.finding == IN_DOUBT && refuse(call, &l) == GATE_REFUSE;
+    return l.finding == IN_DOUBT && refuse(call, &l) != GATE_RUN;
 }
 
 /* -------------------------------------------------------- after the handler */
 
 /* A value may still arrive without the removal that the leaf has seen. So an absence keeps the dots that are missing.
- * A string keeps those of the value that it has replaced, since a DEL here would remove only the string. */
+ * A string keeps those of the value that it has replaced, since a DEL here would remove only the string.
+ * The dots of an overdue value are dropped, or it would count as deleted when it arrives. */
 static void keep_missing(const struct look *l, struct dependency *state) {
+    struct dependencies *all = l->call->session->dependencies;
     struct dependency old = *state;
-    if (!dependencies_find(l->call->session->dependencies, &old)) return;
+    if (!dependencies_find(all, &old)) return;
+    enum arrival least = old.kind <= DEPENDS_VALUE ? AWAITED : OVERDUE;
     bool was_other_value = old.kind <= DEPENDS_VALUE && (old.has_sibling || old.digest != state->digest || !old.digest);
     for (uint32_t i = 0; i < old.count && (state->kind != DEPENDS_STRING || was_other_value); i++)
-        if (arrival_of_dot(l->call->node, l->shard, old.dots[i]) == AWAITED) dependency_raise(state, old.dots[i]);
+        if (arrival_of_dot(all, l->call->node, l->shard, old.dots[i]) >= least) dependency_raise(state, old.dots[i]);
     state->has_sibling = state->count && state->kind == DEPENDS_STRING;
     state->is_expiry |= state->count && state->kind == DEPENDS_ABSENT && (was_other_value || old.is_expiry);
     dependency_fini(&old);
@@ -443,7 +491,7 @@ void monotonic_note_change(struct dependencies *all, struct node *node, uint32_t
         old = in_shard(all, DEPENDS_FOLDED, shard, 0);
         dependencies_find(all, &old);
     }
-    bool is_met = monotonic_is_met(node, &old);
+    bool is_met = monotonic_is_met(all, node, &old);
     dependency_fini(&old);
     if (!is_met) return;
     d.clock = shard_clock(own);

@@ -13,7 +13,7 @@ enum verdict monotonic_gather(struct call *waiter, const struct call *calls, siz
 void monotonic_finish(struct call *call, const struct description *d);
 
 /* For handlers that change keys without naming them. */
-bool monotonic_refuses_flush(struct call *call); /* appends the error. It locks the shards itself */
+bool monotonic_refuses_flush(struct call *call); /* appends the error, or parks the call. It locks the shards itself */
 void monotonic_note_flush(const struct call *call, uint32_t shard, bool of_all_databases);
 void monotonic_note_purge(const struct call *call, struct bytes tag, enum purge_how how);
 
@@ -23,9 +23,9 @@ void monotonic_note_change(struct dependencies *all, struct node *node, uint32_t
 /* Packs the dependencies of a call that goes to this group. It needs no lock. */
 void monotonic_pack(const struct call *call, uint32_t group, struct buf *out);
 
-bool monotonic_is_met(struct node *node, const struct dependency *d);
+bool monotonic_is_met(const struct dependencies *all, struct node *node, const struct dependency *d);
 void monotonic_tell_applied(struct dependencies *all, struct node *node, uint32_t shard);
-/* Lowers the shard's FOLDED by the writes that are lost. Returns true if this node then has the rest. */
+/* Lowers the shard's FOLDED by the writes that are lost or overdue. Returns true if this node then has the rest. */
 bool monotonic_review(struct dependencies *all, struct node *node, uint32_t shard);
 
 #endif

@@ -100,7 +100,7 @@ static bool is_needless(struct order *o, const struct dependency *d) {
     struct node *node = o->shared->host->node;
     struct dependency folded = {DEPENDS_FOLDED, d->group, .shard = d->shard};
     if (!node_enter(node, d->shard)) return false;
-    bool is_met = monotonic_is_met(node, d);
+    bool is_met = monotonic_is_met(o->dependencies, node, d);
     node_unlock(node, d->shard);
     bool has_folded = dependencies_find(o->dependencies, &folded);
     dependency_fini(&folded);
@@ -123,6 +123,7 @@ static void take_dependency(struct order *o, const struct dependency *d) {
 static void complete(struct order *o) {
     o->is_complete = true;
     buf_fini(&o->processes);
+    dependencies_begin_wait(o->dependencies, node_now(o->shared->host->node).mono_us);
     gossip_check_ended(o->shared->host->node->gossip);
     review(o);
     dependencies_tell(o->dependencies, &(struct dependency){.kind = DEPENDS_COMPLETE});
@@ -223,7 +224,8 @@ static void *attach(void *shared, struct leaf *leaf) {
     uint32_t group = host_slot_map(h) ? dependency_group(host_slot_map(h)->names[GROUP_OWN].text) : 0;
     *o = (struct order){all, leaf, .self = gossip_self(h->node->gossip)};
     o->dependencies = dependencies_new(&(struct dependencies_config){h->run_id[0], group, .self = replicas_find(h->node->replicas, o->self),
-                                                                     .send = send_items, .arg = leaf});
+                                                                     .send = send_items, .arg = leaf, .options = h->config});
+    dependencies_begin_wait(o->dependencies, node_now(h->node).mono_us);
     if (!all->orders.first) {
         all->reach = gossip_reach(node_wide(h->node));
         begin_round(all, node_now(h->node).mono_us);
