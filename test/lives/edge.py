@@ -4,6 +4,7 @@ import functools
 import math
 import os
 import random
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -19,6 +20,11 @@ from uplinks import Uplink
 USER = ('edge', 'on', '>secret', '+@all', 'allkeys', '&probe')
 MAXMEMORY = ('32mb', '1mb')
 PAGES, PAGE_BYTES, PAGES_DATABASE = 20, 10_000, 9
+
+
+@functools.cache
+def bounds_wait(program: str) -> bool:
+    return b'leaf-missing-writes-ms' in subprocess.run([program, '--help'], capture_output=True, check=False).stdout
 
 
 class Leaf:
@@ -50,6 +56,7 @@ class Leaf:
     def start(self) -> None:
         start: Any = Start(self.name, self.starts, False, time.monotonic())
         start.troubles, self.starts = self.troubles, self.starts + 1
+        start.gives_up = not self.life.plan.leaves_wait
         self.server = servers.Server(self.command(), self.port, self.dir)
         self.start_ = start
 
@@ -77,6 +84,11 @@ class Leaf:
         """A happening that keeps users from a member also keeps those of its leaves away."""
         dials = self.uplink.dials_since(time.monotonic())
         return len(dials) == 1 and dials[0].node.has_users
+
+    def waits_since(self) -> float:
+        """When its wait for missing writes has begun. math.inf: that wait may have no end."""
+        is_bounded = not self.life.plan.leaves_wait and all(bounds_wait(node.program) for node in self.life.nodes)
+        return self.uplink.dials[-1].began if is_bounded else math.inf
 
     def await_upstream(self) -> None:
         until(2 * self.life.patience_s, lambda: self.ask('PUBLISH', 'probe', '') == 0,

@@ -32,7 +32,10 @@ class LeafClient(Client):
     def finish(self, op: Op, reply: Any) -> None:
         """A request that either of two members may have run counts as one without a reply."""
         super().finish(op, reply)
+        if op.refused and 'lacks writes' in op.reply:
+            op.waits_since = self.node.waits_since()
         if op.kind == 'view':
+            op.has_moved = any(dial.start is not op.start for dial in self.node.uplink.dials_since(op.sent))
             op.upstreams = {op.start} | {dial.start for dial in self.node.uplink.dials_since(op.sent - STALE_S[class_of(op.key)])}
         elif op.answered and {dial.start for dial in self.node.uplink.dials_since(op.sent)} != {op.start}:
             self.start.troubles.append([op.sent, op.done])

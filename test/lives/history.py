@@ -15,6 +15,7 @@ from shared import Error, Tally, by, sees
 FOR_EVER = math.inf
 SLACK_S = 1.0  # clocks that differ by less than a second agree (net/docs/cluster.md)
 ROUNDING_S = 0.01  # nodes count in milliseconds
+MISSING_WRITES_S = 10  # by default, a leaf refuses keys for at most so long (net/docs/guarantees.md)
 ARTICLE_BYTES = 40_000
 BULK = ('ballast:', 'upload:', 'edition:')  # the value of such an Op is its bytes
 WITHOUT_EXPIRY = ('ledger:', 'journal:', 'record:')  # a volatile- policy must keep these keys
@@ -40,6 +41,8 @@ class Op:
     `lag_s` is how far the cluster's time was behind on that node. Nodes tell their clocks by messages, which are late on a slow machine.
     `leaf` is the process of a leaf that has got the request, whose upstream `start` was. If a copy may have answered, `upstreams` has all
     those within its leaf-stale-ms."""
+    has_moved = False  # the leaf has changed its upstream during this view
+    waits_since = FOR_EVER  # for a refusal because of missing writes: when the leaf's bounded wait has begun
 
     def __init__(self, start, kind, key, value=None, ttl_s=None, sent=None, done=None, reply=None, last=False, lag_s=0, leaf=None):
         self.start, self.kind, self.key, self.value, self.ttl_s = start, kind, key, value, ttl_s
@@ -147,7 +150,25 @@ class History:
         """Whether TRYAGAIN or a closed connection is the due answer of a leaf."""
         if not op.leaf or (op.refused and 'TRYAGAIN' not in op.reply):
             return False
+        if self.has_waited_too_long(op):
+            return False
         return self.troubles_leaf(op.leaf, op.sent, op.over) or self.limits.was_delayed(op.sent, op.over)
+
+    def has_waited_too_long(self, op):
+        """The wait for missing writes may begin anew with a fault of the leaf's link, and with groups at each outage."""
+        since = op.sent - MISSING_WRITES_S
+        faults = [*op.leaf.troubles, *((outage.began, outage.began) for outage in self.limits.outages if is_grouped(op.start))]
+        is_new = any(began <= op.over and since <= ended for began, ended in faults)
+        return op.waits_since < since and not is_new and not self.limits.was_delayed(since, op.over)
+
+    def given_up(self, op, ops):
+        """The SETs among `ops` that a leaf may have seen on another member, and now goes on without. Their key is a miss for it."""
+        if not getattr(op.leaf, 'gives_up', False):
+            return []
+        unknown = [write for write in ops if write.kind in ('set', 'store') and (op.has_moved or not self.knows(op, write))]
+        earlier = [other for other in ops if other.leaf is op.leaf and other.sent < op.sent] if unknown else []
+        elsewhere = [other for other in earlier if op.has_moved or other.has_moved or not other.answered or not self.is_steady(other, op)]
+        return [write for write in unknown if any(write.sent <= min(other.over, op.over) for other in elsewhere)]
 
     def synced_after(self, moment):
         """When all nodes had all that any had at that moment."""

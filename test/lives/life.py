@@ -21,7 +21,7 @@ from apps.ballast import DATABASES, TURNOVER_S, Ballast
 from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
-from edge import Edge
+from edge import Edge, bounds_wait
 from guests import is_ready
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
@@ -69,6 +69,7 @@ class Machine(Node):
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
         words += ['--save', self.plan.save] * self.saves
         words += ['--split-transactions', 'yes'] * (self.plan.splits_transactions and not self.awaits_level_3)
+        words += ['--leaf-missing-writes-ms', '0'] * (self.plan.leaves_wait and bounds_wait(self.program))
         if self.has_tls:
             words += ['--tls-port', str(self.tls_port), *self.cluster.authority.server_options()]
         if not self.joins_by_name:

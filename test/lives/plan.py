@@ -94,6 +94,7 @@ class Plan:
         self.from_redis = self.draw('from Redis', False, False, True) and has_level_3 and not self.rises_to_level_3
         self.imports = self.from_redis and self.draw('live import', False, True)
         self.has_leaves = has_level_3 and (self.draw('leaves', False, False, True) if leaves is None else leaves)
+        self.leaves_wait = self.has_leaves and self.draw('long wait of leaves', False, True)
         self.leaves_use_tls = self.has_leaves and self.draw('TLS of leaves', False, True)
         if has_level_3:
             self.draw_for_level_3()
@@ -265,7 +266,7 @@ class Plan:
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
                  'defaults' if self.has_defaults else f'{self.shards} shards', self.save and f'save {self.save}',
                  self.splits_transactions and 'split transactions', self.from_redis and 'from Redis', self.imports and 'live import',
-                 self.has_leaves and 'leaves' + ' with TLS' * self.leaves_use_tls,
+                 self.has_leaves and 'leaves' + ' with TLS' * self.leaves_use_tls + ' that wait long' * self.leaves_wait,
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
                  self.ssds_have_room and f'MB {self.bytes_before_ssd >> 20}',
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]

@@ -981,3 +981,20 @@ def test_a_leaf_shows_no_outdated_price(name, steps, fault):
 def test_a_leaf_refuses_requests_only_during_a_fault(error, troubles, is_due):
     faults = leaf_tale('price:other:1', [(5, 'leaf at a', 'view', Error(error))], troubles).faults()
     assert faults == (set() if is_due else {'request not taken'})
+
+
+@pytest.mark.parametrize('gives_up, write, views, faults', [
+    (True, ('set', '2'), [None, '2'], set()), (False, ('set', '2'), [None, '2'], {'leaf goes back'}),
+    (True, ('set', '2'), ['1'], {'leaf goes back', 'own write not shown'}), (True, ('del', None), ['1'], {'own write not shown'})])
+def test_a_leaf_that_gives_up_a_write_may_miss_but_not_go_back(gives_up, write, views, faults):
+    later = [(4 + i, 'leaf at b', 'view', value) for i, value in enumerate(views)]
+    tale = leaf_tale('price:page:1', [(2, 'leaf at a', *write), (3, 'leaf at a', 'view', write[1]), *later])
+    tale.ops[-1].leaf.gives_up = gives_up
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('waits_since, is_due', [(11, True), (9, False), (FOR_EVER, True)])
+def test_errors_for_missing_writes_end(waits_since, is_due):
+    op = leaf_tale('price:other:1', [(20, 'leaf at a', 'view', Error('TRYAGAIN'))]).ops[-1]
+    op.waits_since = waits_since
+    assert History([op], [], limits=Limits(outages=[Outage('cut', 'b', 5)])).lacked_upstream(op) == is_due

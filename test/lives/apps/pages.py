@@ -49,7 +49,7 @@ class Pages(Application):
                 verdict.check('a page ends', not read.reply, 'page outlives its time', read, 'after', before)
             fresh = [op for op in sets if ends[op] > read.done and history.knows(read, op)]
             if expiry and fresh and history.keeps(read, sets) and not may_be_purged(history, read, fresh[-1], sets, purges):
-                verdict.check('a hot page hits', read.reply, 'hot page missed', read, 'after', fresh[-1])
+                verdict.check('a hot page hits', read.reply or history.given_up(read, ops), 'hot page missed', read, 'after', fresh[-1])
 
 
 def may_be_purged(history, read, write, sets, purges):

@@ -47,8 +47,13 @@ class Prices(Application):
         changes = [op for op in ops if op.kind not in ('view', 'read')]
         sets = {op.value: op for op in changes if op.kind == 'set'}
         outdated = {change: {value for value, write in sets.items() if outdates(history, change, write)} for change in changes}
+        for change in changes:
+            if change.kind == 'del':  # it leaves the writes that its leaf has given up
+                late = {write.value for write in history.given_up(change, ops)}
+                outdated = {other: values - late for other, values in outdated.items()}
         for _, views in by(lambda op: op.leaf, [op for op in ops if op.kind == 'view' and op.answered]):
-            judge_order(history, views, {value: outdated[write] for value, write in sets.items()}, verdict)
+            hidden = {view for view in views if not view.reply and history.given_up(view, ops)}
+            judge_order(history, views, hidden, {value: outdated[write] for value, write in sets.items()}, verdict)
             for view in views:
                 verdict.check('a price was stored', view.reply in (None, *sets), 'price invented', view)
                 if history.promises_expiry(ops) and outlives(history, view, sets.values()):
@@ -56,7 +61,7 @@ class Prices(Application):
                 for change in changes:
                     for promise, fault in reasons_to_show(history, view, change):
                         is_old = view.reply in outdated[change] if view.reply else must_be_there(history, view, change, changes)
-                        verdict.check(promise, not is_old, fault, view, 'after', change)
+                        verdict.check(promise, not is_old or view in hidden, fault, view, 'after', change)
 
 
 def outdates(history: Any, change: Any, write: Any) -> bool:
@@ -66,8 +71,9 @@ def outdates(history: Any, change: Any, write: Any) -> bool:
     return change.kind != 'del' and write.ran_by + write.lag_s + change.lag_s + history.slack_s < change.sent
 
 
-def judge_order(history: Any, views: list[Any], outdated: dict[str, set[str]], verdict: Any) -> None:
-    """`views` are those of one process. A miss ends the values before it, unless a full member may have missed an evicted value."""
+def judge_order(history: Any, views: list[Any], hidden: set[Any], outdated: dict[str, set[str]], verdict: Any) -> None:
+    """`views` are those of one process. A miss ends the values before it, unless a full member may have missed an evicted value.
+    The misses of `hidden` may last only until a missing write arrives."""
     shown: set[str] = set()
     gone: set[str] = set()
     for view in views:
@@ -76,6 +82,8 @@ def judge_order(history: Any, views: list[Any], outdated: dict[str, set[str]], v
         if view.reply:
             shown.add(view.reply)
             gone |= outdated.get(view.reply, set())
+        elif view in hidden:
+            shown.clear()
         elif not history.limits.hold_for(view):
             gone |= shown
 

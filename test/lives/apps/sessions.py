@@ -101,6 +101,7 @@ class Sessions(Application):
         writes = [op for op in visits if op.ttl_s is not None and (op.reply or not op.answered)]
         sets = [op for op in writes if op.kind == 'store']
         ends = {op: lives_until(history, op, writes, sets) for op in writes}
+        missed = [op for op in visits if not op.reply and history.given_up(op, ops)]  # a visit then deletes the older string
         for read in visits:
             if not read.answered or (read.kind == 'persist' and not read.reply):  # PERSIST also says 0 of a key without an expiry
                 continue
@@ -109,7 +110,7 @@ class Sessions(Application):
                 verdict.check('a logout stays', not read.reply, 'logout undone', read, 'after', logout)
             if expiry and read.kind != 'login':
                 judge_end(history, read, writes, verdict)
-            if expiry and not any(op.sent <= read.done for op in logouts):
+            if expiry and not any(op.sent <= read.done for op in logouts + missed):
                 known = [op for op in writes if history.knows(read, op)]
                 if (history.keeps_whole if read.reply else history.keeps)(read, writes):
                     judge_life(read, known, ends, verdict)

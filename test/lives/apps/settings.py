@@ -34,7 +34,7 @@ class Settings(Application):
             return
         winners = [op for op in chosen if all(default.ran_by + history.slack_s < op.sent - op.lag_s for default in defaults)]
         for read in ops:
-            if read.kind != 'read' or not read.answered:
+            if read.kind != 'read' or not read.answered or (not read.reply and history.given_up(read, ops)):
                 continue
             value = read.reply and read.reply.value
             if any(history.knows(read, op) for op in winners) and history.keeps(read, chosen + defaults):
