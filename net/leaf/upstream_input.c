@@ -5,6 +5,7 @@
 #include "core/text.h"
 #include "net/commands/engine/permit.h"
 #include "net/leaf/upstream_private.h"
+#include "net/leaf/wire/compression.h"
 #include "net/options.h"
 #include "net/users/user.h"
 
@@ -180,6 +181,8 @@ static bool take_frame(struct upstream *u, struct bytes *input) {
     struct frame frame;
     if (!channel_read(&u->dialled.reader, input, &frame)) return false;
     const struct upstream_service *service = upstream_services[frame.service];
+    struct buf plain = {0};
+    if (frame.service != LEAF_LINK) compression_undo(&frame.body, SIZE_MAX, &plain);
     if (frame.service == LEAF_LINK)
         take_link(u, &frame.body);
     else if (u->connection && service && service->take)
@@ -187,6 +190,7 @@ static bool take_frame(struct upstream *u, struct bytes *input) {
     else
         unpack_fail(&frame.body);
     u->dialled.reader.is_bad = frame.body.bad;
+    buf_fini(&plain);
     return true;
 }
 

@@ -11,6 +11,7 @@
 #include "net/commands/types/memcached_check.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/messages.h"
+#include "net/leaf/member/values.h"
 #include "net/leaf/wire/commands.h"
 #include "net/options.h"
 #include "net/routing/forward_call.h"
@@ -142,12 +143,15 @@ static void send_text(struct client *c, enum reply_item kind, struct bytes text)
 }
 
 static void send_reply(struct client *c, struct bytes reply) {
+    bool compresses = compression_suits(reply.len) && leaf_revision(c->of->leaf);
+    struct reply_values values = {.rest = reply};
     size_t at = 0;
     do {
         size_t len = min_u64(reply.len - at, PIECE_BYTES);
         struct buf *item = begin_item(c, COMMANDS_REPLY);
         pack_number(item, reply.len - at - len);
         pack_text(item, bytes_of(reply.data + at, len));
+        if (compresses) values_compress_piece(&values, bytes_of(reply.data + at, len), item);
         (len < reply.len ? add_to_backlog : send_item)(c, item);
         at += len;
     } while (at < reply.len);

@@ -13,6 +13,7 @@
 #include "net/leaf/member/fetch_commands.h"
 #include "net/leaf/member/invalidations.h"
 #include "net/leaf/member/leaf_session.h"
+#include "net/leaf/member/values.h"
 #include "net/options.h"
 #include "net/routing/copy_lines.h"
 
@@ -129,6 +130,7 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
     pack_number(&item, f->number);
     if (notice == COPY_STARTED) pack_number(&item, f->question.id);
     buf_put_bytes(&item, rest);
+    if (notice == COPY_VALUE && compression_suits(item.len) && leaf_revision(all->leaf)) values_compress_copy(&item);
     leaf_send(all->leaf, LEAF_COPIES, notice == COPY_VALUE ? LANE_BULK : LANE_URGENT, buf_bytes(&item));
     buf_fini(&item);
 }

@@ -2,6 +2,8 @@
 #include "core/minmax.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/leaves_private.h"
+#include "net/leaf/wire/compression.h"
+#include "net/options.h"
 
 #define BUSY_LOOK_US 5000
 #define LEAVES_A_STEP 64
@@ -48,14 +50,18 @@ static void detach(struct leaf *leaf) {
 }
 
 static void take_frames(struct leaf *leaf, struct unpacker frames, bool is_busy) {
+    size_t bytes_max = (size_t)config_integer(leaf_host(leaf)->config, OPTION_MAXMEMORY_CLIENTS);
     while (unpack_more(&frames) && !leaf->has_failed) {
         size_t i = unpack_number(&frames);
         struct unpacker frame = {.rest = unpack_text(&frames)};
-        if (member_services[i] && member_services[i]->take)
+        struct buf plain = {0};
+        compression_undo(&frame, bytes_max ? bytes_max : SIZE_MAX, &plain);
+        if (!frame.bad && member_services[i] && member_services[i]->take)
             (is_busy ? member_services[i]->take_while_busy : member_services[i]->take)(leaf->states[i], &frame);
         else
             unpack_fail(&frame);
         if (frame.bad) leaf_refuse(leaf);
+        buf_fini(&plain);
     }
 }
 

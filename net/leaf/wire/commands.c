@@ -1,6 +1,7 @@
 #include "net/leaf/wire/commands.h"
 
 #include "core/mem.h"
+#include "net/leaf/wire/compression.h"
 
 #define COMMAND_BYTES 160U
 
@@ -54,6 +55,16 @@ size_t commands_cost(struct bytes request) {
         for (size_t left = unpack_count(&u); left; left--, bytes += sizeof(struct bytes)) unpack_text(&u);
     }
     return head.flags & REQUEST_TRANSACTION ? 2 * bytes : bytes;
+}
+
+void commands_compress(struct buf *frame, size_t bytes) {
+    struct compression z = {.frame = frame};
+    for (struct unpacker u = {.rest = bytes_of(frame->data + frame->len - bytes, bytes)}; unpack_more(&u);)
+        for (size_t commands = commands_unpack_head(&u).count; commands; commands--) {
+            unpack_text(&u);
+            for (size_t left = unpack_count(&u); left; left--) compression_add(&z, unpack_text(&u));
+        }
+    compression_end(&z);
 }
 
 bool commands_is_relative(const struct bytes *argv, size_t argc) {

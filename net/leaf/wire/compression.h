@@ -1,0 +1,30 @@
+/* From revision 1 on, a frame of any service may travel with its values compressed:
+ *
+ *   frame := FRAME_COMPRESSED length plain (value-length compressed plain)* padding       plain, compressed: texts
+ *
+ * Each value is compressed by itself, so its size on the wire tells nothing about another one. The padding bounds the work that a short
+ * frame can cause. Any thread, with no shard locked. */
+#ifndef ANNEAL_NET_LEAF_WIRE_COMPRESSION_H
+#define ANNEAL_NET_LEAF_WIRE_COMPRESSION_H
+
+#include "core/pack.h"
+
+#define FRAME_COMPRESSED 127U /* no service has an item of this kind */
+#define COMPRESSED_BYTES_LEAST 1024U
+#define COMPRESSED_BYTES_MAX (8U << 20) /* more would hold up a thread for too long */
+
+static inline bool compression_suits(size_t bytes) { return bytes >= COMPRESSED_BYTES_LEAST && bytes <= COMPRESSED_BYTES_MAX; }
+
+/* Starts as {.frame = frame}. */
+struct compression {
+    struct buf *frame;
+    struct buf out;
+    size_t done; /* bytes of the frame */
+};
+void compression_add(struct compression *z, struct bytes value); /* ignores a value that is not in the frame, behind the last one */
+void compression_end(struct compression *z);                     /* replaces the frame if a value has shrunk */
+
+/* Points a compressed frame to its plain form in the empty buffer `room`. It fails if it is damaged, or would exceed bytes_max. */
+void compression_undo(struct unpacker *frame, size_t bytes_max, struct buf *room);
+
+#endif
