@@ -6,6 +6,7 @@
 #include "net/clients/tracking.h"
 #include "net/commands/engine/renames.h"
 #include "net/leaf/blocking.h"
+#include "net/leaf/copies/copies.h"
 #include "net/leaf/wire/commands.h"
 
 #define SHORT_BYTES 1024U /* such a batch does not wait for longer ones */
@@ -349,6 +350,7 @@ static void take_piece(struct client *c, uint64_t rest, struct bytes piece) {
         buf_put_bytes(&a->bytes, piece);
     }
     if (rest) return;
+    copies_note_reply(host_copies(c->all->host), buf_bytes(&e->bytes), a->total);
     e->bytes.len = 0;
     if (a->is_refused) {
         resp_error(&e->bytes, QUOTA_REFUSAL);

@@ -303,6 +303,7 @@ static void resume_held(struct forwarded *e) {
 static void resume(struct forwarded *paused) { (paused->held ? resume_held : forwarding_resume)(paused); }
 
 static void drop_sender(struct sender *sender) {
+    sender->session->closing = true; /* so its fetches are cancelled */
     release_all(sender);
     buf_fini(&forwarding_batch(sender)->used_keys);
     forwarding_drop_sender(sender);

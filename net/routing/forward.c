@@ -422,6 +422,8 @@ bool routing_collect(struct session *s, struct buf *out) {
     return true;
 }
 
+bool routing_awaits_only_reads(const struct session *s) { return routing_has_pending(s) && !s->routing->writes && !s->wait.argc; }
+
 bool routing_is_done(const struct session *s) { return session_has_forwarded(s) && (!s->wait.argc || s->closing) && !s->routing->first; }
 
 void routing_end_session(struct session *s) {

@@ -48,6 +48,7 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
 /* ----------------------------------------- a client with forwarded requests */
 
 bool routing_has_pending(const struct session *s);
+bool routing_awaits_only_reads(const struct session *s);
 void routing_begin_batch(const struct call *call); /* the call has made the first pending request */
 size_t routing_pending_bytes(const struct session *s);
 uint32_t routing_batch_bytes(const struct host *h); /* the input that is worth reading for one batch */

@@ -163,6 +163,7 @@ static void keep_parked(struct client *client) {
     if (client->parked_at && client->is_told != client->session->wait.reason->is_told) list_drop(client);
     if (!client->parked_at) list_add(client);
     if (client->is_told && !client->session->wait.reason->outlasts_input) connection_close_with_client(client->connection);
+    if (client->session->host->upstream) connection_may_give_up(client->connection, routing_awaits_only_reads(client->session));
     if (client->is_told) deadlines_set(&client->thread->deadlines, &client->due, client->session->wait.due_us);
     connection_peek(client->connection, lookahead_is_wanted(client->session) ? routing_batch_bytes(client->session->host) : 0);
     tick_when_due(client);

@@ -138,6 +138,10 @@ bool connection_await_reader(struct connection *c);
 /* For a paused connection whose client waits for something that must not be lost: if the client closes its side, the connection closes at
  * once. */
 void connection_close_with_client(struct connection *c);
+/* For a paused connection: a client that closes its side after so long a wait has timed out, so the connection closes at once. A client
+ * such as nc closes it right behind its requests, and still gets the replies. */
+#define SERVER_GIVE_UP_MS 200
+void connection_may_give_up(struct connection *c, bool may);
 /* For a request that takes long. A new thread goes on with all other connections of this one, whose ops it then calls. The calling thread may use only
  * the requests and replies of its connection, and connection_turn_over, until connection_come_back has given it the others back. Connections that it knew
  * may be gone then. False: too many have stepped aside, and nothing has changed. */

@@ -90,6 +90,7 @@ struct connection {
     bool awaits_reader; /* it is paused and held, and its requests are read */
     uint32_t read_ahead; /* see connection_read_ahead */
     bool ends;  /* it is paused, and closes when the client closes its side */
+    bool may_give_up; /* see connection_may_give_up */
     const struct connection_kind *kind;
     struct link link;
 };
@@ -380,6 +381,7 @@ static void end_of_input(struct connection *c) {
     c->ended = true;
     make_dirty(c);
     if (!c->held && !c->paused && !c->resumed) c->closing = true;
+    if (c->may_give_up && !unhandled(c) && c->thread->now_ms - c->active_ms >= SERVER_GIVE_UP_MS) doom(c);
 }
 
 static bool may_read(const struct connection *c) { return !c->doomed && !c->resumed && takes_input(c); }
@@ -1017,11 +1019,13 @@ void connection_close_with_client(struct connection *c) {
     if (c->ended) doom(c);
 }
 
+void connection_may_give_up(struct connection *c, bool may) { c->may_give_up = may; }
+
 bool connection_is_lost(const struct connection *c) { return c->doomed; }
 
 void connection_resume(struct connection *c) {
     if (!c->paused) return;
-    c->paused = c->has_input = c->ends = c->awaits_reader = false;
+    c->paused = c->has_input = c->ends = c->may_give_up = c->awaits_reader = false;
     make_dirty(c);
     resume_later(c);
 }

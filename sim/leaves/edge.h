@@ -242,12 +242,13 @@ void edge_subscriber_step(struct sim_leaf *l);
 bool edge_subscriber_kill(void *leaf, uint64_t session_id);
 void edge_subscribers_check(struct edge *e);
 
-/* finals.c, crowd.c */
+/* finals.c, large.c, crowd.c */
 void edge_await_leaves(struct edge *e);
 void edge_finals_agree(struct edge *e);
 void edge_choice_check(struct edge *e);    /* choice.c */
 void edge_choice_make_way(struct edge *e); /* the other leaves keep off n0, so the first one has no reason to move */
 void edge_finals_check(struct edge *e);
+void edge_check_large(struct edge *e, struct sim_leaf *l);
 void edge_measure_crowd(struct edge *e);
 
 #endif

@@ -35,6 +35,7 @@
     X(moved, "keys that migrated behind leaves")                                                                                           \
     X(secrets, "writes of keys that leaves may not read")                                                                                  \
     X(kept, "copies that had to outlast a PURGE or a reconnect")                                                                           \
+    X(large, "leaves whose large values were abandoned, or kept changing")                                                                 \
     X(evicting, "small leaves that read many times their memory")
 
 struct edge_counts {

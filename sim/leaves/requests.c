@@ -1,6 +1,7 @@
 /* Chooses the commands of clients. Each element of a value is NAME=VERSION.INDEX. A counter has a digit to the base 4 for each version. */
 #include <stdio.h>
 
+#include "net/leaf/member/fetch_commands.h"
 #include "sim/leaves/edge.h"
 
 #define REPLACE_LIST "EVAL redis.call('DEL',KEYS[1])return(redis.call('RPUSH',KEYS[1],unpack(ARGV))) 1"
@@ -24,6 +25,7 @@ static void add_key(struct edge *e) {
     k->database = edge_draw(e, 2) ? 0 : edge_draw(e, DATABASES + !!e->swarm->voters);
     k->shape = edge_draw(e, 3) ? (enum shape)edge_draw(e, SHAPES) : SHAPE_KEYS;
     if (k->shape != SHAPE_COUNTER && edge_draw(e, 100) < e->swarm->leaf_pads) k->pad_bytes = (size_t)e->swarm->pad_bytes;
+    if (k->number % 2 && k->pad_bytes > FETCH_SMALL_BYTES / 2) k->pad_bytes *= 2;
 }
 
 /* Most commands go to the youngest keys. */

@@ -13,7 +13,7 @@
 #define ROUNDS 4
 
 enum side { LEAF, MEMBER };
-enum step { ASK, FORGE, DAMAGE, RAW, SETTLE, WAIT, CUT, STEPS };
+enum step { ASK, FORGE, DAMAGE, RAW, SETTLE, WAIT, CUT, STORE, HANG_UP, STEPS };
 
 static const char *const COMMANDS[] = {
     "GET k",
@@ -48,6 +48,8 @@ static const char *const COMMANDS[] = {
     "SET k v TAG t",
     "PURGE t",
     "UNSUBSCRIBE",
+    "STRLEN k2",
+    "GETDEL k2",
 };
 #define COMMAND_COUNT (sizeof COMMANDS / sizeof *COMMANDS)
 
@@ -154,6 +156,11 @@ static void damage(struct input *in, struct buf *travelling) {
     if (travelling->len) travelling->data[at % travelling->len] = input_byte(in);
 }
 
+static void store(struct input *in, struct buf *out) {
+    int len = 1 + 300 * input_byte(in);
+    buf_printf(out, "*3\r\n$3\r\nSET\r\n$2\r\nk2\r\n$%d\r\n%*d\r\n", len, len, 0);
+}
+
 /* Each step concerns the bytes that one side has just sent. */
 static void take_step(struct input *in) {
     unsigned choice = input_below(in, 2 * STEPS);
@@ -161,6 +168,11 @@ static void take_step(struct input *in) {
     enum step step = choice / 2;
     struct buf *travelling = side == LEAF ? &wire.in : &wire.out;
     if (step == ASK) buf_printf(&clients[side].in, "%s\r\n", COMMANDS[input_below(in, COMMAND_COUNT)]);
+    if (step == STORE) store(in, &clients[side].in);
+    if (step == HANG_UP && side == LEAF) {
+        close_client(&clients[LEAF]);
+        open_client(&clients[LEAF], LEAF, 1);
+    }
     if (step == WAIT) pass_time(INT64_C(20) * input_byte(in));
     if (step == SETTLE) settle();
     run_side(side);
@@ -243,9 +255,30 @@ static void seed_dependencies(void) {
     }
 }
 
+static uint8_t number_of(const char *command) {
+    uint8_t i = 0;
+    while (strcmp(COMMANDS[i], command) != 0) i++;
+    return i;
+}
+
+/* A large value is stored, abandoned and fetched. Then it keeps changing. */
+static void seed_large_values(void) {
+    const uint8_t all = number_of("MGET k k1 k2"), part = number_of("STRLEN k2");
+    const uint8_t first[] = {2 * STORE, 255, 2 * SETTLE, ASK, all, 2 * HANG_UP, 2 * SETTLE, ASK, all, 2 * SETTLE};
+    const uint8_t change[] = {2 * STORE + MEMBER, 255, 2 * SETTLE, ASK, part, 2 * SETTLE};
+    const uint8_t last[] = {ASK, all, 2 * SETTLE, 2 * WAIT, 9, 2 * STORE, 9, 2 * DAMAGE, 40, 1};
+    struct buf seed = {0};
+    buf_put(&seed, first, sizeof first);
+    for (int i = 0; i < 3; i++) buf_put(&seed, change, sizeof change);
+    buf_put(&seed, last, sizeof last);
+    fuzz_seed(buf_bytes(&seed));
+    buf_fini(&seed);
+}
+
 /* Each seed runs some commands, and then disturbs the next request or its answer. */
 void fuzz_seeds(void) {
     seed_dependencies();
+    seed_large_values();
     for (unsigned first = 0; first < COMMAND_COUNT; first++)
         for (uint8_t side = 0; side < 2; side++) {
             const uint8_t one = (uint8_t)first, next = (uint8_t)(first + 1);

@@ -1,5 +1,6 @@
 """The copies of a leaf: local reads, their freshness, and their memory."""
 import contextlib
+import os
 import socket
 import threading
 import time
@@ -128,7 +129,7 @@ def test_waiting_mgets_get_only_the_values_that_have_changed(site):
 
 def test_a_lease_takes_one_round_trip_but_few_pages_travel_twice(site):
     member, leaf, wire = site
-    member.mset({i: "x" * 100000 for i in range(20)})
+    member.mset({i: os.urandom(100000) for i in range(20)})
     for i in range(20):
         assert len(leaf.client.execute_command("GETLEASE", i, 60000)[0]) == 100000
         leaf.client.strlen(i)
@@ -168,7 +169,7 @@ def test_busy_keys_never_go_back_and_mget_sees_one_moment():
 
 def test_a_sliding_session_is_refetched_without_its_value(site):
     member, leaf, wire = site
-    member.set("s", "x" * 100000)
+    member.set("s", os.urandom(100000))
     for i in range(1, 6):
         assert len(leaf.client.get("s")) == 100000
         leaf.client.expire("s", 1000 * i)
@@ -209,7 +210,7 @@ def test_a_purge_concerns_only_its_tag(site):
 @pytest.mark.parametrize("change", ["PURGE t", "DEL k"])
 def test_a_change_spoils_a_value_in_flight(site, change):
     member, leaf, wire = site
-    member.set("k", "x" * 3000000)
+    member.set("k", os.urandom(3000000))
     run(member, "TAG k t")
     wire.stall("down")
     sent = member.info("stats")["total_net_output_bytes"]
@@ -262,11 +263,11 @@ def test_staleness_is_limited_by_prefix(site):
 
 def test_after_an_outage_only_changed_values_come_again(site):
     member, leaf, wire = site
-    values = {i: b"%010d" % i * 1000 for i in range(1000)}
+    values = {i: os.urandom(10000) for i in range(1000)}
     member.mset(values)
     leaf.client.mget(values)
     with offline(leaf, wire):
-        values.update({i: b"n" * 10000 for i in range(10)})
+        values.update({i: os.urandom(10000) for i in range(10)})
         member.mset({i: values[i] for i in range(10)})
         before = wire.down
     until(lambda: not count(leaf, "suspect_copies"))

@@ -187,7 +187,7 @@ def test_an_oversized_request_fails_alone_and_large_ones_take_turns(option):
 
 def test_large_replies_of_many_clients_take_turns_and_an_oversized_one_fails_alone():
     with wired("--leaf-stale-ms", "0", member=("--maxmemory-clients", "8mb")) as (member, leaf, _):
-        member.set("k", bytes(1_500_000))
+        member.set("k", os.urandom(1_500_000))
         readers = [Client(leaf.port) for _ in range(16)]
         for reader in readers:
             reader.write("GET k")

@@ -286,9 +286,9 @@ def test_all_leaves_together_stay_within_maxmemory_clients():
 
 
 def test_values_wait_in_the_keys_while_a_leaf_reads_nothing():
-    keys = [f"k{i}" for i in range(300)]
+    keys, value = [f"k{i}" for i in range(300)], os.urandom(100000)
     with wired("--leaf-stale-ms", "600000") as (member, leaf, wire):
-        member.mset(dict.fromkeys(keys, bytes(100000)))
+        member.mset(dict.fromkeys(keys, value))
         wire.stall("down")
         asking = leaf.client.connection_pool.get_connection("MGET")
         asking.send_command("MGET", *keys)
@@ -298,7 +298,7 @@ def test_values_wait_in_the_keys_while_a_leaf_reads_nothing():
         row, = listed(member)
         assert row["sent_bytes"] < 300000 and row["buffer_bytes"] < 8 << 20
         wire.heal()
-        assert asking.read_response() == [bytes(100000)] * len(keys)
+        assert asking.read_response() == [value] * len(keys)
 
 
 def test_requests_wait_in_the_leaf_while_its_member_is_busy():
@@ -307,7 +307,7 @@ def test_requests_wait_in_the_leaf_while_its_member_is_busy():
         slow.send_packed_command([b"MULTI\r\nEVAL \"redis.log(redis.LOG_WARNING, 'spins') while true do end\" 0\r\nEXEC\r\n"])
         until(lambda: "spins" in cluster.nodes[0].output())
         for writer in writers:
-            writer.send_command("SET", "k", bytes(1000000))
+            writer.send_command("SET", "k", os.urandom(1000000))
         until(lambda: leaf.info()["upstream_sent_bytes"] > 2000000)
         leaf.client.config_set("leaf-stale-ms", 40)
         received = leaf.info()["upstream_received_bytes"]

@@ -238,6 +238,38 @@ static void answers_out_of_turn_are_errors(void **state) {
     talk(&a, "", REFUSED);
 }
 
+static void a_large_key_is_copied_again_once_it_is_quiet(void **state) {
+    static char large[200000];
+    struct copies_stats stats;
+    (void)state;
+    memset(large, 'x', sizeof large - 1);
+    online();
+    for (uint64_t fetch = 1; fetch <= 2; fetch++) {
+        talk(&a, "GETRANGE k 0 0", "");
+        TELL(COPY_STARTED, fetch, ID);
+        tell_value(fetch, large);
+        talk(&a, "", "x");
+        TELL(COPY_INVALID, ID);
+    }
+    talk(&a, "GETRANGE k 0 0", "");
+    TELL(COPY_STARTED, 3, ID, COPY_UNCOPIED, 3);
+    suspended_ms += 10000;
+    beat_after(10000);
+    tick();
+    talk(&b, "GETRANGE k 0 0", "");
+    TELL(COPY_STARTED, 4, ID, COPY_UNCOPIED, 4);
+    copies_stats(copies(), &stats);
+    assert_int_equal(stats.declined_fetches, 1);
+}
+
+static void a_read_that_joins_a_cancelled_fetch_gets_the_next_one(void **state) {
+    (void)state;
+    online();
+    talk(&a, "GET k", "");
+    TELL(COPY_STARTED, 1, ID, COPY_CANCELLED, 1);
+    misses("", 2, ID, "v");
+}
+
 #define LEAF(test) TALK_WITH(test, "upstream member:1")
 
 int main(void) {
@@ -255,6 +287,8 @@ int main(void) {
         LEAF(a_heartbeat_from_before_a_suspension_vouches_for_nothing),
         LEAF(copies_of_a_silent_group_grow_old),
         LEAF(copies_need_the_rights_of_the_upstream_user),
+        LEAF(a_large_key_is_copied_again_once_it_is_quiet),
+        LEAF(a_read_that_joins_a_cancelled_fetch_gets_the_next_one),
         LEAF(answers_out_of_turn_are_errors),
     };
     before_place_opens = configure;

@@ -76,6 +76,7 @@ static void drop_all(void *state) { copies_visit_all(state, drop, NULL); }
 static void tick(void *state, int64_t now_us) {
     age_tick(state);
     client_caches_tick(state);
+    costs_note_keys(state, &((struct copies *)state)->long_replies, 0);
     eviction_make_room(state);
     sweep_checks(state, now_us);
     sweep_uses(state, now_us);
@@ -105,6 +106,7 @@ static void close_copies(void *state) {
     table_fini(&all->tags.by_hash, &all->account);
     table_fini(&all->fetches.sent, &all->fetches.account);
     buf_fini(&all->fetches.frame);
+    buf_fini(&all->long_replies);
     pthread_mutex_destroy(&all->fetches.lock);
     lanes_fini(&all->hits);
     lanes_fini(&all->stale_hits);

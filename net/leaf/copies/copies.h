@@ -11,6 +11,8 @@
     X(stale_hits, COUNTER, COUNT, "hits on copies whose changes the leaf could not hear, as while it is offline")                          \
     X(refusals, COUNTER, COUNT, "misses while the leaf was offline, which got TRYAGAIN")                                                   \
     X(fetches, COUNTER, COUNT, "keys that the leaf has asked for because of its clients")                                                  \
+    X(cancelled_fetches, COUNTER, COUNT, "fetches that ended without a value, since their clients had left")                               \
+    X(declined_fetches, COUNTER, COUNT, "fetches that left a large key upstream, since it changes too often for its few reads")            \
     X(checks, COUNTER, COUNT, "suspect copies that the leaf has asked about in the background")                                            \
     X(unchanged, COUNTER, COUNT, "fetches and checks that needed no value, since the copy still held")                                     \
     X(invalidations, COUNTER, COUNT, "copies that a change or a purge has made invalid")                                                   \
@@ -36,5 +38,6 @@ void copies_follow_options(struct copies *all);                        /* any th
 
 void copies_invalidate_suspect(struct copies *all, uint64_t id); /* spares the copies whose changes the member reports */
 void copies_purge(struct copies *all, uint64_t tag, uint64_t clock, bool is_soft);
+void copies_note_reply(struct copies *all, struct bytes request, size_t bytes); /* of a forwarded request; locks may be held */
 
 #endif

@@ -1,4 +1,7 @@
-/* Open fetches, and the reads that wait for them. */
+/* Open fetches, and the reads that wait for them.
+ *
+ * A fetch is cancelled when its last client leaves. The key's next fetch is not, or a page that always takes longer than its clients wait
+ * would never be copied. */
 #include "net/clients/session.h"
 #include "net/leaf/copies/state.h"
 #include "net/options.h"
@@ -21,12 +24,23 @@ bool fetches_have_spare_room(const struct copies *all) {
 
 static void pack_fetch(const struct copies *all, const struct copy_fetch *f, struct buf *out) {
     uint64_t bytes_max = (uint64_t)config_integer(all->host->config, OPTION_LEAF_MAX_VALUE_BYTES);
+    if (f->declines_large) bytes_max = min_u64(bytes_max, COPY_LARGE_BYTES);
     pack_number(out, COPY_FETCH);
     pack_number(out, f->number);
     copy_pack_key(f->copy, out);
     pack_number(out, f->kind);
     pack_number(out, f->digest);
     pack_number(out, min_u64(bytes_max, copies_memory_limit(all) / VALUE_SHARE));
+}
+
+static void pack_cancel(const struct copy_fetch *f, struct buf *out) {
+    pack_number(out, COPY_CANCEL);
+    pack_number(out, f->number);
+}
+
+static void send_frame(struct copies *all) {
+    upstream_send(all->host->upstream, all->connection, LEAF_COPIES, LANE_URGENT, buf_bytes(&all->fetches.frame));
+    all->fetches.frame.len = 0;
 }
 
 static bool may_send(const struct copies *all) {
@@ -41,9 +55,8 @@ static void send_unsent(struct copies *all) {
         all->fetches.unstarted++;
         table_insert(&all->fetches.sent, hash_of_number(f->number), f, &all->fetches.account);
         pack_fetch(all, f, &all->fetches.frame);
-        if (may_send(all) && all->fetches.frame.len < FRAME_BYTES) continue;
-        upstream_send(all->host->upstream, all->connection, LEAF_COPIES, LANE_URGENT, buf_bytes(&all->fetches.frame));
-        all->fetches.frame.len = 0;
+        if (f->is_abandoned) pack_cancel(f, &all->fetches.frame);
+        if (!may_send(all) || all->fetches.frame.len >= FRAME_BYTES) send_frame(all);
     }
 }
 
@@ -55,6 +68,8 @@ void fetches_flush(struct copies *all) {
 
 static void ask(struct copies *all, struct copy_fetch *f, enum fetch_flag kind) {
     *f = (struct copy_fetch){f->copy, .digest = f->copy->digest, .asked_us = age_now_us(all), .kind = kind, .waiters = f->waiters};
+    f->declines_large = costs_decline_large(f->copy);
+    f->may_cancel = kind == FETCH_PLAIN && !f->copy->was_cancelled;
     if (kind != FETCH_IF_CHANGED) atomic_fetch_add(kind == FETCH_CHECK ? &all->counts.checks : &all->counts.fetches, 1);
     fifo_add(&all->fetches.unsent, &f->unsent, f);
 }
@@ -87,10 +102,18 @@ void fetch_await(struct copies *all, struct copy_fetch *f, struct held_read *rea
     pthread_mutex_unlock(&all->fetches.lock);
 }
 
+static void abandon(struct copies *all, struct copy_fetch *f) {
+    if (f->waiters.first || !f->may_cancel || !upstream_revision(all->host->upstream)) return;
+    f->is_abandoned = true;
+    if (f->unsent.item) return;
+    pack_cancel(f, &all->fetches.frame);
+    send_frame(all);
+}
+
 void fetches_leave(struct copies *all, struct held_read *read) {
     pthread_mutex_lock(&all->fetches.lock);
     for (struct fetch_waiter *w = read->waiters; w < read->waiters + read->count; w++)
-        if (w->link.item) fifo_remove(&w->fetch->waiters, &w->link);
+        if (w->link.item && fifo_remove(&w->fetch->waiters, &w->link) && read->session->closing) abandon(all, w->fetch);
     pthread_mutex_unlock(&all->fetches.lock);
 }
 
@@ -140,7 +163,7 @@ void fetch_end(struct copies *all, struct copy_fetch *f, enum fetch_end how) {
     }
     send_unsent(all);
     pthread_mutex_unlock(&all->fetches.lock);
-    (c->content == CONTENT_NONE && !c->fetch ? copy_remove : eviction_enqueue)(all, c);
+    (c->content == CONTENT_NONE && !c->fetch && !c->was_cancelled ? copy_remove : eviction_enqueue)(all, c);
 }
 
 void fetches_set_connection(struct copies *all, uint64_t connection) {

@@ -2,8 +2,7 @@
 #include "net/leaf/copies/state.h"
 #include "net/leaf/order.h"
 
-#define UNCOPIED_MS 10000 /* the reason may end without a change of the key, as when it is no longer decided */
-#define COPY_SHARE 4U     /* of the memory. A collection takes much more than its dump */
+#define COPY_SHARE 4U /* of the memory. A collection takes much more than its dump */
 
 /* ------------------------------------------------------------ invalidations */
 
@@ -90,7 +89,10 @@ static void take_value(struct copies *all, struct copy *c, struct unpacker *u) {
     struct key_transfer t;
     if (!key_transfer_unpack(u, &t) || (t.kind != TRANSFER_STRING && t.kind != TRANSFER_DUMP)) {
         unpack_fail(u);
-    } else if (copy_set_value(all, c, &t) && c->value_bytes <= copies_memory_limit(all) / COPY_SHARE) {
+        return;
+    }
+    costs_note_value(c, t.value.len);
+    if (copy_set_value(all, c, &t) && c->value_bytes <= copies_memory_limit(all) / COPY_SHARE) {
         c->digest = digest;
         c->version = version;
     } else {
@@ -110,6 +112,7 @@ static void take_same(struct copies *all, struct copy *c, struct unpacker *u) {
 static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum copy_notice notice, struct unpacker *u) {
     struct copy *c = f->copy;
     c->is_unreachable = notice == COPY_UNREACHABLE;
+    c->was_cancelled = notice == COPY_CANCELLED;
     switch (notice) {
     case COPY_VALUE:
         take_value(all, c, u);
@@ -119,10 +122,14 @@ static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum
         break;
     case COPY_UNCOPIED:
         mark_uncopied(all, c);
+        costs_note_uncopied(all, f);
         break;
     case COPY_ABSENT:
         if (c->content != CONTENT_ABSENT) copy_drop_value(all, c, CONTENT_ABSENT);
         break;
+    case COPY_CANCELLED:
+        atomic_fetch_add(&all->counts.cancelled_fetches, 1);
+        return END_NEEDS_VALUE; /* for reads that have joined since */
     case COPY_CHANGED:
         copy_invalidate(all, c);
         copy_drop_value(all, c, CONTENT_NONE);

@@ -45,7 +45,7 @@ static inline bool is_permitted(const struct user *user, const struct call *call
     return !permit_check(user, call).denied;
 }
 
-static inline bool needs_touch(const struct copy *c) { return c->uses < COPY_USES_MAX || !c->is_read || !c->is_used; }
+static inline bool needs_touch(const struct copy *c) { return c->uses < COPY_USES_MAX || !c->is_read || !c->is_used || c->unpaid; }
 
 static inline void touch(struct copy *c, const struct call *call) {
     if (call->no_touch) return;
@@ -97,6 +97,7 @@ static bool read_one(struct copies *all, struct call *call) {
     struct copy *c = copy_find(all, index, call->first_ref.hash);
     bool has_run = is_hit(all, c, call) && run_handler(call, c, c->is_marked_stale, false);
     if (has_run && needs_touch(c)) touch(c, call);
+    if (has_run && c->unpaid) costs_note_read(all, c, call->out->len - resp_guard.start);
     if (has_run && !is_followed(all, c)) lanes_add(&all->stale_hits, 1);
     shard_unlock(all->node->shards[index]);
     return has_run;
@@ -126,6 +127,7 @@ struct snapshot {
     uint32_t first_epoch, last_epoch;
     size_t keys;
     struct copy *last;
+    struct buf *unpaid; /* of a transaction, for costs_note_keys; else NULL */
 };
 
 /* Several copies must have held at one moment. Valid ones do, since all invalidations of a write precede its values. */
@@ -140,6 +142,8 @@ static bool snapshot_add(struct snapshot *s, const struct call *call, const stru
         if (c->state == STATE_SUSPECT && c->last_epoch < s->last_epoch) s->last_epoch = c->last_epoch;
         s->is_stale |= c->state == STATE_SUSPECT || copy_is_silent(all, c);
         if (!s->held) touch(c, call);
+        if (d->keys > 1) c->unpaid = 0; /* its share of the reply is unknown */
+        if (c->unpaid && s->unpaid) buf_put(s->unpaid, &(struct paying_key){c->hash, .shard = c->shard}, sizeof(struct paying_key));
     }
     if (!d->keys || d->count > d->keys || (s->keys > 1 && s->first_epoch > s->last_epoch)) return false;
     return is_permitted(all->tables[s->last->shard].user, call);
@@ -165,6 +169,7 @@ static bool run_locked(struct copies *all, struct call *call, const struct held_
     bool has_run =
         run_handler(call, c, is_marked, call->now_ms < c->leased_until_ms) || (s.is_stale && run_handler(call, c, is_marked, true));
     if (call->command->flags & COMMAND_WRITE) c->needed_member = !has_run;
+    if (has_run && c->unpaid) costs_note_read(all, c, call->out->len - resp_guard.start);
     if (has_run) count_stale_hit(&s);
     if (!has_run && held) assume_lease(all, c, call);
     return has_run;
@@ -183,10 +188,13 @@ static bool may_run_queued(void *snapshot, const struct call *calls, size_t coun
 }
 
 static bool read_queued(struct copies *all, struct call *exec, const struct held_read *held) {
-    struct snapshot s = {all, held, .last_epoch = UINT32_MAX};
+    struct buf unpaid = {0};
+    size_t before = exec->out->len;
+    struct snapshot s = {all, held, .last_epoch = UINT32_MAX, .unpaid = &unpaid};
     copied_exec = (struct copied_exec){may_run_queued, &s};
     gate_run(exec);
     copied_exec = (struct copied_exec){0};
+    costs_note_keys(all, &unpaid, exec->out->len - before);
     if (exec->session->transaction) return false;
     if (exec->session->tracking) all->client_caches.has_grown = true;
     count_stale_hit(&s);
@@ -234,6 +242,7 @@ static bool may_be_leased(const struct copy *c, const struct call *call) {
 /* False: the read must be forwarded. It does not wait for a fetch that is unlikely to help, so it takes one round trip. */
 static bool want_copy(struct copies *all, struct copy *c, const struct call *call, struct held_read *held) {
     touch(c, call);
+    if (c->unpaid && c->content == CONTENT_UNCOPIED) costs_note_read(all, c, 0);
     held->may_need_member |= call->command->flags & COMMAND_WRITE || (c->is_marked_stale && call->command->as && !call->command->shares);
     if (call->now_ms < c->until_ms && is_fresh(all, c, held->began_us)) return copy_has_content(c);
     bool is_first = !c->fetch, may_lease = call->command->flags & COMMAND_WRITE;

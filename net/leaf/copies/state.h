@@ -13,6 +13,8 @@
 #include "net/routing/slots.h"
 
 #define COPY_USES_MAX 7U
+#define COPY_LARGE_BYTES (64U << 10)
+#define UNCOPIED_MS 10000 /* the reason may end without a change of the key, as when it is no longer decided */
 #define SILENT_US SECOND_US
 #define RECENT_PURGES 1024U
 #define RECENT_EVICTIONS 32768U
@@ -40,8 +42,11 @@ struct copy {
     bool was_used : 1;         /* since copies last cooled down */
     bool refetches : 1;        /* at the next INVALID */
     bool is_unreachable : 1;   /* by its last answer */
+    bool was_cancelled : 1;    /* its last fetch */
     bool has_id : 1;
     bool is_in_main : 1;
+    bool has_paid_some : 1, was_wasted : 1; /* see costs.c for these four */
+    uint16_t unpaid, cost;
 
     uint32_t first_epoch, last_epoch; /* the content held at the ends of these epochs; last_epoch counts only if it is suspect */
     uint64_t id, digest;
@@ -74,8 +79,10 @@ struct copy_fetch {
     enum fetch_flag kind;
     bool has_started;
     bool is_for_lease;
-    struct fifo_link unsent; /* fetches.lock guards these two */
+    bool declines_large;
+    struct fifo_link unsent; /* fetches.lock guards the rest */
     struct fifo waiters;
+    bool may_cancel, is_abandoned;
 };
 
 /* A read that waits for its turn. fetches.lock guards it. */
@@ -141,7 +148,8 @@ struct copies {
 
     /* The driver's thread owns the rest. */
     struct mem_account account;
-    uint32_t epoch; /* ends whenever copies become suspect */
+    struct buf long_replies; /* struct paying_key, since the last tick */
+    uint32_t epoch;          /* ends whenever copies become suspect */
     struct {
         struct table copies;
         struct buf unused;       /* for the next FORGET: (id shard key-hash)* */
@@ -237,6 +245,20 @@ static inline bool copy_is_young(const struct copies *all, const struct copy *c,
 
 void client_caches_read(struct call *call, const struct copy *c); /* runs a locked read of a client with CLIENT TRACKING */
 void client_caches_tick(struct copies *all);
+
+/* ------------------------------------------------------------------ costs.c */
+
+static inline bool costs_decline_large(const struct copy *c) {
+    return c->unpaid && c->was_wasted && c->has_paid_some && c->state == STATE_INVALID;
+}
+void costs_note_value(struct copy *c, size_t bytes); /* before it is set */
+void costs_note_uncopied(struct copies *all, const struct copy_fetch *f);
+void costs_note_read(const struct copies *all, struct copy *c, size_t reply_bytes); /* if c->unpaid */
+struct paying_key {
+    uint64_t hash, reply_bytes;
+    uint32_t shard;
+};
+void costs_note_keys(struct copies *all, struct buf *keys, size_t more_bytes); /* frees the keys */
 
 /* ---------------------------------------------------------------- fetches.c */
 

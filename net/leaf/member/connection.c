@@ -6,6 +6,7 @@
 
 #include "core/locks.h"
 #include "core/log.h"
+#include "core/minmax.h"
 #include "gossip/replication/resync.h"
 #include "net/leaf/member/leaves_private.h"
 #include "net/options.h"
@@ -28,7 +29,12 @@ const char *leaf_address(const struct leaf *leaf) { return leaf->info.address; }
 
 static size_t input_bytes(const struct leaf *leaf) { return leaf->inbox.len + leaf->arriving + leaf->charged; }
 size_t leaf_bytes(const struct leaf *leaf) { return channel_bytes(&leaf->channel) + input_bytes(leaf); }
-bool leaf_has_new_room(const struct leaf *leaf) { return leaf->wants_room && channel_bytes(&leaf->channel) < ROOM_BYTES / 2; }
+static size_t small_bytes(const struct leaf *leaf) { return channel_bytes(&leaf->channel) - leaf->channel.large_bytes; }
+
+bool leaf_has_new_room(const struct leaf *leaf) {
+    return (leaf->wants_room && small_bytes(leaf) < ROOM_BYTES / 2) ||
+           (leaf->wants_large_room && leaf->channel.large_bytes < ROOM_BYTES / 2);
+}
 
 void leaf_ring(struct leaf *leaf) {
     if (!atomic_exchange(&leaf->is_rung, true)) outbox_ring(leaf->outbox);
@@ -66,7 +72,7 @@ static void unlock_within_limits(struct leaf *leaf) {
     const struct host *h = leaf_host(leaf);
     size_t together = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
     bool is_too_large = together && leaf_bytes(leaf) > together; /* the server would notice only when this connection writes */
-    bool is_unread = channel_bytes(&leaf->channel) > h->out_bytes_max + ROOM_BYTES;
+    bool is_unread = max_u64(small_bytes(leaf), leaf->channel.large_bytes) > h->out_bytes_max + ROOM_BYTES;
     bool is_greedy = input_bytes(leaf) > h->limits.query_bytes_max + LEAF_INBOX_BYTES + CHANNEL_WINDOW_MAX;
     pthread_mutex_unlock(&leaf->lock);
     if (is_too_large) leaf_fail(leaf, "the leaf exceeds the member's maxmemory-clients");
@@ -83,8 +89,16 @@ void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane
 
 bool leaf_has_room(struct leaf *leaf) {
     pthread_mutex_lock(&leaf->lock);
-    bool has_room = !leaf->has_failed && channel_bytes(&leaf->channel) < ROOM_BYTES;
+    bool has_room = !leaf->has_failed && small_bytes(leaf) < ROOM_BYTES;
     if (!has_room) leaf->wants_room = true;
+    pthread_mutex_unlock(&leaf->lock);
+    return has_room;
+}
+
+bool leaf_has_large_room(struct leaf *leaf) {
+    pthread_mutex_lock(&leaf->lock);
+    bool has_room = leaf->channel.large_bytes < ROOM_BYTES;
+    if (!has_room) leaf->wants_large_room = true;
     pthread_mutex_unlock(&leaf->lock);
     return has_room;
 }

@@ -111,7 +111,9 @@ static unsigned answer_same(struct reading *r, uint64_t version, int64_t until_m
 /* A value with a lease counts as stale, so that a leaf of 0.3.0 forwards the commands that show leases. */
 static unsigned answer_present(struct reading *r) {
     const struct place *p = &r->place;
+    bool must_wait = r->question.flags & FETCH_IF_SMALL && is_longer(p, FETCH_SMALL_BYTES);
     if (!(r->question.types >> p->type & 1) || is_longer(p, r->question.bytes_max)) return COPY_UNCOPIED;
+    if (must_wait && !r->question.digest) return ANSWER_LARGE;
     shard_read_note(p->shard, p->key, &r->note);
     uint64_t version = cas_of(r);
     r->mark = mark_of(r);
@@ -120,6 +122,7 @@ static unsigned answer_present(struct reading *r) {
     uint64_t digest = digest_of(&summary, r->note.stale);
     if (digest == r->question.digest) return answer_same(r, version, key_expiry(p->key));
     if (r->question.flags & FETCH_CHECK) return COPY_CHANGED;
+    if (must_wait) return ANSWER_LARGE;
     pack_number(&r->rest, digest);
     pack_number(&r->rest, version);
     if (put_record(r)) return COPY_VALUE;
@@ -172,10 +175,10 @@ static unsigned answer(struct reading *r) {
     unsigned by_ghosts = answer_by_ghosts(r);
     if (by_ghosts != ANSWER_COLD || !call_has_late(call, call->argv[1])) return by_ghosts;
     r->place.key = (is_check ? shard_peek : shard_find)(r->place.shard, r->place.ref, call->now_ms);
-    if (!is_check) call_looked(call, call->argv[1], r->place.key);
-    if (!r->place.key) return answer_missing(r);
-    r->place.type = key_type(r->place.shard, r->place.key);
-    return answer_present(r);
+    if (r->place.key) r->place.type = key_type(r->place.shard, r->place.key);
+    unsigned found = r->place.key ? answer_present(r) : answer_missing(r);
+    if (!is_check && found != ANSWER_LARGE) call_looked(call, call->argv[1], r->place.key);
+    return found;
 }
 
 /* ----------------------------------------------------------------- commands */

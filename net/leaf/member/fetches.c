@@ -2,7 +2,10 @@
  * INVALID that follows STARTED.
  *
  * The reads run in leaf sessions, which answer in order. So that a fetch that waits holds up few others, each group has its own sessions,
- * evicted values have further ones, and a session that is parked gets no more work while another may be opened. An idle leaf has none. */
+ * evicted values have further ones, and a session that is parked gets no more work while another may be opened. An idle leaf has none.
+ *
+ * Sessions that may bring large values pause while LANE_LARGE is full. A fetch that could wait behind them is first tried with
+ * FETCH_IF_SMALL, in sessions that go on. */
 #include "net/leaf/member/fetches.h"
 
 #include "core/locks.h"
@@ -29,7 +32,9 @@ struct fetches {
     struct host *host;
     struct user *user;
     struct fifo queues;
-    size_t open, open_uses;
+    struct table open; /* fetches without an answer, by number */
+    struct mem_account account;
+    size_t open_uses, large_queues;
     bool is_busy;                    /* within take_while_busy */
     uint64_t first_tracked, tracked; /* for the next TRACKED */
 };
@@ -41,6 +46,7 @@ struct fetch {
     unsigned database;
     struct bytes key;
     struct fetch_question question;
+    bool is_open; /* a cancelled one stays queued until its turn */
 };
 
 /* A session, with its unanswered requests. */
@@ -52,7 +58,28 @@ struct fetch_queue {
     unsigned group;
     struct fifo fetches;
     size_t count;
+    bool is_large;
 };
+
+static bool has_number(void *fetch, const void *number) { return ((struct fetch *)fetch)->number == *(const uint64_t *)number; }
+static struct fetch *find_open(const struct fetches *all, uint64_t number) {
+    return table_find(&all->open, remote_hash(number), has_number, &number);
+}
+static bool may_be_large(const struct fetch *f) { return !(f->question.flags & (FETCH_IF_SMALL | FETCH_CHECK)); }
+
+static void close_fetch(struct fetches *all, struct fetch *f) {
+    if (f->is_open) table_remove(&all->open, remote_hash(f->number), f, &all->account);
+    f->is_open = false;
+}
+
+static void follow_room(void *state) {
+    struct fetches *all = state;
+    bool is_full = !leaf_has_large_room(all->leaf);
+    for (const struct fifo_link *link = all->queues.first; link; link = link->behind) {
+        const struct fetch_queue *q = link->item;
+        if (q->is_large) leaf_session_pause(q->session, is_full);
+    }
+}
 
 /* ----------------------------------------------------------------- the user */
 
@@ -131,7 +158,9 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
     if (notice == COPY_STARTED) pack_number(&item, f->question.id);
     buf_put_bytes(&item, rest);
     if (notice == COPY_VALUE && compression_suits(item.len) && leaf_revision(all->leaf)) values_compress_copy(&item);
-    leaf_send(all->leaf, LEAF_COPIES, notice == COPY_VALUE ? LANE_BULK : LANE_URGENT, buf_bytes(&item));
+    bool is_large = rest.len > FETCH_SMALL_BYTES && may_be_large(f);
+    leaf_send(all->leaf, LEAF_COPIES, notice != COPY_VALUE ? LANE_URGENT : is_large ? LANE_LARGE : LANE_BULK, buf_bytes(&item));
+    if (is_large) follow_room(all);
     buf_fini(&item);
 }
 
@@ -147,7 +176,7 @@ static void enqueue(struct fetches *all, enum fetch_command command, const struc
 
 static enum copy_notice failure_of(struct bytes reply) { return text_starts_with(reply, "-CLUSTERDOWN") ? COPY_UNREACHABLE : COPY_FAILED; }
 
-static void answer(struct fetches *all, enum fetch_command command, const struct fetch *f, struct bytes reply) {
+static void answer(struct fetches *all, enum fetch_command command, struct fetch *f, struct bytes reply) {
     struct unpacker u = {reply.len && reply.data[0] == '$' ? reply_take_text(&reply) : bytes_str(""), false};
     uint64_t notice = unpack_number(&u);
     uint64_t mark = unpack_number(&u);
@@ -158,7 +187,12 @@ static void answer(struct fetches *all, enum fetch_command command, const struct
         invalidations_note_tag(&all->invalidations, tag, mark & MARK_STALE);
     }
     if (notice == COPY_VALUE) charge_value(all, u.rest.len);
-    if (notice == ANSWER_COLD && command == COMMAND_OF_FETCH)
+    close_fetch(all, f);
+    /* A large evicted value may have to be loaded twice, so it is tried as a small one only if it would wait. */
+    if (notice == ANSWER_LARGE || (notice == ANSWER_COLD && leaf_has_large_room(all->leaf))) f->question.flags &= ~FETCH_IF_SMALL;
+    if (notice == ANSWER_LARGE)
+        enqueue(all, COMMAND_OF_FETCH, f);
+    else if (notice == ANSWER_COLD && command == COMMAND_OF_FETCH)
         enqueue(all, COMMAND_OF_LOAD, f);
     else if (u.bad || notice < COPY_VALUE || notice > COPY_FAILED)
         tell(all, failure_of(reply), f, bytes_str(""));
@@ -168,15 +202,15 @@ static void answer(struct fetches *all, enum fetch_command command, const struct
 
 /* ------------------------------------------------------------------- queues */
 
-static size_t *open_count(const struct fetch_queue *q) { return q->command == COMMAND_OF_USED ? &q->of->open_uses : &q->of->open; }
-
 /* The last one closes the queue. */
 static void drop_first(struct fetch_queue *q) {
     struct fetch *f = fifo_remove(&q->fetches, q->fetches.first);
     leaf_charge(q->of->leaf, -(int64_t)(sizeof *f + f->key.len));
+    close_fetch(q->of, f);
     mem_free(f);
-    --*open_count(q);
+    q->of->open_uses -= q->command == COMMAND_OF_USED;
     if (--q->count) return;
+    q->of->large_queues -= q->is_large;
     leaf_session_close(q->session);
     fifo_remove(&q->of->queues, &q->link);
     mem_free(q);
@@ -184,9 +218,11 @@ static void drop_first(struct fetch_queue *q) {
 
 static void on_reply(void *queue, uint64_t ticket, struct bytes reply) {
     struct fetch_queue *q = queue;
+    struct fetch *f = q->fetches.first->item;
     (void)ticket;
-    assert(q->fetches.first->item);
-    if (q->command != COMMAND_OF_USED) answer(q->of, q->command, q->fetches.first->item, reply);
+    assert(f);
+    if (q->is_large) fifo_add(&q->of->queues, &q->link, fifo_remove(&q->of->queues, &q->link)); /* the others resume first */
+    if (f->is_open) answer(q->of, q->command, f, reply);
     drop_first(q);
 }
 
@@ -200,43 +236,54 @@ static bool while_busy(void *queue, uint64_t ticket, struct call *call) {
     return false;
 }
 
-static struct fetch_queue *open_queue(struct fetches *all, enum fetch_command command, unsigned group) {
-    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost, .while_busy = while_busy};
+static bool is_wanted(void *queue, uint64_t ticket, struct call *call) {
+    const struct fetch_queue *q = queue;
+    (void)call;
+    return q->command == COMMAND_OF_USED || find_open(q->of, ticket);
+}
+
+static struct fetch_queue *open_queue(struct fetches *all, enum fetch_command command, unsigned group, bool is_large) {
+    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost, .admit = is_wanted, .while_busy = while_busy};
     struct fetch_queue *q = mem_alloc(sizeof *q);
     *q = (struct fetch_queue){.of = all, .session = leaf_session_open(all->leaf, &owner, q), .command = command, .group = group};
     leaf_session_client(q->session)->login.has_rates = false; /* see is_within_limits */
     fifo_add(&all->queues, &q->link, q);
+    q->is_large = is_large;
+    all->large_queues += is_large;
+    if (is_large) follow_room(all);
     return q;
 }
 
-static struct fetch_queue *choose_queue(struct fetches *all, enum fetch_command command, unsigned group) {
+static struct fetch_queue *choose_queue(struct fetches *all, enum fetch_command command, unsigned group, bool is_large) {
     struct fetch_queue *shortest = NULL;
     size_t count = 0;
     for (const struct fifo_link *link = all->queues.first; link; link = link->behind) {
         struct fetch_queue *q = link->item;
-        if (q->command != command || q->group != group) continue;
+        if (q->command != command || q->group != group || q->is_large != is_large) continue;
         if (command != COMMAND_OF_LOAD && !leaf_session_client(q->session)->wait.parked) return q;
         if (!shortest || q->count < shortest->count) shortest = q;
         count++;
     }
-    return shortest && count >= SESSIONS_MAX[command] ? shortest : open_queue(all, command, group);
+    return shortest && count >= SESSIONS_MAX[command] ? shortest : open_queue(all, command, group, is_large);
 }
 
 static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f) {
-    struct fetch_queue *q = choose_queue(all, command, group_of(all->host, f));
+    bool is_use = command == COMMAND_OF_USED;
+    struct fetch_queue *q = choose_queue(all, command, group_of(all->host, f), !is_use && may_be_large(f));
     struct fetch *kept = mem_alloc(sizeof *f + f->key.len);
-    *kept = (struct fetch){{0}, f->number, f->database, bytes_of(kept + 1, f->key.len), f->question};
+    *kept = (struct fetch){{0}, f->number, f->database, bytes_of(kept + 1, f->key.len), f->question, .is_open = !is_use};
     if (f->key.len) memcpy(kept + 1, f->key.data, f->key.len);
     fifo_add(&q->fetches, &kept->link, kept);
     q->count++;
-    ++*open_count(q);
+    all->open_uses += is_use;
+    if (!is_use) table_insert(&all->open, remote_hash(f->number), kept, &all->account);
     leaf_charge(all->leaf, (int64_t)(sizeof *f + f->key.len));
 
     const struct command *c = fetch_command(command);
     struct buf question = {0};
     fetch_question_pack(&f->question, &question);
     const struct bytes argv[] = {bytes_str(c->name), f->key, buf_bytes(&question)};
-    leaf_session_add(q->session, &(struct leaf_request){.database = f->database, .command = c, .argv = argv, .argc = (size_t)c->arity});
+    leaf_session_add(q->session, &(struct leaf_request){f->number, f->database, .command = c, .argv = argv, .argc = (size_t)c->arity});
     buf_fini(&question);
 }
 
@@ -254,6 +301,7 @@ static void begin(struct fetches *all, struct fetch *f) {
     uint64_t most = (uint64_t)config_integer(h->config, OPTION_LEAF_MAX_COPIES);
     f->question.types = readable_types(all, f);
     f->question.id = f->question.types ? id_of(h, f) : copy_id(hash_content(f->key, f->database));
+    if (may_be_large(f) && (all->large_queues || !leaf_has_large_room(all->leaf))) f->question.flags |= FETCH_IF_SMALL;
     tell(all, COPY_STARTED, f, bytes_str(""));
     bool is_tracked = f->question.types && copy_index_add(host_copy_index(h), &all->invalidations.holder, f->question.id, most);
     if (!is_tracked || !may_be_copied(h, f))
@@ -288,8 +336,15 @@ static void take_fetch(struct fetches *all, struct unpacker *u) {
     f.question.flags = unpack_at_most(u, FETCH_IF_CHANGED);
     f.question.digest = unpack_number(u);
     f.question.bytes_max = min_u64(unpack_number(u), VALUE_BYTES_MAX);
-    if (all->open >= FETCHES_OPEN_MAX) unpack_fail(u);
+    if (all->open.count >= FETCHES_OPEN_MAX || find_open(all, f.number)) unpack_fail(u);
     if (!u->bad) (f.question.flags == FETCH_IF_CHANGED ? begin_if_changed : begin)(all, &f);
+}
+
+static void take_cancel(struct fetches *all, struct unpacker *u) {
+    struct fetch *f = find_open(all, unpack_number(u));
+    if (!f) return;
+    close_fetch(all, f);
+    tell(all, COPY_CANCELLED, f, bytes_str(""));
 }
 
 static void take_used(struct fetches *all, struct unpacker *u) {
@@ -312,6 +367,8 @@ static void take_items(struct fetches *all, struct unpacker *frame, struct copy_
             take_fetch(all, frame);
         else if (request == COPY_USED)
             take_used(all, frame);
+        else if (request == COPY_CANCEL)
+            take_cancel(all, frame);
         else
             take_forget(all, frame, &unheld);
     }
@@ -379,6 +436,7 @@ static void *attach(void *host, struct leaf *leaf) {
 static void detach(void *state) {
     struct fetches *all = state;
     while (all->queues.first) drop_first(all->queues.first->item);
+    table_fini(&all->open, &all->account);
     invalidations_fini(&all->invalidations);
     user_drop(all->user);
     mem_free(all);
@@ -392,6 +450,7 @@ const struct member_service copies_member_service = {.open_common = open_lock,
                                                      .attach = attach,
                                                      .detach = detach,
                                                      .take = take,
+                                                     .has_room = follow_room,
                                                      .heartbeat = heartbeat,
                                                      .step = step,
                                                      .take_while_busy = take_while_busy};

@@ -24,7 +24,7 @@ struct member_service {
     void *(*attach)(void *shared, struct leaf *leaf); /* returns the state for this leaf */
     void (*detach)(void *state);
     void (*take)(void *state, struct unpacker *frame); /* unpack_fail ends the connection, with an error */
-    void (*has_room)(void *state);                     /* after leaf_has_room has returned false */
+    void (*has_room)(void *state);                     /* after leaf_has_room or leaf_has_large_room has returned false */
     void (*heartbeat)(void *state);                    /* in the connection's thread: may send urgent frames ahead of the heartbeat */
     int64_t (*step)(void *shared, int64_t now_us);     /* after each wake; returns when it is due again */
     /* In place of `take` within a slow script, which has locked shards. NULL: the frames wait. */
@@ -72,6 +72,7 @@ const char *leaf_address(const struct leaf *leaf);
 /* Copies the frame. A leaf with too many unread ones is disconnected. */
 void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
 bool leaf_has_room(struct leaf *leaf);              /* false: begin nothing that makes more bulk frames */
+bool leaf_has_large_room(struct leaf *leaf);        /* for frames in LANE_LARGE, which leaf_has_room does not count */
 void leaf_charge(struct leaf *leaf, int64_t bytes); /* memory that a service holds for it, or releases. Too much disconnects it */
 bool leaf_has_failed(const struct leaf *leaf);
 void leaf_fail(struct leaf *leaf, const char *why); /* tells the leaf, and ends the connection soon */

@@ -65,7 +65,7 @@ struct leaf {
     struct channel channel;
     struct buf inbox; /* service and text of each frame for its runner */
     size_t charged, arriving;
-    bool wants_room;
+    bool wants_room, wants_large_room;
     struct leaf_info info;
 };
 

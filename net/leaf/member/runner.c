@@ -71,7 +71,7 @@ static void serve(struct leaf *leaf) {
     struct buf inbox = leaf->inbox;
     bool has_room = leaf_has_new_room(leaf);
     leaf->inbox = (struct buf){0};
-    if (has_room) leaf->wants_room = false;
+    if (has_room) leaf->wants_room = leaf->wants_large_room = false;
     pthread_mutex_unlock(&leaf->lock);
     if (inbox.len > LEAF_INBOX_BYTES) leaf_ring(leaf);
     take_frames(leaf, (struct unpacker){.rest = buf_bytes(&inbox)}, false);

@@ -9,7 +9,7 @@
 #include "core/text.h"
 #include "net/leaf/wire/link.h"
 
-enum head { HEAD_SERVICE = 31, HEAD_BULK = 32, HEAD_MORE = 64, HEAD_PROBE = 128 };
+enum head { HEAD_SERVICE = 15, HEAD_LARGE = 16, HEAD_BULK = 32, HEAD_MORE = 64, HEAD_PROBE = 128 };
 
 #define QUEUE_US 10000
 #define BURST_US 100000 /* a longer queue shrinks the window at once, also if it does not last for a round trip */
@@ -20,6 +20,7 @@ enum head { HEAD_SERVICE = 31, HEAD_BULK = 32, HEAD_MORE = 64, HEAD_PROBE = 128 
 struct waiting {
     struct fifo_link link;
     size_t len, sent;
+    unsigned head;
     uint8_t data[];
 };
 
@@ -33,11 +34,12 @@ void channel_init(struct channel *c) { *c = (struct channel){.congestion = conge
 static void drop_first(struct channel *c, struct fifo *queue) {
     struct waiting *w = fifo_remove(queue, queue->first);
     c->bulk_bytes -= sizeof *w + w->len;
+    if (w->head & HEAD_LARGE) c->large_bytes -= sizeof *w + w->len;
     mem_free(w);
 }
 
 void channel_clear(struct channel *c) {
-    for (size_t i = 0; i < LEAF_SERVICES; i++)
+    for (size_t i = 0; i < CHANNEL_QUEUES; i++)
         while (c->bulk[i].first) drop_first(c, &c->bulk[i]);
     buf_fini(&c->urgent);
     buf_fini(&c->probes);
@@ -60,18 +62,20 @@ void channel_send(struct channel *c, enum leaf_service service, enum leaf_lane l
         return;
     }
     struct waiting *w = mem_alloc(sizeof *w + frame.len);
-    *w = (struct waiting){.len = frame.len};
+    bool is_large = lane == LANE_LARGE && c->revision;
+    *w = (struct waiting){.len = frame.len, .head = service | HEAD_BULK | (is_large ? HEAD_LARGE : 0U)};
     if (frame.len) memcpy(w->data, frame.data, frame.len);
-    fifo_add(&c->bulk[service], &w->link, w);
+    fifo_add(&c->bulk[is_large ? LEAF_SERVICES : service], &w->link, w);
+    if (is_large) c->large_bytes += sizeof *w + frame.len;
     c->bulk_bytes += sizeof *w + frame.len;
 }
 
 static void write_bulk_piece(struct channel *c, int64_t now_us, struct buf *out) {
-    do c->turn = (c->turn + 1) % LEAF_SERVICES;
-    while (!c->bulk[c->turn].first);
+    for (; c->turn_bytes >= CHANNEL_PIECE_BYTES || !c->bulk[c->turn].first; c->turn_bytes = 0) c->turn = (c->turn + 1) % CHANNEL_QUEUES;
     struct waiting *w = c->bulk[c->turn].first->item;
     size_t head_at = out->len;
-    w->sent += put_piece(out, c->turn | HEAD_BULK, bytes_of(w->data + w->sent, w->len - w->sent));
+    w->sent += put_piece(out, w->head, bytes_of(w->data + w->sent, w->len - w->sent));
+    c->turn_bytes += out->len - head_at;
     if (w->sent == w->len) drop_first(c, &c->bulk[c->turn]);
     c->congestion.sent += out->len - head_at;
     if (c->congestion.sent - c->probed < CHANNEL_PIECE_BYTES) return;
@@ -131,6 +135,7 @@ static bool take_piece(struct channel_reader *r, struct bytes *input, unsigned *
     uint64_t len = unpack_number(&u);
     *head = input->data[0];
     r->is_bad = (*head & HEAD_SERVICE) >= LEAF_SERVICES || len > CHANNEL_PIECE_BYTES || (u.bad && input->len > 2);
+    r->is_bad |= *head & HEAD_LARGE && !(*head & HEAD_BULK);
     if (r->is_bad || u.bad || len > u.rest.len) return false;
     *piece = bytes_of(u.rest.data, len);
     *input = text_from(u.rest, len);
@@ -141,7 +146,7 @@ bool channel_read(struct channel_reader *r, struct bytes *input, struct frame *o
     struct bytes piece;
     buf_fini(&r->whole);
     for (unsigned head; take_piece(r, input, &head, &piece);) {
-        struct buf *part = &r->parts[head & HEAD_BULK ? LANE_BULK : LANE_URGENT][head & HEAD_SERVICE];
+        struct buf *part = &r->parts[head & HEAD_LARGE ? LANE_LARGE : head & HEAD_BULK ? LANE_BULK : LANE_URGENT][head & HEAD_SERVICE];
         if (head & HEAD_PROBE) r->probes++;
         if (part->len || head & HEAD_MORE) {
             buf_put_bytes(part, piece);
@@ -159,7 +164,7 @@ bool channel_read(struct channel_reader *r, struct bytes *input, struct frame *o
 }
 
 void channel_reader_fini(struct channel_reader *r) {
-    for (size_t lane = 0; lane < 2; lane++)
+    for (size_t lane = 0; lane < LEAF_LANES; lane++)
         for (size_t i = 0; i < LEAF_SERVICES; i++) buf_fini(&r->parts[lane][i]);
     buf_fini(&r->whole);
     *r = (struct channel_reader){0};

@@ -11,15 +11,18 @@
 
 #define CHANNEL_PIECE_BYTES 4096U
 #define CHANNEL_WINDOW_MAX (8U << 20)
+#define CHANNEL_QUEUES (LEAF_SERVICES + 1) /* the last one is LANE_LARGE */
 
 struct channel {
-    struct buf urgent;               /* as on the wire */
-    struct fifo bulk[LEAF_SERVICES]; /* frames */
-    size_t bulk_bytes;               /* their memory */
-    unsigned turn;                   /* the service that has sent the last piece */
-    unsigned revision;               /* of the other end */
-    bool is_held;                    /* the other end wants no bulk pieces now */
-    bool has_queued;                 /* the link has been full, which ends the slow start */
+    struct buf urgent;                /* as on the wire */
+    struct fifo bulk[CHANNEL_QUEUES]; /* frames */
+    size_t bulk_bytes;                /* their memory */
+    size_t large_bytes;               /* the part of it in LANE_LARGE */
+    size_t turn_bytes;                /* sent in this turn */
+    unsigned turn;                    /* the queue that has sent the last piece */
+    unsigned revision;                /* of the other end */
+    bool is_held;                     /* the other end wants no bulk pieces now */
+    bool has_queued;                  /* the link has been full, which ends the slow start */
     struct congestion congestion;
     struct buf probes; /* that are not confirmed */
     uint64_t probed;   /* congestion.sent at the last one */
@@ -36,7 +39,7 @@ void channel_confirmed(struct channel *c, struct unpacker *frame, int64_t now_us
 
 /* Starts as {0}. */
 struct channel_reader {
-    struct buf parts[2][LEAF_SERVICES]; /* frames that have begun, by lane */
+    struct buf parts[LEAF_LANES][LEAF_SERVICES]; /* frames that have begun, by lane */
     struct buf whole;
     size_t bytes;    /* of the parts; the owner limits them */
     uint64_t probes; /* for channel_confirm */

@@ -4,6 +4,7 @@
  *                                                          copy that the leaf has, or 0. A longer value than bytes-max is UNCOPIED
  *   FORGET   id                                            the leaf has neither a copy nor an open fetch with this id
  *   USED     database key                                  clients read this copy, so members should not evict the key
+ *   CANCEL   fetch                                         its clients have left. From revision 1 on
  *
  * The member sends, as urgent frames:
  *
@@ -17,7 +18,7 @@
  *
  *   slots := count (first last)*
  *
- * And one answer to each FETCH, after its STARTED, in either lane:
+ * And one answer to each FETCH, after its STARTED, in any lane:
  *
  *   VALUE    fetch digest version record     record: net/routing/key_transfer.h, with an empty name.
  *                                            version: memcached's cas. The digest is never 0, and covers all but the key's expiry
@@ -27,6 +28,7 @@
  *   UNCOPIED fetch                           the key is decided, too long, or not wholly readable by the user: forward its reads
  *   FAILED   fetch                           the member cannot tell now. A forwarded read gets the reason
  *   UNREACHABLE fetch                        FAILED, because the key's group is down: a suspect copy may be served
+ *   CANCELLED fetch                          after CANCEL, unless the fetch has its answer already
  *
  * With FETCH_IF_CHANGED, a fetch whose copy the member still tracks gets no STARTED, but only this urgent answer:
  *
@@ -48,7 +50,7 @@ enum fetch_flag {
     FETCH_IF_CHANGED, /* the copy is valid, but an INVALID may be on its way */
 };
 
-enum copy_request { COPY_FETCH, COPY_FORGET, COPY_USED, COPY_REQUESTS };
+enum copy_request { COPY_FETCH, COPY_FORGET, COPY_USED, COPY_CANCEL, COPY_REQUESTS };
 enum copy_notice {
     COPY_STARTED,
     COPY_INVALID,
@@ -65,6 +67,7 @@ enum copy_notice {
     COPY_UNREACHABLE,
     COPY_TRACKED,
     COPY_LEASED,
+    COPY_CANCELLED,
     COPY_NOTICES
 };
 

@@ -1,6 +1,6 @@
 /* The frames between a leaf and its upstream, which share one connection. ../README.md has the protocol.
  *
- * A frame belongs to one **service**, whose own header describes its bytes (core/pack.h). It travels in one of two **lanes**. Urgent frames keep their order, and so do the bulk frames of one service. An urgent frame may overtake bulk frames, but no frame overtakes an urgent one that was sent before it. So a reply or
+ * A frame belongs to one **service**, whose own header describes its bytes (core/pack.h). It travels in one **lane**. Urgent frames keep their order, and so do the bulk frames of one service. An urgent frame may overtake bulk frames, but no frame overtakes an urgent one that was sent before it. So a reply or
  * message never arrives ahead of the invalidations that its member had made before. */
 #ifndef ANNEAL_NET_LEAF_WIRE_FRAMES_H
 #define ANNEAL_NET_LEAF_WIRE_FRAMES_H
@@ -20,6 +20,7 @@ enum leaf_service {
     LEAF_SERVICES
 };
 
-enum leaf_lane { LANE_URGENT, LANE_BULK };
+/* LANE_LARGE is a queue of bulk frames beside those of the services, so their short frames pass it. At revision 0 it is LANE_BULK. */
+enum leaf_lane { LANE_URGENT, LANE_BULK, LANE_LARGE, LEAF_LANES };
 
 #endif
