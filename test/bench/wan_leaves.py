@@ -25,7 +25,8 @@ def names(count, prefix='key'):
 
 
 def value(size):
-    return base64.b64encode(os.urandom(size))[:size].decode()
+    """Pages fill the link, so they must not shrink. Other values are compared as text."""
+    return os.urandom(size) if size == PAGE_BYTES else base64.b64encode(os.urandom(size))[:size].decode()
 
 
 def batches(items, size=BATCH):

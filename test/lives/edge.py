@@ -19,7 +19,7 @@ from uplinks import Uplink
 
 USER = ('edge', 'on', '>secret', '+@all', 'allkeys', '&probe')
 MAXMEMORY = ('32mb', '1mb')
-PAGES, PAGE_BYTES, PAGES_DATABASE = 20, 10_000, 9
+PAGES, PAGE_BYTES, PAGES_DATABASE = 20, 10_000, 9  # PAGE_BYTES: after compression
 
 
 @functools.cache
@@ -152,7 +152,7 @@ def pages_outlast_a_cut(life: Any, leaf: Leaf) -> None:
         until(life.patience_s, lambda: shown(leaf) == shown(member), lambda: f'{leaf.name} {why}')
 
     member, rng = life.nodes[0], random.Random(life.plan.seed)
-    keys, pages = [f'price:page:kept{n}' for n in range(PAGES)], [rng.randbytes(PAGE_BYTES // 2).hex() for _ in range(PAGES)]
+    keys, pages = [f'price:page:kept{n}' for n in range(PAGES)], [rng.randbytes(PAGE_BYTES).hex() for _ in range(PAGES)]
     on(member, [['SET', key, page, 'EX', 600] for key, page in zip(keys, pages)])
     life.sync()
     await_equal('does not get the pages')
