@@ -451,7 +451,7 @@ bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle
 bench-wan: $(if $(BINARY),,$(BUILD)/anneal-server) ## logouts, catch-up, joins and leaves over far and full links, beside Redis; needs root; ONLY=idle,full,catch-up,join,leaves MBIT=5,50 TIME=20 BINARY=... WAN_ARGS=--help
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/wan.py $(if $(ONLY),--only $(ONLY)) $(if $(MBIT),--mbit $(MBIT)) $(if $(TIME),--seconds $(TIME)) $(WAN_ARGS)
 
-bench-sessions: session-deps ## session libraries in three regions while links and nodes fail, beside Redis; needs root; ONLY=calm,loss,dead,partition,kill,restart TIME=30 BINARY=... SESSIONS_ARGS=--help
+bench-sessions: session-deps ## session libraries in three regions while links and nodes fail, beside Redis; needs root; ONLY=leaf,calm,loss,dead,partition,kill,restart TIME=30 BINARY=... SESSIONS_ARGS=--help
 	@$(if $(BINARY),,$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server)
 	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B -u test/bench/session_store.py $(if $(ONLY),--only $(ONLY)) $(if $(TIME),--seconds $(TIME)) $(SESSIONS_ARGS)
 

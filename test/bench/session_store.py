@@ -15,6 +15,7 @@ import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / 'applications'))
 import session_judge as judge  # noqa: E402
+import session_leaf  # noqa: E402
 from session_probes import MISSES_PER_S, Probes  # noqa: E402
 from session_users import KINDS, Users  # noqa: E402
 from sessions import websites  # noqa: E402
@@ -182,7 +183,7 @@ def parse():
         return {'type': names, 'default': ','.join(known)}
 
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    p.add_argument('--only', **some_of(PHASES), help='the phases')
+    p.add_argument('--only', **some_of(['leaf', *PHASES]), help='the phases; leaf needs Redis among the systems')
     p.add_argument('--libraries', **some_of(LIBRARIES), help='express always runs, since the idle sessions have its prefix')
     p.add_argument('--systems', **some_of(SYSTEMS), help='they run one after the other')
     p.add_argument('--seconds', type=int, default=30, help='of a phase')
@@ -199,12 +200,17 @@ def parse():
 
 def main():
     args = parse()
+    servers.LIFETIME_S = str(1200 + 20 * args.seconds)
+    if 'leaf' in args.only and 'redis' in args.systems:
+        session_leaf.report(args.seconds)
+    args.only = [name for name in args.only if name in PHASES]
+    if not args.only:
+        return 0
     network, why_not = make_network(1, 0)
     network.close()
     if why_not:
         print(f'this machine allows no network namespaces with /dev/net/tun: {why_not}')
         return not args.may_skip
-    servers.LIFETIME_S = str(1200 + 20 * args.seconds)
     if 'redis' in args.systems:
         print(subprocess.check_output([far.REDIS, '--version'], text=True).split(' sha=')[0])
     runs = [Run(name, args) for name in args.systems]

@@ -8,10 +8,12 @@ const session = require("express-session");
 const { RedisStore } = require("connect-redis");
 const { createClient } = require("redis");
 
-const client = createClient({ url: process.env.STORE_URL, socket: { ca: readFileSync(process.env.STORE_CA) } });
+const { STORE_URL, STORE_CA, ROLLING_MS } = process.env;
+const rolling = ROLLING_MS && { rolling: true, cookie: { maxAge: Number(ROLLING_MS) } };
+const client = createClient({ url: STORE_URL, socket: STORE_CA && { ca: readFileSync(STORE_CA) } });
 client.on("error", error => console.error(error.message));
 const app = express();
-app.use(session({ store: new RedisStore({ client }), secret: "apple", resave: false, saveUninitialized: false }));
+app.use(session({ store: new RedisStore({ client }), secret: "apple", resave: false, saveUninitialized: false, ...rolling }));
 
 app.use(async (request, response) => {
     const call = method => promisify(done => request.session[method](done))();
