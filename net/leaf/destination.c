@@ -112,7 +112,7 @@ static __attribute__((noinline)) void dispatch(struct call *call, enum on_leaf w
 static void run(struct call *call) {
     const struct session *s = call->session;
     enum on_leaf where = command_on_leaf(call->command);
-    if (where == ON_LEAF_COPY && !s->transaction) {
+    if (!s->transaction && (where == ON_LEAF_COPY || (call->command->removes && copies_may_refresh(host_copies(s->host), call)))) {
         bool is_behind = s->routing && s->routing->first;
         if ((!is_behind && answers(LEAF_COPIES, call)) || requests_hold(call)) return;
     }

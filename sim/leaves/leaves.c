@@ -70,6 +70,8 @@ static void run_with_faults(struct edge *e) {
         edge_finals_check(e);
     else if (!edge_draw(e, 5))
         edge_choice_check(e);
+    else if (edge_has_right_clocks(e) && !edge_draw(e, 2))
+        edge_sliding_check(e);
 }
 
 struct edge_result edge_run(uint64_t seed, const struct swarm *swarm, bool is_verbose) {

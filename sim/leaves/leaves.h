@@ -24,6 +24,7 @@
     X(messages, "messages after which a leaf had to show their write")                                                                     \
     X(switches, "changes of a leaf's upstream")                                                                                            \
     X(choices, "runs whose leaves had to spread, and to find the nearer member")                                                           \
+    X(sliding, "sessions that a leaf had to extend without its link")                                                                      \
     X(lagging, "changes to a member with other writes than the last one")                                                                  \
     X(stalls, "links of leaves that stalled")                                                                                              \
     X(one_way, "links of leaves that stalled in one direction")                                                                            \

@@ -36,7 +36,7 @@ static void sweep_expired(struct copies *all) {
 }
 
 void client_caches_tick(struct copies *all) {
-    if (trackers_clients(all->host->trackers)) sweep_expired(all);
+    if (trackers_clients(all->host->trackers) && copies_are_online(all)) sweep_expired(all);
     bool was_unsure = all->client_caches.is_unsure;
     all->client_caches.is_unsure = trackers_clients(all->host->trackers) && may_miss_changes(all);
     if (all->client_caches.is_unsure && (atomic_exchange(&all->client_caches.has_grown, false) || !was_unsure))

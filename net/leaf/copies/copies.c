@@ -43,6 +43,7 @@ static void take_greeting(void *state) {
         all->tables[i].user = upstream_user(all->host->upstream);
         copies_unlock(all, i);
     }
+    all->refreshes.are_known = upstream_revision(all->host->upstream);
     fetches_set_connection(all, upstream_connection(all->host->upstream));
     copies_end_written(all);
 }
@@ -67,6 +68,7 @@ static void drop(struct copies *all, struct copy *c, const void *arg) {
         copy_remove(all, c);
         return;
     }
+    refresh_drop(all, c);
     copy_drop_value(all, c, CONTENT_NONE);
     c->fetch->outcome = STATE_INVALID;
 }
@@ -78,6 +80,7 @@ static void tick(void *state, int64_t now_us) {
     client_caches_tick(state);
     costs_note_keys(state, &((struct copies *)state)->long_replies, 0);
     eviction_make_room(state);
+    refreshes_tick(state, now_us);
     sweep_checks(state, now_us);
     sweep_uses(state, now_us);
     ids_send_unused(state);
@@ -101,6 +104,8 @@ static void close_copies(void *state) {
         table_fini(&t->copies, &t->account);
         user_drop(t->user);
         matcher_drop(t->stale_rules);
+        matcher_drop(t->expired_rules);
+        matcher_drop(t->refresh_rules);
     }
     table_fini(&all->ids.copies, &all->account);
     table_fini(&all->tags.by_hash, &all->account);

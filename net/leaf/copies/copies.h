@@ -17,6 +17,8 @@
     X(unchanged, COUNTER, COUNT, "fetches and checks that needed no value, since the copy still held")                                     \
     X(invalidations, COUNTER, COUNT, "copies that a change or a purge has made invalid")                                                   \
     X(evictions, COUNTER, COUNT, "copies removed for lack of memory")                                                                      \
+    X(deferred_refreshes, COUNTER, COUNT, "refreshes of a TTL that copies have answered, by leaf-defer-refresh")                           \
+    X(lost_refreshes, COUNTER, COUNT, "keys whose deferred refresh the upstream has refused, or has not got before their expiry")          \
     X(copies, GAUGE, COUNT, "keys of which the leaf has the value, or knows the absence")                                                  \
     X(suspect_copies, GAUGE, COUNT, "copies that must be checked, since changes may have been missed")                                     \
     X(memory_limit, GAUGE, BYTES, "the memory that copies may take: maxmemory, or 256 MB without one")
@@ -33,6 +35,8 @@ static inline struct copies *host_copies(const struct host *h) { return upstream
 
 void copies_stats(const struct copies *all, struct copies_stats *out); /* any thread, with any locks held */
 void copies_follow_options(struct copies *all);                        /* any thread, with no shard locked */
+/* True if a copy is likely to answer this write, by leaf-defer-refresh. It then counts as a read. The client's thread, with no lock held. */
+bool copies_may_refresh(struct copies *all, const struct call *call);
 
 /* ------------------------------------ the driver's thread, with no lock held */
 

@@ -35,7 +35,7 @@ void eviction_dequeue(struct copies *all, struct copy *c) {
 
 static void evict_or_keep(struct copies *all, struct copy *c) {
     eviction_dequeue(all, c);
-    if (c->fetch) return; /* it is queued again at the answer */
+    if (copy_is_pinned(c)) return; /* it is queued again afterwards */
     if (c->uses) {
         c->uses = c->state == STATE_INVALID ? 0 : (uint8_t)(c->uses - c->is_in_main);
         c->is_in_main = true;

@@ -25,6 +25,11 @@ bool fetches_have_spare_room(const struct copies *all) {
 static void pack_fetch(const struct copies *all, const struct copy_fetch *f, struct buf *out) {
     uint64_t bytes_max = (uint64_t)config_integer(all->host->config, OPTION_LEAF_MAX_VALUE_BYTES);
     if (f->declines_large) bytes_max = min_u64(bytes_max, COPY_LARGE_BYTES);
+    if (f->refresh.until_ms) {
+        pack_number(out, COPY_REFRESH);
+        pack_number(out, f->refresh.command);
+        pack_number(out, (uint64_t)f->refresh.until_ms);
+    }
     pack_number(out, COPY_FETCH);
     pack_number(out, f->number);
     copy_pack_key(f->copy, out);
@@ -74,7 +79,7 @@ static void ask(struct copies *all, struct copy_fetch *f, enum fetch_flag kind) 
     fifo_add(&all->fetches.unsent, &f->unsent, f);
 }
 
-void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind) {
+static void begin(struct copies *all, struct copy *c, enum fetch_flag kind, struct sent_refresh refresh) {
     assert(!c->fetch);
     pthread_mutex_lock(&all->fetches.lock);
     if (all->connection) {
@@ -83,8 +88,16 @@ void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind) {
         all->fetches.bytes += bytes_held(c->fetch);
         all->fetches.count++;
         ask(all, c->fetch, kind);
+        c->fetch->refresh = refresh;
     }
     pthread_mutex_unlock(&all->fetches.lock);
+}
+
+void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind) { begin(all, c, kind, (struct sent_refresh){0}); }
+
+void fetches_begin_refresh(struct copies *all, struct copy *c, struct sent_refresh refresh) {
+    begin(all, c, FETCH_PLAIN, refresh);
+    fetches_flush(all);
 }
 
 /* The tags of the value are not known yet, so any purge may concern it. */
@@ -163,7 +176,8 @@ void fetch_end(struct copies *all, struct copy_fetch *f, enum fetch_end how) {
     }
     send_unsent(all);
     pthread_mutex_unlock(&all->fetches.lock);
-    (c->content == CONTENT_NONE && !c->fetch && !c->was_cancelled ? copy_remove : eviction_enqueue)(all, c);
+    if (c->refresh) refresh_send(all, c);
+    (c->content == CONTENT_NONE && !copy_is_pinned(c) && !c->was_cancelled ? copy_remove : eviction_enqueue)(all, c);
 }
 
 void fetches_set_connection(struct copies *all, uint64_t connection) {

@@ -143,6 +143,7 @@ static enum fetch_end take_answer(struct copies *all, struct copy_fetch *f, enum
     c->is_only_leased = f->mark & MARK_ONLY_LEASED;
     c->leased_until_ms = (int64_t)(f->mark / MARK_LEASE);
     copy_set_state(all, c, f->outcome);
+    refresh_take_answer(all, f);
     tags_apply_recent(all, c, f->purges);
     if (f->kind == FETCH_IF_CHANGED) atomic_fetch_add(&all->counts.fetches, 1);
     if (f->is_for_lease)

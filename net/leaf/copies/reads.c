@@ -136,7 +136,7 @@ static bool snapshot_add(struct snapshot *s, const struct call *call, const stru
     int64_t began_us = s->held ? s->held->began_us : time_of(all, call);
     for (size_t i = 0; i < d->keys; i++, s->keys++) {
         struct copy *c = s->last = copy_of(all, call, &d->at[i]);
-        if (!is_readable(c, call)) return false;
+        if (!is_readable(c, call) && !copy_outlasts_expiry(s->all, c, call->now_ms)) return false;
         if (!is_fresh(all, c, began_us) && !s->takes_outdated && !may_use_unchecked(all, c, s->held)) return false;
         if (c->first_epoch > s->first_epoch) s->first_epoch = c->first_epoch;
         if (c->state == STATE_SUSPECT && c->last_epoch < s->last_epoch) s->last_epoch = c->last_epoch;
@@ -165,6 +165,7 @@ static bool run_locked(struct copies *all, struct call *call, const struct held_
     struct snapshot s = {all, held, may_use_outdated(held), .last_epoch = UINT32_MAX};
     if (!snapshot_add(&s, call, call_description(call))) return false;
     struct copy *c = s.last;
+    if (call_is_refresh(call)) return refresh_run(all, c, call);
     bool is_marked = c->is_marked_stale && !c->is_only_leased;
     bool has_run =
         run_handler(call, c, is_marked, call->now_ms < c->leased_until_ms) || (s.is_stale && run_handler(call, c, is_marked, true));
@@ -243,9 +244,10 @@ static bool may_be_leased(const struct copy *c, const struct call *call) {
 static bool want_copy(struct copies *all, struct copy *c, const struct call *call, struct held_read *held) {
     touch(c, call);
     if (c->unpaid && c->content == CONTENT_UNCOPIED) costs_note_read(all, c, 0);
-    held->may_need_member |= call->command->flags & COMMAND_WRITE || (c->is_marked_stale && call->command->as && !call->command->shares);
-    if (call->now_ms < c->until_ms && is_fresh(all, c, held->began_us)) return copy_has_content(c);
-    bool is_first = !c->fetch, may_lease = call->command->flags & COMMAND_WRITE;
+    bool is_first = !c->fetch, may_lease = call->command->flags & COMMAND_WRITE && !call_is_refresh(call);
+    held->may_need_member |= may_lease || (c->is_marked_stale && call->command->as && !call->command->shares);
+    bool lasts = call->now_ms < c->until_ms || copy_outlasts_expiry(all, c, call->now_ms);
+    if (lasts && is_fresh(all, c, held->began_us)) return copy_has_content(c);
     if (is_first && may_copy(all, c->shard, copy_shown_name(c))) fetches_begin(all, c, FETCH_PLAIN);
     if (!c->fetch || c->content == CONTENT_UNCOPIED) return false;
     c->fetch->is_for_lease |= may_lease;

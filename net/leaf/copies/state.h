@@ -25,7 +25,7 @@ enum copy_state { STATE_VALID, STATE_SUSPECT, STATE_INVALID };
 struct copy {
     /* A hit reads only these. */
     uint64_t hash;
-    int64_t until_ms;   /* the first expiry of the key or of a field */
+    int64_t until_ms;   /* the first expiry of the key or of a field, as the member has told */
     int64_t vouched_us; /* it was current at this time (age_now_us), heartbeats aside */
     uint64_t version;
     uint32_t stale_ms; /* by leaf-stale-ms */
@@ -52,6 +52,7 @@ struct copy {
     uint64_t id, digest;
     int64_t leased_until_ms;
     struct copy_fetch *fetch; /* at most one, so that answers never go back in time; may be NULL */
+    struct refresh *refresh;  /* may be NULL */
     struct copy_tags *tags;   /* may be NULL */
     struct fifo_link queued;
     uint32_t value_bytes, name_len;
@@ -64,7 +65,7 @@ struct copy_table {
     uint64_t *_Atomic slots; /* these two repeat the table's, for a prefetch without the lock */
     _Atomic uint32_t homes;
     struct user *user; /* the upstream user; NULL before the first login */
-    struct matcher *stale_rules;
+    struct matcher *stale_rules, *expired_rules, *refresh_rules;
     struct mem_account account;
     uint64_t told_bytes;
 };
@@ -75,6 +76,10 @@ struct copy_fetch {
     uint64_t purges; /* tags.heard at its STARTED */
     uint64_t mark;   /* by its LEASED */
     int64_t asked_us;
+    struct sent_refresh {
+        unsigned command;
+        int64_t until_ms; /* 0: the fetch carries none */
+    } refresh;
     enum copy_state outcome; /* of the copy that it brings. A fetch is **spoiled** unless that is STATE_VALID */
     enum fetch_flag kind;
     bool has_started;
@@ -145,6 +150,10 @@ struct copies {
         uint64_t numbers, unstarted;
         _Atomic uint64_t bytes, count;
     } fetches;
+    struct {
+        struct fifo queue;     /* by due time; fetches.lock guards it */
+        atomic_bool are_known; /* to the last member */
+    } refreshes;
 
     /* The driver's thread owns the rest. */
     struct mem_account account;
@@ -188,6 +197,7 @@ static inline struct key_ref copy_ref(const struct copy *c) { return (struct key
 static inline struct bytes copy_shown_name(const struct copy *c) { return database_shown(copy_ref(c).name); }
 static inline size_t copy_size(const struct copy *c) { return offsetof(struct copy, name) + max_u64(c->name_len, 8); }
 static inline bool copy_has_content(const struct copy *c) { return c->content >= CONTENT_ABSENT; }
+static inline bool copy_is_pinned(const struct copy *c) { return c->fetch || c->refresh; }
 static inline bool copy_has_hash(void *copy, const void *hash) { return ((struct copy *)copy)->hash == *(const uint64_t *)hash; }
 static inline struct copy *copy_find(const struct copies *all, uint32_t shard, uint64_t hash) {
     return table_find(&all->tables[shard].copies, hash, copy_has_hash, &hash);
@@ -215,7 +225,11 @@ void copy_invalidate(struct copies *all, struct copy *c);
 void copy_drop_value(struct copies *all, struct copy *c, enum copy_content content); /* it is invalid then */
 bool copy_set_value(struct copies *all, struct copy *c, struct key_transfer *t) MUST_CHECK;
 bool copy_set_expiry(struct copies *all, struct copy *c, int64_t until_ms) MUST_CHECK;
-void copy_remove(struct copies *all, struct copy *c); /* it has no fetch */
+/* The expiry in the shard, which handlers see. Any thread may change it, for a copy with a value. */
+int64_t copy_shown_expiry(const struct copies *all, const struct copy *c);
+void copy_show_expiry(struct copies *all, const struct copy *c, int64_t until_ms);
+bool copy_outlasts_expiry(struct copies *all, const struct copy *c, int64_t now_ms); /* by leaf-serve-expired. Handlers then find it */
+void copy_remove(struct copies *all, struct copy *c);                                /* it has no fetch */
 
 /* -------------------------------------------------------------------- age.c */
 
@@ -266,7 +280,8 @@ bool fetches_have_room(const struct copies *all); /* any locks */
 bool fetches_have_spare_room(const struct copies *all);
 /* For a copy without a fetch. It still has none if the connection has just ended. The request waits for fetches_flush. */
 void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind);
-void fetches_flush(struct copies *all); /* any shard may be locked */
+void fetches_begin_refresh(struct copies *all, struct copy *c, struct sent_refresh refresh); /* sends it at once */
+void fetches_flush(struct copies *all);                                                      /* any shard may be locked */
 void fetch_await(struct copies *all, struct copy_fetch *f, struct held_read *read);
 void fetches_leave(struct copies *all, struct held_read *read);
 struct copy_fetch *fetch_find(struct copies *all, uint64_t number);
@@ -274,6 +289,16 @@ void fetch_note_start(struct copies *all, struct copy_fetch *f);
 enum fetch_end { END_ANSWERED, END_NEEDS_VALUE, END_FAILED };
 void fetch_end(struct copies *all, struct copy_fetch *f, enum fetch_end how); /* may remove the copy */
 void fetches_set_connection(struct copies *all, uint64_t connection);
+
+/* -------------------------------------------------------------- refreshes.c */
+
+bool call_is_refresh(const struct call *call);
+bool refresh_run(struct copies *all, struct copy *c, struct call *call); /* false: the member must answer */
+void refresh_note_write(struct copy *c);
+void refresh_send(struct copies *all, struct copy *c); /* if one is due */
+void refresh_take_answer(struct copies *all, const struct copy_fetch *f);
+void refresh_drop(struct copies *all, struct copy *c);
+void refreshes_tick(struct copies *all, int64_t now_us);
 
 /* -------------------------------------------------------------------- ids.c */
 
@@ -305,6 +330,7 @@ void copies_suspect(struct copies *all, const struct slot_set *slots); /* NULL: 
 void sweep_restart_checks(struct copies *all);
 void sweep_checks(struct copies *all, int64_t now_us);
 void sweep_uses(struct copies *all, int64_t now_us);
+int64_t call_expiry_ms(const struct call *call); /* by `removes` of its row. EXPIRY_NEVER: it has none, or a bad one */
 bool call_removes(const struct call *call, const struct key_use *use); /* the key, or a part of it */
 bool copies_user_may(const struct copies *all, const struct call *call);
 void copies_note_forwarded(void *state, struct call *call);

@@ -1,9 +1,11 @@
 /* The tables of copies, and their values in the shards. */
 #include "net/clients/tracking.h"
 #include "net/leaf/copies/state.h"
+#include "net/options.h"
 
 /* Values are written as if no expiry had passed. An expired copy thus keeps its bytes, in case its key was extended. */
 #define WRITTEN_AT_MS 1
+#define EXPIRED_TTL_MS 1000 /* that clients see for an expired copy */
 #define VISITS_AT_ONCE 64U
 
 void copies_lock(struct copies *all, uint32_t shard) { node_lock(all->node, shard); }
@@ -124,20 +126,46 @@ bool copy_set_value(struct copies *all, struct copy *c, struct key_transfer *t) 
     return true;
 }
 
-bool copy_set_expiry(struct copies *all, struct copy *c, int64_t until_ms) {
+static const struct key *key_of(const struct copies *all, const struct copy *c) {
+    return shard_peek(all->node->shards[c->shard], copy_ref(c), WRITTEN_AT_MS);
+}
+
+int64_t copy_shown_expiry(const struct copies *all, const struct copy *c) {
+    const struct key *key = key_of(all, c);
+    return key ? key_expiry(key) : EXPIRY_NEVER;
+}
+
+void copy_show_expiry(struct copies *all, const struct copy *c, int64_t until_ms) {
     struct shard *shard = all->node->shards[c->shard];
-    const struct key *key = shard_peek(shard, copy_ref(c), WRITTEN_AT_MS);
-    if (!key || key_expiry(key) == until_ms) return key;
-    copy_set_state(all, c, STATE_INVALID);
     shard_expire(shard, copy_ref(c), until_ms, WRITTEN_AT_MS);
-    key = shard_peek(shard, copy_ref(c), WRITTEN_AT_MS);
-    if (key) c->until_ms = first_expiry(shard, key);
+    shard_stable(shard, shard_applied(shard));
+}
+
+bool copy_set_expiry(struct copies *all, struct copy *c, int64_t until_ms) {
+    const struct key *key = key_of(all, c);
+    if (key && key_expiry(key) != until_ms) {
+        copy_set_state(all, c, STATE_INVALID);
+        copy_show_expiry(all, c, until_ms);
+        key = key_of(all, c);
+    }
+    if (key) c->until_ms = first_expiry(all->node->shards[c->shard], key);
     return key;
+}
+
+/* A handler would remove expired fields, and the copy would then differ from its digest. */
+bool copy_outlasts_expiry(struct copies *all, const struct copy *c, int64_t now_ms) {
+    if (!c || c->content != CONTENT_VALUE || c->state == STATE_INVALID || (copies_are_online(all) && !copy_is_silent(all, c))) return false;
+    const struct matcher *rules = config_matcher(all->host->config, OPTION_LEAF_SERVE_EXPIRED, &all->tables[c->shard].expired_rules);
+    const struct key *key = matcher_number(rules, copy_shown_name(c)) ? key_of(all, c) : NULL;
+    if (!key || key_has_field_expiries(key)) return false;
+    if (key_expiry(key) < now_ms + EXPIRED_TTL_MS / 2) copy_show_expiry(all, c, now_ms + EXPIRED_TTL_MS);
+    return true;
 }
 
 void copy_remove(struct copies *all, struct copy *c) {
     struct copy_table *t = &all->tables[c->shard];
     assert(!c->fetch);
+    refresh_drop(all, c);
     copy_drop_value(all, c, CONTENT_NONE);
     ids_remove(all, c);
     table_remove(&t->copies, c->hash, c, &t->account);

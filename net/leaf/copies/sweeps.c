@@ -48,7 +48,7 @@ static void report_use(struct copies *all, struct copy *c, const void *arg) {
     if (was_used || !all->uses.cools) return;
     if (c->uses)
         c->uses--;
-    else if (c->state == STATE_INVALID && !c->fetch)
+    else if (c->state == STATE_INVALID && !copy_is_pinned(c))
         copy_remove(all, c);
 }
 

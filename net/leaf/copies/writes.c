@@ -13,6 +13,7 @@ bool copies_user_may(const struct copies *all, const struct call *call) {
 
 static void end_copy(struct copies *all, struct copy *c) {
     copy_invalidate(all, c);
+    refresh_note_write(c);
     if (c->fetch) c->fetch->outcome = STATE_INVALID;
 }
 

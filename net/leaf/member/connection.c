@@ -218,6 +218,11 @@ static void pass_on(struct leaf *leaf, const struct frame *frame) {
     pthread_mutex_unlock(&leaf->lock);
 }
 
+void leaf_receive(struct leaf *leaf, enum leaf_service service, struct bytes frame) {
+    pass_on(leaf, &(struct frame){service, {.rest = frame}});
+    leaves_make_due(leaf);
+}
+
 static bool take_data(void *client, struct bytes *query, struct buf *out) {
     struct leaf *leaf = client;
     struct now now = node_now(leaf_host(leaf)->node);

@@ -16,6 +16,7 @@
 #include "net/leaf/member/fetch_commands.h"
 #include "net/leaf/member/invalidations.h"
 #include "net/leaf/member/leaf_session.h"
+#include "net/leaf/member/refreshes.h"
 #include "net/leaf/member/values.h"
 #include "net/options.h"
 #include "net/routing/copy_lines.h"
@@ -31,6 +32,7 @@ struct fetches {
     struct leaf *leaf;
     struct host *host;
     struct user *user;
+    struct refreshes refreshes;
     struct fifo queues;
     struct table open; /* fetches without an answer, by number */
     struct mem_account account;
@@ -365,6 +367,8 @@ static void take_items(struct fetches *all, struct unpacker *frame, struct copy_
         enum copy_request request = (enum copy_request)unpack_at_most(frame, COPY_REQUESTS - 1);
         if (request == COPY_FETCH)
             take_fetch(all, frame);
+        else if (request == COPY_REFRESH)
+            refreshes_take(&all->refreshes, all->leaf, frame);
         else if (request == COPY_USED)
             take_used(all, frame);
         else if (request == COPY_CANCEL)
@@ -437,6 +441,7 @@ static void detach(void *state) {
     struct fetches *all = state;
     while (all->queues.first) drop_first(all->queues.first->item);
     table_fini(&all->open, &all->account);
+    refreshes_fini(&all->refreshes);
     invalidations_fini(&all->invalidations);
     user_drop(all->user);
     mem_free(all);

@@ -71,7 +71,8 @@ unsigned leaf_revision(struct leaf *leaf);
 const char *leaf_address(const struct leaf *leaf);
 /* Copies the frame. A leaf with too many unread ones is disconnected. */
 void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
-bool leaf_has_room(struct leaf *leaf);              /* false: begin nothing that makes more bulk frames */
+void leaf_receive(struct leaf *leaf, enum leaf_service service, struct bytes frame); /* as if the leaf had sent it now */
+bool leaf_has_room(struct leaf *leaf);                                               /* false: begin nothing that makes more bulk frames */
 bool leaf_has_large_room(struct leaf *leaf);        /* for frames in LANE_LARGE, which leaf_has_room does not count */
 void leaf_charge(struct leaf *leaf, int64_t bytes); /* memory that a service holds for it, or releases. Too much disconnects it */
 bool leaf_has_failed(const struct leaf *leaf);

@@ -5,6 +5,7 @@
  *   FORGET   id                                            the leaf has neither a copy nor an open fetch with this id
  *   USED     database key                                  clients read this copy, so members should not evict the key
  *   CANCEL   fetch                                         its clients have left. From revision 1 on
+ *   REFRESH  command until-ms                              ahead of a FETCH, whose key's expiry it extends first. From revision 1 on
  *
  * The member sends, as urgent frames:
  *
@@ -50,7 +51,14 @@ enum fetch_flag {
     FETCH_IF_CHANGED, /* the copy is valid, but an INVALID may be on its way */
 };
 
-enum copy_request { COPY_FETCH, COPY_FORGET, COPY_USED, COPY_CANCEL, COPY_REQUESTS };
+/* A REFRESH names a command that the leaf's user may run. */
+enum { REFRESH_RELATIVE = 1, REFRESH_IN_SECONDS = 2, REFRESH_COMMANDS = 4 };
+static inline const char *refresh_command_name(unsigned command) {
+    static const char *const names[REFRESH_COMMANDS] = {"pexpireat", "pexpire", "expireat", "expire"};
+    return names[command];
+}
+
+enum copy_request { COPY_FETCH, COPY_FORGET, COPY_USED, COPY_CANCEL, COPY_REFRESH, COPY_REQUESTS };
 enum copy_notice {
     COPY_STARTED,
     COPY_INVALID,
