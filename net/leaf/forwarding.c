@@ -3,6 +3,7 @@
 #include "net/leaf/forwarding.h"
 
 #include "core/locks.h"
+#include "core/text.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/renames.h"
 #include "net/leaf/blocking.h"
@@ -49,6 +50,7 @@ struct client {
     size_t flight_bytes; /* its part of those of all clients */
     int64_t idle_us, vouched_us, blocked_until_us;
     bool has_told_rules, has_tracked, has_state;
+    bool is_recalled;                  /* see `recall` */
     bool has_written, has_lost_writes; /* in this session; in an earlier one */
     bool awaits_wait;                  /* no WAIT has confirmed its last writes, or told of their loss */
 };
@@ -195,7 +197,7 @@ static size_t put_batch(const struct client *c, struct buf *out) {
 static void send_unblock(const struct client *c, const struct forwarded *e) {
     commands_pack_item(&c->all->frame, COMMANDS_UNBLOCK, c->sender.number);
     pack_number(&c->all->frame, e->number);
-    pack_number(&c->all->frame, e->unblock == UNBLOCK_ERROR);
+    pack_number(&c->all->frame, e->unblock != UNBLOCK_TIMEOUT);
     send_frame(c->all, c->lane);
 }
 
@@ -215,6 +217,7 @@ static bool try_send(struct client *c) {
     if (!send_frame(f, c->lane)) return false;
     f->counts.leaf_commands_forwarded += count;
     c->has_told_rules = true;
+    c->is_recalled = false;
     c->sends++;
     move(c, &f->sent);
     for (const struct forwarded *e = c->sender.open; e; e = e->later)
@@ -344,6 +347,12 @@ static void mind_lost_session(struct client *c, struct forwarded *e) {
 static void take_piece(struct client *c, uint64_t rest, struct bytes piece) {
     struct forwarded *e = c->sender.open;
     struct arriving *a = &e->pieces;
+    if (c->is_recalled && !e->unblock && !a->total && text_starts_with(piece, "-UNBLOCKED")) {
+        c->sends--;
+        measure_batch(c);
+        move(c, &c->all->waiting);
+        return;
+    }
     if (!a->total) a->is_refused = !forwarded_admit_reply(c->all->host, e, a->total = piece.len + rest);
     if (!a->is_refused && (rest || a->bytes.len)) {
         buf_reserve(&a->bytes, piece.len + rest);
@@ -463,13 +472,23 @@ static void offline(void *state) {
     pthread_mutex_unlock(&f->lock);
 }
 
-/* A member that stops does not wait for commands that block. */
+/* A blocked pop could take an item just as the leaf hangs up. So a leaf that moves unblocks it first, and resends it to the next member. */
+static void recall(struct client *c) {
+    const struct forwarded *e = c->sender.open;
+    if (c->is_recalled || !e->blocks || !e->writes || upstream_stage(c->all->host->upstream) == UPSTREAM_ONLINE) return;
+    c->is_recalled = true;
+    send_unblock(c, e);
+}
+
 static bool is_busy(void *state) {
     struct forwarding *f = state;
     bool awaits_reply = false;
     pthread_mutex_lock(&f->lock);
-    for (const struct fifo_link *link = f->sent.first; link && !awaits_reply; link = link->behind)
-        awaits_reply = !((struct client *)link->item)->sender.open->blocks;
+    for (const struct fifo_link *link = f->sent.first; link; link = link->behind) {
+        struct client *c = link->item;
+        recall(c);
+        awaits_reply |= !c->sender.open->blocks || c->is_recalled;
+    }
     pthread_mutex_unlock(&f->lock);
     return awaits_reply;
 }

@@ -19,12 +19,16 @@ def test_upstream_changes_while_the_leaf_runs():
         with pytest.raises(redis.ResponseError, match="is a member"):
             member.config_set("upstream", f"127.0.0.1:{new.port}")
 
+        worker = c.connection_pool.get_connection("BLPOP")
+        worker.send_command("BLPOP", "jobs", 0)
+        until(lambda: leaf.info()["leaf_commands_forwarded"] == 1)
         c.config_set("upstream", f"127.0.0.1:{new.port}")
         visits = []
         until(lambda: visits.append(c.incr("visits")) or leaf.info()["upstream_connections"] == 2)
         old.cut()
         assert [*visits, c.incr("visits")] == list(range(1, len(visits) + 2))
         assert c.get("page") == b"kept" and leaf.info()["leaf_unchanged"] == 1
+        assert member.rpush("jobs", "one") and worker.read_response() == [b"jobs", b"one"]
 
         with socket.create_connection(("127.0.0.1", old.target)) as probe, probe.makefile("rb") as replies:
             probe.sendall(b"ANNEAL LEAF 1 (probe)\r\n")
