@@ -52,9 +52,14 @@ def test_a_leaf_goes_on_without_a_node_of_another_group():
 def test_an_operator_can_end_the_long_wait():
     with members(2, "--leaf-missing-writes-ms", "0") as cluster, moving(cluster.ports[0]) as (leaf, move):
         isolate_first(cluster)
-        leaf.client.incr("count")
+        leaf.client.incr("count"), leaf.client.rpush("jobs", "lost")
         cluster.nodes[0].kill()
         move(cluster.ports[1])
         assert outcome(leaf.client, "FLUSHALL") == outcome(leaf.client, "INCR", "count") == BEHIND
+        cluster.clients[1].config_set("leaf-missing-writes-ms", 600000)
+        worker = leaf.client.connection_pool.get_connection("BLPOP")
+        worker.send_command("BLPOP", "jobs", 0)
+        assert outcome(leaf.client, "LPOP", "jobs") == BEHIND and not worker.can_read(0.1)
         cluster.clients[1].config_set("leaf-missing-writes-ms", 1)
+        assert not worker.can_read(1.1) and leaf.client.rpush("jobs", "next") and worker.read_response() == [b"jobs", b"next"]
         assert leaf.client.incr("count") == 1

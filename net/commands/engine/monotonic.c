@@ -308,17 +308,20 @@ static enum remedy remedy_of(const struct look *l) {
     return l->finding != UNREVOKED && (may_send(l, "del", 2) || may_send(l, "set", 3)) ? DELETE : REFUSE;
 }
 
-/* In another group, each new client begins a wait. So those are parked only while the writer is heard. */
-static int64_t parking_left_us(const struct call *call, struct replica_id writer) {
+/* In another group, each new client begins a wait. So those are parked only while the writer is heard.
+ * A blocking command is parked until the writes are overdue, since libraries pass its errors on to the application. */
+static int64_t parking_left_us(const struct call *call, const struct look *l) {
     const struct dependencies *all = call->session->dependencies;
-    if (call->in_transaction || (dependencies_config(all)->source && gossip_silence_us(call->node->gossip, writer) > 2 * PARKING_US))
-        return 0;
+    if (call->in_transaction) return 0;
+    bool will_end = l->finding == IN_DOUBT && config_integer(dependencies_config(all)->options, OPTION_LEAF_MISSING_WRITES_MS);
+    if (will_end && call->command->flags & COMMAND_WAITS) return PARKING_US;
+    if (dependencies_config(all)->source && gossip_silence_us(call->node->gossip, l->missing.process) > 2 * PARKING_US) return 0;
     return PARKING_US - dependencies_waited_us(all, call->mono_us);
 }
 
 static enum verdict refuse(struct call *call, const struct look *l) {
     static const struct wait_reason WRITES = {.name = "writes that a leaf has seen"};
-    int64_t left_us = parking_left_us(call, l->missing.process);
+    int64_t left_us = parking_left_us(call, l);
     if (call->shown) ask_finish(call, NULL);
     if (left_us > 0) {
         call_park(call, &WRITES, call->mono_us + left_us);
