@@ -23,6 +23,7 @@ static void hang_up(struct edge *e, struct edge_site *site, struct edge_client *
 static void send_pipeline(struct edge *e, struct edge_site *site, struct edge_client *c, struct worker *worker) {
     edge_connect(e, &c->connection, worker);
     c->count = c->answered = 0;
+    c->is_shared = !edge_draw(e, 6);
     unsigned skips = edge_pushes_begin(e, site, c);
     for (unsigned count = 1 + edge_draw(e, PIPELINE_MAX); c->count < count; c->count++)
         c->requests[c->count] = edge_request_any(e, site, c);

@@ -49,7 +49,31 @@ static void ask_for(const struct edge_site *site, struct edge_request *r, struct
 
 static bool is_string(const struct edge_key *k) { return k->shape == SHAPE_KEYS || k->shape == SHAPE_COUNTER; }
 
-/* A leaf forwards a read in a transaction, so its reply may be ahead of the leaf's copy. */
+static bool has_tag(const struct edge_key *k) { return k->shape == SHAPE_KEYS && !k->pad_bytes && k->database != DECIDED_DATABASE; }
+
+/* With TOUCH, a leaf forwards the transaction, so its reply may be ahead of the leaf's copy. Members refuse one across groups. */
+static void put_transaction(struct edge *e, struct connection *c, struct edge_request *r) {
+    char words[WORDS_BYTES];
+    bool is_forwarded = !edge_draw(e, 3);
+    if (e->swarm->groups > 1) r->count = 1;
+    words_put(c, "MULTI");
+    for (unsigned i = 0; i < r->count; i++) {
+        edge_read_words(r->keys[i].key, words, sizeof words);
+        words_put(c, words);
+    }
+    if (is_forwarded) connection_put(c, (const char *[]){"TOUCH", r->keys[0].key->name}, 2);
+    words_put(c, "EXEC");
+    r->skips += 1 + r->count + is_forwarded;
+}
+
+static void put_leased_read(struct edge *e, struct connection *c, struct edge_request *r) {
+    const char *name = r->keys[0].key->name;
+    bool purges = !edge_draw(e, 4);
+    if (purges) connection_put(c, (const char *[]){"PURGE", name, "SOFT"}, 3);
+    connection_put(c, (const char *[]){"GETLEASE", name, "300"}, 3);
+    r->skips += purges;
+}
+
 static void put_read(struct edge *e, const struct edge_site *site, struct connection *c, struct edge_request *r) {
     const struct edge_key *k = r->keys[0].key;
     const char *argv[1 + MGET_MAX] = {"MGET", k->name};
@@ -60,16 +84,15 @@ static void put_read(struct edge *e, const struct edge_site *site, struct connec
         ask_for(site, r, other);
         argv[r->count] = other->name;
     }
-    if (r->count > 1) {
-        connection_put(c, argv, 1 + r->count);
-        return;
-    }
-    bool is_transaction = !edge_draw(e, 12);
     edge_read_words(k, words, sizeof words);
-    if (is_transaction) words_put(c, "MULTI");
-    words_put(c, words);
-    if (is_transaction) words_put(c, "EXEC");
-    r->skips += 2U * is_transaction;
+    if (!edge_draw(e, 5))
+        put_transaction(e, c, r);
+    else if (r->count > 1)
+        connection_put(c, argv, 1 + r->count);
+    else if (site->leaf && has_tag(k) && !edge_draw(e, 3))
+        put_leased_read(e, c, r);
+    else
+        words_put(c, words);
 }
 
 /* ------------------------------------------------------------------- writes */
@@ -90,8 +113,6 @@ static struct key_version *add_version(struct edge *e, const struct edge_site *s
     k->versions[k->last] = (struct key_version){kind, VERSION_OPEN, .sent_us = edge_now(e)};
     return &k->versions[k->last];
 }
-
-static bool has_tag(const struct edge_key *k) { return k->shape == SHAPE_KEYS && !k->pad_bytes && k->database != DECIDED_DATABASE; }
 
 static void put_value(struct connection *c, struct edge_request *r, const struct edge_key *k) {
     char words[WORDS_BYTES], v[ELEMENT_BYTES];
@@ -187,6 +208,10 @@ struct edge_request edge_request_any(struct edge *e, struct edge_site *site, str
         words_put(&c->connection, edge_draw(e, 4) ? "PING" : listings[edge_draw(e, 3)]);
         r.kind = REQUEST_OTHER;
         return r;
+    }
+    if (site->leaf && c->is_shared) {
+        words_put(&c->connection, "DEL item:none");
+        r.skips++;
     }
     ask_for(site, &r, k);
     if (!edge_draw(e, 2 + e->swarm->leaf_nodes + e->swarm->nodes) && may_write(e, site, k))
