@@ -11,7 +11,8 @@
 #include "net/clients/transaction.h"
 #include "net/commands/engine/command.h"
 
-enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD };
+/* LOCAL_LEASES: forward the read, for a lease. Later reads of its key need not go with it. */
+enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD, LOCAL_LEASES };
 
 /* Each function may be NULL. */
 struct local_commands {

@@ -274,16 +274,20 @@ static void release_all(struct sender *sender) {
     forwarding_batch(sender)->last_held = NULL;
 }
 
-/* If one held read is forwarded, the rest go with it, or each could take a round trip of its own. A session has one batch at a time, so
- * the replies of later requests must come first. */
-static void forward_held(struct forwarded *first) {
+/* If one held read is forwarded, the rest go with it, or each could take a round trip of its own. Only a batch's first lease goes alone.
+ * A session has one batch at a time, so the replies of later requests must come first. */
+static void forward_held(struct leaf_batch *b, struct forwarded *first) {
     struct forwarded *open = first;
     while (open && !is_open_request(open)) open = open->next;
     if (open) {
         forwarding_resume(open);
         return;
     }
-    release_all(first->sender);
+    b->has_missed = false;
+    if (b->goes_alone)
+        release(first);
+    else
+        release_all(first->sender);
     send_open_requests(first->sender);
 }
 
@@ -291,9 +295,10 @@ static void resume_held(struct forwarded *e) {
     struct session *s = e->sender->session;
     struct leaf_batch *b = forwarding_batch(e->sender);
     enum local_outcome outcome = s->closing || b->has_missed ? LOCAL_FORWARD : run_held(e);
-    b->has_missed = outcome == LOCAL_FORWARD && !s->closing && !is_offline(s);
+    if (!b->has_missed && outcome >= LOCAL_FORWARD) b->goes_alone = outcome == LOCAL_LEASES && !b->goes_alone;
+    b->has_missed = outcome >= LOCAL_FORWARD && !s->closing && !is_offline(s);
     if (b->has_missed) {
-        forward_held(e);
+        forward_held(b, e);
     } else if (outcome != LOCAL_WAITS) {
         release(e);
         e->state = outcome == LOCAL_ANSWERED ? FORWARDED_REPLIED : FORWARDED_REFUSED;

@@ -107,7 +107,7 @@ struct edge_client {
     struct edge_request requests[PIPELINE_MAX];
     int64_t next_us;
     bool has_subscribed;
-    bool is_shared; /* its pipeline has writes to another key between the requests */
+    bool is_shared;              /* its pipeline has writes to another key between the requests */
     uint8_t kept[EDGE_KEYS_MAX]; /* the values that it has read, until their invalidation */
 };
 

@@ -89,7 +89,7 @@ static void put_read(struct edge *e, const struct edge_site *site, struct connec
         put_transaction(e, c, r);
     else if (r->count > 1)
         connection_put(c, argv, 1 + r->count);
-    else if (site->leaf && has_tag(k) && !edge_draw(e, 3))
+    else if (site->leaf && !c->session->owner && has_tag(k) && !edge_draw(e, 3)) /* CLIENT TRACKING ignores GETLEASE */
         put_leased_read(e, c, r);
     else
         words_put(c, words);

@@ -138,6 +138,20 @@ def test_only_one_reader_of_a_stale_page_asks_for_the_lease(site):
     assert memcached(leaf, "mg page") == "HD X W"
 
 
+def test_a_soft_purge_that_crosses_a_pipeline_forwards_one_of_its_reads(site):
+    hub, leaf, wire = site
+    hub.execute_command("SET", "page", PAGE, "TAG", "news")
+    leaf.client.get("page")
+    wire.stall("down")
+    hub.execute_command("PURGE", "news", "SOFT")
+    with forwards(leaf, 11):
+        replies = send(leaf, *["INCR n", "GETLEASE page 60000"] * 10)
+        until(lambda: hub.exists("n"))
+        wire.heal()
+        first, *others = replies()[1::2]
+    assert first[2] and others == [[PAGE, 1, None]] * 9
+
+
 def test_a_lease_elsewhere_keeps_readers_local(site):
     hub, leaf, wire = site
     stale_page(hub, leaf)

@@ -299,8 +299,13 @@ static bool want_if_changed(struct read_key *k, struct held_read *held) {
     return true;
 }
 
-static bool want_if_leased(struct read_key *k, struct held_read *held) {
-    return may_be_leased(k->copy, k->call) && k->copy->state == STATE_INVALID && want_key(k, held);
+static bool has_leased_value(struct read_key *k, struct held_read *held) {
+    (void)held;
+    return may_be_leased(k->copy, k->call);
+}
+
+static bool want_if_invalid(struct read_key *k, struct held_read *held) {
+    return k->copy && k->copy->state == STATE_INVALID && want_key(k, held);
 }
 
 /* A forwarded write would have ended the copy. */
@@ -361,7 +366,7 @@ static void *hold(void *state, struct call *call, bool is_behind, bool is_writte
 
 static bool stays(void *state, void *handle, struct call *call) {
     struct held_read *held = handle;
-    if (held->is_miss) return false;
+    if (held->is_miss && !visit_keys(state, call, has_leased_value, held)) return false;
     held->is_behind = true;
     if (!held->count) visit_keys(state, call, want_if_changed, held);
     fetches_flush(state);
@@ -373,7 +378,7 @@ static bool awaits_leased_copy(struct copies *all, const struct call *call, stru
     fetches_leave(all, held);
     held->count = 0;
     held->is_miss = true;
-    bool waits = visit_keys(all, call, want_if_leased, held);
+    bool waits = visit_keys(all, call, want_if_invalid, held);
     fetches_flush(all);
     return waits;
 }
@@ -388,7 +393,8 @@ static enum local_outcome resume(void *state, void *handle, struct call *call) {
     }
     if (held->is_miss) return LOCAL_FORWARD;
     count_miss(all);
-    return held->is_behind && awaits_leased_copy(all, call, held) ? LOCAL_WAITS : LOCAL_FORWARD;
+    if (!held->is_behind || !visit_keys(all, call, has_leased_value, held)) return LOCAL_FORWARD;
+    return awaits_leased_copy(all, call, held) ? LOCAL_WAITS : LOCAL_LEASES;
 }
 
 static bool prefetch(void *state, const struct call *call, const struct key_use *use) {
