@@ -191,7 +191,16 @@ static void release(struct forwarded *e) {
     mem_free(h);
     e->held = NULL;
     e->is_paused = false;
+}
+
+/* A held call may write, as a deferred refresh does. */
+static void release_to_forward(struct forwarded *e) {
+    struct held_call r;
+    held_call_begin(&r, e, NULL);
+    tell_services(&r.call, false);
+    held_call_end(&r);
     e->writes = command_has_effects(e->command);
+    release(e);
 }
 
 /* A read of a key that the batch writes would find its copy invalid, and take a second round trip. */
@@ -234,7 +243,7 @@ static void release_conflicting(struct leaf_batch *b, struct held *h) {
         if (!stays) filter_probe_keys(later, &r.call, true);
         held_call_end(&r);
         h = h->earlier;
-        if (!stays) release(e);
+        if (!stays) release_to_forward(e);
     }
 }
 
@@ -268,12 +277,6 @@ static enum local_outcome run_held(struct forwarded *e) {
     return outcome;
 }
 
-static void release_all(struct sender *sender) {
-    for (struct forwarded *e = sender->session->routing->first; e; e = e->next)
-        if (e->held) release(e);
-    forwarding_batch(sender)->last_held = NULL;
-}
-
 /* If one held read is forwarded, the rest go with it, or each could take a round trip of its own. Only a batch's first lease goes alone.
  * A session has one batch at a time, so the replies of later requests must come first. */
 static void forward_held(struct leaf_batch *b, struct forwarded *first) {
@@ -284,10 +287,9 @@ static void forward_held(struct leaf_batch *b, struct forwarded *first) {
         return;
     }
     b->has_missed = false;
-    if (b->goes_alone)
-        release(first);
-    else
-        release_all(first->sender);
+    for (struct forwarded *e = first; e; e = b->goes_alone ? NULL : e->next)
+        if (e->held) release_to_forward(e);
+    b->last_held = NULL;
     send_open_requests(first->sender);
 }
 
@@ -309,7 +311,8 @@ static void resume(struct forwarded *paused) { (paused->held ? resume_held : for
 
 static void drop_sender(struct sender *sender) {
     sender->session->closing = true; /* so its fetches are cancelled */
-    release_all(sender);
+    for (struct forwarded *e = sender->session->routing->first; e; e = e->next)
+        if (e->held) release(e);
     buf_fini(&forwarding_batch(sender)->used_keys);
     forwarding_drop_sender(sender);
 }
