@@ -367,7 +367,7 @@ void edge_judge_reply(struct edge *e, struct edge_site *site, struct edge_client
     if (error.len) edge_say(e, "%s answers for %s: %.*s", site->name, name, (int)error.len, error.data);
     if (site->leaf && !is_well && r->kind != REQUEST_OTHER && (r->sent_us > e->healed_us || (error.len && r->count && !is_passing(error))))
         trial_fail(e->trial, "%s fails a command on %s: %.*s", site->name, name, (int)error.len, error.data);
-    if (reply_begins(error, LACKS_WRITES) && !e->swarm->leaf_waits && e->swarm->groups == 1 &&
+    if (site->leaf && reply_begins(error, LACKS_WRITES) && !e->swarm->leaf_waits && e->swarm->groups == 1 &&
         r->sent_us > site->leaf->troubled_us + RECOVERY_US)
         trial_fail(e->trial, "%s still refuses %s for missing writes", site->name, name);
     e->counts.refusals += site->leaf && error.len;

@@ -163,7 +163,8 @@ class History:
 
     def given_up(self, op, ops):
         """The SETs among `ops` that a leaf may have seen on another member, and now goes on without. Their key is a miss for it."""
-        if not getattr(op.leaf, 'gives_up', False):
+        forgets = (outage.how == 'forgotten' and outage.overlaps(op.sent, op.over) for outage in self.limits.outages)
+        if not op.leaf or not (getattr(op.leaf, 'gives_up', False) or any(forgets)):
             return []
         unknown = [write for write in ops if write.kind in ('set', 'store') and (op.has_moved or not self.knows(op, write))]
         earlier = [other for other in ops if other.leaf is op.leaf and other.sent < op.sent] if unknown else []
