@@ -262,7 +262,7 @@ test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
-LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters persist_archive_ends persist_keeper \
+LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters net_link_rate persist_archive_ends persist_keeper \
               lattice_run core_ranked lattice_hll lattice_past persist_batches lattice_inline_terms)
 # These have no real timers, so make test runs them at a low priority beside the integration tests.
 PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
@@ -526,7 +526,7 @@ $(BUILD)/obj/%.o: %.c | libraries
 
 .SECONDARY:
 # Most unit tests take longer to build than to run. They compile 8 times as fast without optimising, and gold links them 3 times as fast.
-LONG_TESTS := $(patsubst %,test/unit/%.c,core_ranked lattice_hll lattice_run lattice_shard)
+LONG_TESTS := $(patsubst %,test/unit/%.c,core_ranked lattice_hll lattice_run lattice_shard net_link_rate)
 $(call obj,$(filter-out $(LONG_TESTS),$(wildcard test/unit/*.c))): CFLAGS += -O0
 CMOCKA_LIBS := -lcmocka -Wl,--wrap=_cmocka_run_group_tests $(if $(shell command -v ld.gold),-fuse-ld=gold)
 $(TESTS): $(call obj,test/cases.c)

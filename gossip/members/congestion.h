@@ -1,33 +1,49 @@
-/* Limits the bytes in flight on a link, so that its queue stays short. The window follows the delay, as in LEDBAT (RFC 6817):
- * the least delay of the last half minute is the base delay, and the rest is queueing. */
+/* Limits the bytes in flight on a link, so that its queue stays short. Flows between regions, far lines and leaves all use it.
+ * The window follows the delay, as in LEDBAT (RFC 6817): the delay of the empty link is the base delay, and the rest is queueing. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_CONGESTION_H
 #define ANNEAL_GOSSIP_MEMBERS_CONGESTION_H
 
 #include <stdbool.h>
-#include <stdint.h>
 
-#define CONGESTION_PACE 1.25 /* windows that a sender spreads over a round trip */
+#include "core/port.h"
+
+#define CONGESTION_PACE 1.25         /* windows that a sender spreads over a round trip */
+#define CONGESTION_PIECE_BYTES 4096U /* no window is smaller */
 
 struct delays {
     int64_t round_trip_us;
     int64_t one_way_us; /* includes the difference of the two clocks */
 };
 
+/* The owner sets the first six fields, and counts `sent`. */
 struct congestion {
-    int64_t target_us;              /* queueing delay */
-    uint64_t window, window_least;  /* as if the way back had no queue */
-    int64_t forth_us;               /* the last round trip, less reverse-path queueing; 0: unknown */
-    int64_t back_us, round_back_us; /* least reverse-path queueing since the last round began, and in this one */
+    int64_t target_us, drained_us; /* queueing delay; the part that a drain may leave */
+    uint64_t window, window_least; /* as if the way back had no queue */
+    uint64_t doubles_to;           /* the window that ends the slow start; UINT64_MAX: the first queue does */
+    bool is_urgent;                /* it keeps window_least in a drain, too */
+    uint64_t sent, confirmed;
+    struct delays base;        /* zeros: unknown */
+    int64_t forth_us, back_us; /* the last round trip, less reverse-path queueing (0: unknown); that queueing */
+    int64_t hurries_us;        /* until then, the window grows slowly */
     struct arrivals {
         uint64_t sent;
         int64_t at_us; /* by the receiver's clock */
     } marks[2];        /* two recent echoes, the younger first */
-    uint64_t sent, confirmed;
-    struct delays least[2]; /* since least_us, and in the period before */
-    int64_t least_us;       /* 0: nothing was measured yet */
-    int64_t round_us;       /* the round ends with the echo of a probe sent after this time */
-    int64_t round_queue_us; /* the round's least queueing delay */
-    uint32_t vain_rounds;   /* consecutive rounds with a long queue despite the minimum window */
+    struct congestion_round {
+        int64_t began_us; /* it ends with the echo of a later probe */
+        int64_t least_queue_us, least_back_us, most_queue_us;
+        uint64_t most_in_flight;
+    } round;
+    struct congestion_drain {
+        int64_t number;
+        uint64_t bottom, withheld; /* its least window (0: there is no queue); the bytes that it takes off the window now */
+        int64_t forth_us, back_us; /* the least delays of its probes */
+        bool is_measured;          /* one of them was sent near the bottom */
+    } drain;
+    struct congestion_rise {
+        uint64_t in_flight; /* when the delay was last near the base delay */
+        int64_t peak_us;    /* the longest round trip since then */
+    } rise;
 };
 
 /* The state of a window when a probe was sent. The probe's echo brings it back. */
@@ -35,16 +51,14 @@ struct congestion_mark {
     uint64_t sent, in_flight;
 };
 
-struct congestion congestion_new(int64_t target_us, uint64_t window, uint64_t window_least);
-/* The base delays. A new connection inherits them, since its first probes after a partition are queued. */
-struct delays congestion_least(const struct congestion *c);
-void congestion_assume(struct congestion *c, struct delays least, int64_t now_us);
 static inline uint64_t congestion_in_flight(const struct congestion *c) { return c->sent - c->confirmed; }
 static inline struct congestion_mark congestion_mark(const struct congestion *c) {
     return (struct congestion_mark){c->sent, congestion_in_flight(c)};
 }
+static inline uint64_t congestion_window(const struct congestion *c) { return c->window - c->drain.withheld; }
 uint64_t congestion_room(const struct congestion *c); /* the bytes that may be sent now */
 /* All bytes before the probe have arrived, or are lost. */
-void congestion_confirm(struct congestion *c, struct congestion_mark mark, struct delays delays, int64_t now_us);
+void congestion_confirm(struct congestion *c, struct congestion_mark mark, struct delays delays, struct now now);
+void congestion_follow_drain(struct congestion *c, int64_t wall_ms); /* for a sender with few probes, between their echoes */
 
 #endif

@@ -99,10 +99,10 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     f->awaits_echo_us = sent_us < f->probed_us ? g->now.mono_us : 0;
     f->round_trip_us = from->ack_us = delays.round_trip_us;
     if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* it was set during a stall */
-    congestion_confirm(&f->bulk, s.bulk, delays, g->now.mono_us);
+    congestion_confirm(&f->bulk, s.bulk, delays, g->now);
     from->last_flow.replica = from->replica;
-    from->last_flow.least = congestion_least(&f->bulk);
-    congestion_confirm(&f->news, s.news, delays, g->now.mono_us);
+    from->last_flow.least = f->bulk.base;
+    congestion_confirm(&f->news, s.news, delays, g->now);
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++)
         if (!(busy >> t & 1)) flow_answered(from, t, sent_us - (int64_t)s.held_us);
 }

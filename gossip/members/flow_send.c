@@ -6,6 +6,7 @@
 #include "gossip/members/flow_state.h"
 
 #define BULK_QUEUE_MS 40
+#define BULK_DRAINED_MS 22 /* probes without a chunk set the base delay, so the time to send a chunk looks like a queue */
 #define BULK_WINDOW_FIRST (8U << 10)
 #define BULK_WINDOW_LEAST (4U << 10)
 #define NEWS_QUEUE_MS 100
@@ -20,20 +21,20 @@
 #define TINY_BYTES 200U /* compression gains nothing */
 #define SHORT_BYTES (8U << 10)
 
-/* All nodes pause bulk at the same moments, so a shared link's queue drains and each sender can measure the base delay. */
-#define DRAIN_EVERY_MS 10000
-#define DRAIN_MS 80
-
 static uint64_t weight_of(enum traffic traffic) { return traffic == TRAFFIC_FILL ? 1 : traffic == TRAFFIC_LINES ? 32 : 8; }
 
 struct flow *flow_of(struct gossip *g, struct member *m) {
     if (m->flow) return m->flow;
     struct flow *f = m->flow = mem_zero(1, sizeof *f);
     f->id = (uint32_t)(g->config.self.incarnation + ++g->transfer.message_number);
-    f->bulk = congestion_new(BULK_QUEUE_MS * MS, BULK_WINDOW_FIRST, BULK_WINDOW_LEAST);
-    f->news = congestion_new(NEWS_QUEUE_MS * MS, NEWS_WINDOW_FIRST, NEWS_WINDOW_LEAST);
+    f->bulk = (struct congestion){.target_us = BULK_QUEUE_MS * MS,
+                                  .drained_us = BULK_DRAINED_MS * MS,
+                                  .window = BULK_WINDOW_FIRST,
+                                  .window_least = BULK_WINDOW_LEAST};
+    f->news = (struct congestion){
+        .target_us = NEWS_QUEUE_MS * MS, .window = NEWS_WINDOW_FIRST, .window_least = NEWS_WINDOW_LEAST, .is_urgent = true};
     f->round_trip_us = round_trip_us(m);
-    if (m->last_flow.replica == m->replica) congestion_assume(&f->bulk, m->last_flow.least, g->now.mono_us);
+    if (m->last_flow.replica == m->replica) f->bulk.base = m->last_flow.least; /* the first probes after a partition are queued */
     return f;
 }
 
@@ -87,13 +88,11 @@ static int64_t paced_after(const struct gossip *g, const struct flow *f, size_t 
 }
 
 /* INT64_MAX: wait for an echo. */
-static int64_t bulk_due_us(const struct gossip *g, const struct flow *f, enum traffic traffic) {
-    int64_t drained_ms = (int64_t)((uint64_t)g->now.wall_ms % DRAIN_EVERY_MS);
+static int64_t bulk_due_us(const struct flow *f, enum traffic traffic) {
     uint64_t in_flight = congestion_in_flight(&f->bulk);
     /* Small writes may wait behind long news, which therefore does not wait for echoes as other bulk does. */
-    bool overdraws = traffic == TRAFFIC_LONG_NEWS && (double)in_flight < CONGESTION_PACE * (double)f->bulk.window;
+    bool overdraws = traffic == TRAFFIC_LONG_NEWS && (double)in_flight < CONGESTION_PACE * (double)congestion_window(&f->bulk);
     if (!congestion_room(&f->bulk) && !overdraws) return INT64_MAX;
-    if (in_flight && drained_ms < DRAIN_MS) return g->now.mono_us + (DRAIN_MS - drained_ms) * MS;
     return f->paced_us - BURST_MS * MS;
 }
 
@@ -202,10 +201,10 @@ static bool has_turn(const struct gossip *g, const struct member *m) {
 /* Returns 0 if it has sent a chunk, and else when to try again. */
 static int64_t send_bulk(struct gossip *g, struct member *m, struct member *lead, enum traffic traffic) {
     struct flow *f = m->flow;
-    int64_t due_us = m == lead ? 0 : bulk_due_us(g, f, traffic);
+    int64_t due_us = m == lead ? 0 : bulk_due_us(f, traffic);
     if (due_us > g->now.mono_us) return due_us;
     f->turn = f->queues[traffic].served;
-    due_us = bulk_due_us(g, lead->flow, traffic);
+    due_us = bulk_due_us(lead->flow, traffic);
     if (due_us <= g->now.mono_us && !has_turn(g, m)) due_us = g->now.mono_us + MS;
     if ((f->waits_for_turn = due_us > g->now.mono_us)) return due_us;
     size_t len = send_chunk(g, m, traffic);

@@ -1,5 +1,7 @@
 #include "gossip/services/line_pace.h"
 
+#include "core/minmax.h"
+
 #define FAR_US 10000
 #define QUEUE_US 60000      /* with the 20 ms that a confirmation may wait */
 #define OUTDATED_US 5000000 /* after so long without a measurement, the queue of that time says nothing */
@@ -10,15 +12,20 @@
 #define SEGMENTS_A_WINDOW 16
 
 static bool is_far(const struct line_pace *p) { return p->crosses_regions || p->least_us >= FAR_US; }
-static uint64_t least_window(const struct line_pace *p) { return p->is_bulk ? BULK_WINDOW_BYTES_MIN : WINDOW_BYTES_MIN; }
+
+struct line_pace line_pace_new(bool is_bulk) {
+    uint64_t least = is_bulk ? BULK_WINDOW_BYTES_MIN : WINDOW_BYTES_MIN;
+    return (struct line_pace){
+        is_bulk,
+        .congestion = {.target_us = QUEUE_US, .window = least, .window_least = least, .doubles_to = UINT64_MAX, .is_urgent = !is_bulk}};
+}
 
 uint64_t line_pace_window(const struct line_pace *p) {
-    if (!is_far(p) || p->window > LINE_WINDOW_BYTES_MAX) return LINE_WINDOW_BYTES_MAX;
-    return p->window > least_window(p) ? p->window : least_window(p);
+    return is_far(p) ? min_u64(congestion_window(&p->congestion), LINE_WINDOW_BYTES_MAX) : LINE_WINDOW_BYTES_MAX;
 }
 
 uint64_t line_pace_segment(const struct line_pace *p) {
-    uint64_t share = line_pace_window(p) / SEGMENTS_A_WINDOW;
+    uint64_t share = p->congestion.window / SEGMENTS_A_WINDOW;
     return !is_far(p) ? SEGMENT_BYTES : share < FAR_SEGMENT_BYTES ? share : FAR_SEGMENT_BYTES;
 }
 
@@ -31,35 +38,24 @@ void line_pace_hint(struct line_pace *p, int64_t trip_us) {
 }
 
 void line_pace_sent(struct line_pace *p, uint64_t sent, uint64_t confirmed, int64_t now_us) {
+    p->congestion.sent = max_u64(p->congestion.sent, sent);
     if (p->timed.since_us && p->timed.since_us != now_us) return; /* of a burst, the last byte is timed: it meets the longest queue */
     p->timed.since_us = now_us;
-    p->timed.end = sent;
-    p->timed.unconfirmed = sent - confirmed;
+    p->timed.mark = (struct congestion_mark){sent, sent - confirmed};
 }
 
 void line_pace_lost(struct line_pace *p) { p->timed.since_us = 0; }
 
-static void resize(struct line_pace *p, int64_t took_us) {
-    uint64_t window = line_pace_window(p), fits = p->timed.unconfirmed * (uint64_t)(p->least_us + QUEUE_US) / (uint64_t)took_us;
-    int64_t queued_us = took_us - p->least_us;
-    if (!p->has_queued && queued_us < QUEUE_US / 2 && fits < 2 * p->timed.unconfirmed) fits = 2 * p->timed.unconfirmed;
-    if (queued_us <= QUEUE_US) {
-        if (fits > p->window) p->window = fits;
-    } else if (p->timed.unconfirmed >= window) {
-        p->window = fits;
-        p->has_queued = true;
-        if (window == least_window(p)) p->least_us += (queued_us - QUEUE_US / 2) / 4; /* others fill the queue, or the route has changed */
-    }
-}
-
-void line_pace_confirmed(struct line_pace *p, uint64_t confirmed, int64_t now_us) {
-    if (!p->timed.since_us || confirmed < p->timed.end) return;
-    int64_t took_us = now_us > p->timed.since_us ? now_us - p->timed.since_us : 1;
+void line_pace_confirmed(struct line_pace *p, uint64_t confirmed, struct now now) {
+    if (is_far(p)) congestion_follow_drain(&p->congestion, now.wall_ms);
+    if (!p->timed.since_us || confirmed < p->timed.mark.sent) return;
+    int64_t took_us = max_i64(now.mono_us - p->timed.since_us, 1);
     line_pace_hint(p, took_us);
     int64_t before_us = p->last_us ? p->last_us : p->least_us;
     p->trip_us = took_us < before_us ? took_us : before_us; /* one slow answer may be a pause of the peer */
     p->last_us = took_us;
-    p->measured_us = now_us;
+    p->measured_us = now.mono_us;
     p->timed.since_us = 0;
-    resize(p, took_us);
+    if (!p->congestion.forth_us) p->congestion.base = (struct delays){p->least_us, p->least_us};
+    if (is_far(p)) congestion_confirm(&p->congestion, p->timed.mark, (struct delays){took_us, took_us}, now);
 }

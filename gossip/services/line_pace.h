@@ -1,32 +1,30 @@
 /* The round trip of a line, and how many of its bytes may be unconfirmed.
  *
  * All lines to a peer share one link, so a snapshot that filled the link's queue would delay Raft's heartbeats by seconds. A far line times
- * one byte in each round trip. Its window is what the link carries in the least round trip and a short queue, as in TCP Vegas. */
+ * one byte in each round trip. Those delays set its window (congestion.h). */
 #ifndef ANNEAL_GOSSIP_SERVICES_LINE_PACE_H
 #define ANNEAL_GOSSIP_SERVICES_LINE_PACE_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "gossip/members/congestion.h"
 
 #define LINE_WINDOW_BYTES_MAX (2U << 20)
 
-/* Starts as {0}, with the first two fields set. */
 struct line_pace {
     bool is_bulk;         /* no client waits for its bytes */
     bool crosses_regions; /* else only its round trip can make it far */
-    bool has_queued;      /* the window has once been too large, and doubles no more */
-    uint64_t window;
+    struct congestion congestion;
     int64_t least_us, last_us, trip_us, measured_us;
     struct {
         int64_t since_us; /* 0: no byte is timed */
-        uint64_t end, unconfirmed;
+        struct congestion_mark mark;
     } timed;
 };
 
+struct line_pace line_pace_new(bool is_bulk);
 void line_pace_hint(struct line_pace *p, int64_t trip_us); /* a round trip that was measured elsewhere; 0: none */
 /* These take offsets in the line's stream. */
 void line_pace_sent(struct line_pace *p, uint64_t sent, uint64_t confirmed, int64_t now_us);
-void line_pace_confirmed(struct line_pace *p, uint64_t confirmed, int64_t now_us);
+void line_pace_confirmed(struct line_pace *p, uint64_t confirmed, struct now now);
 void line_pace_lost(struct line_pace *p);
 
 uint64_t line_pace_window(const struct line_pace *p);

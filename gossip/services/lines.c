@@ -87,7 +87,7 @@ static uint64_t next_number(struct lines *all) {
 static uint64_t add(struct lines *all, const struct line *fresh) {
     struct line *l = mem_alloc(sizeof *l);
     *l = *fresh;
-    l->pace.is_bulk = l->port == LINE_SNAPSHOT || l->port == LINE_MOVE;
+    l->pace = line_pace_new(l->port == LINE_SNAPSHOT || l->port == LINE_MOVE);
     l->shown.window = LINE_WINDOW_BYTES_MAX;
     pthread_mutex_lock(&all->lock);
     uint64_t number = l->number = next_number(all);
@@ -195,7 +195,7 @@ static void take_confirmation(struct gossip *g, struct line *l, const struct seg
     pthread_mutex_lock(&all->lock);
     bool is_new = s->confirmed > l->confirmed && s->confirmed <= l->out_offset + l->out.len;
     if (is_new) l->confirmed = s->confirmed;
-    line_pace_confirmed(&l->pace, l->confirmed, g->now.mono_us);
+    line_pace_confirmed(&l->pace, l->confirmed, g->now);
     l->shown.window = line_pace_window(&l->pace);
     l->shown.trip_us = line_pace_trip_us(&l->pace, g->now.mono_us);
     size_t done = l->confirmed - l->out_offset;

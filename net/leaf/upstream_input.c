@@ -170,7 +170,7 @@ static void take_link(struct upstream *u, struct unpacker *frame) {
         if (item == LINK_HOLD)
             u->channel.is_held = unpack_at_most(frame, 1);
         else
-            channel_confirmed(&u->channel, frame, upstream_now_us(u));
+            channel_confirmed(&u->channel, frame, node_now(u->host->node));
         pthread_mutex_unlock(&u->lock);
     } else {
         unpack_fail(frame);

@@ -40,7 +40,7 @@ static void take(struct end *e, struct frame *f) {
     if (f->service != LEAF_LINK)
         assert_int_equal(memcmp(f->body.rest.data, value, f->body.rest.len), 0);
     else if (unpack_number(&f->body) == LINK_CONFIRM)
-        channel_confirmed(&e->channel, &f->body, now_ms * 1000);
+        channel_confirmed(&e->channel, &f->body, (struct now){now_ms, now_ms * 1000});
     else
         e->late_ms = max_i64(e->late_ms, now_ms - link_number(&f->body) - DELAY_MS);
     assert_false(f->body.bad);

@@ -203,7 +203,7 @@ static void take_link(struct leaf *leaf, struct unpacker *frame, struct now now)
     }
     pthread_mutex_lock(&leaf->lock);
     if (item == LINK_CONFIRM)
-        channel_confirmed(&leaf->channel, frame, now.mono_us);
+        channel_confirmed(&leaf->channel, frame, now);
     else if (item == LINK_REPORT)
         leaf->info.report = link_take_report(frame);
     else

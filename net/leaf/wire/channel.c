@@ -12,10 +12,10 @@
 enum head { HEAD_SERVICE = 15, HEAD_LARGE = 16, HEAD_BULK = 32, HEAD_MORE = 64, HEAD_PROBE = 128 };
 
 #define QUEUE_US 10000
-#define BURST_US 100000 /* a longer queue shrinks the window at once, also if it does not last for a round trip */
 #define WINDOW_FIRST (128U << 10)
 #define WINDOW_LEAST (UINT64_C(2) * CHANNEL_PIECE_BYTES)
 #define KEPT_BYTES 1024U
+_Static_assert(CHANNEL_PIECE_BYTES <= CONGESTION_PIECE_BYTES, "a full window contains a probe");
 
 struct waiting {
     struct fifo_link link;
@@ -29,7 +29,10 @@ struct probe {
     int64_t sent_us;
 };
 
-void channel_init(struct channel *c) { *c = (struct channel){.congestion = congestion_new(QUEUE_US, WINDOW_FIRST, WINDOW_LEAST)}; }
+void channel_init(struct channel *c) {
+    *c = (struct channel){
+        .congestion = {.target_us = QUEUE_US, .window = WINDOW_FIRST, .window_least = WINDOW_LEAST, .doubles_to = UINT64_MAX}};
+}
 
 static void drop_first(struct channel *c, struct fifo *queue) {
     struct waiting *w = fifo_remove(queue, queue->first);
@@ -87,7 +90,8 @@ static void write_bulk_piece(struct channel *c, int64_t now_us, struct buf *out)
 void channel_write(struct channel *c, int64_t now_us, struct buf *out) {
     buf_put_bytes(out, buf_bytes(&c->urgent));
     buf_empty(&c->urgent, KEPT_BYTES);
-    while (c->bulk_bytes && !c->is_held && congestion_in_flight(&c->congestion) < c->congestion.window) write_bulk_piece(c, now_us, out);
+    uint64_t window = min_u64(congestion_window(&c->congestion), CHANNEL_WINDOW_MAX);
+    while (c->bulk_bytes && !c->is_held && congestion_in_flight(&c->congestion) < window) write_bulk_piece(c, now_us, out);
 }
 
 /* -------------------------------------------------------------- the window */
@@ -96,27 +100,7 @@ void channel_confirm(struct channel *c, uint64_t probes, int64_t now_us) {
     if (probes) link_send(c, LINK_CONFIRM, (uint64_t[]){probes, (uint64_t)now_us & LINK_NUMBER_MAX}, 2);
 }
 
-static uint64_t next_window(struct channel *c, uint64_t before, uint64_t in_flight, uint64_t arrived) {
-    const struct congestion *g = &c->congestion;
-    int64_t base_us = congestion_least(g).round_trip_us, queue_us = g->forth_us - base_us;
-    if (!c->bulk_bytes && in_flight < before / 2) return max_u64(g->window, before); /* such delays are not of this sender's making */
-    if (queue_us > (c->bulk_bytes ? QUEUE_US : BURST_US)) c->has_queued = true;
-    if (c->bulk_bytes && !c->has_queued) return max_u64(g->window, before + arrived);
-    if (queue_us <= BURST_US) return g->window;
-    uint64_t fitting = in_flight * (uint64_t)(base_us + QUEUE_US) / (uint64_t)g->forth_us;
-    return min_u64(g->window, max_u64(fitting, WINDOW_LEAST));
-}
-
-/* The base delay does not age while much is in flight. Else a lasting queue would become part of it, and grow without end. */
-static void follow_delays(struct channel *c, struct congestion_mark mark, struct delays delays, int64_t now_us) {
-    struct congestion *g = &c->congestion;
-    uint64_t before = g->window, arrived = mark.sent - g->confirmed;
-    if (g->least_us && min_u64(mark.in_flight, before) > 2 * WINDOW_LEAST) congestion_assume(g, congestion_least(g), now_us);
-    congestion_confirm(g, mark, delays, now_us);
-    g->window = min_u64(next_window(c, before, mark.in_flight, arrived), CHANNEL_WINDOW_MAX);
-}
-
-void channel_confirmed(struct channel *c, struct unpacker *frame, int64_t now_us) {
+void channel_confirmed(struct channel *c, struct unpacker *frame, struct now now) {
     struct probe last;
     size_t count = unpack_at_most(frame, c->probes.len / sizeof last);
     int64_t arrived_us = link_number(frame);
@@ -124,7 +108,8 @@ void channel_confirmed(struct channel *c, struct unpacker *frame, int64_t now_us
     memcpy(&last, c->probes.data + (count - 1) * sizeof last, sizeof last);
     buf_drop_front(&c->probes, count * sizeof last);
     if (!c->probes.len) buf_empty(&c->probes, KEPT_BYTES);
-    follow_delays(c, last.mark, (struct delays){max_i64(now_us - last.sent_us, 1), arrived_us - last.sent_us}, now_us);
+    struct delays delays = {max_i64(now.mono_us - last.sent_us, 1), arrived_us - last.sent_us};
+    congestion_confirm(&c->congestion, last.mark, delays, now);
 }
 
 /* ----------------------------------------------------------------- reading */

@@ -22,7 +22,6 @@ struct channel {
     unsigned turn;                    /* the queue that has sent the last piece */
     unsigned revision;                /* of the other end */
     bool is_held;                     /* the other end wants no bulk pieces now */
-    bool has_queued;                  /* the link has been full, which ends the slow start */
     struct congestion congestion;
     struct buf probes; /* that are not confirmed */
     uint64_t probed;   /* congestion.sent at the last one */
@@ -35,7 +34,7 @@ void channel_write(struct channel *c, int64_t now_us, struct buf *out); /* appen
 static inline size_t channel_bytes(const struct channel *c) { return c->urgent.len + c->bulk_bytes; }
 /* Sends LINK_CONFIRM, and takes it behind its kind. */
 void channel_confirm(struct channel *c, uint64_t probes, int64_t now_us);
-void channel_confirmed(struct channel *c, struct unpacker *frame, int64_t now_us);
+void channel_confirmed(struct channel *c, struct unpacker *frame, struct now now);
 
 /* Starts as {0}. */
 struct channel_reader {
