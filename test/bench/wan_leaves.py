@@ -2,11 +2,13 @@
 import base64
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import random
 import statistics
 import subprocess
 import sys
+import threading
 import time
 
 import far
@@ -16,6 +18,8 @@ ONE_WAY_S, FAST_MBIT = 0.05, 200
 MEMBER, EDGE = 0, 1
 BATCH = 4000
 PAGE_BYTES, PAGE_READERS = 100_000, 16
+ROUTES = (100, 20), (126, 20), (200, 20), (100, 8), (100, 20)  # the round trip in ms, and Mbit/s
+RECOVERY_S = 5
 CHANGES_PER_S, POLL_S = 97, 0.0005
 
 
@@ -197,6 +201,50 @@ def miss(size):
             yield far.percentiles(name, sum(pool.map(time_reads, clients, shares), []))
 
 
+def read_rates(site, is_direct, seconds):
+    """In Mbit/s of values, on each of ROUTES. Readers keep the link full with new pages of random bytes."""
+    def read_page(client, _):
+        key = f'page:{next(numbers)}'
+        with lock:
+            near.ask_all([['SET', key, os.urandom(PAGE_BYTES), 'EX', 30]])
+        client.send([['GET', key]])
+        if client.file.readline() != b'$%d\r\n' % PAGE_BYTES:
+            raise RuntimeError(f'GET {key} does not return its page')
+        client.file.read(PAGE_BYTES + 2)
+
+    near, numbers, lock, rates = site.start_member(), itertools.count(), threading.Lock(), []
+    site.start_edge()
+    host = site.network.host(MEMBER) if is_direct else '127.0.0.1'
+    readers = [site.enter_context(far.Paced(site.connect(EDGE, host=host), 1000, read_page)) for _ in range(PAGE_READERS)]
+    for trip_ms, mbit in ROUTES:
+        site.one_way_s, site.bytes_per_s = trip_ms / 2000, mbit * 1e6 / 8
+        site.set_links()
+        time.sleep(RECOVERY_S)
+        before, took = sum(reader.count for reader in readers), timed(time.sleep, seconds)
+        rates.append((sum(reader.count for reader in readers) - before) * PAGE_BYTES * 8e-6 / took)
+    return rates
+
+
+def miss_rate(size):
+    with concurrent.futures.ProcessPoolExecutor(2) as pool:
+        runs = [pool.submit(run_on, Anneal, ROUTES[0][1], read_rates, is_direct, max(2, size(6))) for is_direct in (False, True)]
+    for (trip_ms, mbit), leaf, direct in zip(ROUTES, *(run.result() for run in runs)):
+        yield f'{trip_ms} ms, {mbit:2} Mbit/s: leaf {leaf:.1f}, direct {direct:.1f} Mbit/s; ratio {leaf / direct:.2f}'
+
+
+def page_bytes(size):
+    with Anneal() as site:
+        near, clients = site.start_member(), {'leaf': site.start_edge(), 'direct': site.far_client()}
+        for length in 10_000, PAGE_BYTES:
+            pages = {f'page:{length}:{n}': page.decode() for n, page in enumerate(far.html_pages(size(50), length))}
+            near.ask_all([['SET', *page] for page in pages.items()])
+            for name, client in clients.items():
+                before = site.received()
+                expect(client, pages)
+                carried, total = site.received() - before, sum(map(len, pages.values()))
+                yield f'{name:6} {carried // len(pages):,} bytes for a page of {total // len(pages):,}; ratio {carried / total:.2f}'
+
+
 # ------------------------------------------------------------------ invalidations
 
 def time_change(site, key, change):
@@ -370,9 +418,11 @@ ROWS = {
     'leaf-bytes': (traffic, 'bytes to a leaf that reads 1% of the keys, beside a Redis replica'),
     'leaf-memory': (leaf_memory, 'RSS of a leaf with the same copies, beside a Redis replica'),
     'leaf-index': (member_memory, "a member's memory for an idle leaf, beside Redis's for a client with CLIENT TRACKING"),
+    'leaf-page': (page_bytes, 'bytes on the link for an HTML page, beside a direct read'),
     'leaf-offline': (offline, 'bytes after a minute offline with 1% of the copies changed, beside a Redis replica'),
     'leaf-hit': (hit, "a hit, beside the member's GET"),
     'leaf-miss': (miss, 'a miss, beside a read of the member over the same link'),
+    'leaf-rate': (miss_rate, f'throughput of misses beside direct reads, from {RECOVERY_S} s after each change of the route'),
     'leaf-invalidation': (invalidation, 'a change until no new read gets the old value, beside a Redis replica'),
     'leaf-many': (many, 'many leaves on three members'),
 }
