@@ -38,9 +38,9 @@ enum upstream_stage { UPSTREAM_CONNECTING, UPSTREAM_ONLINE, UPSTREAM_OFFLINE };
 
 void *upstream_state(const struct upstream *u, enum leaf_service service);
 enum upstream_stage upstream_stage(const struct upstream *u);
-uint64_t upstream_connection(const struct upstream *u); /* a new number for each greeted connection; 0: there is none */
-unsigned upstream_revision(struct upstream *u);         /* of that connection's member */
-bool upstream_has_same_name(struct upstream *u);        /* its last member had the leaf's cluster-name */
+uint64_t upstream_connection(const struct upstream *u);            /* a new number for each greeted connection; 0: there is none */
+unsigned upstream_revision(struct upstream *u);                    /* of that connection's member */
+bool upstream_tag_seed(struct upstream *u, struct hash_seed *out); /* false: the member has not told it */
 /* Copies the frame. False: that connection has ended. */
 bool upstream_send(struct upstream *u, uint64_t connection, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
 void upstream_leave(struct upstream *u, const char *why);          /* ends the connection, and tries the next member */

@@ -20,11 +20,12 @@ static void leave_saying(struct upstream *u, struct bytes text) {
     upstream_leave(u, why);
 }
 
-bool upstream_has_same_name(struct upstream *u) {
+bool upstream_tag_seed(struct upstream *u, struct hash_seed *out) {
     pthread_mutex_lock(&u->lock);
-    uint64_t cluster = u->cluster;
+    bool is_known = u->has_tag_seed;
+    *out = u->tag_seed;
     pthread_mutex_unlock(&u->lock);
-    return cluster == hash_content(bytes_str(u->host->node->cluster_name), LEAF_PROTOCOL);
+    return is_known;
 }
 
 /* Takes the reference to `user`. NULL: the leaf has no rights. */
@@ -124,6 +125,9 @@ static void take_greeting(struct upstream *u, struct unpacker *frame) {
     pthread_mutex_lock(&u->lock);
     u->status.round_trip = (upstream_now_us(u) - u->dialled.dialled_us) / 2; /* TCP's handshake, and the login */
     u->channel.revision = link_revision(frame);
+    struct bytes name = unpack_more(frame) ? unpack_text(frame) : bytes_str(u->host->node->cluster_name);
+    u->has_tag_seed = !frame->bad && cluster == hash_content(name, LEAF_PROTOCOL);
+    if (u->has_tag_seed) u->tag_seed = cluster_seed(name);
     u->connection = ++u->status.connections;
     pthread_mutex_unlock(&u->lock);
     follow_time(u, cluster_ms, u->dialled.dialled_us);

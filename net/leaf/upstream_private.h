@@ -68,6 +68,8 @@ struct upstream {
     struct upstream_driver driver;
     struct channel channel;
     struct user *user;
+    struct hash_seed tag_seed;
+    bool has_tag_seed;
     struct upstream_status status;
     int64_t heartbeat_us;
     char leaving[UPSTREAM_WHY_BYTES]; /* why the connection shall end; empty: it stays */

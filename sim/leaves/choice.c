@@ -23,6 +23,12 @@ static void await_on_n1(struct edge *e, const char *list, int64_t least, int64_t
     edge_await_leaves(e);
 }
 
+void edge_choice_pin(struct sim_leaf *l) {
+    sim_leaf_ask(l, "CONFIG SET upstream n%u:6379", l->upstream);
+    edge_pass(l->edge, SECOND_US / 5);
+    edge_await_leaves(l->edge);
+}
+
 void edge_choice_make_way(struct edge *e) {
     SIM_LEAVES_EACH (l, e)
         if (l != e->leaves && e->trial->nodes >= 2) set_upstream(l, "n1:6379");

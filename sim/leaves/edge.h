@@ -247,6 +247,7 @@ void edge_subscribers_check(struct edge *e);
 void edge_await_leaves(struct edge *e);
 void edge_finals_agree(struct edge *e);
 void edge_choice_check(struct edge *e);    /* choice.c */
+void edge_choice_pin(struct sim_leaf *l);  /* to its upstream */
 void edge_choice_make_way(struct edge *e); /* the other leaves keep off n0, so the first one has no reason to move */
 void edge_sliding_check(struct edge *e);   /* sliding.c */
 void edge_finals_check(struct edge *e);

@@ -178,7 +178,7 @@ static void check_small_leaf(struct edge *e, struct sim_leaf *l) {
     unsigned end = PAGES + (unsigned)(most_bytes * 3 / 2 / PAGE_BYTES);
     write_pages(e, PAGES, end);
     restart(e, l);
-    sim_leaf_ask(l, "CONFIG SET upstream n%u:6379", l->upstream); /* a member of another group may add the fixed table slot_ages */
+    edge_choice_pin(l); /* a member of another group may add the fixed table slot_ages */
     uint64_t empty_bytes = memory_bytes(l->memory);
     read_pages(l, PAGES, end, "while it evicts");
     if (memory_bytes(l->memory) > empty_bytes + most_bytes)

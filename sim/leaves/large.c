@@ -1,9 +1,9 @@
 /* The checks of large values, after the faults. They count the bytes that one leaf receives. */
 #include "sim/leaves/edge.h"
+#include "net/leaf/driver.h"
 
 #define PAGES 8U
 #define PAGE_BYTES 70000U /* hexadecimal digits, which shrink to about half */
-#define IDLE_BYTES 2000U
 #define READ_PAGES "MGET page:l0 page:l1 page:l2 page:l3 page:l4 page:l5 page:l6 page:l7"
 #define WRITE_PAGE "EVAL local\tt={}for\ti=1,%u\tdo\tt[i]=redis.sha1hex(ARGV[1]..i)end;return(redis.call('SET',KEYS[1],table.concat(t))) 1"
 
@@ -13,11 +13,9 @@ static void write_page(struct sim_leaf *l, unsigned page, unsigned version) {
 }
 
 static void let_arrive(struct sim_leaf *l) {
-    uint64_t before;
-    do {
-        before = l->received_bytes;
-        edge_pass(l->edge, SECOND_US / 5 + 4 * edge_trip_us(l->edge));
-    } while (l->received_bytes - before > IDLE_BYTES);
+    int64_t end_us = edge_now(l->edge) + 60 * SECOND_US;
+    do edge_pass(l->edge, SECOND_US / 5 + 4 * edge_trip_us(l->edge));
+    while (upstream_is_busy(l->host.upstream) && edge_now(l->edge) < end_us && !l->edge->trial->has_failed);
 }
 
 static void expect_bytes(const struct sim_leaf *l, uint64_t before, uint64_t most, const char *what) {
@@ -62,6 +60,7 @@ static void check_changing(struct edge *e, struct sim_leaf *l) {
 
 void edge_check_large(struct edge *e, struct sim_leaf *l) {
     if (e->swarm->rooms || e->swarm->caps || e->swarm->ssds) return; /* their members have no room for the pages */
+    edge_choice_pin(l);
     calm_ask(e->trial, l->upstream, "SELECT 0");
     for (unsigned i = 0; i < PAGES; i++) write_page(l, i, 0);
     calm_await(e->trial, "the large pages");

@@ -97,8 +97,12 @@ void edge_subscriber_step(struct sim_leaf *l) {
 
 void edge_subscribers_check(struct edge *e) {
     if (!e->swarm->posts || e->trial->has_failed) return;
-    SIM_LEAVES_EACH (l, e) calm_ask(e->trial, l->upstream, "PUBLISH healed 1");
-    edge_pass(e, SECOND_US + edge_trip_us(e));
+    uint64_t switches;
+    do { /* a leaf that moves disconnects its subscriber */
+        switches = e->counts.switches;
+        SIM_LEAVES_EACH (l, e) calm_ask(e->trial, l->upstream, "PUBLISH healed 1");
+        edge_pass(e, SECOND_US + edge_trip_us(e));
+    } while (switches != e->counts.switches);
     SIM_LEAVES_EACH (l, e)
         if (!l->subscriber.has_message) trial_fail(e->trial, "after the faults, the subscriber of %s gets no message", l->site.name);
 }

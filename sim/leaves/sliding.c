@@ -33,12 +33,14 @@ void edge_sliding_check(struct edge *e) {
     }
     edge_pass(e, 3 * SECOND_US);
     sim_leaf_ask(l, "GET " KEY);
+    calm_ask(e->trial, l->upstream, "SELECT 0");
     edge_faults_stall(l, edge_now(e) + 3 * SECOND_US);
     if (ending == IS_SHORTENED || edge_draw(e, 2)) edge_faults_reset(l);
     int64_t began_us = edge_now(e), until_ms = visit(e, l);
     if (edge_now(e) != began_us) trial_fail(e->trial, "%s waits for its upstream to extend a session", l->site.name);
-    if (ending == LOGS_OUT) calm_ask(e->trial, l->upstream, "DEL " KEY);
-    if (ending == IS_SHORTENED) calm_ask(e->trial, l->upstream, "PEXPIRE " KEY " %d", SHORT_MS);
+    if (ending == LOGS_OUT) calm_expect(e->trial, calm_ask(e->trial, l->upstream, "DEL " KEY), ":1", "for a logout");
+    if (ending == IS_SHORTENED)
+        calm_expect(e->trial, calm_ask(e->trial, l->upstream, "PEXPIRE " KEY " %d", SHORT_MS), ":1", "for a shorter TTL");
     edge_await_leaves(e);
     edge_pass(e, 3 * SECOND_US);
     int64_t got_ms = expiry_on_members(e), wanted_ms = ending == LOGS_OUT ? -2 : ending == LASTS ? until_ms : until_ms - TTL_MS + SHORT_MS;

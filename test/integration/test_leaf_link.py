@@ -255,7 +255,7 @@ def raw_leaf(port):
         with s.makefile("rb") as replies:
             assert replies.read(11) == b"+OK\r\n+OK\r\n\0"
             greeting = replies.read(replies.read(1)[0])
-        assert greeting.endswith(b"edge ~page:* resetchannels -@all +get +set +anneal|leaf\x01") and len(greeting) < 80
+        assert greeting.endswith(b"edge ~page:* resetchannels -@all +get +set +anneal|leaf\x01\x00") and len(greeting) < 80
         yield s
 
 

@@ -202,4 +202,4 @@ def test_an_offline_leaf_serves_all_but_what_its_clients_try_to_remove():
         assert [write for write, key in keys.items() if run(leaf, f"GET {key}") != [b"v"]] == REMOVALS
         assert run(leaf, "FLUSHALL", "GET sess") == ["error", "error"]
         stranger.await_state("offline")
-        assert run(stranger, "PURGE news", "GET page", "GET sess") == ["error", "error", b"user"]
+        assert run(stranger, "PURGE news", "GET page", "GET sess", "GET k0") == ["error", "error", b"user", b"v"]

@@ -67,13 +67,15 @@ static void end_if_tagged(struct copies *all, struct copy *c, const void *tags) 
     if (tags ? tags_have_any(c, tags) : c->tags != NULL) end_copy(all, c);
 }
 
-/* Copies have only the hashes of their tags, whose seed is the cluster's name. Without that name, any tag may be the purged one. */
+/* Copies have only the hashes of their tags. A member of 0.3.0 does not tell their seed, and then any tag may be the purged one. */
 static void end_purged(struct copies *all, const struct call *call) {
     struct mem_account account = {0};
     struct sorted tags = {.width = sizeof(uint64_t)};
+    struct hash_seed seed;
+    bool has_seed = upstream_tag_seed(all->host->upstream, &seed);
     if (call->argc > 2 && bytes_is(call->argv[call->argc - 1], "soft")) return;
-    for (size_t i = 1; i < call->argc; i++) sorted_add(&tags, &(uint64_t){hash_key(&all->node->seed, call->argv[i])}, &account);
-    copies_visit_all(all, end_if_tagged, upstream_has_same_name(all->host->upstream) ? &tags : NULL);
+    for (size_t i = 1; i < call->argc; i++) sorted_add(&tags, &(uint64_t){hash_key(&seed, call->argv[i])}, &account);
+    copies_visit_all(all, end_if_tagged, has_seed ? &tags : NULL);
     sorted_fini(&tags, &account);
 }
 

@@ -8,6 +8,7 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "gossip/replication/resync.h"
+#include "net/commands/engine/permit.h"
 #include "net/leaf/member/leaves_private.h"
 #include "net/options.h"
 #include "net/server/protocol.h"
@@ -258,7 +259,10 @@ static void greet(struct leaf *leaf) {
     struct buf rights = {0};
     buf_put_bytes(&rights, leaf->account->name);
     user_put(leaf->user, 1U << USER_RIGHTS, &rights);
-    link_send_text(&leaf->channel, LINK_GREETING, numbers, 3, buf_bytes(&rights));
+    const struct bytes argv[] = {bytes_str("purge"), bytes_str("tag")};
+    const struct call purge = {h->node, command_named(argv[0]), argv, .argc = 2, .session = leaf->session};
+    const char *name = permit_check(leaf->user, &purge).denied ? "" : h->node->cluster_name;
+    link_send_greeting(&leaf->channel, numbers, buf_bytes(&rights), bytes_str(name));
     buf_fini(&rights);
 }
 

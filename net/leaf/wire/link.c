@@ -2,20 +2,36 @@
 
 #include "net/leaf/wire/channel.h"
 
-static void send_item(struct channel *c, enum link_item item, const uint64_t *numbers, size_t count, const struct bytes *text) {
+static struct buf item_of(enum link_item item, const uint64_t *numbers, size_t count) {
     struct buf frame = {0};
     pack_number(&frame, item);
     for (size_t i = 0; i < count; i++) pack_number(&frame, numbers[i]);
-    if (text) pack_text(&frame, *text);
-    if (item == LINK_PING || item == LINK_GREETING) pack_number(&frame, LEAF_REVISION);
-    channel_send(c, LEAF_LINK, LANE_URGENT, buf_bytes(&frame));
-    buf_fini(&frame);
+    return frame;
 }
 
-void link_send(struct channel *c, enum link_item item, const uint64_t *numbers, size_t count) { send_item(c, item, numbers, count, NULL); }
+static void send_item(struct channel *c, struct buf *frame) {
+    channel_send(c, LEAF_LINK, LANE_URGENT, buf_bytes(frame));
+    buf_fini(frame);
+}
+
+void link_send(struct channel *c, enum link_item item, const uint64_t *numbers, size_t count) {
+    struct buf frame = item_of(item, numbers, count);
+    if (item == LINK_PING) pack_number(&frame, LEAF_REVISION);
+    send_item(c, &frame);
+}
 
 void link_send_text(struct channel *c, enum link_item item, const uint64_t *numbers, size_t count, struct bytes text) {
-    send_item(c, item, numbers, count, &text);
+    struct buf frame = item_of(item, numbers, count);
+    pack_text(&frame, text);
+    send_item(c, &frame);
+}
+
+void link_send_greeting(struct channel *c, const uint64_t numbers[3], struct bytes user, struct bytes cluster_name) {
+    struct buf frame = item_of(LINK_GREETING, numbers, 3);
+    pack_text(&frame, user);
+    pack_number(&frame, LEAF_REVISION);
+    pack_text(&frame, cluster_name);
+    send_item(c, &frame);
 }
 
 void link_send_report(struct channel *c, const struct leaf_report *report) {

@@ -5,7 +5,9 @@
  *
  * The member sends:
  *
- *   GREETING  cluster databases now-ms user revision      its first frame. user: name and rules as in ACL SETUSER, without passwords
+ *   GREETING  cluster databases now-ms user revision cluster-name
+ *                                         its first frame. user: name and rules as in ACL SETUSER, without passwords.
+ *                                         cluster-name: seeds the hashes of tags, so it is empty unless the user may run PURGE
  *   PONG      asked-us now-ms leaves      now-ms: the cluster's time. leaves: how many it serves, from revision 1 on
  *   HOLD      1 or 0                      the leaf shall keep its bulk pieces back, or go on
  *   GOODBYE                               the member stops soon, but still answers
@@ -37,6 +39,7 @@ struct leaf_report {
 struct channel;
 void link_send(struct channel *c, enum link_item item, const uint64_t *numbers, size_t count);
 void link_send_text(struct channel *c, enum link_item item, const uint64_t *numbers, size_t count, struct bytes text);
+void link_send_greeting(struct channel *c, const uint64_t numbers[3], struct bytes user, struct bytes cluster_name);
 void link_send_report(struct channel *c, const struct leaf_report *report);
 struct leaf_report link_take_report(struct unpacker *frame);
 static inline int64_t link_number(struct unpacker *frame) { return (int64_t)unpack_at_most(frame, LINK_NUMBER_MAX); }
