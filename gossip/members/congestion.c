@@ -18,6 +18,7 @@
 #define BURST_TARGETS 4      /* so long a queue slows the growth */
 #define OVERFULL_US 60000    /* so much more shrinks the window at once */
 #define CAREFUL_ROUNDS 3     /* of slow growth after shrinking, since all senders on a link see the same room */
+#define VAIN_ROUNDS 5        /* above the target, before a sender with cross traffic believes in a longer route */
 #define PERIOD_MS 2000       /* each one ends with a drain */
 #define SLOPE_MS_LEAST 100   /* on each side of a drain's bottom; clocks may differ by a part of it */
 #define SLOPE_MS_MOST 400
@@ -47,10 +48,10 @@ void congestion_follow_drain(struct congestion *c, int64_t wall_ms) {
  * rate returns. A delay that was much higher meanwhile shows that the link has become narrower, too. */
 static void raise_base(struct congestion *c, struct delays least) {
     int64_t rise_us = least.round_trip_us - c->base.round_trip_us;
-    if (rise_us <= c->target_us / 2) return;
-    if (rise_us > 2 * c->target_us && c->rise.peak_us - least.round_trip_us < rise_us / 2 + 2 * c->target_us) {
-        c->window = max_u64(c->window, c->rise.in_flight);
-        c->doubles_to = scaled(c, c->rise.in_flight, c->target_us, rise_us + c->target_us);
+    if (rise_us <= c->target_us / 2 || (c->has_cross_traffic && c->rise.rounds < VAIN_ROUNDS)) return;
+    if (rise_us > 2 * c->target_us && c->rise.peak_us - least.round_trip_us < rise_us / 8 + 2 * c->target_us) {
+        c->window = max_u64(c->window, c->rise.window);
+        c->doubles_to = scaled(c, c->rise.window, c->target_us, rise_us + c->target_us);
     }
     c->base = least;
     c->drained_us = 0; /* the new base delay may hide a queue */
@@ -65,8 +66,8 @@ static void follow_base(struct congestion *c, uint64_t in_flight, struct delays 
     if (number == n->number - 1) return; /* sent_ms is rounded, and may step back */
     n->forth_us = min_i64(n->forth_us, d.one_way_us);
     n->back_us = min_i64(n->back_us, back_us);
-    /* A sender with pauses may miss the bottom, so its first pieces count, too. An idle one would only measure the queue of others. */
-    n->is_measured |= drain_depth(c, sent_ms) > 0.4 || (in_flight && (!n->bottom || in_flight / 2 <= CONGESTION_PIECE_BYTES));
+    /* A sender with pauses may miss the bottom, so its first pieces count, too. */
+    n->is_measured |= drain_depth(c, sent_ms) > 0.4 || !n->bottom || in_flight / 2 <= CONGESTION_PIECE_BYTES;
     if (number > n->number && n->is_measured) raise_base(c, (struct delays){n->forth_us + n->back_us, n->forth_us});
     if (number != n->number || sent_ms % PERIOD_MS < PERIOD_MS - 2 * SLOPE_MS_MOST)
         *n = (struct congestion_drain){number, n->bottom, n->withheld, d.one_way_us, back_us, false};
@@ -80,7 +81,7 @@ static int64_t measure_queue(struct congestion *c, uint64_t in_flight, struct de
     c->back_us = min_i64(c->back_us, both_us - queue_us);
     *r = (struct congestion_round){r->began_us, min_i64(r->least_queue_us, queue_us), min_i64(r->least_back_us, both_us - queue_us),
                                    max_i64(r->most_queue_us, queue_us), max_u64(r->most_in_flight, in_flight)};
-    if (both_us <= 2 * c->target_us) c->rise = (struct congestion_rise){min_u64(in_flight, c->window), 0};
+    if (queue_us <= c->target_us || !c->rise.window) c->rise = (struct congestion_rise){.window = c->window};
     c->rise.peak_us = max_i64(c->rise.peak_us, d.round_trip_us);
     if (queue_us > BURST_TARGETS * c->target_us) c->hurries_us = max_i64(c->hurries_us, now_us + d.round_trip_us);
     return queue_us;
@@ -116,7 +117,7 @@ static void resize(struct congestion *c, uint64_t in_flight, double rate, int64_
 }
 
 static uint64_t drain_bottom(const struct congestion *c) {
-    if (c->round.least_queue_us <= c->target_us / 4) return 0;
+    if (c->round.least_queue_us <= c->target_us / 4 + c->drained_us) return 0;
     uint64_t full = scaled(c, min_u64(c->round.most_in_flight, c->window), c->round.least_queue_us, c->drained_us);
     return max_u64((uint64_t)(DRAINED_SHARE * (double)full), c->is_urgent ? c->window_least : CONGESTION_PIECE_BYTES);
 }
@@ -126,11 +127,13 @@ static void end_round(struct congestion *c, bool is_drained, int64_t now_us) {
     int64_t queue_us = r->least_queue_us - min_i64((r->most_queue_us - r->least_queue_us) / 2, JITTER_US_MOST);
     if (!is_drained && !c->drain.withheld) c->drain.bottom = drain_bottom(c);
     /* With little in flight, the delay is not of this sender's making. */
-    if (r->most_in_flight >= c->window / 2 ? queue_us > c->target_us : r->most_in_flight > c->window_least && is_overfull(c, queue_us)) {
+    bool is_cause = r->most_in_flight >= c->window / 2 || (r->most_in_flight > c->window_least && is_overfull(c, queue_us));
+    if (queue_us > c->target_us && (is_cause || c->has_cross_traffic)) {
         c->window = fitting_window(c, c->window, queue_us, c->target_us);
         c->hurries_us = now_us + CAREFUL_ROUNDS * (c->base.round_trip_us + c->target_us);
     }
     if (r->least_queue_us > c->target_us) c->doubles_to = 0;
+    c->rise.rounds++;
     c->back_us = r->least_back_us;
     c->round = (struct congestion_round){now_us, INT64_MAX, INT64_MAX, 0, 0};
 }

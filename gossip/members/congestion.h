@@ -15,12 +15,13 @@ struct delays {
     int64_t one_way_us; /* includes the difference of the two clocks */
 };
 
-/* The owner sets the first six fields, and counts `sent`. */
+/* The owner sets the first seven fields, and counts `sent`. */
 struct congestion {
     int64_t target_us, drained_us; /* queueing delay; the part that a drain may leave */
     uint64_t window, window_least; /* as if the way back had no queue */
     uint64_t doubles_to;           /* the window that ends the slow start; UINT64_MAX: the first queue does */
     bool is_urgent;                /* it keeps window_least in a drain, too */
+    bool has_cross_traffic;        /* it yields to any queue, and raises the base delay only after it has shrunk in vain */
     uint64_t sent, confirmed;
     struct delays base;        /* zeros: unknown */
     int64_t forth_us, back_us; /* the last round trip, less reverse-path queueing (0: unknown); that queueing */
@@ -41,8 +42,9 @@ struct congestion {
         bool is_measured;          /* one of them was sent near the bottom */
     } drain;
     struct congestion_rise {
-        uint64_t in_flight; /* when the delay was last near the base delay */
-        int64_t peak_us;    /* the longest round trip since then */
+        uint64_t window; /* when the queue was last within the target */
+        int64_t peak_us; /* the longest round trip since then */
+        uint64_t rounds; /* since then */
     } rise;
 };
 

@@ -6,7 +6,7 @@
 #include "gossip/members/flow_state.h"
 
 #define BULK_QUEUE_MS 40
-#define BULK_DRAINED_MS 22 /* probes without a chunk set the base delay, so the time to send a chunk looks like a queue */
+#define BULK_DRAINED_MS 30 /* probes without a chunk set the base delay, so the time to send a chunk looks like a queue */
 #define BULK_WINDOW_FIRST (8U << 10)
 #define BULK_WINDOW_LEAST (4U << 10)
 #define NEWS_QUEUE_MS 100
@@ -33,6 +33,7 @@ struct flow *flow_of(struct gossip *g, struct member *m) {
                                   .window_least = BULK_WINDOW_LEAST};
     f->news = (struct congestion){
         .target_us = NEWS_QUEUE_MS * MS, .window = NEWS_WINDOW_FIRST, .window_least = NEWS_WINDOW_LEAST, .is_urgent = true};
+    f->bulk.has_cross_traffic = f->news.has_cross_traffic = true;
     f->round_trip_us = round_trip_us(m);
     if (m->last_flow.replica == m->replica) f->bulk.base = m->last_flow.least; /* the first probes after a partition are queued */
     return f;

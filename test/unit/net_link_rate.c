@@ -50,6 +50,8 @@ static const struct change {
     {"8 senders, narrower", {10, 50, 50, 0}, {2, 50, 50, 0}, 8, 0, 40000},
     {"4 senders, longer", {10, 50, 50, 0}, {10, 100, 100, 0}, 4, 0, 10000},
     {"4 senders, short", {5, 10, 10, 0}, {5, 10, 10, 0}, 4, 0, 40000},
+    {"narrow, and 30 ms longer", {2, 50, 50, 0}, {2, 80, 50, 0}, 1, 0, 0},
+    {"40 ms longer", {10, 50, 50, 0}, {10, 90, 50, 0}, 1, 0, 0},
 };
 
 /* Side 0 receives, and the others send. */
