@@ -217,8 +217,9 @@ void edge_finals_check(struct edge *e) {
     if (edge_has_right_clocks(e)) check_purge(e, l);
     check_offline(e, l);
     if (e->swarm->leaf_room && e->swarm->leaf_nodes > 1) check_small_leaf(e, &e->leaves[1]);
-    edge_check_large(e, l);
     if (e->swarm->groups == 1 && e->trial->nodes > 1 && e->swarm->gone_ms > SETTLE_US / 1000) check_lost_member(e, l);
+    edge_choice_pin(l);
+    edge_check_large(e, l);
     pry(e, l);
     check_deleted_user(e, l);
 }

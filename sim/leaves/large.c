@@ -15,7 +15,7 @@ static void write_page(struct sim_leaf *l, unsigned page, unsigned version) {
 static void let_arrive(struct sim_leaf *l) {
     int64_t end_us = edge_now(l->edge) + 60 * SECOND_US;
     do edge_pass(l->edge, SECOND_US / 5 + 4 * edge_trip_us(l->edge));
-    while (upstream_is_busy(l->host.upstream) && edge_now(l->edge) < end_us && !l->edge->trial->has_failed);
+    while (!l->edge->trial->has_failed && edge_now(l->edge) < end_us && upstream_is_busy(l->host.upstream));
 }
 
 static void expect_bytes(const struct sim_leaf *l, uint64_t before, uint64_t most, const char *what) {
@@ -60,7 +60,6 @@ static void check_changing(struct edge *e, struct sim_leaf *l) {
 
 void edge_check_large(struct edge *e, struct sim_leaf *l) {
     if (e->swarm->rooms || e->swarm->caps || e->swarm->ssds) return; /* their members have no room for the pages */
-    edge_choice_pin(l);
     calm_ask(e->trial, l->upstream, "SELECT 0");
     for (unsigned i = 0; i < PAGES; i++) write_page(l, i, 0);
     calm_await(e->trial, "the large pages");
