@@ -199,6 +199,7 @@ struct command {
     bool (*declares_no_writes)(struct call *call); /* its script has the flag no-writes. Nothing is locked */
     bool is_independent; /* PING, MULTI: it need not wait for the forwarded commands before it */
     enum removes removes : 8;
+    bool edits_string; /* APPEND, SETBIT: it writes a whole string that it makes from the old one */
     bool only_looks; /* it leaves the idle time of its keys as it is */
     const char *as; /* a command without a name of its own is allowed to users who may run this one */
     enum { SHARES_NOTHING, SHARES_SMALL, SHARES_ANY } shares; /* the keys that it reads without a lock: sharing.h */

@@ -197,13 +197,8 @@ static enum finding compare_expiry(const struct look *l, enum arrival arrival) {
 
 static bool only_reads(const struct call *call) { return !(call->command->flags & (COMMAND_WRITE | COMMAND_WAITS)); }
 
-/* These write the whole string. If they began with an empty one, a bitmap would lose all its bits, even if the overdue write arrived. */
-static bool edits_string(const struct call *call) {
-    static const char *const names[] = {"append", "setrange", "setbit", "bitfield", "bitop", "pfadd", "pfmerge"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (strcmp(command_at(command_right(call->command))->name, names[i]) == 0) return true;
-    return false;
-}
+/* If an edit began with an empty string, a bitmap would lose all its bits, even if the overdue write arrived. */
+static bool edits_string(const struct call *call) { return command_at(command_right(call->command))->edits_string; }
 
 static enum finding compare_value(const struct look *l, enum arrival arrival) {
     const struct place *p = &l->place;

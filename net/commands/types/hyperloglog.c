@@ -268,10 +268,11 @@ static void cmd_pfmerge(struct call *call) {
 
 static const struct command rows[] = {
     {"pfadd", cmd_pfadd, -2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key [element [element ...]]", "2.8.9",
-     "O(1) for each element", "Add elements to a HyperLogLog, which estimates how many different ones there are", TELLS("pfadd")},
+     "O(1) for each element", "Add elements to a HyperLogLog, which estimates how many different ones there are", TELLS("pfadd"),
+     .edits_string = true},
     {"pfcount", cmd_pfcount, -2, COMMAND_READ, USES("RW access exact 1:-1,1,0"), "", "key [key ...]", "2.8.9", "O(N) for N keys",
      "Estimate how many different elements were added to HyperLogLogs", .import = IMPORT_AS_WRITE},
     {"pfmerge", cmd_pfmerge, -2, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access insert 1;RO access 2:-1,1,0"), "",
-     "destination [source [source ...]]", "2.8.9", "O(N) for N keys", "Merge HyperLogLogs into one", TELLS("pfadd")},
+     "destination [source [source ...]]", "2.8.9", "O(N) for N keys", "Merge HyperLogLogs into one", TELLS("pfadd"), .edits_string = true},
 };
 COMMAND_TABLE(hyperloglog_commands, "hyperloglog", rows);

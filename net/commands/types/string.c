@@ -440,7 +440,7 @@ static const struct command rows[] = {
      "numkeys key value [key value ...] [NX | XX] [" STRING_EXPIRY_SYNTAX " | KEEPTTL]", "8.4.0", "O(N) for N keys",
      "Set many strings, with a condition and an expiry", .describe = describe_msetex, .expiry = {"pxat", .from = 2}},
     {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(N) for the appended bytes", "Append to a string",
-     TELLS("append")},
+     TELLS("append"), .edits_string = true},
     {"strlen", cmd_strlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "2.2.0", "O(1)", "Get the length of a string", .shares = SHARES_ANY},
     {"incr", cmd_incr, 2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key", "1.0.0", "O(1)", "Add one to a counter",
      TELLS("incrby")},
