@@ -87,6 +87,7 @@ void edge_faults_act(struct edge *e, int64_t for_us) {
 void edge_faults_end(struct edge *e) {
     edge_say(e, "the faults end");
     e->trial->is_calm = true;
+    for (uint32_t i = 0; i < e->trial->nodes; i++) world_resume_parts(e->trial->world, i);
     world_heal(e->trial->world);
     SIM_LEAVES_EACH (l, e) edge_faults_stall(l, edge_now(e));
 }

@@ -20,6 +20,12 @@ struct waker world_waker(struct world *w, uint32_t index, unsigned part) {
     return (struct waker){ring, &w->nodes[index].parts[part]};
 }
 
+void world_resume_parts(struct world *w, uint32_t index) {
+    struct sim_node *n = &w->nodes[index];
+    for (unsigned part = 0; n->node && world_stands_still(w, index) && part < WORLD_PARTS; part++)
+        if (n->parts[part].at_us != INT64_MAX) plan(n, part, 0);
+}
+
 /* Most syncs take a small part of the longest time, so the disks of the voters overtake each other. */
 void world_begin_sync(struct world *w, uint32_t index, unsigned part) {
     struct sim_node *n = &w->nodes[index];

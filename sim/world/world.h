@@ -146,6 +146,7 @@ size_t world_members(struct world *w, uint32_t index, struct member_info *out, s
  * Then world_node returns NULL, but pointers into the node stay valid until the next world_clear_up. */
 bool world_enter(struct world *w, uint32_t index, void (*code)(void *arg), void *arg);
 struct waker world_waker(struct world *w, uint32_t index, unsigned part);
+void world_resume_parts(struct world *w, uint32_t index); /* before world_heal, which ends a pause but leaves their timers at its end */
 /* A voter's part begins a sync, and does not run until that has ended. */
 void world_begin_sync(struct world *w, uint32_t index, unsigned part);
 void world_set_syncs(struct world *w, uint32_t index, int64_t us); /* later syncs of the node take so long; 0: as the faults say */

@@ -102,7 +102,7 @@ static bool snapshot_add(struct snapshot *s, const struct call *call, const stru
     int64_t began_us = s->held ? s->held->began_us : time_of(all, call);
     for (size_t i = 0; i < d->keys; i++, s->keys++) {
         struct copy *c = s->last = copy_of(all, call, &d->at[i]);
-        if (!is_readable(c, call) && !copy_outlasts_expiry(s->all, c, call->now_ms)) return false;
+        if (!c || (!is_readable(c, call) && !copy_outlasts_expiry(s->all, c, call->now_ms))) return false;
         if (!is_fresh(all, c, began_us) && !s->takes_outdated && !may_use_unchecked(all, c, s->held)) return false;
         if (c->first_epoch > s->first_epoch) s->first_epoch = c->first_epoch;
         if (c->state == STATE_SUSPECT && c->last_epoch < s->last_epoch) s->last_epoch = c->last_epoch;
