@@ -347,12 +347,6 @@ static void mind_lost_session(struct client *c, struct forwarded *e) {
 static void take_piece(struct client *c, uint64_t rest, struct bytes piece) {
     struct forwarded *e = c->sender.open;
     struct arriving *a = &e->pieces;
-    if (c->is_recalled && !e->unblock && !a->total && text_starts_with(piece, "-UNBLOCKED")) {
-        c->sends--;
-        measure_batch(c);
-        move(c, &c->all->waiting);
-        return;
-    }
     if (!a->total) a->is_refused = !forwarded_admit_reply(c->all->host, e, a->total = piece.len + rest);
     if (!a->is_refused && (rest || a->bytes.len)) {
         buf_reserve(&a->bytes, piece.len + rest);
@@ -388,6 +382,11 @@ static void take_budget(struct forwarding *f, struct unpacker *u) {
     f->budget.flight_bytes = unpack_number(u);
 }
 
+static bool answers_recall(const struct client *c, struct bytes piece) {
+    const struct forwarded *e = c->sender.open;
+    return c->is_recalled && !e->unblock && !e->pieces.total && text_starts_with(piece, "-UNBLOCKED");
+}
+
 static void take_item(struct forwarding *f, struct unpacker *u) {
     enum reply_item item = (enum reply_item)unpack_at_most(u, REPLY_ITEMS - 1);
     uint64_t number = unpack_number(u), rest = item == COMMANDS_REPLY ? unpack_at_most(u, UINT32_MAX) : 0;
@@ -404,6 +403,10 @@ static void take_item(struct forwarding *f, struct unpacker *u) {
         tracking_pass_on(c->sender.session, piece);
     } else if (item == COMMANDS_PUSH || c->in != &f->sent) {
         unpack_fail(u);
+    } else if (item == COMMANDS_REPLY && answers_recall(c, piece)) {
+        c->sends--;
+        measure_batch(c);
+        move(c, &f->waiting);
     } else if (item == COMMANDS_REPLY) {
         take_piece(c, rest, piece);
     } else if (item == COMMANDS_SLOW) {
