@@ -1,15 +1,11 @@
 #include "net/leaf/blocking.h"
 
-#include <stdlib.h>
-
 #define UNLIMITED_US 1e15
 
 static int64_t parse_us(struct bytes number, double unit_us) {
-    char text[32] = "", *end;
-    if (!number.len || number.len >= sizeof text) return 0;
-    memcpy(text, number.data, number.len);
-    double us = strtod(text, &end) * unit_us;
-    if (*end || !(us >= 0)) return 0;
+    double units;
+    if (!number.len || !call_strtod(number, &units) || !(units >= 0)) return 0;
+    double us = units * unit_us;
     return (int64_t)(us > 0 && us < UNLIMITED_US ? us + 1 : UNLIMITED_US);
 }
 
