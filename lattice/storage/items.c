@@ -151,6 +151,7 @@ void tables_trim(struct shard *shard) {
 void shard_hint(const struct shard *shard, uint64_t key_hash, enum shard_hint step) {
     hint(&shard->keys, key_hash, step);
     if (step == SHARD_HINT_PLACE) table_fetch(&shard->cells[cell_index(key_hash, KIND_STRING)]);
+    if (step == SHARD_HINT_PLACE && shard->expiring) table_fetch(&shard->cells[cell_index(key_hash, KIND_EXPIRY)]);
     if (shard->ghosts.strings.count) sorted_expect(&shard->ghosts.strings, key_hash, step == SHARD_HINT_KEY);
     for (const struct base *base = shard->bases; base; base = base->next) hint(&base->keys, key_hash, step);
 }

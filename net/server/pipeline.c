@@ -1,6 +1,7 @@
 #include "net/server/pipeline.h"
 
 #include "core/hot.h"
+#include "lattice/prefetch.h"
 #include "lattice/readers.h"
 #include "net/node/tier/tier.h"
 #include "net/clients/session.h"
@@ -57,11 +58,7 @@ void pipeline_fetch(const struct pipeline *p, struct node *node) {
         if (beside.arg && (keys[found] = beside.guess(beside.arg, p->shards[i], p->refs[i].hash))) found++;
         shard_unlock(shard);
     }
-    for (size_t i = 0; i < found; i++) table_fetch(keys[i]);
-    for (size_t i = 0; i < found; i++) {
-        table_fetch((const char *)keys[i] + 64);
-        table_fetch((const char *)keys[i] + 96); /* a key may begin late in its line */
-    }
+    prefetch_keys(node->shards[p->shards[0]], keys, found);
 }
 
 INLINED void pipeline_take(struct pipeline *p, struct call *call) {
