@@ -26,6 +26,7 @@ struct merge_listener {
 /* Parsing needs no lock, but a recent **glance** at the shard. */
 struct glance {
     uint64_t own, elements;
+    bool is_unused; /* the caller sets it if no client waits for the shard. An empty one then takes an answer of one piece at once */
 };
 struct glance shard_glance(const struct shard *shard);
 

@@ -7,7 +7,7 @@
 
 struct glance shard_glance(const struct shard *shard) {
     shard_assert_held(shard);
-    return (struct glance){shard_own(shard), elements_and_ghosts(shard)};
+    return (struct glance){.own = shard_own(shard), .elements = elements_and_ghosts(shard)};
 }
 
 /* The parser sees a stand-in with all that it reads of a shard. `piece` is NULL for the last one. */
@@ -93,6 +93,7 @@ bool merge_read_last_piece(struct merge *m, struct glance glance, struct wire_re
     if (!parse(m, glance, reader, NULL)) return false;
     /* Compact floors do not say to which keys they belong. */
     m->is_large = work_of(m, glance) > shard_step_most(m->shard) && !a->compacted.count;
+    if (glance.is_unused && !glance.elements && !a->gathered) m->is_large = false;
     if (a->gathered || m->is_large) stage(m, &a->parsed);
     if (!m->is_large) return true;
     detach(m);

@@ -455,6 +455,7 @@ static bool prepare_reading(struct gossip *g, uint32_t s, struct glance *out) {
     struct shard *shard = g->config.shards[s];
     if (!shard_view_enter(g, s)) return pull_end(g, v), false;
     *out = shard_glance(shard);
+    out->is_unused = !g->own.joined;
     shard_unlock(shard);
     if (!v->pull.received) v->pull.received = merge_new(shard, (struct merge_listener){g->config.applied.changed, g->config.applied.self});
     return true;

@@ -244,6 +244,30 @@ static void a_large_key_that_is_replaced_stays_listed(void **state) {
     merge_free(m);
 }
 
+static void only_an_empty_shard_without_clients_takes_a_large_answer_at_once(void **state) {
+    static const struct shard_summary nothing;
+    (void)state;
+    for (int round = 0; round < 3; round++) {
+        struct wire_writer w;
+        start_again();
+        node[A]->config.large = LARGE;
+        for (int i = 0; i < 10 * (int)LARGE; i++) set(B, nth(i), "value");
+        if (round == 2) set(A, "own", "value");
+        wire_init(&w, cast.replicas[B]);
+        assert_int_equal(shard_write_answer(node[B], &w, &nothing), STATUS_OK);
+        struct buf answer = finished(&w);
+        struct wire_reader r = opened(A, &answer);
+        struct merge *m = merge_new(node[A], (struct merge_listener){0});
+        struct glance glance = shard_glance(node[A]);
+        glance.is_unused = round != 1;
+        assert_true(merge_read_last_piece(m, glance, &r, &nothing));
+        assert_int_equal(merge_is_sliced(m), round != 0);
+        merge_free(m);
+        wire_close(&r);
+        buf_fini(&answer);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(commands_between_slices_find_the_whole_answer_merged),
@@ -252,6 +276,7 @@ int main(void) {
         CASE(a_watch_breaks_before_its_key_has_its_turn),
         CASE(a_repair_that_is_due_finds_its_key_merged),
         CASE(a_large_key_that_is_replaced_stays_listed),
+        CASE(only_an_empty_shard_without_clients_takes_a_large_answer_at_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
