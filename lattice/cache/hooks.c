@@ -4,6 +4,7 @@
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/receipts.h"
+#include "lattice/cache/shortcuts.h"
 #include "lattice/cache/strays.h"
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
@@ -62,14 +63,14 @@ static void removed(struct shard *shard, const struct key *key, uint64_t hash, b
     mend_removed(shard, key, hash);
     if (key_has_fields(key)) strays_note(shard, key, hash);
     if (by_delete) shard_tell_gone(shard, hash);
-    if (by_delete && cache_of(shard)->uses.sharing.hears)
-        heat_set_gone(&cache_of(shard)->heat, hash, GONE_SETTLED); /* in a full cluster, most deletes are evictions */
+    if (by_delete) uses_deleted(shard, hash);
 }
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
     mend_joined(shard, handle);
     if (kind_of(handle->field_hash) == KIND_GROUP && handle->key) strays_note(shard, handle->key, handle->key_hash);
-    if (cache_of(shard)->uses.sharing.hears && handle->key) uses_written(shard, handle);
+    if (cache_of(shard)->uses.sharing.hears && handle->key && handle->field_hash != KIND_EXPIRY && element_live(handle->element))
+        uses_written(shard, handle->key, handle->key_hash);
     if (until_ms && handle->key && !key_has_expiry(handle->key)) mend_expiry_missed(shard, handle->key_hash, *until_ms);
 }
 
@@ -159,5 +160,6 @@ const struct hooks cache_hooks = {
     .is_shed = shed_has,
     .ghosts_removed = evicted_removed,
     .folds = folds,
+    .merges_timed = shortcut_merge,
     .merge_ends = mend_merge_ends,
 };

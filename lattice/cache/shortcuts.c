@@ -105,6 +105,55 @@ bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *k
     return !__builtin_add_overflow(*sum, by, sum) && increase(shard, &plain, fixed_from_i64(by), now_ms);
 }
 
+/* ------------------------------------------------------------------ merges
+ * A lone timed value ends with its lone expiry. If that is a SET's or an EXPIRE's, and has not passed, mend.h has nothing to repair. */
+
+static struct sibling sibling_of(const struct payload *p) {
+    return (struct sibling){p->dot, p->clock, (uint8_t *)(uintptr_t)p->value.data, (uint32_t)p->value.len};
+}
+
+static bool is_ordinary(const struct shard *shard, const struct sibling *expiry) {
+    int64_t at_ms = expiry_time(expiry->data);
+    return (marks_of(expiry->clock) == MARK_OWN || marks_of(expiry->clock) == MARK_TIED) && at_ms != EXPIRY_NEVER &&
+           at_ms > clock_ms(shard->clock);
+}
+
+/* An own write may have to be kept for its delta (overtaken.h). */
+static bool is_replaced(const struct shard *shard, const struct view *old, const struct removal *removal) {
+    if (!removal || !old->element.sibling_count || !removal->gone(old->one.dot, removal->arg)) return false;
+    return dot_replica(old->one.dot) != self_of(shard);
+}
+
+static bool may_merge(const struct shard *shard, const struct plain *plain, const struct timed_write *w) {
+    const struct payload *value = w->value;
+    if (value && (value->value.len > PLAIN_BYTES_MAX || (value->clock & (MARK_TIMED | MARK_PATCHABLE)) != MARK_TIMED)) return false;
+    if (!plain->key) return value;
+    if (plain->string.element.increment_count || !is_replaced(shard, &plain->expiry, w->removal)) return false;
+    if (!(plain->string.one.clock & MARK_TIMED) || !is_ordinary(shard, &plain->expiry.one)) return false;
+    return !value || is_replaced(shard, &plain->string, w->removal);
+}
+
+bool shortcut_merge(struct shard *shard, const struct timed_write *w) {
+    const struct doubts *doubts = &cache_of(shard)->doubts;
+    struct sibling end = sibling_of(w->expiry);
+    struct plain plain;
+    uint64_t hash = w->key.hash;
+    if (shard->tells_all || shard->spill || !shard_is_whole(shard) || !is_ordinary(shard, &end)) return false;
+    if ((doubts->count && doubts->items[doubts->count - 1].key_hash == hash) || held_find(shard, hash)) return false;
+    if (!plain_open(shard, w->key, shard_key_by_ref(shard, w->key), PLAIN_BOTH, &plain) || !may_merge(shard, &plain, w)) return false;
+    if (w->value) {
+        struct sibling write = sibling_of(w->value);
+        if (plain.key) shard_tell_gone(shard, hash);
+        if (plain.key) uses_replaced(shard, plain.key, hash);
+        plain_set(shard, &plain, &write, &end);
+        if (cache_of(shard)->uses.sharing.hears) uses_written(shard, shard_key_by_ref(shard, w->key), hash);
+    } else {
+        plain_expire(shard, &plain, &end);
+    }
+    tell_expiry(shard, hash, expiry_time(end.data));
+    return true;
+}
+
 /* ------------------------------------------------------------- collections */
 
 static void take_dot(struct shard *shard, uint64_t key_hash, struct plain_write *w, int64_t now_ms) {

@@ -1,4 +1,4 @@
-/* Fast paths for common client writes. A write of writes.h handles every form and feature, and changes one element at a time.
+/* Fast paths for common writes. A write of writes.h handles every form and feature, and changes one element at a time.
  * Most writes need none of that: no client watches the shard, and the key is one allocation.
  *
  * A shortcut takes the same dots, clocks and marks as the slow path, and logs the same records. So other nodes cannot tell which way a
@@ -20,6 +20,8 @@ bool shortcut_increase(struct shard *shard, struct key_ref ref, __int128 by, int
 bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *key, int64_t by, int64_t now_ms, int64_t *sum);
 /* For write_expiry, which has taken the dot. */
 bool shortcut_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock);
+/* For writes that come from a peer, a disk or a store. See hooks.merges_timed. */
+bool shortcut_merge(struct shard *shard, const struct timed_write *write);
 /* See shard_begin_fields. */
 bool shortcut_begin(struct shard *shard, struct key_ref ref, enum key_type type, const struct bytes *words, size_t count, int64_t now_ms);
 /* Pushes as many leading values as it can to one end of a list, and returns how many. */

@@ -180,14 +180,24 @@ static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsi
 }
 
 /* The writer tells of its further uses, since most commands find a key before they change it. */
-void uses_written(struct shard *shard, const struct handle *handle) {
-    if (handle->field_hash == KIND_EXPIRY || !element_live(handle->element)) return;
+void uses_written(struct shard *shard, const struct key *key, uint64_t hash) {
     struct heat *heat = &cache_of(shard)->heat;
-    uint64_t hash = handle->key_hash;
     bool is_expected = heat_gone(heat, hash) == GONE_EXPECTED;
-    warm(shard, handle->key, hash, is_expected ? OFTEN : heat_missed(heat, hash) > 1 ? 2 : 1, 0);
+    warm(shard, key, hash, is_expected ? OFTEN : heat_missed(heat, hash) > 1 ? 2 : 1, 0);
     if (is_expected) heat_set_gone(heat, hash, GONE_SETTLED); /* or the key could never cool down */
     heat_follow(heat, shard);
+}
+
+/* In a full cluster, most deletes are evictions. */
+void uses_deleted(struct shard *shard, uint64_t hash) {
+    if (cache_of(shard)->uses.sharing.hears) heat_set_gone(&cache_of(shard)->heat, hash, GONE_SETTLED);
+}
+
+void uses_replaced(struct shard *shard, const struct key *key, uint64_t hash) {
+    const struct table *table = shard_table(shard, key_name(key));
+    uses_deleted(shard, hash);
+    uses_ended(shard, key, hash);
+    if (table->notes) *table_note(table, hash, key) = table->fresh;
 }
 
 struct use {

@@ -41,7 +41,10 @@ uint16_t *uses_note(struct shard *shard, const struct key *key, uint64_t hash); 
 void uses_refilled(struct shard *shard, const struct key *key, uint64_t hash);
 void uses_ended(struct shard *shard, const struct key *key, uint64_t hash);
 void uses_found(struct shard *shard, const struct key *key, uint64_t hash); /* by a client of this node */
-void uses_written(struct shard *shard, const struct handle *handle);        /* by a peer */
+/* By a peer. A key that is replaced in place counts as deleted and new. */
+void uses_written(struct shard *shard, const struct key *key, uint64_t hash);
+void uses_deleted(struct shard *shard, uint64_t hash);
+void uses_replaced(struct shard *shard, const struct key *key, uint64_t hash);
 /* True if another use would hardly change the key's note, and would not be reported to peers. */
 bool uses_is_hottest(const struct shard *shard, const struct key *key, uint64_t hash);
 /* About the memory that the ghosts of the key would take. */

@@ -8,6 +8,7 @@
 #include "lattice/replication/delta.h"
 #include "lattice/replication/image_read.h"
 #include "lattice/storage/ghosts.h"
+#include "lattice/storage/plain.h"
 
 static const struct shard_summary nothing;
 
@@ -19,7 +20,7 @@ static bool are_flags_of(uint64_t flags, uint64_t kind, bool in_pieces) {
 
 static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, uint64_t flags) {
     struct unit u = {.field_hash = kind, .flags = flags};
-    if (kind == KIND_KEY || !unit_read_name(shard, r, &u)) return false;
+    if (kind == KIND_KEY || !unit_read_name(shard, r, p, &u)) return false;
     struct ghost *ghost = MORE(p, ghost);
     *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r), .timed = flags & FLAG_UNTIL, .key = u.key};
     ghost->hash = wire_read_u64(r);
@@ -36,7 +37,7 @@ bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed 
     if ((flags & ~(uint64_t)(FLAG_UNTIL | FLAG_DATABASE | FLAG_KEYED)) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags);
     struct unit *u = MORE(p, unit);
     *u = (struct unit){.field_hash = kind, .flags = flags};
-    if (!are_flags_of(u->flags, kind, in_pieces) || !unit_read_name(shard, r, u)) return false;
+    if (!are_flags_of(u->flags, kind, in_pieces) || !unit_read_name(shard, r, p, u)) return false;
     if (!u->flags) return true;
     uint64_t count = wire_read_u64(r);
     u->dots_at = (uint32_t)p->payload_count;
@@ -134,6 +135,10 @@ void gathered_add(struct shard *gathered, struct parsed *p) {
     void *names = units_find_names(gathered, p);
     for (size_t i = 0; i < p->unit_count; i++) {
         const struct unit *u = &p->units[i];
+        if (units_join_timed(gathered, p, u, NULL)) {
+            i++; /* without a removal, it takes only a new key's two units */
+            continue;
+        }
         if (!(u->flags & FLAG_GOES_ON)) gathered_forget(gathered, u);
         if (u->flags & FLAG_NAMED) unit_join(gathered, p, u);
     }
@@ -154,14 +159,15 @@ static void note_sent(struct shard *gathered, struct handle *handle, void *arg) 
     }
 }
 
+static struct payload payload_of(const struct sibling *s) { return (struct payload){s->dot, s->clock, bytes_of(s->data, s->len)}; }
+
 static void pass_as_unit(const struct handle *handle, struct shard *to, void (*take)(struct shard *, const struct parsed *, const struct unit *)) {
     const struct element *e = handle->element;
     struct parsed p = {.increments = e->increments};
     struct unit u = {.flags = FLAG_NAMED, .key_hash = handle->key_hash, .field_hash = handle->field_hash, .key = key_name(handle->key),
                      .dots_count = e->sibling_count, .increments_count = e->increment_count};
     if (handle->field) u.field = field_name(handle->field);
-    for (uint32_t i = 0; i < e->sibling_count; i++)
-        *MORE(&p, payload) = (struct payload){e->siblings[i].dot, e->siblings[i].clock, bytes_of(e->siblings[i].data, e->siblings[i].len)};
+    for (uint32_t i = 0; i < e->sibling_count; i++) *MORE(&p, payload) = payload_of(&e->siblings[i]);
     take(to, &p, &u);
     mem_free(p.payloads);
 }
@@ -192,9 +198,20 @@ static void reserve(struct shard *shard, unsigned database, size_t count) {
     if (count > table->count) table_reserve(table, count, &shard->account);
 }
 
+/* The fast path for a key with just a string and an expiry. */
+static bool add_timed(const struct shard *gathered, struct key *key, uint64_t hash, struct shard *to) {
+    struct plain plain;
+    if (!plain_open(gathered, (struct key_ref){key_name(key), hash}, key, PLAIN_BOTH, &plain)) return false;
+    if (plain.string.element.increment_count || !plain.expiry.element.sibling_count) return false;
+    struct payload values[] = {payload_of(&plain.string.one), payload_of(&plain.expiry.one)};
+    struct unit units[] = {{.key = plain.ref.name, .key_hash = hash, .field_hash = KIND_STRING, .dots_count = 1},
+                           {.key = plain.ref.name, .key_hash = hash, .field_hash = KIND_EXPIRY, .dots_count = 1, .dots_at = 1}};
+    return units_join_timed(to, &(struct parsed){.units = units, .unit_count = 2, .payloads = values}, units, NULL);
+}
+
 static void gathered_move_key(struct shard *gathered, struct key *key, uint64_t hash, struct shard *to) {
     if (!key_is_whole(to, hash)) refill_gathered(gathered, key, to);
-    key_each(gathered, key, add_gathered, to);
+    if (!add_timed(gathered, key, hash, to)) key_each(gathered, key, add_gathered, to);
     gathered_forget(gathered, &(struct unit){.key_hash = hash, .field_hash = KIND_KEY});
 }
 
@@ -390,7 +407,8 @@ static void reserve_keys(struct shard *shard, const struct parsed *p) {
 void add_parsed(struct shard *shard, const struct parsed *p) {
     refill(shard, p);
     reserve_keys(shard, p);
-    for (size_t i = 0; i < p->unit_count; i++) unit_join(shard, p, &p->units[i]);
+    for (size_t i = 0, merged; i < p->unit_count; i += merged)
+        if (!(merged = units_join_timed(shard, p, &p->units[i], NULL))) unit_join(shard, p, &p->units[i++]);
 }
 
 /* Values that the sender does not have either, or has left out. They can be fetched later. An answer may list a ghost twice. */

@@ -26,6 +26,8 @@ struct delta_writer {
     struct wire_writer *wire;
     uint64_t lo, n;
     uint32_t self;
+    struct key *key; /* of the last unit */
+    uint64_t key_hash;
     uint64_t timed_key; /* the hash of the key whose expiry the last unit has told */
     uint64_t based_key; /* likewise, its base */
     bool evicted; /* a value of these writes is not here any more */
@@ -73,10 +75,16 @@ static void write_value(struct delta_writer *d, const struct sibling *value, boo
     if (!as_patch) d->series->whole_bytes += value->len;
 }
 
+static struct key *key_for(const struct shard *shard, struct delta_writer *d, const struct record *record) {
+    if (!d->key || d->key_hash != record->key_hash) d->key = shard_key_of(shard, record->key_hash, record->dot);
+    d->key_hash = record->key_hash;
+    return d->key;
+}
+
 static void write_unit(struct shard *shard, struct delta_writer *d, const struct record *record) {
     if (record->patch) patch_trail_add(&d->trail, record);
     enum kind kind = kind_of(record->field_hash);
-    struct key *key = kind == KIND_FLUSH ? NULL : shard_key_of(shard, record->key_hash, record->dot);
+    struct key *key = kind == KIND_FLUSH ? NULL : key_for(shard, d, record);
     struct handle handle;
     bool found = key && kind >= KIND_STRING && handle_find(shard, key, record->key_hash, record->field_hash, record->name, &handle);
     bool named = found || (key && record->name.len && key_name(key).len <= SHORT_NAME);
@@ -224,7 +232,7 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
         u->flush = mem_zero(1, sizeof *u->flush);
         return wire_read_context(r, &u->flush->seen) && (d->parsed.is_only_copied || !context_claims_our_future(shard, &u->flush->seen));
     }
-    if (!unit_read_name(shard, r, u)) return false;
+    if (!unit_read_name(shard, r, &d->parsed, u)) return false;
     if (u->flags & (FLAG_LIVE | FLAG_INCREMENTS) && (!(u->flags & FLAG_NAMED) || kind == KIND_KEY)) return false;
     if (u->flags & FLAG_LIVE && unit_only_adds(u)) return false;
     if (u->flags & FLAG_LIVE && u->n <= d->last_ghost) return false; /* no write is both a value and a ghost */
@@ -326,13 +334,26 @@ static void remove_superseded(struct shard *shard, const struct parsed *p, const
     if (!replaces || !remove_before_write(shard, (struct key_ref){u->key, u->key_hash}, kind, removal)) remove_from_unit(shard, u, removal);
 }
 
-static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *u) {
+/* A SET that replaces a key with an expiry has three units: a removal of the key, the string, and the expiry. */
+static size_t apply_timed(struct shard *shard, const struct parsed *p, const struct unit *u, const struct removal *removal) {
+    if (u->field_hash == KIND_STRING) return units_join_timed(shard, p, u, NULL);
+    if (u->field_hash == KIND_EXPIRY) return units_join_timed(shard, p, u, removal);
+    bool is_set = u->field_hash == KIND_KEY && !(u->flags & ~(uint64_t)FLAG_REMOVED) && u + 1 < p->units + p->unit_count &&
+                  u[1].field_hash == KIND_STRING && u[1].key_hash == u->key_hash;
+    size_t merged = is_set ? units_join_timed(shard, p, u + 1, removal) : 0;
+    return merged ? merged + 1 : 0;
+}
+
+/* Returns how many units it has applied. */
+static size_t apply_delta_unit(struct shard *shard, struct delta *d, struct unit *u) {
     if (u->flush) {
         apply_flush(shard, u);
-        return;
+        return 1;
     }
     struct superseded s = {d->origin, u->n, u->removed_count ? d->parsed.removed_dots + u->removed_at : NULL, u->removed_count};
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
+    size_t merged = apply_timed(shard, &d->parsed, u, &removal);
+    if (merged) return merged;
     if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
     uint64_t elements = shard->elements;
     if (u->field_hash == KIND_KEY) remove_key(shard, &d->parsed, u, &removal);
@@ -340,6 +361,7 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
     if (shard->elements < elements) d->parsed.replaced_hash = u->key_hash;
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);
+    return 1;
 }
 
 /* Adds the write to this node's log, so that others can pull it from here. */
@@ -432,10 +454,10 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     if (applied > d.lo) refill(shard, &d.parsed);
     shard_observe(shard, d.clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */
     lean_tell_prefixes(shard, &d.parsed);
-    for (size_t i = 0; i < d.parsed.unit_count; i++) {
+    for (size_t i = 0, next = 0; i < d.parsed.unit_count; i++) {
         if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
         if (d.parsed.units[i].field_hash != KIND_STRING && d.parsed.units[i].n > applied) unit_comes(shard, &d.parsed, &d.parsed.units[i]);
-        apply_delta_unit(shard, &d, &d.parsed.units[i]);
+        if (i == next) next += apply_delta_unit(shard, &d, &d.parsed.units[i]);
         if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
     }
     remove_with_notes(shard);

@@ -85,11 +85,17 @@ bool unit_read_increments(const struct shard *shard, struct wire_reader *r, stru
     return !r->bad;
 }
 
-bool unit_read_name(const struct shard *shard, struct wire_reader *r, struct unit *u) {
+/* The units of a key mostly follow each other. The last one in `p` may be the one that is being read. */
+static uint64_t hash_of_key(const struct shard *shard, const struct parsed *p, struct bytes key) {
+    const struct unit *before = p->unit_count > 1 ? &p->units[p->unit_count - 2] : NULL;
+    return before && key.len && bytes_equal(before->key, key) ? before->key_hash : hash_key(&shard->config.seed, key);
+}
+
+bool unit_read_name(const struct shard *shard, struct wire_reader *r, const struct parsed *p, struct unit *u) {
     enum kind kind = kind_of(u->field_hash);
     if (u->flags & FLAG_NAMED) {
         u->key = wire_read_bytes(r);
-        u->key_hash = hash_key(&shard->config.seed, u->key);
+        u->key_hash = hash_of_key(shard, p, u->key);
         if (kind_has_field(kind)) u->field = wire_read_bytes(r);
         u->field_hash = shard_field_hash(shard, kind, u->field);
     } else {
@@ -119,7 +125,8 @@ bool unit_read_payload(struct wire_reader *r, struct parsed *p, struct dot dot, 
 /* These keys may not be in the CPU's caches. */
 void shard_expect_keys(const struct shard *shard, const struct record *records, size_t count) {
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
-        for (size_t i = 0; i < count; i++) shard_hint(shard, records[i].key_hash, step);
+        for (size_t i = 0; i < count; i++)
+            if (!i || records[i].key_hash != records[i - 1].key_hash) shard_hint(shard, records[i].key_hash, step);
 }
 
 static void seek_name(struct sought **all, size_t *count, size_t *cap, uint64_t key_hash, uint64_t field_hash, struct bytes *name) {
@@ -183,6 +190,11 @@ static void note_removed_expiry(struct shard *shard, const struct parsed *p, con
     }
 }
 
+static void note_new_key(const struct shard *shard, const struct parsed *p, const struct unit *u) {
+    if (u->dots_count && u->key_hash != p->replaced_hash && shard->config.new_keys)
+        recent_note(shard->config.new_keys, u->key_hash, clock_ms(p->payloads[u->dots_at].clock));
+}
+
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
     for (uint32_t i = 0; kind_of(u->field_hash) == KIND_NOTE && i < u->dots_count; i++) {
         struct dot dot = p->payloads[u->dots_at + i].dot;
@@ -221,15 +233,34 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     shard->hooks->joined(shard, &handle, u->flags & FLAG_UNTIL ? &u->until_ms : NULL);
     handle_settle(shard, &handle, was_live);
     if (made) key_note_partial(shard, u->key_hash);
-    if (made && u->dots_count && u->key_hash != p->replaced_hash && shard->config.new_keys)
-        recent_note(shard->config.new_keys, u->key_hash, clock_ms(p->payloads[u->dots_at].clock));
+    if (made) note_new_key(shard, p, u);
     unit_arrived(shard, p, u);
+}
+
+/* NULL unless the unit has one new value of this kind, and nothing else. */
+static const struct payload *lone_value(const struct shard *shard, const struct parsed *p, const struct unit *u, enum kind kind) {
+    if (u == p->units + p->unit_count || u->field_hash != kind || u->dots_count != 1 || u->increments_count) return NULL;
+    if (u->flags & ~(uint64_t)(FLAG_NAMED | FLAG_LIVE | FLAG_REMOVED) || !unit_has_new_dot(shard, p, u)) return NULL;
+    return &p->payloads[u->dots_at];
+}
+
+size_t units_join_timed(struct shard *shard, const struct parsed *p, const struct unit *u, const struct removal *removal) {
+    struct timed_write w = {{u->key, u->key_hash}, lone_value(shard, p, u, KIND_STRING), NULL, removal};
+    const struct unit *last = w.value ? u + 1 : u;
+    uint64_t elements = shard->elements;
+    w.expiry = lone_value(shard, p, last, KIND_EXPIRY);
+    if (!w.expiry || !bytes_equal(last->key, u->key) || database_is_hidden(database_of(u->key))) return 0;
+    if (replication_of(shard)->remainders.found.count || !shard->hooks->merges_timed(shard, &w)) return 0;
+    if (shard->elements > elements) note_new_key(shard, p, u);
+    unit_arrived(shard, p, last);
+    return (size_t)(last - u) + 1;
 }
 
 void units_expect(const struct shard *shard, const struct parsed *p, size_t from) {
     size_t to = p->unit_count - from < LOOK_AHEAD ? p->unit_count : from + LOOK_AHEAD;
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
-        for (size_t i = from; i < to; i++) shard_hint(shard, p->units[i].key_hash, step);
+        for (size_t i = from; i < to; i++)
+            if (!i || p->units[i].key_hash != p->units[i - 1].key_hash) shard_hint(shard, p->units[i].key_hash, step);
 }
 
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms) {

@@ -98,7 +98,7 @@ void wire_element_name(struct wire_writer *w, const struct handle *handle);
 void wire_element_hashes(struct wire_writer *w, uint64_t key_hash, uint64_t field_hash);
 
 /* False if the unit is malformed. */
-bool unit_read_name(const struct shard *shard, struct wire_reader *r, struct unit *u);
+bool unit_read_name(const struct shard *shard, struct wire_reader *r, const struct parsed *p, struct unit *u);
 bool unit_read_payload(struct wire_reader *r, struct parsed *p, struct dot dot, enum kind kind);
 bool unit_read_increments(const struct shard *shard, struct wire_reader *r, struct parsed *p, struct unit *u);
 
@@ -142,6 +142,9 @@ void *units_find_names(const struct shard *shard, struct parsed *p);
 bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Adds the unit's values that this shard has not heard of, and merges its increments. */
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u);
+/* A fast path for a string and its expiry, or for an expiry alone, which begin at `u`. See struct timed_write. Returns how many units it has
+ * merged, or 0. */
+size_t units_join_timed(struct shard *shard, const struct parsed *p, const struct unit *u, const struct removal *removal);
 /* Call it before the removals that come with the unit. */
 void unit_comes(struct shard *shard, const struct parsed *p, const struct unit *u);
 /* For those that read messages into shards of their own. The first two return false if the message is malformed. */

@@ -26,6 +26,13 @@ struct arrival {
     uint32_t count;
 };
 
+/* The writes of one SET with an expiry, or of one EXPIRE. This shard has not heard of them. */
+struct timed_write {
+    struct key_ref key;
+    const struct payload *value, *expiry; /* `value` is NULL for EXPIRE */
+    const struct removal *removal;        /* from the key before a SET, or from the expiry; NULL: there is none */
+};
+
 /* A write that has come without its value. */
 struct bare_write {
     struct key_ref key; /* the name's `data` is NULL except for values of lean messages */
@@ -63,6 +70,8 @@ struct hooks {
      * the latest of the expiries, or INT64_MIN. */
     void (*ghosts_removed)(struct shard *shard, uint64_t key_hash, enum kind kind, int64_t was_due);
     void (*folds)(struct shard *shard, bool begins); /* the next change of an element leaves its value as it is (replication/fold.c) */
+    /* The one hook that writes: a fast path in place of the removal, the joins, and their hooks up to `joined`. False: it did nothing. */
+    bool (*merges_timed)(struct shard *shard, const struct timed_write *write);
     void (*merge_ends)(struct shard *shard);
 };
 

@@ -166,6 +166,93 @@ static void the_usual_writes_take_their_shortcuts(void **state) {
     has_text(&cast, A, "n", "5");
 }
 
+/* ------------------------------------------------------------------ merges */
+
+#define SESSIONS 6
+
+static bool merges_quickly;
+static size_t quick_merges[3]; /* new keys, replaced keys, refreshes */
+
+static bool merge_and_count(struct shard *shard, const struct timed_write *w) {
+    bool is_merged = merges_quickly && shortcut_merge(shard, w);
+    quick_merges[!w->value ? 2 : w->removal != NULL] += is_merged;
+    return is_merged;
+}
+
+static void use_a_session(int at) {
+    const char *name = nth((int)rng_below(&rng, SESSIONS));
+    uint64_t what = rng_below(&rng, 20);
+    int64_t at_ms = rng_below(&rng, 12) ? now + 1 + (int64_t)rng_below(&rng, 150) : EXPIRY_NEVER;
+    shard_write_at(node[at], shard_tick(node[at], now));
+    if (what < 8)
+        shard_set_until(node[at], named(name), some_value(), at_ms, now);
+    else if (what < 16)
+        expire(at, name, at_ms);
+    else if (what < 18)
+        del(at, name);
+    else if (what == 18)
+        shard_set(node[at], named(name), some_value(), true, now);
+    else
+        incr(at, name);
+    end_command(at);
+}
+
+/* Lifetimes, due repairs, and the ranks for eviction. */
+static uint64_t sessions_of(int at) {
+    uint64_t sum = cache_of(node[at])->doubts.count + 7 * cache_of(node[at])->due.count + 1000 * (uint64_t)cache_of(node[at])->heat.credit;
+    for (int i = 0; i < SESSIONS; i++) {
+        const struct key *key = stored(at, nth(i));
+        sum = 31 * sum + (key ? (uint64_t)key_expiry(key) + *uses_note(node[at], key, named(nth(i)).hash) : 0);
+    }
+    return sum;
+}
+
+/* Users mostly stay with one node, and writes reach the others late. */
+static void live_with_sessions(uint64_t seed, uint64_t states[STEPS]) {
+    static const struct shard_listener listener = {.added = count_added, .gone = count_gone};
+    static struct hooks hooks;
+    hooks = cache_hooks;
+    hooks.merges_timed = merge_and_count;
+    start_again();
+    rng_seed(&rng, seed);
+    told = 0;
+    for (int at = A; at <= C; at++) {
+        node[at]->level = seed % 2 ? LEVEL_LIFETIMES : LEVEL_FAR_LINKS;
+        node[at]->hooks = &hooks;
+        cache_of(node[at])->listener = &listener;
+        set(at, "other", "keeps the table");
+        shard_watch_use(node[at], true);
+        shard_share_uses(node[at], (struct sharing){.hears = true});
+        shard_set_company(node[at], seed % 3, 0);
+    }
+    for (size_t i = 0, home = A; i < STEPS; i++, now += (int64_t)rng_below(&rng, 4)) {
+        if (!rng_below(&rng, 8)) home = A + rng_below(&rng, 3);
+        use_a_session((int)home);
+        int from = rng_below(&rng, 3) ? (int)home : A + (int)rng_below(&rng, 3), to = A + (int)rng_below(&rng, 3);
+        uint64_t own = shard_own(node[to]);
+        if (from != to && !rng_below(&rng, 10)) take_all(&cast, from, to);
+        if (from != to && shard_own(node[from]) > applied(&cast, to, from)) push(from, to);
+        states[i] = sessions_of(to);
+        if (shard_has_void(node[to])) shard_remove_void(node[to], now, true);
+        if (!rng_below(&rng, 10)) shard_expire_due(node[to], now, 0, SIZE_MAX, &(int64_t){0});
+        states[i] += state_of(to, own);
+    }
+}
+
+static void a_shortcut_merges_what_the_long_way_merges(void **state) {
+    (void)state;
+    for (uint64_t seed = 1; seed <= 60; seed++) {
+        uint64_t states[2][STEPS];
+        for (int way = 0; way < 2; way++) {
+            merges_quickly = way;
+            live_with_sessions(seed, states[way]);
+        }
+        for (size_t i = 0; i < STEPS; i++)
+            if (states[0][i] != states[1][i]) fail_msg("seed %d differs at step %zu", (int)seed, i);
+    }
+    for (size_t i = 0; i < COUNT(quick_merges); i++) assert_in_range(quick_merges[i], 300, SIZE_MAX);
+}
+
 #define SESSION_BYTES 700U /* no buffer has about this size */
 static size_t copies;
 static void count_copy(const void *freed, size_t size) { (void)freed, copies += size > SESSION_BYTES && size < SESSION_BYTES + 100; }
@@ -186,6 +273,7 @@ static void a_refreshed_session_is_not_copied_on_either_node(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {CASE(a_shortcut_writes_what_the_long_way_writes), CASE(the_usual_writes_take_their_shortcuts),
+                                       CASE(a_shortcut_merges_what_the_long_way_merges),
                                        CASE(a_refreshed_session_is_not_copied_on_either_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
