@@ -134,6 +134,7 @@ static void take_event(struct gossip *g, const struct gossip_event *event) {
     switch (event->kind) {
     case GOSSIP_TICK: break;
     case GOSSIP_FRAME:
+        g->transfer.waited_us = event->waited_us;
         if (!atomic_load(&g->paused)) transfer_frame(g, event->frame);
         break;
     case GOSSIP_UP: members_link(g, event->link, true); break;
@@ -174,9 +175,11 @@ static int64_t wait_after(int64_t writes) {
     return writes ? earlier((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
-/* A time in the past is the credit that is left. */
+/* A time in the past is the credit that is left. Without neighbours, a batch would only wait in the next bundle. */
 static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
     if (g->replication->publish.turn) return g->now.mono_us; /* the batch goes on */
+    int64_t bundle_us = g->relay.sent_us + g->config.region_batch_us;
+    if (writes > 1 && bundle_us > g->now.mono_us && !has_neighbours(g)) return earlier(bundle_us, g->now.mono_us + g->config.batch_us);
     int64_t credit_us = earlier(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(writes) : 0);
     return g->now.mono_us + earlier(-credit_us, earlier(wait_after(writes), g->config.batch_us));
 }

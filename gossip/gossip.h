@@ -181,6 +181,7 @@ struct gossip_event {
     enum gossip_event_kind kind;
     int link;           /* UP, DOWN, SENT */
     struct bytes frame; /* FRAME */
+    int64_t waited_us;  /* FRAME: since it came off the network */
 };
 /* Handles one event, then does what is due. Returns the time, in mono_us, at which the next TICK must come at the latest. */
 int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct now now);

@@ -1,6 +1,6 @@
 /* Bundles (**news**) carry deltas to another region. The fuller the link is, the less they contain:
  *
- *   the link has room              all that was written
+ *   the link has room              all that was written, also if it must wait for a busy node
  *   large values would delay news  ghosts in their place (lattice/replication/lean.h). The region fetches the values
  *   news waits                     ghosts for values of middle size, too
  *   too much news waits            no deltas for a while. The region pulls, and of many writes to a key it gets only the last
@@ -26,6 +26,13 @@
 #define PULLING_BEATS 3
 
 enum { SHORT, LONG, LENGTHS };
+
+/* Parts that are compressed at most once, however many regions get them. */
+struct packing {
+    struct bytes parts;
+    struct compress_budget *budget; /* NULL: a link needs all compression */
+    struct buf compressed;
+};
 
 /* One bundle for one region. */
 struct sifting {
@@ -170,16 +177,20 @@ void bundle_write(struct gossip *g, struct wire_writer *w, size_t parts_len, str
     wire_bytes(w, compressed);
 }
 
-/* `compressed` caches the result for other regions. */
-static void send_parts(struct gossip *g, struct member *to, enum traffic traffic, struct bytes parts, struct buf *compressed) {
+static struct bytes compressed(const struct gossip *g, struct packing *p) {
+    if (!p->compressed.len) compress_within(p->budget, g->now.mono_us, p->parts, &p->compressed);
+    return buf_bytes(&p->compressed);
+}
+
+static void send_parts(struct gossip *g, struct member *to, enum traffic traffic, struct packing *p) {
     struct wire_writer w;
-    if (!compressed->len) compress_bytes(parts, compressed);
-    bundle_write(g, &w, parts.len, buf_bytes(compressed));
+    bundle_write(g, &w, p->parts.len, compressed(g, p));
     flow_send(g, to, traffic, &w);
     g->stats.bundles_sent++;
 }
 
-static void send_sifted(struct sifting *s, struct bytes parts) {
+static void send_sifted(struct sifting *s, struct packing *whole) {
+    struct bytes parts = whole->parts;
     for (size_t at = 0, len; at < parts.len; at += BUNDLE_LENGTH_BYTES + len) {
         len = take_big_endian(parts.data + at, BUNDLE_LENGTH_BYTES);
         sift_part(s, bytes_of(parts.data + at + BUNDLE_LENGTH_BYTES, len));
@@ -190,16 +201,22 @@ static void send_sifted(struct sifting *s, struct bytes parts) {
     if (s->has_ghosts) s->to->bundles.fetches_until_us = s->g->now.mono_us + round_trip_us(s->to) + FETCH_MS * MS;
     s->g->stats.bundles_lean += s->has_ghosts;
     for (int i = 0; i < LENGTHS; i++) {
-        struct buf compressed = {0};
-        if (s->parts[i].len) send_parts(s->g, s->to, i == LONG ? TRAFFIC_LONG_NEWS : TRAFFIC_NEWS, buf_bytes(&s->parts[i]), &compressed);
-        buf_fini(&compressed);
+        struct packing own = {.parts = buf_bytes(&s->parts[i])};
+        enum traffic traffic = i == LONG ? TRAFFIC_LONG_NEWS : TRAFFIC_NEWS;
+        if (own.parts.len) send_parts(s->g, s->to, traffic, bytes_equal(own.parts, parts) ? whole : &own);
+        buf_fini(&own.compressed);
         buf_fini(&s->parts[i]);
     }
 }
 
-/* Deltas after a dropped one cannot be applied, and would take bandwidth from the answers to pulls. */
+/* Deltas after a dropped one cannot be applied, and would take bandwidth from the answers to pulls. A fast link has room for both, and
+ * without deltas a busy region would keep pulling until the writes end. */
 static bool must_pull(struct gossip *g, struct member *to) {
     int64_t *until_us = &to->bundles.pulls_until_us, beat_us = g->config.heartbeat_ms * MS;
+    if (flow_is_fast(g, to, 0)) {
+        *until_us = 0;
+        return flow_queued(to, TRAFFIC_NEWS) > OUTBOX_BYTES_MAX - NEWS_BYTES_MAX;
+    }
     if (flow_queued(to, TRAFFIC_NEWS) > NEWS_BYTES_MAX) *until_us = g->now.mono_us + PULLING_BEATS * beat_us;
     if (*until_us <= g->now.mono_us && !flow_queued(to, TRAFFIC_ANSWERS)) *until_us = 0;
     return *until_us;
@@ -208,25 +225,29 @@ static bool must_pull(struct gossip *g, struct member *to) {
 void bundles_note_patches(struct gossip *g, size_t delta_len) { g->relay.has_long_patches |= delta_len >= LARGE_VALUE_BYTES; }
 
 /* A patch of a string that is about to be fetched would cross twice. */
-static bool fits_whole(struct gossip *g, struct member *to, struct bytes parts, struct buf *compressed) {
-    if (parts.len < LARGE_VALUE_BYTES) return !flow_queued(to, TRAFFIC_NEWS) && !flow_queued(to, TRAFFIC_LONG_NEWS);
+static bool fits_whole(struct gossip *g, struct member *to, struct packing *whole) {
+    size_t len = whole->parts.len;
+    bool is_fast = flow_is_fast(g, to, len);
+    if (flow_queued(to, TRAFFIC_LONG_NEWS)) return false;
+    if (len < LARGE_VALUE_BYTES) return is_fast || !flow_queued(to, TRAFFIC_NEWS);
     if (g->relay.has_long_patches && g->now.mono_us < to->bundles.fetches_until_us) return false;
-    if (!region_takes_values(g, to->region) || !flow_has_room(g, to, parts.len / PACKED_PART_LEAST)) return false;
-    if (!compressed->len) compress_bytes(parts, compressed);
-    if (!flow_has_room(g, to, compressed->len)) return false;
-    flow_charge(g, to, compressed->len);
+    if (!region_takes_values(g, to->region)) return false;
+    if (!is_fast && !(flow_has_room(g, to, len / PACKED_PART_LEAST) && flow_has_room(g, to, compressed(g, whole).len))) return false;
+    flow_charge(g, to, compressed(g, whole).len);
     return true;
 }
 
 void bundles_send(struct gossip *g, struct member *const *targets, uint32_t count, struct bytes parts) {
-    struct buf compressed = {0};
+    struct packing whole = {.parts = parts, .budget = &g->relay.compression};
+    for (uint32_t i = 0; i < count; i++)
+        if (flow_needs_compression(g, targets[i])) whole.budget = NULL;
     for (uint32_t i = 0; i < count; i++) {
         struct sifting s = {.g = g, .to = targets[i], .has_deltas = !must_pull(g, targets[i])};
-        s.large_bytes = flow_queued(s.to, TRAFFIC_NEWS) ? MIDDLE_VALUE_BYTES : LARGE_VALUE_BYTES;
-        if (s.has_deltas && fits_whole(g, s.to, parts, &compressed))
-            send_parts(g, s.to, TRAFFIC_NEWS, parts, &compressed);
+        s.large_bytes = flow_queued(s.to, TRAFFIC_NEWS) && !flow_is_fast(g, s.to, 0) ? MIDDLE_VALUE_BYTES : LARGE_VALUE_BYTES;
+        if (s.has_deltas && fits_whole(g, s.to, &whole))
+            send_parts(g, s.to, TRAFFIC_NEWS, &whole);
         else
-            send_sifted(&s, parts);
+            send_sifted(&s, &whole);
     }
-    buf_fini(&compressed);
+    buf_fini(&whole.compressed);
 }

@@ -38,6 +38,11 @@ uint64_t flow_last_sent(const struct member *m, enum traffic traffic);
 int64_t flow_sent_us(const struct member *m, enum traffic traffic, uint64_t message); /* 0: not yet, or long ago */
 /* Sets whether the member's requests wait for this class to drain. MEMBER_HAS_ROOM fires while they do. */
 void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owes);
+/* True if the link has had no queue lately, and would take all that is queued and `bytes` more in a moment. Messages may still wait for a
+ * busy node. */
+bool flow_is_fast(const struct gossip *g, const struct member *m, size_t bytes);
+/* True if the link may be the limit, so that even a small gain is worth compressing. */
+bool flow_needs_compression(const struct gossip *g, const struct member *m);
 /* True if `bytes` of bulk could go now without delaying bundles. flow_charge counts bulk that is sent as TRAFFIC_NEWS. */
 bool flow_has_room(struct gossip *g, struct member *m, size_t bytes);
 void flow_charge(struct gossip *g, struct member *m, size_t bytes);

@@ -1,10 +1,18 @@
 /* Probes, and their echoes. A connection keeps the order of frames. So an echo confirms all that was sent before its probe, measures the
- * delay, and tells whether answers are still to come. No timer has to guess whether something is late or lost. */
+ * delay, and tells whether answers are still to come. No timer has to guess whether something is late or lost.
+ *
+ * The time that probes and echoes wait inside a busy node is not the link's delay. Taking it for a queue would shrink the windows, and the
+ * ghosts and pulls that follow would cost that node still more CPU time. */
+#include "core/minmax.h"
 #include "gossip/members/flow_state.h"
 
 #define PROBE_MS_LEAST 20
 #define IDLE_BEATS 10 /* between probes to a member that stands for no region */
 #define LONG_QUEUE_MS 250
+#define FULL_QUEUE_MS 20 /* a link is full if it has so much queue for FULL_AFTER_MS */
+#define FULL_AFTER_MS 200
+#define UNREAD_BULK_BYTES (2U << 20)  /* news waits behind them */
+#define UNREAD_NEWS_BYTES (12U << 20) /* they fit the receiver's queue */
 #define CREEP_PART 256
 #define NEWS_DELAY_MS_MAX 30000U
 #define TIME_MAX (UINT64_C(1) << 60)
@@ -27,15 +35,18 @@ static void read_stamp(struct wire_reader *r, struct stamp *s) {
 
 static int64_t age_us(const struct gossip *g, const struct flow_queue *q) { return q->first ? g->now.mono_us - q->first->queued_us : 0; }
 
+/* g->now is the beginning of a step, which may have taken long. */
+static int64_t clock_us(const struct gossip *g) { return max_i64(g->now.mono_us, g->config.clock.now(g->config.clock.self).mono_us); }
+
 void probe_write(struct gossip *g, struct member *m, struct wire_writer *w) {
     struct flow *f = m->flow;
     int64_t control_us = age_us(g, &f->queues[TRAFFIC_CONTROL]), requests_us = age_us(g, &f->queues[TRAFFIC_REQUESTS]);
     int64_t delay_us =
         flow_time_us(f, &f->news, f->queues[TRAFFIC_NEWS].bytes) + flow_time_us(f, &f->bulk, f->queues[TRAFFIC_LONG_NEWS].bytes);
     wire_u64(w, (uint64_t)delay_us / MS << 1 | member_is_heard(g, m));
-    write_stamp(w, &(struct stamp){f->id, (uint64_t)g->now.mono_us, (uint64_t)(control_us > requests_us ? control_us : requests_us),
-                                   congestion_mark(&f->bulk), congestion_mark(&f->news)});
-    f->probed_us = g->now.mono_us;
+    f->probed_us = clock_us(g);
+    int64_t held_us = f->probed_us - g->now.mono_us + max_i64(control_us, requests_us);
+    write_stamp(w, &(struct stamp){f->id, (uint64_t)f->probed_us, (uint64_t)held_us, congestion_mark(&f->bulk), congestion_mark(&f->news)});
     if (!f->awaits_echo_us) f->awaits_echo_us = g->now.mono_us;
     f->probed_news = f->news.sent;
     f->wants_probe = false;
@@ -77,10 +88,36 @@ void probe_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     f->news_delay_until_us = g->now.mono_us + f->news_delay_us;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) busy |= (uint64_t)(f->queues[t].first || f->queues[t].owes) << t;
     message_begin(g, &w, MESSAGE_ECHO);
-    wire_u64(&w, (uint64_t)g->now.mono_us);
+    int64_t read_us = clock_us(g);
+    wire_u64(&w, (uint64_t)read_us);
     wire_u64(&w, busy);
     write_stamp(&w, &stamp);
+    wire_u64(&w, (uint64_t)(read_us - g->now.mono_us + g->transfer.waited_us));
     transfer_send(g, from, &w);
+}
+
+/* Busy nodes have held an echo up for longer than the link. So most bytes in flight had arrived, and the window doubles. */
+static void widen(struct congestion *c, struct congestion_mark mark, uint64_t most) {
+    c->window = max_u64(c->window, 2 * min_u64(mark.in_flight, most / 2));
+}
+
+/* `delays` include the waits in both nodes. */
+static void measure_link(struct gossip *g, struct flow *f, const struct stamp *s, struct delays delays, int64_t waited_there_us) {
+    f->cpu_us = min_i64(waited_there_us + g->transfer.waited_us, delays.round_trip_us - 1);
+    delays = (struct delays){delays.round_trip_us - f->cpu_us, delays.one_way_us - waited_there_us};
+    struct now arrival = {.mono_us = g->now.mono_us - f->cpu_us, .wall_ms = g->now.wall_ms - f->cpu_us / MS};
+    congestion_confirm(&f->bulk, s->bulk, delays, arrival);
+    congestion_confirm(&f->news, s->news, delays, arrival);
+    bool has_queue = f->bulk.forth_us - f->bulk.base.round_trip_us >= FULL_QUEUE_MS * MS;
+    if (!has_queue || f->cpu_us >= FULL_QUEUE_MS * MS) /* a busy node may have stopped reading */
+        f->queue_since_us = 0;
+    else if (!f->queue_since_us)
+        f->queue_since_us = g->now.mono_us;
+    else if (g->now.mono_us - f->queue_since_us >= FULL_AFTER_MS * MS)
+        f->full_us = g->now.mono_us;
+    if (has_queue || f->cpu_us <= f->bulk.forth_us || flow_was_full(g, f, FULL_KEPT_MS)) return;
+    widen(&f->bulk, s->bulk, UNREAD_BULK_BYTES);
+    widen(&f->news, s->news, UNREAD_NEWS_BYTES);
 }
 
 void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
@@ -88,7 +125,8 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct stamp s;
     uint64_t arrival_us = wire_read_u64(r), busy = wire_read_u64(r);
     read_stamp(r, &s);
-    if (arrival_us > TIME_MAX || s.sent_us > TIME_MAX || s.held_us > s.sent_us) r->bad = true;
+    uint64_t waited_us = r->at < r->end ? wire_read_u64(r) : 0;
+    if (arrival_us > TIME_MAX || waited_us > TIME_MAX || s.sent_us > TIME_MAX || s.held_us > s.sent_us) r->bad = true;
     int64_t sent_us = (int64_t)s.sent_us;
     if (r->bad || !f || s.flow != f->id || sent_us < f->echoed_us || sent_us > f->probed_us) return;
     if (from->transfer.fresh_us != g->now.mono_us) return; /* a repeated echo would look like a long delay */
@@ -99,10 +137,9 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     f->awaits_echo_us = sent_us < f->probed_us ? g->now.mono_us : 0;
     f->round_trip_us = from->ack_us = delays.round_trip_us;
     if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* it was set during a stall */
-    congestion_confirm(&f->bulk, s.bulk, delays, g->now);
+    measure_link(g, f, &s, delays, (int64_t)waited_us);
     from->last_flow.replica = from->replica;
     from->last_flow.least = f->bulk.base;
-    congestion_confirm(&f->news, s.news, delays, g->now);
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++)
         if (!(busy >> t & 1)) flow_answered(from, t, sent_us - (int64_t)s.held_us);
 }

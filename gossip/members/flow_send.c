@@ -18,7 +18,8 @@
 #define CHUNKS_A_WINDOW 12U
 #define CHUNK_BYTES_LEAST (4U << 10)
 #define CHUNK_BYTES_MOST (128U << 10)
-#define TINY_BYTES 200U /* compression gains nothing */
+#define TINY_BYTES 200U       /* compression gains nothing */
+#define COMPRESSED_MS 3600000 /* after a link was full. It may have room only because of compression */
 #define SHORT_BYTES (8U << 10)
 
 static uint64_t weight_of(enum traffic traffic) { return traffic == TRAFFIC_FILL ? 1 : traffic == TRAFFIC_LINES ? 32 : 8; }
@@ -97,6 +98,17 @@ static int64_t bulk_due_us(const struct flow *f, enum traffic traffic) {
     return f->paced_us - BURST_MS * MS;
 }
 
+bool flow_is_fast(const struct gossip *g, const struct member *m, size_t bytes) {
+    const struct flow *f = m->flow;
+    if (!f || !f->echoed_us || flow_was_full(g, f, FULL_KEPT_MS)) return false;
+    double windows = (double)(flow_queued_in_all(m) + bytes) / (double)f->bulk.window;
+    return windows * (double)f->bulk.base.round_trip_us <= (double)(BURST_MS * MS + f->cpu_us);
+}
+
+bool flow_needs_compression(const struct gossip *g, const struct member *m) {
+    return !flow_is_fast(g, m, 0) || flow_was_full(g, m->flow, COMPRESSED_MS);
+}
+
 bool flow_has_room(struct gossip *g, struct member *m, size_t bytes) {
     const struct flow *f = flow_of(g, m);
     if (flow_queued_in_all(m) || bytes > congestion_room(&f->bulk)) return false;
@@ -113,7 +125,7 @@ void flow_charge(struct gossip *g, struct member *m, size_t bytes) {
 
 /* ------------------------------------------------------------------- chunks */
 
-static void make_block(struct flow_queue *q) {
+static void make_block(const struct gossip *g, struct member *m, struct flow_queue *q) {
     const struct parcel *parcel = q->first->parcel;
     struct buf plain = {0};
     size_t left = parcel_len(parcel) - q->at;
@@ -121,7 +133,8 @@ static void make_block(struct flow_queue *q) {
     q->block_sent = 0;
     parcel_put_range(parcel, q->at, q->at + q->block_len, &plain);
     q->at += q->block_len;
-    if (plain.len >= TINY_BYTES && parcel_kind(parcel) != MESSAGE_BUNDLE) compress_bytes(buf_bytes(&plain), &q->block);
+    if (plain.len >= TINY_BYTES && parcel_kind(parcel) != MESSAGE_BUNDLE)
+        compress_within(flow_needs_compression(g, m) ? NULL : &m->flow->compression, g->now.mono_us, buf_bytes(&plain), &q->block);
     bool gains = q->block.len && q->block.len < plain.len;
     buf_fini(gains ? &plain : &q->block);
     if (!gains) q->block = plain;
@@ -171,12 +184,13 @@ static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffi
 }
 
 /* Returns TRAFFIC_CLASSES if there is none. */
-static enum traffic next_class(struct flow *f, uint64_t served) {
+static enum traffic next_class(const struct gossip *g, struct member *m, uint64_t served) {
+    struct flow *f = m->flow;
     enum traffic best = TRAFFIC_CLASSES;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) {
         struct flow_queue *q = &f->queues[t];
         if (!q->first || (t == TRAFFIC_NEWS && !congestion_room(&f->news))) continue;
-        if (!q->block.len) make_block(q);
+        if (!q->block.len) make_block(g, m, q);
         if (!is_bulk(f, t)) return t;
         if (q->served - served > BLOCK_BYTES) q->served = served; /* the class was idle, or its region has a new lead */
         if (best == TRAFFIC_CLASSES || q->served < f->queues[best].served) best = t;
@@ -222,7 +236,7 @@ static int64_t send_due(struct gossip *g, struct member *m) {
     m->flow->waits_for_turn = false;
     if (!flow_queued_in_all(m)) return INT64_MAX;
     struct member *lead = lead_of(g, m);
-    for (enum traffic t; m->up && !m->transfer.outbox.count && (t = next_class(m->flow, lead->flow->served)) != TRAFFIC_CLASSES;) {
+    for (enum traffic t; m->up && !m->transfer.outbox.count && (t = next_class(g, m, lead->flow->served)) != TRAFFIC_CLASSES;) {
         int64_t due_us = 0;
         if (is_bulk(m->flow, t))
             due_us = send_bulk(g, m, lead, t);

@@ -4,7 +4,8 @@
  *
  *   CHUNK := class number index flags length bytes [PROBE]     number: of the message; index: of the chunk in it; length: of its block
  *   PROBE := (2 * news-delay + hears) stamp                    hears: 1 if the receiver reaches the sender
- *   ECHO  := arrival busy stamp                                busy: a bit for each class in which the sender has more to send
+ *   ECHO  := arrival busy stamp [waited]                       busy: a bit for each class in which the sender has more to send
+ *                                                              waited: how long before `arrival` the probe came off the network
  *   stamp := flow time asked (sent in-flight) (sent in-flight) */
 #ifndef ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
 #define ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
@@ -14,6 +15,7 @@
 
 #define BLOCK_BYTES (256U << 10)
 #define SENT_TIMES 16U
+#define FULL_KEPT_MS 60000
 
 enum { CHUNK_COMPRESSED = 1, CHUNK_ENDS_BLOCK = 2, CHUNK_ENDS_MESSAGE = 4, CHUNK_FLAGS = 7 };
 
@@ -49,6 +51,9 @@ struct flow {
     uint64_t turn;       /* `served` of that bulk */
     int64_t paced_us;    /* the bulk that was sent has left by then */
     int64_t round_trip_us;
+    int64_t cpu_us;               /* of that round trip: how long probe and echo waited for busy nodes */
+    int64_t queue_since_us;       /* since when all echoes show a queue on the link; 0: the last one did not */
+    int64_t full_us;              /* when the link last had a lasting queue; 0: never */
     int64_t least_trip_us;        /* creeps up, in case the route has become longer */
     int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
     int64_t awaits_echo_us;       /* since when a probe is out, and no echo has come; 0: none is out */
@@ -58,8 +63,13 @@ struct flow {
     int64_t answered_us[TRAFFIC_CLASSES]; /* requests up to this time will get no further answer */
     int64_t news_delay_us, news_delay_until_us;
     int64_t table_us; /* when flow_repeats_table was last true */
+    struct compress_budget compression;
     struct flow_inbox inboxes[TRAFFIC_CLASSES];
 };
+
+static inline bool flow_was_full(const struct gossip *g, const struct flow *f, int64_t within_ms) {
+    return f->full_us && g->now.mono_us - f->full_us < within_ms * MS;
+}
 
 struct flow *flow_of(struct gossip *g, struct member *m);
 int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes); /* how long the link takes for them */

@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "core/compress.h"
 #include "core/mem.h"
 #include "core/rng.h"
 #include "gossip/gossip.h"
@@ -300,6 +301,7 @@ struct gossip {
         struct sealer sealer;
         uint64_t message_number, inbox_bytes;
         bool interrupted;         /* an outbox has parts that its link may have room for */
+        int64_t waited_us;        /* of the frame that is being read, see gossip_event */
         bool reads_chunks;        /* a message that came in chunks is being read */
         struct buf opened, plain; /* reused buffers */
     } transfer; /* transfer.c */
@@ -319,6 +321,7 @@ struct gossip {
         bool active;        /* this node is the relay to at least one of them */
         bool hashes_patches; /* the shards were told that other regions may have ghosts of their strings */
         bool has_long_patches; /* in the next bundle */
+        struct compress_budget compression;
         bool reading;       /* a bundle is being read */
         struct buf bundle;  /* parts that wait to be forwarded, each behind its length */
         int64_t due_us;     /* when they are sent; 0: there are none */

@@ -81,6 +81,7 @@ struct peer_event {
     int link;           /* -1 for PEER_FRAME */
     uint32_t count;     /* PEER_SENT only */
     struct bytes bytes; /* PEER_FRAME only; valid until peers_release */
+    int64_t waited_us;  /* PEER_FRAME only: since it was read from its connection */
     void *owner;        /* used by peers_release */
 };
 

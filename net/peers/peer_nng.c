@@ -253,8 +253,10 @@ static bool next_frame(struct peers *p, struct peer_event *event) {
     ring_drop(&p->received, nng_msg_len(msg));
     count_bytes(p, QUEUE_RECEIVED, p->received.bytes);
     p->frame_in_use = true;
+    uint64_t arrived_us;
+    int64_t waited_us = nng_msg_header_trim_u64(msg, &arrived_us) ? 0 : os_mono_us() - (int64_t)arrived_us;
     *event = (struct peer_event){
-        .kind = PEER_FRAME, .link = -1, .bytes = bytes_of(nng_msg_body(msg), nng_msg_len(msg)), .owner = msg};
+        .kind = PEER_FRAME, .link = -1, .bytes = bytes_of(nng_msg_body(msg), nng_msg_len(msg)), .waited_us = waited_us, .owner = msg};
     return true;
 }
 
@@ -284,6 +286,7 @@ static bool call_out(struct peers *p, bool (*function)(void *arg, struct bytes f
 
 /* Queues the frame for the consumer, then waits until there is room for another. `lock` is held, but not while waiting. */
 static void keep(struct peers *p, nng_msg *frame) {
+    (void)nng_msg_header_append_u64(frame, (uint64_t)os_mono_us()); /* the header has no other use */
     ring_push(&p->received, frame);
     count_bytes(p, QUEUE_RECEIVED, p->received.bytes);
     wake(p);

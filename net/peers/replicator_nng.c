@@ -90,7 +90,7 @@ void replicator_wake(struct replicator *r) {
 static struct gossip_event event_of(const struct peer_event *e) {
     static const enum gossip_event_kind kinds[] = {
         [PEER_FRAME] = GOSSIP_FRAME, [PEER_UP] = GOSSIP_UP, [PEER_DOWN] = GOSSIP_DOWN, [PEER_SENT] = GOSSIP_SENT};
-    return (struct gossip_event){.kind = kinds[e->kind], .link = e->link, .frame = e->bytes};
+    return (struct gossip_event){.kind = kinds[e->kind], .link = e->link, .frame = e->bytes, .waited_us = e->waited_us};
 }
 
 /* Frames stay unread meanwhile, so peers send more slowly, or this node pulls their writes later. True if it has waited. */

@@ -55,7 +55,7 @@ static void plan_arrival(struct sim_node *n, struct link *l, struct bytes bytes,
         w->stats.corrupted++;
     }
     event_push(w, (struct event){.at_us = at_us, .kind = EVENT_ARRIVE, .node = (uint32_t)l->target, .from = n->index,
-                                 .life = l->target_life, .frame = frame});
+                                 .life = l->target_life, .frame = frame, .waited_us = l->waited_us});
 }
 
 static int64_t arrival_us(struct sim_node *n, struct link *l, int64_t *last_us, size_t len) {
@@ -63,7 +63,8 @@ static int64_t arrival_us(struct sim_node *n, struct link *l, int64_t *last_us, 
     const struct sim_node *target = &w->nodes[l->target];
     int64_t at = w->now_us + world_between(w, 30, w->hostile ? 30 + w->swarm->latency_us : QUIET_LATENCY_US) + (int64_t)(len / 1000);
     at += swarm_far_us(w->swarm, n->index, target->index) + bandwidth_take(w, n->index, target->index, len);
-    if (target->slow_us) at += world_between(w, 0, target->slow_us);
+    l->waited_us = target->slow_us ? world_between(w, 0, target->slow_us) : 0;
+    at += l->waited_us;
     if (at < target->stopped_until_us) at = target->stopped_until_us; /* the frame waits in the queue */
     bool overtakes = happens(w, w->swarm->reorders);
     if (!overtakes && at < *last_us) at = *last_us;
@@ -206,5 +207,5 @@ void link_arrive(struct world *w, const struct event *e) {
     struct arriving a = {n->node, buf_bytes(e->frame), false};
     world_trace_add(w, a.frame);
     if (e->node % 2 && !node_runs(n, &w->stats.ooms_step, offer, &a)) return;
-    node_step(n, a.taken ? (struct gossip_event){.kind = GOSSIP_TICK} : (struct gossip_event){.kind = GOSSIP_FRAME, .frame = a.frame});
+    node_step(n, a.taken ? (struct gossip_event){.kind = GOSSIP_TICK} : (struct gossip_event){.kind = GOSSIP_FRAME, .frame = a.frame, .waited_us = e->waited_us});
 }

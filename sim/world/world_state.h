@@ -22,10 +22,12 @@ struct event {
     uint64_t life, generation; /* the event is dropped if the node has restarted since, or the link was lost */
     int link;
     struct buf *frame;
+    int64_t waited_us; /* the part of the frame's delay that it spends inside a slow receiver */
     struct world_timer *timer;
 };
 
 struct link {
+    int64_t waited_us; /* of the last frame */
     int target; /* -1: not dialled */
     uint32_t port;
     uint64_t generation, target_life;

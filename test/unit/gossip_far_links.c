@@ -9,6 +9,8 @@
 #define SHARDS 16U
 #define DELAY_MS 75
 #define PAGE 20000
+#define SESSION 300
+#define BUSY_PERIOD_MS 400
 #define WEST (&sides[0])
 #define EAST (&sides[1])
 
@@ -24,7 +26,8 @@ static struct way_there {
     int64_t free_us, delay_ms, bytes, longest_queue_us;
     bool loses;
 } ways[2]; /* from the west, and from the east */
-static int64_t bytes_a_second, heartbeat_ms;
+static int64_t bytes_a_second, heartbeat_ms, delay_ms = DELAY_MS;
+static int64_t busy_ms; /* of every BUSY_PERIOD_MS, the east reads no frames for so long */
 static struct shard *shards[SIDES][SHARDS];
 static struct mem_total totals[SIDES];
 static struct buf posts;
@@ -50,8 +53,11 @@ static enum status send_far(void *self, int link, struct bytes frame) {
 static void land(int64_t until_us) {
     for (struct way_there *way = ways; way < ways + 2; way++)
         for (struct flying *f; (f = way->first) && f->at_us <= until_us;) {
+            if (way == ways && now_ms % BUSY_PERIOD_MS < busy_ms) break;
+            struct gossip_event event = {
+                .kind = GOSSIP_FRAME, .frame = buf_bytes(&f->frame), .waited_us = busy_ms ? until_us - f->at_us : 0};
             way->first = f->next;
-            if (f->to->gossip) tell(f->to, (struct gossip_event){.kind = GOSSIP_FRAME, .frame = buf_bytes(&f->frame)});
+            if (f->to->gossip) tell(f->to, event);
             buf_fini(&f->frame);
             mem_free(f);
         }
@@ -87,7 +93,7 @@ static void equip(struct gossip_config *config) {
 static void begin(int nodes, int64_t mbit) {
     now_ms = 1000;
     bytes_a_second = mbit * 125000;
-    ways[0] = ways[1] = (struct way_there){.delay_ms = DELAY_MS};
+    ways[0] = ways[1] = (struct way_there){.delay_ms = delay_ms};
     adjust = equip;
     rng_seed(&rng, 1);
     for (int i = 0; i < nodes; i++) start_in(i, (uint64_t)i + 1, i % 2 ? "east" : "west");
@@ -103,6 +109,8 @@ static int end(void **state) {
         for (uint32_t s = 0; s < SHARDS; s++) shard_free(shards[i][s]);
         replicas_free(replicas);
     }
+    busy_ms = 0;
+    delay_ms = DELAY_MS;
     land(INT64_MAX);
     buf_fini(&posts);
     heartbeat_ms = 0;
@@ -176,6 +184,48 @@ static void values_fill_a_link_of_any_rate_and_leave_its_queue_short(void **stat
         assert_within(8000, all_have_all());
         assert_crossed_once((int64_t)pages * PAGE);
         assert_in_range(ways[0].longest_queue_us, 0, 180 * MS);
+        end(state);
+    }
+}
+
+/* Writes 6 MB/s of text with so many different letters, and returns its bytes. */
+static int64_t load_sessions(int64_t ms, unsigned letters) {
+    static uint32_t key;
+    int64_t bytes = 0;
+    for (int64_t end_ms = now_ms + ms; now_ms < end_ms; pass(STEP_MS))
+        for (int i = 0; i < 20 * STEP_MS; i++, key++, bytes += SESSION) {
+            uint8_t text[SESSION];
+            memcpy(text, noise(SESSION).data, SESSION);
+            for (size_t at = 0; at < SESSION; at++) text[at] &= (uint8_t)(letters - 1);
+            write(WEST, shard_set, key, bytes_of(text, SESSION), false);
+        }
+    return bytes;
+}
+
+static void a_busy_region_behind_a_fast_link_gets_sessions_with_their_values(void **state) {
+    delay_ms = 0;
+    (void)state, begin(2, 1000);
+    load_sessions(100, 256);
+    busy_ms = BUSY_PERIOD_MS * 3 / 4;
+    load_sessions(1500, 256);
+    assert_within(BUSY_PERIOD_MS, all_have_all());
+    assert_int_equal(EAST->gossip->stats.fetches_sent, 0);
+    assert_int_equal(EAST->gossip->stats.pulls_sent, 0);
+}
+
+static void a_burst_is_compressed_if_the_link_is_the_limit_or_that_saves_much(void **state) {
+    const struct {
+        unsigned mbit, letters, percent_least, percent_most;
+    } cases[] = {{1000, 16, 90, 115}, {1000, 2, 0, 35}, {40, 16, 0, 70}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        delay_ms = 20;
+        begin(2, cases[i].mbit);
+        load_sessions(1500, cases[i].letters);
+        assert_within(1000, all_have_all());
+        ways[0].bytes = 0;
+        int64_t bytes = load_sessions(500, cases[i].letters);
+        assert_within(100, all_have_all());
+        assert_in_range(100 * ways[0].bytes / bytes, cases[i].percent_least, cases[i].percent_most);
         end(state);
     }
 }
@@ -603,6 +653,8 @@ static void malformed_chunks_are_counted_and_hold_no_memory(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_busy_region_behind_a_fast_link_gets_sessions_with_their_values, end),
+        cmocka_unit_test_teardown(a_burst_is_compressed_if_the_link_is_the_limit_or_that_saves_much, end),
         cmocka_unit_test_teardown(a_page_takes_one_trip_on_an_idle_link, end),
         cmocka_unit_test_teardown(values_fill_a_link_of_any_rate_and_leave_its_queue_short, end),
         cmocka_unit_test_teardown(two_senders_share_a_link_without_lengthening_its_queue, end),

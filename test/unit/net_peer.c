@@ -979,6 +979,22 @@ static void no_frame_overtakes_the_one_that_the_consumer_handles(void **state) {
     peers_close(b);
 }
 
+static void a_frame_tells_how_long_it_has_waited_for_the_consumer(void **state) {
+    (void)state;
+    struct peers *from = open_with(small()), *to = open_with(small());
+    struct peer_event e;
+    int64_t sent_us = os_mono_us();
+    dial(from, 0, to);
+    send_text(from, 0, "frame");
+    assert_int_equal(poll(&(struct pollfd){.fd = peers_fd(to), .events = POLLIN}, 1, PATIENCE_MS), 1);
+    nap_ms(5);
+    assert_true(await(to, PEER_FRAME, &e));
+    assert_in_range(e.waited_us, 5000, os_mono_us() - sent_us);
+    peers_release(&e);
+    peers_close(from);
+    peers_close(to);
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -1009,6 +1025,7 @@ int main(void) {
         cmocka_unit_test(the_taker_is_not_called_after_it_was_removed),
         cmocka_unit_test(a_refused_sender_hears_of_room),
         cmocka_unit_test(the_queue_of_received_frames_is_bounded),
+        cmocka_unit_test(a_frame_tells_how_long_it_has_waited_for_the_consumer),
         cmocka_unit_test(broadcasts_go_to_a_port_of_their_own),
         cmocka_unit_test(a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other),
         cmocka_unit_test(no_frame_overtakes_the_one_that_the_consumer_handles),
