@@ -13,6 +13,7 @@ import report
 import servers
 import spread
 import uses
+from report import progress
 
 ONLY = [*{**loads.RESP, **loads.OWN, **loads.MEMCACHE}, "mix", "ttl", "memory", "counters", "lists", "streams", "start", "replication",
         "flags", "tags", "seen", *uses.LOADS]
@@ -45,10 +46,6 @@ NOTES = [
     "ratio: the median of the ratios of single turns; spread: the least and greatest of them; more ROUNDS narrow the interval",
     "instructions: of the whole process outside the kernel, by callgrind, in one more turn on a server of its own",
 ]
-
-
-def progress(text):
-    print("%s %s" % (time.strftime("%H:%M:%S"), text), file=sys.stderr, flush=True)
 
 
 def start_and_fill(figures, server, only):

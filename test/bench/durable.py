@@ -228,14 +228,9 @@ def overwrite(server):
                 raise RuntimeError("a SET is refused")
 
 
-def usage(folder):
-    sizes = [os.path.getsize(os.path.join(path, name)) for path, _, names in os.walk(folder) for name in names]
-    return sum(sizes), len(sizes)
-
-
 def space_line(server, store, what, live, fresh=0):
     """With the bytes of one checkpoint that was just made, it is judged."""
-    local, store_ = usage(server.folder), usage(store)
+    local, store_ = servers.usage(server.folder), servers.usage(store)
     text = "%s: dir %d bytes in %d files, store %d bytes in %d objects; of live data %.2f and %.2f" % (
         (what,) + local + store_ + (local[0] / live, store_[0] / live))
     if fresh:

@@ -4,6 +4,8 @@ import os
 import re
 import statistics
 import subprocess
+import sys
+import time
 
 import spread
 
@@ -14,6 +16,7 @@ class Figures:
     def __init__(self):
         self.samples, self.units, self.notes = {}, {}, []
         self.round, self.rounds = 0, {}
+        self.further_pairs = []  # of systems to compare, besides the first with each other one
 
     def add(self, figure, unit, system, value):
         self.units[figure] = unit
@@ -45,13 +48,13 @@ class Figures:
         for figure, systems in self.samples.items():
             unit = self.units[figure]
             first, *others = systems
-            text = "%s: %s %s %s" % (figure, first, number(statistics.median(systems[first])), unit)
-            for other in others:
-                ratio = self.ratio(figure, first, other)
-                verdict = "ratio %s%s" % (ratio, self.beside_cpu(figure, first, other)) if ratio else "no ratio"
-                yield "%s, %s %s %s, %s" % (text, other, number(statistics.median(systems[other])), unit, verdict)
+            medians = {name: "%s %s %s" % (name, number(statistics.median(values)), unit) for name, values in systems.items()}
+            for a, b in [(first, other) for other in others] + [pair for pair in self.further_pairs if set(pair) <= set(systems)]:
+                ratio = self.ratio(figure, a, b)
+                verdict = "ratio %s%s" % (ratio, self.beside_cpu(figure, a, b)) if ratio else "no ratio"
+                yield "%s: %s, %s, %s" % (figure, medians[a], medians[b], verdict)
             if not others:
-                yield text
+                yield "%s: %s" % (figure, medians[first])
 
     def table(self):
         names = list(dict.fromkeys(name for systems in self.samples.values() for name in systems))
@@ -62,6 +65,10 @@ class Figures:
         widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]))]
         return "\n".join("  ".join(cell.ljust(w) if i < 2 else cell.rjust(w)
                                    for i, (cell, w) in enumerate(zip(row, widths))).rstrip() for row in rows)
+
+
+def progress(text):
+    print("%s %s" % (time.strftime("%H:%M:%S"), text), file=sys.stderr, flush=True)
 
 
 def number(value):

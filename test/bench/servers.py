@@ -1,4 +1,5 @@
 """The servers compared: one table says how each starts; processes, memory and CPU by pid."""
+import contextlib
 import functools
 import os
 import random
@@ -84,6 +85,16 @@ def free_port():
                 return a.getsockname()[1]
             except (OSError, OverflowError):
                 continue
+
+
+def usage(folder):
+    """The bytes and the number of its files. A server may delete files meanwhile."""
+    sizes = []
+    for path, _, names in os.walk(folder):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                sizes.append(os.path.getsize(os.path.join(path, name)))
+    return sum(sizes), len(sizes)
 
 
 class Server:
