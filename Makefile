@@ -436,6 +436,11 @@ deb: program-deps ## a Debian package, into build/; one from Debian 12 installs 
 bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts and checkpoints cost; ROUNDS=3 ONLY=store,always,restart,space,latency
 	@ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/durable.py
 
+.PHONY: bench-deployed
+bench-deployed: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## three regions with TLS and a write-ahead log, beside Redis and Valkey; ONLY=load,get,getex,set,restart,rebuild ROUNDS=6 TURNS=1 SESSIONS=2000000 PEERS=redis,valkey,anneal-store BINARY=... BESIDE=...; or ONLY=steady TIME=3600
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) BESIDE=$(BESIDE) $(PYTHON) -B -u test/bench/deployed.py $(if $(ONLY),--only $(ONLY)) \
+	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SESSIONS),--sessions $(SESSIONS)) $(if $(TIME),--seconds $(TIME))
+
 .PHONY: bench-locks
 bench-locks: $(BUILD)/anneal-server ## how long a lock takes with far voters; needs root; RATE=5000 MBIT=50 TIME=10
 	@ANNEAL_SERVER=$< RATE=$(RATE) MBIT=$(MBIT) TIME=$(TIME) $(PYTHON) -B test/bench/locks.py
