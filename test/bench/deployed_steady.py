@@ -12,7 +12,7 @@ import servers
 from deployed_cluster import Cluster, session_key, session_value
 from loads import resp
 
-RATE, PIPELINE = 1500, 6
+RATE, PIPELINE = 1500, 10
 SHARES = {"login": 0.2, "refresh": 0.4, "read": 0.35, "logout": 0.05}
 LIFETIME_S = 120  # of a session and of a revocation
 MARGIN_S = 5  # for replication: a session is left alone for this long after a login or logout, and around its expiry
