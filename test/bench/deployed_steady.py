@@ -116,14 +116,19 @@ def measure_row(cluster, load):
     return [*map(max, zip(*samples)), (cluster.cpu_us() - cpu_us) / (time.monotonic() - began) / 1e4, percentiles[49], percentiles[98]]
 
 
+def usual_peak(minutes):
+    """Leaves out the highest fifth. A checkpoint takes extra memory and space for a moment, and only some samples fall into that."""
+    return sorted(minutes, reverse=True)[len(minutes) // 5]
+
+
 def judge(figure, minutes):
     """Compares the last two thirds. Sizes fall at each checkpoint, so their peaks count. Times have outliers, so their medians do."""
     third = len(minutes) // 3
-    word, summary = ("peak", max) if figure in SIZES else ("median", statistics.median)
+    word, summary = ("usual peak", usual_peak) if figure in SIZES else ("median", statistics.median)
     before, after = summary(minutes[-2 * third:-third]), summary(minutes[-third:])
     is_level = after <= before * (SIZES | TIMES)[figure]
     print(f"{figure}: {word} {report.number(before)} in the second third, {report.number(after)} in the last:",
-          "levelled off" if is_level else "STILL GROWS")
+          "levelled off" if is_level else "STILL GROWS", f"(highest minute of the run: {report.number(max(minutes))})")
     return is_level
 
 

@@ -9,6 +9,7 @@ from deployed_steady import judge
     ("disk MB", lambda minute: 20 + minute % 13 * 5 + minute, False),
     ("RSS MB", lambda minute: min(minute, 30), True),
     ("RSS MB", lambda minute: 50 + minute / 4, False),
+    ("RSS MB", lambda minute: 57 if minute in (45, 48) else 38, True),
     ("p99 ms", lambda minute: 100 if minute == 50 else 1, True),
     ("p99 ms", lambda minute: 1 + minute / 20, False),
 ])
