@@ -93,6 +93,7 @@ static int64_t serve_clients(struct run *r, uint32_t index) {
     int64_t next_us = callers_step(r, index);
     int64_t sundries_us = sundries_step(r, index);
     if (sundries_us < next_us) next_us = sundries_us;
+    worker_commit(worker);
     worker_flush(worker);
     return next_us < n->tick_us ? next_us : n->tick_us;
 }
@@ -145,6 +146,7 @@ static void send_anew(void *arg) {
     if (s->put) connection_open(s->connection, s->worker, DECIDED_DATABASE);
     if (s->put) s->put(s->connection, s->arg);
     connection_serve(s->connection);
+    worker_commit(s->worker);
     worker_flush(s->worker);
 }
 
