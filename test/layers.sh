@@ -40,7 +40,7 @@ net/script: core lattice/ net/reply.h
 net/clients: core net/leaf/upstream.h net/leaf/status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options.h net/reply.h net/routing/routing.h net/doctor/doctor.h
 net/commands/engine: core lattice/ gossip/ persist/disk persist/backup net/node/ net/users net/script net/clients net/options.h net/reply.h net/routing/routing.h net/doctor/signs.h
 net/commands/rdb: core lattice/ persist/rdb net/commands/engine net/clients/wait.h
-net/server: core lattice/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
+net/server: core lattice/prefetch.h lattice/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
 
 net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/commands/rdb net/server net/options.h net/reply.h net/doctor/signs.h
 net/slots: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h

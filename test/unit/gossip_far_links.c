@@ -225,7 +225,7 @@ static void a_burst_is_compressed_if_the_link_is_the_limit_or_that_saves_much(vo
         ways[0].bytes = 0;
         int64_t bytes = load_sessions(500, cases[i].letters);
         assert_within(100, all_have_all());
-        assert_in_range(100 * ways[0].bytes / bytes, cases[i].percent_least, cases[i].percent_most);
+        assert_in_range(100 * ways[0].bytes, bytes * cases[i].percent_least, bytes * cases[i].percent_most);
         end(state);
     }
 }
