@@ -249,7 +249,7 @@ static inline void skip_all(void) { take_events(), take_counts(); }
 
 /* ---------------------------------------------------------- events and time */
 
-static inline void happens(enum gossip_event_kind kind, int who) { step((struct gossip_event){kind, t.peers[who].link, buf_bytes(&t.frame)}); }
+static inline void happens(enum gossip_event_kind kind, int who) { step((struct gossip_event){kind, t.peers[who].link, .frame = buf_bytes(&t.frame)}); }
 
 /* Returns how often the node was called. */
 static inline int pass(int64_t ms) {
