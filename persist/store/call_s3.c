@@ -36,6 +36,7 @@
 #define ONE_PIECE_BYTES_MAX (5ull << 30) /* S3's limit for a single PUT */
 #define PARTS_MAX 10000                  /* S3's limit for one upload */
 #define ABORT_MS 10000
+#define TRY_US_LEAST 3000 /* timeouts are rounded down, so the last try may end just before the deadline */
 #define REDIRECTS_MAX 5
 #define GCS_WRITES_APART_US 1000000 /* Google Cloud Storage answers 429 to more frequent writes of one name */
 #define KEPT_BYTES_MAX 65536 /* a larger buffer for answers is freed after the request */
@@ -209,7 +210,7 @@ static void retry(struct s3_client *s, struct call *c, const char *why) {
     forget_redirects(c);
     if (wait < asked) wait = asked;
     c->at_us = now_us(s) + wait;
-    if (c->tries >= s->settings.tries_max || c->at_us >= c->deadline_us) return give_up(s, c, why);
+    if (c->tries >= s->settings.tries_max || c->at_us + TRY_US_LEAST > c->deadline_us) return give_up(s, c, why);
     c->state = CALL_WAITING;
 }
 
