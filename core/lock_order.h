@@ -16,7 +16,7 @@ RANK(LOCK_RULE_CHANGE)            /* net/consensus/rule_change/participant.c */
 RANK(LOCK_TLS_CHANGING)           /* net/tls/settings_openssl.c */
 RANK(LOCK_ACCOUNTS)               /* net/clients/accounts.c */
 RANK(LOCK_SENTINEL)               /* net/clients/sentinel.c */
-RANK(LOCK_REPLY_POSTS_RUNNING)    /* net/routing/reply_posts.c */
+RANK(LOCK_REPLY_POSTS_RUNNING)    /* net/routing/forwarding/reply_posts.c */
 RANK(LOCK_HELD_MESSAGES_STEPPING) /* net/slots/held_messages.c */
 RANK(LOCK_LEAF_BROADCASTS)        /* net/leaf/broadcasts.c */
 RANK(LOCK_MEMBER_MESSAGES)        /* net/leaf/member/messages.c */
@@ -44,19 +44,19 @@ RANK(LOCK_KEEPER_PIECES) /* persist/disk/keeper.c */
 /* The keys. Commands, and the hooks of a shard, may only take the locks below these. */
 RANK(LOCK_GROWING) /* net/node/node.c */
 RANK(LOCK_SHARD)   /* lattice/shard.c */
-RANK(LOCK_LATCH)   /* lattice/readers.c */
+RANK(LOCK_LATCH)   /* lattice/access/readers.c */
 
 /* Groups, Raft and forwarding. */
 RANK(LOCK_GROUP_SERVING) /* net/slots/serving.c */
 RANK(LOCK_RUNNERS)       /* net/slots/runners.c */
 RANK(LOCK_RAFT_BACKUP)   /* net/consensus/backup.c */
 RANK(LOCK_VOTER_TABLE)   /* net/consensus/raft/voter_table.c */
-RANK(LOCK_ROUTE)         /* net/routing/route.c */
+RANK(LOCK_ROUTE)         /* net/routing/forwarding/route.c */
 RANK(LOCK_ROSTER)        /* net/slots/roster.c */
-RANK(LOCK_REMOTE_COPIES) /* net/routing/remote_sessions.c */
-RANK(LOCK_COPY_LINES)    /* net/routing/copy_lines.c */
+RANK(LOCK_REMOTE_COPIES) /* net/routing/serving/remote_sessions.c */
+RANK(LOCK_COPY_LINES)    /* net/routing/invalidation/copy_lines.c */
 RANK(LOCK_HELD_MESSAGES) /* net/slots/held_messages.c */
-RANK(LOCK_MESSAGE_QUEUE) /* net/routing/message_queue.c */
+RANK(LOCK_MESSAGE_QUEUE) /* net/routing/forwarding/message_queue.c */
 RANK(LOCK_SENT_MESSAGES) /* net/slots/sent_messages.c */
 
 /* Leaves, and the members that serve them. */
@@ -88,16 +88,16 @@ RANK(LOCK_HOST)               /* net/clients/host.c */
 RANK(LOCK_SCRIPTS)            /* net/clients/scripts.c */
 RANK(LOCK_DECIDED_SCRIPTS)    /* net/clients/scripts.c */
 RANK(LOCK_EVENT_STREAM)       /* net/slots/event_stream.c */
-RANK(LOCK_EXPIRY_EVENTS)      /* net/routing/expiry_events.c */
+RANK(LOCK_EXPIRY_EVENTS)      /* net/routing/invalidation/expiry_events.c */
 RANK(LOCK_PUBSUB)             /* net/clients/pubsub.c */
 RANK(LOCK_MONITORS)           /* net/clients/monitors.c */
 RANK(LOCK_TRACKING_ELSEWHERE) /* net/clients/tracking.c */
 RANK(LOCK_TRACKING)           /* net/clients/tracking.c */
 RANK(LOCK_PURGES)             /* lattice/cache/purges.c */
-RANK(LOCK_COPY_INDEX)         /* net/routing/copy_index.c */
+RANK(LOCK_COPY_INDEX)         /* net/routing/invalidation/copy_index.c */
 
 /* Queues of messages for other nodes. */
-RANK(LOCK_COPY_LINES_SERVING) /* net/routing/copy_lines_serving.c */
+RANK(LOCK_COPY_LINES_SERVING) /* net/routing/invalidation/copy_lines_serving.c */
 RANK(LOCK_MEMBER_LEAF)        /* net/leaf/member/connection.c */
 RANK(LOCK_LEAF_UPSTREAM)      /* net/leaf/upstream.c */
 RANK(LOCK_ASKS)               /* gossip/gossip.c */
@@ -119,10 +119,10 @@ RANK(LOCK_GOSSIP_KEYS)       /* gossip/gossip.c */
 RANK(LOCK_ROOM_PINS)         /* net/node/room.c */
 RANK(LOCK_GROUP)             /* net/slots/destination.c */
 RANK(LOCK_GLOBAL_STATE)      /* net/slots/global_state.c */
-RANK(LOCK_SLOT_MAP)          /* net/routing/slot_map.c */
+RANK(LOCK_SLOT_MAP)          /* net/routing/locating/slot_map.c */
 RANK(LOCK_SEEN_WRITES)       /* net/slots/seen_writes.c */
-RANK(LOCK_REPLY_POSTS)       /* net/routing/reply_posts.c */
-RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/codes.c */
+RANK(LOCK_REPLY_POSTS)       /* net/routing/forwarding/reply_posts.c */
+RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/codes.c */
 RANK(LOCK_RAFT_BACKUP_ERROR) /* net/consensus/destination.c */
 RANK(LOCK_LEAF_ORDER)        /* net/leaf/order.c */
 RANK(LOCK_IMPORTER)          /* net/import/importer_posix.c */

@@ -10,7 +10,7 @@
 #include "gossip/services/lost_writes.h"
 #include "gossip/services/post_marks.h"
 #include "gossip/services/services.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 
 #define X(number, name, reader, flags) [number] = {reader, flags},
 static const struct kind_row kinds[MESSAGE_KINDS] = {MESSAGES(X)};

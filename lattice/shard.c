@@ -8,7 +8,7 @@
 #include "core/patient.h"
 #include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 
 /* --------------------------------------------------------------- life time */
 

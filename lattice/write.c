@@ -5,8 +5,8 @@
 #include "lattice/cache/partial.h"
 #include "lattice/values/position.h"
 #include "lattice/cache/shortcuts.h"
-#include "lattice/integer.h"
-#include "lattice/patch.h"
+#include "lattice/operations/integer.h"
+#include "lattice/operations/patch.h"
 #include "lattice/shard.h"
 
 /* Call it after each write of a part of a value. The tags are written after the part, because a note takes only earlier writes along (note.h). */

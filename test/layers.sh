@@ -6,6 +6,7 @@
 #     lattice/       that room and all rooms in it
 #     net/reply.h    that header alone
 # Clients, the gate and the server know routing only by routing.h, and routing knows neither net/slots nor net/consensus.
+# The folders of net/routing count as one room, since a served command may be forwarded again.
 # A room can only use rooms that stand above it, so rooms form no circle. Single headers are the exceptions, each by its name.
 rooms() {
     cat <<'END'
@@ -15,6 +16,10 @@ lattice/values: core
 lattice/storage: core lattice/
 lattice/replication: core lattice/
 lattice/cache: core lattice/
+lattice/access: core lattice/ lattice/shard.h
+lattice/merging: core lattice/ lattice/shard.h
+lattice/transfer: core lattice/ lattice/shard.h
+lattice/operations: core lattice/ lattice/shard.h
 lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h
@@ -40,11 +45,11 @@ net/script: core lattice/ net/reply.h
 net/clients: core net/leaf/upstream.h net/leaf/status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options.h net/reply.h net/routing/routing.h net/doctor/doctor.h
 net/commands/engine: core lattice/ gossip/ persist/disk persist/backup net/node/ net/users net/script net/clients net/options.h net/reply.h net/routing/routing.h net/doctor/signs.h
 net/commands/rdb: core lattice/ persist/rdb net/commands/engine net/clients/wait.h
-net/server: core lattice/prefetch.h lattice/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
+net/server: core lattice/access/prefetch.h lattice/access/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
 
 net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/commands/rdb net/server net/options.h net/reply.h net/doctor/signs.h
 net/slots: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h
-net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/rule.h net/options.h
+net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options.h
 net/consensus/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/consensus/destination.h net/consensus/replica.h net/options.h
 net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/consensus/ net/options.h net/reply.h
 
@@ -62,9 +67,9 @@ net/slots/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/co
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server net/commands/engine/renames.h
 net/memcached: core net/clients net/commands/ net/server
-net/import: core net/dial net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/slots.h
-net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/route.h net/clients/host.h gossip/replication/file_loads.h
-net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/slots.h net/import net/reply.h
+net/import: core net/dial net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/locating/slots.h
+net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h gossip/replication/file_loads.h
+net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/locating/slots.h net/import net/reply.h
 net/peers: core net/dial net/node/
 net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
@@ -92,7 +97,7 @@ hidden() {
 forms='\b(form_of|is_small|is_in_run|in_run|FORM_[A-Z_]+|(packed|small|run|runs)_[a-z_]+|key_(part|fields|loosen|shape))\b'
 hidden "$forms|struct (part|run) |(key|handle)(->|\.)(parts|loose|verdict|string|expiry|form)\b" 'values/|storage/' \
     "only storage knows forms" || exit 1
-hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging_read|replication/(answer_|fine_sums|lean|refill|remainders|units\.h)|cache/(candidates|copied|dots|evict|lacked|oldest|spill|uses)' \
+hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging/merging_read|replication/(answer_|fine_sums|lean|refill|remainders|units\.h)|cache/(candidates|copied|dots|evict|lacked|oldest|spill|uses)' \
     "only storage, answers and eviction know ghosts" || exit 1
 
 ! grep -rnE --include='*.[ch]' 'pthread_(mutex|rwlock|spin)_init|PTHREAD_[A-Z_]*(MUTEX|RWLOCK)_INITIALIZER' core lattice gossip persist net |
@@ -100,7 +105,7 @@ hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging_re
 
 # shellcheck disable=SC2046 # no source has a space in its name
 rooms | awk '
-function folder(path) { sub("/[^/]*$", "", path); return path }
+function folder(path) { sub("/[^/]*$", "", path); return path ~ "^net/routing/" ? "net/routing" : path }
 function fail(text) { print text; bad = 1 }
 function allowed(room, header,    count, uses, i, other) {
     other = folder(header)

@@ -3,7 +3,7 @@
 #define ANNEAL_GOSSIP_REPLICATION_PULL_SLICES_H
 
 #include "gossip/replication/replication.h"
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 #include "lattice/replication/answer_slices.h"
 
 enum { ANSWER_NEEDS_CELLS, ANSWER_FOLLOWS, ANSWER_NEEDS_FINER, ANSWER_PIECE, ANSWER_FORMS };

@@ -307,7 +307,7 @@ static inline uint64_t mix(uint64_t a, uint64_t b) {
 uint64_t publish_dirty(struct gossip *g); /* returns how many writes there were */
 /* Locks a shard. False: a slow script has it, so come back later. */
 bool shard_view_enter(struct gossip *g, uint32_t index) MUST_CHECK;
-/* shard_view_enter also fails while an answer is being merged (lattice/merging.h). This does not. */
+/* shard_view_enter also fails while an answer is being merged (lattice/merging/merging.h). This does not. */
 bool shard_view_enter_merging(struct gossip *g, uint32_t index) MUST_CHECK;
 void shard_view_prefetch(const struct gossip *g, uint32_t index);
 void pull_slices_tick(struct gossip *g);

@@ -5,7 +5,7 @@
  * A peer that is new, or was away, has missed them. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its disk has the keys and needs no such answer, so each new process also gets the counts of all shards. */
 #include "gossip/replication/replication.h"
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 
 #define BUSY_MS 10
 #define STEP_SHARDS 64U

@@ -5,7 +5,7 @@
  *                           difference as **removals**: elements that it has removed, and TTLs that it has changed
  *   a write has no receipt  it is **late**: no migration has copied it
  *
- * lattice/late_changes.h brings both to the key's new group. Each attempt to migrate a shard has a ballot, which is a timestamp. Its **seal**
+ * lattice/transfer/late_changes.h brings both to the key's new group. Each attempt to migrate a shard has a ballot, which is a timestamp. Its **seal**
  * says that its receipts are complete, and for which slots. All of this is stored in hidden hashes of the shard, so it is replicated and
  * persisted with the keys. It needs format level 3.
  *

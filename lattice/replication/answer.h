@@ -1,4 +1,4 @@
-/* An answer after parsing, and the steps of its merge (answer_read.c), for lattice/merging.h.
+/* An answer after parsing, and the steps of its merge (answer_read.c), for lattice/merging/merging.h.
  *
  * Threads: hold the shard's lock, unless a comment says otherwise. */
 #ifndef ANNEAL_LATTICE_REPLICATION_ANSWER_H

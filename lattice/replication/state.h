@@ -62,7 +62,7 @@ struct planned_reset {
     struct dot step;
 };
 
-/* The keys into which an answer is still to be merged (lattice/merging.h). */
+/* The keys into which an answer is still to be merged (lattice/merging/merging.h). */
 struct unmerged {
     uint64_t first;      /* those with this hash or a greater one, */
     bool is_swept;       /* unless there are none, */

@@ -111,7 +111,7 @@ int64_t group_read_seen(struct bytes value);
 
 #define GROUP_NEVER_ACTIVE (-1)
 #define GROUP_TIMES_BYTES 16u
-struct group_times { /* of a consumer: lattice/consumers.h */
+struct group_times { /* of a consumer: lattice/operations/consumers.h */
     int64_t seen_ms, active_ms;
 };
 struct bytes group_write_times(struct group_times times, uint8_t out[GROUP_TIMES_BYTES]);

@@ -8,7 +8,7 @@
 #ifndef ANNEAL_NET_BACKUP_TAKE_H
 #define ANNEAL_NET_BACKUP_TAKE_H
 
-#include "net/routing/slots.h"
+#include "net/routing/locating/slots.h"
 #include "persist/backup/file.h"
 #include "persist/backup/page.h"
 

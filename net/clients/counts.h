@@ -41,7 +41,7 @@ bool command_totals(struct host *h, size_t number, struct command_totals *out);
 /* Calls `visit` for each code that errors began with, such as "WRONGTYPE", in the order of the alphabet, with a lock held. */
 void each_error_code(struct host *h, void (*visit)(void *arg, const char *code, uint64_t count), void *arg);
 
-/* Calls with keys in several slots (net/routing/cross_slot.h), by their fate if these slots are in different groups. */
+/* Calls with keys in several slots (net/routing/locating/cross_slot.h), by their fate if these slots are in different groups. */
 enum cross_slot_fate { CROSS_SLOT_REFUSED, CROSS_SLOT_SPLIT, CROSS_SLOT_FATES };
 struct cross_slot_totals {
     uint64_t of[COUNTED_COMMANDS][CROSS_SLOT_FATES];

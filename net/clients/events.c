@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "core/locks.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "net/clients/evicted_names.h"
 #include "net/clients/host.h"
 #include "net/clients/pubsub_leaves.h"

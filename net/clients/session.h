@@ -68,7 +68,7 @@ struct session {
         int64_t timed_us; /* when it was read last for that */
     } timing;
     enum reply_mode reply_mode;
-    uint16_t request_slot; /* of the present request's keys (net/routing/cross_slot.c) */
+    uint16_t request_slot; /* of the present request's keys (net/routing/locating/cross_slot.c) */
     uint8_t import_mode; /* an enum import_mode */
     bool has_lost_reply; /* a forwarded command may have run although its reply is an error. An import clears it */
     uint8_t sync_wishes; /* what it has said by REPLCONF (commands/admin/sync.c) */

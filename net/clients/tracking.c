@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "core/locks.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "lattice/values/hash.h"
 #include "net/clients/session.h"
 #include "net/options.h"

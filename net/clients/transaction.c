@@ -1,7 +1,7 @@
 #include "net/clients/transaction.h"
 
 #include "core/hot.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "net/clients/session.h"
 
 /* A short transaction is one allocation with its commands. */

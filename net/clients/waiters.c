@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "net/clients/session.h"
 
 /* A session in one queue. */

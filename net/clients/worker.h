@@ -22,7 +22,7 @@ struct session;
 struct worker {
     struct host *host;
     uint32_t number;           /* of the host's workers, from 0 */
-    unsigned reader;           /* its number for lattice/readers.h; 0: it always locks */
+    unsigned reader;           /* its number for lattice/access/readers.h; 0: it always locks */
     struct counts *counts;     /* what its clients' commands did */
     struct session *unsettled; /* list of sessions that wrote in this batch */
     struct outboxes outboxes;  /* messages to its clients; the user of the worker sets wake and arg */

@@ -7,7 +7,7 @@
 #define ANNEAL_NET_CONSENSUS_DESTINATION_H
 
 #include "net/consensus/raft/voter.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 
 struct consensus {
     struct voter_table *voter_table;

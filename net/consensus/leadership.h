@@ -10,7 +10,7 @@
 #include "net/consensus/destination.h"
 #include "net/consensus/logged_events.h"
 #include "net/consensus/replica.h"
-#include "net/routing/remote_sessions.h"
+#include "net/routing/serving/remote_sessions.h"
 
 struct leadership_config {
     struct host *front;

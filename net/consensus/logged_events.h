@@ -1,7 +1,7 @@
 /* Keyspace events of decided keys are in the Raft log, in the batch of their writes. So any leader can send a node the events that it has
  * missed. From format level 3 on. They are the OUTCOME (persist/decided/batch.h) of no process:
  *
- *   0 classes item*     items: EVENT and EXPIRED (net/routing/protocol.h)
+ *   0 classes item*     items: EVENT and EXPIRED (net/routing/forwarding/protocol.h)
  *
  * `classes` are those that any node wants. A new leader goes on with them, since keys expire before the nodes have found it.
  *
@@ -9,7 +9,7 @@
 #ifndef ANNEAL_NET_CONSENSUS_LOGGED_EVENTS_H
 #define ANNEAL_NET_CONSENSUS_LOGGED_EVENTS_H
 
-#include "net/routing/event_backlog.h"
+#include "net/routing/invalidation/event_backlog.h"
 #include "persist/decided/raft_log.h"
 
 /* Set `node`, and the rest to zero. */

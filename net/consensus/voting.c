@@ -3,7 +3,7 @@
 #include "lattice/values/hash.h"
 #include "net/consensus/destination.h"
 #include "net/options.h"
-#include "net/routing/slot_map.h"
+#include "net/routing/locating/slot_map.h"
 
 #define PIECES_A_PART (RAFT_BACKUP_PART_BYTES / VOTER_PIECE_BYTES)
 

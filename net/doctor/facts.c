@@ -2,7 +2,7 @@
 
 #include "core/minmax.h"
 #include "gossip/members/disks.h"
-#include "lattice/readers.h"
+#include "lattice/access/readers.h"
 #include "net/clients/import_status.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"

@@ -6,7 +6,7 @@
 
 #include "net/commands/engine/holding.h"
 #include "net/doctor/evidence.h"
-#include "net/routing/forward_call.h"
+#include "net/routing/forwarding/forward_call.h"
 
 #define RELEASES_OF_A_LOCK 3U
 #define REQUEST_MS 5000

@@ -3,7 +3,7 @@
 #define ANNEAL_NET_IMPORT_TOPOLOGY_H
 
 #include "net/import/url.h"
-#include "net/routing/slots.h"
+#include "net/routing/locating/slots.h"
 
 #define SOURCE_ID_BYTES 40U /* of a node, of a replication history, and of a snapshot's end mark */
 

@@ -9,8 +9,8 @@
 #include "net/leaf/messages.h"
 #include "net/leaf/requests.h"
 #include "net/leaf/subscribing.h"
-#include "net/routing/forward_call.h"
-#include "net/routing/merge_replies.h"
+#include "net/routing/forwarding/forward_call.h"
+#include "net/routing/cross_group/merge_replies.h"
 
 const struct local_commands *const local_commands[LEAF_SERVICES] = {[LEAF_COPIES] = &copies_commands, [LEAF_MESSAGES] = &messages_commands};
 

@@ -1,12 +1,12 @@
-/* The leaf's end of LEAF_COMMANDS (wire/commands.h): it carries the batches of clients (net/routing/forward.h) upstream, and their replies
+/* The leaf's end of LEAF_COMMANDS (wire/commands.h): it carries the batches of clients (net/routing/forwarding/forward.h) upstream, and their replies
  * back. A batch waits with its client while there is no connection, or while too many bytes are unanswered.
  *
- * Threads: any. One lock guards the fields that net/routing/route.h marks as guarded. */
+ * Threads: any. One lock guards the fields that net/routing/forwarding/route.h marks as guarded. */
 #ifndef ANNEAL_NET_LEAF_FORWARDING_H
 #define ANNEAL_NET_LEAF_FORWARDING_H
 
 #include "net/leaf/upstream.h"
-#include "net/routing/forward.h"
+#include "net/routing/forwarding/forward.h"
 
 extern const struct upstream_service commands_upstream_service;
 extern const struct destination_kind leaf_destination;

@@ -1,6 +1,6 @@
 /* The seam by which services answer commands on the leaf itself. destination.c names the services.
  *
- * A client's batch (net/routing/forward.h) has forwarded requests and **held reads**. A held read begins its fetches at once, and runs when
+ * A client's batch (net/routing/forwarding/forward.h) has forwarded requests and **held reads**. A held read begins its fetches at once, and runs when
  * all earlier replies are appended. So a pipeline of misses takes one round trip, and reads keep their order. Ahead of a request, only a
  * hit stays held, and only if no later request uses its keys. The EXEC of a transaction that only reads counts as one read.
  *

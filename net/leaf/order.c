@@ -6,7 +6,7 @@
 #include "core/log.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/leaf/copies/copies.h"
-#include "net/routing/copy_index.h"
+#include "net/routing/invalidation/copy_index.h"
 
 #define LOG_US (60 * SECOND_US)
 

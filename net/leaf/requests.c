@@ -7,7 +7,7 @@
 #include "net/commands/engine/timed.h"
 #include "net/leaf/blocking.h"
 #include "net/leaf/wire/commands.h"
-#include "net/routing/forward_call.h"
+#include "net/routing/forwarding/forward_call.h"
 
 #define LATER_WORDS 512U /* the filter errs for 1 key in 200 if a batch uses 1,000 */
 

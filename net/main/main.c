@@ -41,7 +41,7 @@
 #include "net/main/logfile_posix.h"
 #include "net/metrics.h"
 #include "net/options.h"
-#include "net/routing/redo.h"
+#include "net/routing/cross_group/redo.h"
 #include "net/main/peering_posix.h"
 #include "net/peers/replicator_nng.h"
 #include "net/main/reload_posix.h"

@@ -10,7 +10,7 @@
 
 #include "core/config.h"
 #include "core/heap.h"
-#include "lattice/defrag.h"
+#include "lattice/access/defrag.h"
 
 struct defrag;
 struct node;

@@ -2,7 +2,7 @@
 
 #include "core/big_endian.h"
 #include "lattice/cache/revoked.h"
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 #include "net/node/node.h"
 
 static void join_purge(struct shard *shard, const struct express_copy *copy, int64_t now_ms) {

@@ -8,8 +8,8 @@
 #include "core/pack.h"
 #include "gossip/lines.h"
 #include "net/clients/host.h"
-#include "net/routing/rule.h"
-#include "net/routing/slot_map.h"
+#include "net/routing/locating/rule.h"
+#include "net/routing/locating/slot_map.h"
 
 #define DESTINATION_LEADER 0U /* the other numbers are those of groups (slot_map.h) */
 #define DESTINATION_SOLE 0U   /* see router.sole */

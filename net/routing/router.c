@@ -1,14 +1,14 @@
 /* The functions of routing.h that concern a whole node or thread. */
 #include "net/options.h"
-#include "net/routing/copy_index.h"
-#include "net/routing/cross_slot.h"
-#include "net/routing/detached.h"
-#include "net/routing/expiry_events.h"
-#include "net/routing/script_kill.h"
-#include "net/routing/forward.h"
-#include "net/routing/message_queue.h"
-#include "net/routing/redo.h"
-#include "net/routing/reply_posts.h"
+#include "net/routing/invalidation/copy_index.h"
+#include "net/routing/locating/cross_slot.h"
+#include "net/routing/cross_group/detached.h"
+#include "net/routing/invalidation/expiry_events.h"
+#include "net/routing/forwarding/script_kill.h"
+#include "net/routing/forwarding/forward.h"
+#include "net/routing/forwarding/message_queue.h"
+#include "net/routing/cross_group/redo.h"
+#include "net/routing/forwarding/reply_posts.h"
 
 static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination};
 #define KIND_COUNT (sizeof KINDS / sizeof(const struct destination_kind *))

@@ -1,16 +1,16 @@
 #include "net/routing/routing.h"
 
 #include "core/hot.h"
-#include "net/routing/cross_rename.h"
-#include "net/routing/cross_slot.h"
-#include "net/routing/fan_out.h"
-#include "net/routing/fence.h"
-#include "net/routing/forward_call.h"
-#include "net/routing/joining.h"
-#include "net/routing/locate.h"
-#include "net/routing/multi_key.h"
-#include "net/routing/rename_steps.h"
-#include "net/routing/split_exec.h"
+#include "net/routing/cross_group/cross_rename.h"
+#include "net/routing/locating/cross_slot.h"
+#include "net/routing/cross_group/fan_out.h"
+#include "net/routing/locating/fence.h"
+#include "net/routing/forwarding/forward_call.h"
+#include "net/routing/forwarding/joining.h"
+#include "net/routing/locating/locate.h"
+#include "net/routing/cross_group/multi_key.h"
+#include "net/routing/cross_group/rename_steps.h"
+#include "net/routing/cross_group/split_exec.h"
 
 static INLINED bool has_destinations(const struct session *s) {
     return host_slot_map(s->host) || (host_rule(s->host) && !s->host->front) || session_has_forwarded(s);

@@ -1,8 +1,8 @@
 #include "net/server/pipeline.h"
 
 #include "core/hot.h"
-#include "lattice/prefetch.h"
-#include "lattice/readers.h"
+#include "lattice/access/prefetch.h"
+#include "lattice/access/readers.h"
 #include "net/node/tier/tier.h"
 #include "net/clients/session.h"
 #include "net/routing/routing.h"

@@ -1,7 +1,7 @@
 #include "net/slots/capacity.h"
 
 #include "net/node/tier/tier.h"
-#include "net/routing/slots.h"
+#include "net/routing/locating/slots.h"
 
 #define BYTES_MAX (UINT64_C(1) << 50) /* so that no sum overflows */
 

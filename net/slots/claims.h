@@ -36,7 +36,7 @@
 #define ANNEAL_NET_SLOTS_CLAIMS_H
 
 #include "core/pack.h"
-#include "net/routing/slot_map.h"
+#include "net/routing/locating/slot_map.h"
 
 /* Adds a name to a sorted list, unless it is there or the list has GROUPS_MAX. Returns the new count. */
 size_t groups_add(struct group_id *names, size_t count, const struct group_id *name);

@@ -2,11 +2,11 @@
 #include "net/slots/event_stream.h"
 
 #include "core/locks.h"
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 #include "lattice/values/hash.h"
-#include "net/routing/event_backlog.h"
-#include "net/routing/expiry_events.h"
-#include "net/routing/remote_sessions.h"
+#include "net/routing/invalidation/event_backlog.h"
+#include "net/routing/invalidation/expiry_events.h"
+#include "net/routing/serving/remote_sessions.h"
 #include "net/slots/group.h"
 
 #define WAITING_BYTES_MAX (32U << 20) /* further events are dropped, as messages of PUBLISH are */

@@ -1,6 +1,6 @@
 #include "net/slots/group_metrics.h"
 
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 
 #define X(...) METRIC_ROW(struct group_metrics, __VA_ARGS__)
 const struct metric_table groups_state_metrics = METRIC_TABLE("", GROUPS_STATE(X));

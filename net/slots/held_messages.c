@@ -7,8 +7,8 @@
 #include "core/locks.h"
 #include "gossip/services/post_order.h"
 #include "net/clients/pubsub.h"
-#include "net/routing/copy_index.h"
-#include "net/routing/route.h"
+#include "net/routing/invalidation/copy_index.h"
+#include "net/routing/forwarding/route.h"
 #include "net/slots/seen_writes.h"
 
 #define HELD_BYTES_MAX (8U << 20) /* beyond it, messages are delivered early */

@@ -15,7 +15,7 @@
 #define ANNEAL_NET_SLOTS_MESSAGE_ORDER_H
 
 #include "gossip/services/post_order.h"
-#include "net/routing/protocol.h"
+#include "net/routing/forwarding/protocol.h"
 #include "net/slots/group.h"
 
 struct group_token {

@@ -5,7 +5,7 @@
 #ifndef ANNEAL_NET_SLOTS_ORDERED_REPLIES_H
 #define ANNEAL_NET_SLOTS_ORDERED_REPLIES_H
 
-#include "net/routing/remote_sessions.h"
+#include "net/routing/serving/remote_sessions.h"
 
 /* Replies that wait for earlier tickets. Starts as {0}. */
 struct ordered_replies {

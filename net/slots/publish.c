@@ -1,7 +1,7 @@
 /* Any thread may **learn** of newer claims (claims.h). The migration thread **publishes** them in the slot map, which routing reads. */
 #include "core/log.h"
-#include "lattice/merging.h"
-#include "net/routing/copy_index.h"
+#include "lattice/merging/merging.h"
+#include "net/routing/invalidation/copy_index.h"
 #include "net/slots/group.h"
 #include "net/slots/plan.h"
 

@@ -4,7 +4,7 @@
 #ifndef ANNEAL_NET_SLOTS_RELAYED_WRITES_H
 #define ANNEAL_NET_SLOTS_RELAYED_WRITES_H
 
-#include "net/routing/remote_sessions.h"
+#include "net/routing/serving/remote_sessions.h"
 
 void relayed_writes_note(struct downstream *share, const struct session *s); /* after a logged request */
 void relayed_writes_take(struct downstream *whole, void **of_share);         /* its owner_state, together with its replies */

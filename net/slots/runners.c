@@ -3,7 +3,7 @@
 #include "core/locks.h"
 #include "core/sorted.h"
 #include "lattice/values/hash.h"
-#include "net/routing/codes.h"
+#include "net/routing/serving/codes.h"
 #include "net/slots/group.h"
 #include "net/slots/ordered_replies.h"
 #include "net/slots/relayed_writes.h"

@@ -1,4 +1,4 @@
-/* Runs remote sessions (net/routing/remote_sessions.h) on the client threads. Each thread has a **runner**, and a session stays with the
+/* Runs remote sessions (net/routing/serving/remote_sessions.h) on the client threads. Each thread has a **runner**, and a session stays with the
  * runner that its number selects. So a client's requests keep their order.
  *
  *     line --> owner --runners_pass--> queue --runner_run--> share's `out` --runner_hand_in--> owner --> line
@@ -8,7 +8,7 @@
 #ifndef ANNEAL_NET_SLOTS_RUNNERS_H
 #define ANNEAL_NET_SLOTS_RUNNERS_H
 
-#include "net/routing/remote_sessions.h"
+#include "net/routing/serving/remote_sessions.h"
 
 struct runners *runners_new(struct host *host, const struct thread_port *threads, unsigned count);
 void runners_free(struct runners *all);            /* when their threads have ended; ends all shares */

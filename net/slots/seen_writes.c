@@ -1,7 +1,7 @@
 #include "net/slots/seen_writes.h"
 
 #include "core/locks.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 
 struct seen_writes {
     pthread_mutex_t lock;

@@ -9,7 +9,7 @@
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
-#include "net/routing/copy_lines.h"
+#include "net/routing/invalidation/copy_lines.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/global_facts.h"
 #include "net/slots/relayed_writes.h"

@@ -14,7 +14,7 @@
 #include <stdio.h>
 
 #include "core/locks.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
 #define NOTE_US INT64_C(10000000) /* at most one failure is logged in this time */

@@ -16,7 +16,7 @@
  *
  * The new manifest also keeps naming all objects of the one before whose writes are not in the new images. */
 #include "lattice/cache/lacked.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
 #define JITTER_US INT64_C(3000000)

@@ -7,7 +7,7 @@
  * Claims (claim.c). A process that seldom writes looks for other claims only every SLOW_WATCH_US. It first creates the **idle mark**,
  * which makes a new process of its node wait that much longer. It deletes the mark when it writes steadily, and when it stops.
  * Releases before format level 3 do not look for the mark. */
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "lattice/values/hash.h"
 #include "persist/archive/state.h"
 

@@ -10,7 +10,7 @@
  * had been deleted by then.
  *
  * If writes are lacking at the end (unread.c), reading begins again after a pause. No segment or checkpoint is stored or deleted meanwhile. */
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
 #define PAUSE_US INT64_C(1000000)

@@ -11,7 +11,7 @@
  * forget resets of which that process has not heard.
  *
  * Retired replicas are not asked about. So a node that has started over **rereads** the whole store, unless peers bring their writes. */
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
 /* Wait this long after a death: a segment may still arrive, and a process that stops regularly stores its last writes

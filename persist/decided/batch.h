@@ -4,8 +4,8 @@
  *
  *   DELTA     the writes since the batch before (lattice/replication/exchange.h)
  *   IMAGE     all keys (persist/replay.h), which replace those that there were
- *   RULE      number rule                which keys are decided from now on (net/routing/rule.h). The numbers count from 1
- *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/routing/protocol.h)
+ *   RULE      number rule                which keys are decided from now on (net/routing/locating/rule.h). The numbers count from 1
+ *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/routing/forwarding/protocol.h)
  *   OUTCOME   0 classes item*            keyspace events (net/consensus/logged_events.h), from format level 3 on */
 #ifndef ANNEAL_PERSIST_DECIDED_BATCH_H
 #define ANNEAL_PERSIST_DECIDED_BATCH_H

@@ -21,7 +21,7 @@
 
 #include "core/locks.h"
 #include "core/mem.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/disk/keeper_state.h"
 
 #define TIED_MAX 32U /* most shards that a pass locks at once */

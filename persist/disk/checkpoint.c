@@ -6,7 +6,7 @@
 #include <assert.h>
 
 #include "core/minmax.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/disk/keeper_state.h"
 
 #define SECURE_US 2000

@@ -1,6 +1,6 @@
 /* Writes the image of a shard as records of a log or a checkpoint. */
-#include "lattice/loans.h"
-#include "lattice/merging.h"
+#include "lattice/access/loans.h"
+#include "lattice/merging/merging.h"
 #include "persist/disk/keeper_state.h"
 
 static void follow_level(struct keeper *k) {

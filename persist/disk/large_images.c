@@ -2,8 +2,8 @@
  *
  * The pieces are those of an answer to a pull, and take effect with the last one. That is logged while the shard is locked, so it comes
  * before all later deltas. The shard counts as changed until then: a commit that cannot wait logs a whole image itself. */
-#include "lattice/loans.h"
-#include "lattice/merging.h"
+#include "lattice/access/loans.h"
+#include "lattice/merging/merging.h"
 #include "lattice/replication/answer_slices.h"
 #include "persist/disk/keeper_state.h"
 

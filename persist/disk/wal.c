@@ -10,8 +10,8 @@
  * An image may have half of a RENAME, this node's or a peer's. So it forms a group (journal.h) with a gather, and with the peer's message. */
 #include <sched.h>
 
-#include "lattice/loans.h"
-#include "lattice/merging.h"
+#include "lattice/access/loans.h"
+#include "lattice/merging/merging.h"
 #include "lattice/replication/answer_slices.h"
 #include "lattice/replication/resets.h"
 #include "persist/disk/keeper_state.h"

@@ -1,7 +1,7 @@
 /* Writes the consumer groups of a stream. Their elements are sorted by group, and then by part (lattice/values/group.h). */
 #include <stdlib.h>
 
-#include "lattice/consumers.h"
+#include "lattice/operations/consumers.h"
 #include "lattice/cache/unread.h"
 #include "lattice/values/position.h"
 #include "persist/rdb/value.h"

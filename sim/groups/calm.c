@@ -5,7 +5,7 @@
 #include "core/minmax.h"
 #include "lattice/cache/receipts.h"
 #include "net/clients/ready.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 #include "net/slots/overview.h"
 #include "sim/groups/trial.h"
 #include "net/slots/group.h"

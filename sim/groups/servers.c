@@ -4,7 +4,7 @@
 
 #include "net/clients/accounts.h"
 #include "net/clients/events.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 #include "net/consensus/rule_change/participant.h"
 #include "net/consensus/rule_change/rule_file.h"
 #include "net/consensus/voting.h"

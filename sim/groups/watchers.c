@@ -6,7 +6,7 @@
  * - Its commands are counted once, on its own node. */
 #include <stdio.h>
 
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 #include "sim/groups/trial.h"
 
 #define TIMERS 48U

@@ -3,12 +3,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 #include "net/node/reclaim.h"
 #include "net/clients/accounts.h"
 #include "net/commands/engine/command.h"
 #include "net/options.h"
-#include "net/routing/redo.h"
+#include "net/routing/cross_group/redo.h"
 #include "net/server/request.h"
 #include "net/node/tier/tier.h"
 #include "persist/disk/keeper.h"

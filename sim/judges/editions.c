@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "net/resp/client.h"
-#include "net/routing/redo.h"
+#include "net/routing/cross_group/redo.h"
 #include "net/server/request.h"
 #include "sim/judges/run.h"
 

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_SIM_RUN_H
 #define ANNEAL_SIM_RUN_H
 
-#include "lattice/defrag.h"
+#include "lattice/access/defrag.h"
 #include "sim/recount/shard.h"
 #include "net/clients/session.h"
 #include "net/resp/client.h"

@@ -14,7 +14,7 @@
  * must run if the shard has not changed. */
 #include <stdio.h>
 
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 #include "persist/archive/archive.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/run.h"

@@ -9,7 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/node/room_loading.h"
 #include "net/node/mesh.h"
-#include "net/routing/locate.h"
+#include "net/routing/locating/locate.h"
 #include "sim/locks/checker.h"
 #include "sim/world/world_state.h"
 

@@ -1,4 +1,4 @@
-"""Keys of every type keep all their attributes on each way that uses net/routing/key_transfer.h."""
+"""Keys of every type keep all their attributes on each way that uses net/routing/transfer/key_transfer.h."""
 import random
 
 from groups import SLOTS, add, client, grouped, plan, serve, settle

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "lattice/cache/receipts.h"
-#include "lattice/late_changes.h"
+#include "lattice/transfer/late_changes.h"
 #include "lattice/shard.h"
 
 #define NOW_MS INT64_C(1700000000000)

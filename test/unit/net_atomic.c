@@ -2,7 +2,7 @@
 #define _GNU_SOURCE
 #include "lattice/storage/state.h"
 #include "net/backup/take.h"
-#include "net/routing/redo.h"
+#include "net/routing/cross_group/redo.h"
 #include "test/unit/net_home.h"
 
 enum { PAIRS = 12, LARGE = 8, MANY = 200 };

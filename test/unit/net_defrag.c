@@ -2,7 +2,7 @@
 #define _GNU_SOURCE
 #include <malloc.h>
 
-#include "lattice/defrag.h"
+#include "lattice/access/defrag.h"
 #include "sim/recount/shard.h"
 #include "lattice/replication/reserved.h"
 #include "lattice/storage/state.h"

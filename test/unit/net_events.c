@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "lattice/cache/state.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
 

@@ -1,4 +1,4 @@
-/* Replies of other groups: their hot copies (net/routing/hot_copies.h), and how they are joined (net/routing/merge_replies.h). */
+/* Replies of other groups: their hot copies (net/routing/invalidation/hot_copies.h), and how they are joined (net/routing/cross_group/merge_replies.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,10 +7,10 @@
 
 #include <cmocka.h>
 
-#include "net/routing/hot_copies.h"
-#include "net/routing/locate.h"
-#include "net/routing/merge_replies.h"
-#include "net/routing/fence.h"
+#include "net/routing/invalidation/hot_copies.h"
+#include "net/routing/locating/locate.h"
+#include "net/routing/cross_group/merge_replies.h"
+#include "net/routing/locating/fence.h"
 #include "test/unit/counted_memory.h"
 
 #define BUDGET 10000U

@@ -1,7 +1,7 @@
 /* A large key goes from the node n to another one in slices, where no slot map hides it. */
 #include <assert.h>
 
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 #include "test/unit/net_says.h"
 
 #define MEMBERS 3000U

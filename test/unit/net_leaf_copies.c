@@ -2,8 +2,8 @@
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/upstream_private.h"
 #include "net/leaf/wire/copies.h"
-#include "net/routing/key_transfer.h"
-#include "net/routing/slots.h"
+#include "net/routing/transfer/key_transfer.h"
+#include "net/routing/locating/slots.h"
 #include "test/unit/net_talk.h"
 
 #define REFUSED "-TRYAGAIN ..."

@@ -1,8 +1,8 @@
 /* A node in the middle of a large merge, and the work that names no keys to the gate. */
 #include "gossip/replication/replication.h"
 #include "lattice/cache/reclaim.h"
-#include "lattice/key_history.h"
-#include "lattice/merging.h"
+#include "lattice/transfer/key_history.h"
+#include "lattice/merging/merging.h"
 #include "lattice/replication/state.h"
 #include "net/clients/waiters.h"
 #include "net/node/invalidations.h"

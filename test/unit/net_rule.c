@@ -1,4 +1,4 @@
-/* The rule that says which keys are decided (net/routing/rule.h). */
+/* The rule that says which keys are decided (net/routing/locating/rule.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "net/routing/rule.h"
+#include "net/routing/locating/rule.h"
 #include "test/unit/counted_memory.h"
 
 static struct rule *rule;

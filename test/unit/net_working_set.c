@@ -1,7 +1,7 @@
 /* Full nodes follow a working set that moves: users log in, load some pages, and leave without a logout (lattice/cache/heat.h). */
 #define _GNU_SOURCE
-#include "net/routing/key_filter.h"
-#include "net/routing/key_walk.h"
+#include "net/routing/transfer/key_filter.h"
+#include "net/routing/transfer/key_walk.h"
 #include "test/unit/net_home.h"
 
 #define FULL(policy) "maxmemory 1200000\nmaxmemory-policy " policy "\n"

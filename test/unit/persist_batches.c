@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "core/lanes.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "persist/disk/keeper.h"
 #include "sim/devices/disk.h"
 

@@ -1,7 +1,7 @@
 /* Voters on links with a delay, a rate and an endless queue, by a simulated clock. The log has random bytes, and no decider reads it. */
 #define _GNU_SOURCE
 #include "core/rng.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 #include "net/consensus/voting.h"
 #include "net/consensus/raft/state.h"
 #include "sim/devices/disk.h"

@@ -7,7 +7,7 @@
 #include "gossip/services/parting.h"
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "net/slots/group.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"

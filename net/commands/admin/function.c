@@ -9,7 +9,7 @@
 #include "net/commands/rdb/rdb_source.h"
 #include "net/commands/admin/script.h"
 #include "core/glob.h"
-#include "net/routing/forward.h"
+#include "net/routing/forwarding/forward.h"
 
 #define RDB_LIBRARY 0xf5u /* in front of a library in the dump */
 

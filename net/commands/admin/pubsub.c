@@ -7,7 +7,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "core/glob.h"
-#include "net/routing/remote_sessions.h"
+#include "net/routing/serving/remote_sessions.h"
 
 /* How many subscriptions the client has. Channels and patterns count together, shard channels alone. */
 static int64_t count_of(const struct session *s, enum subject subject) {

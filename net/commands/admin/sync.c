@@ -21,8 +21,8 @@
 #include "net/commands/admin/sync_decided.h"
 #include "net/commands/admin/sync_rounds.h"
 #include "net/commands/admin/sync_spool.h"
-#include "net/routing/fan_out.h"
-#include "net/routing/forward.h"
+#include "net/routing/cross_group/fan_out.h"
+#include "net/routing/forwarding/forward.h"
 #include "persist/disk/keeper.h"
 #include "persist/rdb/export.h"
 

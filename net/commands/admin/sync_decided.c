@@ -1,8 +1,8 @@
 #include "net/commands/admin/sync_decided.h"
 
 #include "net/consensus/destination.h"
-#include "net/routing/fan_out.h"
-#include "net/routing/forward.h"
+#include "net/routing/cross_group/fan_out.h"
+#include "net/routing/forwarding/forward.h"
 
 #define PAGE_BYTES (2U << 20)
 #define REPLY_BYTES_MAX (UINT64_C(1) << 32) /* below format level 3. One reply is in memory several times on its way */

@@ -11,7 +11,7 @@
 #include "net/commands/engine/timed.h"
 #include "net/commands/engine/touching.h"
 #include "net/doctor/signs.h"
-#include "net/routing/locate.h"
+#include "net/routing/locating/locate.h"
 
 static void cmd_multi(struct call *call) {
     if (transaction_is_open(call->session->transaction)) {

@@ -4,7 +4,7 @@
 
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"
-#include "net/routing/forward_call.h"
+#include "net/routing/forwarding/forward_call.h"
 
 #define LOOK_US 20000
 

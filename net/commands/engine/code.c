@@ -1,6 +1,6 @@
 #include "net/commands/engine/code.h"
 
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "net/node/stamps.h"
 #include "net/routing/routing.h"
 

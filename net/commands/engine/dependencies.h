@@ -49,7 +49,7 @@ struct named_dot {
 struct dependency {
     enum dependency_kind kind;
     uint32_t group, shard; /* group: dependency_group */
-    uint32_t digest;       /* lattice/key_history.h */
+    uint32_t digest;       /* lattice/transfer/key_history.h */
     uint64_t id, clock;
     int64_t until_ms; /* the end of the value or revocation; 0: none */
     bool is_fetch;    /* the leaf gets this state as a copy */

@@ -2,7 +2,7 @@
 
 #include <time.h>
 
-#include "lattice/loans.h"
+#include "lattice/access/loans.h"
 #include "net/clients/session.h"
 #include "persist/disk/keeper.h"
 

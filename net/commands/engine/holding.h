@@ -46,7 +46,7 @@ enum held holding_begin(struct holding *h, struct call *call, bool heavy, bool w
 /* Before a command of the script runs: locks the shards that it needs. */
 enum held holding_add(struct holding *h, struct call *command) MUST_CHECK;
 void holding_slow(struct holding *h);
-/* A slow script calls this often, between commands (lattice/loans.h). */
+/* A slow script calls this often, between commands (lattice/access/loans.h). */
 void holding_lend(const struct holding *h);
 /* Unlocks all shards. Peers get the writes to each of them in one piece. */
 void holding_end(struct holding *h);

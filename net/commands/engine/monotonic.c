@@ -17,7 +17,7 @@
 #include "gossip/services/lost_writes.h"
 #include "lattice/cache/dots.h"
 #include "lattice/cache/revoked.h"
-#include "lattice/key_history.h"
+#include "lattice/transfer/key_history.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/permit.h"

@@ -1,6 +1,6 @@
 #include "net/commands/engine/sharing.h"
 
-#include "lattice/readers.h"
+#include "lattice/access/readers.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/steps.h"

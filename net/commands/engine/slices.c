@@ -1,7 +1,7 @@
 #include "net/commands/engine/slices.h"
 
-#include "lattice/loans.h"
-#include "lattice/merging.h"
+#include "lattice/access/loans.h"
+#include "lattice/merging/merging.h"
 #include "lattice/replication/quiet.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/steps.h"

@@ -48,7 +48,7 @@ bool call_cut(struct call *call, struct place *place, struct cuts cuts, rank_rem
 /* Removes the keys in argv[1...] that are too large for one shard_delete. False: the call is parked. *removed counts them. */
 bool call_thin_keys(struct call *call, uint64_t *removed) MUST_CHECK;
 
-/* For a key that the command does not name, and that a large answer may not have reached yet (lattice/merging.h). */
+/* For a key that the command does not name, and that a large answer may not have reached yet (lattice/merging/merging.h). */
 void call_merge_key(const struct call *call, struct bytes key);
 /* True if the shard has a key for which a command on all keys must wait. */
 bool call_meets_busy(const struct call *call, struct shard *shard);

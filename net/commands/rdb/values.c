@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "core/big_endian.h"
-#include "lattice/consumers.h"
+#include "lattice/operations/consumers.h"
 #include "lattice/values/score.h"
 #include "net/clients/wait.h"
 #include "net/commands/engine/fitting.h"

@@ -16,8 +16,8 @@
 #include "net/node/tier/tier.h"
 #include "net/options.h"
 #include "net/routing/destination.h"
-#include "net/routing/fan_out.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/cross_group/fan_out.h"
+#include "net/routing/transfer/key_transfer.h"
 #include "persist/backup/page.h"
 #include "persist/rdb/export.h"
 

@@ -6,7 +6,7 @@
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/copied.h"
 #include "net/commands/engine/monotonic.h"
-#include "net/routing/reply_posts.h"
+#include "net/routing/forwarding/reply_posts.h"
 #include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
 

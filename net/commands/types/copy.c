@@ -1,9 +1,9 @@
 #include "net/commands/types/copy.h"
 
-#include "lattice/intents.h"
+#include "lattice/transfer/intents.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/types/stream.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 
 #define SLICE_BYTES (48U << 10) /* larger deltas are paced */
 #define WRITE_BYTES 24U         /* of a delta, for each element beside its names and its value */
@@ -150,7 +150,7 @@ static bool begin_delete(const struct call *call, struct place *place) {
 }
 
 /* The intent takes a step of its own, so that it is logged and sent before the target changes. From then until the copy is whole, each step
- * leaves the target unfinished, which lets net/routing/redo.h tell that no client has written it. */
+ * leaves the target unfinished, which lets net/routing/cross_group/redo.h tell that no client has written it. */
 static uint64_t do_slice(struct slices *job, struct call *call, struct place *from, struct place *to, bool moves) {
     struct intent intent = {replicas_id(call->node->replicas, shard_self(from->shard)), moves, from->ref.name, .target = to->ref.name};
     uint64_t stage = job->numbers[STAGE];

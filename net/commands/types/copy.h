@@ -1,6 +1,6 @@
 /* Copies a key within one node, for RENAME, MOVE and COPY.
  *
- * This is a key transfer (net/routing/key_transfer.h) without a dump: the elements go straight from key to key, and those of a large
+ * This is a key transfer (net/routing/transfer/key_transfer.h) without a dump: the elements go straight from key to key, and those of a large
  * collection in slices (lattice/cache/filling.h). */
 #ifndef ANNEAL_NET_COMMANDS_COPY_H
 #define ANNEAL_NET_COMMANDS_COPY_H

@@ -4,7 +4,7 @@
 #include <ctype.h>
 
 #include "lattice/values/position.h"
-#include "lattice/consumers.h"
+#include "lattice/operations/consumers.h"
 #include "lattice/cache/unread.h"
 
 /* ------------------------------------------------------------------- reading */

@@ -1,7 +1,7 @@
 /* Questions about consumer groups: XINFO GROUPS, XINFO CONSUMERS, and the groups in XINFO STREAM FULL. */
 #include <stdlib.h>
 
-#include "lattice/consumers.h"
+#include "lattice/operations/consumers.h"
 #include "net/commands/types/group.h"
 
 /* ------------------------------------------------------------- entries read

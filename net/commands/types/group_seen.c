@@ -2,7 +2,7 @@
  *
  * A read that finds nothing counts, and a client of any node may ask, so the time is replicated. Workers poll in tight loops, so a poll
  * writes it at most once in POLL_MS. Polls in between only go to a small cache of their node. */
-#include "lattice/consumers.h"
+#include "lattice/operations/consumers.h"
 #include "lattice/values/hash.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"

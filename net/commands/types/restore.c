@@ -1,6 +1,6 @@
 /* ANNEAL RESTORE: writes one entry of a backup (persist/backup/entry.h). It names its key, so it finds its group or the leader as any write does. */
 #include "core/big_endian.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 #include "persist/backup/entry.h"
 
 /* The backup has no purged values, so the tags are given anew: FLUSHALL has purged all older ones. */

@@ -7,7 +7,7 @@
 
 #include "gossip/lines.h"
 #include "net/node/mailbox.h"
-#include "net/routing/rule.h"
+#include "net/routing/locating/rule.h"
 #include "persist/decided/raft_log.h"
 
 #define VOTER_ANNOUNCE_EVERY_MS 500

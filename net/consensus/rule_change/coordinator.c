@@ -6,7 +6,7 @@
 #include "net/clients/waiters.h"
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/members.h"
-#include "net/routing/expiry_events.h"
+#include "net/routing/invalidation/expiry_events.h"
 
 #define LOOK_MS 50
 #define JOIN_MS 2000   /* without an answer, a member is left out */

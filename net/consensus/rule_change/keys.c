@@ -1,6 +1,6 @@
 #include "net/consensus/rule_change/keys.h"
 
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 
 #define SLICE_KEYS 1024U
 #define WINDOW_MOST 1024U

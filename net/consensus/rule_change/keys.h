@@ -1,16 +1,16 @@
 /* Walks over the keys that a change of the rule concerns, among a node's merged keys or the leader's decided ones, and writes their copies.
  *
- *   batch := order record*          order: the source's struct database_order; records: net/routing/key_transfer.h
+ *   batch := order record*          order: the source's struct database_order; records: net/routing/transfer/key_transfer.h
  *
  * One thread, with no shard locked. Each call works on a slice. */
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 
-#include "net/routing/key_filter.h"
-#include "net/routing/key_walk.h"
-#include "net/routing/key_writer.h"
-#include "net/routing/rule.h"
-#include "net/routing/slots.h"
+#include "net/routing/transfer/key_filter.h"
+#include "net/routing/transfer/key_walk.h"
+#include "net/routing/transfer/key_writer.h"
+#include "net/routing/locating/rule.h"
+#include "net/routing/locating/slots.h"
 
 #define RULE_BATCH_BYTES (96U << 10) /* a batch takes no further key from this size on */
 

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "net/routing/protocol.h"
+#include "net/routing/forwarding/protocol.h"
 
 bool rule_members_fail(struct rule_members *all, uint64_t node, const char *what) {
     if (node)

@@ -4,7 +4,7 @@
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_MEMBERS_H
 
 #include "net/consensus/rule_change/participant.h"
-#include "net/routing/slots.h"
+#include "net/routing/locating/slots.h"
 
 struct rule_member {
     uint64_t node, line; /* line 0: it takes no part */

@@ -10,11 +10,11 @@
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/rule_file.h"
 #include "net/node/stamps.h"
-#include "net/routing/copy_index.h"
-#include "net/routing/expiry_events.h"
-#include "net/routing/key_hold.h"
-#include "net/routing/key_repairs.h"
-#include "net/routing/protocol.h"
+#include "net/routing/invalidation/copy_index.h"
+#include "net/routing/invalidation/expiry_events.h"
+#include "net/routing/transfer/key_hold.h"
+#include "net/routing/transfer/key_repairs.h"
+#include "net/routing/forwarding/protocol.h"
 
 #define STORE_AGAIN_MS 1000
 #define WORKS_MS 500

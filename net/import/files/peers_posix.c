@@ -8,7 +8,7 @@
 #include "gossip/replication/file_loads.h"
 #include "net/options.h"
 #include "net/routing/destination.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 
 #define TURN_TO_LOAD_US INT64_C(2000000)
 #define ANSWER_US INT64_C(5000000)        /* a peer of 0.2.0 never answers */

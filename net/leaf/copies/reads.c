@@ -1,5 +1,5 @@
 /* Runs the reads of clients on copies. */
-#include "lattice/readers.h"
+#include "lattice/access/readers.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/copied.h"
 #include "net/commands/engine/fitting.h"
@@ -40,7 +40,7 @@ static inline bool is_hit(const struct copies *all, const struct copy *c, const 
     return is_readable(c, call) && is_fresh(all, c, time_of(all, call)) && is_permitted(all->tables[call->first_shard].user, call);
 }
 
-/* Several threads read a hot key together, as on a member (lattice/readers.h). */
+/* Several threads read a hot key together, as on a member (lattice/access/readers.h). */
 static bool read_shared(struct copies *all, struct call *call, unsigned reader) {
     uint32_t index = call->first_shard;
     struct shard *shard = all->node->shards[index];

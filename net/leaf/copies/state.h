@@ -9,8 +9,8 @@
 #include "core/minmax.h"
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/wire/copies.h"
-#include "net/routing/key_transfer.h"
-#include "net/routing/slots.h"
+#include "net/routing/transfer/key_transfer.h"
+#include "net/routing/locating/slots.h"
 
 #define COPY_USES_MAX 7U
 #define COPY_LARGE_BYTES (64U << 10)

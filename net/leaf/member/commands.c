@@ -14,8 +14,8 @@
 #include "net/leaf/member/values.h"
 #include "net/leaf/wire/commands.h"
 #include "net/options.h"
-#include "net/routing/forward_call.h"
-#include "net/routing/restrictions.h"
+#include "net/routing/forwarding/forward_call.h"
+#include "net/routing/serving/restrictions.h"
 
 #define PIECE_BYTES (64U << 10)
 #define BACKLOGS_BYTES (32U << 20) /* beyond this in several backlogs of a leaf, none of its commands begins */

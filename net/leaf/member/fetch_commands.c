@@ -3,9 +3,9 @@
 #include "lattice/cache/copied.h"
 #include "lattice/cache/lacked.h"
 #include "net/options.h"
-#include "net/routing/copy_index.h"
-#include "net/routing/copy_lines.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/invalidation/copy_index.h"
+#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/transfer/key_transfer.h"
 
 #define ELEMENT_BYTES 16U /* an element counts so much beside its name and value */
 #define MEMORY_TIMES 8U   /* a key that takes so much more memory than bytes-max is not measured */

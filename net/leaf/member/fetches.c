@@ -19,7 +19,7 @@
 #include "net/leaf/member/refreshes.h"
 #include "net/leaf/member/values.h"
 #include "net/options.h"
-#include "net/routing/copy_lines.h"
+#include "net/routing/invalidation/copy_lines.h"
 
 #define VALUE_BYTES_MAX (64U << 20)
 #define USES_OPEN_MAX 4096U /* further ones are dropped */

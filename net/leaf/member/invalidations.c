@@ -1,7 +1,7 @@
 #include "net/leaf/member/invalidations.h"
 
 #include "net/leaf/wire/copies.h"
-#include "net/routing/copy_lines.h"
+#include "net/routing/invalidation/copy_lines.h"
 
 static struct buf item_of(enum copy_notice notice) {
     struct buf item = {0};

@@ -4,7 +4,7 @@
 
 #include "lattice/cache/note.h"
 #include "net/leaf/member/leaves.h"
-#include "net/routing/copy_index.h"
+#include "net/routing/invalidation/copy_index.h"
 
 struct invalidations {
     struct copy_holder holder; /* must be first: it is cast to this struct */

@@ -1,7 +1,7 @@
 /* A step gives each runnable session a turn, commits their writes together, and then hands the replies to the owners.
  *
  * Replies gather in `out`, as for any client. memcached's replies cannot be told apart by their bytes, so each request notes where its
- * reply ends. If routing has forwarded the request, a deferred command (net/routing/forward.h) does that. */
+ * reply ends. If routing has forwarded the request, a deferred command (net/routing/forwarding/forward.h) does that. */
 #include "net/leaf/member/leaf_session.h"
 
 #include <stdio.h>
@@ -10,7 +10,7 @@
 #include "net/commands/engine/permit.h"
 #include "net/leaf/member/order.h"
 #include "net/options.h"
-#include "net/routing/forward.h"
+#include "net/routing/forwarding/forward.h"
 #include "net/server/deadlines.h"
 #include "net/server/request.h"
 
@@ -416,7 +416,7 @@ struct session *leaf_session_client(struct leaf_session *s) {
     return s->client;
 }
 
-/* A detached session (net/routing/detached.h) has no owner. */
+/* A detached session (net/routing/cross_group/detached.h) has no owner. */
 struct leaf *leaf_of_session(const struct session *s) {
     return s->for_leaf && s->owner ? s->for_leaf->leaf : NULL;
 }

@@ -5,7 +5,7 @@
 #include "net/leaf/member/leaves.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/wire/channel.h"
-#include "net/routing/copy_index.h"
+#include "net/routing/invalidation/copy_index.h"
 
 struct leaf_runner {
     struct leaves *all;

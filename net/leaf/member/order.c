@@ -6,7 +6,7 @@
 #include "core/fifo.h"
 #include "core/minmax.h"
 #include "gossip/services/lost_writes.h"
-#include "lattice/merging.h"
+#include "lattice/merging/merging.h"
 #include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"

@@ -2,7 +2,7 @@
 
 #include "core/text.h"
 #include "net/commands/rdb/rdb.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 
 #define NUMBERS_BEFORE_RECORD 4
 #define PARSING_BYTES (256U << 10) /* a collection that needs more has thousands of elements, so most are short */

@@ -21,7 +21,7 @@
  *
  * And one answer to each FETCH, after its STARTED, in any lane:
  *
- *   VALUE    fetch digest version record     record: net/routing/key_transfer.h, with an empty name.
+ *   VALUE    fetch digest version record     record: net/routing/transfer/key_transfer.h, with an empty name.
  *                                            version: memcached's cas. The digest is never 0, and covers all but the key's expiry
  *   SAME     fetch version until-ms          the digest still holds; until-ms is the expiry, or 0. Version 0: unchanged
  *   ABSENT   fetch

@@ -4,7 +4,7 @@
 #include "core/minmax.h"
 #include "gossip/trips.h"
 #include "net/options.h"
-#include "net/routing/protocol.h"
+#include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 #include "net/slots/plan.h"
 

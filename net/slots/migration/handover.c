@@ -3,7 +3,7 @@
  *
  * One node of the owner gets JOIN, which keeps that group's slots in place, then ADOPT or MERGE, and HOLD. Each member sends the
  * revocations that it finds, and then ends its own copies. Late writes come from orphans.c. */
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 #include "net/slots/migration/state.h"
 
 #define RETRY_MS 200

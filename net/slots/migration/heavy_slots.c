@@ -1,6 +1,6 @@
 #include "net/slots/migration/heavy_slots.h"
 
-#include "net/routing/slots.h"
+#include "net/routing/locating/slots.h"
 
 #define HEAVY_PART 64U
 #define HEAVY_BYTES_LEAST (64U << 10)

@@ -3,7 +3,7 @@
 #include "lattice/cache/key_age.h"
 #include "lattice/replication/quiet.h"
 #include "net/commands/rdb/values.h"
-#include "net/routing/key_transfer.h"
+#include "net/routing/transfer/key_transfer.h"
 
 #define FETCHED_AT_ONCE 64U
 

@@ -1,13 +1,13 @@
 /* A write is **late** if a node took it by a stale slot map, and no migration has copied it. It is sent to the slot's owner, which merges it
- * as lattice/late_changes.h says.
+ * as lattice/transfer/late_changes.h says.
  *
  *   record := kind removals | kind transfer groups      a text, packed as core/pack.h says
  *
- * The transfer (net/routing/key_transfer.h) has the additions in place of a value. `groups` are the consumer groups of a stream. */
+ * The transfer (net/routing/transfer/key_transfer.h) has the additions in place of a value. `groups` are the consumer groups of a stream. */
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_LATE_WRITES_H
 #define ANNEAL_NET_SLOTS_MIGRATION_LATE_WRITES_H
 
-#include "lattice/late_changes.h"
+#include "lattice/transfer/late_changes.h"
 #include "net/slots/migration/slot_keys.h"
 
 /* These append pairs of a slot and a record. The shard is locked. Without receipts, a key is late if all its writes are after `after_ms`.

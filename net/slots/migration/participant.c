@@ -5,7 +5,7 @@
 #include "core/log.h"
 #include "gossip/replication/grace.h"
 #include "lattice/replication/quiet.h"
-#include "net/routing/protocol.h"
+#include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 
 /* ------------------------------------------------------------------- requests */

@@ -2,7 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "net/routing/protocol.h"
+#include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 
 void coordinator_set_obstacle(struct coordinator *c, const char *format, ...) {

@@ -5,7 +5,7 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "gossip/replication/grace.h"
-#include "net/routing/protocol.h"
+#include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 
 #define MEMORY_PART 3U /* of maxmemory */

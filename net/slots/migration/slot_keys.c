@@ -1,7 +1,7 @@
 #include "net/slots/migration/slot_keys.h"
 
-#include "lattice/late_changes.h"
-#include "net/routing/key_transfer.h"
+#include "lattice/transfer/late_changes.h"
+#include "net/routing/transfer/key_transfer.h"
 
 #define SLICE_KEYS 1024U
 #define SLICE_BYTES (96U << 10)

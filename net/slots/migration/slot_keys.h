@@ -1,4 +1,4 @@
-/* Packs, writes and deletes the keys that some slots have in some shards. A batch is a run of records (net/routing/key_transfer.h) for one
+/* Packs, writes and deletes the keys that some slots have in some shards. A batch is a run of records (net/routing/transfer/key_transfer.h) for one
  * shard.
  *
  * The functions lock one shard at a time, and need node_flush, as writes do. */
@@ -6,9 +6,9 @@
 #define ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 
 #include "lattice/cache/receipts.h"
-#include "net/routing/key_walk.h"
-#include "net/routing/key_writer.h"
-#include "net/routing/slots.h"
+#include "net/routing/transfer/key_walk.h"
+#include "net/routing/transfer/key_writer.h"
+#include "net/routing/locating/slots.h"
 
 /* Starts as {0}. */
 struct slot_keys {

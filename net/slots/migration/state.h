@@ -3,8 +3,8 @@
 #define ANNEAL_NET_SLOTS_MIGRATION_STATE_H
 
 #include "net/clients/host.h"
-#include "net/routing/key_hold.h"
-#include "net/routing/key_repairs.h"
+#include "net/routing/transfer/key_hold.h"
+#include "net/routing/transfer/key_repairs.h"
 #include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/migrator.h"
 #include "net/slots/migration/slot_keys.h"

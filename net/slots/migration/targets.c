@@ -1,11 +1,11 @@
-/* Chooses the node of each other group to which this node sends its forwarded requests (net/routing/route.h).
+/* Chooses the node of each other group to which this node sends its forwarded requests (net/routing/forwarding/route.h).
  *
  * A ready node comes first, then one of this region, then one that has all keys, then the one with the shortest round trip. Among equals
  * each node draws its own order, so the load spreads. A route keeps its node until that fails, or until there is a better one by the first
  * three measures. If the new node does not take the line, for example since it lacks earlier writes, the route returns to the old one. */
 #include "gossip/trips.h"
 #include "net/clients/events.h"
-#include "net/routing/route.h"
+#include "net/routing/forwarding/route.h"
 #include "net/slots/migration/state.h"
 
 #define AGAIN_MS 20       /* between two lines to one group */

@@ -1,0 +1,30 @@
+/* A slow script lends its shards, so that no thread waits for its end.
+ *
+ * Some work needs a shard's lock, cannot be put off, and changes no key: a client that disconnects ends its WATCH. Such a thread
+ * **borrows** the shard. The script pauses between two commands until the shard is given back, and keeps the lock all the while.
+ *
+ * A borrower holds no other shard. It must not change keys or show them to a client. */
+#ifndef ANNEAL_LATTICE_ACCESS_LOANS_H
+#define ANNEAL_LATTICE_ACCESS_LOANS_H
+
+#include "lattice/shard.h"
+
+enum loan {
+    LOAN_NONE, /* the shard was locked as usual */
+    LOAN_ASKED,
+    LOAN_UNCHANGED,
+    LOAN_HALF_WRITTEN, /* the shard has some of the script's writes */
+};
+
+enum loan shard_borrow(struct shard *shard); /* never returns LOAN_ASKED */
+void shard_give_back(struct shard *shard);
+uint64_t shard_own_before_script(const struct shard *shard); /* shard_own, when the lender locked it */
+
+bool loans_are_asked(void); /* for any shard */
+/* Call it with the lock. It returns at once unless a thread has asked for the shard. */
+void shard_lend(struct shard *shard, bool has_written);
+
+/* For work that is tried again. False: the holder is slow, and has kept the shard for 2 ms more. */
+bool shard_lock_or_give_up(struct shard *shard) MUST_CHECK;
+
+#endif

@@ -1,0 +1,112 @@
+/* Reads messages into scratch shards, which only their creator sees. */
+#include <stdlib.h>
+
+#include "lattice/cache/mend.h"
+#include "lattice/merging/merging_state.h"
+
+struct shard *shard_new_staging(const struct shard *shard) {
+    struct shard_config config = shard->config;
+    config.shared = false;
+    config.conflicts = NULL; /* not merged yet */
+    config.new_keys = NULL;
+    return shard_new(shard->index, &config);
+}
+
+enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, struct shard **gathered) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    bool good = read_wholes(shard, reader, &p, true) && !p.ghost_count; /* ghosts are in the last piece */
+    if (good) {
+        if (!*gathered) *gathered = shard_new_staging(shard);
+        gathered_add(*gathered, &p);
+        shard->paths.pieces++;
+    }
+    parsed_fini(&p);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
+/* A node applies each replica's writes in order, so the sender has seen all up to the dots that it names. */
+static bool read_told(const struct shard *shard, struct wire_reader *r, struct parsed *told, struct vclock *seen) {
+    if (!read_wholes(shard, r, told, false)) return false;
+    for (const struct payload *one = told->payloads; one && one < told->payloads + told->payload_count; one++)
+        vclock_raise(seen, dot_replica(one->dot), dot_counter(one->dot));
+    struct dot last = r->at < r->end ? wire_read_dot(r) : (struct dot){0};
+    if (last.v && !r->bad) vclock_raise(seen, dot_replica(last), dot_counter(last));
+    return !r->bad;
+}
+
+/* Adds the dots of `own` that the sender has seen and removed. */
+static void note_removed(struct context *removed, const struct parsed *own, const struct parsed *told, const struct vclock *seen) {
+    struct dot *kept = mem_alloc((told->payload_count + own->payload_count + 1) * sizeof *kept), *gone = kept + told->payload_count;
+    uint32_t count = 0;
+    for (size_t i = 0; i < told->payload_count; i++) kept[i] = told->payloads[i].dot;
+    qsort(kept, told->payload_count, sizeof *kept, dot_compare);
+    for (size_t i = 0; i < own->payload_count; i++) {
+        struct dot dot = own->payloads[i].dot;
+        if (dot_counter(dot) <= vclock_get(seen, dot_replica(dot)) && !bsearch(&dot, kept, told->payload_count, sizeof *kept, dot_compare))
+            gone[count++] = dot;
+    }
+    qsort(gone, count, sizeof *gone, dot_compare);
+    if (count) context_add_all(removed, gone, count);
+    mem_free(kept);
+}
+
+/* Copies this node's elements of the key, except those that the sender has removed. */
+static void show_own(struct shard *shown, struct shard *shard, const struct parsed *told, const struct vclock *seen,
+                     struct replicas *replicas) {
+    struct buf message = {0};
+    struct parsed own = {0};
+    struct wire_writer w;
+    struct wire_reader r;
+    wire_init(&w, replicas);
+    shard_write_key(shard, &w, told->units->key_hash);
+    wire_finish(&w, &message);
+    wire_fini(&w);
+    if (wire_open(&r, buf_bytes(&message), replicas) == STATUS_OK) {
+        if (read_wholes(shard, &r, &own, false)) {
+            note_removed(&shown->context, &own, told, seen);
+            add_parsed(shown, &own);
+        }
+        wire_close(&r);
+    }
+    parsed_fini(&own);
+    buf_fini(&message);
+}
+
+/* Without a reader, the shard stays empty. */
+struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool *is_ahead) {
+    shard_assert_held(shard);
+    struct parsed told = {0};
+    struct vclock seen = {0};
+    struct shard *shown = NULL;
+    if (!reader || read_told(shard, reader, &told, &seen)) {
+        struct shard_config config = shard->config;
+        config.shared = false;
+        config.conflicts = NULL;
+        config.total = NULL;
+        config.new_keys = NULL;
+        shown = shard_new(shard->index, &config);
+        bool has_news = !vclock_covers(&shard->context.applied, &seen);
+        if (is_ahead) *is_ahead = has_news;
+        if (has_news && told.unit_count && !shard_has_ghosts(shard, told.units->key_hash))
+            show_own(shown, shard, &told, &seen, reader->replicas);
+        context_fini(&shown->context);
+        context_copy(&shown->context, &shard->context); /* what is in it, and not here, was removed */
+        add_parsed(shown, &told);
+        mend_merge_ends(shown);
+    }
+    vclock_fini(&seen);
+    parsed_fini(&told);
+    return shown;
+}
+
+/* Parses with an empty shard, since `shard` is locked. */
+enum status shard_skip_delta(const struct shard *shard, struct wire_reader *reader) {
+    struct shard_config config = shard->config;
+    config.self = 0;
+    config.shared = false;
+    struct shard *empty = shard_new(shard->index, &config);
+    bool valid = delta_skip(empty, reader);
+    shard_free(empty);
+    return valid ? STATUS_OK : STATUS_ERR_MALFORMED;
+}

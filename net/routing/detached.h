@@ -1,9 +1,0 @@
-/* A RENAME across groups, a SWAPDB, or a transaction in several rounds must not stop halfway because its client disconnects. So its session
- * is **detached**: it stays with its thread, without a connection, until the command has ended. routing.h declares the other functions. */
-#ifndef ANNEAL_NET_ROUTING_DETACHED_H
-#define ANNEAL_NET_ROUTING_DETACHED_H
-
-struct worker;
-void detached_free_all(struct worker *w);
-
-#endif
