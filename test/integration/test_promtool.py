@@ -188,14 +188,14 @@ def test_the_alert_of_a_region_tells_the_seconds_and_the_rates(promtool, tmp_pat
 
 def save_recipe(recipe, folder):
     """Writes the recipe's files for Prometheus, and returns the one with its own rules."""
-    page = pathlib.Path(ROOT, "net", "docs", f"recipe-{recipe}.md").read_text()
+    page = pathlib.Path(ROOT, "net", "docs", f"{recipe}.md").read_text()
     for name, text in re.findall(r"^```yaml file=(\S+)\n(.*?)^```", page, re.M | re.S):
         (folder / name).write_text(text)
     rules, = folder.glob("*-alerts.yml")
     return rules
 
 
-@pytest.mark.parametrize("recipe", ["sessions", "edge-cache"])
+@pytest.mark.parametrize("recipe", ["recipe-sessions", "edge-cache"])
 def test_the_configuration_of_a_recipe_passes(promtool, tmp_path, recipe):
     save_recipe(recipe, tmp_path)
     shutil.copy(ALERTS, tmp_path)
@@ -209,11 +209,11 @@ ONE_MORE = "5x17 6x12"
 
 
 @pytest.mark.parametrize("recipe, changed, alert", [
-    ("sessions", {}, None),
-    ("sessions", {"used_memory_bytes": "90x30"}, "SessionsMemoryLow"),
-    ("sessions", {"command_failed_total": ONE_MORE}, "SessionsLogoutsFail"),
-    ("sessions", {"command_rejected_total": ONE_MORE}, "SessionsLogoutsFail"),
-    ("sessions", {"acl_access_denied_key_total": ONE_MORE}, "SessionsAccessDenied"),
+    ("recipe-sessions", {}, None),
+    ("recipe-sessions", {"used_memory_bytes": "90x30"}, "SessionsMemoryLow"),
+    ("recipe-sessions", {"command_failed_total": ONE_MORE}, "SessionsLogoutsFail"),
+    ("recipe-sessions", {"command_rejected_total": ONE_MORE}, "SessionsLogoutsFail"),
+    ("recipe-sessions", {"acl_access_denied_key_total": ONE_MORE}, "SessionsAccessDenied"),
     ("edge-cache", {"used_memory_bytes": "100x30"}, None),
     ("edge-cache", {"leaf_hits_total": "0x30", "leaf_misses_total": "0+5x30"}, None),
     ("edge-cache", {"leaf_misses_total": "0+1000x30"}, "EdgeHitRateLow"),

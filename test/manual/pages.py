@@ -9,7 +9,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 README = ROOT / "README.md"
 DOCS = sorted((ROOT / "net/docs").glob("*.md"))
 PAGES = [README] + DOCS
-RECIPES = [page for page in DOCS if page.name.startswith("recipe-")]
+RECIPES = [ROOT / "net/docs/recipe-sessions.md", ROOT / "net/docs/edge-cache.md"]
 
 
 @dataclasses.dataclass

@@ -1,9 +1,9 @@
-"""The index "Where to change what" in architecture.md follows the source tree."""
+"""The index "Where to change what" in CONTRIBUTING.md follows the source tree."""
 import re
 
 from pages import ROOT
 
-PAGE = ROOT / "net/docs/architecture.md"
+PAGE = ROOT / ".github/CONTRIBUTING.md"
 SHIPPED = ("core", "lattice", "gossip", "net", "persist")
 
 

@@ -5,7 +5,7 @@ import re
 
 from pages import ROOT
 
-PAGE, SITES = ROOT / "net/docs/session-libraries.md", pathlib.Path(__file__).resolve().parent / "sites"
+PAGE, SITES = ROOT / "net/docs/sessions.md", pathlib.Path(__file__).resolve().parent / "sites"
 
 
 @dataclasses.dataclass
