@@ -83,6 +83,9 @@ static void put_options(const struct app *a, struct buf *out) {
 #undef X
             {"", OPTION_COUNT},
     };
+    static const enum option common[] = {COMMON_OPTIONS};
+    buf_put_str(out, "\n" COMMON_OPTIONS_HEADING "\n");
+    for (size_t i = 0; i < sizeof common / sizeof *common; i++) config_help(a->config, common[i], common[i] + 1, out);
     for (size_t i = 0; sections[i].first != OPTION_COUNT; i++) {
         buf_printf(out, "\n%s\n", sections[i].heading);
         config_help(a->config, sections[i].first, sections[i + 1].first, out);
@@ -105,8 +108,8 @@ static int help(struct app *a) {
            "  anneal-server --metrics                                   list the fields of INFO\n"
            "  anneal-server --version                                   print the version\n\n"
            "The config file has one option per line, as redis.conf does: port 6380\n"
-           "Variables such as ANNEAL_MAXMEMORY=2gb replace the options of the file, and the command line replaces both.\n"
-           "Below, each option is followed by its [default].\n%.*s",
+           "Variables such as ANNEAL_MAXMEMORY=2gb override the file, and the command line overrides both.\n"
+           "The common options come first, then all options by topic, each with its [default].\n%.*s",
            ANNEAL_VERSION, (int)text.len, (char *)text.data);
     buf_fini(&text);
     config_free(a->config);

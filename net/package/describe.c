@@ -28,6 +28,8 @@ static const struct {
 #undef X
 };
 
+static const enum option common[] = {COMMON_OPTIONS};
+
 struct text {
     char chars[256];
 };
@@ -103,6 +105,11 @@ static void conf_option(const struct config_option *option) {
     printf("#%s %s\n", option->name, *option->initial ? config_default(option) : "\"\"");
 }
 
+/* The sample has one line for each option, since a second one would override the first. */
+static void conf_reference(const struct config_option *option) {
+    printf("\n# For %s, see \"" COMMON_OPTIONS_HEADING "\".\n", option->name);
+}
+
 static void roff_heading(const char *heading) { printf(".SS %s\n", heading); }
 
 static void roff_option(const struct config_option *option) {
@@ -122,24 +129,32 @@ static void roff_option(const struct config_option *option) {
 static const char markdown_head[] =
     "# Options\n\n"
     "`make options` writes this page from the table in `net/options.h`. `anneal-server --help` prints the same options.\n"
+    "The common options come first, then all options by topic.\n"
     "[Configuration](configuration.md) says how to set them. `CONFIG SET` can change those that are *live*.\n";
 
 static const struct format {
     const char *name, *head;
     void (*heading)(const char *heading);
     void (*option)(const struct config_option *option);
+    void (*repeat)(const struct config_option *option); /* prints a common option under its topic */
 } formats[] = {
-    {"markdown", markdown_head, markdown_heading, markdown_option},
-    {"conf", "", conf_heading, conf_option},
-    {"roff", "", roff_heading, roff_option},
+    {"markdown", markdown_head, markdown_heading, markdown_option, markdown_option},
+    {"conf", "", conf_heading, conf_option, conf_reference},
+    {"roff", "", roff_heading, roff_option, roff_option},
 };
 
 static int describe(const struct format *format) {
     size_t section = 0;
+    bool is_common[OPTION_COUNT] = {false};
     fputs(format->head, stdout);
+    format->heading(COMMON_OPTIONS_HEADING);
+    for (size_t i = 0; i < sizeof common / sizeof *common; i++) {
+        format->option(&options[common[i]]);
+        is_common[common[i]] = true;
+    }
     for (size_t i = 0; i < OPTION_COUNT; i++) {
         if (section < sizeof sections / sizeof *sections && sections[section].first == i) format->heading(sections[section++].heading);
-        format->option(&options[i]);
+        (is_common[i] ? format->repeat : format->option)(&options[i]);
     }
     return fflush(stdout) != 0 || ferror(stdout);
 }

@@ -13,9 +13,9 @@
     X("http-tls-port", HTTP_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like http-port, with TLS; 0: none")                           \
     X("tls-cert-file", TLS_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                            \
       "PEM file with the certificate of this node, followed by its intermediate certificates")                                             \
-    X("tls-key-file", TLS_KEY_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "", "PEM file with the private key of that certificate")         \
+    X("tls-key-file", TLS_KEY_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "", "PEM file with the private key of tls-cert-file")            \
     X("tls-key-file-pass", TLS_KEY_FILE_PASS, CONFIG_STRING, CONFIG_LIVE | CONFIG_PASSWORD, "", 0, 0, "",                                  \
-      "passphrase of that key, if it is encrypted")                                                                                        \
+      "passphrase of tls-key-file, if it is encrypted")                                                                                    \
     X("tls-ca-cert-file", TLS_CA_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                      \
       "PEM file with the authorities that sign the certificates of clients")                                                               \
     X("tls-ca-cert-dir", TLS_CA_CERT_DIR, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                        \
@@ -36,7 +36,7 @@
     X("tls-session-cache-timeout", TLS_SESSION_CACHE_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "300", 0, INT32_MAX, "",                        \
       "for how many seconds a session can be resumed")                                                                                     \
     X("tls-client-cert-file", TLS_CLIENT_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                              \
-      "PEM file with the certificate that a leaf or an import presents to the server that it dials; empty: tls-cert-file")                 \
+      "PEM file with the certificate that a leaf or an import presents to a server; empty: tls-cert-file")                                 \
     X("tls-client-key-file", TLS_CLIENT_KEY_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                \
       "PEM file with the private key of tls-client-cert-file")                                                                             \
     X("tls-client-key-file-pass", TLS_CLIENT_KEY_FILE_PASS, CONFIG_STRING, CONFIG_LIVE | CONFIG_PASSWORD, "", 0, 0, "",                    \
@@ -45,6 +45,6 @@
       "PEM file with the authorities that a leaf or an import trusts; empty: tls-ca-cert-file and tls-ca-cert-dir, or else the system's")  \
     X("tls-auto-reload-interval", TLS_AUTO_RELOAD_INTERVAL, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, INT32_MAX, "",                           \
       "seconds between checks for renewed certificates, keys and authorities; 0: only SIGHUP and CONFIG SET reload them")                  \
-    X("tls-rotation", TLS_ROTATION, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 0, "", "no turns these checks off, as in KeyDB")
+    X("tls-rotation", TLS_ROTATION, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 0, "", "no: turns tls-auto-reload-interval off, as in KeyDB")
 
 #endif
