@@ -6,7 +6,7 @@
 
 #include "core/minmax.h"
 
-/* The memory of an evicted or spilled string with a TTL (net/docs/memory.md, ssd.md). */
+/* The memory of an evicted or spilled string with a TTL (net/docs/memory.md). */
 #define GHOST_BYTES 56U
 #define INDEX_BYTES 82U
 #define DECIDED_STEPS 16U

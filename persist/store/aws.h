@@ -1,5 +1,5 @@
 /* Finds credentials, region and endpoint where the tools of AWS find them: in the environment and in the files of a profile.
- * The options come before both. net/docs/object-stores.md has the order. Nothing here uses the network. */
+ * The options come before both. README.md has the order. Nothing here uses the network. */
 #ifndef ANNEAL_PERSIST_STORE_AWS_H
 #define ANNEAL_PERSIST_STORE_AWS_H
 

@@ -1,4 +1,4 @@
-"""Values on an SSD: the promises of net/docs/ssd.md, as a user would check them."""
+"""Values on an SSD: the promises of net/docs/memory.md, as a user would check them."""
 import concurrent.futures
 import contextlib
 import glob

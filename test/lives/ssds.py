@@ -1,4 +1,4 @@
-"""What happens to nodes with SSDs. The promises are those of net/docs/ssd.md."""
+"""What happens to nodes with SSDs. The promises are those of net/docs/memory.md."""
 import contextlib
 import os
 import pathlib

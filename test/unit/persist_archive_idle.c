@@ -1,5 +1,5 @@
 /* An archive sends few requests while nothing happens (persist/archive/idle.c), and still notices what its checks are for.
- * With the argument "costs", the program prints the table of net/docs/object-stores.md instead. */
+ * With the argument "costs", the program prints the table of net/docs/figures.md instead. */
 #include "lattice/storage/level.h"
 #include "test/unit/archive_world.h"
 
