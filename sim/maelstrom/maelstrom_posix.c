@@ -21,11 +21,26 @@ static void say_of_voter(enum log_level level, const char *line) {
 
 static int usage(int code) {
     printf("anneal-maelstrom: a node for Maelstrom, on standard input and output\n\n"
-           "  --workload NAME  what a read without a key asks for: broadcast, g-set, g-counter, pn-counter;\n"
-           "                   by default what Maelstrom was told by -w, else what is written tells\n"
-           "  --decided        registers are decided keys: linearizable, with cas, and not served without a majority;\n"
-           "                   by default for lin-kv, and if Maelstrom's --consistency-models names a serializable one\n");
+           "  --workload NAME  Maelstrom's workload, such as g-counter or lin-kv\n"
+           "  --decided        registers are decided keys: linearizable, with cas, and not served without a majority\n\n"
+           "The defaults come from the command line of the parent process, if that is \"maelstrom test\". It implies --decided with\n"
+           "-w lin-kv, and with -w txn-rw-register unless --consistency-models names no serializable model.\n");
     return code;
+}
+
+/* Returns the value of "test ... NAME VALUE" or "test ... NAME=VALUE", else `fallback`. Each word of `line` ends with a 0. */
+static const char *test_option(const struct buf *line, const char *name, const char *fallback) {
+    const char *value = fallback, *previous = "";
+    size_t len = strlen(name);
+    bool tests = false;
+    for (size_t at = 0; at < line->len; at += strlen(previous) + 1) {
+        const char *word = (char *)line->data + at;
+        if (tests && !strcmp(previous, name)) value = word;
+        if (tests && !strncmp(word, name, len) && word[len] == '=') value = word + len + 1;
+        tests = tests || !strcmp(word, "test");
+        previous = word;
+    }
+    return value;
 }
 
 /* Maelstrom does not tell its nodes which workload it runs. But it is our parent process, and its own command line says so:
@@ -34,16 +49,12 @@ static void ask_parent(struct maelstrom_config *config) {
     char path[32];
     struct buf line = {0}, error = {0};
     snprintf(path, sizeof path, "/proc/%d/cmdline", (int)getppid());
-    bool known = os_read_file(path, 1 << 20, &line, &error) == STATUS_OK;
-    buf_put_byte(&line, 0);
-    bool tests = false, names = false, models = false;
-    for (size_t at = 0; known && at < line.len; at += strlen((char *)line.data + at) + 1) {
-        const char *word = (char *)line.data + at;
-        if (names) maelstrom_take_workload(word, config);
-        if (models && strstr(word, "serializable")) config->decides = true;
-        tests = tests || !strcmp(word, "test");
-        names = tests && (!strcmp(word, "-w") || !strcmp(word, "--workload"));
-        models = tests && !strcmp(word, "--consistency-models");
+    if (os_read_file(path, 1 << 20, &line, &error) == STATUS_OK) {
+        buf_put_byte(&line, 0);
+        const char *workload = test_option(&line, "--workload", test_option(&line, "-w", ""));
+        const char *default_model = !strcmp(workload, "txn-rw-register") ? "strict-serializable" : "";
+        config->decides = strstr(test_option(&line, "--consistency-models", default_model), "serializable") != NULL;
+        maelstrom_take_workload(workload, config);
     }
     buf_fini(&line);
     buf_fini(&error);

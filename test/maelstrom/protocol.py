@@ -171,6 +171,22 @@ def maelstroms_own_command_line_tells_as_well(binary):
     return good
 
 
+def transactions_are_strict_unless_maelstrom_names_a_weaker_model(binary):
+    """n1 never answers, so only merged keys can commit. A shell stands in for Maelstrom, and for a wrapper."""
+    def commits(words, start='"$0"'):
+        lines = [line({**INIT, 'msg_id': 1}), line({'type': 'txn', 'txn': [['w', 1, 2]], 'msg_id': 2})]
+        types = [body['type'] for body in Talk('sh', lines, '-c', start + '; true', binary, *words.split()).bodies]
+        assert 'init_ok' in types
+        return 'txn_ok' in types
+
+    test = 'test -w txn-rw-register'
+    strict = [commits(test), commits('test --workload=txn-rw-register'), commits(test + ' --consistency-models serializable'),
+              commits(test, """sh -c 'exec "$0"' "$0" """), commits('', '"$0" --workload txn-rw-register --decided')]
+    weak = [commits(test + ' --consistency-models read-committed'), commits('', '"$0" --workload txn-rw-register'),
+            commits('test --consistency-models=read-uncommitted -w txn-rw-register')]
+    return not any(strict) and all(weak)
+
+
 def reads_wait_for_what_is_written(binary):
     """n1 is asked first; n0 is written to later, or never."""
     loop, answers, started = network.Loop(), {}, time.monotonic()
@@ -200,7 +216,8 @@ def reads_wait_for_what_is_written(binary):
 CHECKS = (replies_have_the_fields_of_their_schemas, transactions_are_whole, what_is_wrong_is_refused, mutated_lines_do_no_harm,
           counters_are_on_standard_error,
           nothing_is_done_before_init, peers_hear_nothing_before_clients_ask, an_option_tells_what_reads_ask_for,
-          maelstroms_own_command_line_tells_as_well, reads_wait_for_what_is_written)
+          maelstroms_own_command_line_tells_as_well, transactions_are_strict_unless_maelstrom_names_a_weaker_model,
+          reads_wait_for_what_is_written)
 
 
 def check(binary):
