@@ -68,12 +68,12 @@ LINK    ?=
 LDFLAGS = $(SANFLAGS) -pthread -fno-lto $(LINK)
 # jemalloc has no headers between pieces and closer sizes than libc's malloc; sanitizers bring their own. MALLOC= takes libc's.
 MALLOC  = $(if $(SAN),,$(call libs,jemalloc))
-# Lua is linked statically where it can be, so that scripts do the same with any version of Debian's library. net/script/strings.c explains the wrap.
+# Lua is linked statically where it can be, so that scripts do the same with any version of Debian's library. net/README.md explains the wrap.
 LUA_LIBS = $(or $(call in_system,liblua5.1.a),$(call libs,$(LUA))) -Wl,--wrap=luaS_newlstr
 LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
 
 # nng >= 1.10 has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. The static library is
-# preferred, since only with that --wrap has an effect: the files net/peers/*_nng.c explain it.
+# preferred, since only with that --wrap has an effect: see "Linker wraps" in net/README.md.
 NNG     ?= build/nng
 NNG_ROOT = $(patsubst %/include/nng/nng.h,%,$(firstword $(wildcard $(NNG)/include/nng/nng.h $(NNG)/usr/include/nng/nng.h)))
 beside_nng = $(if $(NNG_ROOT),$(firstword $(wildcard $(addprefix $(NNG_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
@@ -86,8 +86,8 @@ NNG_TESTED := 1.10.0
 NNG_VERSION = $(call once,NNG_VERSION,$(shell echo NNG_MAJOR_VERSION NNG_MINOR_VERSION NNG_PATCH_VERSION | \
             $(CC) $(CPPFLAGS) $(NNG_CFLAGS) -include nng/nng.h -E -P - 2>/dev/null | tail -n 1 | tr ' ' .))
 NNG_IS_WRAPPED = $(if $(NNG_SHARED),,$(filter $(NNG_TESTED),$(NNG_VERSION)))
-NNG_WRAPPED := nni_task_abort nni_task_prep nni_task_dispatch nni_lmq_put nni_sock_proto_pipe_ops nng_tls_engine_init_mbed nng_tls_engine_fini_mbed
-# Without the wraps, a static nng may need Mbed TLS.
+NNG_WRAPPED := nni_task_abort nni_task_prep nni_task_dispatch nni_lmq_put nni_sock_proto_pipe_ops
+# A static nng may need Mbed TLS in a program without net/peers/peer_nng.c.
 NNG_STOCK_LIBS = $(NNG_FILE) $(if $(NNG_SHARED),,$(foreach part,tls x509 crypto,$(or $(call beside_nng,libmbed$(part).a),$(call in_system,libmbed$(part).so))))
 # cowsql's raft 0.22.1 comes from the prefix RAFT, else from the system. Its static library needs no libuv.
 RAFT    ?= $(NNG)

@@ -1,7 +1,5 @@
-/* Fixes a race in nng's PUSH socket. Closing a connection takes it off the socket's list of idle ones. But a send or a handshake that ends
- * just then puts it back, and the next send uses freed memory. So the connection is closed once more, when all its callbacks have ended.
- *
- * nng asks for a protocol's functions when it makes a connection. The linker sends that call here (--wrap in the Makefile). */
+/* Closes a PUSH connection once more, when all its callbacks have ended: see "Linker wraps" in net/README.md.
+ * nng calls the wrapped function for each new connection, to get the functions of its protocol. */
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>

@@ -1,6 +1,6 @@
 /* Inside nng, a callback is a task. nni_task_prep marks it as busy when its operation begins, so that nobody frees it. When the operation
  * ends, nng calls either nni_task_dispatch, which wakes a thread, or nni_task_exec, which runs it at once. It uses the first while it holds
- * locks. The linker sends the first two here (--wrap in the Makefile), and the third is called when nng has returned and holds none.
+ * locks. The first two functions are wrapped, and this file calls the third when nng has returned and holds none.
  *
  * Only tasks that this thread has seen marked are deferred, since another one could be freed meanwhile. */
 #include "net/peers/endings_nng.h"

@@ -1,8 +1,6 @@
-/* Lets the thread that sends a frame also run nng's completion callbacks.
+/* Lets the thread that sends a frame also run nng's completion callbacks: see "Linker wraps" in net/README.md.
  *
- * nng writes a frame to its connection in the caller's thread. It then wakes one of its own threads, only to note that the frame has gone.
- * That costs as much as the sending, and the connection takes no other frame until then. So between the two calls below, callbacks of
- * operations that end at once are collected. All other callbacks run in nng's threads, and so do these in a build without wraps. */
+ * Callbacks of operations that end at once are collected between the two calls below. All other callbacks run in nng's threads. */
 #ifndef ANNEAL_NET_PEERS_ENDINGS_NNG_H
 #define ANNEAL_NET_PEERS_ENDINGS_NNG_H
 

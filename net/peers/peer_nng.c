@@ -60,19 +60,17 @@
 
 _Static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION >= 10, "older versions abort and deadlock on hostile input");
 
-/* The linker calls this in place of nni_task_abort, a function inside nng (--wrap in the Makefile). nng calls it when it stops an aio that cannot be
- * cancelled, and then does not wait for that aio. But another thread may be just about to run its callback. That callback then uses a dialler or a
- * socket that was freed, and the node crashes. Without the call, nng waits, since PUSH and PUB over TCP finish each aio that they begin. nng's
- * own authors call the function a mistake: https://github.com/nanomsg/nng/pull/1978 */
+/* Makes nng wait for an aio that it cannot cancel: see "Linker wraps" in net/README.md. The wait ends, since PUSH and PUB over TCP
+ * finish each aio that they begin. */
 void __wrap_nni_task_abort(void *task);
 void __wrap_nni_task_abort(void *task) { (void)task; }
 
-/* These replace the start and the end of nng's TLS engine, by --wrap too. Frames are sealed by our own code, so a static nng need not bring
- * Mbed TLS into the program. */
-int __wrap_nng_tls_engine_init_mbed(void);
-void __wrap_nng_tls_engine_fini_mbed(void);
-int __wrap_nng_tls_engine_init_mbed(void) { return 0; }
-void __wrap_nng_tls_engine_fini_mbed(void) {}
+/* nng starts and stops its TLS engine through these functions. Ours register no engine, since frames are encrypted before nng gets them.
+ * The linker then leaves out Mbed TLS, whose static copy would get no security updates. */
+int nng_tls_engine_init_mbed(void);
+void nng_tls_engine_fini_mbed(void);
+int nng_tls_engine_init_mbed(void) { return 0; }
+void nng_tls_engine_fini_mbed(void) {}
 
 /* A queue of messages in a fixed array. */
 struct ring {

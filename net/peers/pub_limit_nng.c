@@ -1,5 +1,4 @@
-/* A PUB socket calls nni_lmq_put for each connection that is busy, in the sender's thread and with the lock of the queues. The linker sends
- * that call here (--wrap in the Makefile). Lowering NNG_OPT_SENDBUF would not do, since nng then drops the newest frames. */
+/* A PUB socket calls nni_lmq_put for each connection that is busy, in the sender's thread and with the lock of the queues. */
 #include "net/peers/pub_limit_nng.h"
 
 #include <nng/nng.h>

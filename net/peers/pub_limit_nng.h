@@ -1,4 +1,4 @@
-/* Limits the queues of a PUB socket in bytes. nng itself counts only frames, so it would keep 256 MB for a peer that does not read.
+/* Limits the queues of a PUB socket in bytes: see "Linker wraps" in net/README.md.
  *
  * Each connection has a queue of the newest frames, and all queues share these frames. So the longest queue has all the memory, and the
  * lengths of the newest frames say how many it may keep. This has no effect in a build without wraps.

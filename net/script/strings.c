@@ -1,4 +1,4 @@
-/* Lua interns every string in one hash table, through luaS_newlstr. The linker sends that call here (--wrap in the Makefile).
+/* Lua interns every string in one hash table, through luaS_newlstr, which this file wraps.
  *
  * A long string is looked up by the hash of all its bytes. If it is new, Lua makes it as usual, and it then moves to the bucket of that hash.
  * Lua never hashes a string twice: tables and resizing read the hash from the string's header.

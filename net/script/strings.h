@@ -1,4 +1,4 @@
-/* Makes Lua hash all bytes of a string. Lua 5.1 samples at most 31, so n similar records would cost n * n comparisons. */
+/* Makes Lua hash all bytes of a string: see "Linker wraps" in net/README.md. */
 #ifndef ANNEAL_NET_SCRIPT_STRINGS_H
 #define ANNEAL_NET_SCRIPT_STRINGS_H
 
