@@ -4,6 +4,7 @@ import pathlib
 import re
 
 HERE = pathlib.Path(__file__).resolve().parent
+CAUSES, FAILING_RUNS = 2, 3  # sections of known-failures.md
 KnownFailure = collections.namedtuple("KnownFailure", "name commit command")
 
 
@@ -12,7 +13,7 @@ def quoted(cell):
 
 
 def rows(name, table=0):
-    """The cells of each row below the head of one of the page's tables. Each section has one."""
+    """The cells of each row below the head of the table in one section of the page."""
     section = (HERE / name).read_text().split("\n## ")[table]
     lines = [line for line in section.splitlines() if line.startswith("|")]
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines[2:]]
@@ -29,4 +30,4 @@ def pairs_never_drawn(test):
 
 
 def known_failures():
-    return [KnownFailure(name, commit, *quoted(command)) for name, commit, command, _ in rows("known-failures.md")]
+    return [KnownFailure(name, commit, *quoted(command)) for name, commit, command, _ in rows("known-failures.md", FAILING_RUNS)]

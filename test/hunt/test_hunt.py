@@ -32,8 +32,10 @@ def test_the_table_has_the_excuses_and_missing_pairs_of_the_code(test):
     assert tables.pairs_never_drawn(test) == coverage.never_drawn()
 
 
-@pytest.mark.parametrize("page, table, cells", [("excuses.md", 0, 4), ("known-failures.md", 0, 4), ("known-failures.md", 1, 4)])
+@pytest.mark.parametrize("page, table, cells", [("excuses.md", 0, 4), ("known-failures.md", tables.CAUSES, 4),
+                                                ("known-failures.md", tables.FAILING_RUNS, 4)])
 def test_each_row_is_complete(page, table, cells):
+    assert tables.rows(page, table)
     assert [row for row in tables.rows(page, table) if len(row) != cells or not all(row)] == []
 
 
@@ -84,7 +86,7 @@ def test_a_failure_names_its_commit_and_keeps_uncommitted_changes(tmp_path, monk
 
 
 def test_the_report_counts_excuses_and_names_pairs(records, monkeypatch):
-    monkeypatch.setattr(tables, "rows", lambda _: [["sim", "`unused`", "a case", "why"], ["sim", "`ssd` + `log`", "never drawn", "why"]])
+    monkeypatch.setattr(tables, "rows", lambda *_: [["sim", "`unused`", "a case", "why"], ["sim", "`ssd` + `log`", "never drawn", "why"]])
     runs = r"drawn: +log +store -ssd\nexcused: late 5\ndrawn: -log -store +ssd\nexcused: late 2\n"
     assert [" ".join(line.split()) for line in hunted(records, sim=f"printf '{runs}'")[2:8]] == [
         "7 2 late", "0 0 unused",
@@ -93,7 +95,7 @@ def test_the_report_counts_excuses_and_names_pairs(records, monkeypatch):
 
 
 def test_a_known_failure_that_passes_is_not_called_mended(records, monkeypatch, capsys):
-    monkeypatch.setattr(tables, "rows", lambda _: [["one", "abc", "`true`", "what"], ["two", "abc", "`false`", "what"]])
+    monkeypatch.setattr(tables, "rows", lambda _, table: [["one", "abc", "`true`", "what"], ["two", "abc", "`false`", "what"]])
     hunt.replay_known(records)
     assert "one: true\n    passes this time, which does not show that it is mended\ntwo: false\n    fails: " in capsys.readouterr().out
 
