@@ -77,8 +77,8 @@ enum keyring_change keyring_take(struct keyring *ring, const struct keyring *fre
 void keyring_log_change(const char *option, enum keyring_change change, uint32_t count) {
     if (change != KEYRING_SAME) log_line(LOG_NOTICE, "%s has changed: %u %s in use", option, count, count == 1 ? "key is" : "keys are");
     if (change == KEYRING_LOST_FIRST)
-        log_line(LOG_WARNING, "%s lacks the key that has encrypted until now, so what others encrypt with that key cannot be read; "
-                 "if that was not meant, add it as the last line and send SIGHUP again", option);
+        log_line(LOG_WARNING, "%s no longer has the previous encryption key, so data encrypted with it cannot be read; "
+                              "to undo that, add it as the last line and send SIGHUP again", option);
 }
 
 void keyring_well_known(struct keyring *ring, const char *purpose) {

@@ -53,9 +53,9 @@ void queues_count(struct queues *q, enum queue_kind kind, uint64_t *counted, uin
 
 #define QUEUE_SUMS(X)                                                                                                                      \
     X(all, GAUGE, BYTES, "memory of all queues for peers, voters, the write-ahead log and the SSD")                                        \
-    X(peak, GAUGE, BYTES, "the most that mem_queues_all ever was")                                                                         \
-    X(budget, GAUGE, BYTES, "memory that these queues may take outside used_memory; 0 without maxmemory")                                  \
-    X(excess, GAUGE, BYTES, "memory of queues beyond that budget, which is part of used_memory")
+    X(peak, GAUGE, BYTES, "the peak of mem_queues_all")                                                                                    \
+    X(budget, GAUGE, BYTES, "memory that queues may take outside used_memory; 0 without maxmemory")                                        \
+    X(excess, GAUGE, BYTES, "memory of queues beyond mem_queues_budget, which is part of used_memory")
 struct queue_stats {
     QUEUE_SUMS(METRIC_FIELD)
     int64_t bytes[QUEUE_KIND_COUNT];

@@ -477,7 +477,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(frames_received, COUNTER, COUNT, "frames received")                                                                 \
     X(bytes_received, COUNTER, BYTES, "bytes of the frames received")                                                     \
     X(frames_malformed, COUNTER, COUNT, "frames dropped because they are not in anneal's format")                         \
-    X(frames_version, COUNTER, COUNT, "frames dropped because this node cannot speak their version")                      \
+    X(frames_version, COUNTER, COUNT, "frames dropped because their protocol version is unsupported")                      \
     X(frames_cluster, COUNTER, COUNT, "frames dropped because their sender has another cluster name or number of shards") \
     X(frames_key, COUNTER, COUNT, "frames dropped because none of this node's keys decrypts them")                        \
     X(frames_stranger, COUNTER, COUNT, "frames dropped because their sender is not a member")                             \
@@ -495,8 +495,8 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(peers_left_out, COUNTER, COUNT, "times that a slow peer was not waited for any more")                               \
     X(posts_sent, COUNTER, COUNT, "messages of PUBLISH sent to peers")                                                    \
     X(posts_received, COUNTER, COUNT, "messages of PUBLISH received from peers")                                          \
-    X(posts_timeouts, COUNTER, COUNT, "times that such messages were delivered before their client's earlier writes")     \
-    X(posts_late, COUNTER, COUNT, "batches of such messages dropped because they arrived late or again")                  \
+    X(posts_timeouts, COUNTER, COUNT, "times that messages of PUBLISH were delivered before their client's earlier writes")     \
+    X(posts_late, COUNTER, COUNT, "batches of PUBLISH messages dropped because they arrived late or again")                  \
     X(deltas_sent, COUNTER, COUNT, "deltas sent: one for each shard in a batch of writes")                                \
     X(deltas_received, COUNTER, COUNT, "deltas received")                                                                 \
     X(deltas_gap, COUNTER, COUNT, "deltas not applied because earlier ones were missing; peers are asked for these")      \
@@ -512,15 +512,15 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(uses_sent, COUNTER, COUNT, "messages that told peers which keys clients use, so that full nodes keep these")        \
     X(members_given_up, COUNTER, COUNT, "members declared gone before gossip-gone-ms, since too much was kept for them")  \
     X(express_sent, COUNTER, COUNT, "copies of revocations and purges that were sent ahead to other regions")             \
-    X(express_written, COUNTER, COUNT, "such copies that took effect here, because their originals were late")            \
+    X(express_written, COUNTER, COUNT, "revocations and purges sent ahead that took effect here, because their originals were late")            \
     X(asks_sent, COUNTER, COUNT, "times that a peer was asked for a key that was not here (ask-peers)")                   \
     X(asks_found, COUNTER, COUNT, "keys that a peer had when it was asked")                                               \
     X(digests_sent, COUNTER, COUNT, "digests sent, which tell peers what this node has applied")                          \
     X(digests_received, COUNTER, COUNT, "digests received")                                                               \
-    X(receipts_received, COUNTER, COUNT, "receipts received, by which peers confirm writes for clients in WAIT")          \
+    X(receipts_received, COUNTER, COUNT, "acks received, by which peers confirm writes for clients in WAIT")          \
     X(time_steps, COUNTER, COUNT, "times that the cluster's time moved by more than a second")                            \
     X(resets, COUNTER, COUNT, "times that this node was declared gone and resynced from empty")                           \
-    X(replicas_retired, COUNTER, COUNT, "past starts of nodes that this node has retired, so that they cost nothing")     \
+    X(replicas_retired, COUNTER, COUNT, "old replica ids whose metadata this node has freed")     \
     X(voids, COUNTER, COUNT, "members told to resync because they lack resets that the others have forgotten")            \
     X(members_refused, COUNTER, COUNT, "nodes refused because the cluster had reached its member limit")                  \
     X(twins, COUNTER, COUNT, "times that another process claimed this node's id")

@@ -51,25 +51,25 @@
     X(os, TEXT, NONE, "the operating system")                                                               \
     X(arch_bits, GAUGE, BITS, "the size of a pointer")                                                      \
     X(process_id, GAUGE, NUMBER, "the id of the process")                                                   \
-    X(run_id, TEXT, NONE, "a random number of this process")                                                \
+    X(run_id, TEXT, NONE, "a random id of this process")                                                \
     X(tcp_port, GAUGE, NUMBER, "the port for clients; tls-port if it is the only one")                                    \
     X(uptime_in_seconds, GAUGE, SECONDS, "time since the node started")                                     \
     X(uptime_in_days, GAUGE, DAYS, "time since the node started")                                           \
     X(server_time_usec, GAUGE, NUMBER, "the cluster's time, in microseconds since 1970") \
     X(log_lines_dropped, COUNTER, COUNT, "lines that the log file lacks, because its reader stalled or a write failed") \
-    X(config_file, TEXT, NONE, "the file of options, or none") \
+    X(config_file, TEXT, NONE, "the configuration file, or none") \
     X(anneal_version, TEXT, NONE, "the release of anneal") \
     X(multiplexing_api, TEXT, NONE, "epoll") \
-    X(hz, GAUGE, NUMBER, "how often a second expired keys are looked for") \
+    X(hz, GAUGE, NUMBER, "expiry cycles per second") \
     X(io_threads, GAUGE, COUNT, "threads that serve clients")                                               \
-    X(node_id, TEXT, NONE, "the id of this node, which it keeps when it starts again")                      \
-    X(incarnation, TEXT, NONE, "the id under which this process writes; new with each start")               \
+    X(node_id, TEXT, NONE, "the id of this node, which it keeps across restarts")                      \
+    X(incarnation, TEXT, NONE, "the replica id under which this process writes; new with each start")               \
     X(shards, GAUGE, COUNT, "parts into which the keys are divided, equal on all nodes")
 
 #define TLS(X)                                                                                                            \
     X(tls_enabled, GAUGE, YES, "whether the node has a port with TLS")                                                    \
     X(tls_certificate_left_seconds, GAUGE, SECONDS, "time until the first certificate in tls-cert-file expires; 0 without TLS") \
-    X(tls_certificate_left_days, GAUGE, DAYS, "that time in whole days")                                                  \
+    X(tls_certificate_left_days, GAUGE, DAYS, "tls_certificate_left_seconds in whole days")                                                  \
     X(tls_ca_left_seconds, GAUGE, SECONDS, "time until the first certificate in tls-ca-cert-file expires; 0 without that file")
 
 #define CLIENTS(X)                                                                                 \
@@ -85,12 +85,12 @@
 
 #define MEMORY(X)                                                                                 \
     X(used_memory, GAUGE, BYTES, "memory for keys, values and the replication log")               \
-    X(used_memory_human, TEXT, NONE, "the same, for people to read")                              \
+    X(used_memory_human, TEXT, NONE, "used_memory in readable units")                              \
     X(lazyfree_pending_objects, GAUGE, COUNT, "large keys whose memory is being freed in slices") \
-    X(used_memory_peak, GAUGE, BYTES, "the most that used_memory ever was")                       \
-    X(used_memory_peak_human, TEXT, NONE, "the same, for people to read")                         \
+    X(used_memory_peak, GAUGE, BYTES, "the peak of used_memory")                       \
+    X(used_memory_peak_human, TEXT, NONE, "used_memory_peak in readable units")                         \
     X(used_memory_rss, GAUGE, BYTES, "memory of the whole process, as the operating system says") \
-    X(used_memory_rss_human, TEXT, NONE, "the same, for people to read")                          \
+    X(used_memory_rss_human, TEXT, NONE, "used_memory_rss in readable units")                          \
     X(used_memory_dataset, GAUGE, BYTES, "memory for keys and values")                            \
     X(mem_replication_backlog, GAUGE, BYTES, "memory for the replication log")                    \
     X(mem_fragmentation_ratio, TEXT, NONE, "used_memory_rss / used_memory")                       \
@@ -98,7 +98,7 @@
     X(used_memory_overhead, GAUGE, BYTES, "used_memory - used_memory_dataset") \
     X(mem_idle_times, GAUGE, BYTES, "memory for the times at which keys were used; a part of used_memory") \
     X(mem_clients_normal, GAUGE, BYTES, "memory for requests and replies")                        \
-    X(allocator_allocated, GAUGE, BYTES, "all allocations of the process; 0 without jemalloc, as are the next four") \
+    X(allocator_allocated, GAUGE, BYTES, "all allocations of the process; 0 without jemalloc, like all allocator metrics") \
     X(allocator_active, GAUGE, BYTES, "the pages that hold allocations") \
     X(allocator_resident, GAUGE, BYTES, "all pages of the allocator, with free ones and its own tables") \
     X(allocator_frag_ratio, TEXT, NONE, "1 + allocator_frag_bytes / allocator_allocated") \
@@ -106,10 +106,10 @@
     X(active_defrag_running, GAUGE, COUNT, "percent of a thread's time that defragmentation gets in the background; 0: not running") \
     X(total_system_memory, GAUGE, BYTES, "memory of the machine, or the limit of the container if that is less") \
     X(maxmemory, GAUGE, BYTES, "how large used_memory may be; 0: there is no limit")              \
-    X(maxmemory_human, TEXT, NONE, "the same, for people to read")                                \
+    X(maxmemory_human, TEXT, NONE, "maxmemory in readable units")                                \
     X(maxmemory_policy, TEXT, NONE, "the eviction policy")                                        \
     X(maxmemory_short, GAUGE, YES, "whether nothing more can be evicted, so that writes are refused: the node is too small") \
-    X(bookkeeping_budget_bytes, GAUGE, BYTES, "memory that may be kept for other members: the next three, and expired_keys_held_bytes") \
+    X(bookkeeping_budget_bytes, GAUGE, BYTES, "memory that may be kept for other members: the other bookkeeping metrics, and expired_keys_held_bytes") \
     X(bookkeeping_log_bytes, GAUGE, BYTES, "the replication log, from which a member catches up") \
     X(bookkeeping_resets_bytes, GAUGE, BYTES, "deleted and overwritten counters that not all members have confirmed") \
     X(bookkeeping_revocations_bytes, GAUGE, BYTES, "revoked keys, also those of final-deletes")   \
@@ -157,13 +157,13 @@
     X(shard_shared_reads, COUNTER, COUNT, "reads that came to a shard while a hot key kept it open to all threads")
 
 #define TRAFFIC(X)                                                                                     \
-    X(instantaneous_ops_per_sec, GAUGE, COUNT, "commands a second, over the last 1.6 seconds")         \
+    X(instantaneous_ops_per_sec, GAUGE, COUNT, "commands per second, over the last 1.6 seconds")         \
     X(total_net_input_bytes, COUNTER, BYTES, "bytes that clients have sent")                           \
     X(total_net_output_bytes, COUNTER, BYTES, "bytes that were sent to clients")                       \
-    X(total_reads_processed, COUNTER, COUNT, "how often something was read from clients")              \
-    X(total_writes_processed, COUNTER, COUNT, "how often something was written to clients")            \
-    X(instantaneous_input_kbps, TEXT, NONE, "kB a second that clients send, over the last 1.6 seconds") \
-    X(instantaneous_output_kbps, TEXT, NONE, "the same for what is sent to them")                      \
+    X(total_reads_processed, COUNTER, COUNT, "reads from client connections")              \
+    X(total_writes_processed, COUNTER, COUNT, "writes to client connections")            \
+    X(instantaneous_input_kbps, TEXT, NONE, "kB per second that clients send, over the last 1.6 seconds") \
+    X(instantaneous_output_kbps, TEXT, NONE, "kB per second sent to clients, over the last 1.6 seconds")                      \
     X(keyspace_hits, COUNTER, COUNT, "keys that clients wanted to read, and that existed")             \
     X(keyspace_misses, COUNTER, COUNT, "keys that clients wanted to read, and that did not exist")
 
@@ -182,7 +182,7 @@
     X(late_counts_dropped, COUNTER, COUNT, "counter totals of partitioned nodes, dropped because the counter's reset was forgotten") \
     X(pubsub_channels, GAUGE, COUNT, "channels that clients of this node have subscribed to")       \
     X(pubsub_patterns, GAUGE, COUNT, "patterns that clients of this node have subscribed to")       \
-    X(pubsubshard_channels, GAUGE, COUNT, "the same for channels of SSUBSCRIBE")                    \
+    X(pubsubshard_channels, GAUGE, COUNT, "channels that clients of this node have subscribed to with SSUBSCRIBE")                    \
     X(tracking_total_keys, GAUGE, COUNT, "keys that clients cache, as CLIENT TRACKING knows them") \
     X(rejected_connections, COUNTER, COUNT, "connections closed because there were maxclients already")
 
@@ -207,25 +207,25 @@
 #define DECIDED_SWITCH(X) X(decided_enabled, GAUGE, YES, "whether there are decided keys or voters; without them, the other lines of this section are left out")
 
 #define DECIDED(X)                                                                                                       \
-    X(decided_role, TEXT, NONE, "this node's part: leader, follower, catching-up, founding, spare, or none with voter no") \
-    X(decided_leader, TEXT, NONE, "the id of the node that leads, or none")                                              \
+    X(decided_role, TEXT, NONE, "this node's Raft role: leader, follower, catching-up, founding, spare, or none with voter no") \
+    X(decided_leader, TEXT, NONE, "the node id of the Raft leader, or none")                                              \
     X(decided_term, GAUGE, NUMBER, "Raft's term, which grows with each election")                                        \
     X(decided_index, GAUGE, NUMBER, "the last entry of the leader's Raft log")                                           \
     X(decided_voters, GAUGE, COUNT, "nodes with a vote")                                                                 \
     X(decided_voters_up, GAUGE, COUNT, "reachable voters that can write their Raft log")                                 \
-    X(decided_lag, GAUGE, COUNT, "committed entries that the slowest of these voters lacks")                             \
-    X(decided_sync_ms, GAUGE, MILLISECONDS, "the slowest recent sync of their Raft logs, which may be in progress")      \
-    X(decided_voters_full, GAUGE, COUNT, "those of these voters that have no room for more decided keys")                \
-    X(decided_options_differ, GAUGE, YES, "whether one of them has other decided-keys or decided-databases than this node") \
+    X(decided_lag, GAUGE, COUNT, "committed entries that the slowest reachable voter lacks")                             \
+    X(decided_sync_ms, GAUGE, MILLISECONDS, "the slowest recent sync of a voter's Raft log, which may be in progress")      \
+    X(decided_voters_full, GAUGE, COUNT, "reachable voters that have no room for more decided keys")                \
+    X(decided_options_differ, GAUGE, YES, "whether a reachable voter has other decided-keys or decided-databases than this node") \
     X(decided_disk_failed, GAUGE, YES, "whether this voter cannot write its Raft log or its snapshot")                 \
-    X(decided_split_brain, GAUGE, YES, "whether this voter reaches the leader of voters that began apart from it")     \
+    X(decided_split_brain, GAUGE, YES, "whether this voter reaches the leader of a separate set of voters")     \
     X(decided_rule, TEXT, NONE, "settled; or after a change of decided-keys or decided-databases: waiting, copying or sweeping") \
     X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
     X(decided_store_lacks_object, GAUGE, YES, "whether the restore of decided keys waits for a missing or damaged object") \
     X(decided_store_last_error, TEXT, NONE, "the last failure of the object store for decided keys")                     \
     X(decided_store_failures, COUNTER, COUNT, "failed store requests for decided keys; they are retried")                \
     X(decided_keys, GAUGE, COUNT, "decided keys, as the leader has last said")                                           \
-    X(decided_memory, GAUGE, BYTES, "their memory on each voter, which is part of its used_memory")
+    X(decided_memory, GAUGE, BYTES, "memory of the decided keys on each voter, which is part of its used_memory")
 
 #define SSD_SWITCH(X) X(ssd_enabled, GAUGE, YES, "whether this node has an ssd-dir")
 #define SSD(X) X(ssd_memory_hits, COUNTER, COUNT, "the part of keyspace_hits that was found in memory")
@@ -233,12 +233,12 @@
 #define LEAF_SWITCH(X) X(leaf_enabled, GAUGE, YES, "this node is a leaf; the other lines of this section are left out otherwise")
 #define GROUPS_SWITCH(X) X(groups_enabled, GAUGE, YES, "whether the node has the option group; without it, the other lines that begin with `group` are left out") \
     X(cross_slot_unsplittable, COUNTER, COUNT, "commands, transactions and scripts with keys of several slots, which get CROSSSLOT if these are in different groups") \
-    X(cross_slot_splittable, COUNTER, COUNT, "those with keys of several slots that work across groups, but are not atomic there")
+    X(cross_slot_splittable, COUNTER, COUNT, "requests with keys of several slots that work across groups, but are not atomic there")
 
 #define GOSSIP(X)                                                                                                 \
     X(gossip_paused, GAUGE, YES, "whether DEBUG GOSSIP PAUSE has stopped the exchange with peers")                \
-    X(gossip_strangers, GAUGE, COUNT, "connections to the gossip port that have not proved to be of the cluster") \
-    X(gossip_strangers_ended, COUNTER, COUNT, "such connections that this node has closed")
+    X(gossip_strangers, GAUGE, COUNT, "connections to the gossip port that are not authenticated yet") \
+    X(gossip_strangers_ended, COUNTER, COUNT, "unauthenticated gossip connections that this node has closed")
 
 #define CPU(X)                                                                                     \
     X(used_cpu_sys, COUNTER, MICROSECONDS, "system CPU time of this process") \
@@ -803,7 +803,7 @@ static const struct section {
              "(`failed_calls`)"},
     {"Errorstats", take_nothing, .put_more = put_errors, .more = "`errorstat_ERR`, `errorstat_WRONGTYPE` ...: replies that were errors, by their first word"},
     {"Latencystats", take_nothing, .put_more = put_latencies, .is_extra = true,
-     .more = "`latency_percentiles_usec_get` ...: for each command, the microseconds that half, 99 % and 99.9 % of its calls did not exceed"},
+     .more = "`latency_percentiles_usec_get` ...: for each command, its p50, p99 and p99.9 latency in microseconds"},
     {"Cluster", take_nothing, .sources = {{LOOKED_UP(REDIS_CLUSTER)}}},
     {"Keyspace", take_keyspace, .put_more = put_databases,
      .more = "`db0`, `db1` ...: how many keys the database has (`keys`), and how many of them have a time to live (`expires`). "

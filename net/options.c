@@ -209,11 +209,11 @@ static void warn_of_rules(const struct config *config, int option) {
     struct matcher *held = NULL;
     struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, option, &held)), listed = matcher_term_with_separator(held);
     if (prefix.len)
-        log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it fits only keys that begin with these very characters; for a pattern write "
+        log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it matches only keys that begin with exactly these characters; for a pattern write "
                  "'match PATTERN%s', and for an exception 'except PATTERN'", o->name, (int)prefix.len, (const char *)prefix.data,
                  o->most ? " NUMBER" : "");
     if (listed.len)
-        log_line(LOG_WARNING, "%s: '%.*s' fits only keys that have this %s in their names; separate rules by spaces alone", o->name,
+        log_line(LOG_WARNING, "%s: '%.*s' matches only keys that have this %s in their names; separate rules by spaces alone", o->name,
                  (int)listed.len, (const char *)listed.data, text_has(listed, ",") ? "comma" : "semicolon");
     matcher_drop(held);
 }

@@ -67,8 +67,8 @@ static bool forget_one(struct gossip *g) {
     }
     if (!least) return false;
     if (member_counts(least))
-        gossip_note(g, "there are more than %u members, so member %016llx, which is down, was forgotten. Use ANNEAL FORGET for nodes that will not come back",
-                    KNOWN_MAX, (unsigned long long)least->id.node);
+        gossip_note(g, "there are more than %u members, so member %s, which is down, was forgotten. Use ANNEAL FORGET for nodes that will not come back",
+                    KNOWN_MAX, member_name(least).text);
     known_drop(g, least);
     return true;
 }

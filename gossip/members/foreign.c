@@ -15,7 +15,7 @@ static bool is_heard(const struct gossip *g, const struct foreigner *f) {
 }
 
 static void describe(const struct gossip *g, const struct foreigner *f, struct buf *out) {
-    buf_printf(out, "node %016llx%s%s ", (unsigned long long)f->id.node, *f->address ? " at " : "", f->address);
+    buf_printf(out, "node %s ", gossip_node_name(f->id.node, f->address).text);
     if (f->version < seal_version(LEVEL_FIRST))
         buf_printf(out,
                    "speaks version %u of the protocol (release 0.0.1), and this node speaks versions %u to %u. These releases cannot run "
@@ -97,12 +97,12 @@ void foreign_look(struct gossip *g) {
     g->foreign.stranded = unfit != UNFIT_NOT;
     if (unfit == UNFIT_VERSION) g->levels.met_older = true;
     if (unfit == UNFIT_VERSION)
-        gossip_note(g,
-                    "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it");
+        gossip_note(g, "this node is not ready, and its clients get the error LOADING: its protocol version is incompatible with the "
+                       "existing members");
     else if (unfit > UNFIT_UNANSWERED)
         gossip_note(g, "this node is not ready, and its clients get the error LOADING: it %s", unfit_text(unfit)->text);
     else if (before > UNFIT_UNANSWERED)
-        gossip_note(g, "this node serves clients again: it is not kept from nodes that were there before it");
+        gossip_note(g, "this node serves clients again: it no longer sees incompatible members");
     if (g->config.refused) g->config.refused(g->config.applied.self, unfit > UNFIT_UNANSWERED || g->own.refused);
 }
 
@@ -210,7 +210,7 @@ void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level)
 void foreign_unanswered(struct gossip *g, const char *address, uint32_t times) {
     if (times == UNANSWERED_MAX && !foreign_is_heard(g) && !misfits_explain_silence(g))
         gossip_note(g,
-                    "%s accepts connections but does not answer. It may be loading its data or stand still, or it cannot reach this node "
+                    "%s accepts connections but does not answer. It may be loading its data or frozen, or it cannot reach this node "
                     "at %s (gossip-advertise)",
                     address, g->config.address);
 }

@@ -132,7 +132,7 @@ static void describe(const char *name, bool is_named, struct buf *out) {
 
 static void note_clash(struct gossip *g, struct replica_id sender, const struct card *card, const char *why) {
     struct buf text = {0};
-    buf_printf(&text, "node %016llx at %s ", (unsigned long long)sender.node, card->address);
+    buf_printf(&text, "node %s ", gossip_node_name(sender.node, card->address).text);
     describe(card->label.name, card->label.flags & LABEL_NAMED, &text);
     buf_put_str(&text, ", and this node ");
     describe(own_name(g, sender.node), *g->config.group, &text);

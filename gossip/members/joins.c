@@ -29,6 +29,14 @@ void address_show(const char *address, char out[GOSSIP_ADDRESS_MAX]) {
     snprintf(out, GOSSIP_ADDRESS_MAX, "%.*s", (int)(strlen(address) - (twice ? len : 0)), address);
 }
 
+struct node_name gossip_node_name(uint64_t node, const char *address) {
+    struct node_name name;
+    char shown[GOSSIP_ADDRESS_MAX];
+    address_show(address, shown);
+    snprintf(name.text, sizeof name.text, "%016llx%s%s", (unsigned long long)node, *shown ? " at " : "", shown);
+    return name;
+}
+
 void members_hangup_join(struct gossip *g, struct join *j) {
     if (j->link >= 0) {
         g->config.transport.hangup(g->config.transport.self, j->link);

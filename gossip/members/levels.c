@@ -117,9 +117,9 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
         if (!g->levels.noted_apart_us || g->now.mono_us - g->levels.noted_apart_us >= g->config.down_ms * MS) {
             g->levels.noted_apart_us = g->now.mono_us;
             gossip_note(g,
-                        "a node at format level %u is kept out, since member %016llx at %s knows only level %u. "
+                        "a node at format level %u is refused, since member %s knows only level %u. "
                         "The two parts merge when all members run this release",
-                        level, (unsigned long long)older->id.node, older->address, older->levels.highest);
+                        level, member_name(older).text, older->levels.highest);
         }
         return false;
     }

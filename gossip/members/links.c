@@ -46,7 +46,6 @@ static void hang_up_silent(struct gossip *g, struct member *m) {
 
 /* The last heartbeats of a member that has died still spread for a while. */
 static void note_link(struct gossip *g, struct member *m) {
-    char address[GOSSIP_ADDRESS_MAX];
     if (answers(g, m))
         m->unlinked_us = 0;
     else if (!m->unlinked_us)
@@ -54,8 +53,7 @@ static void note_link(struct gossip *g, struct member *m) {
     bool is_indirect = m->unlinked_us && m->heard_us - m->unlinked_us >= g->config.suspect_ms * MS;
     if (is_indirect == m->logged_indirect || !member_counts(m)) return;
     m->logged_indirect = is_indirect;
-    address_show(m->address, address);
-    member_note(g, m, "member %016llx at %s %s", (unsigned long long)m->id.node, address,
+    member_note(g, m, "member %s %s", member_name(m).text,
                 is_indirect ? "is alive, but has no direct link with this node: check the route and the firewall in both directions"
                             : "has a direct link with this node again");
 }

@@ -112,7 +112,7 @@ int members_dial(struct gossip *g, const char *address, bool broadcasts) {
     int link = free_link(g);
     if (link < 0 || !*address) return -1;
     if (g->config.transport.dial(g->config.transport.self, link, address, broadcasts) == STATUS_OK) return link;
-    gossip_note(g, "cannot dial \"%s\": not an address host:port", address);
+    gossip_note(g, "cannot connect to \"%s\": not an address host:port", address);
     return -1;
 }
 
@@ -177,16 +177,14 @@ static void mark_gone(const struct gossip *g, struct member *m, bool with_grace)
 static bool says_left(const struct gossip *g, const struct record *r) { return r->flags & FLAG_LEFT && !g->own.leaving; }
 
 static void note_status(struct gossip *g, struct member *m) {
-    char address[GOSSIP_ADDRESS_MAX];
-    address_show(m->address, address);
     m->logged_status = member_status_of(g, m);
     const char *status = m->grace.runs ? "gone, with a grace period" : member_status_text(m->logged_status);
     if (m->unidentified)
         gossip_note(g, "node %016llx, which is known only from its writes in the object store, is %s", (unsigned long long)m->id.node, status);
     else if (g->config.is_mesh)
-        member_note(g, m, "node %016llx of group %s at %s is %s", (unsigned long long)m->id.node, m->group, address, status);
+        member_note(g, m, "member %s of group %s is %s", member_name(m).text, m->group, status);
     else
-        gossip_note(g, "member %016llx at %s is %s", (unsigned long long)m->id.node, address, status);
+        gossip_note(g, "member %s is %s", member_name(m).text, status);
 }
 
 static void member_fill(struct gossip *g, struct member *m, const struct record *r) {
@@ -279,10 +277,10 @@ void members_start_over(struct gossip *g) {
     struct replica_id id = {g->config.self.node, clock->entropy(clock->self)};
     uint32_t index;
     if (replicas_intern(g->config.replicas, id, &index) != STATUS_OK) {
-        gossip_note(g, "the cluster has declared this node gone, and it cannot start over by itself, because no replica id is free: restart it");
+        gossip_note(g, "the cluster has declared this node gone, and it cannot resync by itself, because no replica id is free: restart it");
         return;
     }
-    gossip_note(g, "the cluster has declared this node gone: it starts over, empty, and copies the data of the others");
+    gossip_note(g, "the cluster has declared this node gone: it drops its data, and resyncs from its peers");
     g->stats.resets++;
     drop_flows(g);
     g->config.self = id;
@@ -303,7 +301,7 @@ void members_start_over(struct gossip *g) {
 static void come_back(struct gossip *g, const struct record *r, struct replica_id sender) {
     struct member *from = member_find(g, sender);
     if (r->epoch == g->own.epoch) {
-        gossip_note(g, "the cluster had declared this node gone: it comes back, and its data are merged");
+        gossip_note(g, "the cluster had declared this node gone: it rejoins, and its data are merged");
         g->own.epoch++;
     }
     if (from && from->up) members_send(g, from, false);
@@ -546,8 +544,8 @@ static void refuse(struct gossip *g, struct member *m) {
     if (m->refused) return;
     m->refused = true;
     g->stats.members_refused++;
-    member_note(g, m, "this cluster has %d members, and no place for one more: %016llx at %s is refused", MEMBERS_MAX + 1,
-                (unsigned long long)m->id.node, m->address);
+    member_note(g, m, "this cluster has its maximum of %d members: node %s is refused", MEMBERS_MAX + 1,
+                member_name(m).text);
 }
 
 static void now_refused(struct gossip *g, bool refused) {

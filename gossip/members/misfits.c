@@ -67,12 +67,12 @@ static void note_misfit(struct gossip *g, struct replica_id sender, struct bytes
     uint64_t shards = card->process.told ? card->shards : shards_of(g, frame);
     card_text(bytes_str(g->config.cluster_name), name, sizeof name);
     if (has_other_name(g, frame, card))
-        gossip_note(g, "node %016llx at %s has %s%s%s, and this node has \"%s\": they cannot be in one cluster",
-                    (unsigned long long)sender.node, card->address, card->process.told ? "cluster-name \"" : "another cluster-name",
+        gossip_note(g, "node %s has %s%s%s, and this node has \"%s\": they cannot be in one cluster",
+                    gossip_node_name(sender.node, card->address).text, card->process.told ? "cluster-name \"" : "another cluster-name",
                     card->cluster, card->process.told ? "\"" : "", name);
     if (shards && shards != g->config.shard_count)
-        gossip_note(g, "node %016llx at %s has shards %llu, and this node has %u: they cannot be in one cluster",
-                    (unsigned long long)sender.node, card->address, (unsigned long long)shards, g->config.shard_count);
+        gossip_note(g, "node %s has shards %llu, and this node has %u: they cannot be in one cluster",
+                    gossip_node_name(sender.node, card->address).text, (unsigned long long)shards, g->config.shard_count);
 }
 
 /* True if a reachable, serving member started before `at_us`. */
@@ -127,7 +127,7 @@ void misfits_locked(struct gossip *g, struct bytes frame) {
     if (is_ours) g->misfits.locked_us = g->now.mono_us;
     if (!is_time_to_note(g, &g->misfits.noted_frames_us)) return;
     const char *besides = is_ours ? "" : shards_of(g, frame) ? ", and other shards" : ", and another cluster-name";
-    gossip_note(g, "frames arrive that none of this node's keys opens: their sender has another cluster-key-file%s", besides);
+    gossip_note(g, "cannot decrypt incoming gossip: its sender has another cluster-key-file%s", besides);
 }
 
 static bool is_unanswered(const struct gossip *g, int link) {
@@ -143,7 +143,7 @@ static void on_turned_away(struct gossip *g, int link) {
     struct misfits *f = &g->misfits;
     if (is_time_to_note(g, &f->noted_link_us))
         gossip_note(g,
-                    "%s ends the connections of this node as those of a stranger: it has another cluster-key-file (or it runs release "
+                    "%s rejects the connections of this node: it has another cluster-key-file (or it runs release "
                     "0.1.0, which does so for another name or shard count as well)",
                     g->links.member[link] ? g->links.member[link]->address : g->links.join[link]->address);
     if (f->accepted || has_other_options(g) || f->unfit == UNFIT_KEY) return;

@@ -40,11 +40,10 @@ static void compare(struct gossip *g, struct member *m, uint32_t at, const struc
     if (differs == differed) return;
     m->differs ^= 1U << at;
     if (differs)
-        member_note(g, m, "member %016llx at %s has %s \"%s\", and this node has \"%s\": it should be the same on all nodes",
-                    (unsigned long long)m->id.node, m->address, ours->name, theirs->value, ours->value);
+        member_note(g, m, "member %s has %s \"%s\", and this node has \"%s\": it should be the same on all nodes", member_name(m).text,
+                    ours->name, theirs->value, ours->value);
     else
-        member_note(g, m, "member %016llx at %s has the same %s as this node again", (unsigned long long)m->id.node, m->address,
-                    ours->name);
+        member_note(g, m, "member %s has the same %s as this node again", member_name(m).text, ours->name);
 }
 
 void settings_compare(struct gossip *g, struct member *m, const struct card *card) {

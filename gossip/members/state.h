@@ -19,6 +19,7 @@
 #include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
 #include "gossip/members/misfits.h"
+#include "gossip/members/node_name.h"
 #include "gossip/members/places.h"
 #include "gossip/members/settings.h"
 #include "gossip/members/twins.h"
@@ -498,6 +499,7 @@ void members_free(struct gossip *g);
 void gossip_note(struct gossip *g, const char *format, ...) __attribute__((format(printf, 2, 3))); /* a line for the log; the mesh writes none */
 /* A line about a member. The mesh writes it if the member is of another group, so that the log says nothing twice. */
 void member_note(struct gossip *g, const struct member *m, const char *format, ...) __attribute__((format(printf, 3, 4)));
+static inline struct node_name member_name(const struct member *m) { return gossip_node_name(m->id.node, m->address); }
 void gossip_hurry(struct gossip *g); /* there is something to send. Any thread, with any locks held */
 void wake_sleeper(struct gossip *g); /* wakes the thread of gossip. Any thread */
 

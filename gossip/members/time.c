@@ -34,7 +34,7 @@ static void adopt(struct gossip *g, int64_t early_ms, int64_t late_ms) {
     if (llabs(by_ms) <= CLOCK_AGREE_MS) return;
     g->stats.time_steps++;
     if (atomic_load(&t->from) == TIME_MAJORITY)
-        gossip_note(g, "the clocks of most members are set %.1f s %s, and expiries go by them", (double)llabs(by_ms) / 1000, by_ms > 0 ? "forward" : "back");
+        gossip_note(g, "the clocks of most members were set %.1f s %s, and TTLs follow them", (double)llabs(by_ms) / 1000, by_ms > 0 ? "forward" : "back");
 }
 
 static int by_size(const void *a, const void *b) {
@@ -160,14 +160,13 @@ static void note_difference(struct gossip *g) {
     int64_t ahead_ms = atomic_load(&t->from) == TIME_MAJORITY ? t->own_ms - early_ms : 0;
     if (has_changed(&t->noted_apart_ms, apart_ms)) {
         if (t->noted_apart_ms)
-            gossip_note(g, "the clocks of the members differ by %.1f s, and no majority agrees: keys expire by the earlier one, and times to live "
-                           "count from the later one", (double)apart_ms / 1000);
+            gossip_note(g, "the clocks of the members differ by %.1f s, and no majority agrees: keys expire by the earlier one, and TTLs count from the later one", (double)apart_ms / 1000);
         else
             gossip_note(g, "the clocks of the members agree, or a majority does");
     }
     if (has_changed(&t->noted_ahead_ms, ahead_ms)) {
         if (t->noted_ahead_ms)
-            gossip_note(g, "the clock of this node is %.1f s %s those of the other members: expiries go by theirs", (double)llabs(ahead_ms) / 1000,
+            gossip_note(g, "the clock of this node is %.1f s %s those of the other members: TTLs follow the cluster time", (double)llabs(ahead_ms) / 1000,
                         ahead_ms > 0 ? "ahead of" : "behind");
         else
             gossip_note(g, "the clock of this node agrees with those of the other members");
@@ -180,9 +179,9 @@ static void note_removal(struct gossip *g) {
     if (removes == !t->noted_hiding) return;
     t->noted_hiding = !removes;
     if (removes)
-        gossip_note(g, "the time is known: expired keys are removed again");
+        gossip_note(g, "the cluster time is known: expired keys are removed again");
     else
-        gossip_note(g, "the clocks of %u of %u members are known: until it is a majority, what expires is hidden and not removed", t->known, t->others + 1);
+        gossip_note(g, "the clocks of %u of %u members are known: without a majority, expired keys are hidden and not removed", t->known, t->others + 1);
 }
 
 void time_tick(struct gossip *g) {

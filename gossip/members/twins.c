@@ -93,7 +93,7 @@ static void look_at_past(struct gossip *g) {
     if (dot_counter(heir) > t->plan && !g->stats.replicas_retired && !g->stats.resets && g->member_count)
         gossip_note(
             g,
-            "the cluster has gone on with another process of the node id %016llx since dir was written: it was copied, or is a backup. "
+            "the cluster has continued with another process of the node id %016llx since dir was written: it was copied, or is a backup. "
             "Writes in dir that had not reached another node by then are lost",
             (unsigned long long)g->config.self.node);
     t->plan = dot_counter(past_plan(g->config.replicas));
@@ -107,7 +107,7 @@ void twins_tick(struct gossip *g) {
     if (g->now.mono_us - t->last_us >= g->config.suspect_ms * MS + told_us) {
         t->held = false;
         t->lapsed_us = g->now.mono_us;
-        gossip_note(g, "the other process with the node id %016llx is not heard any more, so this one takes its place",
+        gossip_note(g, "the other process with the node id %016llx is no longer reachable, so this one takes its place",
                     (unsigned long long)g->config.self.node);
         foreign_look(g);
     } else if (g->now.mono_us < t->knock_us) {

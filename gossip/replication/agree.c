@@ -464,8 +464,8 @@ void audit_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         shard_view_look(g, s);
         if (v->vector_hash != vector || v->root == root || v->wants_everything || v->slices.merge) continue;
         g->stats.audit_mismatches++;
-        gossip_note(g, "audit: shard %u has the mutations of member %016llx but not its content; repairing", s,
-                    (unsigned long long)from->id.node);
+        gossip_note(g, "audit: shard %u differs from that of member %s after the same writes; repairing", s,
+                    member_name(from).text);
         v->wants_everything = true;
         v->differs_from = from->id;
         shard_view_behind(g, s, 0);

@@ -47,11 +47,10 @@ int64_t grace_since_ms(const struct gossip *g) {
 static void end_grace(struct gossip *g, struct member *m, const char *why) {
     m->twin.former.until_us = 0;
     if (!m->grace.runs) {
-        gossip_note(g, "the earlier process of member %016llx is not waited for any more: %s", (unsigned long long)m->id.node, why);
+        gossip_note(g, "the earlier process of member %s is not waited for any more: %s", member_name(m).text, why);
         return;
     }
-    gossip_note(g, "member %016llx has no grace period any more, and starts over if it comes back: %s", (unsigned long long)m->id.node,
-                why);
+    gossip_note(g, "member %s has no grace period any more, and must resync if it comes back: %s", member_name(m).text, why);
     members_declare_gone(g, m);
 }
 
@@ -86,7 +85,7 @@ static const char *why_over(const struct gossip *g, struct member *m, uint32_t w
     if (lasted_ms(g, m) >= GRACE_MS) return "a week has passed";
     if (count_in_grace(g) > 2 * starts_max && m->place.disk == DISK_NONE) return "too many members are gone";
     if (g->config.retire.after_ms && (writers > *at_first + starts_max || writers > 2 * starts_max + g->member_count))
-        return "too many past starts wait to be retired";
+        return "too many old replica ids wait to be freed";
     return revocations_press(g, press) ? "too many revocations are kept for it" : NULL;
 }
 

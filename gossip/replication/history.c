@@ -50,7 +50,7 @@ int64_t histories_tick(struct gossip *g) {
     struct member *first = NULL;
     history_sum(g);
     if (past_has_retired_self(g->config.replicas))
-        start_over(g, "the other nodes have taken this process for ended, and have retired its replica");
+        start_over(g, "the other nodes assumed that this process had ended, and have freed its replica id");
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         m->had_same_past = m->had_same_past || history_is_shared(g, m);
@@ -93,11 +93,11 @@ static const char *why_data_misfit(struct gossip *g) {
         const struct vclock *applied = &g->replication->shards[s].applied;
         VCLOCK_EACH(e, applied) vclock_raise(&all, e->replica, 1);
         if (past_judge(g->config.replicas, applied) == PAST_TOO_OLD)
-            why = "the data of this node are from before the oldest start that the cluster remembers, and cannot be merged";
+            why = "the data of this node predate the oldest replica id that the cluster remembers, and cannot be merged";
     }
     VCLOCK_EACH(e, &all) {
         if (past_recalls(g->config.replicas, e->replica, &point, &writes) && history_count_writes(g, e->replica) > writes)
-            why = "this node has writes of a member that was declared gone, and the cluster has gone on without them";
+            why = "this node has writes of a member that was declared gone, and the cluster has continued without them";
     }
     vclock_fini(&all);
     return why;
@@ -110,9 +110,9 @@ static void doubt_all(struct gossip *g) {
 static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
     if (!from->replication->history.forked)
         gossip_note(g,
-                    "member %016llx and this node were in parts of the cluster that each went on without the other, and their counters "
+                    "member %s and this node were on two sides of a partition that each continued alone, and their counters "
                     "cannot be merged: %s",
-                    (unsigned long long)from->id.node, gives_way ? "this part starts over" : "that part must start over");
+                    member_name(from).text, gives_way ? "this side resyncs" : "that side must resync");
     from->replication->history.forked = true;
     if (!gives_way) return;
     past_start_over(g->config.replicas, g->config.self_index);

@@ -268,11 +268,11 @@ static void note_progress(struct gossip *g) {
     struct copying *c = &g->replication->copying;
     if (!c->progress_us || g->own.joined || g->foreign.stranded) return;
     if (is_late(g)) {
-        gossip_note(g, "the first copy %s (join-patience-ms), so this node serves with what it has: %s",
+        gossip_note(g, "the initial sync %s (join-patience-ms), so this node serves with what it has: %s",
                     joining_is_overdue(g) ? "takes too long" : "has stalled", describe(g).text);
     } else if (g->now.mono_us - later(c->noted_us, g->own.since_us) >= NOTE_MS * MS) {
         c->noted_us = g->now.mono_us;
-        gossip_note(g, "first copy: %s", describe(g).text);
+        gossip_note(g, "initial sync: %s", describe(g).text);
     }
 }
 
@@ -290,7 +290,7 @@ bool joining_is_over(struct gossip *g) {
     g->own.has_writes = g->own.has_writes || has_joined(g);
     g->own.has_values = g->own.has_writes && has_values(g);
     if (g->own.has_values && c->noted_us && !is_late(g))
-        gossip_note(g, "the first copy has ended after %lld s", (long long)((g->now.mono_us - g->own.since_us) / MS / 1000));
+        gossip_note(g, "the initial sync has ended after %lld s", (long long)((g->now.mono_us - g->own.since_us) / MS / 1000));
     bool joined = g->own.joined || g->own.has_values || (g->own.has_writes && is_late(g));
     if (joined == g->own.joined) return joined;
     g->own.joined = true;

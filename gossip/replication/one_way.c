@@ -70,7 +70,7 @@ static void note_self(struct gossip *g, const char *silent) {
     address_show(g->config.address, own);
     gossip_note(
         g,
-        "this node reaches %s, but nothing comes back. Unless that node loads or stands still, it cannot dial this one at %s: correct "
+        "this node reaches %s, but nothing comes back. Unless that node is loading or frozen, it cannot connect to this one at %s: correct "
         "gossip-advertise, or open that port in the firewall",
         theirs, own);
 }
@@ -124,19 +124,16 @@ static bool is_out_of_reach(const struct gossip *g, const struct member *m) {
 
 static void judge_member(struct gossip *g, struct member *m) {
     int64_t *note_us = &m->replication->one_way_note_us;
-    char address[GOSSIP_ADDRESS_MAX];
     if (!is_out_of_reach(g, m)) {
         *note_us = 0;
     } else if (!*note_us) {
         *note_us = g->now.mono_us + NOTE_BEATS * g->config.heartbeat_ms * MS;
     } else if (g->now.mono_us >= *note_us) {
         *note_us = g->now.mono_us + NOTE_AGAIN_MS * MS;
-        address_show(m->address, address);
-        member_note(
-            g, m,
-            "node %016llx reaches this node, but this node cannot dial it at %s: correct its gossip-advertise, or open that port in "
-            "the firewall",
-            (unsigned long long)m->id.node, address);
+        member_note(g, m,
+                    "member %s reaches this node, but this node cannot connect to it: correct its gossip-advertise, or open that port in "
+                    "the firewall",
+                    member_name(m).text);
     }
 }
 

@@ -442,8 +442,8 @@ void requests_serve(struct gossip *g, struct member *m) {
 /* The member has writes of nodes that are gone, but lacks resets that the others have forgotten. It was never declared gone itself,
  * because only nodes that are gone knew it. So it is declared gone now, and resyncs. */
 static void refuse_outdated(struct gossip *g, struct member *from) {
-    gossip_note(g, "member %016llx has missed deletions that the cluster no longer remembers: it must start over, empty",
-                (unsigned long long)from->id.node);
+    gossip_note(g, "member %s has missed deletions that the cluster no longer remembers: it must drop its data and resync",
+                member_name(from).text);
     g->stats.voids++;
     members_declare_gone(g, from);
     if (from->up) members_send(g, from, false);

@@ -239,7 +239,7 @@ static void begin_step(struct gossip *g) {
     history_sum(g);
     members_save(g); /* before any data that need it */
     g->stats.replicas_retired += t->ended.count;
-    if (t->ended.count) gossip_note(g, "past starts of nodes are retired, and cost nothing from now on: %u more", t->ended.count);
+    if (t->ended.count) gossip_note(g, "freed the metadata of %u old replica ids", t->ended.count);
     t->taking = true;
     t->shard = 0;
 }

@@ -295,8 +295,8 @@ static void give_up_members(struct gossip *g) {
         struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified || member_status_of(g, m) != MEMBER_DOWN) continue;
         if (g->now.mono_us - m->heard_us < g->config.down_ms * MS || (!m->replaced && room_of(m) > room_of_self(g))) continue;
-        gossip_note(g, "member %016llx is declared gone before its time, since too much memory is kept for it",
-                    (unsigned long long)m->id.node);
+        gossip_note(g, "member %s is declared gone before gossip-gone-ms, since its bookkeeping takes too much memory",
+                    member_name(m).text);
         g->stats.members_given_up++;
         members_give_up(g, m);
     }

@@ -58,7 +58,7 @@ struct host_ports {
     X(total_error_replies, COUNTER, COUNT, "replies that were errors")                                                           \
     X(revoked_writes, COUNTER, COUNT, "writes that had no effect because their key is revoked")                                  \
     X(key_waits, COUNTER, COUNT, "commands that waited for a key, and forwarded batches that took 1 ms or more")                 \
-    X(key_wait_time, COUNTER, MICROSECONDS, "how long they waited in all")                                                       \
+    X(key_wait_time, COUNTER, MICROSECONDS, "total duration of key_waits")                                                       \
     X(protocol_errors, COUNTER, COUNT, "clients disconnected because their requests could not be read")                          \
     X(acl_access_denied_auth, COUNTER, COUNT, "attempts to log in with a wrong user or password")                                \
     X(acl_access_denied_cmd, COUNTER, COUNT, "commands refused because the user may not run them")                               \
@@ -67,9 +67,9 @@ struct host_ports {
     X(acl_access_denied_db, COUNTER, COUNT, "commands refused because the user may not use a database")                          \
     X(acl_limit_refusals, COUNTER, COUNT, "commands and logins refused because a user had reached one of its limits")            \
     X(acl_logins_delayed, COUNTER, COUNT, "logins whose answer had to wait because others had failed")                           \
-    X(tls_handshakes, COUNTER, COUNT, "handshakes of TLS that were completed")                                                   \
+    X(tls_handshakes, COUNTER, COUNT, "completed TLS handshakes")                                                   \
     X(tls_handshakes_resumed, COUNTER, COUNT, "completed handshakes that resumed a session")                                     \
-    X(tls_handshakes_failed, COUNTER, COUNT, "handshakes of TLS that ended with an error")                                       \
+    X(tls_handshakes_failed, COUNTER, COUNT, "failed TLS handshakes")                                       \
     X(tls_renewals, COUNTER, COUNT, "changes of the TLS files that the node has noticed and loaded")                             \
     X(tls_renewals_refused, COUNTER, COUNT, "changes of the TLS files that were unusable, so that the old ones stayed in use")   \
     X(protected_mode_refused, COUNTER, COUNT, "connections refused because of protected-mode")                                   \
@@ -77,7 +77,7 @@ struct host_ports {
     X(evicted_clients, COUNTER, COUNT, "clients disconnected because all clients together took too much memory")                 \
     X(replies_refused, COUNTER, COUNT, "replies that were replaced by an error, since they did not fit into maxmemory-clients")  \
     X(pubsub_messages_dropped, COUNTER, COUNT, "messages of PUBLISH that other nodes did not get, since too many waited for them")  \
-    X(expired_keys, COUNTER, COUNT, "keys removed because their time to live had ended")
+    X(expired_keys, COUNTER, COUNT, "keys removed because their TTL had ended")
 
 #define TRAFFIC_SAMPLES 16u /* the last ones, from which rates are computed */
 struct host_rates {

@@ -39,7 +39,7 @@ static void find_own_ip(const struct config *config, uint64_t ip[2]) {
     config_string(config, OPTION_BIND, &bind);
     bool found = announced.len && read_ip(buf_bytes(&announced), ip);
     if (announced.len && !found)
-        log_line(LOG_WARNING, "replica-announce-ip has no effect, since it is no numeric address; a name can stand in gossip-advertise");
+        log_line(LOG_WARNING, "replica-announce-ip has no effect, since it is not an IP address; put a host name into gossip-advertise");
     for (size_t i = 0; i < bind.len; i++) bind.data[i] = bind.data[i] == ',' ? ' ' : bind.data[i];
     for (struct bytes rest = buf_bytes(&bind), word; !found && (word = bytes_take_word(&rest)).len;)
         found = read_ip(word, ip) && !is_any(ip) && !is_loopback(ip);
@@ -169,7 +169,7 @@ static void announce(struct host *h, const struct sentinel_node *old, const stru
         buf_printf(&text, "%.*s %s %u %s %u", (int)name.len, (const char *)name.data, old->host, old->port, master->host, master->port);
         pubsub_tell(h->channels, &(struct post){false, bytes_str(SENTINEL_CHANNEL), buf_bytes(&text)});
     }
-    log_line(LOG_NOTICE, "SENTINEL names the node at %s:%u from now on", master->host, master->port);
+    log_line(LOG_NOTICE, "SENTINEL now reports %s:%u as the master", master->host, master->port);
     buf_fini(&names);
     buf_fini(&text);
 }

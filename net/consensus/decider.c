@@ -44,7 +44,7 @@ static void purge_before(uint64_t bytes) {
 
 static void fail(struct decider *d, const char *source) {
     log_line(LOG_WARNING,
-             "voter: %s is damaged, or has an entry that this release cannot apply; this node votes no more until it starts again", source);
+             "voter: %s is damaged, or has an entry that this release cannot apply; this node does not vote until it is restarted", source);
     d->is_broken = true;
     voter_fail(d->config.voter);
 }
@@ -69,7 +69,7 @@ static void load_snapshot(struct decider *d) {
 static void follow(struct decider *d, const struct voter_view *view) {
     if (d->epoch != view->epoch || d->applied < view->before) load_snapshot(d);
     while (!d->is_broken && d->applied < view->commit && voter_read_pieces(d->config.voter, d->epoch, &d->applied, apply_piece, d)) {
-        if (!batch_stream_end(&d->batch)) fail(d, "the log");
+        if (!batch_stream_end(&d->batch)) fail(d, "the Raft log");
         logged_events_apply(&d->events, d->applied, buf_bytes(&d->batch_events));
         buf_fini(&d->batch_events);
     }

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "gossip/members/node_name.h"
 #include "gossip/replication/behind.h"
 #include "gossip/replication/file_loads.h"
 #include "gossip/replication/joining.h"
@@ -179,7 +180,7 @@ void find_wrong_key(struct checkup *c) {
     gossip_stats(c->host->node->gossip, &stats);
     bool cannot_decrypt = keeps_growing(c, stats.frames_key);
     if (gossip_unfit(c->host->node->gossip) == UNFIT_KEY)
-        buf_put_str(&c->text, "The other nodes turn this one away. Give it their cluster-key-file.");
+        buf_put_str(&c->text, "The other nodes reject this one. Give it their cluster-key-file.");
     else if (cannot_decrypt)
         buf_put_str(&c->text, "Another node sends gossip that this one cannot decrypt. Give all nodes the same cluster-key-file.");
 }
@@ -207,8 +208,7 @@ static size_t list_down(struct checkup *c, struct gossip *gossip) {
         if (!is_down(&roll, m)) continue;
         c->subject += m->id.node;
         if (count++ < MEMBERS_NAMED)
-            buf_printf(&c->text, "%s%016" PRIx64 "%s%s", c->text.len ? ", " : "No reachable node hears ", m->id.node,
-                       *m->address ? " at " : "", m->address);
+            buf_printf(&c->text, "%s%s", c->text.len ? ", " : "No node reaches ", gossip_node_name(m->id.node, m->address).text);
     }
     mem_free(roll.at);
     return count;
@@ -259,8 +259,9 @@ void find_no_leader(struct checkup *c) {
         buf_printf(&c->text, "They need %zu of the %zu voters, and this node reaches %zu. See ANNEAL VOTERS.", v.voters / 2 + 1, v.voters,
                    v.voters_up);
     else
-        buf_put_str(&c->text,
-                    "The voters have not met. Start as many nodes with voter yes as the option voters says, and check their join.");
+        buf_put_str(
+            &c->text,
+            "The first voters are not connected yet. Start as many nodes with voter yes as the option voters says, and check their join.");
 }
 
 void find_voters_down(struct checkup *c) {

@@ -22,14 +22,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not hear {{ $labels.address }}, which others hear"
-          description: Both go on taking writes, and merge them when they hear each other again. Look at the network between them.
+          summary: "{{ $labels.instance }} cannot reach {{ $labels.address }}, which others reach"
+          description: Both keep taking writes, and merge them when the partition heals. Look at the network between them.
       - alert: AnnealNodeSilent
         expr: anneal_peer_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "No node hears {{ $labels.address }}"
+          summary: "No node reaches {{ $labels.address }}"
           description: If it will not come back, send ANNEAL FORGET with its id to another node.
       - alert: AnnealDataMissing
         expr: min_over_time(anneal_peer_missing_writes[5m]) > 0
@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps disconnecting leaves"
-          description: Its log names them, with the reason.
+          description: Its log file names them, with the reason.
       - alert: AnnealContentDiffers
         expr: increase(anneal_gossip_audit_mismatches_total[15m]) > 0
         labels: {severity: critical}
@@ -95,7 +95,7 @@ groups:
         expr: anneal_aof_last_write_status == 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its log, and refuses writes"
+          summary: "{{ $labels.instance }} cannot write its write-ahead log, and refuses writes"
       # After a failure the node tries again, and may succeed for some seconds each time.
       - alert: AnnealSsdFails
         expr: max_over_time(anneal_ssd_failed[2m]) == 1
@@ -103,7 +103,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write to its SSD, so it evicts keys or refuses writes when its memory is full"
-          description: Its log names the error. Make room on the disk, or replace it. The node tries again by itself.
+          description: Its log file names the error. Make room on the disk, or replace it. The node tries again by itself.
       - alert: AnnealSsdFull
         expr: max_over_time(anneal_ssd_full[2m]) == 1
         for: 3m
@@ -115,28 +115,28 @@ groups:
         expr: increase(anneal_ssd_damaged_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has met records on its SSD that cannot be read"
+          summary: "{{ $labels.instance }} has found records on its SSD that cannot be read"
           description: It fetches their values from a peer or the object store. evicted_keys_lost counts those that neither has. Check the disk.
       - alert: AnnealNoLeader
         expr: anneal_decided_available == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No leader of the voters answers {{ $labels.instance }}, so its commands on decided keys fail"
-          description: ANNEAL VOTERS shows which voters the node hears. Bring back a majority of them. Other keys are served meanwhile.
+          summary: "No Raft leader is reachable from {{ $labels.instance }}, so its commands on decided keys fail"
+          description: ANNEAL VOTERS shows which voters the node reaches. Bring back a majority of them. Other keys are served meanwhile.
       - alert: AnnealVoterDown
         expr: anneal_decided_voters - anneal_decided_voters_up > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} misses {{ $value }} of the voters"
-          description: A voter is not heard, has lost its disk, or cannot write it. If it will not come back, send ANNEAL VOTER REPLACE.
+          description: A voter is unreachable, has lost its disk, or cannot write it. If it will not come back, send ANNEAL VOTER REPLACE.
       - alert: AnnealVoterLags
         expr: anneal_decided_lag > 1000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A voter lacks {{ $value }} entries of the leader's log, as {{ $labels.instance }} hears"
+          summary: "A voter lacks {{ $value }} entries of the leader's Raft log, says {{ $labels.instance }}"
           description: ANNEAL VOTERS names it. Its disk or its network is too slow, and decided keys will wait for it if another voter fails.
       - alert: AnnealVoterDiskSlow
         expr: anneal_decided_sync_seconds > 0.5
@@ -164,7 +164,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} hears no node of {{ $value }} of the groups, so its commands on their keys fail"
+          summary: "{{ $labels.instance }} reaches no node of {{ $value }} of the groups, so its commands on their keys fail"
           description: ANNEAL GROUPS names them. Start their nodes, or look at the network. Keys of other groups are served meanwhile.
       - alert: AnnealNoSlots
         expr: anneal_groups_have_slots == 0
@@ -172,15 +172,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows of no group with slots, and serves no keys"
-          description: Its log says what the slots wait for. A new cluster needs as many groups as the option groups says.
+          description: Its log file says what the slots wait for. A new cluster needs as many groups as the option groups says.
       # A move that fails again and again does not wait during each new attempt.
       - alert: AnnealMoveWaits
         expr: max_over_time(anneal_groups_moves_waiting[2m]) > 0 and anneal_groups_slots_to_move > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Slots cannot move between groups, as {{ $labels.instance }} hears"
-          description: ANNEAL GROUPS says what they wait for. The move goes on by itself when that has ended.
+          summary: "Slots cannot move between groups, says {{ $labels.instance }}"
+          description: ANNEAL GROUPS says what they wait for. The migration then resumes automatically.
       - alert: AnnealObjectStoreBehind
         expr: anneal_object_store_behind_seconds > 60 or anneal_decided_store_behind_seconds > 60
         for: 5m
@@ -212,14 +212,14 @@ groups:
         expr: increase(anneal_expired_keys_early_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} lacks memory, and removes expired keys that another node may have prolonged"
-          description: ANNEAL NODES shows which member is not heard. Bring it back, or send ANNEAL FORGET with its id if it is lost for good.
+          summary: "{{ $labels.instance }} lacks memory, and removes expired keys whose TTL another node may have extended"
+          description: ANNEAL NODES shows which member is unreachable. Bring it back, or send ANNEAL FORGET with its id if it is lost for good.
       - alert: AnnealRefused
         expr: anneal_refused == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster has no place for {{ $labels.instance }}, which serves no clients"
+          summary: "The cluster is full, and refuses {{ $labels.instance }}, which serves no clients"
       - alert: AnnealClientsNearLimit
         expr: anneal_connected_clients > 0.9 * anneal_maxclients
         for: 5m
@@ -253,10 +253,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "ANNEAL DOCTOR has {{ $value }} findings on {{ $labels.instance }}"
-          description: The command, the dashboard and the log file say what is risky, and which lines of configuration mend it.
+          description: The command, the dashboard and the log file say what is risky, and which lines of configuration fix it.
       - alert: AnnealSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(anneal_command_seconds_bucket[5m]))) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One in a hundred commands on {{ $labels.instance }} takes longer than {{ $value }} s"
+          summary: "The p99 latency of commands on {{ $labels.instance }} is {{ $value }} s"

@@ -66,11 +66,9 @@ function each(parent, items, keyOf, create, fill) {
 const host = (address) => address.replace(/:[\d@]+$/, "");
 const page_of = (address, port) => `http://${host(address)}:${port}/`;
 
-// The host, the port or both: as much as tells so many nodes on so many hosts apart.
-function node_name(node, hosts, nodes) {
-  const port = node.port ? `:${node.port}` : node.address.slice(host(node.address).length);
-  return hosts === nodes && hosts > 1 ? host(node.address) : hosts === 1 ? `node ${port.slice(1)}` : host(node.address) + port;
-}
+// A node is named by its gossip address, as in the log file: the client port of a node that is down may be unknown.
+// The port is left out if each node has a host of its own.
+const node_name = (node, hosts, nodes) => (hosts === nodes && hosts > 1 ? host(node.address) : node.address.replace(/@\d+$/, ""));
 
 // Adds to each node what it says of itself, a name, and how it is.
 function describe() {
@@ -108,10 +106,10 @@ function lacks() {
 function condition(node) {
   const behind = node.behind ? `, lacks ${several(node.behind, "write")} from here` : "";
   if (node.self) return lacks() ? `this node, lacks ${several(lacks(), "write")}` : "this node";
-  if (node.state === "down") return `silent for ${time(node.silent_ms)}${behind}`;
-  if (!node.heard) return `not heard${behind}`;
+  if (node.state === "down") return `down for ${time(node.silent_ms)}${behind}`;
+  if (!node.heard) return `unreachable${behind}`;
   if (node.kind === "late") return `${several(node.behind, "write")} behind, ${time(node.late_ms)}`;
-  return node.same ? "has all data" : "gets the newest writes";
+  return node.same ? "has all data" : "receiving recent writes";
 }
 
 function put_node(item, node) {
@@ -146,7 +144,7 @@ function put_side(side, nodes) {
   each(side, named, ([region]) => region, ([region]) => make("div", { class: "region", role: "group", "aria-label": region || "Nodes" }, make("h3"), make("ul")),
     (box, [region, members]) => {
       const well = members.filter((node) => node.kind === "well").length;
-      put(box.children[0], region ? `${region}${members.length > 1 ? ` · ${well} of ${members.length} well` : ""}` : "");
+      put(box.children[0], region ? `${region}${members.length > 1 ? ` · ${well} of ${members.length} healthy` : ""}` : "");
       box.children[0].hidden = !region;
       each(box.children[1], members.sort((a, b) => in_order(a.name, b.name)), (node) => node.id, make_node, put_node);
     });
@@ -158,7 +156,7 @@ function show_nodes() {
   $("nodes").classList.toggle("many", state.nodes.length > FEW);
   $("sides").classList.toggle("split", away.length > 0);
   $("cut").hidden = $("away").hidden = !away.length;
-  put($("cut-text"), away.every((node) => node.state === "down") ? "no answer" : "do not hear each other");
+  put($("cut-text"), away.every((node) => node.state === "down") ? "down" : "partition");
   $("here").style.flexGrow = Math.max(here.length, state.nodes.length / 4); // each side as wide as its nodes need
   $("away").style.flexGrow = Math.max(away.length, state.nodes.length / 4);
   put($("hearing"), hearing());
@@ -171,9 +169,9 @@ function show_nodes() {
 function hearing() {
   const pairs = deaf_pairs(), told = state.nodes.filter((node) => node.told && node.heard).length, heard = state.nodes.filter((node) => node.heard).length;
   if (state.nodes.length < 2) return "";
-  if (pairs.length) return `${list(pairs.map(([a, b]) => `${a} does not hear ${b}`))}. Choose a node to see whom it hears.`;
-  if (told < heard - 1) return "Asking the nodes whom they hear.";
-  return heard < state.nodes.length ? (heard > 1 ? `On this side, all ${heard} nodes hear each other.` : "") : "Each node hears all others.";
+  if (pairs.length) return `${list(pairs.map(([a, b]) => `${a} cannot reach ${b}`))}. Select a node to see which nodes it reaches.`;
+  if (told < heard - 1) return "Checking the links between the nodes.";
+  return heard < state.nodes.length ? (heard > 1 ? `On this side, all ${heard} nodes reach each other.` : "") : "Each node reaches all others.";
 }
 
 function show_chosen() {
@@ -181,14 +179,15 @@ function show_chosen() {
   $("about").hidden = !node;
   if (!node) return;
   const unheard = node.self ? state.nodes.filter((other) => !other.heard).map((other) => other.name) : (node.unheard || []).map(name_of);
-  const facts = [["Node", node.name], ["Address for nodes", node.address], ["Region", node.region || "none"], ["State", condition(node)]];
-  if (node.self || node.told) facts.push(["Hears", unheard.length ? `all but ${list(unheard, 5)}` : "all others"]);
-  if (node.lag_us) facts.push(["Answers after", time(node.lag_us / 1000)]);
-  if (node.clock_offset_ms !== undefined) facts.push(["Its clock", node.clock_offset_ms ? `${time(Math.abs(node.clock_offset_ms))} ${node.clock_offset_ms > 0 ? "ahead" : "behind"}` : "right"]);
+  const facts = [["Node id", node.id], ["Gossip address", node.address], ["Region", node.region || "none"], ["State", condition(node)]];
+  if (node.port) facts.push(["Client port", node.port]);
+  if (node.self || node.told) facts.push(["Reaches", unheard.length ? `all but ${list(unheard, 5)}` : "all others"]);
+  if (node.lag_us) facts.push(["Round trip", time(node.lag_us / 1000)]);
+  if (node.clock_offset_ms !== undefined) facts.push(["Clock", node.clock_offset_ms ? `${time(Math.abs(node.clock_offset_ms))} ${node.clock_offset_ms > 0 ? "ahead" : "behind"}` : "in sync"]);
   if (node.keys !== undefined)
-    facts.push(["Keys", count(node.keys)], ["Memory", bytes(node.memory)], ["Clients", count(node.clients)], ["Requests a second", count(node.commands)], ["Writes that met", count(node.conflicts)]);
+    facts.push(["Keys", count(node.keys)], ["Memory", bytes(node.memory)], ["Clients", count(node.clients)], ["Requests per second", count(node.commands)], ["Conflicts", count(node.conflicts)]);
   if (node.leaves) facts.push(["Leaves", count(node.leaves)]);
-  if (node.told && node.age_ms > 5000) facts.push(["It said so", `${time(node.age_ms)} ago`]);
+  if (node.told && node.age_ms > 5000) facts.push(["Last report", `${time(node.age_ms)} ago`]);
   put_facts($("about"), facts);
   let link = $("about").querySelector("a");
   if (!node.http_port || node.self) return link && link.parentNode.remove();
@@ -214,10 +213,10 @@ const fellows = () => (state.groups ? state.groups.all.flatMap((group) => group.
 function describe_fellows() {
   const views = new Map(state.groups.views.map((view) => [view.id, view])), all = fellows();
   const hosts = new Set(all.map((node) => host(node.address)));
-  views.set(state.nodes[0].id, { port: state.nodes[0].port, leaves: state.nodes[0].leaves });
+  views.set(state.nodes[0].id, { leaves: state.nodes[0].leaves });
   for (const node of all) {
     const view = views.get(node.id) || {};
-    node.name = node_name({ ...node, port: view.port }, hosts.size, all.length);
+    node.name = node_name(node, hosts.size, all.length);
     node.kind = !node.heard ? "lost" : node.loaded ? "well" : "late";
     node.leaves = node.heard && view.leaves;
     node.page = node.heard && view.http_port ? page_of(node.address, view.http_port) : "";
@@ -226,7 +225,7 @@ function describe_fellows() {
 }
 
 function put_fellow(item, node) {
-  put(item.firstElementChild, node.name + { well: node.leaves ? ` (${count_leaves(node.leaves)})` : "", late: " (loads)", lost: " (not heard)" }[node.kind]);
+  put(item.firstElementChild, node.name + { well: node.leaves ? ` (${count_leaves(node.leaves)})` : "", late: " (loading)", lost: " (unreachable)" }[node.kind]);
   item.firstElementChild.className = node.kind;
 }
 
@@ -278,7 +277,7 @@ function show_groups() {
 // A verdict on groups whose keys this node cannot serve, or null.
 function judge_slots() {
   const down = state.groups.all.filter((group) => group.state === "down" && (group.slots || group.planned)), slots = total(down, "slots");
-  if (!state.groups.have_slots) return ["lost", "No group has slots yet", "Commands on keys fail. The log says what the slots wait for."];
+  if (!state.groups.have_slots) return ["lost", "No group has slots yet", "Commands on keys fail. The log file says what the slots wait for."];
   if (!down.length) return null;
   return ["lost", `${down.length > 1 ? "The groups" : "The group"} ${list(down.map((group) => group.name))} ${down.length > 1 ? "are" : "is"} down`,
     slots ? `Commands on the keys of ${count(slots)} of the ${count(SLOTS)} slots fail here. Other keys are served.` : "Slots cannot move there meanwhile."];
@@ -288,8 +287,8 @@ function judge_slots() {
 function judge_groups(own) {
   const all = state.groups.all, waiting = all.find((group) => group.waits_for), left = total(all, "to_give");
   const lost = fellows().filter((node) => !node.heard), empty = all.filter((group) => group.state === "empty");
-  if (waiting) return ["late", `The slots of group ${waiting.name} cannot move`, `The move goes on by itself when it can. It waits because ${waiting.waits_for}.`];
-  if (lost.length) return ["late", `${list(lost.map((node) => node.name))} ${lost.length > 1 ? "are" : "is"} not heard`, "Other nodes serve all slots."];
+  if (waiting) return ["late", `The slots of group ${waiting.name} cannot move`, `The migration will resume automatically. It waits because ${waiting.waits_for}.`];
+  if (lost.length) return ["late", `${list(lost.map((node) => node.name))} ${lost.length > 1 ? "are" : "is"} unreachable`, "Other nodes serve all slots."];
   if (left) return ["well", `${several(left, "slot")} still ${left === 1 ? "has" : "have"} to move`, "All keys are served meanwhile."];
   if (all.length === 1) return own;
   if (empty.length) return ["well", `All slots are served, and ${list(empty.map((group) => group.name))} ${empty.length > 1 ? "have" : "has"} none`, "ANNEAL REBALANCE gives each group its share."];
@@ -305,7 +304,7 @@ const has_leader = () => state.decided.voters.some((voter) => voter.role === "le
 
 function majority() {
   const voting = state.decided.voters.filter((voter) => voter.votes), up = voting.filter((voter) => voter.up).length;
-  if (!voting.length) return "This node has heard of no voters. The first election needs as many nodes with voter yes as the option voters says.";
+  if (!voting.length) return "This node knows no voters. The first election needs as many nodes with voter yes as the option voters says.";
   return `${up} of ${several(voting.length, "voter")} ${up === 1 ? "is" : "are"} up. Decided keys need ${Math.floor(voting.length / 2) + 1}.`;
 }
 
@@ -328,7 +327,7 @@ function judge_voters() {
   const voting = state.decided.voters.filter((voter) => voter.votes);
   const down = voting.filter((voter) => !voter.up), slow = voting.find((voter) => voter.lag > LAG_ENTRIES);
   if (down.length) return ["late", `${list(down.map(voter_name))} ${down.length > 1 ? "do" : "does"} not vote`, majority()];
-  if (slow) return ["late", `The voter ${voter_name(slow)} is behind`, `It lacks ${several(slow.lag, "entry", "entries")} of the leader's log.`];
+  if (slow) return ["late", `The voter ${voter_name(slow)} is behind`, `It lacks ${several(slow.lag, "entry", "entries")} of the leader's Raft log.`];
   const syncing = voting.find((voter) => voter.sync_ms > SLOW_SYNC_MS), full = voting.find((voter) => voter.full);
   if (syncing) return ["late", `The voter ${voter_name(syncing)} has a slow disk`, `A sync of its Raft log has taken ${count(syncing.sync_ms)} ms.`];
   if (full) return ["late", `The voter ${voter_name(full)} is full`, "Writes to decided keys fail when no voter has room. Raise its maxmemory."];
@@ -359,29 +358,29 @@ function judge() {
   const [self, ...others] = state.nodes, all = state.nodes.length;
   const lost = others.filter((node) => !node.heard), late = others.filter((node) => node.kind === "late"), pairs = deaf_pairs();
   const down = lost.filter((node) => node.state === "down"), most = Math.max(0, ...lost.map((node) => node.behind));
-  const later = `Both sides go on. Their writes are merged when they hear each other again${most ? `: ${several(most, "write")} from here so far` : ""}.`;
+  const later = `Both sides keep serving. Their writes are merged when the partition heals${most ? `: ${several(most, "write")} from here so far` : ""}.`;
   const slowest = Math.max(0, ...others.map((node) => node.lag_us)) / 1000;
   const odd = others.filter((node) => node.differs), options = [...new Set(odd.flatMap((node) => node.differs.split(",")))];
-  if (state.unfit) return ["lost", "This node does not fit its cluster", `It ${state.unfit}. Its clients get an error.`];
-  if (state.first_copy) return ["late", "This node is copying the data of the others", `It is not ready yet: ${state.first_copy}.`];
-  if (state.loading) return ["late", "This node is reading the data that it had", "Its clients get an error until that is done."];
-  if (self.state === "refused") return ["lost", "The cluster has no place for this node", "Its clients get an error until another node is stopped."];
-  if (state.paused && others.length) return ["lost", "This node does not listen to the others", `DEBUG GOSSIP PAUSE has stopped it. ${later}`];
+  if (state.unfit) return ["lost", "This node is incompatible with its cluster", `It ${state.unfit}. Its clients get an error.`];
+  if (state.first_copy) return ["late", "This node is in its initial sync", `It is not ready yet: ${state.first_copy}.`];
+  if (state.loading) return ["late", "This node is loading its data", "Its clients get an error until that is done."];
+  if (self.state === "refused") return ["lost", "The cluster is full, and refuses this node", "Its clients get an error until another node is stopped."];
+  if (state.paused && others.length) return ["lost", "Gossip is paused on this node", `DEBUG GOSSIP PAUSE has stopped it. ${later}`];
   if (state.groups && judge_slots()) return judge_slots();
   if (state.decided && !has_leader()) return ["lost", "No Raft leader is reachable", `Commands on decided keys fail here, and other keys are served. ${majority()}`];
-  if (lost.length && lost.length === others.length) return ["lost", all === 2 ? "The two nodes do not hear each other" : `This node hears none of the ${others.length} others`, later];
-  if (down.length && down.length === lost.length) return ["lost", `${list(down.map((node) => node.name))} ${down.length > 1 ? "are" : "is"} silent`, `No node hears ${down.length > 1 ? "them" : "it"}. The ${several(all - lost.length, "other node")} go on, and tell it later what it missed.`];
-  if (lost.length) return ["lost", `The cluster is split: ${list(places(lost))} ${places(lost).length > 1 ? "are" : "is"} not heard here`, later];
+  if (lost.length && lost.length === others.length) return ["lost", all === 2 ? "The two nodes cannot reach each other" : `This node reaches none of the ${others.length} others`, later];
+  if (down.length && down.length === lost.length) return ["lost", `${list(down.map((node) => node.name))} ${down.length > 1 ? "are" : "is"} down`, `No node reaches ${down.length > 1 ? "them" : "it"}. The ${several(all - lost.length, "other node")} keep serving, and will send the missed writes.`];
+  if (lost.length) return ["lost", `The cluster is partitioned: ${list(places(lost))} ${places(lost).length > 1 ? "are" : "is"} unreachable here`, later];
   if (judge_regions()) return judge_regions();
   if (lacks()) return ["late", `This node is getting ${several(lacks(), "write")} that it missed`, "It serves clients meanwhile with what it has."];
   if (late.length) return ["late", `${list(late.map((node) => node.name))} ${late.length > 1 ? "are" : "is"} behind`, `${late.length > 1 ? "The slowest" : "It"} lacks ${several(Math.max(...late.map((node) => node.behind)), "write")}.`];
-  if (pairs.length) return ["late", `${pairs[0][0]} does not hear ${pairs[0][1]}`, `${pairs.length > 1 ? `Nor do ${pairs.length - 1} other pairs. ` : ""}Other nodes pass on the writes.`];
+  if (pairs.length) return ["late", `${pairs[0][0]} cannot reach ${pairs[0][1]}`, `${pairs.length > 1 ? `Nor can ${pairs.length - 1} other pairs. ` : ""}Other nodes relay the writes.`];
   if (state.decided && judge_voters()) return judge_voters();
-  if (odd.length) return ["late", `${list(odd.map((node) => node.name))} ${odd.length > 1 ? "have" : "has"} other options than this node`, `${list(options)} should be the same on all nodes. The log has the values.`];
+  if (odd.length) return ["late", `${list(odd.map((node) => node.name))} ${odd.length > 1 ? "have" : "has"} other options than this node`, `${list(options)} should be the same on all nodes. The log file has the values.`];
   if (state.missing_values && state.regions.length) return ["late", `This node has ${several(state.missing_values, "value")} left to fetch`, "A client that reads one of them waits for it, or gets a miss."];
-  if (!others.length) return ["well", "This node is alone, and well", "Others join it with the option join."];
+  if (!others.length) return ["well", "This node is healthy, and has no peers", "Others join it with the option join."];
   if (others.every((node) => node.same)) return ["well", `All ${all} nodes have the same data`, "Every write has reached every node."];
-  return ["well", `All ${all} nodes hear each other and keep up`, slowest ? `New writes are everywhere within ${time(slowest)}.` : "New writes are on their way."];
+  return ["well", `All ${all} nodes reach each other and keep up`, slowest ? `New writes are everywhere within ${time(slowest)}.` : "New writes are on their way."];
 }
 
 // The node's health conditions come first. The page's own verdict is quicker, and tells more about members and partitions.
@@ -428,9 +427,9 @@ function hit_ratio(now, before) {
 const ms = (us) => time(us / 1000);
 const LINES = ["one", "two", "three"];
 const CHARTS = [
-  { title: "Requests a second", lines: [rate("commands")], show: short },
+  { title: "Requests per second", lines: [rate("commands")], show: short },
   { title: "Hit ratio", lines: [hit_ratio], show: percent, top: 100 },
-  { title: "Time for a command", names: ["for half", "for 99 %"], lines: [(now) => now.p50_us || null, (now) => now.p99_us || null], show: ms },
+  { title: "Command latency", names: ["p50", "p99"], lines: [(now) => now.p50_us || null, (now) => now.p99_us || null], show: ms },
   { title: "Memory for data", lines: [(now) => now.memory], show: bytes },
 ];
 
@@ -479,9 +478,9 @@ const show_curves = () => samples.length && each($("charts"), CHARTS, (chart) =>
 const memory_hits = (now, before) => Math.max(0, rate("hits")(now, before) - rate("ssd_hits")(now, before));
 const mean_read_us = (now, before) => (now.ssd_reads > before.ssd_reads ? (now.ssd_read_us - before.ssd_read_us) / (now.ssd_reads - before.ssd_reads) : null);
 const SSD_CHARTS = [
-  { title: "Hits a second", names: ["in memory", "on the SSD", "from peers"], lines: [memory_hits, rate("ssd_hits"), rate("fetched")], show: short },
-  { title: "Time for a read", names: ["mean", "for 99 %"], lines: [mean_read_us, (now) => now.ssd_p99_us || null], show: ms },
-  { title: "Traffic a second", names: ["written", "read"], lines: [rate("ssd_written_bytes"), rate("ssd_read_bytes")], show: bytes },
+  { title: "Hits per second", names: ["in memory", "on the SSD", "from peers"], lines: [memory_hits, rate("ssd_hits"), rate("fetched")], show: short },
+  { title: "Read latency", names: ["mean", "p99"], lines: [mean_read_us, (now) => now.ssd_p99_us || null], show: ms },
+  { title: "Traffic per second", names: ["written", "read"], lines: [rate("ssd_written_bytes"), rate("ssd_read_bytes")], show: bytes },
   { title: "Files", names: ["used", "live"], lines: [(now) => now.ssd_used_bytes, (now) => now.ssd_live_bytes], show: bytes },
 ];
 
@@ -493,7 +492,7 @@ function show_ssd() {
   if (samples.length) each($("ssd-charts"), SSD_CHARTS, (chart) => chart.title, make_chart, put_chart);
   put_facts($("ssd-list"), [
     ["State", ssd.state], ["Files", `${bytes(ssd.used_bytes)} of ${bytes(ssd.limit_bytes)}`], ["Memory for these keys", bytes(ssd.index_bytes)],
-    ["Moved to the files", bytes(ssd.moved_bytes)], ["Written, with copies", bytes(ssd.written_bytes)], ["Keys evicted", count(ssd.evicted_keys)],
+    ["Moved to the files", bytes(ssd.moved_bytes)], ["Written, with compaction", bytes(ssd.written_bytes)], ["Keys evicted", count(ssd.evicted_keys)],
     ["Damaged records", count(ssd.damaged)], ["Writes that failed", count(ssd.write_errors)],
   ]);
 }
@@ -529,9 +528,9 @@ function show_leaves() {
 }
 
 const LEAF_CHARTS = [
-  { title: "Reads a second", names: ["hits", "misses"], lines: [rate("hits"), rate("misses")], show: short },
+  { title: "Reads per second", names: ["hits", "misses"], lines: [rate("hits"), rate("misses")], show: short },
   { title: "Staleness", lines: [(now) => now.stale_ms], show: time },
-  { title: "Traffic a second", names: ["in", "out"], lines: [rate("upstream_received"), rate("upstream_sent")], show: bytes },
+  { title: "Traffic per second", names: ["in", "out"], lines: [rate("upstream_received"), rate("upstream_sent")], show: bytes },
   { title: "Copies", lines: [(now) => now.copies], show: short },
 ];
 
@@ -585,7 +584,7 @@ function put_conflict(item, conflict) {
   put(item.querySelector("p > small"), `${sum ? ` reads ${conflict.shown}` : ""}${more > 0 ? ` and ${more} older values` : ""}`);
   item.querySelectorAll(".values small").forEach((small, i) => {
     const ago = time(Math.max(1000, state.now_ms - conflict.values[i].written_ms));
-    put(small, `${name_of(small.dataset.writer)}, ${ago} ago${i ? "" : " · is read"}`);
+    put(small, `${name_of(small.dataset.writer)}, ${ago} ago${i ? "" : " · wins"}`);
   });
 }
 
@@ -608,8 +607,8 @@ function show_findings() {
 function show_storage() {
   const facts = [["Data", bytes(state.nodes[0].memory)], ["Clients' requests and replies", bytes(state.buffers)], ["Whole process", bytes(state.rss)]];
   if (state.leaf) return put_facts($("store-list"), [...facts, ["Limit for copies", bytes(state.leaf.memory_limit)]]);
-  facts.push(["Log on the disk", !state.log ? "off" : state.log_well ? bytes(state.log_bytes) : "cannot be written"]);
-  facts.push(["Object store", state.store ? `${state.store}, ${state.store_behind_ms ? `${time(state.store_behind_ms)} behind` : "has everything"}` : "off"]);
+  facts.push(["Write-ahead log", !state.log ? "off" : state.log_well ? bytes(state.log_bytes) : "cannot be written"]);
+  facts.push(["Object store", state.store ? `${state.store}, ${state.store_behind_ms ? `${time(state.store_behind_ms)} behind` : "up to date"}` : "off"]);
   if (state.store_error) facts.push(["Last failure of the store", state.store_error]);
   put_facts($("store-list"), facts);
 }

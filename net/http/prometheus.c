@@ -12,8 +12,8 @@
 /* The figures of each peer. The labels say which one it is. */
 #define PEER(X)                                                                                                  \
     X(up, GAUGE, YES, "whether the peer is alive, as far as any node knows")                                     \
-    X(heard, GAUGE, YES, "whether messages of the peer arrive here")                                             \
-    X(silent, GAUGE, MILLISECONDS, "time since any node has heard the peer")                                     \
+    X(heard, GAUGE, YES, "whether the peer is reachable from this node")                                             \
+    X(silent, GAUGE, MILLISECONDS, "time since any node last reached the peer")                                     \
     X(lag, GAUGE, MICROSECONDS, "how long the peer's last acknowledgement took")                                 \
     X(unacknowledged_writes, GAUGE, COUNT, "writes of this node that the peer has not acknowledged")             \
     X(behind_writes, GAUGE, COUNT, "writes of any node that this node has and the peer has not acknowledged")    \

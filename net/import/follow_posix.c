@@ -276,7 +276,7 @@ static void *follow(void *follower) {
         if (f->has_failed || !goes_on(f)) break;
         if (has_advanced) retry_ms = RETRY_MS_MIN;
         if (has_advanced || strcmp(logged, status->import_last_error) != 0)
-            log_line(LOG_WARNING, "import from %s: %s. It tries again", status->import_source, status->import_last_error);
+            log_line(LOG_WARNING, "import from %s: %s. Retrying", status->import_source, status->import_last_error);
         memcpy(logged, status->import_last_error, sizeof logged);
         show(f, FOLLOWER_CONNECTING);
         for (int waited_ms = 0; waited_ms < retry_ms && goes_on(f) && is_ending(f) == was_ending; waited_ms += DIAL_LOOK_MS)

@@ -180,8 +180,7 @@ static bool ask_cluster(struct live *l) {
     bool has_answered = primaries_follow(l);
     if (!has_answered && *l->link.dial.error && strcmp(all->status.import_last_error, l->link.dial.error) != 0) {
         apply_error(all, "%s", l->link.dial.error);
-        if (!l->followers)
-            log_line(LOG_WARNING, "import from %s: %s. It tries again", all->status.import_source, all->status.import_last_error);
+        if (!l->followers) log_line(LOG_WARNING, "import from %s: %s. Retrying", all->status.import_source, all->status.import_last_error);
     }
     live_show(l);
     return has_answered;

@@ -43,7 +43,7 @@ static void retire_others(struct live *l) {
         } else if (!f->source.is_retired) {
             follower_stop(f);
             f->source.is_retired = true;
-            log_line(LOG_NOTICE, "import from %s ends: it is no primary of the cluster any more", f->source.applier.status.import_source);
+            log_line(LOG_NOTICE, "import from %s ends: it is no longer a primary of the cluster", f->source.applier.status.import_source);
         }
     }
     for (struct follower *f = l->followers, *next; f && are_loaded; f = next) {

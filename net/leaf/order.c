@@ -98,7 +98,7 @@ static void note_refusal(struct order *o, unsigned long long node) {
 static void note_loss(struct order *o, unsigned long long node) {
     o->stats.lost_writes++;
     if (may_log(o, &o->log_loss_us))
-        log_line(LOG_WARNING, "the leaf goes on without writes of node %016llx that it had seen; keys may show older values", node);
+        log_line(LOG_WARNING, "the leaf continues without writes of node %016llx that it had seen; keys may show older values", node);
 }
 
 static void note_reach(struct order *o, uint32_t reached, uint32_t members) {

@@ -7,7 +7,7 @@
 #define UPSTREAM_METRICS(X)                                                                                                                \
     X(state, TEXT, NONE, "`online`; `connecting`: commands wait for the upstream; `offline`: they fail at once")                           \
     X(online, GAUGE, YES, "the leaf has an upstream")                                                                                      \
-    X(address, TEXT, NONE, "the member that the leaf uses, or has dialled last")                                                           \
+    X(address, TEXT, NONE, "the member that the leaf uses, or has tried last")                                                             \
     X(last_error, TEXT, NONE, "why the last connection has ended, or could not be made")                                                   \
     X(round_trip, GAUGE, MICROSECONDS, "smoothed round trip of heartbeats")                                                                \
     X(silent_ms, GAUGE, MILLISECONDS, "time since the last answered heartbeat was sent, or since the start")                               \

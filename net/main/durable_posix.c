@@ -133,10 +133,10 @@ static void *run(void *arg) {
 
 static void report(const struct keeper_recovery *r, int64_t took_us) {
     if (!r->images && !r->messages && !r->malformed && !r->damaged && !r->torn_bytes) return;
-    log_line(LOG_NOTICE, "loaded %llu images and %llu messages from %llu checkpoints and %llu logs in %.3f s",
+    log_line(LOG_NOTICE, "loaded %llu shard images and %llu batches of writes from %llu checkpoints and %llu write-ahead logs in %.3f s",
              (unsigned long long)r->images, (unsigned long long)r->messages, (unsigned long long)r->checkpoints,
              (unsigned long long)r->logs, (double)took_us / 1e6);
-    if (r->torn_bytes) log_line(LOG_NOTICE, "%llu bytes of an incomplete write at the end of the log were left out", (unsigned long long)r->torn_bytes);
+    if (r->torn_bytes) log_line(LOG_NOTICE, "%llu bytes of an incomplete write at the end of the write-ahead log were left out", (unsigned long long)r->torn_bytes);
     if (r->gaps_left || r->malformed || r->damaged)
         log_line(LOG_WARNING, "some data on the disk could not be used: %llu damaged places (%llu bytes), %llu invalid records, %llu deltas whose "
                  "predecessors are missing; peers will send what they have of it", (unsigned long long)r->damaged, (unsigned long long)r->damaged_bytes,
@@ -318,7 +318,7 @@ static bool save_last(struct durable *d) {
     while (!save_now(d)) {
         write_guards_note_save(d->host, true);
         if (!write_guards_need_save(d->host) || config_bool(d->host->config, OPTION_APPENDONLY)) return false;
-        log_line(LOG_WARNING, "the node does not stop before its data are saved: make room in dir, or send SIGINT to give them up");
+        log_line(LOG_WARNING, "the node does not stop before its data are saved: make room in dir, or send SIGINT to discard them");
         if (sigtimedwait(&interrupt, NULL, &(struct timespec){.tv_sec = SAVE_AGAIN_US / 1000000}) == SIGINT) return false;
     }
     return true;

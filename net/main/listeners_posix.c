@@ -35,7 +35,8 @@ bool listeners_fit_clients(struct app *a) {
     char *args[] = {"--maxclients", most};
     snprintf(most, sizeof most, "%llu", (unsigned long long)room);
     log_line(LOG_WARNING,
-             "maxclients is %s, not %llu: %llu files may be open (ulimit -n), and the log, the object store and peers need some of them",
+             "maxclients is %s, not %llu: %llu files may be open (ulimit -n), and the write-ahead log, the object store and peers need "
+             "some of them",
              most, (unsigned long long)clients, (unsigned long long)files);
     return config_load_args(a->config, 2, args, &a->error) == STATUS_OK;
 }

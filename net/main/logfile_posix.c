@@ -98,7 +98,7 @@ static int reopen(void) {
 }
 
 static void warn_of_old_file(int error) {
-    if (error) log_line(LOG_WARNING, "the old log stays open: cannot log to %s: %s", output.path, strerror(error));
+    if (error) log_line(LOG_WARNING, "the old log file stays open: cannot log to %s: %s", output.path, strerror(error));
 }
 
 void logfile_reopen(void) {

@@ -15,6 +15,7 @@
 #include "core/os_posix.h"
 #include "core/stack_posix.h"
 #include "core/version.h"
+#include "gossip/members/node_name.h"
 #include "net/backup/tool_posix.h"
 #include "net/clients/accounts.h"
 #include "net/clients/scripts.h"
@@ -314,11 +315,11 @@ static void log_tls_ports(const struct app *a) {
 
 static int serve(struct app *a, int signals) {
     char *pidfile = option_text(a, OPTION_PIDFILE);
-    log_line(LOG_NOTICE, "anneal %s: clients on port %u, peers on %s, their broadcasts on port %u, node %016llx, %u shards", ANNEAL_VERSION,
-             clients_port(a->clients), a->address, replicator_listens(a->replicator).broadcast,
-             (unsigned long long)gossip_self(a->node->gossip).node, a->node->shard_count);
+    log_line(LOG_NOTICE, "anneal %s: clients on port %u, node %s, gossip broadcasts on port %u, %u shards", ANNEAL_VERSION,
+             clients_port(a->clients), gossip_node_name(gossip_self(a->node->gossip).node, a->address).text,
+             replicator_listens(a->replicator).broadcast, a->node->shard_count);
     log_tls_ports(a);
-    if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "a page about the cluster, and /metrics, on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
+    if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "dashboard and /metrics on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     struct parting *parting = parting_new(a->node->gossip);
     parting_loaded(parting);
     if (!slots_threads_open(a) || !leaves_thread_open(a)) complain(a);

@@ -109,7 +109,7 @@ static void tell_failure(struct node *node, const char *entry) {
 static void log_lookup(struct join_name *name, const struct resolved *found) {
     name->misses = found->count ? 0 : name->misses + 1;
     if (found->has_failed && !name->has_failed)
-        log_line(LOG_WARNING, "join: the lookup of %s has failed (%s), and is repeated. Check the name servers", name->address.host,
+        log_line(LOG_WARNING, "join: the lookup of %s has failed (%s), and is retried. Check the name servers", name->address.host,
                  found->error);
     if (name->misses == MISSES_LOGGED)
         log_line(LOG_NOTICE, "join: no address was found for %s (%s). It is looked up again every few seconds", name->address.host,

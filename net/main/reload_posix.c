@@ -61,7 +61,7 @@ static void reload(struct app *a) {
     reread_secrets(a);
     if (a->tls) reread_certificates(a);    /* after the secrets, which have the passphrase */
     atomic_fetch_add(&a->host.reloads, 1); /* the thread of the object store reads its keys itself */
-    log_line(LOG_NOTICE, "SIGHUP: the log was opened again, and the files of keys and secrets were read");
+    log_line(LOG_NOTICE, "SIGHUP: the log file was reopened, and the files of keys and secrets were read");
 }
 
 static void *run(void *arg) {

@@ -89,7 +89,7 @@ static void warn_of_size(struct app *a, const char *dir) {
     uint64_t possible = (uint64_t)room.f_bavail * room.f_frsize + (uint64_t)status.files.used_bytes;
     if (possible < (uint64_t)status.files.limit_bytes)
         log_line(LOG_WARNING,
-                 "ssd: the disk of %s has room for %llu MB, which is less than ssd-max-size: lower that, or the disk will run full", dir,
+                 "ssd: the disk of %s has room for %llu MB, which is less than ssd-max-size: lower that, or the disk will fill up", dir,
                  (unsigned long long)(possible >> 20));
 }
 

@@ -131,7 +131,7 @@ static struct file save(struct salvage *s, const char *what, struct shard *const
     if (f.status == STATUS_OK) f.status = s->dir.sync(s->dir.self, f.handle);
     s->dir.close(s->dir.self, f.handle);
     if ((f.status != STATUS_OK || !f.export.keys) && s->dir.remove(s->dir.self, f.name) != STATUS_OK)
-        log_line(LOG_WARNING, "%s is of no use, and could not be deleted", f.name);
+        log_line(LOG_WARNING, "%s is unusable, and could not be deleted", f.name);
     return f;
 }
 
@@ -181,8 +181,7 @@ static void save_counts(struct salvage *s, int64_t now_us) {
     struct file f = s->dir.open ? save(s, "counts", &c.shard, 1) : (struct file){.status = STATUS_ERR_NOT_FOUND};
     pthread_mutex_unlock(&s->dir_lock);
     shard_free(c.shard);
-    log_line(LOG_WARNING,
-             "%llu counters were deleted or had expired while a node that was cut off added to them, and its totals are dropped",
+    log_line(LOG_WARNING, "%llu counters were deleted or had expired while a partitioned node added to them, and its totals are dropped",
              (unsigned long long)c.entries);
     if (f.status == STATUS_OK)
         log_line(LOG_WARNING, "%llu of these totals are saved in %s", (unsigned long long)(c.entries - c.left_out), f.name);

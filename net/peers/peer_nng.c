@@ -695,7 +695,7 @@ static bool has_dead_connection(struct peers *p, struct link *l, int64_t *sleep_
     bool is_dead = l->open && !left_ms;
     pthread_mutex_unlock(&p->lock);
     if (left_ms) *sleep_ms = min_i64(*sleep_ms, left_ms);
-    if (is_dead) log_line(LOG_WARNING, "the connection to %s has carried nothing for %d s, and is dialled again", l->url, KEEPALIVE_DEAD_MS / 1000);
+    if (is_dead) log_line(LOG_WARNING, "the connection to %s has carried nothing for %d s; reconnecting", l->url, KEEPALIVE_DEAD_MS / 1000);
     return is_dead;
 }
 

@@ -296,14 +296,15 @@ static void do_chores(struct thread *t) {
     int thread = t->index;
     worker_expire(&t->worker);
     if (thread == 0 && room_warns(t->clients->host->node))
-        log_line(LOG_WARNING, "the data take more than maxmemory, and nothing more can be evicted: clients cannot write what needs memory");
+        log_line(LOG_WARNING, "the data take more than maxmemory, and nothing more can be evicted: writes that need memory are refused");
     if (thread == 0 && budget_warns(t->clients->host->node))
-        log_line(LOG_WARNING, "used_memory is far beyond maxmemory because of what is kept for other members (bookkeeping_* in INFO). ANNEAL NODES "
-                 "shows which member lags or is not heard; if it is lost for good, send ANNEAL FORGET");
+        log_line(LOG_WARNING, "used_memory is far beyond maxmemory because of the bookkeeping for other members (bookkeeping_* in INFO). ANNEAL NODES "
+                 "shows which member lags or is unreachable; if it is lost for good, send ANNEAL FORGET");
     uint64_t early = thread == 0 ? expire_warns(t->clients->host->node) : 0;
     if (early)
-        log_line(LOG_WARNING, "for lack of memory, %llu expired keys were removed before all members had confirmed their end: a member that has "
-                 "prolonged them loses them. ANNEAL NODES shows which member is not heard; if it is lost for good, send ANNEAL FORGET", (unsigned long long)early);
+        log_line(LOG_WARNING, "for lack of memory, %llu expired keys were removed before all members had confirmed their expiry: "
+                 "a member that has extended their TTL loses them. ANNEAL NODES shows which member is unreachable; "
+                 "if it is lost for good, send ANNEAL FORGET", (unsigned long long)early);
     if (thread == 0) mem_tick();
     worker_tick(&t->worker);
 }

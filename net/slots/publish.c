@@ -16,8 +16,9 @@ static bool has_other_owners(const struct map *a, const struct map *b) {
 bool grouped_learn_map(struct group_state *g, const struct map *map) {
     pthread_mutex_lock(&g->lock);
     if (map->founded && map->founded < g->map.founded && has_other_owners(&g->map, map))
-        log_line(LOG_WARNING, "groups: other nodes had given out the slots before this node met them, and their map counts from now on. "
-                              "Keys that were written to the wrong group meanwhile are not served");
+        log_line(LOG_WARNING,
+                 "groups: other nodes had assigned the slots before this node reached them, and their slot map applies from now on. "
+                 "Keys that were written to the wrong group meanwhile are not served");
     bool is_news = map_join(&g->map, map);
     g->slot_map->learned += is_news;
     if (is_news) waker_ring(&g->migrator);

@@ -109,7 +109,7 @@ bool archive_open(struct archive *a, const char *key, enum object_kind kind, str
     } else if (status == STATUS_ERR_CLUSTER) {
         archive_stop(a, "%s belongs to a cluster with another cluster-name or number of shards", key);
     } else if (status == STATUS_ERR_KEY) {
-        archive_stop(a, "%s is encrypted, and no key in object-store-key-file opens it", key);
+        archive_stop(a, "%s is encrypted, and no key in object-store-key-file decrypts it", key);
     } else if (status == STATUS_ERR_VERSION) {
         archive_stop(a, "%s was written by a newer version of anneal", key);
     } else {

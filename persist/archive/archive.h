@@ -199,10 +199,10 @@ bool archive_is_flushed(struct archive *a);
     X(tails, COUNTER, COUNT, "processes that died before all their writes were stored; this node stored the rest") \
     X(checkpoints, COUNTER, COUNT, "checkpoints stored")                                                           \
     X(checkpoint_bytes, COUNTER, BYTES, "bytes of the checkpoints stored")                                         \
-    X(checkpoints_lost, COUNTER, COUNT, "checkpoints given up because another node had stored a better one")       \
+    X(checkpoints_lost, COUNTER, COUNT, "checkpoints aborted because another node had stored a better one")       \
     X(manifests_taken, COUNTER, COUNT, "manifests stored again because another node had taken their number")       \
     X(deleted, COUNTER, COUNT, "objects deleted because they were no longer needed")                               \
-    X(failures, COUNTER, COUNT, "requests that failed; they are repeated")                                         \
+    X(failures, COUNTER, COUNT, "requests that failed; they are retried")                                         \
     X(compared, COUNTER, COUNT, "objects read to see who had stored them, because their name was taken")           \
     X(read_objects, COUNTER, COUNT, "objects read back")                                                           \
     X(read_bytes, COUNTER, BYTES, "bytes of the objects read back")                                                \

@@ -252,7 +252,7 @@ static void end_part(struct archive *a) {
 }
 
 static void put_off(struct archive *a) {
-    archive_log(a, "the checkpoint is put off, since the SSD does not answer. Writes are still stored");
+    archive_log(a, "the checkpoint is postponed, since the SSD does not answer. Writes are still stored");
     a->compactor.is_put_off = true;
     free_own_parts(&a->compactor);
     compact_idle(a);
@@ -265,7 +265,7 @@ static bool store_parts(struct archive *a) {
         if (!creation_over(a, &c->creation)) return false;
         bool slow = a->now.mono_us - c->began_us > CHECKPOINT_US;
         if (slow || c->creation.state == CREATION_TAKEN) {
-            archive_log_failure(a, "the checkpoint is given up: %s", slow ? "it took too long" : "another process uses the same names for its objects");
+            archive_log_failure(a, "the checkpoint is aborted: %s", slow ? "it took too long" : "another process uses the same names for its objects");
             buf_fini(&c->creation.object);
             compact_idle(a);
             return false;

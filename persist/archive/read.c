@@ -303,7 +303,7 @@ static void next_own_stream(struct archive *a) {
  * never heard. If that process had been alive, it would have found its stream closed and started over. So this one
  * does. */
 static void start_over(struct archive *a) {
-    archive_log_failure(a, "the cluster gave up this node while it was down: it drops the data on its disk and starts over");
+    archive_log_failure(a, "the cluster declared this node gone while it was down: it drops the data on its disk and resyncs");
     a->config.before = (struct replica_id){0};
     if (a->config.stream_closed) a->config.stream_closed(a->config.arg, a->config.self);
 }
@@ -462,7 +462,7 @@ static bool settle_losses(struct archive *a) {
         wait_for_object(a, key);
         return false;
     }
-    archive_log(a, "%s is given up (restore-allow-loss)", key);
+    archive_log(a, "%s is skipped (restore-allow-loss)", key);
     a->compactor.given_up = r->unread.objects;
     r->unread.objects = (struct listing){0};
     r->broken = true;

@@ -31,7 +31,7 @@ static void recount(struct archive *a) {
     int64_t since_us = atomic_load(&a->out_us) ? atomic_load(&a->out_us) : a->now.mono_us;
     atomic_store(&w->own_us, has_own ? since_us | 1 : 0);
     archive_log(a, has_own ? "values have left this node's memory before they were stored: a node that has them will make a checkpoint"
-                           : "the store lacks no more values of this node");
+                           : "the store has all values of this node again");
 }
 
 void wanted_add(struct archive *a, uint32_t shard, uint32_t writer, uint64_t counter) {

@@ -51,7 +51,7 @@ void raft_backup_complain(struct raft_backup *v, const char *key, const char *wh
     v->again_us = now_us(v) + AGAIN_US;
     if (now_us(v) < v->complain_us) return;
     v->complain_us = now_us(v) + COMPLAIN_US;
-    log_line(LOG_WARNING, "object store: %s; this node tries again", v->why);
+    log_line(LOG_WARNING, "object store: %s; retrying", v->why);
 }
 
 static bool fail(struct raft_backup *v, const char *why) {
@@ -86,7 +86,7 @@ static bool is_answered(struct raft_backup *v) {
 }
 
 static bool succeed(struct raft_backup *v) {
-    if (v->has_complained) log_line(LOG_NOTICE, "object store: it answers again for the decided keys");
+    if (v->has_complained) log_line(LOG_NOTICE, "object store: requests for decided keys succeed again");
     store_request_fini(&v->request);
     buf_fini(&v->body);
     v->has_complained = false;

@@ -160,6 +160,6 @@ bool raft_backup_read(struct raft_backup *v, struct raft_backup_reading *r) {
         return false;
     }
     if (v->listed_count && !r->number)
-        log_line(LOG_WARNING, "object store: no whole copy of the decided keys is old enough, so none is restored");
+        log_line(LOG_WARNING, "object store: no complete backup of the decided keys is old enough, so none is restored");
     return true;
 }

@@ -101,7 +101,7 @@ static void keep_in_memory(struct spool *s, struct chunk *c, const uint8_t *data
 
 static void move_to_memory(struct spool *s) {
     struct buf read = {0};
-    log_line(LOG_WARNING, "voter: a snapshot stays in memory, since dir cannot take it; free disk space");
+    log_line(LOG_WARNING, "voter: a snapshot stays in memory, since it cannot be written to dir; free disk space");
     pthread_mutex_lock(&s->lock);
     for (size_t i = 0; i < s->count; i++, read.len = 0)
         if (!s->chunks[i].data && read_from_file(s, &s->chunks[i], &read)) keep_in_memory(s, &s->chunks[i], read.data);

@@ -73,7 +73,7 @@ static enum status disk_sync(void *self, int file) {
 
 static enum status disk_cut(void *self, int file, uint64_t size) {
     (void)self;
-    return ftruncate(file, (off_t)size) == 0 ? STATUS_OK : failed("cut", "the log");
+    return ftruncate(file, (off_t)size) == 0 ? STATUS_OK : failed("truncate", "the write-ahead log");
 }
 
 static enum status disk_read(void *self, int file, uint64_t at, size_t len, struct buf *out) {
@@ -135,7 +135,7 @@ struct disk *disk_open(const char *dir, struct buf *error) {
     }
     struct disk *d = mem_zero(1, sizeof *d);
     d->dir = fd;
-    d->files = "the log";
+    d->files = "the write-ahead log";
     return d;
 }
 

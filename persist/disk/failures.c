@@ -16,7 +16,7 @@ void wal_mark_unsafe(struct keeper *k) {
     if (disk->open(disk->self, KEEPER_DOUBT, &file) == STATUS_OK)
         disk->close(disk->self, file);
     else
-        keeper_note(k, "%s could not be created: do not restart this node before its log can be written again", KEEPER_DOUBT);
+        keeper_note(k, "%s could not be created: do not restart this node before its write-ahead log can be written again", KEEPER_DOUBT);
 }
 
 static void refuse_writes(struct keeper *k, enum status failure, bool is_lost) {
@@ -25,7 +25,7 @@ static void refuse_writes(struct keeper *k, enum status failure, bool is_lost) {
     bool worked = atomic_exchange(&k->failure, (int)failure) == STATUS_OK, marks = is_lost && !atomic_exchange(&k->is_lost, true);
     pthread_mutex_unlock(&k->lock);
     if (marks) wal_mark_unsafe(k);
-    if (worked) keeper_note(k, "the log cannot be written (%s): writes are refused until it works again", status_text(failure));
+    if (worked) keeper_note(k, "the write-ahead log cannot be written (%s): writes are refused until it works again", status_text(failure));
 }
 
 void wal_set_failure(struct keeper *k, enum status failure) { refuse_writes(k, failure, !journal_is_whole(k->log)); }
@@ -36,7 +36,7 @@ static void accept_writes(struct keeper *k) {
     bool accepts = !k->is_lost;
     if (accepts) k->failure = STATUS_OK;
     pthread_mutex_unlock(&k->lock);
-    if (accepts) keeper_note(k, "the log can be written again: writes are accepted");
+    if (accepts) keeper_note(k, "the write-ahead log can be written again: writes are accepted");
 }
 
 bool wal_is_paused(struct keeper *k) { return keeper_failure(k) != STATUS_OK && !k->is_lost; }

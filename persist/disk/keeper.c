@@ -171,7 +171,7 @@ bool keeper_secure(struct keeper *k, bool anew, bool may_save) {
     if (k->config.logs) return wal_secure(k);
     keeper_status(k, &status);
     if (!status.log_bytes && !status.checkpoint_bytes && !status.saving) return true;
-    if (anew && !may_save) keeper_note(k, "past starts of nodes cost memory and traffic until this node writes its next checkpoint: BGSAVE does that");
+    if (anew && !may_save) keeper_note(k, "old replica ids cost memory and traffic until this node writes its next checkpoint: BGSAVE does that");
     if (anew || (status.saves >= k->securing && status.last_save != STATUS_OK)) k->securing = status.saves + 1 + status.saving;
     if (may_save && status.saves < k->securing && !status.saving) keeper_save(k, true);
     return status.saves >= k->securing;

@@ -71,12 +71,12 @@ const struct keeper_config *keeper_config_of(const struct keeper *k);
 #define KEEPER_RECOVERY(X)                                                                                     \
     X(checkpoints, COUNTER, COUNT, "checkpoint files read when the node started")                              \
     X(logs, COUNTER, COUNT, "write-ahead log files read when the node started")                                \
-    X(images, COUNTER, COUNT, "whole shards read from them and applied")                                       \
-    X(messages, COUNTER, COUNT, "batches of writes read from them and applied")                                \
+    X(images, COUNTER, COUNT, "shard images applied when the node started")                                       \
+    X(messages, COUNTER, COUNT, "batches of writes applied when the node started")                                \
     X(gaps, COUNTER, COUNT, "deltas not applied because earlier ones were missing; peers are asked for these") \
     X(malformed, COUNTER, COUNT, "records left out because they could not be read, though undamaged")          \
     X(damaged, COUNTER, COUNT, "places where a file was damaged")                                              \
-    X(damaged_bytes, COUNTER, BYTES, "bytes left out there; they are kept in files anneal-damage.N")           \
+    X(damaged_bytes, COUNTER, BYTES, "damaged bytes that were skipped; they are kept in files anneal-damage.N")           \
     X(torn_bytes, COUNTER, BYTES, "bytes of records that were only half written when the node stopped")
 struct keeper_recovery {
     KEEPER_RECOVERY(METRIC_FIELD)

@@ -300,7 +300,7 @@ static void begin_log(struct recovering *r) {
         r->status = status;
     }
     if (!r->had_failed) return;
-    keeper_note(k, "the last process could not write its log: writes are refused until a new checkpoint is written");
+    keeper_note(k, "the last process could not write its write-ahead log: writes are refused until a new checkpoint is written");
     k->healing_log = k->log_number;
     k->is_lost = true;
     k->failure = STATUS_ERR_IO;

@@ -57,7 +57,7 @@ struct arguments {
 static int help(struct config *config) {
     struct buf text = {0};
     config_help(config, 0, SIZE_MAX, &text);
-    printf("anneal-inspect %s: what a node or a cluster has stored, and whether it is whole. It changes nothing.\n\n"
+    printf("anneal-inspect %s: lists, verifies and exports the stored data of a node or a cluster. It changes nothing.\n\n"
            "  anneal-inspect URL|DIR [list]           prints a line for each object or file\n"
            "  anneal-inspect URL|DIR verify           reads everything, and reports what is damaged or missing and which data that costs\n"
            "  anneal-inspect FILE verify|rdb          checks or exports a backup of anneal-server --backup\n"
@@ -68,7 +68,7 @@ static int help(struct config *config) {
            "anneal-log.N and anneal-checkpoint.N. The node may be running.\n\n"
            "  --json      list and verify print JSON\n"
            "  --expired   dump also prints expired keys\n"
-           "  --valkey    rdb writes expiries of fields for Valkey 9, and not for Redis\n\n%.*s\n"
+           "  --valkey    rdb writes field TTLs for Valkey 9, and not for Redis\n\n%.*s\n"
            "dump prints {\"key\": K, \"type\": T, \"value\": V, \"database\": N, \"expires_at_ms\": MS}; keys of database 0, or without an expiry, lack "
            "these\nfields. V is a string B, a set\n"
            "[B, ...] or a hash [[B, B], ...]. K and B are text if their bytes are UTF-8, else {\"base64\": \"...\"}.\n\n"

@@ -93,7 +93,7 @@ void ssd_scan_back(struct ssd_scan *scan, uint64_t place);                      
 
 #define SSD_COUNTS(X)                                                                                                                      \
     X(used_bytes, GAUGE, BYTES, "the size of the files")                                                                                   \
-    X(live_bytes, GAUGE, BYTES, "the part of it that is still needed")                                                                     \
+    X(live_bytes, GAUGE, BYTES, "the part of ssd_used_bytes that is still needed")                                                         \
     X(limit_bytes, GAUGE, BYTES, "ssd-max-size, or less for a minute after the disk was full")                                             \
     X(moved_bytes, COUNTER, BYTES, "keys and values that were moved from memory to the files, as they are stored there")                   \
     X(written_bytes, COUNTER, BYTES, "bytes written to the files, including compaction")                                                   \

@@ -120,10 +120,10 @@ def agreed():
 
 def look(at, seconds=20):
     """Gives people at a terminal time to look at the page."""
-    print(f"\n   On the page: {at}", flush=True)
+    print(f"\n   On the dashboard: {at}", flush=True)
     if not sys.stdin.isatty() or not sys.stdout.isatty():
         return
-    print(f"   (goes on in {seconds} s, or at once with Enter)", flush=True)
+    print(f"   (continues in {seconds} s, or at once with Enter)", flush=True)
     if select.select([sys.stdin], [], [], seconds)[0]:
         sys.stdin.readline()
 
@@ -144,14 +144,14 @@ def start_leaf(base):
 
 def leaf_follows():
     soon(lambda: info(LEAF).get("upstream_online") == "1")
-    print("\n4. A leaf dials one node, and keeps only the keys that its clients read. A change on any node invalidates its copy.")
+    print("\n4. A leaf connects to one node, and keeps only the keys that its clients read. A change on any node invalidates its copy.")
     show(LEAF, "SET", "page:/", "old")
     first = show(LEAF, "GET", "page:/")
     agreed()
     show(C, "SET", "page:/", "new")
     soon(lambda: cli(LEAF, "get", "page:/") == "new")
     second = show(LEAF, "GET", "page:/")
-    look(f"one node has a leaf. The leaf's own page is {page(LEAF)}")
+    look(f"one node has a leaf. The leaf's own dashboard is {page(LEAF)}")
     return (first, second) == ("old", "new")
 
 
@@ -177,7 +177,7 @@ def demo():
         show(C, "HSET", "user", "name", "Ada", "logins", "1")
         agreed()
         look("all nodes have a green sign, and the same data.")
-        print("\n2. The nodes stop hearing each other; each goes on answering, and takes writes to the same keys.")
+        print("\n2. The nodes are partitioned; each keeps answering, and takes writes to the same keys.")
         for port in PORTS:
             show(port, "DEBUG", "GOSSIP", "PAUSE")
         show(A, "INCRBY", "visits", "1")
@@ -194,8 +194,8 @@ def demo():
         show(C, "SET", "greeting", "hallo")
         print("\n   They differ:")
         everywhere("GET", "visits")
-        look("each node is alone on its side of the cut, and counts the writes that the others lack.")
-        print("\n3. They hear each other again.")
+        look("each node is alone on its side of the partition, and counts the writes that the others lack.")
+        print("\n3. They reach each other again.")
         for port in PORTS:
             show(port, "DEBUG", "GOSSIP", "RESUME")
         agreed()
@@ -203,7 +203,7 @@ def demo():
               "   fields merge one by one; of two concurrent SETs the later one is read:")
         agree = [everywhere("GET", "visits"), everywhere("SMEMBERS", "cart"), everywhere("HGETALL", "user"),
                  everywhere("GET", "greeting"), everywhere("ANNEAL", "DIGEST")]
-        look("the nodes are together again. \"Writes that met\" has both greetings, and which one is read now.")
+        look("the nodes are together again. \"Conflicts\" has both greetings, and which one is read now.")
         right = cli(A, "get", "visits") == "331" and cli(B, "hget", "user", "logins") == "3"
         leaves.append(start_leaf(base))
         agree.append(leaf_follows())

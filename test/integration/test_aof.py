@@ -289,7 +289,7 @@ def test_peers_take_no_delete_until_a_load_that_was_cut_off_has_finished():
             return Connection(cluster.ports[i]).ask(b"del", b"l7999").decode()
 
         assert re.match(f"LOADING node {loader} .* ANNEAL FORGET {loader}", logout(1))
-        assert "was cut off, and they or the options" in cluster.refusal("--appendonly", "no")
+        assert "was interrupted, and they or the options" in cluster.refusal("--appendonly", "no")
         cluster.nodes[1].stop()
         cluster.start(1, "--join-patience-ms", "0", loaded=False)
         until(lambda: loader in logout(1))

@@ -461,12 +461,12 @@ def test_sealed_objects_show_nothing(store, tmp_path):
             assert (in_segment, holds(path, value) or holds(path, name.encode())) == (not sealed,) * 2
             cluster.nodes[0].kill()
         path = f"{store}.True"
-        for text, words in ((two, "no key in object-store-key-file opens it"), ("", "object-store-key-file")):
+        for text, words in ((two, "no key in object-store-key-file decrypts it"), ("", "object-store-key-file")):
             key.write_text(text)
             refused = Refused(tmp_path / "new", *on_directory(path), "--object-store-key-file", str(key))
             assert refused.code == 1 and words in refused.text, refused.text
         refused = Refused(tmp_path / "new", *on_directory(path))
-        assert refused.code == 1 and "no key in object-store-key-file opens it" in refused.text, refused.text
+        assert refused.code == 1 and "no key in object-store-key-file decrypts it" in refused.text, refused.text
         for n, text in enumerate((two + one, three + two + one)):
             key.write_text(text)
             wipe(cluster, 0)
@@ -478,7 +478,7 @@ def test_sealed_objects_show_nothing(store, tmp_path):
             cluster.nodes[0].kill()
         key.write_text(one)  # the first key alone opens no longer all
         refused = Refused(tmp_path / "new", *on_directory(path), "--object-store-key-file", str(key))
-        assert refused.code == 1 and "no key in object-store-key-file opens it" in refused.text, refused.text
+        assert refused.code == 1 and "no key in object-store-key-file decrypts it" in refused.text, refused.text
 
 
 # ------------------------------------------------------------------------------------------ the past

@@ -60,7 +60,7 @@ def test_the_check_and_a_start_name_the_same_error(tmp_path, text, words):
 
 
 @pytest.mark.parametrize("text, words", [
-    ("decided-keys lock:, bull:", "decided-keys: 'lock:,' fits only keys that have this comma"),
+    ("decided-keys lock:, bull:", "decided-keys: 'lock:,' matches only keys that have this comma"),
     ("decided-keys lock:;bull:", "semicolon"),
     ("ask-peers a:,b:", "ask-peers: 'a:,b:'"),
     ("final-deletes a: 5 except *_LOCK, b: 5", "final-deletes: '*_LOCK,'"),

@@ -50,7 +50,7 @@ def client(server, password=None):
     return redis.Redis('127.0.0.1', server.port, password=password, decode_responses=True)
 
 
-def hang_up(server, line='SIGHUP: the log was opened again'):
+def hang_up(server, line='SIGHUP: the log file was reopened'):
     before = log_of(server).count(line)
     os.kill(server.pid(), signal.SIGHUP)
     until(lambda: log_of(server).count(line) > before)

@@ -125,7 +125,7 @@ def test_a_copied_directory_is_refused_and_no_write_is_lost(tmp_path, stands_sti
             third.incr("n")
             until(lambda: third.get("n") == original.get("n") == str(3 + stands_still))
             until(lambda: all("node id" in node.output() for node in cluster.nodes + [copy]))
-            assert "starts over" not in cluster.nodes[1].output()
+            assert "resync" not in cluster.nodes[1].output()
 
 
 def test_a_directory_that_was_moved_after_a_kill_goes_on_at_another_address(tmp_path):

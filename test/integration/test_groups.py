@@ -291,7 +291,7 @@ def test_a_new_cluster_waits_for_its_groups():
     with Cluster(1, "--groups", "2", "--shards", "8", own={0: ["--group", "a"]}) as cluster:
         cluster.cluster_ports, cluster.names = [0], ["a"]
         c = client(cluster, 0)
-        assert "no group has slots yet" in error_of(c.set, "k", 1) and "fewer groups have met" in cluster.nodes[0].output()
+        assert "no group has slots yet" in error_of(c.set, "k", 1) and "fewer groups have joined" in cluster.nodes[0].output()
         serve([c, add(cluster, "b")], cluster.names)
         assert slots(c) == {"a": 8192, "b": 8192} and c.set("k", 1)
 

@@ -1,6 +1,7 @@
 """Health conditions on real nodes: each shows in ANNEAL DOCTOR, the dashboard, the log file and the metrics, and ends with its cause."""
 import contextlib
 import os
+import re
 import signal
 import socket
 
@@ -71,6 +72,9 @@ def test_a_member_dies_with_its_vote_and_its_leaf():
             expect(leaf.client, leaf.http, leaf, {"leaf_offline": str(cluster.ports[1]), "failing_commands": "TRYAGAIN"},
                    lambda: leaf.client.set("k", 1))
             expect(a, cluster.http[0], cluster.nodes[0], {"members_down": str(cluster.gossip[1]), "no_leader": "2 of the 2 voters"})
+            name = re.search(r"node (\w{16} at [\d.:]+),", cluster.nodes[1].output())[1]
+            for line in (f"member {name} is up", f"member {name} is down", f"No node reaches {name}."):
+                until(lambda: line in cluster.nodes[0].output())
             cluster.start(1)
             expect_none(a, cluster.http[0])
             expect_none(leaf.client, leaf.http)
@@ -85,7 +89,7 @@ def test_nodes_with_a_wrong_join_or_a_wrong_key(tmp_path):
         locked.start(0, "--join", f"127.0.0.1:{first.gossip[0]}", "--cluster-key-file", str(key), loaded=False)
         for cluster, words in ((first, {"wrong_key": "cannot decrypt"}),
                                (astray, {"failing_join": str(first.ports[0]), "low_format_level": "ANNEAL UPGRADE"}),
-                               (locked, {"wrong_key": "turn this one away", "not_serving": "/readyz says cluster-key-file"})):
+                               (locked, {"wrong_key": "reject this one", "not_serving": "/readyz says cluster-key-file"})):
             expect(redis.Redis("127.0.0.1", cluster.ports[0]), cluster.http[0], cluster.nodes[0], words)
 
 

@@ -72,7 +72,7 @@ def test_leaves_share_a_directory_but_not_with_a_member(hub, tmp_path):
         with pytest.raises(redis.ResponseError, match="a leaf stores nothing"):
             leaf.client.config_set("appendonly", "yes")
         os.kill(leaf.pid(), signal.SIGHUP)
-        until(lambda: "SIGHUP: the log was opened" in leaf.output())
+        until(lambda: "SIGHUP: the log file was reopened" in leaf.output())
     assert not os.listdir(tmp_path)
 
 

@@ -12,7 +12,7 @@ from servers import Cluster, agree, connected, freeze, until
 
 VALUE = b"x" * 200
 HOUR = 3600
-WARNING = "expired keys were removed before all members had confirmed their end"
+WARNING = "expired keys were removed before all members had confirmed their expiry"
 TYPES = {  # how a key is made, how it is read, and the reply
     "string": (("SET", "v"), ("STRLEN",), 1),
     "counter": (("INCRBY", 7), ("INCRBY", 0), 7),

@@ -72,7 +72,7 @@ def test_the_old_file_stays_while_no_new_one_can_be_made(tmp_path):
         old = folder.rename(tmp_path / "old") / "log"
         say(client, "one")
         say(client, "two")
-        until(lambda: old.read_text().count("the old log stays open") == 1)
+        until(lambda: old.read_text().count("the old log file stays open") == 1)
         folder.mkdir()
         say(client, "three")
         assert "script: two" in old.read_text() and "script: three" in (folder / "log").read_text()

@@ -26,7 +26,8 @@ def groups(*names):
 
 def in_mesh(cluster, at, of):
     """The last word of one node's log on a node of another group."""
-    lines = [line for line in cluster.nodes[at].output().splitlines() if f"node {node_id(cluster, of)} of group " in line]
+    lines = [line for line in cluster.nodes[at].output().splitlines()
+             if f"member {node_id(cluster, of)} at " in line and " of group " in line]
     return lines[-1].split()[-1] if lines else None
 
 
@@ -59,7 +60,7 @@ def test_nodes_find_their_group_through_another_and_an_address_changes_its_group
         all_meet(c, "aabb")
         for i in range(4):
             until(lambda i=i: client(c, i).info("replication")["format_level"] == 3)
-            assert f"of group {'aabb'[i]} at" not in c.nodes[i].output()
+            assert f"of group {'aabb'[i]} is" not in c.nodes[i].output()
             assert client(c, i).info("gossip")["gossip_frames_cluster"] == 0
         before = set(in_group(c, 0))
         c.nodes[1].kill()

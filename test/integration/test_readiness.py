@@ -33,6 +33,6 @@ def test_a_node_that_is_not_ready_says_how_far_it_is(tmp_path):
 def test_a_node_that_cannot_be_dialled_is_not_ready_and_both_logs_say_so(tmp_path):
     wrong = f"127.0.0.1:{free_port()}"
     with Cluster(1) as cluster, newcomer(tmp_path, cluster.gossip[0], "--gossip-advertise", wrong) as node:
-        until(lambda: f"cannot dial this one at {wrong}" in node.output(), 60)
-        until(lambda: f"cannot dial it at {wrong}" in cluster.nodes[0].output())
+        until(lambda: f"cannot connect to this one at {wrong}" in node.output(), 60)
+        until(lambda: f"at {wrong} reaches this node, but this node cannot connect to it" in cluster.nodes[0].output())
         assert_does_not_fit(node, "gossip-advertise", "cannot dial it")

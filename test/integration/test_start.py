@@ -107,9 +107,9 @@ def test_the_log_tells_where_the_node_is_and_what_did_not_work(tmp_path):
         p.c.shutdown()
         p.wait(60)
     first, *rest = p.log()
-    assert first.endswith(f": clients on port {p.port}, peers on [::1]:7@7, their broadcasts on port {gossip}, node 00000000000000ab, 2 shards")
+    assert first.endswith(f": clients on port {p.port}, node 00000000000000ab at [::1]:7, gossip broadcasts on port {gossip}, 2 shards")
     assert re.fullmatch("cannot .*no/pid.*: No such file or directory", rest.pop(1))
-    assert rest == [f"a page about the cluster, and /metrics, on HTTP port {http}",
+    assert rest == [f"dashboard and /metrics on HTTP port {http}",
                     "cannot tell systemd that the server is ready: NOTIFY_SOCKET has no path of a socket", *STOPPING]
 
 

@@ -315,7 +315,7 @@ def test_writes_are_stored_while_the_ssd_hangs_and_the_checkpoint_follows(tmp_pa
         flushed(client)
         (tmp_path / "ssd.hangs").touch()
         client.bgsave()
-        until("the checkpoint is put off", lambda: "put off" in cluster.nodes[0].output())
+        until("the checkpoint is postponed", lambda: "postponed" in cluster.nodes[0].output())
         write_pages(client, [500])
         flushed(client)
         assert store_info(client)["checkpoints"] == 0

@@ -156,7 +156,7 @@ def test_a_leader_hands_over_when_its_disk_hangs_and_when_it_is_full(disks):
             assert numbers + [nodes[i].incr("q:n")] == list(range(numbers[0], numbers[-1] + 2))
 
         def transfers():
-            return sum(node.output().count("hands the leadership") for node in cluster.nodes)
+            return sum(node.output().count("transfers the leadership") for node in cluster.nodes)
 
         hung = leader_of(nodes)
         disks(cluster.nodes[hung], 600_000)

@@ -81,7 +81,7 @@ def test_nodes_separate_differ_and_agree_again():
         clients[0].set("greeting", "hello")
         time.sleep(0.01)  # so that this one is later
         clients[2].set("greeting", "hallo")
-        headline("This node hears none of the 2 others")
+        headline("This node reaches none of the 2 others")
         browser.until("return document.querySelectorAll('#away .node.lost').length == 2")
         assert "1 write from here" in browser.text("#detail")
         picture(browser, "cut")
@@ -112,7 +112,7 @@ def test_a_cut_between_regions(answers):
     with Browser() as browser:
         browser.open(answers(cut=[i for i in range(100) if i % 10 in (4, 5)]))
         is_shown(browser)
-        assert "The cluster is split" in browser.text("#headline")
+        assert "The cluster is partitioned" in browser.text("#headline")
         assert browser.run("return document.querySelectorAll('#away .region').length") == 2
         picture(browser, "100-nodes-cut")
 
@@ -121,8 +121,12 @@ def test_a_node_that_is_down(answers):
     with Browser(dark=True) as browser:
         browser.open(answers(nodes=5, regions=1, down=[3]))
         is_shown(browser)
-        assert browser.text("#headline") == "10.0.0.4 is silent"
+        assert browser.text("#headline") == "10.0.0.4 is down"
         picture(browser, "down-dark")
+        # On one host, the name needs a port. A node that is down has sent no report with its client port.
+        name = """state.nodes.forEach((node, i) => { node.address = `127.0.0.1:${17001 + i}`; delete node.port; });
+                  state.views = %s; describe(); return state.nodes[3].name"""
+        assert [browser.run(name % views) for views in ("state.views", "[]")] == ["127.0.0.1:17004"] * 2
 
 
 def test_voters_elect_a_leader_and_lose_their_majority():
@@ -178,7 +182,7 @@ def test_groups_serve_move_wait_and_fail():
         shows("headline", "still have to move")
         cluster.nodes[3].kill()
         shows("headline", "The slots of group b cannot move")
-        shows("group-list", "(not heard)")
+        shows("group-list", "(unreachable)")
         picture(browser, "groups-waiting")
         cluster.nodes[2].kill()
         shows("headline", "The group b is down")
@@ -205,7 +209,7 @@ def test_the_verdict_names_what_is_wrong_with_the_groups(answers):
             ({**made_up.groups(3), "have_slots": False}, "No group has slots yet"),
             (made_up.groups(3, state="empty", slots=0, planned=0), "All slots are served, and g3 has none"),
             (made_up.groups(3, state="down", nodes=silent), "The group g3 is down"),
-            (made_up.groups(3, state="down", nodes=silent, slots=0, planned=0), "10.0.0.99 is not heard"),
+            (made_up.groups(3, state="down", nodes=silent, slots=0, planned=0), "10.0.0.99 is unreachable"),
             (made_up.groups(3, waits_for="<img src=x>"), "The slots of group g3 cannot move"),
         ]:
             browser.open(answers(nodes=3, regions=1, groups=groups))
@@ -343,7 +347,7 @@ def test_a_leaf_shows_on_its_member_and_has_a_page_of_its_own():
         browser.open(f"http://127.0.0.1:{leaf.http}/")
         browser.until("return document.getElementById('headline').innerText.includes('This leaf is connected')")
         is_shown(browser)
-        assert not any(text in browser.text("main") for text in ("Nodes", "Writes that met", "Object store", "NaN", "undefined"))
+        assert not any(text in browser.text("main") for text in ("Nodes", "Conflicts", "Object store", "NaN", "undefined"))
         wire.cut()
         browser.until("return document.getElementById('headline').innerText == 'This leaf is offline'")
         picture(browser, "leaf-offline")

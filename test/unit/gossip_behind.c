@@ -42,11 +42,11 @@ static void a_copy_that_makes_progress_is_awaited_however_long_it_takes(void **s
     long_answer_arrives(200);
     assert_false(gossip_has_joined(g));
     assert_string_equal(gossip_first_copy(g).word, "writes");
-    assert_in_range(count_in(take_events(), "first copy: 1 of 2 shards copied"), 35, 40);
+    assert_in_range(count_in(take_events(), "initial sync: 1 of 2 shards copied"), 35, 40);
     write_arrives(1, 0, "k");
     beat(1, 1, "@1:1");
     assert_true(gossip_has_joined(g));
-    expect("the first copy has ended after 200 s");
+    expect("the initial sync has ended after 200 s");
 }
 
 static void a_copy_that_has_stalled_ends(void **state) {

@@ -138,7 +138,7 @@ static void nodes_find_their_group_through_another_and_keep_their_keys_there(voi
         assert_true(size_of(&sides[i]) == 2 && count_links(&sides[i]) == 1 && count_links(mesh_of(i)) == 3);
         for (int k = 0; k < 4; k++) assert_string_equal(line_of(mesh_of(i), k).group, k < 2 ? "a" : "b");
     }
-    assert_true(has_logged(mesh_of(0), "of group b at 2 is up"));
+    assert_true(has_logged(mesh_of(0), "at 2 of group b is up"));
     assert_false(has_logged(mesh_of(0), "at 1"));
 }
 

@@ -209,7 +209,7 @@ STORY(a_cluster_that_was_founded_apart_does_not_shut_out_older_members) {
     table_of('x', NEW, 0, LATER);
     assert_level(LEVEL_FIRST);
     assert_null(member('x'));
-    assert_noted("a node at format level 3 is kept out, since member 0000000000000061 at a knows only level 1");
+    assert_noted("a node at format level 3 is refused, since member 0000000000000061 at a knows only level 1");
     pass(10000);
     table_of('x', NEW, 0, LATER);
     assert_level(LEVEL_HIGHEST);

@@ -50,7 +50,7 @@ static void a_member_without_a_usable_address_is_not_dialled(void **state) {
     expect("");
     watch(LINKS | LOG);
     say(4, MESSAGE_MEMBERS, "0 0 0 1 @4 'bad 1 1 0");
-    expect("cannot dial \"bad\": not an address host:port; member 0000000000000004 at bad is up");
+    expect("cannot connect to \"bad\": not an address host:port; member 0000000000000004 at bad is up");
 }
 
 static void malformed_tables_are_refused_at_exact_limits(void **state) {
@@ -414,7 +414,7 @@ static void ten_join_messages_in_a_row_without_an_answer_are_logged(void **state
     run(5000);
     say(STRANGER, MESSAGE_MEMBERS, "0 0 1 0");
     run(25000);
-    expect("15000 a accepts connections but does not answer. It may be loading its data or stand still, "
+    expect("15000 a accepts connections but does not answer. It may be loading its data or frozen, "
            "or it cannot reach this node at n5 (gossip-advertise)");
 }
 
@@ -466,7 +466,7 @@ static void a_node_that_is_declared_gone_starts_over(void **state) {
     assert_int_equal(g->replication->pulls.running, 2);
     watch(LOG | SAVES | RECORDS | SENT(DIGEST) | SENT(PULL) | SENT(DELTAS));
     tell_of(1, SELF, 1, 1, GONE);
-    expect("the cluster has declared this node gone: it starts over, empty, and copies the data of the others; resetting; reset; "
+    expect("the cluster has declared this node gone: it drops its data, and resyncs from its peers; resetting; reset; "
            "save (5 n5 1000001 1) (1 n1 1 1); n1: digest whole");
     assert_int_equal(g->replication->pulls.running, 0);
     assert_int_equal(g->stats.resets, 1);
@@ -486,7 +486,7 @@ static void a_node_cannot_start_over_without_a_free_replica_id(void **state) {
     for (uint64_t node = 100; replicas_intern(config.replicas, (struct replica_id){node, 1}, &index) == STATUS_OK;) node++;
     watch(LOG);
     gossip_declared_gone(g, id_of(SELF));
-    expect("the cluster has declared this node gone, and it cannot start over by itself, because no replica id is free: restart it");
+    expect("the cluster has declared this node gone, and it cannot resync by itself, because no replica id is free: restart it");
 }
 
 /* ------------------------------------------------ writers in the object store */
@@ -739,8 +739,8 @@ static void a_full_table_forgets_the_members_that_matter_least(void **state) {
         watch(LOG);
         tell_of_many(30 + i, 1, 0);
         assert_null(member(forgotten[i]));
-        const char *warning = text_of("there are more than 2000 members, so member %016x, which is down, was forgotten. Use ANNEAL FORGET for nodes that "
-                                      "will not come back; ", forgotten[i]);
+        const char *warning = text_of("there are more than 2000 members, so member %016x at n%d, which is down, was forgotten. Use ANNEAL FORGET for nodes that "
+                                      "will not come back; ", forgotten[i], forgotten[i]);
         expect(text_of("%smember %016x at n%d is up", i < 3 ? "" : warning, 30 + i, 30 + i));
         assert_int_equal(gossip_members(g, NULL, 0), KNOWN_MAX + 1);
     }
@@ -771,7 +771,7 @@ static void one_member_too_many_is_called_first_and_told_so(void **state) {
     tell_of_many(1, 1, ABSENT);
     watch(LOG);
     for (int i = 0; i < 3; i++) tell_of(2, 2, 1, 1, 0);
-    expect(IS(2, "down") "; this cluster has 201 members, and no place for one more: 0000000000000002 at n2 is refused");
+    expect(IS(2, "down") "; this cluster has its maximum of 201 members: node 0000000000000002 at n2 is refused");
     tell_of(3, 3, 1, 1, 0); /* a first message may be an old one that is repeated */
     assert_int_equal(g->stats.members_refused, 1);
     watch(LINKS | SENT(MEMBERS));

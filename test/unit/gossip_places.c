@@ -194,7 +194,7 @@ static void a_forgotten_process_that_comes_back_starts_over(void **state) {
     write_to(&sides[0], "k");
     sides[2].cut = false;
     run(20000);
-    assert_true(has_logged(&sides[2], "it starts over"));
+    assert_true(has_logged(&sides[2], "it drops its data, and resyncs"));
     assert_true(has(&sides[2], "k"));
     assert_int_equal(count_of(&sides[0], MEMBER_UP), 3);
 }

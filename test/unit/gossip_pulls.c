@@ -513,7 +513,7 @@ STORY(a_peer_with_increments_whose_reset_is_forgotten_is_told_to_start_over) {
     sends('a', answer_of('a', 0));
     assert_counted("deltas_received 1 pulls_sent 1 voids 1");
     expect("a: table");
-    assert_string_equal(t.note, "member 0000000000000061 has missed deletions that the cluster no longer remembers: it must start over, empty");
+    assert_string_equal(t.note, "member 0000000000000061 at a has missed deletions that the cluster no longer remembers: it must drop its data and resync");
     assert_int_equal(info_of('a').status, MEMBER_GONE);
 }
 
@@ -606,7 +606,7 @@ STORY(other_content_after_the_same_writes_is_audited_once_a_heartbeat_and_repair
     assert_counted("messages_malformed 1 deltas_received 1");
     for (int i = 0; i < 2; i++) says('a', AUDIT, "2 %llu 77 0", ull(t.hashes[1]));
     expect("a: pull 1[]");
-    assert_string_equal(t.note, "audit: shard 1 has the mutations of member 0000000000000061 but not its content; repairing");
+    assert_string_equal(t.note, "audit: shard 1 differs from that of member 0000000000000061 at a after the same writes; repairing");
     sends('a', answer_of('a', 1));
     pass(2000);
     assert_counted("pulls_sent 1 answers_received 1 audit_mismatches 1");

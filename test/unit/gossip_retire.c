@@ -148,7 +148,7 @@ static void a_node_with_late_writes_of_a_retired_replica_starts_over(void **stat
     run(GONE_MS + RETIRED_MS);
     give_up_for_good(0);
     heal();
-    assert_true(has_logged(&sides[4], "the cluster has gone on without them"));
+    assert_true(has_logged(&sides[4], "the cluster has continued without them"));
     assert_agree(5);
     assert_true(has(&sides[0], "k"));
 }
@@ -206,7 +206,7 @@ static void of_two_parts_that_have_each_retired_the_other_one_starts_over(void *
     contacts = "0,2,3";
     restart(1);
     heal();
-    assert_true(has_logged(&sides[1], "this part starts over") || has_logged(&sides[3], "this part starts over"));
+    assert_true(has_logged(&sides[1], "this side resyncs") || has_logged(&sides[3], "this side resyncs"));
     assert_agree(5);
     for (int i = 0; i < 5; i++) assert_count(i, "2");
 }

@@ -196,7 +196,7 @@ static void absurd_clocks_are_neither_sent_nor_taken(void **state) {
     assert_int_equal(stage.digest.wall_ms, WALL_MS_MAX);
 }
 
-#define OWN_CLOCK(how) "the clock of this node is " how " those of the other members: expiries go by theirs"
+#define OWN_CLOCK(how) "the clock of this node is " how " those of the other members: TTLs follow the cluster time"
 
 static void a_wrong_clock_is_logged_when_it_has_changed_enough(void **state) {
     (void)state;
@@ -223,20 +223,20 @@ static void the_log_tells_how_the_time_is_found_and_when_it_jumps(void **state) 
     puppets.talks[1] = puppets.talks[2] = true;
     watch(LOG);
     run(2000);
-    expect("the clocks of 1 of 3 members are known: until it is a majority, what expires is hidden and not removed");
+    expect("the clocks of 1 of 3 members are known: without a majority, expired keys are hidden and not removed");
     shows(1, -5000);
     run(2000);
-    expect("the clocks of the members differ by 5.0 s, and no majority agrees: keys expire by the earlier one, and times to live count from the later "
-           "one; the time is known: expired keys are removed again");
+    expect("the clocks of the members differ by 5.0 s, and no majority agrees: keys expire by the earlier one, and TTLs count from the later "
+           "one; the cluster time is known: expired keys are removed again");
     digest_from(2);
     run(2000);
     expect("the clocks of the members agree, or a majority does");
     stage.ahead_ms = -5000;
     run(2000);
-    expect("the clocks of most members are set 5.0 s back, and expiries go by them");
+    expect("the clocks of most members were set 5.0 s back, and TTLs follow them");
     stage.ahead_ms = 0;
     run(2000);
-    expect("the clocks of most members are set 5.0 s forward, and expiries go by them");
+    expect("the clocks of most members were set 5.0 s forward, and TTLs follow them");
 }
 
 static void a_node_that_leaves_tells_the_clocks_of_that_moment(void **state) {

@@ -166,7 +166,7 @@ static void a_directory_that_the_cluster_has_gone_on_without_is_logged(void **st
         gossip_recovered(start_as(ORIGINAL, NODE)->gossip, buf_bytes(&table));
         run(100000);
         assert_is_member(ORIGINAL, "later");
-        assert_int_equal(has_logged(&sides[ORIGINAL], "has gone on with another process of the node id"), copied);
+        assert_int_equal(has_logged(&sides[ORIGINAL], "has continued with another process of the node id"), copied);
         buf_fini(&table);
         kill_all();
     }

@@ -114,7 +114,7 @@ TEST(checkpoints_follow_the_option_save) {
     assert_true(halt());
     assert_like(logged(), "writing a last checkpoint\n~");
     boot("save 10 2");
-    assert_like(logged(), "loaded # images and 0 messages from 1 checkpoints and 0 logs in 0.000 s\n");
+    assert_like(logged(), "loaded # shard images and 0 batches of writes from 1 checkpoints and 0 write-ahead logs in 0.000 s\n");
     assert_string_equal(ask(a, "GET k"), "$1\r\n6\r\n");
     assert_int_equal(saves_after_ms(20000), 0); /* loading is no writing */
     broken = "anneal-checkpoint";
@@ -172,8 +172,8 @@ TEST(damage_is_reported_at_the_start) {
     assert_string_equal(logged(), "");
     spoil("dir/anneal-log.*", 0);
     boot("");
-    assert_like(logged(), "loaded 0 images and 20 messages from 0 checkpoints and 1 logs in 0.000 s\n"
-                          "1 bytes of an incomplete write at the end of the log were left out\n");
+    assert_like(logged(), "loaded 0 shard images and 20 batches of writes from 0 checkpoints and 1 write-ahead logs in 0.000 s\n"
+                          "1 bytes of an incomplete write at the end of the write-ahead log were left out\n");
     halt();
     spoil("dir/anneal-log.*", 300);
     boot("");

@@ -479,7 +479,7 @@ STORY(the_search_steps_over_damaged_heads) {
     script.shown = "@(GET|PEEK) segment*";
     boot_and_read();
     EXPECT("PEEK segment/2-1/6; PEEK segment/2-1/3; PEEK segment/2-1/4; PEEK segment/2-1/5; GET segment/2-1/5 & GET segment/2-1/6; "
-           "log 'segment/2-1/6 is damaged and was left out'; log 'segment/2-1/6 is given up (restore-allow-loss)'; read_objects+2; read_messages+1; read_damaged+1");
+           "log 'segment/2-1/6 is damaged and was left out'; log 'segment/2-1/6 is skipped (restore-allow-loss)'; read_objects+2; read_messages+1; read_damaged+1");
 }
 
 STORY(a_damaged_checkpoint_is_replaced_by_the_one_before_and_repaired) {
@@ -498,24 +498,24 @@ STORY(a_damaged_checkpoint_is_replaced_by_the_one_before_and_repaired) {
 STORY(each_kind_of_damage_is_named_and_leads_to_a_checkpoint) {
     put_segment(process(2, 1), 0, WRITE | BAD_RECORD);
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is left out: some records are invalid'; log 'segment/2-1/0 is given up (restore-allow-loss)'; "
+    EXPECT("log 'segment/2-1/0 is left out: some records are invalid'; log 'segment/2-1/0 is skipped (restore-allow-loss)'; "
            "segments+1; segment_images+1; read_objects+1; read_messages+1; read_damaged+1; "
            "checkpointing");
     next_story();
     put_segment(process(2, 1), 0, WRITE);
     fail_requests("GET segment*", STORE_TOO_LARGE);
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is left out: sorry'; log 'segment/2-1/0 is given up (restore-allow-loss)'; read_damaged+1; checkpointing");
+    EXPECT("log 'segment/2-1/0 is left out: sorry'; log 'segment/2-1/0 is skipped (restore-allow-loss)'; read_damaged+1; checkpointing");
     next_story();
     struct thing *t = put_segment(process(2, 1), 0, WRITE);
     put_thing(bytes_str("segment/0000000000000002-0000000000000001/00000000000000000001"), buf_bytes(&t->bytes));
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/1 is left out: its head is invalid'; log 'segment/2-1/1 is given up (restore-allow-loss)'; "
+    EXPECT("log 'segment/2-1/1 is left out: its head is invalid'; log 'segment/2-1/1 is skipped (restore-allow-loss)'; "
            "read_objects+2; read_messages+1; read_damaged+1; checkpointing");
     next_story();
     put_object("segment/0000000000000002-0000000000000001/00000000000000000000", OBJECT_SEGMENT, bytes_str("?"), bytes_str(""));
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is left out: its head is invalid'; log 'segment/2-1/0 is given up (restore-allow-loss)'; read_objects+1; read_damaged+1; checkpointing");
+    EXPECT("log 'segment/2-1/0 is left out: its head is invalid'; log 'segment/2-1/0 is skipped (restore-allow-loss)'; read_objects+1; read_damaged+1; checkpointing");
     next_story();
     t = put_checkpoint(process(2, 1), 1);
     put_thing(bytes_str("manifest/00000000000000000002"), buf_bytes(&t->bytes));
@@ -533,12 +533,12 @@ STORY(each_kind_of_damage_is_named_and_leads_to_a_checkpoint) {
     put_segments(process(2, 1), 0, 2);
     remove_things("segment/2-1/0");
     boot_until_checkpoint();
-    EXPECT("log 'segment/2-1/0 is given up (restore-allow-loss)'; read_objects+1; read_messages+1; read_gaps+1; checkpointing");
+    EXPECT("log 'segment/2-1/0 is skipped (restore-allow-loss)'; read_objects+1; read_messages+1; read_gaps+1; checkpointing");
     next_story();
     put_segment(process(2, 1), 0, WRITE)->only_listed = true;
     world.options.disk_data_checked = on_checked;
     boot_until_checkpoint();
-    EXPECT("disk checked; log 'segment/2-1/0 is given up (restore-allow-loss)'; "
+    EXPECT("disk checked; log 'segment/2-1/0 is skipped (restore-allow-loss)'; "
            "log 'an object is left out: it is missing, and no newer manifest replaces it'; read_damaged+1; read_missing+2; read_again+1; "
            "checkpointing");
 }
@@ -556,7 +556,7 @@ STORY(foreign_objects_stop_a_start_with_one_line) {
     put_segments(process(2, 1), 0, 1);
     world.options.keys.count = 0;
     boot_and_pass(0);
-    EXPECT("log 'segment/2-1/0 is encrypted, and no key in object-store-key-file opens it'; read_objects+1; [stopped]");
+    EXPECT("log 'segment/2-1/0 is encrypted, and no key in object-store-key-file decrypts it'; read_objects+1; [stopped]");
     next_story();
     script.shown = "";
     uint8_t *fixed = put_claim(OBJECT_CLAIM, 1, "here")->bytes.data;
@@ -616,7 +616,7 @@ STORY(segments_are_read_twice_if_an_image_may_have_filled_a_gap) {
     script.shown = OBJECTS;
     boot_and_read();
     EXPECT("GET segment/2-1/1 & GET segment/2-1/3 & GET segment/3-1/0; GET segment/2-1/1 & GET segment/2-1/3 & GET segment/3-1/0; "
-           "log 'segment/2-1/2 is given up (restore-allow-loss)'; read_objects+6; read_images+2; read_messages+4; read_gaps+3");
+           "log 'segment/2-1/2 is skipped (restore-allow-loss)'; read_objects+6; read_images+2; read_messages+4; read_gaps+3");
     next_story();
     world.options.settings.allows_loss = true;
     peer = process(2, 1);
@@ -625,7 +625,7 @@ STORY(segments_are_read_twice_if_an_image_may_have_filled_a_gap) {
     remove_things("segment/2-1/0");
     script.shown = OBJECTS;
     boot_and_read();
-    EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET segment/2-1/1; log 'segment/2-1/0 is given up (restore-allow-loss)'; "
+    EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET segment/2-1/1; log 'segment/2-1/0 is skipped (restore-allow-loss)'; "
            "read_objects+3; read_images+3; read_messages+1; read_gaps+1");
 }
 
@@ -682,7 +682,7 @@ STORY(a_node_that_was_given_up_starts_over_once) {
     world.options.disk_data_checked = on_checked;
     script.shown = OBJECTS;
     boot_and_pass(0);
-    EXPECT("GET segment/1-1/1; log 'the cluster gave up this node while it was down: it drops the data on its disk and starts over'; starts over; "
+    EXPECT("GET segment/1-1/1; log 'the cluster declared this node gone while it was down: it drops the data on its disk and resyncs'; starts over; "
            "disk checked; GET segment/1-1/0 & GET segment/1-1/1; PEEK segment/1-1/1; read_objects+2; read_messages+1");
     assert_true(archive_is_closed(me->archive, first->id, false, true));
 }
@@ -1468,14 +1468,14 @@ STORY(a_checkpoint_is_given_up_after_three_hours_or_if_its_name_is_taken) {
     put_checkpoint(me, 1);
     remove_things("manifest/*");
     save_and_pass(SECOND);
-    EXPECT("CREATE checkpoint/1-9/1/0; log 'the checkpoint is given up: another process uses the same names for its objects'; compared+1");
+    EXPECT("CREATE checkpoint/1-9/1/0; log 'the checkpoint is aborted: another process uses the same names for its objects'; compared+1");
     for (int64_t over_us = 1; over_us >= 0; over_us--) {
         archive_save(me->archive);
         until("CREATE checkpoint*");
         suspend(3 * HOUR + over_us);
         pass(SECOND - over_us);
     }
-    EXPECT("@1; CREATE checkpoint/1-9/1000/0; @10801.000001; log 'the checkpoint is given up: it took too long'; @10802; CREATE checkpoint/1-9/10802000/0; "
+    EXPECT("@1; CREATE checkpoint/1-9/1000/0; @10801.000001; log 'the checkpoint is aborted: it took too long'; @10802; CREATE checkpoint/1-9/10802000/0; "
            "@21602; CREATE manifest/1 (parts 1-9/10802000/0); checkpoints+1; knows manifest 1");
 }
 

@@ -366,7 +366,7 @@ static void fill_disk(void) {
     assert_int_equal(try_write(0), STATUS_ERR_FULL);
     keeper_flush(w.keeper);
     EXPECT("append log.1 deltas FAILS; "
-           "log 'the log cannot be written (no space left): writes are refused until it works again'; commits_failed+2; [no space left]");
+           "log 'the write-ahead log cannot be written (no space left): writes are refused until it works again'; commits_failed+2; [no space left]");
 }
 
 STORY(a_full_disk_needs_room_only_for_the_unwritten_records) {
@@ -378,7 +378,7 @@ STORY(a_full_disk_needs_room_only_for_the_unwritten_records) {
     EXPECT("append log.2 deltas deltas header FAILS; cut log.2; log 'the checkpoint failed: no space left'; saves+1, no space left; [no space left]");
     w.failing = NULL;
     after_ms(1);
-    EXPECT("append log.2 deltas deltas header; sync log.2; log 'the log can be written again: writes are accepted'");
+    EXPECT("append log.2 deltas deltas header; sync log.2; log 'the write-ahead log can be written again: writes are accepted'");
     keeper_set_rewrite(w.keeper, 100, MIB);
     after_ms(60000);
     EXPECT("open log.3; close log.2; append log.3 header; sync log.3; rename to checkpoint.3; remove log.1; remove log.2; saves+1, ok");
@@ -399,7 +399,7 @@ STORY(a_failed_log_is_replaced_once_a_second) {
            "commits_failed+1; saves+1, input/output error; [no space left]");
     w.failing = NULL;
     after_ms(1000);
-    EXPECT("rename to checkpoint.3; remove log.1; remove doubt; log 'the log can be written again: writes are accepted'; saves+1, ok");
+    EXPECT("rename to checkpoint.3; remove log.1; remove doubt; log 'the write-ahead log can be written again: writes are accepted'; saves+1, ok");
 }
 
 STORY(a_failed_sync_of_each_second_is_noticed) {
@@ -410,17 +410,17 @@ STORY(a_failed_sync_of_each_second_is_noticed) {
     after_ms(0);
     after_ms(999);
     EXPECT("append log.1 deltas; sync log.1 FAILS; open doubt FAILS; "
-           "log 'anneal-doubt could not be created: do not restart this node before its log can be written again'; "
-           "log 'the log cannot be written (input/output error): writes are refused until it works again'; commits_failed+1; [input/output error]");
+           "log 'anneal-doubt could not be created: do not restart this node before its write-ahead log can be written again'; "
+           "log 'the write-ahead log cannot be written (input/output error): writes are refused until it works again'; commits_failed+1; [input/output error]");
 }
 
 STORY(the_next_process_refuses_writes_until_it_has_a_checkpoint) {
     put_bytes(KEEPER_DOUBT, bytes_str(""));
     w.shown = "remove doubt";
     start();
-    EXPECT("log 'the last process could not write its log: writes are refused until a new checkpoint is written'; [input/output error]");
+    EXPECT("log 'the last process could not write its write-ahead log: writes are refused until a new checkpoint is written'; [input/output error]");
     after_ms(0);
-    EXPECT("remove doubt; log 'the log can be written again: writes are accepted'; saves+1, ok");
+    EXPECT("remove doubt; log 'the write-ahead log can be written again: writes are accepted'; saves+1, ok");
 }
 
 STORY(a_large_image_is_written_piece_by_piece) {
@@ -443,7 +443,7 @@ STORY(a_large_image_is_written_piece_by_piece) {
     w.failing = "append log*";
     keeper_changed(w.keeper, 1);
     step();
-    EXPECT("append log.2 piece FAILS; log 'the log cannot be written (no space left): writes are refused until it works again'; append log.3 header FAILS; "
+    EXPECT("append log.2 piece FAILS; log 'the write-ahead log cannot be written (no space left): writes are refused until it works again'; append log.3 header FAILS; "
            "log 'the checkpoint failed: no space left'; saves+1, no space left; [no space left]");
 }
 
@@ -509,7 +509,7 @@ STORY(a_checkpoint_that_fails_deletes_no_log) {
     save_with_failing("open log*");
     EXPECT("open log.2 FAILS; log 'the checkpoint failed: input/output error'; remove checkpoint.tmp; saves+1, input/output error");
     save_with_failing("sync log*");
-    EXPECT("sync log.2 FAILS; log 'the log cannot be written (input/output error): writes are refused until it works again'; "
+    EXPECT("sync log.2 FAILS; log 'the write-ahead log cannot be written (input/output error): writes are refused until it works again'; "
            "log 'the checkpoint failed: input/output error'; remove checkpoint.tmp; saves+1, input/output error; [input/output error]");
     save_with_failing("remove checkpoint.tmp");
     EXPECT("remove checkpoint.tmp FAILS; log 'the checkpoint failed: input/output error'; remove checkpoint.tmp FAILS; saves+1, input/output error");
@@ -847,7 +847,7 @@ STORY(a_directory_reports_errors_and_closes_its_files) {
     log_to(NULL, LOG_DEBUG);
     buf_fini(&error);
     assert_int_equal(open_files(), before);
-    EXPECT("a has 3 bytes; cannot cut the log: Bad file descriptor; cannot rename b: No such file or directory; "
+    EXPECT("a has 3 bytes; cannot truncate the write-ahead log: Bad file descriptor; cannot rename b: No such file or directory; "
            "cannot list the directory: Too many open files; one of two files");
 }
 

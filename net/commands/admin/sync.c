@@ -239,7 +239,8 @@ static void end_file(const struct call *call, struct sync *sync) {
     sync->stage = SYNC_SENT;
     log_line(LOG_NOTICE, "exported %" PRIu64 " keys to %s", sync->export.keys, call->session->peer);
     const char *doubt = sync->spool.has_failed ? "dir cannot take a temporary copy" : sync->rounds.doubt;
-    if (doubt) log_line(LOG_WARNING, "that export may lack a key that was renamed meanwhile, since %s. --backup takes a whole copy", doubt);
+    if (doubt)
+        log_line(LOG_WARNING, "that export may lack a key that was renamed meanwhile, since %s. --backup takes a complete copy", doubt);
 }
 
 static void fail(const struct call *call, const struct sync *sync, const char *error) {

@@ -165,8 +165,8 @@ static void take_entries(struct voter *v, const struct raft_update *u, struct bl
 static void follow_state(struct voter *v) {
     struct raft *r = &v->raft.raft;
     bool leads = raft_state(r) == RAFT_LEADER && !raft_transferee(r);
-    if (leads && !v->leadership) log_line(LOG_NOTICE, "voter: this node leads, in term %llu", raft_current_term(r));
-    if (!leads && v->leadership) log_line(LOG_NOTICE, "voter: this node does not lead any more");
+    if (leads && !v->leadership) log_line(LOG_NOTICE, "voter: this node is the Raft leader, in term %llu", raft_current_term(r));
+    if (!leads && v->leadership) log_line(LOG_NOTICE, "voter: this node is no longer the Raft leader");
     if (leads != (v->leadership != 0)) v->leadership = leads ? ++v->leaderships : 0;
     if (leads) timeouts_note_leader(v);
     /* The followers can commit without the leader's disk. Clients must still wait for it, or the unsaved log would grow without limit. */
@@ -195,7 +195,7 @@ static bool step(struct voter *v, struct raft_event event, struct blob *submitte
     bool is_outdated = is_from_old_leader(r, &event);
     int failure = raft_step(r, &event, u);
     if (failure && event.type != RAFT_SUBMIT && event.type != RAFT_TRANSFER) {
-        log_line(LOG_WARNING, "voter: Raft has failed (%s); this node votes no more until it starts again", raft_strerror(failure));
+        log_line(LOG_WARNING, "voter: Raft has failed (%s); this node does not vote until it is restarted", raft_strerror(failure));
         v->member.is_broken = true;
     }
     if (failure) return false;

@@ -123,7 +123,7 @@ static void await_founders(struct voter *v) {
         is_void |= b.id != member->id || (b.lineage.id && !lineage_is_same(b.lineage, l->lineage));
     }
     if (promised == l->snapshot.membership.count || lineage_is_same(known, l->lineage)) {
-        log_line(LOG_NOTICE, "voter: the first %zu voters have met, and elect a leader", l->snapshot.membership.count);
+        log_line(LOG_NOTICE, "voter: the first %zu voters are connected, and are electing a leader", l->snapshot.membership.count);
         v->raft_log.stage = RAFT_LOG_MEMBER;
         end_epoch(v);
     } else if (is_void) {
@@ -176,10 +176,11 @@ static void follow_leader(struct voter *v) {
     else if (!v->member.removed_us)
         v->member.removed_us = v->now_us;
     if (leads && voter_replaces(&b, v->raft_log.lineage)) {
-        log_line(LOG_WARNING,
-                 "voter: other voters have begun anew without this node. Its decided keys are now in %s, and ANNEAL VOTER ADD "
-                 "gives it a vote again",
-                 RAFT_LOG_FILE_ASIDE);
+        log_line(
+            LOG_WARNING,
+            "voter: other voters have formed a new Raft cluster without this node. Its decided keys are now in %s, and ANNEAL VOTER ADD "
+            "gives it a vote again",
+            RAFT_LOG_FILE_ASIDE);
         v->disk.sets_aside = true;
         become_spare(v, b.lineage);
     } else if (v->member.removed_us && v->now_us - v->member.removed_us >= REMOVED_MS * MS) {
@@ -207,7 +208,7 @@ static void watch_rival(struct voter *v) {
     bool is_younger = node && lineage_is_younger(v->raft_log.lineage, b.lineage);
     if (node && !v->rival.node)
         log_line(LOG_WARNING,
-                 "voter: node %016llx leads other voters, which began apart from this node's. If writes to decided keys keep failing, "
+                 "voter: split brain: node %016llx leads a separate set of voters. If writes to decided keys keep failing, "
                  "send ANNEAL VOTER RECOVER to the leader whose keys must stay",
                  (unsigned long long)node);
     v->rival.node = node;

@@ -163,7 +163,7 @@ static void fail(struct voter *v, enum status status) {
 }
 
 static void end_rewrite(struct voter *v) {
-    if (v->disk.has_failed || v->disk.snapshot_failed) log_line(LOG_NOTICE, "voter: %s is written again", RAFT_LOG_FILE);
+    if (v->disk.has_failed || v->disk.snapshot_failed) log_line(LOG_NOTICE, "voter: %s can be written again", RAFT_LOG_FILE);
     v->disk.is_outdated = v->disk.is_long = v->disk.has_failed = v->disk.snapshot_failed = false;
     if (v->raft_log.stage == RAFT_LOG_MEMBER && !v->raft.runs && !v->member.is_broken) consensus_start(v);
 }

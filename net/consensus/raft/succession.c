@@ -95,7 +95,7 @@ static bool disk_hangs(struct voter *v) {
 static void yield(struct voter *v, const struct membership *membership, unsigned needed, const char *why) {
     const struct raft_member *best = v->now_us >= v->succession.again_us ? successor(v, membership, needed) : NULL;
     if (!best) return;
-    log_line(LOG_NOTICE, "voter: this node hands the leadership to node %016llx, since %s", (unsigned long long)best->node, why);
+    log_line(LOG_NOTICE, "voter: this node transfers the leadership to node %016llx, since %s", (unsigned long long)best->node, why);
     v->succession.again_us = v->now_us + AGAIN_MS * MS;
     consensus_transfer(v, best->id);
 }

@@ -193,7 +193,7 @@ static void report(const struct load *l, const struct import_status *status, int
 static bool load(struct load *l, struct import_status *status) {
     int64_t began_us = os_mono_us();
     log_line(LOG_NOTICE, "checking %s, which has %llu bytes%s", path_of(l), (unsigned long long)l->files->size,
-             resumes(l) ? "; an earlier load of it was cut off, and is resumed" : "");
+             resumes(l) ? "; an earlier load of it was interrupted, and is resumed" : "");
     load_peers_hold(l->peers, resumes(l));
     if (l->peers->is_stopped || passes_over(l)) return true;
     if (resumes(l)) resume_read(&l->resume);
@@ -213,10 +213,11 @@ static bool load_if_due(struct load *l, struct buf *error) {
     const struct buf *unreadable = &l->files->error;
     if (resumes(l) && is_marked(l->files, SEEN)) resume_remove(&l->resume);
     if (l->resume.found == RESUME_OTHER_FILES && has_data(l))
-        return BUF_FAIL(error,
-                        "a load of Redis's files was cut off, and they or the options that choose them have changed since. Put them back, "
-                        "or remove the files anneal-* on all nodes. To serve the part that was loaded, remove only %s",
-                        l->resume.path);
+        return BUF_FAIL(
+            error,
+            "a load of Redis's files was interrupted, and they or the options that choose them have changed since. Put them back, "
+            "or remove the files anneal-* on all nodes. To serve the part that was loaded, remove only %s",
+            l->resume.path);
     if (l->resume.found == RESUME_OTHER_FILES) resume_remove(&l->resume);
     if (!path_of(l) || passes_over(l)) return true;
     if (unreadable->len) return BUF_FAIL(error, "cannot load %s: %.*s", path_of(l), (int)unreadable->len, (char *)unreadable->data);
@@ -235,7 +236,7 @@ static void report_unused(const struct load *l) {
     if (l->unused->is_aof)
         pass_over(l, l->unused, "appendonly is no, but the AOF MAY HAVE NEWER DATA. Only a first start with appendonly yes loads it");
     else
-        log_line(LOG_WARNING, "%s is not loaded: with appendonly yes the AOF counts, as in Redis", l->unused->path);
+        log_line(LOG_WARNING, "%s is not loaded: with appendonly yes the AOF takes precedence, as in Redis", l->unused->path);
 }
 
 bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf *error) {

@@ -68,7 +68,7 @@ static void await_members(struct load_peers *p, bool resumes) {
         if (os_mono_us() < due_us) continue;
         due_us += WARN_US;
         if (!resumes) gossip_tell_file_load(gossip_of(p), FILE_LOAD_NONE);
-        log_line(LOG_WARNING, "the load of Redis's files waits for all members (ANNEAL NODES); ANNEAL FORGET gives up one that is lost");
+        log_line(LOG_WARNING, "the load of Redis's files waits for all members (ANNEAL NODES); ANNEAL FORGET removes one that is lost");
     }
 }
 

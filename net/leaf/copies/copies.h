@@ -8,13 +8,13 @@
 #define COPIES_METRICS(X)                                                                                                                  \
     X(hits, COUNTER, COUNT, "reads that copies have answered at once")                                                                     \
     X(misses, COUNTER, COUNT, "reads that found no usable copy, and needed the upstream")                                                  \
-    X(stale_hits, COUNTER, COUNT, "hits on copies whose changes the leaf could not hear, as while it is offline")                          \
+    X(stale_hits, COUNTER, COUNT, "hits on copies whose invalidations the leaf may have missed, as while it is offline")                   \
     X(refusals, COUNTER, COUNT, "misses while the leaf was offline, which got TRYAGAIN")                                                   \
     X(fetches, COUNTER, COUNT, "keys that the leaf has asked for because of its clients")                                                  \
     X(cancelled_fetches, COUNTER, COUNT, "fetches that ended without a value, since their clients had left")                               \
     X(declined_fetches, COUNTER, COUNT, "fetches that left a large key upstream, since it changes too often for its few reads")            \
     X(checks, COUNTER, COUNT, "suspect copies that the leaf has asked about in the background")                                            \
-    X(unchanged, COUNTER, COUNT, "fetches and checks that needed no value, since the copy still held")                                     \
+    X(unchanged, COUNTER, COUNT, "fetches and checks that needed no value, since the copy was still valid")                                \
     X(invalidations, COUNTER, COUNT, "copies that a change or a purge has made invalid")                                                   \
     X(evictions, COUNTER, COUNT, "copies removed for lack of memory")                                                                      \
     X(deferred_refreshes, COUNTER, COUNT, "refreshes of a TTL that copies have answered, by leaf-defer-refresh")                           \

@@ -8,7 +8,7 @@ extern const struct member_service commands_member_service;
 
 #define SERVED_COUNTS(X)                                                                                                                   \
     X(leaves_commands, COUNTER, COUNT, "commands and transactions that this node has run for clients of leaves")                           \
-    X(leaves_serving_threads, GAUGE, COUNT, "client threads that have run such commands")                                                  \
+    X(leaves_serving_threads, GAUGE, COUNT, "client threads that have run commands for clients of leaves")                                 \
     X(leaves_clients, GAUGE, COUNT, "clients of leaves that have a session on this node")
 struct served_counts {
     SERVED_COUNTS(METRIC_FIELD)

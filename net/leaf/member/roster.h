@@ -8,7 +8,7 @@
 #define LEAVES_METRICS(X)                                                                                                                  \
     X(connected, GAUGE, COUNT, "leaves that use this member")                                                                              \
     X(connections, COUNTER, COUNT, "logins of leaves")                                                                                     \
-    X(dropped, COUNTER, COUNT, "leaves that this member has disconnected; its log says why")                                               \
+    X(dropped, COUNTER, COUNT, "leaves that this member has disconnected; its log file says why")                                          \
     X(received_bytes, COUNTER, BYTES, "bytes from leaves")                                                                                 \
     X(sent_bytes, COUNTER, BYTES, "bytes to leaves")                                                                                       \
     X(buffer_bytes, GAUGE, BYTES, "memory that is held for leaves, and counts for maxmemory-clients")                                      \

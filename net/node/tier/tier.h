@@ -70,7 +70,7 @@ const struct replay_values *node_stored_values(struct node *node);
     X(failed, GAUGE, YES, "whether the files cannot be written")                                                                           \
     X(full, GAUGE, YES, "whether nothing can make room in the files")                                                                      \
     X(keys, GAUGE, COUNT, "keys that have a record; some are in memory as well")                                                           \
-    X(index_bytes, GAUGE, BYTES, "about how much of used_memory these keys take")                                                          \
+    X(index_bytes, GAUGE, BYTES, "the approximate part of used_memory that ssd_keys take")                                                 \
     X(hits, COUNTER, COUNT, "keys that reading commands have found on the SSD")                                                            \
     X(reads, COUNTER, COUNT, "records that were read back into memory")                                                                    \
     X(read_seconds, COUNTER, MICROSECONDS, "total latency of ssd_reads")                                                                   \

@@ -87,8 +87,8 @@ struct sender {
 
 #define ROUTE_COUNTS(X)                                                                                                                    \
     X(commands, COUNTER, COUNT, "commands and transactions that clients of this node have sent to the leader")                             \
-    X(commands_refused, COUNTER, COUNT, "those that got TRYAGAIN, since no leader was reachable")                                          \
-    X(commands_unknown, COUNTER, COUNT, "those whose connection was closed, since nobody could tell whether they had run")                 \
+    X(commands_refused, COUNTER, COUNT, "commands that got TRYAGAIN, since no leader was reachable")                                       \
+    X(commands_unknown, COUNTER, COUNT, "commands whose connection was closed, since their outcome is unknown")                            \
     X(leader_changes, COUNTER, COUNT, "times that this node has learned of a new leader")                                                  \
     X(available, GAUGE, YES, "whether a leader answers this node")
 struct route_counts {

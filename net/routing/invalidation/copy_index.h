@@ -71,9 +71,9 @@ void copy_index_suspect_all(struct copy_index *x);
 
 #define COPY_INDEX_COUNTS(X)                                                                                                               \
     X(leaves_tracked_copies, GAUGE, COUNT, "copies that this node tracks, for its own leaves and for those of other groups")               \
-    X(leaves_tracked_bytes, GAUGE, BYTES, "memory for that; a part of used_memory")                                                        \
+    X(leaves_tracked_bytes, GAUGE, BYTES, "memory for tracking copies; a part of used_memory")                                             \
     X(leaves_invalidations, COUNTER, COUNT, "copies that this node has invalidated one by one")                                            \
-    X(leaves_displaced_copies, COUNTER, COUNT, "those that made room for others, because of leaf-max-copies or maxmemory")
+    X(leaves_displaced_copies, COUNTER, COUNT, "copies invalidated to make room for others, because of leaf-max-copies or maxmemory")
 struct copy_index_counts {
     COPY_INDEX_COUNTS(METRIC_FIELD)
 };

@@ -29,11 +29,11 @@ static const char *obstacle_without_keys(const struct migrator *m, size_t groups
     uint64_t view = roster_nodes_view(&m->nodes, NULL);
     if (!*m->group->text) return "this node has voter only, and waits for nodes that have the option group";
     if (join.given && !join.answered && m->nodes.count == 1) return "no node of `join` has answered";
-    if (groups < (size_t)config_integer(m->host->config, OPTION_GROUPS)) return "fewer groups have met than the option `groups` says";
+    if (groups < (size_t)config_integer(m->host->config, OPTION_GROUPS)) return "fewer groups have joined than the option `groups` says";
     ROSTER_EACH (f, &m->nodes) {
         if (!*f->group.text && (!f->is_up || (f->is_heard && !f->announcement.map_hash))) continue; /* voter only */
         if (!roster_node_has(f, ANNOUNCEMENT_LOADED) || f->announcement.view != view)
-            return "some nodes are down, or have not all met; ANNEAL FORGET gives up one that is lost";
+            return "some nodes are down, or not connected to each other; ANNEAL FORGET removes one that is lost";
         if (f->announcement.map_hash || f->announcement.flags & (ANNOUNCEMENT_HAS_KEYS | ANNOUNCEMENT_UNSURE) || f->node < m->self)
             return "another node will give them out";
     }
@@ -63,5 +63,5 @@ void bootstrap_step(struct migrator *m) {
                  &m->map);
     m->has_bootstrapped = true;
     maps_change(m);
-    log_line(LOG_NOTICE, "groups: the slots are given out, to %zu group%s", m->map.claims.count, m->map.claims.count == 1 ? "" : "s");
+    log_line(LOG_NOTICE, "groups: the slots are assigned to %zu group%s", m->map.claims.count, m->map.claims.count == 1 ? "" : "s");
 }

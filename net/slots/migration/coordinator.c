@@ -117,8 +117,8 @@ static void give_up(struct migrator *m) {
     if (c->stage > JOINING) request_map(m, MOVE_TELL, 0);
     if (*c->obstacle) {
         atomic_fetch_add(&m->grouped->moves_interrupted, 1);
-        log_line(LOG_WARNING, "groups: the move from %s to %s pauses, and goes on by itself when it can: %s", m->group->text,
-                 c->move.to.text, c->obstacle);
+        log_line(LOG_WARNING, "groups: the move from %s to %s pauses, and will resume automatically: %s", m->group->text, c->move.to.text,
+                 c->obstacle);
         c->patience_us = sooner(2 * c->patience_us + RETRY_MS * MS, RETRY_MS_MOST * MS);
     }
     stop(m, c->patience_us + (int64_t)rng_below(&m->rng, 2 * RETRY_MS * MS));

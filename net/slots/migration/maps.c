@@ -151,7 +151,7 @@ static void try_to_open(struct migrator *m) {
     bool is_sure = m->has_bootstrapped || is_map_confirmed(m), is_stuck = !is_sure && m->now_us >= m->mapped_us + patience_us;
     if (!atomic_exchange(&m->slot_map->is_unconfirmed, is_stuck) && is_stuck)
         log_line(LOG_WARNING, "groups: no key is served, since slots may have moved while this node was away. It waits for a node that "
-                              "serves, or for all members of its group. ANNEAL FORGET gives up a member that is lost");
+                              "serves, or for all members of its group. ANNEAL FORGET removes a member that is lost");
     m->is_open = is_sure && (m->now_us >= m->loaded_us + patience_us || has_heard_all(m));
 }
 

@@ -154,7 +154,7 @@ void orphans_compare(struct migrator *m, const struct map *before) {
     if (has_missed || before->founded != m->map.founded) m->orphans->witness = (struct witness){0};
     if (has_missed) orphans_suspect(m);
     if (has_missed && m->is_open)
-        log_line(LOG_WARNING, "groups: this node has served by a stale slot map. Its writes go to the groups that own their keys when all "
+        log_line(LOG_WARNING, "groups: this node has used a stale slot map. Its writes go to the groups that own their keys when all "
                               "members of its group are up or forgotten");
 }
 
@@ -345,7 +345,8 @@ static void save_and_delete(struct migrator *m) {
     struct orphans *o = m->orphans;
     enum status status = orphan_file_append(&o->file, m->node, o->batch, o->count);
     if (status != STATUS_OK) {
-        log_line(LOG_WARNING, "groups: keys of other groups stay, and hold up migrations, until dir takes a file: %s", status_text(status));
+        log_line(LOG_WARNING, "groups: keys of other groups stay, and hold up migrations, until a file can be written to dir: %s",
+                 status_text(status));
         o->due_us = m->now_us + RETRY_MS * MS;
         return;
     }
