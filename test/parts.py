@@ -14,6 +14,7 @@ BUILD, SAN = os.environ.get("BUILD", "build"), os.environ.get("SAN", "")
 CORES = len(os.sched_getaffinity(0))
 WORKERS = min(16, (2 if SAN else 5) * CORES)  # most tests wait, and each worker needs a share of the ports
 MAKE = f"make -s --no-print-directory -j{CORES}"
+BUILD_PROGRAMS = f"sh test/build.sh -j{CORES} all"
 PYTHON = f"{sys.executable} -B"
 PYTEST = f"{sys.executable} -m pytest -q -rfEs -p no:cacheprovider"  # with cached bytecode, or each worker would compile all tests
 IN_GATE = "not conda and not hunt and not seaweedfs"
@@ -50,7 +51,7 @@ def sanitizer_run(sanitizer):
             f"SAN={sanitizer} BUILD=build/gate-{sanitizer} {PYTEST} -n {CORES + 1} -m 'not long and not s3 and {IN_GATE}' {some}")
 
 
-BUILD_ALL = Stage([("build", f"{MAKE} all")], [("bytecode", f"{PYTEST} --collect-only {QUICK_FOLDERS} | tail -n 1")], is_needed=True)
+BUILD_ALL = Stage([("build", BUILD_PROGRAMS)], [("bytecode", f"{PYTEST} --collect-only {QUICK_FOLDERS} | tail -n 1")], is_needed=True)
 QUICK = [BUILD_ALL, Stage(
     [
         ("unit tests", f"{MAKE} unit-other"),
@@ -62,8 +63,7 @@ QUICK = [BUILD_ALL, Stage(
 )]
 
 GATE = [
-    # Linked anew, so that the parts below test the server as it is shipped.
-    Stage([("build", f"{MAKE} all")], [("packages", f"{MAKE} test-deps && {PYTHON} test/lint/run.py --install")], is_needed=True),
+    Stage([("build", BUILD_PROGRAMS)], [("packages", f"{MAKE} test-deps && {PYTHON} test/lint/run.py --install")], is_needed=True),
     Stage(
         [
             ("integration, long", f"{PYTEST} -n {WORKERS // 2} --dist loadfile -m 'long and not s3 and {IN_GATE}' test/integration"),

@@ -12,6 +12,7 @@ import concurrent.futures
 import os
 import re
 import sys
+import threading
 import time
 
 import parts
@@ -21,6 +22,8 @@ from processes import Command, end_commands_on_signals
 os.environ.setdefault("TSAN_OPTIONS", "detect_deadlocks=0:suppressions=" + os.path.abspath("test/unit/nng-races.supp"))
 
 HANG_S = 3600  # only ends a part that hangs
+PROGRESS_S = 15
+PYTEST_DOTS = r"^[.sFEx]+ +(?=\[)"
 SUMMARY = re.compile(r"(?:[a-z ]+: )?\d+ (?:passed|failed|skipped|seeds)\b")
 # Containers deny mounts, namespaces or IPv6, and no installation changes that.
 DENIED = re.compile(r"SKIPPED \[(\d+)\] \S+ this machine allows no ")
@@ -40,20 +43,27 @@ def counts(code, lines, strict):
     return passed, failed + max(0, skipped - denied) or int(not passed), denied
 
 
+def say(text):
+    """One write, since parts run in several threads."""
+    print(text + "\n", end="", flush=True)
+
+
+def show_progress(name, lines, command, every_s):
+    while not command.ended.wait(every_s):
+        last = lines[-1].strip() if lines else "running"
+        say(f"   {name}: {re.sub(PYTEST_DOTS, '', last).strip('[] ')[:100]}")
+
+
 def run_part(name, text, in_background):
-    """The output of a part in the background is held back until its end, so that it does not mix with the other's."""
+    """The output is printed if the part fails, or with V=1. Else only the reasons of skipped tests are."""
     lines, began = [], time.monotonic()
-
-    def on_line(line):
-        lines.append(line)
-        if not in_background:
-            print(line, end="", flush=True)
-
-    print(f"== {name}" + ", in the background" * in_background, flush=True)
-    command = Command(text, HANG_S, low_priority=in_background).wait(on_line)
+    command = Command(text, HANG_S, low_priority=in_background)
+    threading.Thread(target=show_progress, args=(name, lines, command, PROGRESS_S * (4 if in_background else 1)), daemon=True).start()
+    command.wait(lines.append)
     result = Result(name, *counts(command.code, lines, bool(os.environ.get("STRICT"))), lines[-25:])
-    print("".join(lines) * in_background + f"== {name}: {result.passed} passed, {result.failed} failed, "
-          f"{time.monotonic() - began:.0f} s, {command.cpu_s:.0f} s of CPU time", flush=True)
+    shown = [line for line in lines if result.failed or os.environ.get("V") or line.startswith("SKIPPED")]
+    say("".join(shown) + f"== {name}: {result.passed} passed, {result.failed} failed, "
+        f"{time.monotonic() - began:.0f} s, {command.cpu_s:.0f} s of CPU time")
     return result
 
 
@@ -79,6 +89,7 @@ def main():
         parser.add_argument(flag, dest="stages", action="store_const", const=stages, default=parts.QUICK)
     stages = parser.parse_args().stages
     end_commands_on_signals()
+    say(f"running {sum(len(stage.parts) + len(stage.background) for stage in stages)} parts; V=1 shows their output")
     results = run_stages(stages)
     if Command.ending.is_set():
         return "interrupted"

@@ -8,6 +8,7 @@
 
 A check that has passed leaves a stamp in build/lint. It is run again when the file, a header of it, or the linter's settings change."""
 import argparse
+import collections
 import concurrent.futures
 import functools
 import hashlib
@@ -20,6 +21,7 @@ import sys
 
 OLDER = pathlib.Path("test/lint/older.txt")
 STAMPS = pathlib.Path("build/lint")
+BATCH = 30
 SETTINGS = {"clang-format": ".clang-format", "clang-tidy": ".clang-tidy", "flake8": ".flake8"}
 # Steps of the static analyzer in one function. Its own limit of 225,000 takes seven times as long.
 FEWER_PATHS = ["-Xclang", "-analyzer-config", "-Xclang", "max-nodes=10000"]
@@ -41,47 +43,72 @@ def sources():
 
 
 def commands(path, flags):
-    """Each linter's name is also that of its Debian package."""
+    """The file goes after the first word. Each linter's name is also that of its Debian package."""
     if language(path) == "c":
-        return [["clang-tidy", "--quiet", str(path), "--", "-xc", *flags], ["clang-format", "--dry-run", "--Werror", str(path)]]
+        return [("clang-tidy", "--quiet", "--", "-xc", *flags), ("clang-format", "--dry-run", "--Werror")]
     if language(path) == "python":
-        return [["flake8", str(path)]] + [["mypy", "--cache-dir=/dev/null", str(path)]] * (path.parts[0] != "test")
-    return [["shellcheck", "--format=gcc", str(path)]]
+        return [("flake8", "--jobs=1")] + [("mypy", "--cache-dir=/dev/null")] * (path.parts[0] != "test")
+    return [("shellcheck", "--format=gcc")]
 
 
 @functools.cache
-def text_of(path):
-    return path.read_bytes()
+def digest_of(path):
+    return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
+@functools.cache
+def includes_of(path):
+    named = (pathlib.Path(name.decode()) for name in re.findall(rb'(?m)^#include "(.+?)"', path.read_bytes()))
+    return [header for header in named if header.is_file()]
 
 
 def with_headers(path, found):
-    if path not in found and path.is_file():
+    if path not in found:
         found.add(path)
-        for name in re.findall(rb'(?m)^#include "(.+?)"', text_of(path)):
-            with_headers(pathlib.Path(name.decode()), found)
+        for header in includes_of(path):
+            with_headers(header, found)
     return found
 
 
+@functools.cache
 def stamp_of(path, command):
     tool = command[0]
     read = sorted(with_headers(path, set())) if tool == "clang-tidy" else [path]
     read += [pathlib.Path(SETTINGS[tool])] if tool in SETTINGS else []
-    digest = hashlib.sha256(repr((command, os.stat(shutil.which(tool)).st_mtime, [text_of(file) for file in read])).encode())
+    digest = hashlib.sha256(repr((command, os.stat(shutil.which(tool)).st_mtime, [digest_of(file) for file in read])).encode())
     return STAMPS / f"{path}.{tool}", digest.hexdigest()
 
 
-def check(path, command):
+def has_passed(path, command):
     stamp, digest = stamp_of(path, command)
-    if stamp.exists() and stamp.read_text() == digest:
-        return True
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    return stamp.exists() and stamp.read_text() == digest
+
+
+def batches(checks):
+    """Starting a linter takes longer than checking most files. But clang's analyzer keeps state between files, so each source runs alone."""
+    shared = collections.defaultdict(list)
+    for path, command in checks:
+        if command[0] == "clang-tidy" and path.suffix == ".c":
+            yield [path], command
+        else:
+            shared[command].append(path)
+    for command, paths in shared.items():
+        yield from ((paths[at:at + BATCH], command) for at in range(0, len(paths), BATCH))
+
+
+def check(paths, command):
+    """Returns the number of files that fail."""
+    done = subprocess.run([command[0], *paths, *command[1:]], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    if done.returncode and len(paths) > 1:
+        return sum(check([path], command) for path in paths)
     if done.returncode:
-        said = f"{path}: not laid out by .clang-format: run make format" if command[0] == "clang-format" else done.stdout.strip()
+        said = f"{paths[0]}: not laid out by .clang-format: run make format" if command[0] == "clang-format" else done.stdout.strip()
         print(said, flush=True)
-        return False
-    stamp.parent.mkdir(parents=True, exist_ok=True)
-    stamp.write_text(digest)
-    return True
+        return 1
+    for stamp, digest in (stamp_of(path, command) for path in paths):
+        stamp.parent.mkdir(parents=True, exist_ok=True)
+        stamp.write_text(digest)
+    return 0
 
 
 def install(tools):
@@ -112,9 +139,9 @@ def main():
     if args.install:
         return 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        passed = list(pool.map(check, *zip(*checks)))
-    print(f"lint: {passed.count(True)} passed, {passed.count(False)} failed")
-    return not all(passed)
+        failed = sum(pool.map(lambda batch: check(*batch), batches(each for each in checks if not has_passed(*each))))
+    print(f"lint: {len(checks) - failed} passed, {failed} failed")
+    return failed > 0
 
 
 if __name__ == "__main__":

@@ -111,5 +111,5 @@ def test_make_targets_stay(commit):
     def targets(makefile, pattern):
         return {"targets": {name for names in re.findall(pattern, makefile, re.M) for name in names.split()}}
 
-    with open(os.path.join(ROOT, "Makefile")) as f:
-        check(targets(printed("git", "show", f"{commit}:Makefile"), r"^([a-z0-9 -]+):.*##"), targets(f.read(), r"^([a-z0-9 -]+):"))
+    listed = printed("make", "-s", "-C", ROOT, "help-all")
+    check(targets(printed("git", "show", f"{commit}:Makefile"), r"^([a-z0-9 -]+):.*##"), targets(listed, r"^  ([a-z0-9-]+) "))
