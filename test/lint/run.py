@@ -25,6 +25,8 @@ BATCH = 30
 SETTINGS = {"clang-format": ".clang-format", "clang-tidy": ".clang-tidy", "flake8": ".flake8"}
 # Steps of the static analyzer in one function. Its own limit of 225,000 takes seven times as long.
 FEWER_PATHS = ["-Xclang", "-analyzer-config", "-Xclang", "max-nodes=10000"]
+# Huge pages for its heap save clang-tidy a tenth of its time.
+os.environ.setdefault("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216")
 
 
 def language(path):
