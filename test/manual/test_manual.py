@@ -12,6 +12,8 @@ import pages
 import reader
 from pages import DOCS, PAGES, README, RECIPES, ROOT
 
+INDEX = ROOT / "net/docs/README.md"
+GENERATED = {"commands", "metrics", "options"}
 TOP_LEVEL = {"Makefile", "README.md", "LICENSE", "core", "lattice", "gossip", "net", "persist", "test", "sim"}
 
 
@@ -107,9 +109,19 @@ def test_the_readme_fits_in_6000_bytes():
     assert README.stat().st_size <= 6000
 
 
-def test_each_page_is_in_the_table_of_the_readme():
-    table = "\n".join(line for line in README.read_text().splitlines() if line.startswith("|"))
-    assert {name(page) for page in DOCS} - set(pages.links(table)) == set()
+def test_each_page_is_in_the_index():
+    assert {page.name for page in DOCS} - set(pages.links(INDEX.read_text())) == {INDEX.name}
+    assert name(INDEX) in pages.links(README.read_text())
+
+
+def test_the_written_pages_fit_in_36000_words():
+    assert sum(len(page.read_text().split()) for page in DOCS if page.stem not in GENERATED) <= 36000
+
+
+@pytest.mark.parametrize("page", [README, ROOT / "net/docs/figures.md"], ids=name)
+def test_it_names_this_version_and_no_other(page):
+    version = re.search(r'ANNEAL_VERSION "(.*)"', (ROOT / "core/version.h").read_text())[1]
+    assert set(re.findall(r"(?<![.\d])0\.\d+\.\d+", page.read_text())) == {version}
 
 
 def test_the_top_level_has_nothing_else():
