@@ -12,9 +12,9 @@ Stage = collections.namedtuple("Stage", "parts background is_needed", defaults=(
 
 BUILD, SAN = os.environ.get("BUILD", "build"), os.environ.get("SAN", "")
 CORES = len(os.sched_getaffinity(0))
-WORKERS = min(16, (2 if SAN else 5) * CORES)  # most tests wait, and each worker needs a share of the ports
+WORKERS = min(16, 2 * CORES if SAN else 3 * CORES + 1)  # most tests wait, and each worker needs a share of the ports
 MAKE = f"make -s --no-print-directory -j{CORES}"
-BUILD_PROGRAMS = f"sh test/build.sh -j{CORES} all"
+BUILD_PROGRAMS = f"sh test/build.sh -j{CORES}"
 PYTHON = f"{sys.executable} -B"
 PYTEST = f"{sys.executable} -m pytest -q -rfEs -p no:cacheprovider"  # with cached bytecode, or each worker would compile all tests
 IN_GATE = "not conda and not hunt and not seaweedfs"
@@ -51,22 +51,23 @@ def sanitizer_run(sanitizer):
             f"SAN={sanitizer} BUILD=build/gate-{sanitizer} {PYTEST} -n {CORES + 1} -m 'not long and not s3 and {IN_GATE}' {some}")
 
 
-BUILD_ALL = Stage([("build", BUILD_PROGRAMS)], [("bytecode", f"{PYTEST} --collect-only {QUICK_FOLDERS} | tail -n 1")], is_needed=True)
-QUICK = [BUILD_ALL, Stage(
+BUILD_ALL = [("build", f"{BUILD_PROGRAMS} all")]
+BYTECODE = [("bytecode", f"{PYTEST} --collect-only {QUICK_FOLDERS} | tail -n 1")]
+QUICK = [Stage([("build", f"{BUILD_PROGRAMS} quick-programs")], BYTECODE, is_needed=True), Stage(
     [
         ("unit tests", f"{MAKE} unit-other"),
         differential("", 30000),
         differential("users", 200),
         ("integration", f"{PYTEST} -n {WORKERS} --durations 3 -m 'not long and not s3 and {IN_GATE}' {QUICK_FOLDERS}"),
     ],
-    background=[("unit tests, pure", f"{MAKE} unit-pure"), ("simulator", seeds(40))],
+    background=[("unit tests, pure", f"{MAKE} unit-pure"), ("simulator", seeds(10))],
 )]
 
 GATE = [
-    Stage([("build", BUILD_PROGRAMS)], [("packages", f"{MAKE} test-deps && {PYTHON} test/lint/run.py --install")], is_needed=True),
+    Stage(BUILD_ALL, [("packages", f"{MAKE} test-deps && {PYTHON} test/lint/run.py --install")], is_needed=True),
     Stage(
         [
-            ("integration, long", f"{PYTEST} -n {WORKERS // 2} --dist loadfile -m 'long and not s3 and {IN_GATE}' test/integration"),
+            ("integration, long", f"{PYTEST} -n {WORKERS} --dist loadfile -m 'long and not s3 and {IN_GATE}' test/integration"),
             differential("", 100000),
             differential("evicted", 4000),
             differential("SSD", 4000),
@@ -129,4 +130,4 @@ WITH_OWN_BUILDS = [
     ("planted faults", f"{PYTHON} test/faults/run.py"),
 ]
 ALL = QUICK + GATE + [Stage(REST if SAN else REST + SHAKEN + WITH_OWN_BUILDS)]
-SHAKE = [BUILD_ALL, Stage(SHAKEN)]
+SHAKE = [Stage(BUILD_ALL, BYTECODE, is_needed=True), Stage(SHAKEN)]

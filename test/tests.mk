@@ -47,7 +47,7 @@ lint-workflow: ## the GitHub workflow, by actionlint, which micromamba installs 
 format: ## lay the C files out by .clang-format, except those of test/lint/older.txt
 	@$(PYTHON) -B test/lint/run.py --format
 
-all: $(TESTS) $(STORE_CLIENT) $(SUBSCRIBER) $(WRONG_CLOCK) $(HUNG_SSD) $(SLOW_SYNC) $(NAME_SERVER) $(SHAKE) $(BUILD)/describe $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
+all: quick-programs $(TESTS) $(SHAKE) $(BUILD)/anneal-maelstrom ## build everything
 
 deps: ## install what building and testing need (Debian packages); no service is enabled or started
 	@$(call provide,$(PACKAGES))
@@ -63,12 +63,16 @@ test-deps: deps # an S3 server, for the tests of the object store
 ##@ Unit tests and the simulator
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
 LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters net_link_rate persist_archive_ends persist_keeper \
-              lattice_run core_ranked lattice_hll lattice_past persist_batches lattice_inline_terms)
+              lattice_run core_ranked lattice_hll lattice_past persist_batches lattice_inline_terms gossip_agree sim_groups gossip_far_links net_oom \
+              lattice_whole lattice_stories persist_archive net_gate lattice_expiry gossip_time)
 # These have no real timers, so make test runs them at a low priority beside the integration tests.
 PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
 # These wait longest, so they begin first. Otherwise they would run alone at the end.
 FIRST_UNITS := $(patsubst %,$(BUILD)/test/unit/%,net_server net_peer)
 OTHER_UNITS := $(FIRST_UNITS) $(filter-out $(FIRST_UNITS) $(LONG_UNITS) $(PURE_UNITS),$(TESTS))
+quick-programs: programs $(BUILD)/anneal-sim $(BUILD)/describe $(OTHER_UNITS) $(PURE_UNITS) $(STORE_CLIENT) $(SUBSCRIBER) $(WRONG_CLOCK) $(HUNG_SSD) \
+    $(SLOW_SYNC) $(NAME_SERVER)
+
 unit: $(LONG_UNITS) $(OTHER_UNITS) $(PURE_UNITS) ## unit tests
 unit-long: $(LONG_UNITS)
 unit-pure: $(PURE_UNITS)
@@ -204,6 +208,6 @@ faults: deps ## plant random mistakes, and list those that no test notices; N=10
 sieve: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/cache/due.c WITH=test,... EFFORT=seconds
 	@$(PYTHON) -B test/faults/sieve.py $(if $(WITH),--tests $(WITH)) $(if $(EFFORT),--effort $(EFFORT)) $(subst $(comma), ,$(ONLY))
 
-.PHONY: test test-gate test-all hunt lint lint-workflow format all deps quick-deps test-deps unit unit-long unit-pure unit-other test-costs sim \
+.PHONY: quick-programs test test-gate test-all hunt lint lint-workflow format all deps quick-deps test-deps unit unit-long unit-pure unit-other test-costs sim \
     sim-groups sim-same maelstrom contention lives stress applications session-deps differential releases release-builds shake test-stores \
     test-page test-manual test-deb test-package test-kubernetes test-arm64 fuzz fuzz-save fuzz-deps fuzz-build mutants faults sieve

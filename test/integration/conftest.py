@@ -11,7 +11,7 @@ import servers  # noqa: E402, F401 (sets the environment of all programs that te
 def pytest_configure(config):
     config.addinivalue_line("markers", "seaweedfs: needs SeaweedFS, so only `make test-stores` has it")
     config.addinivalue_line("markers", "s3: needs an S3 server, so `make test` leaves it out; the gate has it")
-    config.addinivalue_line("markers", "long: takes much processor time, so `make test` leaves it out; the gate has it")
+    config.addinivalue_line("markers", "long: takes much time, so `make test` leaves it out; the gate has it")
     config.addinivalue_line("markers", "conda: needs a server from conda-forge, which bare Debian lacks; `make test-all` has it")
     config.addinivalue_line("markers", "hunt: its result depends on scheduling, so the gate leaves it out; `make hunt` has it")
 

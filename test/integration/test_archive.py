@@ -102,6 +102,7 @@ def test_one_machine_is_lost_with_its_peers_cut_off(store):
         assert b.get("shared") == b"61"
 
 
+@pytest.mark.long
 def test_a_new_region_starts_from_the_store_alone_and_catches_up(store):
     with Cluster(3, *on_directory(store)) as cluster:
         a, b = connect(cluster, 0), connect(cluster, 1)
@@ -128,6 +129,7 @@ def test_a_new_region_starts_from_the_store_alone_and_catches_up(store):
         assert contents(c) == contents(a)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["joins", "is not told", "comes while the first is down"])
 def test_the_second_node_does_not_end_the_first(store, how):
     """What it reads is of a node that it has not met: that may live, and what it has not streamed is on its disk."""
@@ -162,6 +164,7 @@ def test_the_second_node_does_not_end_the_first(store, how):
         assert a.info("gossip")["gossip_resets"] == 0
 
 
+@pytest.mark.long
 def test_the_store_itself_is_lost(store):
     """Whoever starts then with data of its own makes it whole again."""
     with Cluster(1, *on_directory(store), "--appendonly", "yes") as cluster:
@@ -186,6 +189,7 @@ def test_the_store_itself_is_lost(store):
         assert contents(connect(cluster, 0)) == {}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("what", ["itself", "all", "manifests"])
 def test_the_store_is_emptied_under_a_node_that_lives(store, what):
     """It goes on, and its next checkpoint makes the store whole, though what was streamed before is gone."""
@@ -215,6 +219,7 @@ def test_the_store_is_emptied_under_a_node_that_lives(store, what):
         assert contents(connect(cluster, 0)) == before
 
 
+@pytest.mark.long
 def test_all_make_checkpoints_at_once(store):
     """Whoever comes second merges or gives up; nobody takes away what the others named."""
     with Cluster(3, *on_directory(store), "--auto-aof-rewrite-min-size", "1mb") as cluster:
@@ -293,6 +298,7 @@ class Judge:
             self.least = [bisect.bisect_left(w.log, asked - info["behind_ms"] / 1000) for w in self.writers]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("policy, with_store", MODES)
 def test_kill_9_under_load(store, policy, with_store):
     """With a log nothing that was acknowledged is lost, store or not. Without one nothing is lost that was older than INFO's
@@ -361,6 +367,7 @@ class Asking(threading.Thread):
             time.sleep(0.02)
 
 
+@pytest.mark.long
 def test_a_second_process_of_a_node_is_refused(store, tmp_path):
     """By its node-id, and by a copy of its directory. It never serves; the first goes on."""
     with Cluster(1) as cluster:
@@ -491,6 +498,7 @@ def clock(client):
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f".{us // 1000:03}Z"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_the_past_comes_back(store, appendonly):
     """By time and by manifest, into a store of its own, which then stands alone."""

@@ -26,6 +26,7 @@ def three():
         yield cluster
 
 
+@pytest.mark.long
 def test_writes_anywhere_one_state(three):
     cs = clients(three)
 
@@ -135,6 +136,7 @@ def test_wait_counts_peers_that_really_have_it(three):
     assert cs[2].get("w") == b"2"
 
 
+@pytest.mark.long
 def test_a_stopped_peer_holds_nobody_up(three):
     cs = clients(three)
     freeze(three.nodes[1].pid())
@@ -153,6 +155,7 @@ def test_a_stopped_peer_holds_nobody_up(three):
     agree(cs)
 
 
+@pytest.mark.long
 def test_values_of_many_sizes(three):
     cs = clients(three)
     for size in (0, 1, 65535, 65536, 262144, 1 << 20, 20 << 20):
@@ -188,6 +191,7 @@ def test_hostile_bytes_on_the_gossip_port(three):
     until(lambda: cs[1].get("after") == b"hostile")
 
 
+@pytest.mark.long
 def test_killed_nodes_come_back_and_new_ones_join():
     with Cluster(3) as cluster:
         cs = clients(cluster)
@@ -391,6 +395,7 @@ def test_nodes_tell_each_other_their_broadcast_ports():
         until(lambda: [c.get("n") for c in cs] == [b"3"] * 3)
 
 
+@pytest.mark.long
 def test_a_node_whose_broadcast_port_cannot_be_reached_still_gets_writes():
     with Cluster(2) as cluster:
         cluster.nodes[1].stop()

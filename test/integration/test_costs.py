@@ -63,6 +63,7 @@ def is_at_rest(cluster):
     return wakes < 400 and gossip < 2000 and not log and not segments
 
 
+@pytest.mark.long
 def test_nodes_with_many_keys_and_waiting_clients_come_to_rest(cluster):
     a = cluster.clients[0]
     for_each_key(a, "SET session:# x EX 10000", "INCR count:#")

@@ -61,6 +61,7 @@ def test_flushdb_removes_what_its_node_had_seen(three):
     assert [c.dbsize() for c in zero] == [100] * 3 and [c.get("old2") for c in zero] == [b"z"] * 3
 
 
+@pytest.mark.long
 def test_writes_go_on_while_databases_are_flushed(three):
     """No client ever sees a value of another database, and in the end all nodes agree."""
     zero = clients(three, 0)
@@ -105,6 +106,7 @@ def test_swapdb_holds_on_all_nodes(three):
     assert [c.get("k") for c in zero + one] == [b"zero"] * 3 + [None] * 3
 
 
+@pytest.mark.long
 def test_databases_are_there_again_after_a_start():
     with Cluster(1, "--appendonly", "yes") as cluster:
         zero, five = clients(cluster, 0)[0], clients(cluster, 5)[0]

@@ -56,6 +56,7 @@ def start_anew(cluster, *options):
     until(lambda: all(node.has_loaded() for node in cluster.nodes))
 
 
+@pytest.mark.long
 def test_decided_keys_outlive_all_machines_twice(tmp_path):
     store, key = tmp_path / "store", tmp_path / "key"
     key.write_text("ab" * 32)
@@ -95,6 +96,7 @@ def test_recovery_on_an_empty_node_reads_the_store(tmp_path):
         assert nodes[1].get("q:mark") == "kept"
 
 
+@pytest.mark.long
 def test_old_rows_are_deleted_and_a_damaged_one_is_passed_over_if_loss_is_allowed(tmp_path):
     with voting(1, 1, *in_store(tmp_path), "--auto-aof-rewrite-min-size", "1mb") as (cluster, (c,)):
         c.set("q:first", 1)
@@ -114,6 +116,7 @@ def test_old_rows_are_deleted_and_a_damaged_one_is_passed_over_if_loss_is_allowe
         assert "is damaged or missing" in cluster.nodes[0].output()
 
 
+@pytest.mark.long
 def test_restore_to_a_time_on_a_node_that_is_no_voter(tmp_path):
     old, new = tmp_path / "old", tmp_path / "new"
     with voting(1, 1, *in_store(old)) as (_, (c,)):
@@ -146,6 +149,7 @@ def test_writes_go_on_while_the_store_refuses_them(tmp_path):
         until(lambda: dumped(tmp_path).get("q:n") == "2" and not status(c)["decided_store_behind_ms"])
 
 
+@pytest.mark.long
 def test_files_for_redis_have_both_kinds(tmp_path):
     with voting(2, 1, *in_store(tmp_path), "--appendonly", "yes", "--appendfsync", "always") as (cluster, nodes):
         fill(cluster)

@@ -134,6 +134,7 @@ def test_a_node_whose_lookups_fail_does_not_stop_as_the_last_one(site):
     assert node.stop() == 2 and "writes are lost" in node.output()
 
 
+@pytest.mark.long
 def test_outgoing_tls_has_its_own_certificate_and_authority_and_follows_a_renewal(site, tmp_path):
     ca, port = Authority(tmp_path), free_port()
     ca.sign("other", by=None, is_authority=True)

@@ -130,6 +130,7 @@ def test_all_nodes_die_and_come_back():
         assert clients[2].get("shared") == b"22"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leave", [False, True])
 def test_all_nodes_are_stopped_and_come_back(leave):
     """They do not all tell each other to throw away what they kept, though each has seen the others go."""

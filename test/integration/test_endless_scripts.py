@@ -44,6 +44,7 @@ def every_command(port):
                 yield words + (["{held}other"] + ["1"] * missing)[:missing]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("script, in_transaction", [(READS, True), (WRITES, False)], ids=["holds-all", "writes"])
 def test_no_client_makes_the_thread_wait(script, in_transaction):
     http = free_port()

@@ -63,6 +63,7 @@ def frequency(client, key):
         return None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl", "volatile-lru"])
 def test_a_lone_node_deletes_keys_by_the_policy(lone, policy):
     lone.config_set("maxmemory", "3mb")
@@ -115,6 +116,7 @@ def pair():
         yield large, small
 
 
+@pytest.mark.long
 def test_a_small_node_serves_all_data_of_a_large_one(pair):
     large, small = pair
     assert large.dbsize() == 15000 and keys_in_memory(small) < 6000
@@ -181,6 +183,7 @@ def test_memory_usage_says_what_a_key_takes(lone):
     assert "memory" in lone.execute_command("MEMORY", "DOCTOR").decode()
 
 
+@pytest.mark.long
 def test_all_nodes_show_which_one_is_too_small():
     with Cluster(2) as cluster:
         small, large = clients = [redis.Redis(port=port) for port in cluster.ports]

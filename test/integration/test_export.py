@@ -181,6 +181,7 @@ def files():
     return state, made
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", [None, *CURRENT])
 @pytest.mark.parametrize("source", ["node", "directory", "store", "backup"])
 def test_a_server_that_loads_the_file_has_what_the_node_has(files, source, name):

@@ -140,6 +140,7 @@ def test_what_is_kept_for_an_absent_member_takes_no_key_and_refuses_no_write(mem
             keeps_limit(client)
 
 
+@pytest.mark.long
 def test_info_shows_the_budget_and_each_share():
     with Cache(2 * MB, 2 * MB, 2 * MB) as cache:
         a, _, c = cache.clients
@@ -184,6 +185,7 @@ def test_a_revocation_that_does_not_fit_is_refused_and_the_others_hold(logout):
         assert not node.exists(f"sess:{0:0200}")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("i", [0, 2], ids=["least id", "greatest id"])
 def test_a_node_that_replaces_another_takes_writes_at_once_and_keeps_its_limit(i):
     with Cache(MB, MB, MB) as cache:
@@ -196,6 +198,7 @@ def test_a_node_that_replaces_another_takes_writes_at_once_and_keeps_its_limit(i
             assert client.set("more", page(0))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["killed", "frozen", "cut off"])
 def test_a_node_that_counts_keeps_its_limit_while_its_only_peer_is_away(how):
     with Cache(MB, MB) as cache, contextlib.ExitStack() as afterwards:
@@ -227,6 +230,7 @@ def test_nodes_that_fill_up_with_counters_stay_full():
         assert keys_in_memory(cache.clients[1]) > max(sizes) / 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("reader, writer", [(0, 1), (1, 0)])
 @pytest.mark.parametrize("fill", [count_views, lambda client, turn: store_pages(client, range(30 * turn, 30 * turn + 30))],
                          ids=["counters", "pages"])
@@ -245,6 +249,7 @@ def test_small_counters_that_only_one_node_reads_stay(fill, reader, writer):
         assert field(cache.clients[writer], "evicted_keys")
 
 
+@pytest.mark.long
 def test_a_counter_that_one_small_node_uses_stays_while_the_large_node_is_away():
     with Cache(LARGE, MB, MB) as cache:
         large, user, filler = cache.clients
@@ -267,6 +272,7 @@ COLD = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("swapped", [False, True], ids=["", "after SWAPDB"])
 @pytest.mark.parametrize("hot_db, cold_db", [(0, 2), (2, 0)])
 def test_cold_keys_go_before_hot_ones_whatever_their_type_and_database(hot_db, cold_db, swapped):
@@ -573,6 +579,7 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
                 assert client.execute_command(name, next(gone), *args) == reply, name
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("expires", [False, True], ids=["cold", "expired"])
 def test_a_write_that_meets_the_eviction_of_its_key_leaves_no_part(expires):
     with Cache(MB, MB) as cache:
@@ -629,6 +636,7 @@ def test_a_large_node_is_ready_when_it_has_the_values():
             assert keys_in_memory(cache.clients[i]) == len(PAGES)
 
 
+@pytest.mark.long
 def test_large_nodes_that_restart_in_turn_lose_no_value():
     with Cache(MB, LARGE, LARGE) as cache:
         store_pages(cache.clients[1], PAGES)

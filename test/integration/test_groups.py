@@ -341,6 +341,7 @@ def test_a_client_with_bcast_hears_of_each_change_in_another_group_once():
         until(lambda: a.info()["tracking_clients"] == b.info()["tracking_clients"] == 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("round_", range(3))
 def test_the_first_commands_of_a_new_cluster_wait_for_all_groups(round_):
     own = {i: ["--group", name] for i, name in enumerate("abc")}

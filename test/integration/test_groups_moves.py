@@ -89,6 +89,7 @@ class Load:
         return dict(zip(keys, c.mget(keys))) == expected
 
 
+@pytest.mark.long
 def test_no_command_fails_while_a_cluster_grows_and_shrinks():
     with grouped("aa", "--appendonly", "yes", shards=16) as (cluster, clients):
         keys = fill(clients[0], 3000)

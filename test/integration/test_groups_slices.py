@@ -68,6 +68,7 @@ def read_all_types(c):
             "pending": pending, "expiries": {key: c.execute_command("PEXPIRETIME", key) for key in c.keys()}}
 
 
+@pytest.mark.long
 def test_large_keys_of_all_types_arrive_whole():
     with grouped("abb", shards=32) as (_, clients):
         make_all_types(clients[0])

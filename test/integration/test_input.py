@@ -96,6 +96,7 @@ def with_extremes(name, doc):
                 yield name.split("|") + [number if i == at else word or "1" for i, word in enumerate(words)]
 
 
+@pytest.mark.long
 def test_extreme_numbers_in_every_place_of_every_command(node):
     connection, tried = connect(node), set()
     for name, doc in list(described(ask(connection, ["COMMAND", "DOCS"])[0])):

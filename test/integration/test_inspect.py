@@ -215,6 +215,7 @@ def only(problems, key):
     return problems[key]
 
 
+@pytest.mark.long
 def test_a_healthy_store(store):
     shutil.rmtree(store.path(".tmp"))  # nothing is made here by who only reads
     before, names = tree(store.dir), os.listdir(store.dir)
@@ -482,6 +483,7 @@ def test_objects_of_others(store):
     assert wrong.returncode == 2 and "another" in wrong.stderr
 
 
+@pytest.mark.long
 def test_sealed(sealed, tmp_path):
     key = tmp_path / "key"
     key.write_text("f" + KEY[1:] + KEY)  # any of them opens

@@ -40,6 +40,7 @@ def run(client, shape, commands):
     assert client.wait(1, 60000) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('policy, lifetime', CASES)
 def test_keys_of_every_shape_leave_memory(tmp_path, policy, lifetime):
     spills = policy == 'noeviction'

@@ -128,6 +128,7 @@ def test_a_command_in_slices_ends_though_its_client_has_left():
         assert (c.exists("old"), other.hlen("old"), other.ttl("old")) == (0, MANY, -1)
 
 
+@pytest.mark.long
 def test_a_command_in_slices_ends_though_its_user_loses_the_right():
     with Cluster(1, "--threads", "1") as cluster:
         c, = connect(cluster)

@@ -93,6 +93,7 @@ def prolong(cluster, i):
     return all(done + [c.expire(key, HOUR) for key in TYPES])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cut, writer, prolongs", [(cut_off, 2, 0), (frozen, 2, 0), (cut_off, 0, 2)], ids=["cut off", "frozen", "minority"])
 def test_prolonged_sessions_stay_whole(cut, writer, prolongs):
     strings = ["touch", "getex", "persist", "script"]
@@ -202,6 +203,7 @@ def test_clients_hear_of_an_expiry_at_once_and_only_once():
             assert [m for m in before + pushed(listener) if m[-1] in (key, [key])] == []
 
 
+@pytest.mark.long
 def test_memory_comes_back_when_all_are_heard():
     with nodes(3) as cluster:
         a, b, _ = clients = cluster.clients
@@ -218,6 +220,7 @@ def test_memory_comes_back_when_all_are_heard():
         assert [(c.dbsize(), stat(c, "expired_keys_early")) for c in clients] == [(1, 0)] * 3
 
 
+@pytest.mark.long
 def test_held_keys_keep_a_budget_while_a_member_is_down():
     with nodes(3, "--maxmemory", "16mb", "--maxmemory-policy", "volatile-lru") as cluster:
         a, b, _ = cluster.clients
@@ -231,6 +234,7 @@ def test_held_keys_keep_a_budget_while_a_member_is_down():
         assert held(a) and held(b)
 
 
+@pytest.mark.long
 def test_a_node_that_is_cut_off_drops_nothing_until_it_is_full():
     with nodes(3, "--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru") as cluster:
         a, b, c = cluster.clients
@@ -247,6 +251,7 @@ def test_a_node_that_is_cut_off_drops_nothing_until_it_is_full():
             until(lambda: WARNING in cluster.nodes[2].output())
 
 
+@pytest.mark.long
 def test_a_small_node_does_not_end_what_a_large_one_has_prolonged():
     with nodes(2, "--evicted-reads-ms", "30000") as cluster:
         large, small = clients = cluster.clients

@@ -90,6 +90,7 @@ def comparable(reply):
     return re.sub(r" t(\d+)", lambda t: f" t{round(int(t[1]), -3)}", reply)
 
 
+@pytest.mark.long
 def test_replies_are_those_of_memcached(lone, real):
     seed = int(os.environ.get("SEED", 1))
     r, ours, before = random.Random(seed), Connection(lone.memcached[0]), []

@@ -106,6 +106,7 @@ def random_request(r):
     return key, lambda version: packet(opcode, key_sent, extras, value, version if kind == "right" else kind, opaque)
 
 
+@pytest.mark.long
 def test_replies_are_those_of_memcached(lone, real):
     r, both, before = random.Random(int(os.environ.get("SEED", 1))), [Connection(lone.memcached[0]), Connection(real)], []
     for _ in range(int(os.environ.get("REQUESTS", 2000))):

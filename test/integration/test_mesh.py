@@ -49,6 +49,7 @@ def refusal(*options):
     return ended.stderr
 
 
+@pytest.mark.long
 def test_nodes_find_their_group_through_another_and_an_address_changes_its_group():
     with Cluster(4, own=groups(*"aabb")) as c:
         all_meet(c, "aabb")

@@ -46,6 +46,7 @@ def let_the_others_leave(cluster):
     until(lambda: states(cluster) == ["left", "left"])
 
 
+@pytest.mark.long
 def test_forgotten_nodes_stay_forgotten(cluster):
     a, b, _ = cluster.clients
     b.incr("visits")
@@ -81,6 +82,7 @@ def test_forgotten_nodes_bring_the_writes_in_their_logs(cluster):
     assert not any(each.info("gossip")["gossip_resets"] for each in cluster.clients)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", [lose_the_others, let_the_others_leave])
 def test_the_last_node_keeps_nothing_for_the_others(cluster, end):
     a, b, _ = cluster.clients

@@ -37,6 +37,7 @@ def check_pages(client, what=None):
     assert client.mget(list(PAGES)) == list(PAGES.values())
 
 
+@pytest.mark.long
 def test_a_lone_node_evicts_only_that_key():
     port = free_port()
     with nodes(["--memcached-port", str(port), "--memcached-max-item-size", "16mb"]) as (_, a):

@@ -120,6 +120,7 @@ def read_values(s, count):
             assert replies.readline() == b"$%d\r\n" % MB and len(replies.read(MB + 2)) == MB + 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("place", ["group", "voter"])
 def test_a_forwarded_pipeline_waits_for_its_reader_and_holds_up_no_other(place):
     with forwarding(place, "16mb") as (cluster, c), silent_clients(cluster.ports[0], 2, b"GET a\r\n" * 100) as sockets:

@@ -150,6 +150,7 @@ def test_each_command_with_keys_is_drawn(cluster):
     assert {name for name, row in table.items() if row[8]} - names - NOT_DRAWN == set()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("rules", [b"+@all %R~*", b"+@read +@scripting +select ~*"])
 def test_a_user_who_may_only_read_changes_nothing(cluster, rules):
     admin, client = Connection(cluster.ports[0]), logged_in(cluster.ports[0], *rules.split())

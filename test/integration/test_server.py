@@ -239,6 +239,7 @@ def test_replies_to_strangers_do_not_pile_up():
                 assert len(f.read()) == 10 * 1000012 + len("+RESET\r\n") + 10000 * len("-NOAUTH Authentication required.\r\n") + len("+OK\r\n")
 
 
+@pytest.mark.long
 def test_replies_that_nobody_reads_take_little_memory(node, client):
     port = node.ports[0]
     client.set("big", "v" * 100000)

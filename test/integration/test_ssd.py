@@ -154,6 +154,7 @@ def typed(n):
             (["XADD", key, "1-1", "a", a, "b", b], ["XRANGE", key, "-", "+"], [(b"1-1", {b"a": a, b"b": b})])][n % 6]
 
 
+@pytest.mark.long
 def test_a_node_alone_has_ten_times_its_memory_of_all_types(tmp_path):
     writes, reads, replies = zip(*map(typed, range(MANY)))
     names = sorted(command[1] for command in reads)
@@ -228,6 +229,7 @@ def test_an_export_has_the_cold_values(tmp_path):
 FILES = 8 * MB
 
 
+@pytest.mark.long
 def test_full_files_refuse_writes_until_keys_are_deleted(tmp_path):
     with nodes(ssd(tmp_path, FILES)) as (_, a):
         taken = write_until_refused(a, pages(MANY))
@@ -257,6 +259,7 @@ def test_full_files_drop_the_oldest_keys_that_were_not_read(tmp_path):
         until(lambda: a.dbsize() == len(a.keys()))
 
 
+@pytest.mark.long
 def test_concurrent_writers_lose_no_key_while_the_files_have_room(tmp_path):
     with nodes(ssd(tmp_path, 256 * MB), options=["--maxmemory-policy", "allkeys-lru", "--threads", "4"]) as (cluster, a):
         parts = [{f"{writer}:{n}": bytes(8 * VALUE) for n in range(300)} for writer in range(4)]
@@ -329,6 +332,7 @@ def test_a_node_with_a_log_has_all_keys_after_a_restart(tmp_path, ending):
             until(lambda: is_within_memory(a))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("source", ["log", "store"])
 def test_hot_and_cold_strings_that_were_appended_to_come_back_whole(tmp_path, source):
     options = LOG if source == "log" else stores.on_directory(tmp_path / "store")
@@ -389,6 +393,7 @@ def test_a_new_node_fills_from_a_node_with_an_ssd(tmp_path, has_ssd):
         until(lambda: not has_ssd or is_within_memory(b))
 
 
+@pytest.mark.long
 def test_a_node_may_be_told_to_leave_while_its_successor_still_fills(tmp_path):
     with nodes(ssd(tmp_path / "a"), options=["--shutdown-timeout", "600"]) as (cluster, a):
         values = write(a, pages(MANY))

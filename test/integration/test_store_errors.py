@@ -116,6 +116,7 @@ def test_a_checkpoint_needs_to_be_given_up_only_once(tmp_path):
         assert c.get("lost") is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number, restores_from", [(0, False), (1, False), (1, True)])
 def test_a_restore_waits_until_a_missing_object_of_decided_keys_is_back(tmp_path, number, restores_from):
     old = tmp_path / "old"

@@ -81,6 +81,7 @@ READS = {  # what they answer if the key is there, and if it is not
 }
 
 
+@pytest.mark.long
 def test_reads_ask_other_nodes(nodes):
     here, there, last = nodes
     set_ask_peers(nodes, "sess: 5000 cart: 5000")
@@ -157,6 +158,7 @@ def test_ask_peers_is_checked(nodes):
     nodes[0].config_set("ask-peers", "")
 
 
+@pytest.mark.long
 def test_a_node_answers_when_it_has_what_the_others_had():
     with Cluster(2) as cluster:
         clients = [redis.Redis(port=port) for port in cluster.ports]
@@ -170,6 +172,7 @@ def test_a_node_answers_when_it_has_what_the_others_had():
         assert clients[1].info("persistence")["joining"] == 0
 
 
+@pytest.mark.long
 def test_a_node_does_not_wait_for_ever():
     with Cluster(2) as cluster:
         clients = [redis.Redis(port=port) for port in cluster.ports]

@@ -87,6 +87,7 @@ def test_the_snapshot_of_deleted_keys_is_freed():
         until(lambda: pathlib.Path(cluster.nodes[0].dir, "anneal-votes").stat().st_size < 20 << 20)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 def test_decided_keys_may_fill_maxmemory(policy):
     with voting(1, 1, *OPTIONS, "--maxmemory-policy", policy) as (_, (c,)):
