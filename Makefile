@@ -10,7 +10,7 @@ endif
 # -g1 gives backtraces and profiles their lines. OPT="-O2 -g" adds variables, for a debugger.
 OPT     ?= -O2 -g1
 SAN     ?=
-WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion $(if $(QUICK_BUILD),,-Werror)
+WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror$(if $(QUICK_BUILD),=implicit-function-declaration)
 # Debian packages to build and run the server; test/deps/headers.sh adds to them. Of "a,b" the first that Debian has is taken.
 SERVER_PACKAGES := gcc make pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
             libssl3t64,libssl3 libcurl4t64,libcurl4 libmicrohttpd12t64,libmicrohttpd12 libjemalloc2
@@ -109,7 +109,7 @@ $(call obj,net/script/strings.c): CFLAGS += -fno-lto
 
 # Precompiled headers of libc save a fifth of the time to compile. Builds with LTO go without them, and so show a missing include.
 PRECOMPILES := $(and $(if $(LTO),,yes),$(filter cc gcc,$(firstword $(CC))))
-WITH_GNU_SOURCE = $(call once,WITH_GNU_SOURCE,$(shell grep -rls --include='*.c' '^.define _GNU_SOURCE' core net persist sim test))
+WITH_GNU_SOURCE = $(call once,WITH_GNU_SOURCE,$(shell grep -rls --include='*.c' '^.define _GNU_SOURCE' core lattice gossip persist net sim test))
 LIBC_HEADER = $(if $(and $(PRECOMPILES),$(filter-out $(WITH_GNU_SOURCE),$<)),-include $(OBJ)/libc.h)
 
 .DEFAULT_GOAL := programs

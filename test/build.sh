@@ -11,9 +11,9 @@ all=$(make -n "$@" 2>/dev/null | grep -c '^echo "  ')
             *) continue ;;
         esac
         if [ -t 1 ] && [ "$steps" != "$all" ]; then
-            printf 'building: %d of %d files\r' "$steps" "$all"
+            printf '%d of %d files built\r' "$steps" "$all"
         elif [ $((steps % 100)) = 0 ] || [ "$steps" = "$all" ]; then
-            echo "building: $steps of $all files"
+            echo "$steps of $all files built"
         fi
     done
     exit 1

@@ -50,7 +50,7 @@ def say(text):
 
 def show_progress(name, lines, command, every_s):
     while not command.ended.wait(every_s):
-        last = lines[-1].strip() if lines else "running"
+        last = lines and lines[-1].strip() or "running"
         say(f"   {name}: {re.sub(PYTEST_DOTS, '', last).strip('[] ')[:100]}")
 
 

@@ -17,11 +17,13 @@ if [ "$1" = --one ]; then
     run "$2"
     exit
 fi
-printf '%s\n' "$@" | xargs -P $((2 * $(nproc))) -n 1 sh "$0" --one | awk -v binaries=$# '
-    { print; fflush() }
+results=$(mktemp)
+trap 'rm -f "$results"' EXIT
+printf '%s\n' "$@" | xargs -P $((2 * $(nproc))) -n 1 sh "$0" --one | tee "$results"
+awk -v binaries=$# '
     /^[a-z_0-9]+: [0-9]+ passed, [0-9]+ failed$/ { ended++; passed += $2; failed += $4 }
     END {
         if (ended < binaries) failed += binaries - ended
         printf "%d passed, %d failed\n", passed, failed
         exit failed || !passed
-    }'
+    }' "$results"
