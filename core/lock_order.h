@@ -53,7 +53,7 @@ RANK(LOCK_RAFT_BACKUP)   /* net/consensus/backup.c */
 RANK(LOCK_VOTER_TABLE)   /* net/consensus/raft/voter_table.c */
 RANK(LOCK_ROUTE)         /* net/routing/forwarding/route.c */
 RANK(LOCK_ROSTER)        /* net/slots/roster.c */
-RANK(LOCK_REMOTE_COPIES) /* net/routing/serving/remote_sessions.c */
+RANK(LOCK_REMOTE_COPIES) /* net/routing/serving/downstream.c */
 RANK(LOCK_COPY_LINES)    /* net/routing/invalidation/copy_lines.c */
 RANK(LOCK_HELD_MESSAGES) /* net/slots/held_messages.c */
 RANK(LOCK_MESSAGE_QUEUE) /* net/routing/forwarding/message_queue.c */
@@ -122,7 +122,7 @@ RANK(LOCK_GLOBAL_STATE)      /* net/slots/global_state.c */
 RANK(LOCK_SLOT_MAP)          /* net/routing/locating/slot_map.c */
 RANK(LOCK_SEEN_WRITES)       /* net/slots/seen_writes.c */
 RANK(LOCK_REPLY_POSTS)       /* net/routing/forwarding/reply_posts.c */
-RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/codes.c */
+RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/forwarded_scripts.c */
 RANK(LOCK_RAFT_BACKUP_ERROR) /* net/consensus/destination.c */
 RANK(LOCK_LEAF_ORDER)        /* net/leaf/order.c */
 RANK(LOCK_IMPORTER)          /* net/import/importer_posix.c */

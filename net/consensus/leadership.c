@@ -29,11 +29,9 @@ struct held {
 };
 
 struct leadership {
-    struct downstreams downstreams; /* must be first: it is cast to `struct leadership` */
+    struct leader_serving serving; /* must be first: it is cast to `struct leadership` */
     struct leadership_config config;
     struct host host;
-    struct worker worker;
-    struct buf outcomes;        /* replies to writes, for the next batch */
     struct buf events, changes; /* for all downstream nodes, until their batch is sealed */
     struct shard_tracker tracker;
     bool tracks;
@@ -105,11 +103,6 @@ static void hold_event(struct host *h, unsigned class, struct bytes stored_name,
     buf_put_bytes(&r->events, item);
 }
 
-static void log_outcome(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome) {
-    (void)peer, (void)s;
-    batch_put(&((struct leadership *)peers)->outcomes, PART_OUTCOME, outcome);
-}
-
 static bool logs_events(const struct leadership *r) { return gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS; }
 static bool has_new_classes(const struct leadership *r) {
     return logs_events(r) && r->host.router->event_classes != r->config.events->classes;
@@ -163,9 +156,9 @@ bool leadership_has_new_rule(const struct leadership *r) { return r->rule_at; }
 /* ------------------------------------------------------------------ sealing */
 
 static bool has_news(const struct leadership *r) {
-    for (const struct downstream *peer = r->downstreams.first; peer; peer = peer->next)
+    for (const struct downstream *peer = r->serving.downstreams.first; peer; peer = peer->next)
         if (peer->out.len || peer->stage == DOWNSTREAM_GREETED) return true;
-    return r->outcomes.len || r->rule_at == UNSEALED || r->events.len || has_new_classes(r) || replica_has_writes(replica_of(r));
+    return r->serving.outcomes.len || r->rule_at == UNSEALED || r->events.len || has_new_classes(r) || replica_has_writes(replica_of(r));
 }
 
 /* Invalidations follow the replies of their batch, since a read in it may be outdated already. */
@@ -189,7 +182,7 @@ uint64_t leadership_seal(struct leadership *r) {
     struct replica *replica = replica_of(r);
     struct buf batch = {0};
     r->due_since_us = 0;
-    if (r->downstreams.must_undo) return 0;
+    if (r->serving.runner.base.is_halted) return 0;
     if (!has_news(r)) return r->sealed;
     struct now now = node_now(replica->node);
     if (now.wall_ms > replica->time_ms) replica->time_ms = now.wall_ms;
@@ -197,16 +190,16 @@ uint64_t leadership_seal(struct leadership *r) {
     if (r->rule_at == UNSEALED) replica_pack_rule(replica, &batch);
     replica_pack_writes(replica, &batch);
     log_events(r, &batch);
-    buf_put_bytes(&batch, buf_bytes(&r->outcomes));
+    buf_put_bytes(&batch, buf_bytes(&r->serving.outcomes));
     r->sealed = voter_submit(r->config.voter, r->config.view.leadership, buf_bytes(&batch));
     buf_fini(&batch);
     if (!r->sealed) return 0;
-    buf_empty(&r->outcomes, KEPT_BYTES);
+    buf_empty(&r->serving.outcomes, KEPT_BYTES);
     if (r->rule_at == UNSEALED) r->rule_at = r->sealed;
     struct held *held = *r->end = mem_alloc(sizeof *held);
     *held = (struct held){.index = r->sealed, .since_us = now.mono_us};
     r->end = &held->next;
-    for (struct downstream *peer = r->downstreams.first; peer; peer = peer->next) hold(r, held, peer);
+    for (struct downstream *peer = r->serving.downstreams.first; peer; peer = peer->next) hold(r, held, peer);
     held->events = r->events;
     r->events = (struct buf){0};
     buf_fini(&r->changes);
@@ -248,7 +241,7 @@ static void welcome(struct leadership *r, struct downstream *peer, uint64_t upto
 static void send_held(struct leadership *r, const struct held *held) {
     for (struct unpacker u = {buf_bytes(&held->messages), false}; unpack_more(&u);) {
         uint64_t line = unpack_number(&u);
-        struct downstream *peer = downstreams_find(&r->downstreams, line), *greeted = unpack_number(&u) ? peer : NULL;
+        struct downstream *peer = downstreams_find(&r->serving.downstreams, line), *greeted = unpack_number(&u) ? peer : NULL;
         struct buf whole = {0};
         struct bytes message = unpack_text(&u);
         if (!peer) continue;
@@ -257,8 +250,8 @@ static void send_held(struct leadership *r, const struct held *held) {
         if (greeted) buf_put_bytes(&whole, message);
         gossip_line_send(gossip_of(r), line, greeted ? buf_bytes(&whole) : message);
         buf_fini(&whole);
-        downstream_limit_notices(&r->downstreams, peer);
-        if (peer->has_failed) downstream_close(&r->downstreams, peer);
+        downstream_limit_notices(peer);
+        if (peer->has_failed) downstream_close(&r->serving.downstreams, peer);
     }
 }
 
@@ -289,7 +282,7 @@ static void mark(struct leadership *r, int64_t now_us) {
     if (r->first && now_us - r->first->since_us > STUCK_MS * MS) return;
     pack_number(&item, ITEM_INDEX);
     pack_number(&item, r->released);
-    for (const struct downstream *peer = r->downstreams.first; peer; peer = peer->next)
+    for (const struct downstream *peer = r->serving.downstreams.first; peer; peer = peer->next)
         if (peer->stage == DOWNSTREAM_WELCOME) gossip_line_send(gossip_of(r), peer->line, buf_bytes(&item));
     buf_fini(&item);
 }
@@ -309,8 +302,8 @@ static void do_chores(struct leadership *r, int64_t now_us) {
     host_set_limits(&r->host);
     count_uses(r);
     if (now_us >= r->wanted_us + RETURN_MS * MS) choose_events(r, r->wanted_events);
-    if (now_us >= r->expiry_us) atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
-    r->chores_us = now_us + (worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
+    if (now_us >= r->expiry_us) atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->serving.runner.base.worker));
+    r->chores_us = now_us + (worker_is_behind(&r->serving.runner.base.worker) ? 1 : CHORES_MS) * MS;
 }
 
 int64_t leadership_step(struct leadership *r, const struct voter_view *view, struct mailbox *mail) {
@@ -321,10 +314,10 @@ int64_t leadership_step(struct leadership *r, const struct voter_view *view, str
     write_guards_impose(&r->host, view->refusal);
     if (now_us >= r->chores_us) do_chores(r, now_us);
     int64_t rule_us = step_rule(r, now_us);
-    if (!rule_coordinator_holds_requests(r->coordinator)) downstreams_take_mail(&r->downstreams, mail);
-    int64_t next_us = min_i64(rule_us, downstreams_go_on(&r->downstreams, now_us));
+    int64_t next_us =
+        min_i64(rule_us, leader_serving_step(&r->serving, rule_coordinator_holds_requests(r->coordinator) ? NULL : mail, now_us));
     if (!r->due_since_us && has_news(r)) r->due_since_us = now_us;
-    bool seals = r->downstreams.must_undo || (r->due_since_us && (!r->first || now_us >= r->due_since_us + SEAL_US));
+    bool seals = r->serving.runner.base.is_halted || (r->due_since_us && (!r->first || now_us >= r->due_since_us + SEAL_US));
     if (seals && !leadership_seal(r)) return 0;
     if (now_us >= r->mark_us) mark(r, now_us);
     r->stepped_us = node_now(replica_of(r)->node).mono_us;
@@ -349,21 +342,18 @@ struct leadership *leadership_begin(const struct leadership_config *config) {
     if (r->host.router->event_classes & EVENT_EXPIRED) r->expiry_us = r->stepped_us + ARRIVAL_MS * MS;
     r->coordinator = rule_coordinator_new(
         &(struct rule_coordinator_config){&r->host, config->replica, config->view.lineage, config->waker, log_rule, r});
-    worker_init(&r->worker, &r->host);
-    r->downstreams =
-        (struct downstreams){.worker = &r->worker, .follow_wants = follow_wants, .note_write = log_outcome, .stopped = *config->stopped};
+    leader_serving_init(&r->serving, &r->host, follow_wants);
+    r->serving.runner.stopped = *config->stopped;
     return r;
 }
 
 void leadership_end(struct leadership *r) {
-    *r->config.stopped = r->downstreams.stopped;
-    downstreams_fini(&r->downstreams);
-    worker_fini(&r->worker);
+    *r->config.stopped = r->serving.runner.stopped;
+    leader_serving_fini(&r->serving);
     host_fini(&r->host);
     while (r->first) drop_held(r);
     buf_fini(&r->events);
     buf_fini(&r->changes);
-    buf_fini(&r->outcomes);
     rule_coordinator_free(r->coordinator);
     mem_free(r);
 }

@@ -10,7 +10,7 @@
 #include "net/consensus/destination.h"
 #include "net/consensus/logged_events.h"
 #include "net/consensus/replica.h"
-#include "net/routing/serving/remote_sessions.h"
+#include "net/consensus/serving.h"
 
 struct leadership_config {
     struct host *front;
@@ -19,7 +19,7 @@ struct leadership_config {
     struct voter_view view;
     uint64_t index;               /* of the last entry */
     bool is_restored;             /* the replica has keys from the object store that are not committed yet */
-    struct forwarded_id *stopped; /* see struct downstreams; it outlives the leadership */
+    struct forwarded_id *stopped; /* see struct node_runner; it outlives the leadership */
     struct backup *backup;        /* NULL without an object store */
     struct waker waker;
     struct logged_events *events; /* they outlive the leadership */

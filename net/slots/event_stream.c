@@ -6,7 +6,7 @@
 #include "lattice/values/hash.h"
 #include "net/routing/invalidation/event_backlog.h"
 #include "net/routing/invalidation/expiry_events.h"
-#include "net/routing/serving/remote_sessions.h"
+#include "net/routing/serving/downstream.h"
 #include "net/slots/group.h"
 
 #define WAITING_BYTES_MAX (32U << 20) /* further events are dropped, as messages of PUBLISH are */

@@ -5,32 +5,38 @@
 struct waiting_replies {
     struct waiting_replies *next;
     uint64_t ticket;
-    void *relayed;
+    struct relayed_writes *relayed;
     struct buf items;
 };
 
 static void append(struct waiting_replies *w, struct downstream *whole, struct bytes items) {
     buf_put_bytes(&w->items, items);
-    atomic_fetch_add(&whole->unsent, (int64_t)items.len);
+    atomic_fetch_add(&whole->unsent.bytes, (int64_t)items.len);
 }
 
-void ordered_replies_add(struct ordered_replies *all, struct downstream *share, uint64_t *last) {
-    struct unpacker tickets = {buf_bytes(&share->tickets), false};
+void ordered_replies_draw(struct ordered_replies *all, const struct share *share, struct tickets *t) {
+    uint64_t ticket = atomic_fetch_add(&all->last_ticket, 1) + 1;
+    if (!t->drawn.len) atomic_store(&t->first, ticket);
+    pack_number(&t->drawn, share->out.len);
+    pack_number(&t->drawn, ticket);
+}
+
+void ordered_replies_add(struct ordered_replies *all, const struct share *share, struct tickets *t, struct relayed_writes **relayed) {
+    struct unpacker tickets = {buf_bytes(&t->drawn), false};
     struct waiting_replies **at = &all->first;
     for (size_t from = 0, to; from < share->out.len; from = to) {
         to = unpack_more(&tickets) ? unpack_number(&tickets) : share->out.len;
-        while (*at && (*at)->ticket <= *last) at = &(*at)->next;
+        while (*at && (*at)->ticket <= t->last_added) at = &(*at)->next;
         if (to > from) {
             struct waiting_replies *w = mem_alloc(sizeof *w);
-            *w = (struct waiting_replies){*at, *last, .relayed = share->owner_state};
-            share->owner_state = NULL;
+            *w = (struct waiting_replies){*at, t->last_added, .relayed = *relayed};
+            *relayed = NULL;
             append(*at = w, share->whole, bytes_of(share->out.data + from, to - from));
         }
-        if (unpack_more(&tickets)) *last = unpack_number(&tickets);
+        if (unpack_more(&tickets)) t->last_added = unpack_number(&tickets);
     }
-    all->have_reads |= share->reads.len > 0;
-    buf_fini(&share->tickets);
-    atomic_store(&share->first_ticket, 0);
+    buf_fini(&t->drawn);
+    atomic_store(&t->first, 0);
 }
 
 void ordered_replies_release(struct ordered_replies *all, struct downstream *whole, uint64_t before) {
@@ -38,7 +44,7 @@ void ordered_replies_release(struct ordered_replies *all, struct downstream *who
         all->first = w->next;
         relayed_writes_take(whole, &w->relayed);
         buf_put_bytes(&whole->out, buf_bytes(&w->items));
-        atomic_fetch_sub(&whole->unsent, (int64_t)w->items.len);
+        atomic_fetch_sub(&whole->unsent.bytes, (int64_t)w->items.len);
         buf_fini(&w->items);
     }
     all->have_reads &= all->first != NULL;

@@ -20,22 +20,22 @@ struct relayed_writes {
 
 static size_t bitmap_words(const struct node *node) { return (node->shard_count + 63) / 64; }
 
-static struct relayed_writes *writes_of(const struct node *node, struct downstream *peer) {
-    if (!peer->owner_state) peer->owner_state = mem_zero(1, sizeof(struct relayed_writes));
-    struct relayed_writes *d = peer->owner_state;
+static struct relayed_writes *writes_of(const struct node *node, struct relayed_writes **at) {
+    if (!*at) *at = mem_zero(1, sizeof(struct relayed_writes));
+    struct relayed_writes *d = *at;
     if (!d->shards) d->shards = mem_zero(bitmap_words(node), sizeof *d->shards);
     return d;
 }
 
-void relayed_writes_note(struct downstream *share, const struct session *s) {
+void relayed_writes_note(struct relayed_writes **of_share, const struct session *s) {
     if (!s->routing->remote.hops || !s->wrote) return;
-    struct relayed_writes *d = writes_of(s->host->node, share);
+    struct relayed_writes *d = writes_of(s->host->node, of_share);
     for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) d->shards[shard / 64] |= UINT64_C(1) << shard % 64;
     written_take(s->host->node->gossip, &d->written, s->written);
 }
 
-void relayed_writes_take(struct downstream *whole, void **of_share) {
-    struct relayed_writes *from = *of_share, *to = from ? writes_of(whole->worker->host->node, whole) : NULL;
+void relayed_writes_take(struct downstream *whole, struct relayed_writes **of_share) {
+    struct relayed_writes *from = *of_share, *to = from ? writes_of(whole->worker->host->node, &whole->relayed) : NULL;
     if (!from) return;
     from->taken = to->taken;
     to->taken = from;
@@ -53,12 +53,12 @@ static void merge_taken(struct node *node, struct relayed_writes *d) {
 }
 
 bool relayed_writes_wait(const struct downstream *peer) {
-    const struct relayed_writes *d = peer->owner_state;
+    const struct relayed_writes *d = peer->relayed;
     return d && (d->shards || d->first.len);
 }
 
-void relayed_writes_free(void *relayed_writes) {
-    for (struct relayed_writes *d = relayed_writes, *next; d; d = next) {
+void relayed_writes_free(struct relayed_writes *list) {
+    for (struct relayed_writes *d = list, *next; d; d = next) {
         next = d->taken;
         mem_free(d->shards);
         mem_free(d->unmarked);
@@ -130,7 +130,7 @@ static bool has_spread(struct node *node, struct relayed_writes *d, int64_t now_
 
 /* Replies wait in two buffers, so that a stream of relayed writes cannot delay the oldest for ever. */
 bool relayed_writes_hold(struct node *node, struct downstream *peer, int64_t now_us) {
-    struct relayed_writes *d = peer->owner_state;
+    struct relayed_writes *d = peer->relayed;
     if (!relayed_writes_wait(peer)) return false;
     merge_taken(node, d);
     buf_pour(&peer->out, &d->later);

@@ -4,11 +4,11 @@
 #ifndef ANNEAL_NET_SLOTS_RELAYED_WRITES_H
 #define ANNEAL_NET_SLOTS_RELAYED_WRITES_H
 
-#include "net/routing/serving/remote_sessions.h"
+#include "net/routing/serving/downstream.h"
 
-void relayed_writes_note(struct downstream *share, const struct session *s); /* after a logged request */
-void relayed_writes_take(struct downstream *whole, void **of_share);         /* its owner_state, together with its replies */
-void relayed_writes_free(void *relayed_writes);
+void relayed_writes_note(struct relayed_writes **of_share, const struct session *s);  /* after a logged request */
+void relayed_writes_take(struct downstream *whole, struct relayed_writes **of_share); /* together with the share's replies */
+void relayed_writes_free(struct relayed_writes *list);
 bool relayed_writes_wait(const struct downstream *peer);
 /* Leaves in peer->out only what may be sent now. Returns true while replies wait. Call gossip_flush afterwards. */
 bool relayed_writes_hold(struct node *node, struct downstream *peer, int64_t now_us);

@@ -3,7 +3,7 @@
 #include "core/locks.h"
 #include "core/sorted.h"
 #include "lattice/values/hash.h"
-#include "net/routing/serving/codes.h"
+#include "net/routing/serving/forwarded_scripts.h"
 #include "net/slots/group.h"
 #include "net/slots/ordered_replies.h"
 #include "net/slots/relayed_writes.h"
@@ -13,41 +13,38 @@
 #define KEPT_BYTES (16U << 10)
 #define KEPT_REPLY_BYTES (512U << 10) /* of all shares of a downstream */
 
-struct share {
-    struct downstream peer; /* must be first: it is cast to `struct share` */
-    bool is_listed, has_ended;
+struct group_share {
+    struct share base; /* must be first */
+    bool has_failed, has_ended;
+    /* These four go with the replies in base.out. */
+    bool has_written;
+    struct buf reads; /* the keys that the replies track */
+    struct tickets tickets;
+    struct relayed_writes *relayed;
     atomic_size_t batches; /* passed, and not finished yet */
     /* Only the owner uses the rest. */
     enum downstream_stage told;
-    uint64_t last_ticket;
-    struct buf changes; /* (key-hash item)*, while peer.is_tracking. The hash 0 stands for all keys */
+    struct buf changes; /* (key-hash item)*, while base.is_tracking. The hash 0 stands for all keys */
 };
 
-struct shares {
+struct group_shares {
     struct ordered_replies replies;
-    struct share *at[]; /* by runner; each may be NULL */
+    struct group_share *at[]; /* by runner; each may be NULL */
 };
 
-/* Items of one session, and the state of their downstream when they came. */
 struct batch {
     struct fifo_link link;
-    struct share *share;
-    uint64_t session, message;
-    enum downstream_stage stage;
-    unsigned wants;
-    struct session *listener;
-    struct codes *codes;
-    size_t len;
-    uint8_t items[];
+    struct group_share *share;
+    struct session_items items;
+    uint8_t bytes[];
 };
 
-struct runner {
-    struct downstreams shares; /* must be first: it is cast to `struct runner` */
+struct group_runner {
+    struct node_runner node; /* must be first */
     struct runners *all;
-    struct worker worker;
     int64_t due_us;
+    uint64_t served; /* requests that are not in commands_served yet */
     bool has_served;
-    atomic_bool is_woken;
     pthread_mutex_t lock; /* guards the rest */
     struct fifo batches;
     uint64_t bytes, counted;
@@ -58,19 +55,14 @@ struct runners {
     struct host *host;
     unsigned count;
     _Atomic uint64_t bytes; /* the sum of `counted` */
-    struct runner at[];
+    struct group_runner at[];
 };
 
-static void wake(void *runner) {
-    struct runner *r = runner;
-    if (!atomic_exchange(&r->is_woken, true)) r->shares.thread.wake(r->shares.thread.arg);
-}
-
-void runner_wake(struct runners *all, unsigned i) { wake(&all->at[i]); }
+void runners_wake(struct runners *all, unsigned i) { runner_wake(&all->at[i].node.base); }
 
 /* -------------------------------------------------------------------- queue */
 
-static void count_queued(struct runner *r, uint64_t bytes) {
+static void count_queued(struct group_runner *r, uint64_t bytes) {
     uint64_t before = r->counted;
     queues_count(&r->all->host->node->queues, QUEUE_STREAMS, &r->counted, r->bytes = bytes);
     if (r->counted != before) atomic_fetch_add(&r->all->bytes, r->counted - before);
@@ -80,75 +72,70 @@ bool runners_are_full(const struct runners *all) {
     return atomic_load(&all->bytes) >= queues_limit(&all->host->node->queues, QUEUE_STREAMS, QUEUED_BYTES_MAX);
 }
 
-static void put_batch(struct runner *r, struct share *share, uint64_t session, struct bytes items) {
-    const struct downstream *peer = share->peer.whole;
-    struct batch *b = mem_alloc(sizeof *b + items.len);
-    *b = (struct batch){{0}, share, session, peer->messages, peer->stage, peer->wants, peer->listener, codes_keep(peer->codes), items.len};
-    if (items.len) memcpy(b->items, items.data, items.len);
-    share->told = peer->stage;
+static void put_batch(struct group_runner *r, struct group_share *share, const struct session_items *items) {
+    struct batch *b = mem_alloc(sizeof *b + items->bytes.len);
+    *b = (struct batch){.share = share, .items = *items};
+    b->items.bytes.data = items->bytes.len ? memcpy(b->bytes, items->bytes.data, items->bytes.len) : NULL;
+    forwarded_scripts_keep(items->scripts);
+    share->told = items->stage;
     atomic_fetch_add(&share->batches, 1);
     pthread_mutex_lock(&r->lock);
     fifo_add(&r->batches, &b->link, b);
-    count_queued(r, r->bytes + sizeof *b + b->len);
+    count_queued(r, r->bytes + sizeof *b + b->items.bytes.len);
     pthread_mutex_unlock(&r->lock);
-    wake(r);
+    runner_wake(&r->node.base);
 }
 
-static bool must_wait(const struct batch *b) { return downstream_is_aside(&b->share->peer, b->session); }
+static bool must_wait(const struct batch *b) { return share_has_aside(&b->share->base, &b->items.session); }
 
-static struct batch *take_batch(struct runner *r) {
+static struct batch *take_batch(struct group_runner *r) {
     pthread_mutex_lock(&r->lock);
     struct fifo_link *link = r->batches.first;
     while (link && must_wait(link->item)) link = link->behind;
     struct batch *b = link ? fifo_remove(&r->batches, link) : NULL;
-    if (b) count_queued(r, r->bytes - sizeof *b - b->len);
+    if (b) count_queued(r, r->bytes - sizeof *b - b->items.bytes.len);
     pthread_mutex_unlock(&r->lock);
-    if (b && !b->share->is_listed) {
-        b->share->is_listed = true;
-        b->share->peer.next = r->shares.first;
-        r->shares.first = &b->share->peer;
-    }
+    if (b) fifo_add(&r->node.shares, &b->share->base.link, b->share);
     return b;
 }
 
 static void batch_free(struct batch *b) {
     atomic_fetch_sub(&b->share->batches, 1);
-    codes_drop(&b->codes);
+    forwarded_scripts_drop(&b->items.scripts);
     mem_free(b);
 }
 
 /* ------------------------------------------------------------------- shares */
 
-static struct share *share_new(struct downstream *whole) {
-    struct share *share = mem_zero(1, sizeof *share);
-    share->peer = (struct downstream){.whole = whole, .line = whole->line, .node = whole->node, .origin = whole->origin};
+static struct group_share *share_new(struct group_runner *r, struct downstream *whole) {
+    struct group_share *share = mem_alloc(sizeof *share);
+    *share = (struct group_share){.base = {.runner = &r->node, .whole = whole}};
     return share;
 }
 
-/* Unlinks the share at *at. Its sessions have ended. */
-static void share_free(struct runner *r, struct downstream **at) {
-    struct share *share = (struct share *)*at;
-    struct buf *buffers[] = {&share->peer.out, &share->peer.stale, &share->peer.reads, &share->peer.tickets, &share->changes};
-    *at = share->peer.next;
-    share->peer.whole->shares->at[r - r->all->at] = NULL;
-    for (size_t i = 0; i < sizeof buffers / sizeof(struct buf *); i++) buf_fini(buffers[i]);
-    relayed_writes_free(share->peer.owner_state);
+static void share_free(struct group_runner *r, struct group_share *share) {
+    share_fini(&share->base);
+    share->base.whole->shares->at[r - r->all->at] = NULL;
+    buf_fini(&share->reads);
+    buf_fini(&share->tickets.drawn);
+    buf_fini(&share->changes);
+    relayed_writes_free(share->relayed);
     mem_free(share);
 }
 
 /* Each node numbers its sessions from 1, so its id spreads the first ones. */
-void runners_pass(struct runners *all, struct downstream *peer, uint64_t session, struct bytes items) {
-    size_t i = (session + peer->node % all->count) % all->count;
-    if (!peer->shares) peer->shares = mem_zero(1, sizeof *peer->shares + all->count * sizeof(struct share *));
-    if (!peer->shares->at[i] && peer->stage == DOWNSTREAM_WELCOME) peer->shares->at[i] = share_new(peer);
-    if (peer->shares->at[i]) put_batch(&all->at[i], peer->shares->at[i], session, items);
+void runners_pass(struct runners *all, struct downstream *peer, const struct session_items *items) {
+    size_t i = (items->session + peer->node % all->count) % all->count;
+    if (!peer->shares) peer->shares = mem_zero(1, sizeof *peer->shares + all->count * sizeof(struct group_share *));
+    if (!peer->shares->at[i] && peer->stage == DOWNSTREAM_WELCOME) peer->shares->at[i] = share_new(&all->at[i], peer);
+    if (peer->shares->at[i]) put_batch(&all->at[i], peer->shares->at[i], items);
 }
 
 bool runners_end(struct runners *all, struct downstream *peer) {
     bool have_ended = true;
     for (unsigned i = 0; peer->shares && i < all->count; i++) {
-        struct share *share = peer->shares->at[i];
-        if (share && share->told != peer->stage) put_batch(&all->at[i], share, 0, (struct bytes){0});
+        struct group_share *share = peer->shares->at[i];
+        if (share && share->told != peer->stage) put_batch(&all->at[i], share, &(struct session_items){.stage = peer->stage});
         have_ended &= !share;
     }
     return have_ended;
@@ -161,18 +148,18 @@ static uint64_t hash_of(const struct runners *all, struct bytes key) { return ha
 void runners_note_change(const struct runners *all, struct downstream *peer, const struct bytes *key, struct bytes item) {
     if (peer->shares) ordered_replies_note_change(&peer->shares->replies, peer, item);
     for (unsigned i = 0; peer->shares && i < all->count; i++) {
-        struct share *share = peer->shares->at[i];
-        if (!share || !atomic_load(&share->peer.is_tracking) || share->changes.len >= CHANGES_BYTES_MAX) continue;
+        struct group_share *share = peer->shares->at[i];
+        if (!share || !atomic_load(&share->base.is_tracking) || share->changes.len >= CHANGES_BYTES_MAX) continue;
         pack_number(&share->changes, key ? hash_of(all, *key) : 0);
         pack_text(&share->changes, item);
     }
 }
 
 /* The client's node tracks a key only from the reply on, so it has ignored these invalidations. */
-static void repeat_changes(const struct runners *all, const struct share *share, struct buf *out) {
+static void repeat_changes(const struct runners *all, const struct group_share *share, struct buf *out) {
     struct sorted read = {.width = sizeof(uint64_t)};
     struct mem_account account = {0};
-    for (struct unpacker u = {buf_bytes(&share->peer.reads), false}; unpack_more(&u);) {
+    for (struct unpacker u = {buf_bytes(&share->reads), false}; unpack_more(&u);) {
         unpack_number(&u);
         uint64_t hash = hash_of(all, unpack_text(&u));
         if (!sorted_has(&read, hash)) sorted_add(&read, &hash, &account);
@@ -188,105 +175,116 @@ static void repeat_changes(const struct runners *all, const struct share *share,
 
 /* ------------------------------------------------------------------ running */
 
-static void note_write(struct downstreams *peers, struct downstream *peer, const struct session *s, struct bytes outcome) {
-    (void)peers, (void)outcome;
-    peer->has_written = true;
-    relayed_writes_note(peer, s);
+static void note_reply(struct share *base, const struct session *s, struct bytes outcome) {
+    struct group_share *share = (struct group_share *)base;
+    ((struct group_runner *)base->runner)->served++;
+    buf_put_bytes(&share->reads, buf_bytes(&s->routing->remote.reads));
+    share->has_written |= outcome.len > 0;
+    if (outcome.len) relayed_writes_note(&share->relayed, s);
 }
 
-/* This ends, since a client sends its next batch only after the replies were handed in. */
-static void run_batches(struct downstreams *shares) {
-    for (struct batch *b; (b = take_batch((struct runner *)shares)); batch_free(b)) {
-        struct downstream *peer = &b->share->peer;
-        if (b->stage > peer->stage) peer->stage = b->stage;
-        if (b->message >= peer->messages) peer->wants = b->wants;
-        if (b->listener) peer->listener = b->listener;
-        peer->messages = b->message;
-        peer->codes = b->codes;
-        if (!peer->has_failed && !downstream_take_items(shares, peer, bytes_of(b->items, b->len))) peer->has_failed = true;
-        if (peer->stage == DOWNSTREAM_LEFT) downstream_end_sessions(shares, peer); /* before one of them pops an item */
+static void draw_ticket(struct share *base) {
+    ordered_replies_draw(&base->whole->shares->replies, base, &((struct group_share *)base)->tickets);
+}
+
+/* The loop ends, since a client sends its next batch only after the replies were collected. */
+static void run_batches(struct runner *runner) {
+    for (struct batch *b; (b = take_batch((struct group_runner *)runner)); batch_free(b)) {
+        struct group_share *share = b->share;
+        if (share->has_failed) b->items.bytes.len = 0; /* only the stage still counts */
+        if (!share_take(&share->base, &b->items)) share->has_failed = true;
+        if (share->base.stage == DOWNSTREAM_LEFT) share_end_sessions(&share->base); /* before one of them pops an item */
     }
 }
 
-static void count_served(struct runner *r) {
+static void count_served(struct group_runner *r) {
     if (!r->has_served) atomic_fetch_add(&host_group(r->all->host)->serving_threads, 1);
     r->has_served = true;
-    atomic_fetch_add(&r->all->host->router->commands_served, r->shares.served);
-    r->shares.served = 0;
+    atomic_fetch_add(&r->all->host->router->commands_served, r->served);
+    r->served = 0;
 }
 
-static bool may_end(const struct downstream *peer) {
-    return !peer->aside && (peer->stage == DOWNSTREAM_LEFT || (peer->stage == DOWNSTREAM_LEAVING && downstream_is_idle(peer)));
+static bool may_end(const struct share *share) {
+    return !share_has_aside(share, NULL) &&
+           (share->stage == DOWNSTREAM_LEFT || (share->stage == DOWNSTREAM_LEAVING && share_is_idle(share)));
 }
 
-bool runner_run(struct runners *all, unsigned i) {
-    struct runner *r = &all->at[i];
-    if (!atomic_load(&r->is_woken) || !atomic_exchange(&r->is_woken, false)) return false;
-    run_batches(&r->shares);
-    r->due_us = downstreams_go_on(&r->shares, node_now(all->host->node).mono_us);
-    for (struct downstream *peer = r->shares.first; peer; peer = peer->next) {
-        ((struct share *)peer)->has_ended = may_end(peer);
-        if (((struct share *)peer)->has_ended) downstream_end_sessions(&r->shares, peer);
+/* After an error of the write-ahead log, each line with unsent replies fails. */
+static void commit(struct group_runner *r) {
+    if (runner_commit(&r->node.base) == STATUS_OK) return;
+    for (const struct fifo_link *link = r->node.shares.first; link; link = link->behind) {
+        struct group_share *share = link->item;
+        share->has_failed |= share->base.out.len > 0;
     }
-    downstreams_commit(&r->shares);
-    if (r->shares.served) count_served(r);
+}
+
+bool runners_run(struct runners *all, unsigned i) {
+    struct group_runner *r = &all->at[i];
+    if (!runner_take_wake(&r->node.base)) return false;
+    run_batches(&r->node.base);
+    r->due_us = node_runner_step(&r->node, node_now(all->host->node).mono_us);
+    for (const struct fifo_link *link = r->node.shares.first; link; link = link->behind) {
+        struct group_share *share = link->item;
+        share->has_ended = may_end(&share->base);
+        if (share->has_ended) share_end_sessions(&share->base);
+    }
+    commit(r);
+    if (r->served) count_served(r);
     if (r->due_us != INT64_MAX && r->due_us <= node_now(all->host->node).mono_us) {
         r->due_us = INT64_MAX;
-        wake(r);
+        runner_wake(&r->node.base);
     }
     return true;
 }
 
-/* --------------------------------------------------------------- handing in */
+/* --------------------------------------------------------------- collecting */
 
-static uint64_t first_open_ticket(const struct runners *all, const struct shares *shares) {
+static uint64_t first_open_ticket(const struct runners *all, const struct group_shares *shares) {
     uint64_t first = UINT64_MAX;
     for (unsigned i = 0; i < all->count; i++) {
-        uint64_t ticket = shares->at[i] ? atomic_load(&shares->at[i]->peer.first_ticket) : 0;
+        uint64_t ticket = shares->at[i] ? atomic_load(&shares->at[i]->tickets.first) : 0;
         if (ticket && ticket < first) first = ticket;
     }
     return first;
 }
 
-static void hand_in(const struct runners *all, struct share *share) {
-    struct downstream *peer = &share->peer, *whole = peer->whole;
+static void collect(const struct runners *all, struct group_share *share) {
+    struct downstream *whole = share->base.whole;
     struct ordered_replies *ordered = &whole->shares->replies;
-    whole->has_failed |= peer->has_failed;
-    whole->has_written |= peer->has_written;
-    peer->has_written = false;
-    buf_put_bytes(&whole->stale, buf_bytes(&peer->stale));
-    if (share->changes.len && peer->reads.len) repeat_changes(all, share, &peer->out);
-    if (ordered->first || peer->tickets.len) {
-        ordered_replies_add(ordered, peer, &share->last_ticket);
+    whole->has_failed |= share->has_failed;
+    buf_put_bytes(&whole->stale, buf_bytes(&share->base.stale));
+    if (share->changes.len && share->reads.len) repeat_changes(all, share, &share->base.out);
+    if (ordered->first || share->tickets.drawn.len) {
+        ordered->have_reads |= share->reads.len > 0;
+        ordered_replies_add(ordered, &share->base, &share->tickets, &share->relayed);
         ordered_replies_release(ordered, whole, first_open_ticket(all, whole->shares));
     } else {
-        relayed_writes_take(whole, &peer->owner_state);
-        buf_put_bytes(&whole->out, buf_bytes(&peer->out));
+        relayed_writes_take(whole, &share->relayed);
+        buf_put_bytes(&whole->out, buf_bytes(&share->base.out));
     }
-    buf_empty(&peer->stale, KEPT_BYTES);
-    buf_empty(&peer->out, KEPT_REPLY_BYTES / all->count);
-    buf_empty(&peer->reads, KEPT_BYTES);
+    buf_empty(&share->base.stale, KEPT_BYTES);
+    buf_empty(&share->base.out, KEPT_REPLY_BYTES / all->count);
+    buf_empty(&share->reads, KEPT_BYTES);
 }
 
-static void end_tracking(struct share *share) {
-    if (!atomic_load(&share->peer.is_tracking) || share->peer.aside) return; /* a slow script's reads are still to come */
-    atomic_store(&share->peer.is_tracking, false);
+static void end_tracking(struct group_share *share) {
+    if (!atomic_load(&share->base.is_tracking) || share_has_aside(&share->base, NULL)) return; /* a slow script's reads are still to come */
+    atomic_store(&share->base.is_tracking, false);
     buf_fini(&share->changes);
 }
 
-int64_t runner_hand_in(struct runners *all, unsigned i, void (*send)(void *arg, struct downstream *peer), void *arg) {
-    struct runner *r = &all->at[i];
-    for (struct downstream **at = &r->shares.first, *peer; (peer = *at);) {
-        struct share *share = (struct share *)peer;
-        bool has_news = peer->out.len || peer->tickets.len || peer->has_failed || share->has_ended;
-        if (has_news) hand_in(all, share);
+int64_t runners_collect(struct runners *all, unsigned i, void (*send)(void *arg, struct downstream *peer, bool has_written), void *arg) {
+    struct group_runner *r = &all->at[i];
+    for (const struct fifo_link *link = r->node.shares.first; link;) {
+        struct group_share *share = link->item;
+        link = link->behind;
+        bool has_news = share->base.out.len || share->tickets.drawn.len || share->has_failed || share->has_ended;
+        if (has_news) collect(all, share);
         end_tracking(share);
-        if (has_news) send(arg, peer->whole);
-        downstream_count_unsent(&r->shares, peer);
-        if (share->has_ended && !atomic_load(&share->batches))
-            share_free(r, at);
-        else
-            at = &peer->next;
+        if (has_news) send(arg, share->base.whole, share->has_written);
+        share->has_written = false;
+        share_count_unsent(&share->base);
+        if (share->has_ended && !atomic_load(&share->batches)) share_free(r, share);
     }
     return r->due_us;
 }
@@ -297,27 +295,24 @@ struct runners *runners_new(struct host *host, const struct thread_port *threads
     struct runners *all = mem_zero(1, sizeof *all + count * sizeof *all->at);
     all->host = host;
     all->count = count;
-    for (struct runner *r = all->at; r < all->at + count; r++) {
+    for (struct group_runner *r = all->at; r < all->at + count; r++) {
         r->all = all;
-        r->shares = (struct downstreams){.worker = &r->worker, .note_write = note_write, .catch_up = run_batches, .thread = *threads++};
-        worker_init_aside(&r->worker, host);
-        r->worker.outboxes.wake = wake;
-        r->worker.outboxes.arg = r;
+        r->node = (struct node_runner){{*threads++, .catch_up = run_batches}, .note_reply = note_reply, .note_message = draw_ticket};
+        runner_init_worker(&r->node.base, host);
         lock_init(&r->lock, LOCK_RUNNERS);
     }
     return all;
 }
 
 void runners_free(struct runners *all) {
-    for (struct runner *r = all->at; r < all->at + all->count; r++) {
+    for (struct group_runner *r = all->at; r < all->at + all->count; r++) {
         for (struct batch *b; (b = take_batch(r));) batch_free(b);
-        while (r->shares.first) {
-            downstream_end_sessions(&r->shares, r->shares.first);
-            ordered_replies_release(&r->shares.first->whole->shares->replies, r->shares.first->whole, UINT64_MAX);
-            share_free(r, &r->shares.first);
+        while (r->node.shares.first) {
+            struct group_share *share = r->node.shares.first->item;
+            ordered_replies_release(&share->base.whole->shares->replies, share->base.whole, UINT64_MAX);
+            share_free(r, share);
         }
-        downstreams_fini(&r->shares);
-        worker_fini(&r->worker);
+        node_runner_fini(&r->node);
         pthread_mutex_destroy(&r->lock);
     }
     mem_free(all);

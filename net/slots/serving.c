@@ -43,6 +43,15 @@ struct serving {
     } timers[];
 };
 
+struct served_node {
+    struct downstream peer; /* must be first */
+    struct buf awaits;      /* the AWAIT items that are not answered yet */
+    int64_t behind_us;      /* when BEHIND was last sent */
+    uint64_t writer;        /* of the listener's next invalidation */
+    bool has_written;       /* since the last WROTE */
+};
+
+static struct served_node *served(struct downstream *peer) { return (struct served_node *)peer; }
 static struct serving *serving_of(const struct downstream *peer) {
     return (void *)((char *)peer->worker - offsetof(struct serving, worker));
 }
@@ -51,8 +60,8 @@ static struct gossip *mesh_of(const struct serving *g) { return node_wide(g->hos
 /* ------------------------------------------------------------------ notices */
 
 static void tell_change(struct downstream *peer, const struct bytes *key) {
-    uint64_t writer = peer->writer;
-    peer->writer = 0;
+    uint64_t writer = served(peer)->writer;
+    served(peer)->writer = 0;
     pack_number(&peer->stale, ITEM_STALE);
     pack_number(&peer->stale, key ? slot_of(*key) : SLOTS);
     if (!(peer->wants & WANT_CHANGED)) return;
@@ -68,8 +77,9 @@ static void tell_change(struct downstream *peer, const struct bytes *key) {
 /* The message is "invalidate", with an array of one key or a null. Its writer may come first: see tracking_noloop. */
 static void on_invalidation(void *downstream, struct bytes message) {
     struct downstream *peer = downstream;
-    if (message.len == sizeof peer->writer) {
-        if (gossip_level(node_wide(peer->listener->host->node)) >= LEVEL_FAR_LINKS) memcpy(&peer->writer, message.data, message.len);
+    if (message.len == sizeof(uint64_t)) {
+        if (gossip_level(node_wide(peer->listener->host->node)) >= LEVEL_FAR_LINKS)
+            memcpy(&served(peer)->writer, message.data, message.len);
         return;
     }
     reply_take_line(&message);
@@ -89,8 +99,9 @@ static void listen_for(struct serving *g, struct downstream *peer) {
     struct tracking_choice wanted = {.bcast = peer->wants & WANT_ALL};
     if (now ? peer->wants && now->bcast == wanted.bcast : !peer->wants) return;
     if (!peer->listener) {
-        peer->listener = session_new_remote(&g->worker, "listener:0");
-        peer->listener->outbox = outbox_new(&g->worker.outboxes, peer, downstreams_notice_limit(&g->downstreams));
+        peer->listener = session_new_unlisted(&g->worker, "listener:0");
+        session_routing(peer->listener)->is_remote = true;
+        peer->listener->outbox = outbox_new(&g->worker.outboxes, peer, downstream_notice_limit(peer));
     }
     if (now) tell_change(peer, NULL);
     tracking_off(peer->listener);
@@ -107,12 +118,6 @@ static void follow_wants(struct downstreams *peers) {
     if (atomic_exchange(&g->host->router->event_classes, classes) != classes) events_choose(g->host->events);
 }
 
-static void take_facts(struct downstreams *peers, struct bytes facts) {
-    size_t news_bytes = 0;
-    bool has_joined = facts_join(peers->worker->host->node, facts, &news_bytes);
-    (void)has_joined; /* if a slow script is in the way, the facts arrive later by global_state.h */
-}
-
 /* ---------------------------------------------------- the order of messages */
 
 #define AWAITS_MAX 4096U /* further ones get no answer, and time out */
@@ -123,19 +128,18 @@ struct await {
     int64_t since_us;
 };
 
-static void take_await(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
-    const struct node *node = peers->worker->host->node;
+static void take_await(const struct node *node, struct downstream *peer, struct unpacker *u) {
     struct await a = {.ticket = unpack_number(u), .since_us = node_now(node).mono_us};
     a.token = token_unpack(u);
-    if (!u->bad && peer->awaits.len < AWAITS_MAX * sizeof a) buf_put(&peer->awaits, &a, sizeof a);
+    if (!u->bad && served(peer)->awaits.len < AWAITS_MAX * sizeof a) buf_put(&served(peer)->awaits, &a, sizeof a);
 }
 
 static void answer_awaits(struct serving *g, struct downstream *peer, int64_t now_us) {
     const struct node *node = g->host->node;
-    struct await *all = (void *)peer->awaits.data;
+    struct await *all = (void *)served(peer)->awaits.data;
     size_t kept = 0;
     if (peer->stage == DOWNSTREAM_GREETED) return;
-    for (size_t i = 0; i < peer->awaits.len / sizeof *all; i++) {
+    for (size_t i = 0; i < served(peer)->awaits.len / sizeof *all; i++) {
         bool is_reached = gossip_reaches(node->gossip, &all[i].token, INT64_MAX);
         bool is_late = now_us >= all[i].since_us + message_patience_us(node);
         if (is_reached || (is_late && !gossip_may_reach(node->gossip, &all[i].token))) {
@@ -145,15 +149,15 @@ static void answer_awaits(struct serving *g, struct downstream *peer, int64_t no
             all[kept++] = all[i];
         }
     }
-    peer->awaits.len = kept * sizeof *all;
+    served(peer)->awaits.len = kept * sizeof *all;
 }
 
 static void tell_token(struct serving *g, struct downstream *peer) {
-    if (!peer->has_written || gossip_level(mesh_of(g)) < LEVEL_FAR_LINKS) return;
+    if (!served(peer)->has_written || gossip_level(mesh_of(g)) < LEVEL_FAR_LINKS) return;
     struct gossip_token token = sent_messages_own_token(host_group(g->host)->sent_messages);
     pack_number(&peer->stale, ITEM_WROTE);
     token_pack(&peer->stale, &token);
-    peer->has_written = false;
+    served(peer)->has_written = false;
 }
 
 /* --------------------------------------------------------- downstream nodes */
@@ -163,17 +167,17 @@ static bool is_own(const struct serving *g, const struct downstream *peer) { ret
 /* True while writes are missing that the downstream's clients know of (seen_writes.h). The downstream decides when to give up. */
 static bool is_behind(struct serving *g, struct downstream *peer) {
     struct gossip *gossip = g->host->node->gossip;
-    const struct await *all = (const void *)peer->awaits.data;
+    const struct await *all = (const void *)served(peer)->awaits.data;
     bool lacks = false;
-    for (size_t i = 0; i < peer->awaits.len / sizeof *all; i++)
+    for (size_t i = 0; i < served(peer)->awaits.len / sizeof *all; i++)
         if (!gossip_reaches(gossip, &all[i].token, INT64_MAX))
             lacks = lacks || all[i].ticket == TICKET_REQUIRED || gossip_may_reach(gossip, &all[i].token);
     return lacks;
 }
 
 static void tell_behind(struct downstream *peer, int64_t now_us) {
-    if (now_us < peer->behind_us + BEHIND_MS * MS) return;
-    peer->behind_us = now_us;
+    if (now_us < served(peer)->behind_us + BEHIND_MS * MS) return;
+    served(peer)->behind_us = now_us;
     pack_number(&peer->out, ITEM_BEHIND);
 }
 
@@ -192,11 +196,31 @@ static void welcome(struct serving *g, struct downstream *peer, int64_t now_us) 
         return;
     }
     if (peer->token.of.node && now_us < until_us && !gossip_reaches(g->host->node->gossip, &peer->token, until_us)) return;
-    buf_fini(&peer->awaits);
+    buf_fini(&served(peer)->awaits);
     pack_number(&peer->out, ITEM_WELCOME);
     lineage_pack(&peer->out, (struct lineage){0});
     pack_number(&peer->out, false);
     peer->stage = DOWNSTREAM_WELCOME;
+}
+
+static void begin_leaving(struct downstream *peer, int64_t now_us) {
+    if (peer->stage != DOWNSTREAM_WELCOME) return;
+    peer->stage = DOWNSTREAM_LEAVING;
+    peer->since_us = now_us;
+}
+
+static void take_item(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u) {
+    struct node *node = peers->worker->host->node;
+    if (item == ITEM_AWAIT) {
+        take_await(node, peer, u);
+    } else if (item == ITEM_LEAVE) {
+        begin_leaving(peer, node_now(node).mono_us);
+    } else if (item == ITEM_FACTS) {
+        bool has_joined = facts_join(node, unpack_text(u), &(size_t){0});
+        (void)has_joined; /* if a slow script is in the way, the facts arrive later by global_state.h */
+    } else {
+        unpack_fail(u);
+    }
 }
 
 static void say_goodbye(struct serving *g, struct downstream *peer, int64_t now_us) {
@@ -216,7 +240,7 @@ static bool tend(struct serving *g, struct downstream *peer, int64_t now_us) {
     bool serves = is_own(g, peer) || grouped_serves(host_group(g->host));
     if (peer->stage == DOWNSTREAM_GREETED && !serves) peer->has_failed = true;
     if (peer->stage == DOWNSTREAM_GREETED && serves) welcome(g, peer, now_us);
-    if (peer->stage == DOWNSTREAM_WELCOME && !serves) downstream_leave(peer, now_us);
+    if (peer->stage == DOWNSTREAM_WELCOME && !serves) begin_leaving(peer, now_us);
     if (peer->stage == DOWNSTREAM_LEAVING) say_goodbye(g, peer, now_us);
     return peer->stage == DOWNSTREAM_GREETED || peer->stage == DOWNSTREAM_LEAVING || (peer->wanted_events && peer->events.cursor.is_whole);
 }
@@ -225,12 +249,12 @@ static void send_out(struct serving *g, struct downstream *peer) {
     downstream_copies_put(peer);
     tell_token(g, peer);
     peer->notice_bytes += peer->stale.len;
-    downstream_limit_notices(&g->downstreams, peer);
+    downstream_limit_notices(peer);
     if (peer->stale.len && !peer->has_failed) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
     if (peer->out.len && !peer->has_failed) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));
     buf_empty(&peer->stale, KEPT_BYTES);
     buf_empty(&peer->out, KEPT_BYTES);
-    downstream_count_unsent(&g->downstreams, peer);
+    downstream_count_unsent(peer);
 }
 
 static void retire(struct downstreams *peers, struct downstream *peer) {
@@ -241,6 +265,14 @@ static void retire(struct downstreams *peers, struct downstream *peer) {
     runners_end(g->runners, peer);
 }
 
+static void free_downstream(struct downstream *peer) {
+    if (peer->listener) session_free(peer->listener);
+    buf_fini(&served(peer)->awaits);
+    relayed_writes_free(peer->relayed);
+    mem_free(peer->shares);
+    downstream_free(peer);
+}
+
 static void free_closed(struct serving *g) {
     for (struct downstream **at = &g->closed, *peer; (peer = *at);) {
         if (!runners_end(g->runners, peer)) {
@@ -248,14 +280,16 @@ static void free_closed(struct serving *g) {
             continue;
         }
         *at = peer->next;
-        downstream_free(&g->downstreams, peer);
+        free_downstream(peer);
     }
 }
 
 /* ----------------------------------------------------- the thread of a line */
 
-static void pass_on(struct downstreams *peers, struct downstream *peer, uint64_t session, struct bytes items) {
-    runners_pass(((struct serving *)peers)->runners, peer, session, items);
+static bool pass_on(struct downstreams *peers, struct downstream *peer, const struct session_items *items) {
+    if (peer->stage < DOWNSTREAM_WELCOME) return false;
+    runners_pass(((struct serving *)peers)->runners, peer, items);
+    return true;
 }
 
 static void on_message(void *serving, uint64_t line, uint64_t node, struct bytes message) {
@@ -282,24 +316,25 @@ static bool is_full(void *serving) {
 /* ----------------------------------------------------------- client threads */
 
 /* Replies are left to the serving thread if they must travel with events, or wait for peers. */
-static void send_replies(void *serving, struct downstream *peer) {
+static void send_replies(void *serving, struct downstream *peer, bool has_written) {
     struct serving *g = serving;
+    served(peer)->has_written |= has_written;
     bool is_plain = peer->stage == DOWNSTREAM_WELCOME && !peer->wanted_events && !relayed_writes_wait(peer);
     if (peer->listener) outbox_deliver(peer->listener->outbox, &LISTENERS);
     if (is_plain && !peer->has_failed) send_out(g, peer);
     if (is_plain && !peer->has_failed) return;
-    downstream_count_unsent(&g->downstreams, peer);
+    downstream_count_unsent(peer);
     waker_ring(&g->mail.waker);
 }
 
-bool serving_run(struct serving *g, unsigned thread) { return runner_run(g->runners, thread); }
+bool serving_run(struct serving *g, unsigned thread) { return runners_run(g->runners, thread); }
 
 void serving_reply(struct serving *g, unsigned thread) {
     struct runner_timer *timer = &g->timers[thread];
     pthread_mutex_lock(&g->lock);
     g->waiting = g->waiting - timer->waits + g->is_stepping;
     timer->waits = g->is_stepping;
-    timer->due_us = g->is_stepping ? 0 : runner_hand_in(g->runners, thread, send_replies, g);
+    timer->due_us = g->is_stepping ? 0 : runners_collect(g->runners, thread, send_replies, g);
     if (!g->is_stepping && (timer->due_us < g->due_us || (g->has_yielded && !g->waiting))) waker_ring(&g->mail.waker);
     pthread_mutex_unlock(&g->lock);
 }
@@ -321,7 +356,7 @@ static int64_t step(struct serving *g) {
         next = peer->next;
         event_stream_put(host_group(g->host)->events, peer);
         bool is_changing = tend(g, peer, now_us), holds = relayed_writes_hold(g->host->node, peer, now_us);
-        if ((is_changing || holds || peer->awaits.len) && next_us > now_us + MS) next_us = now_us + MS;
+        if ((is_changing || holds || served(peer)->awaits.len) && next_us > now_us + MS) next_us = now_us + MS;
         if (!peer->has_failed) send_out(g, peer);
         has_others |= !is_own(g, peer);
         if (peer->has_failed) downstream_close(&g->downstreams, peer);
@@ -347,7 +382,7 @@ static void end_step(struct serving *g, int64_t next_us) {
     for (unsigned i = 0; i < g->thread_count; i++) {
         if (g->timers[i].due_us <= g->stepped_us) {
             g->timers[i].due_us = INT64_MAX;
-            runner_wake(g->runners, i);
+            runners_wake(g->runners, i);
         }
         next_us = min_i64(next_us, g->timers[i].due_us);
     }
@@ -365,6 +400,7 @@ int64_t serving_step(struct serving *g) {
 bool serving_is_drained(const struct serving *g) { return !atomic_load(&g->has_others); }
 
 struct serving *serving_new(struct host *host, struct waker waker, const struct thread_port *threads, unsigned thread_count) {
+    static const struct downstream_owner owner = {sizeof(struct served_node), pass_on, take_item, follow_wants, retire};
     struct serving *g = mem_zero(1, sizeof *g + thread_count * sizeof *g->timers);
     lock_init(&g->lock, LOCK_GROUP_SERVING);
     g->thread_count = thread_count;
@@ -373,13 +409,7 @@ struct serving *serving_new(struct host *host, struct waker waker, const struct 
     worker_init_aside(&g->worker, host);
     g->worker.outboxes.wake = waker.ring;
     g->worker.outboxes.arg = waker.arg;
-    g->downstreams = (struct downstreams){.worker = &g->worker,
-                                          .follow_wants = follow_wants,
-                                          .take_facts = take_facts,
-                                          .take_await = take_await,
-                                          .pass_on = pass_on,
-                                          .retire = retire,
-                                          .free_state = relayed_writes_free};
+    g->downstreams = (struct downstreams){.owner = &owner, .worker = &g->worker};
     grouped_wake_by(host_group(host), &host_group(host)->serving, waker);
     mailbox_init(&g->mail, mesh_of(g), waker);
     mailbox_limit(&g->mail);
@@ -394,7 +424,7 @@ void serving_free(struct serving *g) {
     mailbox_fini(&g->mail);
     downstreams_fini(&g->downstreams);
     runners_free(g->runners);
-    for (struct downstream *peer; (peer = g->closed); downstream_free(&g->downstreams, peer)) g->closed = peer->next;
+    for (struct downstream *peer; (peer = g->closed); free_downstream(peer)) g->closed = peer->next;
     pthread_mutex_destroy(&g->lock);
     worker_fini(&g->worker);
     mem_free(g);

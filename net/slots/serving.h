@@ -1,4 +1,4 @@
-/* Serves the requests that other nodes forward to this group (net/routing/serving/remote_sessions.h). The client threads run them (runners.h).
+/* Serves the requests that other nodes forward to this group (net/routing/serving/downstream.h). The client threads run them (runners.h).
  * The **serving thread** does the rest: it welcomes and dismisses nodes, sends their notices, and is the runners' timer.
  *
  * Sans-I/O. Call the step functions with no lock held. */

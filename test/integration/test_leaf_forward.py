@@ -128,7 +128,7 @@ def test_scripts_and_functions_run_upstream_and_can_be_killed(site):
 
 
 @pytest.mark.parametrize("family, call", [("SCRIPT", ["EVAL", "while true do end", 0]), ("FUNCTION", "FCALL endless 0")])
-def test_a_script_that_holds_the_serving_thread_makes_others_busy_until_it_is_killed(site, family, call):
+def test_a_script_that_holds_all_shards_makes_others_busy_until_it_is_killed(site, family, call):
     site.member.execute_command("ACL SETUSER edge reset on >p ~* +@all -script -function")
     site.member.function_load("#!lua name=e\nredis.register_function('endless', function() while true do end end)", replace=True)
     with Leaf([site.wire.target], user="edge", password="p") as leaf:
@@ -137,17 +137,19 @@ def test_a_script_that_holds_the_serving_thread_makes_others_busy_until_it_is_ki
         site.c.write("MULTI", call, "EXEC")
         until(lambda: connection.is_error(Client(site.wire.target).last("GET n")))
         leaving.close()
-        for commands in ["GET miss"], ["INCR n"], ["MULTI", "INCR n", "EXEC"], ["SUBSCRIBE c"]:
+        for commands in ["GET miss"], ["INCR n"], ["MULTI", "INCR n", "EXEC"]:
             assert b"BUSY" in other.last(*commands)
+        assert [Client(port).last("SUBSCRIBE c")[0] for port in (site.leaf.port, site.wire.target)] == [b"subscribe"] * 2
         assert other.last(f"{family} KILL").startswith(b"NOPERM") and killer.last(f"{family} KILL") == OK
         assert b"killed" in [site.c.reply() for _ in range(3)][-1][0]
         assert other.all("GET miss", "INCR n") == [None, b":1"] and leaf.info()["upstream_connections"] == 1
 
 
-def test_all_threads_of_a_member_serve_leaves_and_a_slow_script_holds_only_one():
+def test_all_threads_of_a_member_serve_leaves_and_a_slow_script_holds_none():
     with members(1, "--threads", "3", "--busy-reply-threshold", "600000") as cluster, contextlib.ExitStack() as stack:
         member = cluster.clients[0]
-        slow, *others = clients = [Client(stack.enter_context(Leaf(cluster.ports)).port) for _ in range(3)]
+        leaves = [stack.enter_context(Leaf(cluster.ports)) for _ in range(3)]
+        slow, *others = clients = [Client(leaf.port) for leaf in leaves]
         for c in clients:
             c.write(*["INCR n"] * 500)
         counts = [[int(c.reply()[1:]) for _ in range(500)] for c in clients]
@@ -157,12 +159,25 @@ def test_all_threads_of_a_member_serve_leaves_and_a_slow_script_holds_only_one()
         slow.write("MULTI", ["EVAL", SLOW + "redis.log(redis.LOG_WARNING, 'spins') while true do end", 1, "held"], "EXEC")
         until(lambda: "spins" in cluster.nodes[0].output())
         late = Client(stack.enter_context(Leaf(cluster.ports)).port)
-        assert [c.last("PUBLISH c m") for c in (*others, late)] == [b":0"] * 3
+        assert [c.last("PUBLISH c m") for c in (*others, late, Client(leaves[0].port))] == [b":0"] * 4
         for c in others:
             c.close()
         member.config_set("busy-reply-threshold", 1)
         until(lambda: late.last("SCRIPT KILL") == OK)
         assert b"killed" in [slow.reply() for _ in range(3)][-1][0]
+
+
+def test_a_slow_script_outlives_its_leaf():
+    with members(1, "--threads", "1", "--busy-reply-threshold", "1") as cluster:
+        member = cluster.clients[0]
+        with Leaf(cluster.ports) as leaf:
+            c = Client(leaf.port)
+            c.write("MULTI", ["EVAL", "redis.log(redis.LOG_WARNING, 'spins') while true do end", 0], "EXEC", "SET late 1")
+            until(lambda: "spins" in cluster.nodes[0].output())
+            c.close()
+        until(lambda: member.info("leaves")["leaves_clients"] == 0)
+        until(lambda: Client(cluster.ports[0]).last("SCRIPT KILL") == OK)
+        until(lambda: Client(cluster.ports[0]).last("GET late") is None)
 
 
 @pytest.mark.parametrize("option", ["--client-query-buffer-limit", "--maxmemory-clients"])

@@ -7,7 +7,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "core/glob.h"
-#include "net/routing/serving/remote_sessions.h"
+#include "net/routing/serving/node_session.h"
 
 /* How many subscriptions the client has. Channels and patterns count together, shard channels alone. */
 static int64_t count_of(const struct session *s, enum subject subject) {
@@ -75,7 +75,7 @@ static void cmd_sunsubscribe(struct call *call) { unsubscribe(call, SUBJECT_SHAR
  * That of a request from another group does too, since only the client's node knows the client's earlier writes. */
 static enum status hold_post(const struct session *s, const struct post *post, uint64_t *receivers) {
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
-    remote_draw_ticket(s);
+    remote_note_message(s);
     if (s->host->front || session_remote(s)->posts.len < HELD_BYTES_MAX) post_pack(&session_remote(s)->posts, post);
     else atomic_fetch_add(&s->host->pubsub_messages_dropped, 1);
     *receivers = pubsub_subscribers(host_front(s->host)->channels, post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, post->channel);

@@ -17,10 +17,9 @@
 #include "net/commands/engine/renames.h"
 #include "net/commands/engine/secrets.h"
 #include "net/doctor/signs.h"
-#include "net/leaf/member/leaves.h"
 #include "net/routing/locating/fence.h"
 #include "net/routing/locating/locate.h"
-#include "net/routing/serving/remote_sessions.h"
+#include "net/routing/serving/node_session.h"
 #include "net/routing/serving/restrictions.h"
 #include "net/routing/forwarding/script_kill.h"
 #include "net/commands/engine/steps.h"
@@ -161,10 +160,7 @@ static const char *stops(void *arg) {
     if (e->dry.commands && ++e->dry_looks > DRY_LOOKS_MOST) return "The dry run ends.";
     if (r->slow && e->holding.writes) atomic_store(&r->has_written, true);
     if (atomic_load(&h->scripts->ends) && scripts_is_too_slow(r, h, now_us)) return "The server stops.";
-    if (scripts_is_too_slow(r, h, now_us)) {
-        remote_script_is_busy(e->call->session, r->is_function);
-        leaves_script_is_busy(e->call->session, r->is_function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT, now_us);
-    }
+    if (scripts_is_too_slow(r, h, now_us)) remote_script_is_busy(e->call->session, r->is_function);
     return atomic_load(&r->killed) ? SCRIPTS_KILLED : NULL;
 }
 

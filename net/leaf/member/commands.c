@@ -5,9 +5,7 @@
 
 #include "core/minmax.h"
 #include "net/commands/engine/on_leaf.h"
-#include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
-#include "net/commands/engine/traits.h"
 #include "net/commands/types/memcached_check.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/messages.h"
@@ -48,7 +46,7 @@ struct totals {
 /* Of one runner. */
 struct service {
     struct totals *totals;
-    struct leaf_sessions *sessions;
+    struct leaf_runner *runner;
     struct fifo sending; /* leaves with backlogs and room */
     struct buf item;
     bool has_served;
@@ -71,16 +69,14 @@ struct client {
     uint64_t number;
     struct leaf_session *session;
     uint64_t open, watches; /* requests without a reply; WATCH commands in force */
-    uint64_t last_ticket;
-    uint64_t window, unread_bytes;
+    uint64_t last_number;   /* of a request */
+    uint64_t window;        /* of unread replies */
     uint32_t writer;
-    bool awaits_resume;
     bool is_relative;     /* its last command; see commands_is_relative */
     bool has_lost_writes; /* an earlier session has taken them, so WAIT cannot count them */
     struct buf failure;   /* the reply for EXEC, if the transaction has failed before */
     struct buf backlog;   /* items, each as a text */
     size_t backlog_sent;
-    struct buf slow_commands;
     struct fifo_link turn;
     int64_t charged;
 };
@@ -89,7 +85,7 @@ static bool has_number(void *client, const void *number) { return ((struct clien
 
 /* ------------------------------------------------------------------ sending */
 
-static void follow_flow(struct client *c) { leaf_session_pause(c->session, c->awaits_resume || c->backlog.len || c->of->is_congested); }
+static void follow_flow(struct client *c) { remote_session_pause(&c->session->base, PAUSE_UNSENT, c->backlog.len || c->of->is_congested); }
 
 static uint64_t clients_limit(const struct host *h) {
     uint64_t bytes = (uint64_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
@@ -155,10 +151,11 @@ static void send_reply(struct client *c, struct bytes reply) {
         (len < reply.len ? add_to_backlog : send_item)(c, item);
         at += len;
     } while (at < reply.len);
-    c->unread_bytes += reply.len;
-    bool is_full = --c->open && c->unread_bytes >= c->window;
-    if (is_full && !c->awaits_resume) send_item(c, begin_item(c, COMMANDS_PAUSED));
-    c->awaits_resume = is_full;
+    struct remote_session *s = &c->session->base;
+    s->unread_bytes += reply.len;
+    bool is_full = --c->open && s->unread_bytes >= c->window;
+    if (is_full && !(s->pauses & PAUSE_UNREAD)) send_item(c, begin_item(c, COMMANDS_PAUSED));
+    remote_session_pause(s, PAUSE_UNREAD, is_full);
     follow_flow(c);
 }
 
@@ -178,15 +175,12 @@ static void send_backlogs(struct served_leaf *l) {
 
 /* ----------------------------------------------------- a session's requests */
 
-/* The leaf has already replied QUEUED, so only EXEC can report the reason. */
 static void note_failure(struct client *c, uint64_t ticket, struct bytes reply) {
     if (c->failure.len) return;
-    if (reply_is_error(reply)) {
-        buf_put_str(&c->failure, "-EXECABORT Transaction discarded because of: ");
-        buf_put(&c->failure, reply.data + 1, reply.len - 1);
-    } else if (ticket & TICKET_LOST_WATCH) {
+    if (reply_is_error(reply))
+        remote_put_exec_abort(&c->failure, reply);
+    else if (ticket & TICKET_LOST_WATCH)
         buf_put_bytes(&c->failure, reply);
-    }
 }
 
 static void on_closes(void *client) { send_item(client, begin_item(client, COMMANDS_CLOSES)); }
@@ -218,8 +212,8 @@ static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
         return;
     }
     count_command(c->of->service);
-    if (c->slow_commands.len) send_text(c, COMMANDS_SLOW, buf_bytes(&c->slow_commands));
-    buf_fini(&c->slow_commands);
+    if (c->session->slow_commands.len) send_text(c, COMMANDS_SLOW, buf_bytes(&c->session->slow_commands));
+    buf_fini(&c->session->slow_commands);
     send_reply(c, c->failure.len ? buf_bytes(&c->failure) : fitting_reply(c, ticket, reply));
     buf_fini(&c->failure);
 }
@@ -273,27 +267,8 @@ static bool admit(void *client, uint64_t ticket, struct call *call) {
     return !(ticket & TICKET_LOST_WATCH);
 }
 
-static bool kills_scripts(const struct command *c) { return traits_has(c, "allow_busy") && traits_has(c, "response_policy:one_succeeded"); }
-
-/* The script is within the gate, so SCRIPT KILL cannot pass it. As in a transaction, it must not wait for other nodes. */
-static bool kill_script(void *client, uint64_t ticket, struct call *call) {
-    const struct command *c = call->command;
-    if (ticket & TICKET_QUEUED || refusal(client, call, ticket) || !kills_scripts(c) || call->argc != (size_t)c->arity) return false;
-    call->in_transaction = true;
-    if (permit_check_session(call).denied)
-        buf_printf(call->out, "-NOPERM the leaf's upstream-user may not run '%s'\r\n", c->name);
-    else
-        c->handler(call);
-    return true;
-}
-
-static const struct leaf_session_owner OWNER = {.reply = on_reply,
-                                                .message = on_invalidation,
-                                                .lost = on_lost,
-                                                .admit = admit,
-                                                .closes = on_closes,
-                                                .blocks = on_blocks,
-                                                .while_busy = kill_script};
+static const struct leaf_session_owner OWNER = {
+    .reply = on_reply, .message = on_invalidation, .lost = on_lost, .admit = admit, .closes = on_closes, .blocks = on_blocks};
 
 /* ------------------------------------------------------------------ clients */
 
@@ -314,7 +289,7 @@ static struct client *client_new(struct served_leaf *l, uint64_t number) {
     *c = (struct client){l, number, .session = leaf_session_open(l->leaf, &OWNER, c)};
     table_insert(&l->clients, remote_hash(number), c, &l->account);
     atomic_fetch_add(&l->service->totals->clients, 1);
-    session_routing(leaf_session_client(c->session))->slow_commands = &c->slow_commands;
+    session_routing(leaf_session_client(c->session))->slow_commands = &c->session->slow_commands;
     restrict_client(c, bytes_str(""), bytes_str(""));
     follow_flow(c);
     return c;
@@ -322,8 +297,6 @@ static struct client *client_new(struct served_leaf *l, uint64_t number) {
 
 static void client_free(struct client *c) {
     atomic_fetch_sub(&c->of->service->totals->clients, 1);
-    leaf_session_client(c->session)->routing->slow_commands = NULL;
-    buf_fini(&c->slow_commands);
     leaf_session_close(c->session);
     leaf_charge(c->of->leaf, -c->charged);
     buf_fini(&c->failure);
@@ -343,7 +316,7 @@ static void add_command(struct client *c, const struct request_head *head, unsig
     uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
     ticket |= head->flags & REQUEST_TRACKS ? TICKET_TRACKS : 0U;
     ticket |= command && command->flags & COMMAND_READ && !command_has_effects(command) ? TICKET_READS : 0U;
-    c->last_ticket = ticket;
+    c->last_number = head->number;
     c->is_relative = command && command->flags & COMMAND_WAITS && commands_is_relative(p->argv, p->argc);
     leaf_session_add(c->session, &(struct leaf_request){ticket, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
 }
@@ -373,7 +346,7 @@ static void take_batch(struct client *c, struct unpacker *u) {
     c->has_lost_writes = flags & BATCH_LOST_WRITES;
     c->writer = flags & BATCH_NOLOOP ? (uint32_t)unpack_number(u) : 0;
     c->window = max_u64(unpack_number(u), PIECE_BYTES);
-    c->unread_bytes = 0;
+    remote_session_begin_batch(&c->session->base);
     for (size_t left = unpack_count(u); left && is_within_limits(c->of, u); left--) take_request(c, u, &command);
     mem_free(command.argv);
 }
@@ -388,7 +361,7 @@ static void take_limits(struct client *c, struct unpacker *u) {
 static void take_unblock(struct client *c, struct unpacker *u) {
     uint64_t number = unpack_number(u);
     bool with_error = unpack_number(u);
-    if (c && c->open && number == c->last_ticket / TICKET_FLAGS) leaf_session_unblock(c->session, c->last_ticket, with_error);
+    if (c && c->open && number == c->last_number) remote_session_unblock(&c->session->base, with_error);
 }
 
 static void take_end(struct client *c, uint64_t unanswered) {
@@ -413,9 +386,7 @@ static void take_item(struct served_leaf *l, struct unpacker *u) {
     } else if (begins) {
         (item == COMMANDS_BATCH ? take_batch : take_limits)(c, u);
     } else if (item == COMMANDS_RESUME) {
-        c->unread_bytes = 0;
-        c->awaits_resume = false;
-        follow_flow(c);
+        remote_session_resume(&c->session->base);
     } else {
         take_end(c, unpack_number(u));
     }
@@ -445,7 +416,6 @@ static void detach(void *leaf) {
 
 static void has_room(void *leaf) {
     struct served_leaf *l = leaf;
-    leaf_sessions_have_room(l->service->sessions, l->leaf);
     fifo_add(&l->service->sending, &l->sending, l);
 }
 
@@ -472,7 +442,7 @@ static void tell_budget(void *leaf) {
 /* Sessions come first, or the pieces would always take the room. */
 static int64_t step(void *service, int64_t now_us) {
     struct service *v = service;
-    int64_t due_us = leaf_sessions_step(v->sessions, now_us);
+    int64_t due_us = leaf_sessions_step(v->runner, now_us);
     while (v->sending.first) send_backlogs(fifo_remove(&v->sending, v->sending.first));
     return due_us;
 }
@@ -484,14 +454,13 @@ static void *open_totals(struct host *h) {
 
 static void *open_service(struct host *h, struct leaf_runner *r) {
     struct service *v = mem_zero(1, sizeof *v);
-    v->sessions = leaf_sessions_new(h, r);
+    v->runner = r;
     v->totals = leaves_common(h->leaves, LEAF_COMMANDS);
     return v;
 }
 
 static void close_service(void *service) {
     struct service *v = service;
-    leaf_sessions_free(v->sessions);
     buf_fini(&v->item);
     mem_free(v);
 }
@@ -505,12 +474,7 @@ const struct member_service commands_member_service = {.open_common = open_total
                                                        .take = take,
                                                        .has_room = has_room,
                                                        .heartbeat = tell_budget,
-                                                       .step = step,
-                                                       .take_while_busy = take};
-
-struct leaf_sessions *leaf_sessions_of(const struct leaf_runner *r) {
-    return ((struct service *)leaf_runner_shared(r, LEAF_COMMANDS))->sessions;
-}
+                                                       .step = step};
 
 struct served_counts served_counts(const struct host *h) {
     const struct totals *v = h->leaves ? leaves_common(h->leaves, LEAF_COMMANDS) : NULL;

@@ -5,6 +5,7 @@
 #include "net/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/serving/node_session.h"
 #include "net/routing/transfer/key_transfer.h"
 
 #define ELEMENT_BYTES 16U /* an element counts so much beside its name and value */

@@ -37,7 +37,6 @@ struct fetches {
     struct table open; /* fetches without an answer, by number */
     struct mem_account account;
     size_t open_uses, large_queues;
-    bool is_busy;                    /* within take_while_busy */
     uint64_t first_tracked, tracked; /* for the next TRACKED */
 };
 
@@ -79,7 +78,7 @@ static void follow_room(void *state) {
     bool is_full = !leaf_has_large_room(all->leaf);
     for (const struct fifo_link *link = all->queues.first; link; link = link->behind) {
         const struct fetch_queue *q = link->item;
-        if (q->is_large) leaf_session_pause(q->session, is_full);
+        if (q->is_large) remote_session_pause(&q->session->base, PAUSE_UNSENT, is_full);
     }
 }
 
@@ -232,12 +231,6 @@ static void on_lost(void *queue) {
     for (size_t left = ((struct fetch_queue *)queue)->count; left; left--) on_reply(queue, 0, bytes_str(""));
 }
 
-/* The fetch fails, so the leaf forwards the read, which gets BUSY. */
-static bool while_busy(void *queue, uint64_t ticket, struct call *call) {
-    (void)queue, (void)ticket, (void)call;
-    return false;
-}
-
 static bool is_wanted(void *queue, uint64_t ticket, struct call *call) {
     const struct fetch_queue *q = queue;
     (void)call;
@@ -245,7 +238,7 @@ static bool is_wanted(void *queue, uint64_t ticket, struct call *call) {
 }
 
 static struct fetch_queue *open_queue(struct fetches *all, enum fetch_command command, unsigned group, bool is_large) {
-    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost, .admit = is_wanted, .while_busy = while_busy};
+    static const struct leaf_session_owner owner = {.reply = on_reply, .lost = on_lost, .admit = is_wanted};
     struct fetch_queue *q = mem_alloc(sizeof *q);
     *q = (struct fetch_queue){.of = all, .session = leaf_session_open(all->leaf, &owner, q), .command = command, .group = group};
     leaf_session_client(q->session)->login.has_rates = false; /* see is_within_limits */
@@ -262,7 +255,7 @@ static struct fetch_queue *choose_queue(struct fetches *all, enum fetch_command 
     for (const struct fifo_link *link = all->queues.first; link; link = link->behind) {
         struct fetch_queue *q = link->item;
         if (q->command != command || q->group != group || q->is_large != is_large) continue;
-        if (command != COMMAND_OF_LOAD && !leaf_session_client(q->session)->wait.parked) return q;
+        if (command != COMMAND_OF_LOAD && !leaf_session_waits(q->session)) return q;
         if (!shortest || q->count < shortest->count) shortest = q;
         count++;
     }
@@ -308,7 +301,7 @@ static void begin(struct fetches *all, struct fetch *f) {
     bool is_tracked = f->question.types && copy_index_add(host_copy_index(h), &all->invalidations.holder, f->question.id, most);
     if (!is_tracked || !may_be_copied(h, f))
         tell(all, COPY_UNCOPIED, f, bytes_str(""));
-    else if (all->is_busy || !is_within_limits(all, f))
+    else if (!is_within_limits(all, f))
         tell(all, COPY_FAILED, f, bytes_str(""));
     else
         enqueue(all, COMMAND_OF_FETCH, f);
@@ -392,14 +385,6 @@ static void take(void *state, struct unpacker *frame) {
     if (lines) pthread_mutex_unlock(lines_lock(all->host));
 }
 
-/* It must not wait for a route or lines_lock. So fetches fail, and other groups keep the forgotten ids, at an invalidation each. */
-static void take_while_busy(void *state, struct unpacker *frame) {
-    struct fetches *all = state;
-    all->is_busy = true;
-    take_items(all, frame, NULL);
-    all->is_busy = false;
-}
-
 /* -------------------------------------------------------------- the service */
 
 static void *open_lock(struct host *h) {
@@ -457,5 +442,4 @@ const struct member_service copies_member_service = {.open_common = open_lock,
                                                      .take = take,
                                                      .has_room = follow_room,
                                                      .heartbeat = heartbeat,
-                                                     .step = step,
-                                                     .take_while_busy = take_while_busy};
+                                                     .step = step};

@@ -32,7 +32,7 @@ void leaves_serve(struct leaves *all, struct waker timer, const struct thread_po
     all->has_threads = threads;
     all->runners = mem_zero(count, sizeof *all->runners);
     for (unsigned i = 0; i < count; i++)
-        all->runners[i] = (struct leaf_runner){.all = all, .thread = threads ? threads[i] : of_timer, .due_us = INT64_MAX};
+        all->runners[i] = (struct leaf_runner){.all = all, .base.thread = threads ? threads[i] : of_timer, .due_us = INT64_MAX};
     SERVICES_EACH (i, open_common) all->common[i] = member_services[i]->open_common(all->host);
     all->runner_count = count;
     all->is_served = true;
@@ -67,13 +67,11 @@ void leaves_make_due(struct leaf *leaf) {
     unlock_as_due(leaf->all, leaf);
 }
 
-static size_t load_of(const struct leaf_runner *r) { return r->is_held ? SIZE_MAX : r->leaf_count; }
-
 /* Among equals, the connection's own thread saves a hand-over each way. */
 static struct leaf_runner *choose_runner(const struct leaves *all, unsigned own) {
     struct leaf_runner *best = &all->runners[own < all->runner_count ? own : 0];
     for (unsigned i = 0; i < all->runner_count; i++)
-        if (load_of(&all->runners[i]) < load_of(best)) best = &all->runners[i];
+        if (all->runners[i].leaf_count < best->leaf_count) best = &all->runners[i];
     return best;
 }
 

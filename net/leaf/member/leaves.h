@@ -1,8 +1,8 @@
 /* The leaves of a member. A client's connection becomes a leaf's by ANNEAL LEAF, and carries frames from then on. Services, which
  * services.c lists, answer them. Sans-I/O.
  *
- * Threads: the connection's client thread reads and writes frames, and answers heartbeats. Each client thread has a **runner**, which
- * runs the services of its share of the leaves. A slow script takes its runner aside, so it delays neither invalidations nor heartbeats. */
+ * Threads: the connection's client thread reads and writes frames, and answers heartbeats. Each client thread has a runner
+ * (net/routing/serving/runner.h), which runs the services and sessions of some of the leaves. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAVES_H
 
@@ -27,8 +27,6 @@ struct member_service {
     void (*has_room)(void *state);                     /* after leaf_has_room or leaf_has_large_room has returned false */
     void (*heartbeat)(void *state);                    /* in the connection's thread: may send urgent frames ahead of the heartbeat */
     int64_t (*step)(void *shared, int64_t now_us);     /* after each wake; returns when it is due again */
-    /* In place of `take` within a slow script, which has locked shards. NULL: the frames wait. */
-    void (*take_while_busy)(void *state, struct unpacker *frame);
 };
 
 extern const struct member_service *const member_services[LEAF_SERVICES];
@@ -47,15 +45,7 @@ void leaves_stop(struct leaves *all);                 /* after the clients' sess
 
 /* ---------------------------------------------------------- within a runner */
 
-struct worker *leaf_runner_worker(struct leaf_runner *r);
 struct copy_changes *leaf_runner_changes(struct leaf_runner *r);
-void *leaf_runner_shared(const struct leaf_runner *r, enum leaf_service service);
-unsigned leaf_runner_number(const struct leaf_runner *r);
-void leaf_runner_step_aside(struct leaf_runner *r); /* another thread serves the connections, until leaf_runner_come_back */
-void leaf_runner_come_back(struct leaf_runner *r);
-/* A script calls this from busy-reply-threshold on. If it holds a runner, the requests that wait there get the error `busy`,
- * except for SCRIPT KILL and FUNCTION KILL. */
-void leaves_script_is_busy(const struct session *s, const char *busy, int64_t now_us);
 
 /* ------------------------------------------- any thread, with any locks held */
 

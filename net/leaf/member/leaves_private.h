@@ -1,22 +1,19 @@
-/* Shared by leaves.c, runner.c, connection.c (a leaf's client thread) and roster.c. */
+/* Shared by leaves.c, runner.c, leaf_session.c, connection.c (a leaf's client thread) and roster.c. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 
-#include "net/leaf/member/leaves.h"
+#include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/wire/channel.h"
 #include "net/routing/invalidation/copy_index.h"
 
 struct leaf_runner {
+    struct runner base; /* must be first */
     struct leaves *all;
-    struct thread_port thread;
+    struct leaf_sessions sessions;
     void *shared[LEAF_SERVICES];
-    struct worker worker;
     struct copy_changes changes;
-    int64_t busy_look_us; /* see leaves_script_is_busy */
-    bool is_open;         /* the worker and the services are */
-    atomic_bool is_woken, is_aside;
-    atomic_bool is_held;    /* by a slow request of its own */
+    bool is_open;           /* the worker and the services are */
     _Atomic int64_t due_us; /* when leaves_step must wake it */
 
     /* Guarded by the lock of `all`. */
@@ -45,6 +42,7 @@ struct leaf {
     struct account *account;
     struct outbox *outbox;
     void *states[LEAF_SERVICES];
+    struct fifo stalled; /* sessions that wait for room; only the runner uses it */
     int64_t since_us;
     bool is_probe;
     _Atomic int64_t pinged_us, heard_us;

@@ -328,7 +328,7 @@ static void take(void *state, struct unpacker *u) {
 }
 
 void messages_prepare_tracking(struct session *s, bool tracks, uint32_t writer) {
-    const struct listener *l = leaf_state(leaf_of_session(s), LEAF_MESSAGES);
+    const struct listener *l = leaf_state(s->for_leaf->leaf, LEAF_MESSAGES);
     if (tracks && !tracking_choice(s)) tracking_on(s, &(struct tracking_choice){.optin = true}, NULL, NULL, 0);
     if (s->tracking) tracking_except(s, tracks);
     tracking_set_noloop(s, writer ? l->writer_tag << 32 | writer : 0);

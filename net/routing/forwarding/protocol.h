@@ -20,7 +20,7 @@
  * serving end has not run them all. From format level 3 on, `0 0 text` precedes each command of a leaf: its dependencies
  * (commands/engine/dependencies.h).
  *
- * The serving end (remote_sessions.h) is the Raft leader, or a node of another group. It sends:
+ * The serving end (serving/downstream.h) is the Raft leader, or a node of another group. It sends:
  *   REPLY    reply                     reply := session number database flags bytes posts reads lasts-ms
  *   WELCOME  lineage is-whole          answers HELLO, after the replies since `seen`. is-whole: no unanswered logged request has run
  *   INDEX    index                     all replies up to this Raft log entry were sent; also the leader's heartbeat
@@ -178,9 +178,8 @@ struct remote_request {
     struct buf renames; /* see renames_packed */
     struct command_report report;
     uint64_t number;
-    struct downstreams *server; /* NULL: its script has a thread of its own */
-    size_t waiting_bytes;       /* earlier replies still pending for the client's node */
-    bool must_be_undone;        /* its script was stopped after it had written */
+    size_t waiting_bytes; /* earlier replies still pending for the client's node */
+    bool must_be_undone;  /* its script was stopped after it had written */
 };
 void remote_request_fini(struct remote_request *request);
 

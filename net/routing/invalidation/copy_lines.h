@@ -16,7 +16,7 @@
 #ifndef ANNEAL_NET_ROUTING_INVALIDATION_COPY_LINES_H
 #define ANNEAL_NET_ROUTING_INVALIDATION_COPY_LINES_H
 
-#include "net/routing/serving/remote_sessions.h"
+#include "net/routing/serving/downstream.h"
 
 /* ---------------------------------------- --- the serving node, as the owner */
 
@@ -24,7 +24,7 @@ bool downstream_copies_add(struct downstream *peer, uint64_t id) MUST_CHECK; /* 
 void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u);
 void downstream_copies_put(struct downstream *peer); /* appends the waiting items to peer->stale */
 /* Invalidates the keys of a leaf's request that a third group has run. That group's own COPY_INVALID takes another line than the reply. */
-void downstream_copies_note_relayed(struct downstream *peer, struct bytes dependencies);
+void downstream_copies_note_relayed(struct buf *stale, struct bytes dependencies);
 void downstream_copies_end(struct downstream *peer);
 
 /* ----------------------------------------------------------------- the member */

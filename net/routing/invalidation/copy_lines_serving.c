@@ -92,11 +92,11 @@ void downstream_copies_take(struct downstreams *peers, struct downstream *peer, 
     if (!c->most) downstream_copies_end(peer);
 }
 
-void downstream_copies_note_relayed(struct downstream *peer, struct bytes dependencies) {
+void downstream_copies_note_relayed(struct buf *stale, struct bytes dependencies) {
     struct unpacker u = {dependencies, false};
     struct buf processes = {0};
     for (struct dependency d; dependency_unpack(&u, &processes, &d); dependency_fini(&d))
-        if (depends_on_key(d.kind) && !d.is_fetch) pack_invalid(&peer->stale, copy_id(d.id));
+        if (depends_on_key(d.kind) && !d.is_fetch) pack_invalid(stale, copy_id(d.id));
     buf_fini(&processes);
 }
 

@@ -1,10 +1,10 @@
-#include "net/routing/serving/codes.h"
+#include "net/routing/serving/forwarded_scripts.h"
 
 #include "core/locks.h"
 #include "core/table.h"
 #include "net/clients/scripts.h"
 
-struct codes {
+struct forwarded_scripts {
     atomic_size_t refs;
     pthread_mutex_t lock;
     struct table scripts;
@@ -13,10 +13,10 @@ struct codes {
 
 static bool has_hash(void *script, const void *hash) { return ((struct script *)script)->hash == *(const uint64_t *)hash; }
 
-void codes_add(struct codes **all, struct bytes text) {
+void forwarded_scripts_add(struct forwarded_scripts **all, struct bytes text) {
     struct script *script = script_new(text);
     if (!*all) {
-        *all = codes_keep(mem_zero(1, sizeof **all));
+        *all = forwarded_scripts_keep(mem_zero(1, sizeof **all));
         lock_init(&(*all)->lock, LOCK_FORWARDED_SCRIPTS);
     }
     pthread_mutex_lock(&(*all)->lock);
@@ -24,7 +24,7 @@ void codes_add(struct codes **all, struct bytes text) {
     pthread_mutex_unlock(&(*all)->lock);
 }
 
-struct script *codes_find(struct codes *all, uint64_t hash) {
+struct script *forwarded_scripts_find(struct forwarded_scripts *all, uint64_t hash) {
     if (!all || !hash) return NULL;
     pthread_mutex_lock(&all->lock);
     struct script *script = script_keep(table_find(&all->scripts, hash, has_hash, &hash));
@@ -32,13 +32,13 @@ struct script *codes_find(struct codes *all, uint64_t hash) {
     return script;
 }
 
-struct codes *codes_keep(struct codes *all) {
+struct forwarded_scripts *forwarded_scripts_keep(struct forwarded_scripts *all) {
     if (all) atomic_fetch_add(&all->refs, 1);
     return all;
 }
 
-void codes_drop(struct codes **all) {
-    struct codes *old = *all;
+void forwarded_scripts_drop(struct forwarded_scripts **all) {
+    struct forwarded_scripts *old = *all;
     size_t at = 0;
     *all = NULL;
     if (!old || atomic_fetch_sub(&old->refs, 1) > 1) return;

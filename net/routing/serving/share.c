@@ -1,0 +1,280 @@
+#include "net/routing/serving/share.h"
+
+#include "core/minmax.h"
+#include "net/routing/serving/node_session.h"
+
+#define ROOM_POLL_US 1000 /* a line does not signal free room */
+#define WINDOW_BYTES_MIN (64U << 10)
+#define LINE_DIVISOR 16U    /* replies in flight to one node may take 1/16 of maxmemory-clients */
+#define SESSION_DIVISOR 64U /* replies to one client, 1/64 */
+
+void node_runner_charge(struct node_runner *r, int64_t bytes) {
+    r->held_bytes += (uint64_t)bytes;
+    queues_count(&host_front(r->base.worker.host)->node->queues, QUEUE_STREAMS, &r->counted, r->held_bytes);
+}
+
+static void drop_charged(struct share *share, struct buf *bytes) {
+    node_runner_charge(share->runner, -(int64_t)bytes->len);
+    buf_fini(bytes);
+}
+
+/* ------------------------------------------------------------- flow control */
+
+static struct line_progress line_of(const struct share *share) {
+    return gossip_line_progress(downstream_gossip(share->whole), share->whole->line);
+}
+
+/* One long reply of the whole line does not count, nor do its pieces in flight. So the result may be negative. */
+static int64_t long_bytes(struct share *share) {
+    struct share *_Atomic *sends_longest = &share->whole->unsent.sends_longest, *other = NULL;
+    if (!share->flow.long_replies.turns.first) {
+        if (atomic_load(sends_longest) == share) atomic_store(sends_longest, NULL);
+        return 0;
+    }
+    struct line_progress line = line_of(share);
+    if (!atomic_compare_exchange_strong(sends_longest, &other, share) && other != share) line.window = UINT64_MAX;
+    return (int64_t)long_replies_backlog(&share->flow.long_replies, line) - (int64_t)(line.queued - line.confirmed);
+}
+
+void share_count_unsent(struct share *share) {
+    int64_t bytes = (int64_t)share->out.len + long_bytes(share);
+    if (bytes != share->flow.counted) atomic_fetch_add(&share->whole->unsent.bytes, bytes - share->flow.counted);
+    share->flow.counted = bytes;
+    share->flow.counted_out = share->out.len;
+}
+
+static void measure_backlog(struct share *share) {
+    share_count_unsent(share);
+    int64_t elsewhere = atomic_load(&share->whole->unsent.bytes) - (int64_t)share->out.len;
+    struct line_progress line = line_of(share);
+    share->flow.backlog = (size_t)max_i64(0, (int64_t)(line.queued - line.confirmed) + elsewhere);
+}
+
+static bool fills_window(const struct share *share, size_t bytes, unsigned divisor) {
+    return bytes >= WINDOW_BYTES_MIN && bytes >= reply_window(share->runner->base.worker.host, divisor);
+}
+
+static bool is_full(struct share *share, bool must_measure) {
+    if (must_measure || share->out.len > share->flow.counted_out + WINDOW_BYTES_MIN) measure_backlog(share);
+    return fills_window(share, share_waiting_bytes(share), LINE_DIVISOR);
+}
+
+bool share_has_room(struct remote_session *s) {
+    const struct node_session *v = (struct node_session *)s;
+    struct share *share = v->share;
+    if (v->has_left || share->stage != DOWNSTREAM_WELCOME) return false;
+    if (fills_window(share, s->unread_bytes, SESSION_DIVISOR) && gossip_level(downstream_gossip(share->whole)) >= LEVEL_FAR_LINKS) {
+        pack_number(&share->out, ITEM_PAUSED);
+        pack_number(&share->out, v->number);
+        remote_session_pause(s, PAUSE_UNREAD, true);
+        return false;
+    }
+    bool has_waited = s->first && !s->turn.session;
+    if (!share->flow.stalled.first && !is_full(share, has_waited)) return true;
+    remote_session_stall(s, &share->flow.stalled);
+    return false;
+}
+
+void share_send_in_pieces(struct node_session *v) {
+    v->long_reply = (struct long_reply){.session = v->number, .number = v->request->number, .bytes = v->base.out};
+    v->base.out = (struct buf){0};
+    node_runner_charge(v->share->runner, (int64_t)v->long_reply.bytes.len);
+    fifo_add(&v->share->flow.long_replies.turns, &v->long_reply.turn, v);
+    remote_session_pause(&v->base, PAUSE_UNSENT, true);
+    measure_backlog(v->share);
+}
+
+static void send_pieces(struct share *share) {
+    struct gossip *g = downstream_gossip(share->whole);
+    bool hurries = share->stage != DOWNSTREAM_WELCOME;
+    for (struct node_session *v; (v = long_replies_send(&share->flow.long_replies, g, share->whole->line, hurries));) {
+        drop_charged(share, &v->long_reply.bytes);
+        remote_session_pause(&v->base, PAUSE_UNSENT, false);
+    }
+    gossip_lines_flush(g);
+}
+
+int64_t node_runner_step(struct node_runner *r, int64_t now_us) {
+    int64_t poll_us = INT64_MAX;
+    for (const struct fifo_link *link = r->shares.first; link; link = link->behind) {
+        struct share *share = link->item;
+        if (share->flow.stalled.first && !is_full(share, true)) runner_unstall(&r->base, &share->flow.stalled);
+    }
+    runner_step(&r->base, now_us);
+    for (const struct fifo_link *link = r->shares.first; link; link = link->behind) {
+        struct share *share = link->item;
+        if (share->flow.long_replies.turns.first) send_pieces(share);
+        if (share->flow.long_replies.turns.first || share->flow.stalled.first) poll_us = now_us + ROOM_POLL_US;
+    }
+    return min_i64(poll_us, runner_due_us(&r->base, now_us));
+}
+
+/* -------------------------------------------------------------------- items */
+
+/* The reading of one session_items. */
+struct reader {
+    struct share *share;
+    const struct session_items *items;
+    struct unpacker u;
+    struct node_session *session; /* NULL until it has a request */
+};
+
+static bool has_number(void *v, const void *number) { return ((struct node_session *)v)->number == *(const uint64_t *)number; }
+
+/* NULL: the item is ignored. */
+static struct node_session *open_session(struct reader *r) {
+    if (r->u.bad || r->share->stage != DOWNSTREAM_WELCOME) return NULL;
+    if (r->session) return r->session;
+    r->session = node_session_new(r->share, r->items->session);
+    table_insert(&r->share->sessions, remote_hash(r->items->session), r->session, &r->share->account);
+    return r->session;
+}
+
+/* Reads one request at least. `long_request` has its bytes if they came in pieces, and is NULL otherwise. */
+static void read_requests(struct reader *r, const struct buf *long_request, struct node_requests *all) {
+    struct unpacker u = r->u;
+    all->count = 0;
+    do {
+        bool is_logged = unpack_number(&u);
+        struct bytes request = long_request ? buf_bytes(long_request) : unpack_text(&u);
+        if (!node_requests_add(all, r->items, is_logged, request) || r->share->stage < DOWNSTREAM_WELCOME) unpack_fail(&u);
+        r->u = u;
+    } while (!long_request && all->count < PIPELINE_AHEAD && unpack_more(&u) && unpack_number(&u) == ITEM_REQUEST);
+}
+
+static void take_requests(struct reader *r, const struct buf *long_request) {
+    struct node_requests all;
+    const struct forwarded_id killed = r->share->killed;
+    read_requests(r, long_request, &all);
+    struct node_session *v = r->share->drops_requests ? NULL : open_session(r);
+    if (!v) {
+        for (size_t i = 0; i < all.count; i++) attached_fini(&all.at[i].attached);
+        return;
+    }
+    if (v->message != r->items->message) remote_session_begin_batch(&v->base); /* a batch comes in one message */
+    v->message = r->items->message;
+    if (all.count > 1 && !v->parked && !v->base.first) node_requests_prefetch(&all, v->base.client);
+    for (size_t i = 0; i < all.count; i++) {
+        all.at[i].was_killed = v->number == killed.session && all.at[i].number == killed.number;
+        node_session_take(v, &all.at[i]);
+    }
+}
+
+static void take_piece(struct reader *r) {
+    const struct downstream *peer = r->share->whole;
+    struct piece p = piece_unpack(&r->u);
+    if (!open_session(r)) return;
+    struct buf *request = &r->session->long_request;
+    if (!p.offset) drop_charged(r->share, request);
+    if (p.offset != request->len) {
+        unpack_fail(&r->u);
+        return;
+    }
+    buf_put_bytes(request, p.bytes);
+    node_runner_charge(r->share->runner, (int64_t)p.bytes.len);
+    gossip_line_send(downstream_gossip(peer), peer->line, bytes_str(""));
+    gossip_lines_flush(downstream_gossip(peer));
+}
+
+static void take_item(struct reader *r) {
+    uint64_t item = unpack_number(&r->u);
+    if (item != ITEM_REQUEST && item != ITEM_REQUEST_PIECE) unpack_number(&r->u); /* the session */
+    if (item == ITEM_REQUEST) {
+        take_requests(r, NULL);
+    } else if (item == ITEM_REQUEST_PIECE) {
+        take_piece(r);
+    } else if (item == ITEM_LONG_REQUEST && open_session(r)) {
+        take_requests(r, &r->session->long_request);
+        drop_charged(r->share, &r->session->long_request);
+    } else if (item == ITEM_LONG_REQUEST) {
+        unpack_number(&r->u);
+    } else if (item == ITEM_WAS_KILLED) {
+        r->share->killed = (struct forwarded_id){.session = r->items->session, .number = unpack_number(&r->u)};
+    } else if (item == ITEM_UNBLOCK) {
+        bool with_error = unpack_number(&r->u);
+        if (r->session) remote_session_unblock(&r->session->base, with_error);
+    } else if (item == ITEM_RESUME && r->session && r->session->base.pauses & PAUSE_UNREAD) {
+        remote_session_resume(&r->session->base);
+    } else if (item == ITEM_END && r->session) {
+        r->session->has_left = true;
+    }
+}
+
+/* Items that have waited for a session that was aside may be older than the last ones. */
+static void follow_downstream(struct share *share, const struct session_items *items) {
+    if (items->stage > share->stage) share->stage = items->stage;
+    if (items->listener) share->listener = items->listener;
+    if (items->message >= share->message) share->wants = items->wants;
+    if (items->message != share->message || !share->out.len) measure_backlog(share);
+    share->message = max_u64(share->message, items->message);
+}
+
+bool share_take(struct share *share, const struct session_items *items) {
+    struct reader r = {share, items, .u.rest = items->bytes};
+    follow_downstream(share, items);
+    if (items->bytes.len) r.session = table_find(&share->sessions, remote_hash(items->session), has_number, &items->session);
+    while (unpack_more(&r.u) && !share->runner->base.is_halted) take_item(&r);
+    if (r.session) remote_session_end_turn(&r.session->base);
+    return !r.u.bad;
+}
+
+/* ----------------------------------------------------------------- sessions */
+
+bool share_has_aside(const struct share *share, const uint64_t *session) {
+    for (const struct fifo_link *link = share->runner->base.aside.first; link; link = link->behind) {
+        const struct node_session *v = link->item;
+        if (v->share == share && (!session || v->number == *session)) return true;
+    }
+    return false;
+}
+
+bool share_is_idle(const struct share *share) {
+    size_t slot = 0;
+    for (const struct node_session *v; (v = table_next(&share->sessions, &slot));) {
+        const struct session *s = v->base.client;
+        bool has_acted = routing_has_pending(s) || s->unsettled.writes || (s->wait.begun && !(s->last->flags & COMMAND_WAITS));
+        if (v->parked && has_acted) return false;
+    }
+    return !share->flow.long_replies.turns.first;
+}
+
+void share_drop_long_requests(struct share *share) {
+    size_t slot = 0;
+    for (struct node_session *v; (v = table_next(&share->sessions, &slot));) drop_charged(share, &v->long_request);
+}
+
+static void free_session(struct node_session *v) {
+    fifo_remove(&v->share->flow.long_replies.turns, &v->long_reply.turn);
+    drop_charged(v->share, &v->long_reply.bytes);
+    drop_charged(v->share, &v->long_request);
+    node_session_free(v);
+}
+
+void share_end_session(struct node_session *v) {
+    table_remove(&v->share->sessions, remote_hash(v->number), v, &v->share->account);
+    free_session(v);
+}
+
+void share_end_sessions(struct share *share) {
+    size_t slot = 0;
+    struct table aside = {0};
+    for (struct node_session *v; (v = table_next(&share->sessions, &slot));)
+        if (remote_session_is_aside(&v->base))
+            table_insert(&aside, remote_hash(v->number), v, &share->account);
+        else
+            free_session(v);
+    table_fini(&share->sessions, &share->account);
+    share->sessions = aside;
+}
+
+void share_fini(struct share *share) {
+    share_end_sessions(share);
+    fifo_remove(&share->runner->shares, &share->link);
+    buf_fini(&share->out);
+    buf_fini(&share->stale);
+}
+
+void node_runner_fini(struct node_runner *r) {
+    buf_fini(&r->packed);
+    worker_fini(&r->base.worker);
+}
