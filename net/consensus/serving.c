@@ -28,7 +28,7 @@ static void tell_busy(struct node_runner *r, enum busy busy) {
     }
 }
 
-static void take_busy_seen(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u) {
+static void take_busy_seen(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u) {
     struct served_node *n = (struct served_node *)peer;
     (void)peers;
     if (item != ITEM_BUSY_SEEN) unpack_fail(u);

@@ -120,7 +120,7 @@ static void run(struct call *call) {
 }
 
 /* No request follows one that blocks, since it would wait on the member all that time. */
-static bool joins(const struct call *call) {
+static bool can_batch(const struct call *call) {
     struct session *s = call->session;
     const struct command *c = call->command;
     if (s->routing->blocks) return false;
@@ -141,5 +141,5 @@ const struct destination_kind leaf_destination = {.carrier = &leaf_carrier,
                                                   .put_down_error = forwarding_put_down_error,
                                                   .follow_options = follow_options,
                                                   .run = run,
-                                                  .joins = joins,
+                                                  .can_batch = can_batch,
                                                   .prefetch = prefetch};

@@ -58,9 +58,9 @@ struct destination_kind {
     bool (*join)(struct host *h, struct bytes news);                 /* takes the news of a forwarded request; false: try again */
 
     /* A sole destination has only these, and put_down_error. */
-    const struct carrier *carrier;          /* in place of a route */
-    void (*run)(struct call *call);         /* see routing_run */
-    bool (*joins)(const struct call *call); /* see joining.h */
+    const struct carrier *carrier;              /* in place of a route */
+    void (*run)(struct call *call);             /* see routing_run */
+    bool (*can_batch)(const struct call *call); /* see batching.h */
     bool (*prefetch)(const struct call *call, const struct key_use *use);
 };
 extern const struct destination_kind slots_destination, consensus_destination;

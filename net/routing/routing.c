@@ -6,7 +6,7 @@
 #include "net/routing/cross_group/fan_out.h"
 #include "net/routing/locating/fence.h"
 #include "net/routing/forwarding/forward_call.h"
-#include "net/routing/forwarding/joining.h"
+#include "net/routing/forwarding/batching.h"
 #include "net/routing/locating/locate.h"
 #include "net/routing/cross_group/multi_key.h"
 #include "net/routing/cross_group/rename_steps.h"
@@ -204,7 +204,7 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
     else if (routing_has_pending(s) && s->routing->is_alone)
         take_own_reply(call);
     else if (routing_has_pending(s))
-        joining_run(call);
+        batching_run(call);
     else if (wait_must_end(w) || (w->begun && !(call->command->flags & COMMAND_WAITS)))
         gate_run(call);
     else

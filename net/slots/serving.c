@@ -209,7 +209,7 @@ static void begin_leaving(struct downstream *peer, int64_t now_us) {
     peer->since_us = now_us;
 }
 
-static void take_item(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u) {
+static void take_item(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u) {
     struct node *node = peers->worker->host->node;
     if (item == ITEM_AWAIT) {
         take_await(node, peer, u);

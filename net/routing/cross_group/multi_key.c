@@ -1,7 +1,7 @@
 #include "net/routing/cross_group/multi_key.h"
 
 #include "net/routing/forwarding/forward_call.h"
-#include "net/routing/forwarding/joining.h"
+#include "net/routing/forwarding/batching.h"
 #include "net/routing/cross_group/merge_replies.h"
 
 /* Keys begin at argument 1. Options may follow them. */

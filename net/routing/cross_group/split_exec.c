@@ -4,7 +4,7 @@
 #include "net/options.h"
 #include "net/routing/cross_group/cross_rename.h"
 #include "net/routing/forwarding/forward_call.h"
-#include "net/routing/forwarding/joining.h"
+#include "net/routing/forwarding/batching.h"
 #include "net/routing/cross_group/merge_replies.h"
 #include "net/routing/cross_group/multi_key.h"
 

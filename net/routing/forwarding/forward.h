@@ -28,10 +28,10 @@ struct session_routing {
     uint64_t failed_reply; /* session.reply_number of the last error */
     uint64_t numbers;
     unsigned map_changes; /* slot_map.changes when the batch began; a new map could reorder two commands on one key */
-    struct joining {
-        enum { JOIN_HERE, JOIN_FORWARDED, JOIN_SPLIT, JOIN_DEFERRED } how;
+    struct batch_target {
+        enum { TARGET_HERE, TARGET_FORWARDED, TARGET_SPLIT, TARGET_DEFERRED } how;
         unsigned destination, slot;
-    } joining;                         /* target of the command about to join the batch */
+    } target;                          /* of the command that is about to join the batch */
     struct batch_start {               /* for SLOWLOG */
         const struct command *command; /* NULL: the batch is not timed */
         int64_t at_us;

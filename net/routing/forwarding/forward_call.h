@@ -1,4 +1,4 @@
-/* Turns calls into forwarded requests (routing/forward.h). */
+/* Turns calls into forwarded requests (forward.h). */
 #ifndef ANNEAL_NET_ROUTING_FORWARDING_FORWARD_CALL_H
 #define ANNEAL_NET_ROUTING_FORWARDING_FORWARD_CALL_H
 

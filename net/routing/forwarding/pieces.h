@@ -32,7 +32,7 @@ struct long_reply {
     struct buf bytes;
     size_t sent;
 };
-/* Those of one line, which take turns. Starts as {0}. */
+/* The long replies of one line, which take turns. Starts as {0}. */
 struct long_replies {
     struct fifo turns;
     uint64_t end;

@@ -4,8 +4,8 @@
  *   HELLO    origin lineage seen token the first item. origin: the sending process. seen: its last INDEX; 0 if no request is open.
  *                                      token: from the last GOODBYE; the serving node first waits for those writes
  *   WANT     event-classes tracks      the notices that the node wants from now on; tracks: `enum want`
- *   CODE     text                      a script, or all libraries; later requests name the text by its hash
- *   FORGET                             drops all CODE texts
+ *   SCRIPT   text                      a script, or all libraries; later requests name the text by its hash
+ *   FORGET                             drops all SCRIPT texts
  *   REQUEST  is-logged request         is-logged: the reply must survive a change of leader
  *   END      session                   the client is gone
  *   UNBLOCK  session with-error        CLIENT UNBLOCK, for the batch's next command that blocks
@@ -66,10 +66,10 @@
 #include "gossip/gossip.h"
 #include "net/commands/engine/report.h"
 
-enum asking_item {
+enum forwarding_item {
     ITEM_HELLO,
     ITEM_WANT,
-    ITEM_CODE,
+    ITEM_SCRIPT,
     ITEM_FORGET,
     ITEM_REQUEST,
     ITEM_END,
@@ -86,7 +86,7 @@ enum asking_item {
     ITEM_EVENTS_SINCE,
     ITEM_COPIES_PING, /* these two: copy_lines.h */
     ITEM_COPY_FORGET,
-    ASKING_ITEMS
+    FORWARDING_ITEMS
 };
 enum serving_item {
     ITEM_REPLY,
@@ -152,7 +152,7 @@ static inline uint64_t remote_hash(uint64_t number) { return number * UINT64_C(0
 struct host;
 size_t reply_window(const struct host *h, unsigned share); /* that limit, capped at 1/share of maxmemory-clients */
 
-#define FORWARDED_CODES_MAX 1000U /* CODE items before a FORGET */
+#define FORWARDED_SCRIPTS_MAX 1000U /* SCRIPT items before a FORGET */
 
 /* References to the scripts and libraries that a request needs. Starts as {0}. */
 struct script;

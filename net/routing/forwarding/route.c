@@ -20,7 +20,7 @@
 #include "persist/decided/raft_log.h"
 
 #define REOPEN_MS 50
-#define BEHIND_MS 15000 /* requests wait so long for a node that lacks earlier writes, and then time out */
+#define BEHIND_MS 15000 /* requests wait this long for a node that lacks earlier writes, and then time out */
 #define KEPT_BYTES (256U << 10)
 #define UNCOUNTED_BYTES 1024U /* replies up to this size bypass the quota */
 
@@ -34,10 +34,10 @@ struct route {
     struct lineage lineage;
     uint64_t seen;
     struct table senders;
-    struct sender *last_sender; /* that had a reply; may be NULL */
+    struct sender *last_sender; /* the last one that got a reply; may be NULL */
     struct mem_account account;
     uint64_t sender_numbers, open_count; /* open_count: senders with open requests */
-    struct sorted codes;                 /* hashes of the scripts sent on this line */
+    struct sorted scripts;               /* hashes of the scripts sent on this line */
     int64_t wanted_events;
     unsigned wants; /* enum want */
     struct buf out;
@@ -96,16 +96,16 @@ static void refuse_busy(struct route *r, struct sender *c) {
     worker_add_ready(c->worker, c->session);
 }
 
-static void put_code(struct route *r, const struct script *code) {
-    if (!code || sorted_has(&r->codes, code->hash)) return;
-    sorted_add(&r->codes, &code->hash, &r->account);
-    pack_number(&r->out, ITEM_CODE);
-    pack_text(&r->out, code->body);
+static void put_script(struct route *r, const struct script *script) {
+    if (!script || sorted_has(&r->scripts, script->hash)) return;
+    sorted_add(&r->scripts, &script->hash, &r->account);
+    pack_number(&r->out, ITEM_SCRIPT);
+    pack_text(&r->out, script->body);
 }
 
-static void forget_codes(struct route *r) {
-    sorted_fini(&r->codes, &r->account);
-    r->codes.width = sizeof(uint64_t);
+static void forget_scripts(struct route *r) {
+    sorted_fini(&r->scripts, &r->account);
+    r->scripts.width = sizeof(uint64_t);
 }
 
 static void put_wants(struct route *r) {
@@ -135,12 +135,12 @@ static void put_was_killed(struct route *r, const struct forwarded *e) {
 static void put_requests(struct route *r, struct forwarded *first) {
     if (r->kind->put_preamble) r->kind->put_preamble(&r->link, &r->out);
     for (struct forwarded *e = first; e; e = e->later) {
-        if (r->codes.count >= FORWARDED_CODES_MAX) {
-            forget_codes(r);
+        if (r->scripts.count >= FORWARDED_SCRIPTS_MAX) {
+            forget_scripts(r);
             pack_number(&r->out, ITEM_FORGET);
         }
-        put_code(r, e->attached.libraries);
-        for (size_t i = 0; i < e->attached.count; i++) put_code(r, e->attached.scripts[i]);
+        put_script(r, e->attached.libraries);
+        for (size_t i = 0; i < e->attached.count; i++) put_script(r, e->attached.scripts[i]);
         if (e->was_killed) put_was_killed(r, e);
         e->sender->message = r->messages + 1;
         bool is_long = !e->later && e->sender->uploaded;
@@ -342,7 +342,7 @@ static void close_line(struct route *r) {
     r->busy = BUSY_NOT;
     while (r->queue.first) fifo_remove(&r->queue, r->queue.first);
     forget_pieces(r);
-    forget_codes(r);
+    forget_scripts(r);
 }
 
 static void lose_line(struct route *r) {
@@ -686,7 +686,7 @@ struct route *route_new(struct host *host, unsigned destination) {
     if (!r->kind->is_starting) r->link.heard_us = now_us(r) + 1;
     r->user = (struct line_user){.message = on_message, .closed = on_closed, .arg = r};
     lock_init(&r->lock, LOCK_ROUTE);
-    forget_codes(r);
+    forget_scripts(r);
     return r;
 }
 
@@ -698,7 +698,7 @@ struct route *route_new_for_expiries(struct host *host) {
 
 void route_free(struct route *r) {
     gossip_lines_leave(gossip_of(r), &r->user);
-    forget_codes(r);
+    forget_scripts(r);
     event_cursor_clear(&r->cursor);
     table_fini(&r->senders, &r->account);
     buf_fini(&r->out);

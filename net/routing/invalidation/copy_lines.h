@@ -21,7 +21,7 @@
 /* ---------------------------------------- --- the serving node, as the owner */
 
 bool downstream_copies_add(struct downstream *peer, uint64_t id) MUST_CHECK; /* as copy_index_add. Any thread */
-void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u);
+void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u);
 void downstream_copies_put(struct downstream *peer); /* appends the waiting items to peer->stale */
 /* Invalidates the keys of a leaf's request that a third group has run. That group's own COPY_INVALID takes another line than the reply. */
 void downstream_copies_note_relayed(struct buf *stale, struct bytes dependencies);

@@ -74,7 +74,7 @@ bool downstream_copies_add(struct downstream *peer, uint64_t id) {
     return is_added;
 }
 
-void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u) {
+void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u) {
     const struct host *h = peers->worker->host;
     if (!host_slot_map(h)) {
         unpack_fail(u);

@@ -87,7 +87,7 @@ static void take_hello(struct downstreams *peers, struct downstream *peer, struc
 }
 
 static void take_line_item(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
-    enum asking_item item = (enum asking_item)unpack_at_most(u, ASKING_ITEMS - 1);
+    enum forwarding_item item = (enum forwarding_item)unpack_at_most(u, FORWARDING_ITEMS - 1);
     if ((item == ITEM_HELLO) != (peer->stage == DOWNSTREAM_OPEN) || u->bad) {
         unpack_fail(u);
     } else if (item == ITEM_HELLO) {
@@ -97,7 +97,7 @@ static void take_line_item(struct downstreams *peers, struct downstream *peer, s
         peer->events.has_cursor &= (peer->wanted_events & CURSOR_CLASSES) != 0;
         peer->wants = (unsigned)unpack_at_most(u, 2 * WANT_ALL - 1);
         peers->owner->follow_wants(peers);
-    } else if (item == ITEM_CODE) {
+    } else if (item == ITEM_SCRIPT) {
         forwarded_scripts_add(&peer->scripts, unpack_text(u));
     } else if (item == ITEM_FORGET) {
         forwarded_scripts_drop(&peer->scripts);

@@ -73,7 +73,7 @@ struct downstream_owner {
     size_t peer_bytes; /* of its struct for a downstream, which starts as zero */
     bool (*pass_on)(struct downstreams *peers, struct downstream *peer, const struct session_items *items); /* false: malformed */
     /* Reads an item that only this kind of owner gets, or calls unpack_fail. */
-    void (*take_item)(struct downstreams *peers, struct downstream *peer, enum asking_item item, struct unpacker *u);
+    void (*take_item)(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u);
     void (*follow_wants)(struct downstreams *peers);                    /* a downstream has changed its WANT, or has closed */
     void (*retire)(struct downstreams *peers, struct downstream *peer); /* ends the shares of a closed one, and then frees it */
 };

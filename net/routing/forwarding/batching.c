@@ -1,4 +1,4 @@
-#include "net/routing/forwarding/joining.h"
+#include "net/routing/forwarding/batching.h"
 
 #include "net/clients/tracking.h"
 #include "net/routing/forwarding/forward_call.h"
@@ -31,19 +31,19 @@ static bool may_publish_at(const struct session_routing *f, unsigned destination
 }
 
 /* The local part of a split command takes the route to this node. Local commands follow it there, or they would overtake it. */
-static bool joins_groups(const struct call *call, const struct key_groups *keys, unsigned flags) {
+static bool can_batch_in_groups(const struct call *call, const struct key_groups *keys, unsigned flags) {
     struct session_routing *f = call->session->routing;
     if (f->blocks || call->session->cluster_port || keys->has_wild_pattern || call->command->watches) return false;
     if (keys->is_cross_group) {
-        f->joining.how = JOIN_SPLIT;
+        f->target.how = TARGET_SPLIT;
         return split_is_by_key(call->command->split);
     }
-    if (f->joining.destination != GROUP_OWN) return true;
-    if (!has_unsent_to(f, GROUP_OWN)) f->joining.how = JOIN_HERE;
+    if (f->target.destination != GROUP_OWN) return true;
+    if (!has_unsent_to(f, GROUP_OWN)) f->target.how = TARGET_HERE;
     return (keys->has_keys || call->session->reply_number) && !(flags & (COMMAND_WAITS | COMMAND_SCRIPT));
 }
 
-static bool joins_by_keys(const struct call *call) {
+static bool can_batch_keys(const struct call *call) {
     struct session *s = call->session;
     struct session_routing *f = s->routing;
     unsigned flags = call->command->flags;
@@ -55,31 +55,31 @@ static bool joins_by_keys(const struct call *call) {
     const struct key_groups *keys = &where.key_groups;
     enum key_kinds kind = where.used & KEYS_DECIDED ? KEYS_DECIDED : KEYS_MERGED;
     unsigned destination = kind == KEYS_DECIDED ? DESTINATION_LEADER : keys->has_keys ? keys->group : GROUP_OWN;
-    f->joining = (struct joining){JOIN_FORWARDED, destination, keys->slot};
+    f->target = (struct batch_target){TARGET_FORWARDED, destination, keys->slot};
     if (where.used == KEYS_BOTH || where.local_only || !may_add_kind(s, kind)) return false;
     if ((flags & COMMAND_PUBLISHES && !may_publish_at(f, destination)) || (flags & COMMAND_SCRIPT && f->defers_message)) return false;
     if (kind == KEYS_DECIDED) return true;
     note_located(s, keys, f->map_changes);
-    return f->map_changes == map_changes(s) && joins_groups(call, keys, flags);
+    return f->map_changes == map_changes(s) && can_batch_in_groups(call, keys, flags);
 }
 
 /* The call need not be admitted yet. */
-static bool joins(const struct call *call) {
+static bool can_batch(const struct call *call) {
     const struct session *s = call->session;
     const struct command *c = call->command;
     const struct destination_kind *sole = s->host->router->sole;
     if (!c || !command_arity_fits(c, call->argc) || (c->fan_out && !sole) || !forward_has_room(s)) return false;
     if (tracking_choice(s) && (c->flags & COMMAND_WAITS || s->routing->blocks)) return false; /* such a batch holds no invalidation back */
-    s->routing->joining.how = c->flags & COMMAND_PUBLISHES ? JOIN_DEFERRED : JOIN_HERE;
+    s->routing->target.how = c->flags & COMMAND_PUBLISHES ? TARGET_DEFERRED : TARGET_HERE;
     if (transaction_is_open(s->transaction) && !call_is_exec(call)) return !(c->flags & COMMAND_AT_ONCE); /* it is only queued */
-    if (sole) return sole->joins(call);
-    return c->is_independent || (c->flags & COMMAND_PUBLISHES && c->flags & COMMAND_PUBSUB) || joins_by_keys(call);
+    if (sole) return sole->can_batch(call);
+    return c->is_independent || (c->flags & COMMAND_PUBLISHES && c->flags & COMMAND_PUBSUB) || can_batch_keys(call);
 }
 
 enum verdict routing_admit_behind(struct call *call) {
     struct session *s = call->session;
     if (s->routing->is_alone) return GATE_RUN; /* this command is retried to take its own reply */
-    if (!joins(call)) {
+    if (!can_batch(call)) {
         forward_park(s, call->argv, call->argc);
         s->wait.is_early = true;
         return GATE_WAIT;
@@ -107,14 +107,14 @@ static void defer_message(const struct call *call) {
     buf_fini(&arguments);
 }
 
-void joining_run(struct call *call) {
+void batching_run(struct call *call) {
     struct session *s = call->session;
-    struct joining to = s->routing->joining;
-    if (to.how == JOIN_HERE)
+    struct batch_target to = s->routing->target;
+    if (to.how == TARGET_HERE)
         gate_run(call);
-    else if (to.how == JOIN_SPLIT)
+    else if (to.how == TARGET_SPLIT)
         multi_key_begin(call);
-    else if (to.how == JOIN_DEFERRED)
+    else if (to.how == TARGET_DEFERRED)
         defer_message(call);
     else if (to.destination == DESTINATION_LEADER || to.destination == GROUP_OWN)
         forward_call(call, (struct forward_options){.destination = to.destination});

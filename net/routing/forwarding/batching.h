@@ -1,6 +1,6 @@
 /* Decides whether the next command of a pipeline joins its client's batch (forward.h), or waits for the batch's replies. */
-#ifndef ANNEAL_NET_ROUTING_FORWARDING_JOINING_H
-#define ANNEAL_NET_ROUTING_FORWARDING_JOINING_H
+#ifndef ANNEAL_NET_ROUTING_FORWARDING_BATCHING_H
+#define ANNEAL_NET_ROUTING_FORWARDING_BATCHING_H
 
 #include "net/routing/forwarding/forward.h"
 #include "net/routing/locating/locate.h"
@@ -14,6 +14,6 @@ static inline void note_located(struct session *s, const struct key_groups *keys
     session_routing(s)->located_at = key_groups_is_here(keys) && !keys->is_frozen && !keys->is_incoming ? changes : 0;
 }
 
-void joining_run(struct call *call); /* for a call that routing_admit_behind has admitted */
+void batching_run(struct call *call); /* for a call that routing_admit_behind has admitted */
 
 #endif
