@@ -211,9 +211,13 @@ static bool is_auto(const struct config_option *o, struct bytes text) { return c
 
 static bool takes_percent(const struct config_option *o) { return o->flags & (CONFIG_PERCENT_OF_MEMORY | CONFIG_PERCENT_OF_LIMIT); }
 
+bool config_read_percent(const struct config_option *o, struct bytes text, int64_t *out) {
+    return takes_percent(o) && text.len && bytes_to_i64(take_digits(&text), out) && bytes_is(text, "%");
+}
+
 static bool read_bytes(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
     if (config_read_size(text, out)) return is_within(o, *out, error);
-    if (!takes_percent(o) || !text.len || !bytes_to_i64(take_digits(&text), out) || !bytes_is(text, "%")) {
+    if (!config_read_percent(o, text, out)) {
         buf_printf(error, "argument must be a memory%s value", o->flags & CONFIG_PERCENT_OF_LIMIT ? " or percent" : "");
         return false;
     }

@@ -188,6 +188,12 @@ static bool try_clamped(struct loading *l, size_t option, struct bytes value) {
     return true;
 }
 
+static bool needs_size_example(const struct config_option *o, struct bytes value) {
+    int64_t number;
+    if (o->kind != CONFIG_BYTES || o->flags & CONFIG_PERCENT_OF_LIMIT) return false;
+    return !config_read_size(value, &number) && !config_read_percent(o, value, &number);
+}
+
 static bool load_own(struct loading *l, size_t option, const struct config_setting *s, struct buf *why) {
     const struct config_option *o = &l->config->table[option];
     struct buf strict = {0}, loose = {0}, unused = {0};
@@ -203,7 +209,7 @@ static bool load_own(struct loading *l, size_t option, const struct config_setti
         buf_printf(why, "'%s' has more than one value; use quotes", o->name);
     else if (!good)
         buf_printf(why, "'%s': %.*s", o->name, (int)strict.len, (char *)strict.data);
-    if (!good && o->kind == CONFIG_BYTES && text_has(buf_bytes(why), "memory value")) buf_put_str(why, ", such as 512mb, 1.5gb or 2Gi");
+    if (!good && !many && needs_size_example(o, buf_bytes(&s->value))) buf_put_str(why, ", such as 512mb, 1.5gb or 2Gi");
     buf_fini(&strict);
     buf_fini(&loose);
     buf_fini(&unused);

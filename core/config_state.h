@@ -42,6 +42,7 @@ static inline bool config_is_secret(const struct config_option *o) { return o->f
 static inline bool config_is_list(const struct config_option *o) { return o->flags & CONFIG_LIST || o->kind == CONFIG_SCHEDULE; }
 
 bool config_read_choice(const char *choices, struct bytes text, int64_t *out);
+bool config_read_percent(const struct config_option *o, struct bytes text, int64_t *out); /* false if the option takes no percentage */
 /* Validates a value. Stores its number in *out, except for CONFIG_STRING; "75%" gives -75. */
 bool config_parse(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error);
 /* `text` and `number` have passed config_parse. */

@@ -162,3 +162,13 @@ struct bytes reply_take_text(struct bytes *reply) {
     int64_t len = reply_take_line(&bulk);
     return take_bytes(&bulk, len > 0 ? (size_t)len : 0);
 }
+
+bool error_has_code(struct bytes error, const char *code) {
+    size_t len = strlen(code);
+    if (error.len < len || memcmp(error.data, code, len) != 0) return false;
+    return error.len == len || error.data[len] == ' ' || error.data[len] == '\r';
+}
+
+bool reply_has_code(struct bytes reply, const char *code) {
+    return reply_is_error(reply) && error_has_code(bytes_of(reply.data + 1, reply.len - 1), code);
+}

@@ -76,5 +76,8 @@ int64_t reply_take_line(struct bytes *reply);         /* takes a line such as "*
 struct bytes reply_take_element(struct bytes *reply); /* takes a string, integer or null, with its header */
 struct bytes reply_take_text(struct bytes *reply);    /* takes a bulk string, and returns it without its header */
 static inline bool reply_is_error(struct bytes reply) { return reply.len && reply.data[0] == '-'; }
+/* An error's code is its first word, such as TRYAGAIN. Callers branch only on the code, since the other words may change. */
+bool error_has_code(struct bytes error, const char *code); /* `error` has no leading '-' */
+bool reply_has_code(struct bytes reply, const char *code); /* false if the reply is not an error */
 
 #endif

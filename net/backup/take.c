@@ -10,6 +10,7 @@
 #include "net/backup/take.h"
 
 #include "lattice/values/hash.h"
+#include "net/reply.h"
 
 #define PAUSE_US 100000
 #define RESTARTS_MOST 5U
@@ -25,12 +26,10 @@ struct source {
     uint64_t place, process, window, lost, round;
 };
 
-static bool has_code(struct bytes error, const char *code) { return bytes_is(bytes_take_word(&error), code); }
-
 bool backup_error_passes(struct bytes error) {
     static const char *const codes[] = {"TRYAGAIN", "LOADING", "CLUSTERDOWN", "BUSY", "LIMIT"};
     for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
-        if (has_code(error, codes[i])) return true;
+        if (error_has_code(error, codes[i])) return true;
     return false;
 }
 
@@ -250,12 +249,12 @@ static void take_page(struct taking *t, struct bytes text, int64_t now_us) {
 }
 
 static void take_error(struct taking *t, struct bytes error, int64_t now_us) {
-    if (has_code(error, BACKUP_NO_PLACE) && is_in_round(t)) {
+    if (error_has_code(error, BACKUP_NO_PLACE) && is_in_round(t)) {
         t->round.members += t->round.number; /* so no other round has this checksum */
         end_place_of_round(t);
         return;
     }
-    if (has_code(error, BACKUP_NO_PLACE)) {
+    if (error_has_code(error, BACKUP_NO_PLACE)) {
         repeat_shard(t, now_us);
         return;
     }

@@ -20,7 +20,8 @@ int64_t ready_silent_ms(struct host *h) {
 static const char *const unfit_texts[] = {UNFITS(X)};
 #undef X
 
-const char *ready_why_not(struct host *h) {
+/* The reasons that take precedence over the initial sync. */
+static const char *why_unable(struct host *h) {
     static const char SILENT[] = "silent: a thread that serves clients does not answer";
     if (h->upstream) return ready_silent_ms(h) >= READY_SILENT_MS ? SILENT : upstream_why_unready(h->upstream);
     struct keeper *keeper = h->node->keeper;
@@ -32,11 +33,15 @@ const char *ready_why_not(struct host *h) {
         return "left: the node has left the cluster, so other nodes do not get its writes";
     if (keeper && keeper_failure(keeper) != STATUS_OK) return "disk: the log cannot be written, so the node refuses writes";
     if (write_guards_need_save(h)) return "disk: the last checkpoint has failed, so the node refuses writes";
-    if (ready_silent_ms(h) >= READY_SILENT_MS) return SILENT;
+    return ready_silent_ms(h) >= READY_SILENT_MS ? SILENT : NULL;
+}
+
+struct readiness ready_check(struct host *h) {
+    const char *why = why_unable(h);
+    if (why || h->upstream) return (struct readiness){.why_not = why};
     if (!gossip_has_joined(h->node->gossip) || atomic_load(&h->loading))
-        return "behind: the node has just started, and is still getting data from the others";
-    const char *unrouted = routing_why_unready(h);
-    if (unrouted) return unrouted;
-    if (!gossip_has_values(h->node->gossip)) return "values: the node has just started, and is still fetching values from the others";
-    return NULL;
+        return (struct readiness){"behind: the node has just started, and is still getting data from the others", .is_syncing = true};
+    why = routing_why_unready(h);
+    if (why || gossip_has_values(h->node->gossip)) return (struct readiness){.why_not = why};
+    return (struct readiness){"values: the node has just started, and is still fetching values from the others", .is_syncing = true};
 }

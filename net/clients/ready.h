@@ -8,6 +8,12 @@
 
 /* Returns the longest time since any thread called worker_tick, which each does about every 100 ms. */
 int64_t ready_silent_ms(struct host *h);
-const char *ready_why_not(struct host *h); /* NULL: it is ready */
+
+struct readiness {
+    const char *why_not; /* NULL: the node is ready */
+    bool is_syncing;     /* the reason is the initial sync */
+};
+struct readiness ready_check(struct host *h);
+static inline const char *ready_why_not(struct host *h) { return ready_check(h).why_not; }
 
 #endif

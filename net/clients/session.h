@@ -17,6 +17,7 @@ struct command;
 struct import_hints {
     int64_t latest_ms;                /* the command runs at this time, if that has passed (net/import/lag.h); 0: now */
     const struct rdb_value *restores; /* the value as the import has read it, for RESTORE in place of a dump; or NULL */
+    bool has_mixed_keys;              /* set by routing: the command was refused, since it has both decided and merged keys */
 };
 /* An import writes, here or from another node. Only with IMPORT_FINAL does final-deletes apply to its present command. */
 enum import_mode { IMPORT_NOT, IMPORT_PLAIN, IMPORT_FINAL };
@@ -93,7 +94,7 @@ struct session {
         bool awaits_commit; /* see session_awaits_commit */
     } unsettled;
     struct session_routing *routing; /* belongs to net/routing; NULL while the client needs none */
-    const struct import_hints *imports; /* belongs to an import (net/import/writer.h), which also writes while the node loads; else NULL */
+    struct import_hints *imports; /* belongs to an import (net/import/writer.h), which also writes while the node loads; else NULL */
     const struct protocol *next_protocol; /* a command has switched the connection to it, from the next byte on; else NULL */
     struct leaf_session *for_leaf; /* it runs commands for a leaf (net/leaf/member/leaf_session.h); else NULL */
     struct dependencies *dependencies; /* the writes that its leaf has seen (commands/engine/dependencies.h); else NULL */

@@ -477,10 +477,10 @@ void tracking_pass_on(struct session *s, struct bytes message) {
 
 void tracking_flush_before_error(const struct session *s, struct buf *out, size_t at) {
     const struct tracking_choice *choice = tracking_choice(s);
-    struct bytes code = bytes_str("-TRYAGAIN"), flush = bytes_str(TRACKING_ALL_CHANGED);
+    struct bytes flush = bytes_str(TRACKING_ALL_CHANGED);
     size_t len = out->len - at;
     if (!s->host->upstream || !s->resp3 || !choice || choice->redirect) return;
-    if (len < code.len || !bytes_equal(code, bytes_of(out->data + at, code.len))) return;
+    if (!len || !reply_has_code(bytes_of(out->data + at, len), "TRYAGAIN")) return;
     buf_put_bytes(out, flush);
     memmove(out->data + at + flush.len, out->data + at, len);
     memcpy(out->data + at, flush.data, flush.len);

@@ -54,11 +54,12 @@ static void answer_health(struct site *site, struct site_answer *out) {
 }
 
 static void answer_readiness(struct site *site, struct site_answer *out) {
-    const char *why = ready_why_not(site->host);
+    struct readiness readiness = ready_check(site->host);
+    const char *why = readiness.why_not;
     if (!why) why = consensus_why_unready(site->host);
     if (why) out->status = 503;
     buf_printf(&site->body, "%s\n", why ? why : "ok");
-    if (!why || (strncmp(why, "behind:", 7) != 0 && strncmp(why, "values:", 7) != 0)) return;
+    if (!readiness.is_syncing) return;
     struct first_copy copy = gossip_first_copy(site->host->node->gossip);
     if (*copy.text) buf_printf(&site->body, "%s\n", copy.text);
 }

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "core/minmax.h"
-#include "core/text.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/renames.h"
 #include "net/import/lag.h"
@@ -25,7 +24,8 @@ void apply_error(struct applier *a, const char *format, ...) {
 
 static struct bytes error_text(struct bytes reply) { return bytes_of(reply.data + 1, reply.len - 3); }
 
-/* A TRYAGAIN about voters, a move or room passes. One about an evicted value may never. */
+/* A TRYAGAIN about voters, a move or room passes. One about an evicted value may never.
+ * Only the words tell them apart: the reply may come from another node, which sends no other reason. */
 static bool is_about_a_place(struct bytes text) {
     for (struct bytes word; (word = bytes_take_word(&text)).len;)
         if (bytes_is(word, "decided") || bytes_is(word, "moving") || bytes_is(word, "moves;") || bytes_is(word, "room")) return true;
@@ -34,21 +34,19 @@ static bool is_about_a_place(struct bytes text) {
 
 /* These errors are about the node and not about the command, so later writes would be lost as well. */
 bool apply_is_refused(struct applier *a, struct bytes reply) {
-    if (*reply.data != '-') return false;
-    struct bytes text = error_text(reply), rest = text, code = bytes_take_word(&rest);
-    if (!bytes_is(code, "oom") && !bytes_is(code, "misconf") && !bytes_is(code, "noreplicas") && !bytes_is(code, "loading") &&
-        !bytes_is(code, "busy") && !bytes_is(code, "execabort") && !bytes_is(code, "clusterdown") &&
-        !(bytes_is(code, "tryagain") && is_about_a_place(rest)))
-        return false;
+    static const char *const codes[] = {"OOM", "MISCONF", "NOREPLICAS", "LOADING", "BUSY", "EXECABORT", "CLUSTERDOWN"};
+    if (!reply_is_error(reply)) return false;
+    struct bytes text = error_text(reply);
+    bool is_refused = error_has_code(text, "TRYAGAIN") && is_about_a_place(text);
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) is_refused |= error_has_code(text, codes[i]);
+    if (!is_refused) return false;
     apply_error(a, "this node refuses writes: %.*s", (int)text.len, (const char *)text.data);
     return true;
 }
 
-static bool has_code(struct bytes reply, const char *code) { return bytes_is(bytes_take_word(&reply), code); }
-
 void apply_count_error(struct tally *tally, const char *name, struct bytes reply) {
-    if (has_code(reply, "-busykey")) name = "existing-key";
-    tally_add(tally, bytes_str(has_code(reply, "-revoked") ? "revoked" : name), error_text(reply));
+    if (reply_has_code(reply, "BUSYKEY")) name = "existing-key";
+    tally_add(tally, bytes_str(reply_has_code(reply, "REVOKED") ? "revoked" : name), error_text(reply));
 }
 
 struct request_limits apply_limits(const struct applier *a) {
@@ -120,7 +118,7 @@ bool apply_delete(struct applier *a, const struct source_key *key, bool is_logou
     allow_logouts(a, is_logout);
     a->is_no_logout |= !is_logout && a->in_transaction && final_rule_ms(&a->writer.session, key->name);
     struct bytes reply = APPLY_STEP(a, key->database, bytes_str("del"), key->name);
-    if (is_logout && has_code(reply, "-err")) {
+    if (is_logout && reply_has_code(reply, "ERR")) {
         apply_count_error(&a->failed, "revoke", reply);
         reply = APPLY_STEP(a, key->database, bytes_str("del"), key->name);
     }
@@ -173,7 +171,7 @@ static void count_failure(struct applier *a, struct pending p, size_t index, str
     const struct command *c = p.command;
     if (p.kind == FORM_MEMBER_EXPIRY) {
         apply_count_error(&a->failed, "expiremember", reply);
-    } else if (!text_has(reply, "-ERR Library not found")) {
+    } else if (c->import != IMPORT_DELETES_LIBRARY || !reply_has_code(reply, "ERR")) {
         bool is_fetched = a->source && source_takes_failure(a->source, index, c, false);
         if (!is_fetched || c->flags & COMMAND_SCRIPT) apply_count_error(&a->failed, c->name, reply);
     }
@@ -254,10 +252,6 @@ static bool changes_data(const struct command *c) {
     return c->flags & (COMMAND_WRITE | COMMAND_PUBLISHES | COMMAND_SCRIPT) || c->import == IMPORT_AS_WRITE;
 }
 
-static bool spans_places(struct bytes reply) {
-    return has_code(reply, "-crossslot") || (has_code(reply, "-err") && text_has(reply, "cannot use both kinds"));
-}
-
 static enum applied write_keys(struct applier *a) {
     const struct form *f = &a->form;
     struct session *session = &a->writer.session;
@@ -273,7 +267,7 @@ static enum applied write_keys(struct applier *a) {
     struct bytes reply = submit(a, call, f->kind);
     if (apply_is_refused(a, reply)) return APPLIED_REFUSED;
     if (a->in_transaction && !reply_is_error(reply)) return APPLIED_ALL;
-    if (!a->in_transaction && spans_places(reply))
+    if (!a->in_transaction && (reply_has_code(reply, "CROSSSLOT") || a->writer.hints.has_mixed_keys))
         reply = bytes_str(spanning_run(a, &call) ? "+OK\r\n" : "-ERR its keys are in several groups, or decided and merged\r\n");
     count_reply(a, (struct pending){f->command, f->kind}, apply_queued(a), reply);
     return APPLIED_ALL;

@@ -113,10 +113,7 @@ static bool read_mode(struct link *l, bool *is_in_cluster) {
 }
 
 /* Other errors, such as BUSY, LOADING and CLUSTERDOWN, pass. */
-static bool is_lasting(struct bytes error) {
-    struct bytes code = bytes_take_word(&error);
-    return bytes_is(code, "noperm") || bytes_is(code, "err");
-}
+static bool is_lasting(struct bytes error) { return error_has_code(error, "NOPERM") || error_has_code(error, "ERR"); }
 
 bool query_introduce(struct follower *f) {
     struct source *s = &f->source;
@@ -265,7 +262,7 @@ static bool read_queued(struct follower *f, bool *is_redirected) {
         struct link_reply reply;
         if (!link_read(l, &reply)) return false;
         struct bytes rest = reply.text, code = bytes_take_word(&rest);
-        *is_redirected |= bytes_is(code, "moved") || bytes_is(code, "ask");
+        *is_redirected |= error_has_code(code, "MOVED") || error_has_code(code, "ASK");
         if (reply.type != '-' || *is_redirected) continue;
         if (!is_lasting(code)) return link_fail(l, "", code);
         source_stop_fetching(&f->source);

@@ -60,6 +60,7 @@ struct bytes writer_call(struct writer *w, struct call *call) {
     w->in_turn = true;
     s->login.has_rates = false;
     atomic_store_explicit(&s->login.is_free, true, memory_order_relaxed);
+    w->hints.has_mixed_keys = false;
     request_run(&w->turn, call);
     s->unsettled.places.len = 0; /* no client waits for this reply */
     if (s->wait.parked) await_reply(w);

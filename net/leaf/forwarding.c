@@ -384,7 +384,7 @@ static void take_budget(struct forwarding *f, struct unpacker *u) {
 
 static bool answers_recall(const struct client *c, struct bytes piece) {
     const struct forwarded *e = c->sender.open;
-    return c->is_recalled && !e->unblock && !e->pieces.total && text_starts_with(piece, "-UNBLOCKED");
+    return c->is_recalled && !e->unblock && !e->pieces.total && reply_has_code(piece, "UNBLOCKED");
 }
 
 static void take_item(struct forwarding *f, struct unpacker *u) {

@@ -44,6 +44,7 @@ static void set_rights(struct upstream *u, struct user *user, uint64_t cluster) 
 
 /* --------------------------------------------------------------- the login */
 
+/* Three rows need the words behind the code, since Redis and earlier releases send no code of their own for these cases. */
 static const struct refusal {
     const char *reply, *why;
     bool denies_user;

@@ -5,6 +5,7 @@
 #include "net/memcached/binary.h"
 
 #include "core/minmax.h"
+#include "core/text.h"
 #include "net/server/pipeline.h"
 #include "net/server/request.h"
 
@@ -35,14 +36,14 @@ static struct bytes key_of(const struct packet *p) { return bytes_of(p->header +
 
 /* ------------------------------------------------------------------ errors */
 
-static enum packet_status status_of(struct bytes code) {
+static enum packet_status status_of(struct bytes error) {
     static const struct {
         const char *code;
         enum packet_status status;
-    } known[] = {{"oom", PACKET_NO_MEMORY},     {"noperm", PACKET_DENIED},      {"noauth", PACKET_DENIED},  {"client_error", PACKET_DENIED},
-                 {"loading", PACKET_TRY_AGAIN}, {"tryagain", PACKET_TRY_AGAIN}, {"busy", PACKET_TRY_AGAIN}, {"limit", PACKET_TRY_AGAIN}};
+    } known[] = {{"OOM", PACKET_NO_MEMORY},     {"NOPERM", PACKET_DENIED},      {"NOAUTH", PACKET_DENIED},  {"CLIENT_ERROR", PACKET_DENIED},
+                 {"LOADING", PACKET_TRY_AGAIN}, {"TRYAGAIN", PACKET_TRY_AGAIN}, {"BUSY", PACKET_TRY_AGAIN}, {"LIMIT", PACKET_TRY_AGAIN}};
     for (size_t i = 0; i < sizeof known / sizeof *known; i++)
-        if (bytes_is(code, known[i].code)) return known[i].status;
+        if (error_has_code(error, known[i].code)) return known[i].status;
     return PACKET_INTERNAL;
 }
 
@@ -51,11 +52,10 @@ static void reword_error(struct buf *out, size_t at, uint64_t tag) {
     struct buf copy = {0};
     buf_put(&copy, out->data + at + 1, out->len - at - 3);
     struct bytes text = buf_bytes(&copy);
-    const uint8_t *space = text.data ? memchr(text.data, ' ', text.len) : NULL;
-    struct bytes code = bytes_of(text.data, space ? (size_t)(space - text.data) : 0);
-    if (bytes_is(code, "client_error")) text = bytes_of(text.data + code.len + 1, text.len - code.len - 1);
+    enum packet_status status = status_of(text);
+    if (error_has_code(text, "CLIENT_ERROR")) text_take_until(&text, ' ');
     out->len = at;
-    packet_put(out, tag, &(struct packet_reply){.status = status_of(code), .value = text});
+    packet_put(out, tag, &(struct packet_reply){.status = status, .value = text});
     buf_fini(&copy);
 }
 

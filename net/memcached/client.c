@@ -48,8 +48,8 @@ static void reword_error(struct buf *out, size_t at, uint64_t request_tag) {
     (void)request_tag;
     buf_put(&text, out->data + at + 1, out->len - at - 1);
     out->len = at;
-    if (!begins(buf_bytes(&text), "CLIENT_ERROR")) buf_put_str(out, begins(buf_bytes(&text), "NOPERM") ? "CLIENT_ERROR " : "SERVER_ERROR ");
-    buf_put_bytes(out, begins(buf_bytes(&text), "OOM") ? bytes_str("out of memory storing object\r\n") : buf_bytes(&text));
+    if (!error_has_code(buf_bytes(&text), "CLIENT_ERROR")) buf_put_str(out, error_has_code(buf_bytes(&text), "NOPERM") ? "CLIENT_ERROR " : "SERVER_ERROR ");
+    buf_put_bytes(out, error_has_code(buf_bytes(&text), "OOM") ? bytes_str("out of memory storing object\r\n") : buf_bytes(&text));
     buf_fini(&text);
 }
 

@@ -42,7 +42,7 @@ static OUTLINED void refuse_transaction(struct session *s, const struct call *ca
     if (transaction_is_open(s->transaction)) s->transaction->refused = true;
     if (!call->command || !(call->command->flags & COMMAND_EXECUTES)) return;
     struct bytes why = bytes_of(call->out->data + from + 1, call->out->len - from - 3);
-    size_t code = why.len > 4 && memcmp(why.data, "ERR ", 4) == 0 ? 4 : 0;
+    size_t code = why.len > 4 && error_has_code(why, "ERR") ? 4 : 0;
     buf_printf(&text, "EXECABORT Transaction discarded because of: %.*s", (int)(why.len - code), (const char *)why.data + code);
     buf_put_byte(&text, 0);
     call->out->len = from;

@@ -5,6 +5,8 @@ import pathlib
 import re
 import sys
 
+import error_words
+
 ROW = r'(?m)^ +\{"([a-z_|-]+)", \w+, -?\d+,'
 NAME = r"argv\[0\]|\b(?:c|row|command|command_at\(\w+\))(?:->|\.)(?:name|traits)\b"
 COMPARES = r"\b(?:bytes_is|bytes_equal|text_has|text_starts_with|strn?(?:case)?cmp|strstr|memcmp|memmem)\("
@@ -52,4 +54,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main() | error_words.main())

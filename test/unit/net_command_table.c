@@ -104,7 +104,7 @@ static void roles_agree_with_flags(void **state) {
     for (size_t i = 0; i < command_count_all(); i++) {
         const struct command *c = command_at(i);
         bool writes = c->flags & COMMAND_WRITE, changes_key = command_specs(c)->count && command_specs(c)->at->flags & USE_RW;
-        ROW_HOLDS(c, !c->import || writes == (c->import == IMPORT_NEEDS_KEY || c->import == IMPORT_LIBRARY));
+        ROW_HOLDS(c, !c->import || writes == (c->import == IMPORT_NEEDS_KEY || c->import == IMPORT_LIBRARY || c->import == IMPORT_DELETES_LIBRARY));
         ROW_HOLDS(c, (c->import == IMPORT_AS_WRITE) == (changes_key && !writes && !(c->flags & COMMAND_SCRIPT)));
         ROW_HOLDS(c, (c->fan_out == FAN_OUT_WRITES) == (c->lost_reply != NULL));
     }

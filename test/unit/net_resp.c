@@ -240,9 +240,19 @@ static void the_keys_of_a_pipeline_are_seen_ahead(void **state) {
     assert_int_equal(resp_peek(in, &at, argv, 2), 0);
 }
 
+static void an_error_code_is_the_whole_first_word(void **state) {
+    (void)state;
+    assert_true(reply_has_code(bytes_str("-BUSY a script runs\r\n"), "BUSY"));
+    assert_true(reply_has_code(bytes_str("-BUSY\r\n"), "BUSY"));
+    assert_true(error_has_code(bytes_str("BUSY"), "BUSY"));
+    static const char *const others[] = {"-BUSYKEY exists\r\n", "-ERR BUSY\r\n", "+BUSY\r\n", "-BUS", ""};
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) assert_false(reply_has_code(bytes_str(others[i]), "BUSY"));
+}
+
 int main(void) {
     limits = REQUEST_LIMITS_DEFAULT;
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_error_code_is_the_whole_first_word),
         cmocka_unit_test(requests_read_the_same_at_every_split), cmocka_unit_test(a_look_ahead_sees_whole_commands_alone),
         cmocka_unit_test(quotes_and_lengths_are_read_as_by_redis), cmocka_unit_test(a_request_may_be_as_large_as_each_limit),
         cmocka_unit_test(the_parser_knows_how_far_it_is_and_gives_memory_back), cmocka_unit_test(globs_have_classes_and_escapes),

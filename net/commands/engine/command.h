@@ -113,6 +113,7 @@ enum import_role {
     IMPORT_LIBRARY,   /* its reply names a library, which the next snapshot replaces */
     IMPORT_MULTI,
     IMPORT_IGNORED,
+    IMPORT_DELETES_LIBRARY, /* the error ERR means that the library is already deleted */
 };
 /* The argument in which that stream has an expiry, in Unix milliseconds (import/lag.c). */
 struct absolute_expiry {

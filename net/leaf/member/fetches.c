@@ -175,7 +175,7 @@ static void tell_lease(struct fetches *all, const struct fetch *f, uint64_t mark
 
 static void enqueue(struct fetches *all, enum fetch_command command, const struct fetch *f);
 
-static enum copy_notice failure_of(struct bytes reply) { return text_starts_with(reply, "-CLUSTERDOWN") ? COPY_UNREACHABLE : COPY_FAILED; }
+static enum copy_notice failure_of(struct bytes reply) { return reply_has_code(reply, "CLUSTERDOWN") ? COPY_UNREACHABLE : COPY_FAILED; }
 
 static void answer(struct fetches *all, enum fetch_command command, struct fetch *f, struct bytes reply) {
     struct unpacker u = {reply.len && reply.data[0] == '$' ? reply_take_text(&reply) : bytes_str(""), false};

@@ -196,6 +196,7 @@ void locate_refuse_mixed(struct call *call, const struct location *s) {
     if (!is_same) buf_put_str(&text, " and ");
     if (!is_same) put_example(&text, merged, "merged");
     buf_put_str(&text, "; one command, transaction or script cannot use both kinds (decided-keys, decided-databases)");
+    if (call->session->imports) call->session->imports->has_mixed_keys = true;
     end_error(call, &text);
 }
 
