@@ -28,4 +28,10 @@ static inline void *fifo_remove(struct fifo *q, struct fifo_link *link) {
     return item;
 }
 
+/* These return an item, or NULL if there is none. */
+static inline void *fifo_first(const struct fifo *q) { return q->first ? q->first->item : NULL; }
+static inline void *fifo_last(const struct fifo *q) { return q->last ? q->last->item : NULL; }
+static inline void *fifo_next(const struct fifo_link *link) { return link->behind ? link->behind->item : NULL; }
+static inline void *fifo_pop(struct fifo *q) { return q->first ? fifo_remove(q, q->first) : NULL; }
+
 #endif

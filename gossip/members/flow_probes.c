@@ -33,7 +33,9 @@ static void read_stamp(struct wire_reader *r, struct stamp *s) {
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) *fields[i] = wire_read_u64(r);
 }
 
-static int64_t age_us(const struct gossip *g, const struct flow_queue *q) { return q->first ? g->now.mono_us - q->first->queued_us : 0; }
+static int64_t age_us(const struct gossip *g, const struct flow_queue *q) {
+    return flow_first(q) ? g->now.mono_us - flow_first(q)->queued_us : 0;
+}
 
 /* g->now is the beginning of a step, which may have taken long. */
 static int64_t clock_us(const struct gossip *g) { return max_i64(g->now.mono_us, g->config.clock.now(g->config.clock.self).mono_us); }
@@ -86,7 +88,7 @@ void probe_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (head & 1 && from->transfer.fresh_us == g->now.mono_us) f->hears_us = g->now.mono_us;
     f->news_delay_us = (int64_t)(delay_ms < NEWS_DELAY_MS_MAX ? delay_ms : NEWS_DELAY_MS_MAX) * MS;
     f->news_delay_until_us = g->now.mono_us + f->news_delay_us;
-    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) busy |= (uint64_t)(f->queues[t].first || f->queues[t].owes) << t;
+    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) busy |= (uint64_t)(f->queues[t].messages.first || f->queues[t].owes) << t;
     message_begin(g, &w, MESSAGE_ECHO);
     int64_t read_us = clock_us(g);
     wire_u64(&w, (uint64_t)read_us);

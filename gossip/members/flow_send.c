@@ -43,8 +43,7 @@ struct flow *flow_of(struct gossip *g, struct member *m) {
 /* ------------------------------------------------------------------- queues */
 
 static void pop(struct flow_queue *q) {
-    struct flow_message *first = q->first;
-    q->first = first->next;
+    struct flow_message *first = fifo_pop(&q->messages);
     q->bytes -= parcel_len(first->parcel);
     q->last_sent++;
     q->at = q->chunks = 0;
@@ -55,7 +54,7 @@ static void pop(struct flow_queue *q) {
 
 void flow_free(struct member *m) {
     for (enum traffic t = 0; m->flow && t < TRAFFIC_CLASSES; t++)
-        while (m->flow->queues[t].first) pop(&m->flow->queues[t]);
+        while (m->flow->queues[t].messages.first) pop(&m->flow->queues[t]);
     mem_free(m->flow);
     m->flow = NULL;
 }
@@ -126,7 +125,7 @@ void flow_charge(struct gossip *g, struct member *m, size_t bytes) {
 /* ------------------------------------------------------------------- chunks */
 
 static void make_block(const struct gossip *g, struct member *m, struct flow_queue *q) {
-    const struct parcel *parcel = q->first->parcel;
+    const struct parcel *parcel = flow_first(q)->parcel;
     struct buf plain = {0};
     size_t left = parcel_len(parcel) - q->at;
     q->block_len = left < BLOCK_BYTES ? left : BLOCK_BYTES;
@@ -164,10 +163,10 @@ static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffi
     struct flow_queue *q = &f->queues[traffic];
     struct wire_writer w;
     size_t len = chunk_len(q, is_bulk(f, traffic) ? &f->bulk : &f->news);
-    bool ends_block = q->block_sent + len == q->block.len, ends = ends_block && q->at == parcel_len(q->first->parcel);
+    bool ends_block = q->block_sent + len == q->block.len, ends = ends_block && q->at == parcel_len(flow_first(q)->parcel);
     message_begin(g, &w, MESSAGE_CHUNK);
     wire_u64(&w, traffic);
-    wire_u64(&w, q->first->parcel->number);
+    wire_u64(&w, flow_first(q)->parcel->number);
     wire_u64(&w, q->chunks++);
     wire_u64(&w, (q->block.len < q->block_len ? CHUNK_COMPRESSED : 0U) | (ends_block ? CHUNK_ENDS_BLOCK : 0U) |
                      (ends ? CHUNK_ENDS_MESSAGE : 0U));
@@ -189,13 +188,13 @@ static enum traffic next_class(const struct gossip *g, struct member *m, uint64_
     enum traffic best = TRAFFIC_CLASSES;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) {
         struct flow_queue *q = &f->queues[t];
-        if (!q->first || (t == TRAFFIC_NEWS && !congestion_room(&f->news))) continue;
+        if (!flow_first(q) || (t == TRAFFIC_NEWS && !congestion_room(&f->news))) continue;
         if (!q->block.len) make_block(g, m, q);
         if (!is_bulk(f, t)) return t;
         if (q->served - served > BLOCK_BYTES) q->served = served; /* the class was idle, or its region has a new lead */
         if (best == TRAFFIC_CLASSES || q->served < f->queues[best].served) best = t;
     }
-    return f->queues[TRAFFIC_LONG_NEWS].first && !congestion_room(&f->bulk) ? TRAFFIC_LONG_NEWS : best;
+    return f->queues[TRAFFIC_LONG_NEWS].messages.first && !congestion_room(&f->bulk) ? TRAFFIC_LONG_NEWS : best;
 }
 
 /* All flows to a region share one link. So their bulk also counts in the window of the flow that carries its bundles. */
@@ -255,8 +254,7 @@ static void push(struct gossip *g, struct member *m, enum traffic traffic, struc
     }
     struct flow_message *message = mem_alloc(sizeof *message);
     *message = (struct flow_message){.parcel = parcel, .queued_us = g->now.mono_us};
-    *(q->first ? &q->last->next : &q->first) = message;
-    q->last = message;
+    fifo_add(&q->messages, &message->link, message);
     q->bytes += parcel_len(parcel);
     q->last_queued++;
     parcel->refs++;
@@ -288,7 +286,7 @@ bool flow_takes(struct gossip *g, struct member *m, struct parcel *parcel) {
 
 static bool has_room_for_owed(const struct flow *f) {
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++)
-        if (f->queues[t].owes && !f->queues[t].first) return true;
+        if (f->queues[t].owes && !f->queues[t].messages.first) return true;
     return false;
 }
 

@@ -10,6 +10,7 @@
 #ifndef ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
 #define ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
 
+#include "core/fifo.h"
 #include "gossip/members/congestion.h"
 #include "gossip/members/flow.h"
 
@@ -19,12 +20,14 @@
 
 enum { CHUNK_COMPRESSED = 1, CHUNK_ENDS_BLOCK = 2, CHUNK_ENDS_MESSAGE = 4, CHUNK_FLAGS = 7 };
 
+struct flow_message {
+    struct fifo_link link;
+    struct parcel *parcel;
+    int64_t queued_us;
+};
+
 struct flow_queue {
-    struct flow_message {
-        struct flow_message *next;
-        struct parcel *parcel;
-        int64_t queued_us;
-    } * first, *last;
+    struct fifo messages;
     uint64_t bytes;
     uint64_t last_queued, last_sent;
     int64_t sent_us[SENT_TIMES]; /* of the last messages, by their numbers */
@@ -36,6 +39,7 @@ struct flow_queue {
     size_t block_sent;
     bool owes;
 };
+static inline const struct flow_message *flow_first(const struct flow_queue *q) { return fifo_first(&q->messages); }
 
 struct flow_inbox {
     uint64_t number, chunks;

@@ -28,7 +28,7 @@ void deferred_keep(struct gossip *g, struct member *from, struct bytes front, st
 }
 
 static void drop_first(struct gossip *g, struct fifo *queue) {
-    struct deferred *d = fifo_remove(queue, queue->first);
+    struct deferred *d = fifo_pop(queue);
     g->replication->pulls.early_bytes -= sizeof *d + d->len;
     mem_free(d);
     if (--g->replication->pulls.deferred_count) return;

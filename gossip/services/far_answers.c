@@ -14,7 +14,7 @@
 #define SENT_KEPT 512U
 
 struct wanted_key {
-    struct wanted_key *next;
+    struct fifo_link link;
     uint64_t key_hash, number;
     uint32_t shard, dot_count;
     bool is_part;
@@ -38,22 +38,20 @@ struct sent_values {
 
 static enum traffic traffic_of(int for_client) { return for_client ? TRAFFIC_WANTED : TRAFFIC_FILL; }
 
+static struct wanted_key *first_of(const struct want_queue *q) { return fifo_first(&q->keys); }
+
 static void append(struct want_queue *q, struct wanted_key *want) {
-    want->next = NULL;
-    *(q->last ? &q->last->next : &q->first) = want;
-    q->last = want;
+    fifo_add(&q->keys, &want->link, want);
     q->count++;
 }
 
 /* Returns NULL if the queue does not have the key. */
 static struct wanted_key *take_out(struct want_queue *q, uint64_t key_hash) {
-    struct wanted_key *before = NULL, *want = q->first;
-    for (; want && want->key_hash != key_hash; want = want->next) before = want;
+    struct wanted_key *want = first_of(q);
+    while (want && want->key_hash != key_hash) want = fifo_next(&want->link);
     if (!want) return NULL;
-    *(before ? &before->next : &q->first) = want->next;
-    if (q->last == want) q->last = before;
     q->count--;
-    return want;
+    return fifo_remove(&q->keys, &want->link);
 }
 
 static void want_free(struct gossip *g, struct wanted_key *want) {
@@ -61,11 +59,11 @@ static void want_free(struct gossip *g, struct wanted_key *want) {
     mem_free(want);
 }
 
-static void drop_first(struct gossip *g, struct want_queue *q) { want_free(g, take_out(q, q->first->key_hash)); }
+static void drop_first(struct gossip *g, struct want_queue *q) { want_free(g, take_out(q, first_of(q)->key_hash)); }
 
 void wants_drop(struct gossip *g, struct member *m) {
     for (int i = 0; i < 2; i++)
-        while (m->services->wants[i].first) drop_first(g, &m->services->wants[i]);
+        while (m->services->wants[i].count) drop_first(g, &m->services->wants[i]);
 }
 
 void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
@@ -109,20 +107,20 @@ static void note_sent(struct gossip *g, const struct member *m, enum traffic tra
 }
 
 static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
-    struct wanted_key *want = q->first;
+    struct wanted_key *want = first_of(q);
     if (!want || !gossip_spill_memory(g)) return want;
-    for (uint32_t i = 0; want && i < READ_AHEAD; i++, want = want->next) {
+    for (uint32_t i = 0; want && i < READ_AHEAD; i++, want = fifo_next(&want->link)) {
         if (want->pinned_us) continue;
         want->pinned_us = g->now.mono_us;
         g->config.pin(g->config.applied.self, want->key_hash, true);
         fetch_reads_back(g, want->shard, want->key_hash);
     }
-    return !fetch_reads_back(g, q->first->shard, q->first->key_hash) || g->now.mono_us - q->first->pinned_us >= READ_MS * MS;
+    return !fetch_reads_back(g, first_of(q)->shard, first_of(q)->key_hash) || g->now.mono_us - first_of(q)->pinned_us >= READ_MS * MS;
 }
 
 static void write_key(struct gossip *g, const struct member *m, int for_client, struct wire_writer *w) {
     struct want_queue *q = &m->services->wants[for_client];
-    const struct wanted_key *want = q->first;
+    const struct wanted_key *want = first_of(q);
     struct sent_value *shared = sent_to_neighbour(g, m, want);
     struct shard *shard = g->config.shards[want->shard];
     if (shared) q->shared = shared;
@@ -131,11 +129,7 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
     if (fetch_can_tell(g, want->shard, want->key_hash)) {
         wire_u64(w, want->shard + 1);
         wire_u64(w, want->key_hash);
-        bool is_written = fetch_write_for_twin(g, m, shard, w, want->key_hash);
-        if (!is_written && want->is_part)
-            shard_write_held_of(shard, w, want->key_hash, want->dots, want->dot_count);
-        else if (!is_written)
-            shard_write_held(shard, w, want->key_hash);
+        fetch_write_held(g, m, shard, w, want->key_hash, want->is_part ? want->dots : NULL, want->dot_count);
     }
     if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, traffic_of(for_client), want);
     shard_unlock(shard);
@@ -146,7 +140,7 @@ static bool has_pieces(const struct wanted_key *want) { return want->is_part && 
 /* The oldest elements go first, so that workers can take them from a queue while the rest travels. A piece has the number 0, since it does not
  * end the request. False: the rest fits one answer. */
 static bool send_piece(struct gossip *g, struct member *m, int for_client) {
-    struct wanted_key *want = m->services->wants[for_client].first;
+    struct wanted_key *want = first_of(&m->services->wants[for_client]);
     struct shard *shard = g->config.shards[want->shard];
     struct wire_writer w;
     if (!has_pieces(want) || sent_to_neighbour(g, m, want) || !shard_view_enter(g, want->shard)) return false;
@@ -169,16 +163,16 @@ static bool send_piece(struct gossip *g, struct member *m, int for_client) {
 static void send_answer(struct gossip *g, struct member *m, int for_client) {
     struct want_queue *q = &m->services->wants[for_client];
     struct wire_writer w;
-    uint64_t number = q->first->number, key_hash = q->first->key_hash;
-    struct prefix_name prefix = q->first->prefix;
+    uint64_t number = first_of(q)->number, key_hash = first_of(q)->key_hash;
+    struct prefix_name prefix = first_of(q)->prefix;
     message_begin(g, &w, MESSAGE_HELD);
     wire_u64(&w, number);
     size_t empty = w.body.len;
     do {
         write_key(g, m, for_client, &w);
         drop_first(g, q);
-    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number && !q->first->prefix.len &&
-             !has_pieces(q->first));
+    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && first_of(q)->number == number &&
+             !first_of(q)->prefix.len && !has_pieces(first_of(q)));
     wire_u64(&w, 0);
     bool has_keys = w.body.len > empty + 1;
     prefix_leave_out(g, &w, key_hash, &prefix);
@@ -194,7 +188,7 @@ void wants_serve(struct gossip *g, struct member *m) {
         while (m->up && !flow_queued(m, traffic_of(for_client)) && first_is_in_memory(g, q))
             if (!send_piece(g, m, for_client)) send_answer(g, m, for_client);
         if (q->shared && !was_on_its_way(g, q->shared, g->now.mono_us)) q->shared = NULL;
-        flow_owe(g, m, traffic_of(for_client), q->first || q->shared);
+        flow_owe(g, m, traffic_of(for_client), first_of(q) || q->shared);
     }
 }
 

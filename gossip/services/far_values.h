@@ -64,8 +64,8 @@ message_reader want_read;
 member_listener wants_serve, wants_drop;
 node_listener wants_free;
 
-/* Replaces shard_write_held; hold the lock. A twin is told of no ghosts while the process that it has displaced may live: it does not know of that
- * process, and would take the values for lost. False: `to` is no such twin or nothing is lacked, and nothing was written. */
-bool fetch_write_for_twin(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash);
+/* Writes one key of HELD: only the elements with these dots, or all if `dots` is NULL. The shard is locked. */
+void fetch_write_held(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash,
+                      const struct dot *dots, size_t dot_count);
 
 #endif

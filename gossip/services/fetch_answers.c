@@ -1,6 +1,7 @@
 /* Answers FETCH and SEEK (fetch.c). If some of the values are in files (lattice/cache/spill.h), the answer is **owed** until they are read back.
  * The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
 #include "gossip/services/far_values.h"
+#include "lattice/replication/lean.h"
 
 #define ANSWER_BYTES (64U << 10) /* short keys are sent together, in messages of about this size */
 #define OWED_KEYS_MAX 16384U     /* a further message is dropped, and its sender asks again */
@@ -14,7 +15,7 @@ struct asked_key {
 };
 
 struct owed_answer {
-    struct owed_answer *next;
+    struct fifo_link link;
     struct replica_id to;
     bool tells_held; /* it answers SEEK */
     uint64_t number;
@@ -24,11 +25,18 @@ struct owed_answer {
     size_t sent; /* and so many were answered */
 };
 
-bool fetch_write_for_twin(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
-    if (!to->twin.former.incarnation || g->now.mono_us >= to->twin.former.until_us || !shard_lacks_key(shard, key_hash)) return false;
-    shard_write_key(shard, w, key_hash);
-    wire_vclock(w, shard_applied(shard));
-    return true;
+/* A twin is told of no ghosts while the process that it has displaced may live. It does not know of that process, and would take the values
+ * for lost. */
+void fetch_write_held(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash,
+                      const struct dot *dots, size_t dot_count) {
+    if (to->twin.former.incarnation && g->now.mono_us < to->twin.former.until_us && shard_lacks_key(shard, key_hash)) {
+        shard_write_key(shard, w, key_hash);
+        wire_vclock(w, shard_applied(shard));
+    } else if (dots) {
+        shard_write_held_of(shard, w, key_hash, dots, dot_count);
+    } else {
+        shard_write_held(shard, w, key_hash);
+    }
 }
 
 static const struct asked_key *keys_of(const struct owed_answer *a) { return (const struct asked_key *)(const void *)a->keys.data; }
@@ -60,8 +68,8 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
             wire_u64(&w, key.hash);
             if (!a->tells_held)
                 shard_write_key(shard, &w, key.hash);
-            else if (!fetch_write_for_twin(g, to, shard, &w, key.hash))
-                shard_write_held(shard, &w, key.hash);
+            else
+                fetch_write_held(g, to, shard, &w, key.hash, NULL, 0);
         }
         shard_unlock(shard);
         if (!is_open || w.body.len < ANSWER_BYTES) continue;
@@ -95,12 +103,6 @@ static bool want_all(struct gossip *g, const struct owed_answer *a) {
     return waits;
 }
 
-static void owe(struct gossip *g, const struct owed_answer *a) {
-    struct owed_answer **end = &g->services->owed;
-    while (*end) end = &(*end)->next;
-    *end = memcpy(mem_alloc(sizeof *a), a, sizeof *a);
-}
-
 void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct owed_answer a = {.to = from->id, .tells_held = message_with(r)->kind == MESSAGE_SEEK, .since_us = g->now.mono_us};
     bool may_owe = g->services->owed_keys < OWED_KEYS_MAX;
@@ -112,38 +114,37 @@ void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     set_pins(g, &a, true);
     if (!may_owe || !want_all(g, &a)) send_answer(g, &a, from);
     if (may_owe && a.sent < count_of(&a)) {
-        owe(g, &a);
+        struct owed_answer *kept = memcpy(mem_alloc(sizeof a), &a, sizeof a);
+        fifo_add(&g->services->owed, &kept->link, kept);
         return;
     }
     set_pins(g, &a, false);
     buf_fini(&a.keys);
 }
 
-static void drop(struct owed_answer **at) {
-    struct owed_answer *a = *at;
-    *at = a->next;
+static void drop(struct gossip *g, struct owed_answer *a) {
     buf_fini(&a->keys);
-    mem_free(a);
+    mem_free(fifo_remove(&g->services->owed, &a->link));
 }
 
 int64_t fetch_answers_tick(struct gossip *g) {
     bool reads = false;
-    for (struct owed_answer **at = &g->services->owed, *a; (a = *at);) {
+    for (struct owed_answer *a = fifo_first(&g->services->owed), *next; a; a = next) {
+        next = fifo_next(&a->link);
         while (a->read < count_of(a) && !want(g, keys_of(a)[a->read])) a->read++;
         struct member *to = member_known(g, a->to);
         bool is_late = g->now.mono_us - a->since_us >= OWED_MS * MS;
         if (to && to->up && (a->read == count_of(a) || is_late)) send_answer(g, a, to);
         if (a->sent < count_of(a) && !is_late) {
             reads = reads || a->read < count_of(a);
-            at = &a->next;
             continue;
         }
         set_pins(g, a, false);
-        drop(at);
+        drop(g, a);
     }
-    return g->services->owed ? g->now.mono_us + (reads ? LOOK_US : ROOM_US) : INT64_MAX;
+    return g->services->owed.first ? g->now.mono_us + (reads ? LOOK_US : ROOM_US) : INT64_MAX;
 }
 
 void fetch_answers_free(struct gossip *g) {
-    while (g->services->owed) drop(&g->services->owed);
+    while (g->services->owed.first) drop(g, fifo_first(&g->services->owed));
 }

@@ -106,7 +106,7 @@ static void resize(struct gossip *g, struct held_posts *q, uint64_t bytes) {
 }
 
 static void drop_first(struct gossip *g, struct held_posts *q) {
-    struct held_item *h = fifo_remove(&q->items, q->items.first);
+    struct held_item *h = fifo_pop(&q->items);
     resize(g, q, q->bytes - h->bytes);
     mem_free(h);
 }
@@ -156,7 +156,7 @@ static bool overflows(const struct gossip *g, const struct held_posts *q) {
 }
 
 static void release(struct gossip *g, struct held_posts *q) {
-    for (struct held_item *h; q->items.first && (h = q->items.first->item); drop_first(g, q)) {
+    for (struct held_item *h; (h = fifo_first(&q->items)); drop_first(g, q)) {
         const struct member *from = member_find(g, h->from);
         bool lacks = from ? must_wait(g, from, &h->item) : h->item.kind >= POSTED_MARKS;
         if (lacks && g->now.mono_us < h->until_us && !overflows(g, q) && tokens_may_arrive(g, h->from)) return;

@@ -22,7 +22,7 @@ struct member_services {
         int64_t at_us;
     } view;
     struct want_queue { /* far_answers.c; the second is for waiting clients */
-        struct wanted_key *first, *last;
+        struct fifo keys;
         uint32_t count;
         struct sent_value *shared; /* it waits for this value, which goes to a neighbour; NULL: it does not */
     } wants[2];
@@ -131,7 +131,7 @@ struct services {
     struct lines lines;
     struct queue_counts queued;
     struct fetches fetches;
-    struct owed_answer *owed; /* fetch_answers.c */
+    struct fifo owed; /* fetch_answers.c */
     size_t owed_keys;
     struct outdated *outdated;
     struct sent_values *sent_values; /* far_answers.c */

@@ -5,7 +5,7 @@
 #define WRITTEN_MAX 1024U
 
 struct early_miss {
-    struct early_miss *next;
+    struct fifo_link link;
     uint64_t position, key_hash;
     int64_t asked_us;
     struct question *question;
@@ -21,7 +21,7 @@ bool lookahead_is_wanted(const struct session *s) {
 struct lookahead *lookahead_of(struct session *s) {
     if (s->lookahead) return s->lookahead;
     struct lookahead *l = s->lookahead = mem_alloc(sizeof *l);
-    *l = (struct lookahead){.end = &l->first, .database = s->database, .written.width = sizeof(uint64_t)};
+    *l = (struct lookahead){.database = s->database, .written.width = sizeof(uint64_t)};
     return l;
 }
 
@@ -34,36 +34,33 @@ void lookahead_note_write(struct lookahead *l, uint64_t key_hash) {
 static size_t weight_of(const struct question *question) { return question ? 1 : FETCH_WEIGHT; }
 
 void lookahead_add(struct lookahead *l, uint64_t key_hash, struct question *question, int64_t now_us) {
-    struct early_miss *m = *l->end = mem_alloc(sizeof *m);
-    *m = (struct early_miss){NULL, l->position, key_hash, now_us, question};
-    l->end = &m->next;
+    struct early_miss *m = mem_alloc(sizeof *m);
+    *m = (struct early_miss){{0}, l->position, key_hash, now_us, question};
+    fifo_add(&l->misses, &m->link, m);
     l->weight += weight_of(question);
 }
 
-static struct question *take_out(struct lookahead *l, struct early_miss **at) {
-    struct early_miss *m = *at;
+static struct question *take_out(struct lookahead *l, struct early_miss *m) {
     struct question *question = m->question;
-    *at = m->next;
-    if (!*at) l->end = at;
     l->weight -= weight_of(question);
-    mem_free(m);
+    mem_free(fifo_remove(&l->misses, &m->link));
     return question;
 }
 
 struct question *lookahead_take(struct session *s, uint64_t key_hash, bool is_queued, int64_t *asked_us) {
     struct lookahead *l = s->lookahead;
     if (!l || s->position > l->position) return NULL;
-    for (struct early_miss **at = &l->first, *m; (m = *at) && m->position <= s->position; at = &m->next) {
+    for (struct early_miss *m = fifo_first(&l->misses); m && m->position <= s->position; m = fifo_next(&m->link)) {
         if (m->key_hash != key_hash || !m->question || !(is_queued || m->position == s->position)) continue;
         *asked_us = m->asked_us;
-        return take_out(l, at);
+        return take_out(l, m);
     }
     return NULL;
 }
 
 static void drop_up_to(struct session *s, uint64_t position) {
-    for (struct lookahead *l = s->lookahead; l->first && l->first->position <= position;) {
-        struct question *question = take_out(l, &l->first);
+    for (struct early_miss *m; (m = fifo_first(&s->lookahead->misses)) && m->position <= position;) {
+        struct question *question = take_out(s->lookahead, m);
         if (question) gossip_ask_end(s->host->node->gossip, question);
     }
 }

@@ -8,11 +8,12 @@
 #ifndef ANNEAL_NET_CLIENTS_LOOKAHEAD_H
 #define ANNEAL_NET_CLIENTS_LOOKAHEAD_H
 
+#include "core/fifo.h"
 #include "core/sorted.h"
 #include "net/clients/session.h"
 
 struct lookahead {
-    struct early_miss *first, **end;
+    struct fifo misses;
     size_t weight;
     uint64_t position; /* of the last request that was looked at. The next three fields are as that one leaves them */
     unsigned database;

@@ -50,7 +50,7 @@ void logged_events_apply(struct logged_events *all, uint64_t index, struct bytes
 }
 
 void logged_events_put_backlog(const struct logged_events *all, uint64_t after_index, struct buf *items) {
-    for (const struct event_backlog_page *page = all->backlog.first; page; page = page->next) {
+    for (const struct event_backlog_page *page = fifo_first(&all->backlog.pages); page; page = fifo_next(&page->link)) {
         for (struct unpacker u = {event_backlog_records(page), false}; unpack_more(&u);) {
             bool is_missed = unpack_number(&u) > after_index;
             struct bytes text = unpack_text(&u);

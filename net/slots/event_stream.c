@@ -110,7 +110,7 @@ static bool was_sent(const struct event_cursor *cursor, int64_t at_ms, struct un
 }
 
 static void put_missed(const struct event_stream *s, const struct event_cursor *cursor, struct buf *out) {
-    for (const struct event_backlog_page *page = s->backlog.first; page; page = page->next) {
+    for (const struct event_backlog_page *page = fifo_first(&s->backlog.pages); page; page = fifo_next(&page->link)) {
         for (struct unpacker u = {event_backlog_records(page), false}; unpack_more(&u);) {
             int64_t at_ms = (int64_t)unpack_number(&u);
             struct bytes counters = unpack_text(&u), item = unpack_text(&u);

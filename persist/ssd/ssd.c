@@ -33,15 +33,14 @@ struct ssd *ssd_new(const struct ssd_config *config) {
 }
 
 static void drop_first_piece(struct ssd *s) {
-    struct piece *p = s->first;
-    if (!(s->first = p->next)) s->last = NULL;
+    struct piece *p = fifo_pop(&s->pieces);
     set_waiting_bytes(s, s->waiting_bytes - p->bytes.len);
     buf_fini(&p->bytes);
     mem_free(p);
 }
 
 void ssd_free(struct ssd *s) {
-    while (s->first) drop_first_piece(s);
+    while (s->pieces.first) drop_first_piece(s);
     for (uint32_t slot = 0; slot < s->slot_end; slot++) {
         if (s->files[slot] && s->files[slot]->handle >= 0) s->config.disk.close(s->config.disk.self, s->files[slot]->handle);
         mem_free(s->files[slot]);
@@ -54,7 +53,7 @@ void ssd_free(struct ssd *s) {
 struct ssd_status ssd_status(struct ssd *s) {
     pthread_mutex_lock(&s->lock);
     struct ssd_status status = s->status;
-    status.has_waiting = s->first;
+    status.has_waiting = s->pieces.first;
     pthread_mutex_unlock(&s->lock);
     status.read_bytes = atomic_load(&s->read_bytes);
     return status;
@@ -94,8 +93,7 @@ static bool append(struct ssd *s, enum ssd_stream stream, struct buf *record) {
     if (!p || is_long) {
         p = s->streams[stream].piece = mem_alloc(sizeof *p);
         *p = (struct piece){.file = f, .offset = f->shown.bytes};
-        *(s->last ? &s->last->next : &s->first) = p;
-        s->last = p;
+        fifo_add(&s->pieces, &p->link, p);
     }
     if (is_long) {
         p->bytes = *record;
@@ -148,7 +146,8 @@ bool ssd_put(struct ssd *s, enum ssd_stream stream, const struct spill_record *r
     if (record->message.len > RECORD_MESSAGE_BYTES_MAX) return false;
     encode(s, record, &bytes);
     pthread_mutex_lock(&s->lock);
-    bool was_idle = !s->first, is_put = has_room(s, stream, bytes.len) && (s->streams[stream].file || begin_file(s, stream)), wakes = false;
+    bool was_idle = !s->pieces.first, is_put = has_room(s, stream, bytes.len) && (s->streams[stream].file || begin_file(s, stream)),
+         wakes = false;
     if (is_put) {
         struct ssd_file *f = &s->streams[stream].file->shown;
         *place = place_make(f->slot, f->bytes, bytes.len);
@@ -183,7 +182,7 @@ void ssd_buffers_fini(struct ssd_buffers *b) {
 
 static void copy_waiting(const struct ssd *s, const struct file *f, uint64_t place, struct buf *out) {
     uint64_t from = place_offset(place), to = from + place_bytes(place);
-    for (const struct piece *p = s->first; p; p = p->next)
+    for (const struct piece *p = fifo_first(&s->pieces); p; p = fifo_next(&p->link))
         if (p->file == f && from >= p->offset && to <= p->offset + p->bytes.len)
             buf_put(out, p->bytes.data + (from - p->offset), to - from);
 }
@@ -235,10 +234,10 @@ static void fail(struct ssd *s, enum status failure) {
 
 /* Closes the piece to further appends. */
 static struct piece *take_piece(struct ssd *s, bool all) {
-    struct piece *p = s->status.failure == STATUS_OK ? s->first : NULL;
+    struct piece *p = s->status.failure == STATUS_OK ? fifo_first(&s->pieces) : NULL;
     for (enum ssd_stream stream = 0; p && stream < SSD_STREAMS; stream++) {
         if (s->streams[stream].piece != p) continue;
-        if (!all && !p->next) return NULL;
+        if (!all && !fifo_next(&p->link)) return NULL;
         s->streams[stream].piece = NULL;
     }
     return p;
@@ -269,7 +268,7 @@ bool ssd_write(struct ssd *s, bool all) {
     bool wrote = false;
     pthread_mutex_lock(&s->writing);
     pthread_mutex_lock(&s->lock);
-    for (const struct piece *last = s->last, *p; last && (p = take_piece(s, all)); wrote = true) {
+    for (const struct piece *last = fifo_last(&s->pieces), *p; last && (p = take_piece(s, all)); wrote = true) {
         if (p == last) last = NULL;
         write_piece(s, p);
     }
@@ -319,7 +318,7 @@ void ssd_recover(struct ssd *s) {
     pthread_mutex_lock(&s->writing);
     pthread_mutex_lock(&s->lock);
     for (enum ssd_stream stream = 0; stream < SSD_STREAMS; stream++) end_file(s, stream);
-    while (s->first) drop_first_piece(s);
+    while (s->pieces.first) drop_first_piece(s);
     for (uint32_t slot = 0; slot < s->slot_end; slot++) {
         struct file *f = s->files[slot];
         if (!f || f->is_removed) continue;

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "core/fifo.h"
 #include "persist/ssd/ssd.h"
 
 #define SSD_FILE_NAME "anneal-ssd"
@@ -22,7 +23,7 @@ struct file {
 
 /* Records that wait for their write. */
 struct piece {
-    struct piece *next;
+    struct fifo_link link;
     struct file *file;
     uint64_t offset;
     struct buf bytes;
@@ -40,7 +41,7 @@ struct ssd {
         struct file *file;   /* NULL: the next record begins a new one */
         struct piece *piece; /* NULL: the next record begins a new one */
     } streams[SSD_STREAMS];
-    struct piece *first, *last;
+    struct fifo pieces;
     uint64_t waiting_bytes, counted_bytes;
     struct ssd_status status;
 };

@@ -70,9 +70,7 @@ static struct entry *of_shard(const struct dependencies *all, enum dependency_ki
     return find(all, &(struct dependency){kind, .group = d->group, .shard = d->shard});
 }
 
-static struct entry *oldest(const struct dependencies *all, enum list list) {
-    return all->lists[list].queue.first ? all->lists[list].queue.first->item : NULL;
-}
+static struct entry *oldest(const struct dependencies *all, enum list list) { return fifo_first(&all->lists[list].queue); }
 
 static size_t bytes_of_entry(const struct entry *e) { return sizeof *e + e->d.count * sizeof *e->d.dots; }
 

@@ -55,7 +55,7 @@ static bool may_send(const struct copies *all) {
 /* If the connection has just ended, the driver's thread fails the fetches. */
 static void send_unsent(struct copies *all) {
     while (may_send(all)) {
-        struct copy_fetch *f = fifo_remove(&all->fetches.unsent, all->fetches.unsent.first);
+        struct copy_fetch *f = fifo_pop(&all->fetches.unsent);
         f->number = ++all->fetches.numbers;
         all->fetches.unstarted++;
         table_insert(&all->fetches.sent, hash_of_number(f->number), f, &all->fetches.account);

@@ -168,7 +168,7 @@ static void review(struct copies *all, struct copy *c) {
 
 static struct copy *next_due(struct copies *all, int64_t now_us) {
     pthread_mutex_lock(&all->fetches.lock);
-    const struct refresh *r = all->refreshes.queue.first ? all->refreshes.queue.first->item : NULL;
+    const struct refresh *r = fifo_first(&all->refreshes.queue);
     struct copy *c = r && r->due_us <= now_us ? r->copy : NULL;
     pthread_mutex_unlock(&all->fetches.lock);
     return c;

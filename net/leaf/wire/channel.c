@@ -35,7 +35,7 @@ void channel_init(struct channel *c) {
 }
 
 static void drop_first(struct channel *c, struct fifo *queue) {
-    struct waiting *w = fifo_remove(queue, queue->first);
+    struct waiting *w = fifo_pop(queue);
     c->bulk_bytes -= sizeof *w + w->len;
     if (w->head & HEAD_LARGE) c->large_bytes -= sizeof *w + w->len;
     mem_free(w);

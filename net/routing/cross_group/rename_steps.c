@@ -313,7 +313,7 @@ static bool admits_peers(struct call *call, struct reserved *r, const struct pla
 
 static enum step_result reserve_target(const struct call *call, struct renamed_keys *keys, const struct place *place) {
     if (place_refuses_write(call, place)) return STEP_REVOKED;
-    if (!has_flag(call, STEP_FIRST) && !keys->stage.first) return STEP_AGAIN;
+    if (!has_flag(call, STEP_FIRST) && !keys->stage.records.first) return STEP_AGAIN;
     keys->replaces = place_exists(call, place, NULL);
     if (keys->replaces && !has_flag(call, STEP_REPLACES)) return STEP_EXISTS;
     return !awaits_log(call) && reserve(&keys->target, call, place) ? STEP_DONE : STEP_AGAIN;
@@ -373,8 +373,8 @@ static void step_write(struct call *call) {
     resume_events(call, r);
     do {
         if (!write_record(call, keys, &place)) return;
-    } while (is_one_step && keys->stage.first);
-    if (keys->stage.first) {
+    } while (is_one_step && keys->stage.records.first);
+    if (keys->stage.records.first) {
         end_turn(call, r);
         return;
     }

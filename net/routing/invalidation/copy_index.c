@@ -238,8 +238,7 @@ struct buf copy_index_take_changes(struct copy_index *x, struct copy_changes *fr
 void copy_index_suspect(struct copy_index *x, enum copy_audience audience, const struct slot_set *slots) {
     if (!slot_set_count(slots)) return;
     lock(x);
-    for (const struct fifo_link *link = x->holders.first; link; link = link->behind) {
-        struct copy_holder *h = link->item;
+    for (struct copy_holder *h = fifo_first(&x->holders); h; h = fifo_next(&h->link)) {
         if (h->number && h->kind->is_leaf == (audience == COPIES_OF_LEAVES)) h->kind->suspect(h, slots);
     }
     unlock(x);
@@ -249,8 +248,7 @@ void copy_index_suspect_all(struct copy_index *x) {
     struct slot_set all;
     slot_set_fill(&all);
     lock(x);
-    for (const struct fifo_link *link = x->holders.first; link; link = link->behind) {
-        struct copy_holder *h = link->item;
+    for (struct copy_holder *h = fifo_first(&x->holders); h; h = fifo_next(&h->link)) {
         if (drop_entries(x, h)) h->kind->suspect(h, &all);
     }
     unlock(x);
@@ -268,8 +266,7 @@ static void on_reset(void *index) { copy_index_suspect_all(index); }
 static void on_swap(void *index) {
     struct copy_index *x = index;
     lock(x);
-    for (const struct fifo_link *link = x->holders.first; link; link = link->behind) {
-        struct copy_holder *h = link->item;
+    for (struct copy_holder *h = fifo_first(&x->holders); h; h = fifo_next(&h->link)) {
         if (drop_entries(x, h)) h->kind->flushed(h);
     }
     unlock(x);
@@ -279,8 +276,7 @@ static void on_purge(void *index, uint64_t tag, enum purge_how how, uint64_t clo
     struct copy_index *x = index;
     if (!copy_index_has_leaves(x)) return;
     lanes_lock_own(&x->lock);
-    for (const struct fifo_link *link = x->holders.first; link; link = link->behind) {
-        struct copy_holder *h = link->item;
+    for (struct copy_holder *h = fifo_first(&x->holders); h; h = fifo_next(&h->link)) {
         if (h->kind->purged) h->kind->purged(h, tag, how, clock);
     }
     lanes_unlock_own(&x->lock);
@@ -307,7 +303,7 @@ static bool shrink(struct copy_index *x) {
 static void end_flush(struct copy_index *x) {
     lock(x);
     if (x->flush_ticks && !--x->flush_ticks)
-        for (const struct fifo_link *link = x->holders.first; link; link = link->behind) ((struct copy_holder *)link->item)->flushed = 0;
+        for (struct copy_holder *h = fifo_first(&x->holders); h; h = fifo_next(&h->link)) h->flushed = 0;
     unlock(x);
 }
 

@@ -2,18 +2,21 @@
 #ifndef ANNEAL_NET_ROUTING_INVALIDATION_EVENT_BACKLOG_H
 #define ANNEAL_NET_ROUTING_INVALIDATION_EVENT_BACKLOG_H
 
+#include "core/fifo.h"
 #include "net/node/node.h"
 
 #define EVENT_BACKLOG_MS 60000
 
+struct event_backlog_page {
+    struct fifo_link link;
+    int64_t last_us;
+    size_t len, cap;
+    uint8_t records[];
+};
+
 /* Starts as {0}. It counts in the node's queues (core/queues.h). */
 struct event_backlog {
-    struct event_backlog_page {
-        struct event_backlog_page *next;
-        int64_t last_us;
-        size_t len, cap;
-        uint8_t records[];
-    } * first, *last; /* the oldest is first */
+    struct fifo pages;
     uint64_t bytes, counted;
 };
 static inline struct bytes event_backlog_records(const struct event_backlog_page *page) { return bytes_of(page->records, page->len); }

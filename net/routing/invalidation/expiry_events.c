@@ -136,7 +136,7 @@ void expiry_events_take(struct host *h, struct unpacker *item, bool is_of_own_gr
 void expiry_events_put_backlog(struct host *h, int64_t since_ms, struct buf *items) {
     struct expiry_events *all = h->router->expiry_events;
     pthread_mutex_lock(&all->lock);
-    for (const struct event_backlog_page *page = all->backlog.first; page; page = page->next) {
+    for (const struct event_backlog_page *page = fifo_first(&all->backlog.pages); page; page = fifo_next(&page->link)) {
         for (struct unpacker u = {event_backlog_records(page), false}; unpack_number(&u) == ITEM_EXPIRED;) {
             struct expiry e = read_fields(&u);
             if (e.at_ms >= since_ms) put_item(&e, items);

@@ -3,11 +3,12 @@
 #ifndef ANNEAL_NET_ROUTING_TRANSFER_KEY_STAGE_H
 #define ANNEAL_NET_ROUTING_TRANSFER_KEY_STAGE_H
 
+#include "core/fifo.h"
 #include "net/routing/transfer/key_transfer.h"
 
 /* Starts as {0}. */
 struct key_stage {
-    struct staged_record *first, *last;
+    struct fifo records;
     bool is_whole;
     uint64_t key_bytes;      /* an estimate; 0 for a key in one record */
     uint64_t bytes, counted; /* of the records; in used_memory */
