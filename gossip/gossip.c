@@ -624,6 +624,14 @@ size_t gossip_roll(struct gossip *g, struct member_line *out, size_t max) {
     return count;
 }
 
+size_t gossip_current_members(struct gossip *g, struct member_line **out) {
+    size_t room = gossip_roll(g, NULL, 0), kept = 0;
+    struct member_line *all = *out = mem_alloc(room * sizeof *all);
+    for (size_t count = gossip_roll(g, all, room), i = 0; i < count && i < room; i++)
+        if (all[i].status != MEMBER_LEFT && all[i].status != MEMBER_GONE) all[kept++] = all[i];
+    return kept;
+}
+
 struct replica_id gossip_self(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
     struct replica_id id = g->config.self;

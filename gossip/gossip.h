@@ -454,6 +454,8 @@ struct member_line {
     int64_t round_trip_us; /* 0: not known yet */
 };
 size_t gossip_roll(struct gossip *g, struct member_line *out, size_t max);
+/* gossip_roll without the members that have left or are gone. The caller frees *out. */
+size_t gossip_current_members(struct gossip *g, struct member_line **out);
 /* For people who look at the cluster. gossip_look asks the other nodes for the next few seconds what they see, and gossip_views returns what they
  * have answered. While nobody looks, nothing is asked, and it costs nothing. */
 void gossip_look(struct gossip *g);

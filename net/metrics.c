@@ -884,8 +884,6 @@ const struct member_info *metrics_members(const struct snapshot *s, size_t *coun
 
 const struct region_list *metrics_regions(const struct snapshot *s) { return &s->regions; }
 
-const struct voter_status *metrics_voters(const struct snapshot *s) { return &s->raft_status; }
-
 const struct database_counts *metrics_databases(const struct snapshot *s) { return s->databases; }
 
 /* -------------------------------------------------------------- metrics.md */

@@ -31,7 +31,6 @@ typedef void metrics_visit(void *arg, const char *prefix, const struct metric *m
 void metrics_each(const struct snapshot *s, metrics_visit *visit, void *arg);
 const struct member_info *metrics_members(const struct snapshot *s, size_t *count); /* this node first */
 const struct region_list *metrics_regions(const struct snapshot *s); /* gossip/replication/behind.h */
-const struct voter_status *metrics_voters(const struct snapshot *s); /* net/consensus/raft/voter_status.h */
 const struct database_counts *metrics_databases(const struct snapshot *s); /* DATABASES_MAX, as clients select them */
 
 /* The list of metrics, as metrics.md has it. */

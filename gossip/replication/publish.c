@@ -18,6 +18,7 @@
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/smallest.h"
+#include "lattice/access/loans.h"
 #include "lattice/replication/ties.h"
 #include "lattice/cache/purges.h"
 
@@ -67,14 +68,7 @@ static bool hold(struct gossip *g, struct shard_view *v) {
     return true;
 }
 
-#define PATIENCE_US 2000 /* after so long, it looks again whether a slow script has the shard */
-
-bool shard_view_enter_merging(struct gossip *g, uint32_t index) {
-    struct shard *shard = g->config.shards[index];
-    bool locked = shard_try_lock_first(shard);
-    while (!locked && !shard_is_slow(shard)) locked = shard_lock_until(shard, g->config.clock.now(g->config.clock.self).mono_us + PATIENCE_US);
-    return locked;
-}
+bool shard_view_enter_merging(struct gossip *g, uint32_t index) { return shard_lock_unless_slow(g->config.shards[index]); }
 
 bool shard_view_enter(struct gossip *g, uint32_t index) { return !g->replication->shards[index].slices.merge && shard_view_enter_merging(g, index); }
 

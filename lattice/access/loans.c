@@ -16,18 +16,18 @@ static bool lock_within(struct shard *shard, int64_t us) {
     return shard_lock_until(shard, (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000 + us);
 }
 
-static bool lock_unless_slow(struct shard *shard) {
-    bool locked = shard_try_lock_first(shard);
-    while (!locked && !shard_is_slow(shard)) locked = lock_within(shard, PATIENCE_US);
-    return locked;
+bool shard_wait_unless_slow(struct shard *shard) {
+    while (!shard_is_slow(shard))
+        if (lock_within(shard, PATIENCE_US)) return true;
+    return false;
 }
 
-bool shard_lock_or_give_up(struct shard *shard) { return lock_unless_slow(shard) || lock_within(shard, PATIENCE_US); }
+bool shard_lock_or_give_up(struct shard *shard) { return shard_lock_unless_slow(shard) || lock_within(shard, PATIENCE_US); }
 
 static bool is_lent(const struct shard *shard) { return shard->loan > LOAN_ASKED; }
 
 enum loan shard_borrow(struct shard *shard) {
-    if (lock_unless_slow(shard)) return LOAN_NONE;
+    if (shard_lock_unless_slow(shard)) return LOAN_NONE;
     while (!atomic_compare_exchange_strong(&shard->loan, &(uint8_t){LOAN_NONE}, LOAN_ASKED))
         if (lock_within(shard, POLL_US)) return LOAN_NONE;
     askers++;

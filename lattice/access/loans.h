@@ -24,6 +24,9 @@ bool loans_are_asked(void); /* for any shard */
 /* Call it with the lock. It returns at once unless a thread has asked for the shard. */
 void shard_lend(struct shard *shard, bool has_written);
 
+/* False: a slow script has the shard, which is then not locked. */
+bool shard_wait_unless_slow(struct shard *shard) MUST_CHECK;
+static inline bool shard_lock_unless_slow(struct shard *shard) { return shard_try_lock_first(shard) || shard_wait_unless_slow(shard); }
 /* For work that is tried again. False: the holder is slow, and has kept the shard for 2 ms more. */
 bool shard_lock_or_give_up(struct shard *shard) MUST_CHECK;
 

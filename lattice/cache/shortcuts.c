@@ -108,10 +108,6 @@ bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *k
 /* ------------------------------------------------------------------ merges
  * A lone timed value ends with its lone expiry. If that is a SET's or an EXPIRE's, and has not passed, mend.h has nothing to repair. */
 
-static struct sibling sibling_of(const struct payload *p) {
-    return (struct sibling){p->dot, p->clock, (uint8_t *)(uintptr_t)p->value.data, (uint32_t)p->value.len};
-}
-
 static bool is_ordinary(const struct shard *shard, const struct sibling *expiry) {
     int64_t at_ms = expiry_time(expiry->data);
     return (marks_of(expiry->clock) == MARK_OWN || marks_of(expiry->clock) == MARK_TIED) && at_ms != EXPIRY_NEVER &&
@@ -135,14 +131,14 @@ static bool may_merge(const struct shard *shard, const struct plain *plain, cons
 
 bool shortcut_merge(struct shard *shard, const struct timed_write *w) {
     const struct doubts *doubts = &cache_of(shard)->doubts;
-    struct sibling end = sibling_of(w->expiry);
+    struct sibling end = payload_sibling(w->expiry);
     struct plain plain;
     uint64_t hash = w->key.hash;
     if (shard->tells_all || shard->spill || !shard_is_whole(shard) || !is_ordinary(shard, &end)) return false;
     if ((doubts->count && doubts->items[doubts->count - 1].key_hash == hash) || held_find(shard, hash)) return false;
     if (!plain_open(shard, w->key, shard_key_by_ref(shard, w->key), PLAIN_BOTH, &plain) || !may_merge(shard, &plain, w)) return false;
     if (w->value) {
-        struct sibling write = sibling_of(w->value);
+        struct sibling write = payload_sibling(w->value);
         if (plain.key) shard_tell_gone(shard, hash);
         if (plain.key) uses_replaced(shard, plain.key, hash);
         plain_set(shard, &plain, &write, &end);

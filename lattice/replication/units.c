@@ -185,8 +185,8 @@ static void note_removed_expiry(struct shard *shard, const struct parsed *p, con
     if (u->field_hash != KIND_EXPIRY || !u->dots_count) return;
     const struct key *key = shard_key_by_hash(shard, u->key_hash);
     for (uint32_t i = 0; !(key && key_has_expiry(key)) && i < u->dots_count; i++) {
-        const struct payload *one = &p->payloads[u->dots_at + i];
-        shard->hooks->expiry_lost(shard, key, u->key_hash, &(struct sibling){one->dot, one->clock, (uint8_t *)(uintptr_t)one->value.data, EXPIRY_BYTES});
+        struct sibling expiry = payload_sibling(&p->payloads[u->dots_at + i]);
+        shard->hooks->expiry_lost(shard, key, u->key_hash, &expiry);
     }
 }
 

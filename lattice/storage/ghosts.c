@@ -95,7 +95,7 @@ struct ghost ghost_in_change(const struct shard *shard, const struct handle *han
 }
 
 uint64_t ghost_hash(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct payload *value) {
-    struct sibling one = {value->dot, value->clock, (uint8_t *)value->value.data, (uint32_t)value->value.len};
+    struct sibling one = payload_sibling(value);
     struct element alone = {.siblings = &one, .sibling_count = 1};
     return element_hash(&alone, shard->config.replicas, key_hash, field_hash);
 }

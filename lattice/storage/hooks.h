@@ -16,6 +16,9 @@ struct payload {
     uint64_t clock;
     struct bytes value;
 };
+static inline struct sibling payload_sibling(const struct payload *p) {
+    return (struct sibling){p->dot, p->clock, (uint8_t *)(uintptr_t)p->value.data, (uint32_t)p->value.len};
+}
 
 /* One element, as received from another node, a disk or a store. */
 struct arrival {

@@ -11,10 +11,9 @@ static int64_t ms_since(const struct import_losses *l, int64_t us) { return (nod
 
 /* Lists those that have not left and are not gone, this node first. */
 static void list_members(struct gossip *g, struct buf *out) {
-    size_t room = gossip_roll(g, NULL, 0);
-    struct member_line *all = mem_alloc(room * sizeof *all);
-    for (size_t count = min_u64(gossip_roll(g, all, room), room), i = 0; i < count; i++)
-        if (all[i].status != MEMBER_LEFT && all[i].status != MEMBER_GONE) buf_put(out, &all[i], sizeof *all);
+    struct member_line *all;
+    size_t count = gossip_current_members(g, &all);
+    buf_put(out, all, count * sizeof *all);
     mem_free(all);
 }
 

@@ -178,13 +178,11 @@ static void consider(struct global_state *c, const struct member_line *self, con
 static void find_others(struct global_state *c) {
     if (c->now_us < c->members_due_us) return;
     c->members_due_us = c->now_us + MEMBERS_US;
-    struct member_line self;
-    size_t room = gossip_roll(c->mesh, &self, 1), kept = 0;
-    struct member_line *all = mem_alloc(room * sizeof *all);
-    size_t count = gossip_roll(c->mesh, all, room);
+    struct member_line *all;
+    size_t count = gossip_current_members(c->mesh, &all), kept = 0;
     for (size_t i = 0; i < c->other_count; i++) c->others[i].score = 0;
-    for (size_t i = 1; i < count && i < room; i++)
-        if (all[i].status == MEMBER_UP && *all[i].group && strcmp(all[i].group, self.group) != 0) consider(c, &self, &all[i]);
+    for (size_t i = 1; i < count; i++)
+        if (all[i].status == MEMBER_UP && *all[i].group && strcmp(all[i].group, all[0].group) != 0) consider(c, &all[0], &all[i]);
     for (size_t i = 0; i < c->other_count; i++) {
         struct other *o = &c->others[i];
         if (!o->score || c->now_us > o->line_used_us + NEWS_LINE_US) close_line(c, &o->line);

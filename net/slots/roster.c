@@ -96,13 +96,11 @@ static int by_node(const void *a, const void *b) {
 }
 
 static void list_members(struct gossip *mesh, struct roster_nodes *out) {
-    size_t room = gossip_roll(mesh, NULL, 0);
-    struct member_line *members = mem_alloc(room * sizeof *members);
-    size_t count = gossip_roll(mesh, members, room);
+    struct member_line *members;
+    size_t count = gossip_current_members(mesh, &members);
     roster_nodes_fini(out);
-    out->at = mem_zero(room, sizeof *out->at);
-    for (const struct member_line *m = members; m < members + (count < room ? count : room); m++) {
-        if (m != members && (m->status == MEMBER_LEFT || m->status == MEMBER_GONE)) continue;
+    out->at = mem_zero(count, sizeof *out->at);
+    for (const struct member_line *m = members; m < members + count; m++) {
         struct roster_node *f = &out->at[out->count++];
         *f = (struct roster_node){m->id.node, group_named(bytes_str(m->group)), .is_self = m == members, .round_trip_us = m->round_trip_us};
         f->is_near = strcmp(m->region, members->region) == 0;

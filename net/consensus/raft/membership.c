@@ -138,10 +138,9 @@ static bool is_alone(struct voter *v) {
 }
 
 static bool reaches_member(struct gossip *g) {
-    size_t room = gossip_roll(g, NULL, 0), up = 0;
-    struct member_line *roll = mem_alloc(room * sizeof *roll);
-    for (size_t i = 0, count = min_u64(gossip_roll(g, roll, room), room); i < count; i++)
-        up += roll[i].status == MEMBER_UP && roll[i].connected;
+    struct member_line *roll;
+    size_t up = 0;
+    for (size_t i = gossip_current_members(g, &roll); i--;) up += roll[i].status == MEMBER_UP && roll[i].connected;
     mem_free(roll);
     return up;
 }

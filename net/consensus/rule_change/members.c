@@ -32,18 +32,18 @@ bool rule_members_have_one_order(struct rule_members *all) {
 
 void rule_members_connect(struct rule_members *all, bool only_self) {
     struct gossip *g = all->mail.gossip;
-    size_t room = only_self ? 1 : gossip_roll(g, NULL, 0);
-    struct member_line *roll = mem_alloc(room * sizeof *roll);
-    size_t count = gossip_roll(g, roll, room);
+    struct member_line *roll;
+    size_t count = gossip_current_members(g, &roll);
+    if (only_self) count = 1;
     uint64_t bridged[GOSSIP_LINKS];
     size_t bridged_count = only_self ? 0 : gossip_bridged_nodes(g, bridged);
-    all->at = mem_zero(room + bridged_count, sizeof *all->at);
+    all->at = mem_zero(count + bridged_count, sizeof *all->at);
     all->missing = 0;
-    for (size_t i = 0; i < count && i < room; i++) {
+    for (size_t i = 0; i < count; i++) {
         uint64_t node = roll[i].id.node;
         if (!i || roll[i].status == MEMBER_UP)
             all->at[all->count++] = (struct rule_member){node, gossip_line_open(g, LINE_RULE, node, &all->mail.user), .is_self = !i};
-        else if (roll[i].status != MEMBER_LEFT && roll[i].status != MEMBER_GONE)
+        else
             all->missing = node;
     }
     for (size_t i = 0; i < bridged_count; i++)

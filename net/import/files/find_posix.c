@@ -16,13 +16,6 @@
 
 #define MANIFEST_BYTES_MAX (1u << 20)
 
-static char *text_of(const struct config *config, int option) {
-    struct buf text = {0};
-    config_string(config, option, &text);
-    buf_put_byte(&text, 0);
-    return (char *)text.data;
-}
-
 static char *path_in(const char *folder, const char *name, const char *suffix) {
     struct buf path = {0};
     buf_printf(&path, "%s/%s%s", folder, name, suffix);
@@ -77,7 +70,7 @@ static void find_marker(struct redis_files *files, const char *dir, const char *
 }
 
 struct redis_files redis_files_open_dump(const struct config *config) {
-    char *dir = text_of(config, OPTION_DIR), *name = text_of(config, OPTION_DBFILENAME);
+    char *dir = config_c_string(config, OPTION_DIR), *name = config_c_string(config, OPTION_DBFILENAME);
     struct redis_files files = open_single(dir, name);
     find_marker(&files, dir, name);
     mem_free(dir);
@@ -122,8 +115,8 @@ static struct redis_files find_unlisted(const char *folder, const char *name) {
 }
 
 struct redis_files redis_files_open_aof(const struct config *config) {
-    char *dir = text_of(config, OPTION_DIR), *name = text_of(config, OPTION_APPENDFILENAME);
-    char *folder_name = text_of(config, OPTION_APPENDDIRNAME), *folder = path_in(dir, folder_name, "");
+    char *dir = config_c_string(config, OPTION_DIR), *name = config_c_string(config, OPTION_APPENDFILENAME);
+    char *folder_name = config_c_string(config, OPTION_APPENDDIRNAME), *folder = path_in(dir, folder_name, "");
     struct redis_files files = may_exist(folder, name, ".manifest") ? open_listed(dir, folder, name) : open_single(dir, name);
     if (!files.path) files = find_unlisted(folder, name);
     files.is_aof = true;

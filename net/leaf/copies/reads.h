@@ -28,7 +28,7 @@ static inline bool is_followed(const struct copies *all, const struct copy *c) {
 
 /* A suspect copy is served only while the leaf cannot check it. */
 static inline bool is_fresh(const struct copies *all, const struct copy *c, int64_t now_us) {
-    if (c->state != STATE_VALID && (c->state == STATE_INVALID || (copies_are_online(all) && !copy_is_silent(all, c)))) return false;
+    if (c->state != STATE_VALID && !copy_is_unverifiable(all, c)) return false;
     return !all->is_flushing && copy_is_young(all, c, now_us);
 }
 

@@ -248,6 +248,10 @@ static inline bool copy_is_silent(const struct copies *all, const struct copy *c
     const struct slot_ages *slots = all->age.slots;
     return slots && all->age.heartbeat_us - slots->heartbeat_us[c->slot] > SILENT_US;
 }
+/* True if the copy may still be right, and the leaf cannot ask. */
+static inline bool copy_is_unverifiable(const struct copies *all, const struct copy *c) {
+    return c->state != STATE_INVALID && (!copies_are_online(all) || copy_is_silent(all, c));
+}
 static inline int64_t copy_vouched_us(const struct copies *all, const struct copy *c) {
     return c->state == STATE_VALID ? age_with_heartbeat(all, c, c->vouched_us) : c->vouched_us;
 }

@@ -154,7 +154,7 @@ bool copy_set_expiry(struct copies *all, struct copy *c, int64_t until_ms) {
 
 /* A handler would remove expired fields, and the copy would then differ from its digest. */
 bool copy_outlasts_expiry(struct copies *all, const struct copy *c, int64_t now_ms) {
-    if (c->content != CONTENT_VALUE || c->state == STATE_INVALID || (copies_are_online(all) && !copy_is_silent(all, c))) return false;
+    if (c->content != CONTENT_VALUE || !copy_is_unverifiable(all, c)) return false;
     const struct matcher *rules = config_matcher(all->host->config, OPTION_LEAF_SERVE_EXPIRED, &all->tables[c->shard].expired_rules);
     const struct key *key = matcher_number(rules, copy_shown_name(c)) ? key_of(all, c) : NULL;
     if (!key || key_has_field_expiries(key)) return false;

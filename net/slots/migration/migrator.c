@@ -10,14 +10,12 @@
 #define POST_MS 20 /* between two announcements that have news, at least */
 
 uint64_t migrator_look_at_group(struct migrator *m) {
-    size_t room = gossip_roll(m->node->gossip, NULL, 0);
-    struct member_line *all = mem_alloc(room * sizeof *all);
-    size_t count = gossip_roll(m->node->gossip, all, room);
+    struct member_line *all;
+    size_t count = gossip_current_members(m->node->gossip, &all);
     m->self = all[0].id.node;
     m->group_view = 0;
     m->has_ungrouped = false;
-    for (size_t i = 0; i < count && i < room; i++) {
-        if (i && (all[i].status == MEMBER_LEFT || all[i].status == MEMBER_GONE)) continue;
+    for (size_t i = 0; i < count; i++) {
         m->group_view = view_with(m->group_view, all[i].id.node);
         bool is_unnamed = all[i].has_spoken && !*all[i].group;
         m->has_ungrouped |= all[i].status == MEMBER_UP && is_unnamed && !roster_nodes_find(&m->nodes, all[i].id.node);
