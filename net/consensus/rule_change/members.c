@@ -68,13 +68,8 @@ static void leave_out(struct rule_members *all, struct rule_member *m) {
 /* ----------------------------------------------------------------- requests */
 
 void rule_members_ask(struct rule_members *all, struct rule_member *m, enum rule_request kind, uint64_t number, struct bytes text) {
-    struct buf request = {0};
     m->unanswered++;
-    pack_number(&request, kind);
-    pack_number(&request, number);
-    pack_text(&request, text);
-    gossip_line_send(all->mail.gossip, m->line, buf_bytes(&request));
-    buf_fini(&request);
+    transfer_request_send(all->mail.gossip, m->line, kind, number, text);
 }
 
 void rule_members_ask_all(struct rule_members *all, enum rule_request kind, uint64_t number, struct bytes text) {

@@ -21,19 +21,13 @@
 #define LOOK_MS_MOST 20
 #define HOLD_MS 300000 /* a checkpoint may take long */
 
-struct task {
-    enum rule_request kind;
-    uint64_t number;
-    struct bytes text;
-};
-
 /* The state of one line. */
 struct attempt {
     uint64_t line;
-    struct buf requests; /* texts */
-    size_t done;         /* shards or bytes of the first request */
+    struct fifo requests;
+    size_t done; /* shards or bytes of the first request */
     int64_t joined_us, since_us, answered_us;
-    bool has_begun, has_progress;
+    bool has_progress;
     struct lineage lineage;
     uint64_t rule_number;
     struct rule *rule;
@@ -99,7 +93,7 @@ static bool slots_move(const struct rule_participant *p) {
     return map && p->a.has_level && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
 }
 
-static void begin_attempt(struct rule_participant *p, const struct task *t) {
+static void begin_attempt(struct rule_participant *p, const struct transfer_request *t) {
     struct attempt *a = &p->a;
     struct slot_map *map = host_slot_map(p->host);
     struct unpacker u = {t->text, false};
@@ -113,7 +107,7 @@ static void begin_attempt(struct rule_participant *p, const struct task *t) {
     if (map && a->has_level) slot_map_own_slots(map, 0, &a->slots);
 }
 
-static enum rule_status join(struct rule_participant *p, const struct task *t) {
+static enum rule_status join(struct rule_participant *p, const struct transfer_request *t) {
     struct attempt *a = &p->a;
     struct slot_map *map = host_slot_map(p->host);
     if (atomic_load(&p->host->loading) || (t->number && map && !slot_map_is_published(map))) return RULE_WORKS;
@@ -135,7 +129,7 @@ static void store_rule(struct rule_participant *p) {
 }
 
 /* A command checks a new rule again with its shards locked. So none follows the old one once each shard has been free. */
-static enum rule_status fence(struct rule_participant *p, const struct task *t) {
+static enum rule_status fence(struct rule_participant *p, const struct transfer_request *t) {
     struct attempt *a = &p->a;
     if (rule_number(p) < t->number) return RULE_WORKS;
     a->rule_number = t->number;
@@ -152,27 +146,29 @@ static enum rule_status fence(struct rule_participant *p, const struct task *t) 
     return RULE_DONE;
 }
 
-static enum rule_status await(struct rule_participant *p, const struct task *t) {
+static enum rule_status await(struct rule_participant *p, const struct transfer_request *t) {
     if (!tokens_are_reached(p->node, t->text, p->now_us)) return RULE_WORKS;
     return key_repairs_run(&p->a.repairs, p->node, 0, p->node->shard_count) ? RULE_DONE : RULE_WORKS;
 }
 
-static enum rule_status clear(struct rule_participant *p, const struct task *t) { return walk(p, &p->a.keys, RULE_DELETE, t->number); }
+static enum rule_status clear(struct rule_participant *p, const struct transfer_request *t) {
+    return walk(p, &p->a.keys, RULE_DELETE, t->number);
+}
 
 /* Each answer costs a round trip, so a batch waits for evicted values. */
-static enum rule_status pull(struct rule_participant *p, const struct task *t) {
+static enum rule_status pull(struct rule_participant *p, const struct transfer_request *t) {
     enum rule_status status = walk(p, &p->a.keys, RULE_PACK, t->number);
     return status == RULE_WORKS && p->a.text.len >= RULE_BATCH_BYTES ? RULE_MORE : status;
 }
 
-static enum rule_status push(struct rule_participant *p, const struct task *t) {
+static enum rule_status push(struct rule_participant *p, const struct transfer_request *t) {
     enum room_admits admits = room_make(p->node) ? ROOM_TAKES : room_admits(p->node);
     if (admits != ROOM_TAKES) return admits == ROOM_REFUSES ? fail(p, "has no room for more keys (maxmemory)") : RULE_WORKS;
     enum rule_keys_step step = rule_keys_write(p->node, &p->a.writer, t->text, &p->a.done);
     return p->a.writer.failure ? fail(p, p->a.writer.failure) : status_of(p, step);
 }
 
-static enum rule_status hold(struct rule_participant *p, const struct task *t) {
+static enum rule_status hold(struct rule_participant *p, const struct transfer_request *t) {
     p->a.has_progress = p->now_us < p->a.since_us + HOLD_MS * MS;
     if (await(p, t) != RULE_DONE) return RULE_WORKS;
     enum status status = key_hold_all(&p->a.hold, p->host, p->now_us);
@@ -185,9 +181,9 @@ static const char *obstacle_of(const struct rule_participant *p) {
     return slots_move(p) ? "waits for the end of a slot migration; see ANNEAL GROUPS" : NULL;
 }
 
-static enum rule_status run_task(struct rule_participant *p, const struct task *t) {
-    static enum rule_status (*const handlers[RULE_REQUESTS])(struct rule_participant * p,
-                                                             const struct task *t) = {join, fence, await, clear, pull, push, hold};
+static enum rule_status dispatch(struct rule_participant *p, const struct transfer_request *t) {
+    static enum rule_status (*const handlers[RULE_REQUESTS])(struct rule_participant * p, const struct transfer_request *t) = {
+        join, fence, await, clear, pull, push, hold};
     const char *obstacle = obstacle_of(p);
     enum rule_status status = obstacle ? RULE_FAILED : handlers[t->kind](p, t);
     if (!obstacle) obstacle = obstacle_of(p);
@@ -231,7 +227,7 @@ static void end_attempt(struct rule_participant *p) {
     key_hold_fini(&a->hold);
     key_repairs_fini(&a->repairs);
     rule_free(a->rule);
-    buf_fini(&a->requests);
+    transfer_requests_fini(&a->requests);
     buf_fini(&a->text);
     *a = (struct attempt){0};
 }
@@ -239,17 +235,13 @@ static void end_attempt(struct rule_participant *p) {
 /* Returns false if the first request has to wait. */
 static bool run_request(struct rule_participant *p) {
     struct attempt *a = &p->a;
-    struct unpacker all = {buf_bytes(&a->requests), false}, u = {unpack_text(&all), false};
-    struct task t = {.kind = (enum rule_request)unpack_at_most(&u, RULE_REQUESTS - 1)};
-    t.number = unpack_number(&u);
-    t.text = unpack_text(&u);
-    if (!a->has_begun) a->since_us = a->answered_us = p->now_us;
-    enum rule_status status = u.bad ? fail(p, "cannot read a request") : run_task(p, &t);
-    a->has_begun = status == RULE_WORKS;
-    if (!a->has_begun || (a->has_progress && p->now_us >= a->answered_us + WORKS_MS * MS)) answer(p, t.kind, status);
-    if (a->has_begun) return false;
-    memmove(a->requests.data, a->requests.data + a->requests.len - all.rest.len, all.rest.len);
-    a->requests.len = all.rest.len;
+    struct transfer_request *t = fifo_first(&a->requests);
+    if (!t->has_begun) a->since_us = a->answered_us = p->now_us;
+    enum rule_status status = t->is_malformed ? fail(p, "cannot read a request") : dispatch(p, t);
+    t->has_begun = status == RULE_WORKS;
+    if (!t->has_begun || (a->has_progress && p->now_us >= a->answered_us + WORKS_MS * MS)) answer(p, (enum rule_request)t->kind, status);
+    if (t->has_begun) return false;
+    mem_free(fifo_pop(&a->requests));
     a->text.len = a->done = 0;
     if (status == RULE_FAILED) end_attempt(p);
     return true;
@@ -266,7 +258,7 @@ static void take_letter(struct rule_participant *p, const struct letter *letter)
     else if (letter->is_end)
         end_attempt(p);
     else
-        pack_text(&p->a.requests, letter->bytes);
+        transfer_requests_add(&p->a.requests, letter->bytes, RULE_REQUESTS);
 }
 
 int64_t rule_participant_step(struct rule_participant *p) {
@@ -279,10 +271,10 @@ int64_t rule_participant_step(struct rule_participant *p) {
     for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_letter(p, &letter);
     p->now_us = node_now(p->node).mono_us;
     if (has_new_rule || p->now_us >= p->store_us) store_rule(p);
-    if (!p->a.requests.len) return p->store_us;
-    while (p->a.requests.len && run_request(p)) continue;
+    if (!p->a.requests.first) return p->store_us;
+    while (p->a.requests.first && run_request(p)) continue;
     node_flush(p->node);
-    return p->a.requests.len ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, LOOK_MS_MOST * MS) : p->store_us;
+    return p->a.requests.first ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, LOOK_MS_MOST * MS) : p->store_us;
 }
 
 void rule_participant_tick(struct rule_participant *p) {

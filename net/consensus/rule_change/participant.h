@@ -1,12 +1,14 @@
 /* A node's part in a change of the rule: it runs the leader's requests on its merged keys, in order. Every node has one.
  *
- *   request := kind number text                         on LINE_RULE, packed as core/pack.h says
- *   answer  := status token keys bytes order text       order: a hash of that of the databases. text: why it failed, or as below */
+ * The requests (net/routing/transfer/requests.h) come on LINE_RULE.
+ *
+ *   answer := status token keys bytes order text       order: a hash of that of the databases. text: why it failed, or as below */
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H
 
 #include "net/clients/host.h"
 #include "net/node/mailbox.h"
+#include "net/routing/transfer/requests.h"
 
 enum rule_request {
     /* text: lineage, and the rule to work by; number: 1 if all groups take part. Answers with the keys in memory that will leave, and

@@ -10,27 +10,20 @@
 
 /* ------------------------------------------------------------------- requests */
 
-struct task {
-    enum move_request kind;
-    uint64_t number;
-    struct bytes text;
-    const char *failure; /* NULL: there is none */
-};
-
 /* The functions below return false while the request has to wait. */
-static bool fail(struct task *t, const char *why) {
+static bool fail(struct transfer_request *t, const char *why) {
     t->failure = why;
     return true;
 }
 
-static bool take_map(struct migrator *m, struct task *t) {
-    if (!m->participant.has_begun && !grouped_learn_packed(m->grouped, t->text)) return fail(t, "cannot read the map");
+static bool take_map(struct migrator *m, struct transfer_request *t) {
+    if (!t->has_begun && !grouped_learn_packed(m->grouped, t->text)) return fail(t, "cannot read the map");
     return maps_settle(m);
 }
 
-static bool reach(struct migrator *m, struct task *t) { return tokens_are_reached(m->node, t->text, m->now_us); }
+static bool reach(struct migrator *m, struct transfer_request *t) { return tokens_are_reached(m->node, t->text, m->now_us); }
 
-static bool catch_up(struct migrator *m, struct task *t) {
+static bool catch_up(struct migrator *m, struct transfer_request *t) {
     struct participant *p = &m->participant;
     if (!reach(m, t)) return false;
     if (!p->attempt.is_frozen || !group_is(&p->attempt.owner, m->group)) return true;
@@ -49,7 +42,7 @@ static bool lacks_copies(struct migrator *m) {
 }
 
 /* Waits until the slot map and the marked shards are durable. */
-static bool save(struct migrator *m, struct task *t) {
+static bool save(struct migrator *m, struct transfer_request *t) {
     if (!m->participant.is_saving) durability_mark_map(m);
     m->participant.is_saving = true;
     if (!key_hold_store(&m->participant.hold, m->node)) return false;
@@ -58,7 +51,7 @@ static bool save(struct migrator *m, struct task *t) {
 }
 
 /* A target saves the copies, since the source group deletes its keys next. A source saves the deletes of the previous attempt. */
-static bool hold(struct migrator *m, struct task *t) {
+static bool hold(struct migrator *m, struct transfer_request *t) {
     const struct participant *p = &m->participant;
     if (p->is_saving) return save(m, t);
     if (!reach(m, t) || lacks_copies(m) || !maps_settle(m)) return false;
@@ -67,7 +60,7 @@ static bool hold(struct migrator *m, struct task *t) {
     return save(m, t);
 }
 
-static bool join(struct migrator *m, struct task *t) {
+static bool join(struct migrator *m, struct transfer_request *t) {
     if (!grouped_serves(m->grouped)) return fail(t, "is starting or stopping");
     if (!take_map(m, t)) return false;
     if (t->number && t->number != m->hash) return fail(t, "has another map");
@@ -88,7 +81,7 @@ static void limit_grace(struct migrator *m) {
 }
 
 /* Waits for commands that began before the freeze and work in slices. */
-static bool freeze(struct migrator *m, struct task *t) {
+static bool freeze(struct migrator *m, struct transfer_request *t) {
     struct participant *p = &m->participant;
     if (!take_map(m, t) || t->failure) return t->failure;
     p->attempt.is_frozen = false;
@@ -109,16 +102,16 @@ static bool freeze(struct migrator *m, struct task *t) {
     return is_quiet;
 }
 
-static bool expect(struct migrator *m, struct task *t) {
+static bool expect(struct migrator *m, struct transfer_request *t) {
     m->participant.copies.are_everywhere = false;
     return failed_copies_begin(m, t->number);
 }
 
-static bool clear(struct migrator *m, struct task *t) {
+static bool clear(struct migrator *m, struct transfer_request *t) {
     struct participant *p = &m->participant;
     struct slot_set slots;
     if (!is_target(m)) return fail(t, "knows that the attempt has ended");
-    if (!p->has_begun) {
+    if (!t->has_begun) {
         map_slots_of_move(&m->map, &p->attempt, &slots);
         slot_keys_begin_range(&p->keys, m->node, p->attempt.done, claim_span_end(&p->attempt), &slots);
         p->keys.is_target = true;
@@ -130,7 +123,7 @@ static bool clear(struct migrator *m, struct task *t) {
     return result == SLICE_DONE;
 }
 
-static bool write_keys(struct migrator *m, struct task *t) {
+static bool write_keys(struct migrator *m, struct transfer_request *t) {
     struct participant *p = &m->participant;
     uint64_t keys = 0;
     if (!is_target(m)) return fail(t, "knows that the attempt has ended");
@@ -142,7 +135,7 @@ static bool write_keys(struct migrator *m, struct task *t) {
     return result == SLICE_FAILED ? fail(t, p->writer.failure) : result == SLICE_DONE;
 }
 
-static bool adopt(struct migrator *m, struct task *t) {
+static bool adopt(struct migrator *m, struct transfer_request *t) {
     uint64_t keys = 0;
     enum slice_result result =
         t->number < m->node->shard_count ? slot_keys_write(m->node, (uint32_t)t->number, t->text, &keys) : SLICE_FAILED;
@@ -151,7 +144,7 @@ static bool adopt(struct migrator *m, struct task *t) {
 }
 
 /* A full node takes a returning member's writes, as it would a peer's. Other keys stay in the sender's file. */
-static bool merge(struct migrator *m, struct task *t) {
+static bool merge(struct migrator *m, struct transfer_request *t) {
     struct late_merge *late = &m->participant.merge;
     enum room_admits admits = late->walk.node || room_make(m->node) ? ROOM_TAKES : room_admits(m->node);
     if (admits != ROOM_TAKES && admits != ROOM_REFUSES) return false;
@@ -163,15 +156,15 @@ static bool merge(struct migrator *m, struct task *t) {
 }
 
 /* The coordinator's node never commits first: if it then crashed, no other node would know of the commit. */
-static bool commit(struct migrator *m, struct task *t) {
+static bool commit(struct migrator *m, struct transfer_request *t) {
     struct participant *p = &m->participant;
     if (!p->attempt.is_frozen || p->coordinator == m->self) return fail(t, "knows of no such attempt");
-    if (!p->has_begun && map_end_attempt(&m->map, &p->attempt, true)) maps_change(m);
-    if (!p->has_begun) failed_copies_commit(m);
+    if (!t->has_begun && map_end_attempt(&m->map, &p->attempt, true)) maps_change(m);
+    if (!t->has_begun) failed_copies_commit(m);
     return maps_settle(m) && save(m, t);
 }
 
-static void answer(struct migrator *m, uint64_t line, const struct task *t) {
+static void answer(struct migrator *m, uint64_t line, const struct transfer_request *t) {
     struct gossip_token token = {0};
     struct buf out = {0};
     bool has_token = !t->failure && gossip_token(m->node->gossip, m->participant.joined_us, &token) == STATUS_OK;
@@ -191,11 +184,11 @@ static void answer(struct migrator *m, uint64_t line, const struct task *t) {
 static void leave_move(struct migrator *m) {
     struct participant *p = &m->participant;
     if (p->line) gossip_line_close(m->mesh, p->line);
-    p->line = p->coordinator = p->at = 0;
-    p->has_begun = p->is_saving = p->attempt.is_frozen = false;
+    p->line = p->coordinator = 0;
+    p->is_saving = p->attempt.is_frozen = false;
     p->shards_quiet = 0;
     failed_copies_end(m);
-    buf_fini(&p->requests);
+    transfer_requests_fini(&p->requests);
     key_hold_fini(&p->hold);
     key_repairs_fini(&p->repairs);
     slot_keys_fini(&p->keys);
@@ -213,37 +206,30 @@ static void take_letter(struct migrator *m, const struct letter *letter) {
     if (letter->line == p->line && letter->is_end) {
         leave_move(m);
     } else if (letter->line == p->line) {
-        pack_text(&p->requests, letter->bytes);
+        transfer_requests_add(&p->requests, letter->bytes, MOVE_KINDS);
     } else if (!letter->is_end) {
-        answer(m, letter->line, &(struct task){.failure = ""}); /* it is in another move, which is no fault */
+        answer(m, letter->line, &(struct transfer_request){.failure = ""}); /* it is in another move, which is no fault */
         gossip_line_close(m->mesh, letter->line);
     }
 }
 
 /* Returns false if the first request has to wait. */
 static bool run_request(struct migrator *m) {
-    static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct task * t) = {join, take_map, freeze, catch_up, clear, write_keys,
-                                                                                       hold, commit,   adopt,  merge,    expect};
+    static bool (*const handlers[MOVE_KINDS])(struct migrator * m, struct transfer_request * t) = {
+        join, take_map, freeze, catch_up, clear, write_keys, hold, commit, adopt, merge, expect};
     struct participant *p = &m->participant;
-    struct unpacker all = {bytes_of(p->requests.data + p->at, p->requests.len - p->at), false}, u = {unpack_text(&all), false};
-    struct task t = {.kind = (enum move_request)unpack_at_most(&u, MOVE_KINDS - 1)};
-    t.number = unpack_number(&u);
-    t.text = unpack_text(&u);
-    if (!p->has_begun) p->since_us = m->now_us;
-    p->has_begun = !(u.bad ? fail(&t, "cannot read an order") : handlers[t.kind](m, &t));
-    if (p->has_begun) return false;
-    answer(m, p->line, &t);
-    p->at = p->requests.len - all.rest.len;
+    struct transfer_request *t = fifo_first(&p->requests);
+    if (!t->has_begun) p->since_us = m->now_us;
+    t->has_begun = !(t->is_malformed ? fail(t, "cannot read an order") : handlers[t->kind](m, t));
+    if (t->has_begun) return false;
+    answer(m, p->line, t);
+    fifo_pop(&p->requests);
     p->is_saving = false;
     p->shards_quiet = 0;
     key_hold_fini(&p->hold);
     key_repairs_fini(&p->repairs);
-    if (p->at >= all.rest.len) { /* the queue may never run empty while a large key arrives */
-        memmove(p->requests.data, p->requests.data + p->at, all.rest.len);
-        p->requests.len = all.rest.len;
-        p->at = 0;
-    }
-    if (t.failure) leave_move(m);
+    if (t->failure) leave_move(m);
+    mem_free(t);
     return true;
 }
 
@@ -253,8 +239,8 @@ int64_t participant_step(struct migrator *m) {
     for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_letter(m, &letter);
     const struct roster_node *coordinator = roster_nodes_find(&m->nodes, p->coordinator);
     if (p->line && (atomic_load(&m->grouped->stops) || (coordinator && !coordinator->is_up && m->looked_us > p->joined_us))) leave_move(m);
-    while (p->requests.len && run_request(m)) node_flush(m->node);
-    return p->requests.len ? look_again_us(m, p->since_us) : INT64_MAX;
+    while (p->requests.first && run_request(m)) node_flush(m->node);
+    return p->requests.first ? look_again_us(m, p->since_us) : INT64_MAX;
 }
 
 /* ------------------------------------------------------------------ thawing */

@@ -73,12 +73,7 @@ void participants_disconnect(struct migrator *m) {
 /* ------------------------------------------------------- requests and answers */
 
 void request_one(struct migrator *m, struct participant_line *p, enum move_request kind, uint64_t number, struct bytes text) {
-    struct buf out = {0};
-    pack_number(&out, kind);
-    pack_number(&out, number);
-    pack_text(&out, text);
-    gossip_line_send(m->mesh, p->line, buf_bytes(&out));
-    buf_fini(&out);
+    transfer_request_send(m->mesh, p->line, kind, number, text);
     p->unanswered++;
 }
 

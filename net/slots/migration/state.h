@@ -5,6 +5,7 @@
 #include "net/clients/host.h"
 #include "net/routing/transfer/key_hold.h"
 #include "net/routing/transfer/key_repairs.h"
+#include "net/routing/transfer/requests.h"
 #include "net/slots/migration/late_writes.h"
 #include "net/slots/migration/migrator.h"
 #include "net/slots/migration/slot_keys.h"
@@ -12,10 +13,9 @@
 #define MS INT64_C(1000)
 #define BATCHES_AT_ONCE 64U
 
-/* Messages on LINE_MOVE. A participant answers its coordinator's requests in order.
+/* Messages on LINE_MOVE. A participant answers its coordinator's requests (net/routing/transfer/requests.h) in order.
  *
- *   request := kind number text
- *   answer  := is-done token view text        text: a slot map after JOIN and COMMIT, or the reason of a failure */
+ *   answer := is-done token view text        text: a slot map after JOIN and COMMIT, or the reason of a failure */
 enum move_request {
     MOVE_JOIN,   /* text: a map; number: 0, or the hash that the map must have. Locks out other coordinators while the line is open */
     MOVE_TELL,   /* text: a map to publish */
@@ -34,10 +34,8 @@ enum move_request {
 struct participant {
     struct mailbox mail;
     uint64_t line, coordinator; /* 0: this node is in no migration */
-    struct buf requests;        /* texts, from `at` on */
-    size_t at;
-    bool has_begun;        /* the request at `at` */
-    bool is_saving;        /* it waits only for the disk and the store */
+    struct fifo requests;
+    bool is_saving;        /* the first request waits only for the disk and the store */
     uint32_t shards_quiet; /* of the attempt, for FREEZE */
     int64_t since_us, joined_us;
     struct claim attempt; /* valid if is_frozen */
