@@ -8,9 +8,9 @@
 #include "net/consensus/rule_change/members.h"
 #include "net/routing/invalidation/expiry_events.h"
 
-#define LOOK_MS 50
-#define JOIN_MS 2000   /* without an answer, a member is left out */
-#define STALL_MS 10000 /* and later the attempt fails */
+#define POLL_MS 50
+#define JOIN_MS 2000   /* a member that does not answer JOIN in this time is left out */
+#define STALL_MS 10000 /* the attempt fails if a later request gets no answer in this time */
 #define RETRY_MS 100
 #define RETRY_MS_CHEAP 1000 /* the longest pause after an attempt that has held up no command */
 #define RETRY_MS_MOST 60000
@@ -38,28 +38,28 @@ struct rule_coordinator {
     struct log_progress log;
     int64_t now_us, began_us, resume_us, pause_us, report_us;
     /* Why the last attempt for `next` has failed. */
-    struct demand refused; /* it did not fit */
+    struct demand refused; /* the demand that exceeded the free memory */
     int64_t refused_until_us;
     struct buf logged_obstacle;
     /* The present attempt, to copy or to sweep. */
     enum stage stage;
-    bool has_level, has_pulled, has_pushed;
+    bool has_level_3, has_pulled, has_pushed;
     uint64_t pushed_keys;
     int64_t order_asks_us, order_until_us;
     struct demand room; /* before the first copy */
     struct rule_members members;
-    struct rule_member *delegate; /* whose turn it is */
+    struct rule_member *delegate; /* the delegate whose group is being copied */
     struct rule_keys keys;
 };
 
 static struct node *decided_node(const struct rule_coordinator *c) { return c->config.host->node; }
 static uint64_t maxmemory(const struct rule_coordinator *c) { return atomic_load(&c->front->node->room.most); }
-static bool has_level(const struct rule_coordinator *c) { return gossip_level(node_wide(c->front->node)) >= LEVEL_FAR_LINKS; }
+static bool has_level_3(const struct rule_coordinator *c) { return gossip_level(node_wide(c->front->node)) >= LEVEL_FAR_LINKS; }
 static bool sweeps(const struct rule_coordinator *c) { return c->phase == RULE_SWEEPING; }
 
 static void enter(struct rule_coordinator *c, enum stage stage) {
     c->stage = stage;
-    c->members.heard_us = c->now_us;
+    c->members.progress_us = c->now_us;
     rule_keys_fini(&c->keys);
 }
 
@@ -89,7 +89,7 @@ static void log_phase(struct rule_coordinator *c, enum rule_phase phase) {
     struct buf text = {0};
     c->phase = phase;
     c->is_cleared = false;
-    if (c->has_level)
+    if (c->has_level_3)
         write_state(c, phase, &text);
     else
         buf_put_bytes(&text, buf_bytes(&c->current));
@@ -125,7 +125,7 @@ static void commit(struct rule_coordinator *c) {
     end_attempt(c, c->has_pulled ? RULE_SWEEPING : c->has_pushed ? RULE_CLEARING : RULE_SETTLED);
 }
 
-/* The old rule stays, and the copies go. */
+/* Keeps the old rule, and schedules the deletion of the copies. */
 static void give_up(struct rule_coordinator *c) {
     bool has_walked = c->stage > MERGING || (c->phase == RULE_COPYING && !c->is_first);
     if (!bytes_equal(buf_bytes(&c->logged_obstacle), bytes_str(c->members.obstacle)))
@@ -190,7 +190,7 @@ static bool is_due(const struct rule_coordinator *c) {
 /* Below format level 3, only the leader's own node takes part. */
 static bool reaches_all_groups(struct rule_coordinator *c) {
     const struct node *mesh = c->front->node->mesh;
-    if (c->has_level || sweeps(c) || !mesh || !gossip_has_other_groups(mesh->gossip)) return true;
+    if (c->has_level_3 || sweeps(c) || !mesh || !gossip_has_other_groups(mesh->gossip)) return true;
     if (!c->is_first) return rule_members_fail(&c->members, 0, "with several groups, a change needs format level 3; send ANNEAL UPGRADE");
     log_line(LOG_WARNING, "voter: below format level 3, the first rule hides the keys that it names in other groups");
     return true;
@@ -210,11 +210,11 @@ static bool begin(struct rule_coordinator *c) {
     c->report_us = c->now_us + REPORT_MS * MS;
     if (!sweeps(c) && bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current))) return commit(c), true;
     if (!reaches_all_groups(c)) return false;
-    rule_members_connect(&c->members, !c->has_level);
+    rule_members_connect(&c->members, !c->has_level_3);
     if (!has_all_members(c)) return false;
     lineage_pack(&text, c->config.lineage);
     write_state(c, sweeps(c) ? RULE_SWEEPING : RULE_COPYING, &text);
-    rule_members_ask_all(&c->members, RULE_JOIN, c->has_level, buf_bytes(&text));
+    rule_members_ask_all(&c->members, RULE_JOIN, c->has_level_3, buf_bytes(&text));
     buf_fini(&text);
     enter(c, JOINING);
     return true;
@@ -222,7 +222,7 @@ static bool begin(struct rule_coordinator *c) {
 
 /* ------------------------------------------------------------------ copying */
 
-/* Clients may delete keys, so these are measured again, unless that needs a copy, which holds up commands. */
+/* A refusal at JOIN is retried, since clients may delete keys. A later one waits for more room, since each copy blocks commands. */
 static bool fits(struct rule_coordinator *c) {
     struct demand d = {0};
     RULE_MEMBERS_EACH (m, &c->members) {
@@ -243,7 +243,7 @@ static bool fence(struct rule_coordinator *c) {
     RULE_MEMBERS_EACH (m, &c->members)
         if (!sweeps(c) && m->warm_bytes && !fits(c)) return false;
     if (!sweeps(c)) log_phase(c, RULE_COPYING);
-    rule_members_ask_all(&c->members, RULE_FENCE, c->has_level ? c->config.replica->rule_number : 0, (struct bytes){0});
+    rule_members_ask_all(&c->members, RULE_FENCE, c->has_level_3 ? c->config.replica->rule_number : 0, (struct bytes){0});
     enter(c, FENCING);
     return true;
 }
@@ -260,7 +260,7 @@ static bool end_fence(struct rule_coordinator *c) {
     if (!c->order_until_us) c->order_until_us = c->now_us + ORDER_MS * MS;
     if (c->now_us >= c->order_until_us) return false;
     if (c->now_us < c->order_asks_us) return true;
-    c->order_asks_us = c->now_us + LOOK_MS * MS;
+    c->order_asks_us = c->now_us + POLL_MS * MS;
     rule_members_ask_all(&c->members, RULE_AWAIT, 0, (struct bytes){0});
     return true;
 }
@@ -281,8 +281,8 @@ static enum rule_keys_step walk(struct rule_coordinator *c, enum rule_work work,
     bool is_quiet = c->keys.node || !shard_has_reserved(node->shards[0], NULL);
     node_unlock(node, 0);
     if (!is_quiet || !c->log.has_room) return RULE_KEYS_WAIT;
-    if (!c->keys.node) c->keys = (struct rule_keys){node, KEYS_DECIDED, c->served, work, slots, .has_level = c->has_level};
-    c->members.heard_us = c->now_us;
+    if (!c->keys.node) c->keys = (struct rule_keys){node, KEYS_DECIDED, c->served, work, slots, .has_level_3 = c->has_level_3};
+    c->members.progress_us = c->now_us;
     return rule_keys_step(&c->keys, batch);
 }
 
@@ -339,7 +339,7 @@ static bool push(struct rule_coordinator *c) {
 /* ----------------------------------------------------------------- stepping */
 
 static bool rest(struct rule_coordinator *c) {
-    c->has_level = has_level(c);
+    c->has_level_3 = has_level_3(c);
     if (c->phase != RULE_SETTLED && !clear_replica(c)) return true;
     if (c->phase == RULE_CLEARING) end_attempt(c, RULE_SETTLED);
     measure_room(c);
@@ -349,8 +349,8 @@ static bool rest(struct rule_coordinator *c) {
 /* Returns false after a failure. */
 static bool advance(struct rule_coordinator *c) {
     const struct rule_member *awaited = rule_members_awaited(&c->members);
-    int64_t silence_us = c->now_us - c->members.heard_us - (awaited ? 4 * gossip_trip_us(c->members.mail.gossip) : 0);
-    if (!awaited) c->members.heard_us = c->now_us;
+    int64_t silence_us = c->now_us - c->members.progress_us - (awaited ? 4 * gossip_trip_us(c->members.mail.gossip) : 0);
+    if (!awaited) c->members.progress_us = c->now_us;
     if (awaited && silence_us > STALL_MS * MS)
         return rule_members_fail(&c->members, awaited->node, "waits too long for a peer, a command, memory, its disk or the object store");
     if (c->stage != IDLE && atomic_load(&c->front->loading)) return rule_members_fail(&c->members, 0, "a peer loads Redis's files");
@@ -392,7 +392,7 @@ static void report(struct rule_coordinator *c) {
 
 int64_t rule_coordinator_step(struct rule_coordinator *c, struct log_progress log, int64_t now_us) {
     enum stage stage = c->stage;
-    if (stage == IDLE && c->phase == RULE_SETTLED && c->now_us && now_us < c->now_us + LOOK_MS * MS) return c->now_us + LOOK_MS * MS;
+    if (stage == IDLE && c->phase == RULE_SETTLED && c->now_us && now_us < c->now_us + POLL_MS * MS) return c->now_us + POLL_MS * MS;
     c->now_us = now_us;
     c->log = log;
     if (!c->began_us || atomic_load(&c->front->loading)) c->began_us = now_us;
@@ -400,7 +400,7 @@ int64_t rule_coordinator_step(struct rule_coordinator *c, struct log_progress lo
     if (!is_ok || !rule_members_read(&c->members, now_us, take_batch, c) || !advance(c)) give_up(c);
     report(c);
     bool walks = c->stage == PUSHING || (c->phase != RULE_SETTLED && c->stage != FENCING && c->stage != MERGING && !c->is_cleared);
-    return c->stage != stage ? now_us : now_us + (walks ? 1 : LOOK_MS) * MS;
+    return c->stage != stage ? now_us : now_us + (walks ? 1 : POLL_MS) * MS;
 }
 
 bool rule_coordinator_holds_requests(const struct rule_coordinator *c) {
@@ -417,7 +417,7 @@ struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_conf
     buf_set(&c->next, state.next);
     mailbox_init(&c->members.mail, node_wide(c->front->node), config->waker);
     serve_phase(c);
-    c->has_level = true;
+    c->has_level_3 = true;
     if (c->phase == RULE_COPYING) end_attempt(c, rule_may_change_to(c->served, KEYS_MERGED) ? RULE_SWEEPING : RULE_CLEARING);
     return c;
 }

@@ -15,7 +15,7 @@ struct rule_coordinator_config {
 };
 
 struct log_progress {
-    bool is_committed, is_stored; /* the last rule is; the latter: also in the object store, if there is one */
+    bool is_committed, is_stored; /* the last rule is committed; it is also in the object store, if any */
     bool has_room;                /* few batches are uncommitted */
     uint64_t majority_bytes;      /* the limit that the maxmemory of the other voters sets */
 };
@@ -23,7 +23,6 @@ struct log_progress {
 struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_config *config);
 void rule_coordinator_free(struct rule_coordinator *c);
 int64_t rule_coordinator_step(struct rule_coordinator *c, struct log_progress log, int64_t now_us); /* returns when to call again */
-bool rule_coordinator_holds_requests(
-    const struct rule_coordinator *c); /* the first rule is about to come; they would be refused without it */
+bool rule_coordinator_holds_requests(const struct rule_coordinator *c); /* true while commands wait for the first rule */
 
 #endif

@@ -117,7 +117,7 @@ static bool take_answer(struct rule_members *all, struct rule_member *m, struct 
     struct unpacker u = {answer, false};
     char reason[sizeof all->obstacle / 2];
     enum rule_status status = (enum rule_status)unpack_at_most(&u, RULE_DONE);
-    if (status == RULE_WORKS) return true;
+    if (status == RULE_PENDING) return true;
     m->token = token_unpack(&u);
     m->keys = unpack_number(&u);
     m->cold_bytes = unpack_at_most(&u, INT64_MAX / GOSSIP_LINKS);
@@ -143,7 +143,7 @@ bool rule_members_read(struct rule_members *all, int64_t now_us, bool (*take)(vo
         RULE_MEMBERS_EACH (m, all) {
             struct bytes batch = {0};
             if (m->line != letter.line) continue;
-            all->heard_us = now_us;
+            all->progress_us = now_us;
             if (letter.is_end && m->has_joined) return rule_members_fail(all, m->node, "was lost");
             if (letter.is_end)
                 leave_out(all, m);

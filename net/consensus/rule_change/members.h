@@ -11,7 +11,7 @@ struct rule_member {
     bool is_self, has_joined, has_more;
     unsigned unanswered;
     struct gossip_token token;
-    uint64_t maxmemory, warm_bytes, cold_bytes, keys; /* the last three: of the keys that leave */
+    uint64_t maxmemory, warm_bytes, cold_bytes, keys; /* the last three count the keys that become decided */
     uint64_t order;                                   /* a hash of its order of databases */
     struct slot_set slots;
     struct rule_member *delegate; /* NULL: it takes no part, or has no slots */
@@ -22,7 +22,7 @@ struct rule_members {
     struct rule_member *at;
     size_t count;
     uint64_t missing; /* a member of the cluster that takes no part, or 0 */
-    int64_t heard_us;
+    int64_t progress_us;
     char obstacle[200];
 };
 #define RULE_MEMBERS_EACH(m, all) for (struct rule_member * (m) = (all)->at; (m) && (m) < (all)->at + (all)->count; (m)++)
@@ -36,8 +36,8 @@ void rule_members_connect(struct rule_members *all, bool only_self);
 void rule_members_disconnect(struct rule_members *all);
 void rule_members_ask(struct rule_members *all, struct rule_member *m, enum rule_request kind, uint64_t number, struct bytes text);
 void rule_members_ask_all(struct rule_members *all, enum rule_request kind, uint64_t number, struct bytes text);
-void rule_members_ask_to_await(struct rule_members *all, bool delegates); /* these, or the others: the writes of their groups */
-void rule_members_ask_to_hold(struct rule_members *all);                  /* each member, the writes of its delegate */
+void rule_members_ask_to_await(struct rule_members *all, bool delegates); /* asks either the delegates or all other members */
+void rule_members_ask_to_hold(struct rule_members *all);                  /* each member saves its delegate's writes */
 /* Reads the answers that have come, and passes their batches to `take`. */
 bool rule_members_read(struct rule_members *all, int64_t now_us, bool (*take)(void *arg, struct bytes batch), void *arg);
 const struct rule_member *rule_members_awaited(const struct rule_members *all); /* NULL: all have answered */

@@ -17,21 +17,21 @@
 #include "net/routing/forwarding/protocol.h"
 
 #define STORE_AGAIN_MS 1000
-#define WORKS_MS 500
-#define LOOK_MS_MOST 20
+#define PROGRESS_MS 500
+#define POLL_MS_MOST 20
 #define HOLD_MS 300000 /* a checkpoint may take long */
 
 /* The state of one line. */
 struct attempt {
     uint64_t line;
     struct fifo requests;
-    size_t done; /* shards or bytes of the first request */
+    size_t done; /* progress of the first request, in shards or bytes */
     int64_t joined_us, since_us, answered_us;
     bool has_progress;
     struct lineage lineage;
     uint64_t rule_number;
     struct rule *rule;
-    bool is_first, has_level;
+    bool is_first, has_level_3;
     struct slot_set slots;
     uint64_t epoch; /* of the slot map */
     struct rule_keys pins, keys;
@@ -57,7 +57,7 @@ struct rule_participant {
 
 /* ----------------------------------------------------------------- requests */
 
-/* The functions below return RULE_WORKS while the request has to wait. */
+/* The functions below return RULE_PENDING while the request has to wait. */
 static enum rule_status fail(struct rule_participant *p, const char *why) {
     buf_set(&p->a.text, bytes_str(why));
     return RULE_FAILED;
@@ -66,7 +66,7 @@ static enum rule_status fail(struct rule_participant *p, const char *why) {
 static enum rule_status status_of(struct rule_participant *p, enum rule_keys_step step) {
     if (step == RULE_KEYS_UNREACHABLE) return fail(p, "cannot fetch its evicted values");
     if (step == RULE_KEYS_UNREADABLE) return fail(p, "cannot transfer a key: it lacks memory, or its release does not know the type");
-    return step == RULE_KEYS_DONE ? RULE_DONE : RULE_WORKS;
+    return step == RULE_KEYS_DONE ? RULE_DONE : RULE_PENDING;
 }
 
 static enum rule_status walk(struct rule_participant *p, struct rule_keys *k, enum rule_work work, bool may_skip) {
@@ -75,7 +75,7 @@ static enum rule_status walk(struct rule_participant *p, struct rule_keys *k, en
     if (copies && !rule_may_change_to(a->rule, work == RULE_DELETE ? KEYS_MERGED : KEYS_DECIDED)) return RULE_DONE;
     if (!k->node || k->work != work) {
         rule_keys_fini(k);
-        *k = (struct rule_keys){p->node, KEYS_MERGED, a->rule, work, &a->slots, fetches, may_skip, .has_level = a->has_level};
+        *k = (struct rule_keys){p->node, KEYS_MERGED, a->rule, work, &a->slots, fetches, may_skip, .has_level_3 = a->has_level_3};
     }
     uint64_t fetched = k->fetched, skipped = k->skipped;
     enum rule_keys_step step = rule_keys_step(k, &a->text);
@@ -90,7 +90,7 @@ static uint64_t epoch_of(struct slot_map *map) { return map ? slot_map_holders(m
 
 static bool slots_move(const struct rule_participant *p) {
     struct slot_map *map = host_slot_map(p->host);
-    return map && p->a.has_level && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
+    return map && p->a.has_level_3 && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
 }
 
 static void begin_attempt(struct rule_participant *p, const struct transfer_request *t) {
@@ -100,17 +100,17 @@ static void begin_attempt(struct rule_participant *p, const struct transfer_requ
     a->lineage = lineage_unpack(&u);
     a->rule = rule_new(u.rest, (struct bytes){0});
     a->is_first = rule_state_read(u.rest).is_first;
-    a->has_level = t->number;
+    a->has_level_3 = t->number;
     a->joined_us = p->now_us;
     a->epoch = epoch_of(map);
     memset(&a->slots, UINT8_MAX, sizeof a->slots);
-    if (map && a->has_level) slot_map_own_slots(map, 0, &a->slots);
+    if (map && a->has_level_3) slot_map_own_slots(map, 0, &a->slots);
 }
 
 static enum rule_status join(struct rule_participant *p, const struct transfer_request *t) {
     struct attempt *a = &p->a;
     struct slot_map *map = host_slot_map(p->host);
-    if (atomic_load(&p->host->loading) || (t->number && map && !slot_map_is_published(map))) return RULE_WORKS;
+    if (atomic_load(&p->host->loading) || (t->number && map && !slot_map_is_published(map))) return RULE_PENDING;
     if (!a->rule) begin_attempt(p, t);
     enum rule_status status = rule_phase(a->rule) == RULE_COPYING ? walk(p, &a->pins, RULE_MEASURE, true) : RULE_DONE;
     if (status != RULE_DONE) return status;
@@ -131,24 +131,24 @@ static void store_rule(struct rule_participant *p) {
 /* A command checks a new rule again with its shards locked. So none follows the old one once each shard has been free. */
 static enum rule_status fence(struct rule_participant *p, const struct transfer_request *t) {
     struct attempt *a = &p->a;
-    if (rule_number(p) < t->number) return RULE_WORKS;
+    if (rule_number(p) < t->number) return RULE_PENDING;
     a->rule_number = t->number;
     if (rule_phase(a->rule) != RULE_COPYING) return RULE_DONE;
-    if (!a->is_first && atomic_load(&p->host->router->swaps)) return RULE_WORKS; /* the leader holds all requests until its first rule */
+    if (!a->is_first && atomic_load(&p->host->router->swaps)) return RULE_PENDING; /* the leader holds all requests until its first rule */
     for (; a->done < p->node->shard_count; a->done++) {
-        if (!node_enter(p->node, (uint32_t)a->done)) return RULE_WORKS;
+        if (!node_enter(p->node, (uint32_t)a->done)) return RULE_PENDING;
         bool is_quiet = shard_ask_quiet(p->node->shards[a->done], NULL, node_now(p->node).mono_us);
         node_unlock(p->node, (uint32_t)a->done);
-        if (!is_quiet) return RULE_WORKS;
+        if (!is_quiet) return RULE_PENDING;
     }
     store_rule(p);
-    if (!a->is_first) tracking_tell_all(p->host->trackers); /* the keys' next home does not know who has read them */
+    if (!a->is_first) tracking_tell_all(p->host->trackers); /* the keys' next owner does not know their readers */
     return RULE_DONE;
 }
 
 static enum rule_status await(struct rule_participant *p, const struct transfer_request *t) {
-    if (!tokens_are_reached(p->node, t->text, p->now_us)) return RULE_WORKS;
-    return key_repairs_run(&p->a.repairs, p->node, 0, p->node->shard_count) ? RULE_DONE : RULE_WORKS;
+    if (!tokens_are_reached(p->node, t->text, p->now_us)) return RULE_PENDING;
+    return key_repairs_run(&p->a.repairs, p->node, 0, p->node->shard_count) ? RULE_DONE : RULE_PENDING;
 }
 
 static enum rule_status clear(struct rule_participant *p, const struct transfer_request *t) {
@@ -158,21 +158,21 @@ static enum rule_status clear(struct rule_participant *p, const struct transfer_
 /* Each answer costs a round trip, so a batch waits for evicted values. */
 static enum rule_status pull(struct rule_participant *p, const struct transfer_request *t) {
     enum rule_status status = walk(p, &p->a.keys, RULE_PACK, t->number);
-    return status == RULE_WORKS && p->a.text.len >= RULE_BATCH_BYTES ? RULE_MORE : status;
+    return status == RULE_PENDING && p->a.text.len >= RULE_BATCH_BYTES ? RULE_MORE : status;
 }
 
 static enum rule_status push(struct rule_participant *p, const struct transfer_request *t) {
     enum room_admits admits = room_make(p->node) ? ROOM_TAKES : room_admits(p->node);
-    if (admits != ROOM_TAKES) return admits == ROOM_REFUSES ? fail(p, "has no room for more keys (maxmemory)") : RULE_WORKS;
+    if (admits != ROOM_TAKES) return admits == ROOM_REFUSES ? fail(p, "has no room for more keys (maxmemory)") : RULE_PENDING;
     enum rule_keys_step step = rule_keys_write(p->node, &p->a.writer, t->text, &p->a.done);
     return p->a.writer.failure ? fail(p, p->a.writer.failure) : status_of(p, step);
 }
 
 static enum rule_status hold(struct rule_participant *p, const struct transfer_request *t) {
     p->a.has_progress = p->now_us < p->a.since_us + HOLD_MS * MS;
-    if (await(p, t) != RULE_DONE) return RULE_WORKS;
+    if (await(p, t) != RULE_DONE) return RULE_PENDING;
     enum status status = key_hold_all(&p->a.hold, p->host, p->now_us);
-    return status == STATUS_OK ? RULE_DONE : status == STATUS_ERR_BUSY ? RULE_WORKS : fail(p, "cannot write to its disk");
+    return status == STATUS_OK ? RULE_DONE : status == STATUS_ERR_BUSY ? RULE_PENDING : fail(p, "cannot write to its disk");
 }
 
 /* A deposed leader must not delete by its rule, and keys must not slip away to a group that was walked already. */
@@ -211,7 +211,7 @@ static void answer(struct rule_participant *p, enum rule_request kind, enum rule
     pack_number(&out, kind == RULE_JOIN ? a->pins.keys : a->keys.work == RULE_PACK ? a->keys.keys : 0);
     pack_number(&out, kind == RULE_JOIN ? a->pins.bytes : a->keys.work == RULE_PACK ? a->keys.cold_bytes : 0);
     pack_number(&out, status == RULE_DONE ? hash_of_order(p->node) : 0);
-    pack_text(&out, status == RULE_WORKS ? (struct bytes){0} : buf_bytes(&a->text));
+    pack_text(&out, status == RULE_PENDING ? (struct bytes){0} : buf_bytes(&a->text));
     gossip_line_send(node_wide(p->node), a->line, buf_bytes(&out));
     buf_fini(&out);
     a->answered_us = p->now_us;
@@ -238,8 +238,8 @@ static bool run_request(struct rule_participant *p) {
     struct transfer_request *t = fifo_first(&a->requests);
     if (!t->has_begun) a->since_us = a->answered_us = p->now_us;
     enum rule_status status = t->is_malformed ? fail(p, "cannot read a request") : dispatch(p, t);
-    t->has_begun = status == RULE_WORKS;
-    if (!t->has_begun || (a->has_progress && p->now_us >= a->answered_us + WORKS_MS * MS)) answer(p, (enum rule_request)t->kind, status);
+    t->has_begun = status == RULE_PENDING;
+    if (!t->has_begun || (a->has_progress && p->now_us >= a->answered_us + PROGRESS_MS * MS)) answer(p, (enum rule_request)t->kind, status);
     if (t->has_begun) return false;
     mem_free(fifo_pop(&a->requests));
     a->text.len = a->done = 0;
@@ -248,7 +248,7 @@ static bool run_request(struct rule_participant *p) {
 }
 
 /* A new leader does not wait until the line of the last one has timed out. */
-static void take_letter(struct rule_participant *p, const struct letter *letter) {
+static void take_message(struct rule_participant *p, const struct letter *letter) {
     if (letter->line != p->a.line && letter->bytes.len && letter->bytes.data[0] == RULE_JOIN) {
         end_attempt(p);
         p->a.line = letter->line;
@@ -268,13 +268,13 @@ int64_t rule_participant_step(struct rule_participant *p) {
         waiters_wake(p->host->waiters);
         if (p->host->ports.wake) p->host->ports.wake(p->host->ports.arg);
     }
-    for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_letter(p, &letter);
+    for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_message(p, &letter);
     p->now_us = node_now(p->node).mono_us;
     if (has_new_rule || p->now_us >= p->store_us) store_rule(p);
     if (!p->a.requests.first) return p->store_us;
     while (p->a.requests.first && run_request(p)) continue;
     node_flush(p->node);
-    return p->a.requests.first ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, LOOK_MS_MOST * MS) : p->store_us;
+    return p->a.requests.first ? p->now_us + 100 + min_i64((p->now_us - p->a.since_us) / 8, POLL_MS_MOST * MS) : p->store_us;
 }
 
 void rule_participant_tick(struct rule_participant *p) {

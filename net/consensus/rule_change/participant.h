@@ -2,7 +2,7 @@
  *
  * The requests (net/routing/transfer/requests.h) come on LINE_RULE.
  *
- *   answer := status token keys bytes order text       order: a hash of that of the databases. text: why it failed, or as below */
+ *   answer := status token keys bytes order text       order: a hash of the database order. text: an error, or the result */
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H
 
@@ -22,8 +22,8 @@ enum rule_request {
     RULE_HOLD,  /* AWAIT, and then waits until the writes are as durable as this node makes any */
     RULE_REQUESTS
 };
-/* WORKS is no answer yet, but shows that a long request makes progress. MORE: a further PULL brings further keys. */
-enum rule_status { RULE_FAILED, RULE_WORKS, RULE_MORE, RULE_DONE };
+/* PENDING is no answer yet, but shows that a long request makes progress. MORE: a further PULL brings further keys. */
+enum rule_status { RULE_FAILED, RULE_PENDING, RULE_MORE, RULE_DONE };
 
 struct rule_participant *rule_participant_new(struct host *host);
 void rule_participant_free(struct rule_participant *p);

@@ -1,7 +1,7 @@
 #include "net/routing/transfer/key_filter.h"
 
-#define KEYS_A_POLL 4096U
-#define EVICTED_LEAST 256U /* fewer values are fetched as quickly */
+#define KEYS_PER_POLL 4096U
+#define EVICTED_LEAST 256U /* with fewer evicted keys, fetching the values is as fast as asking for the names */
 
 void key_filter_fini(struct key_filter *f, struct node *node) {
     name_scan_end_batch(&f->scan, node, NULL, NULL);
@@ -35,7 +35,7 @@ enum key_filter_step key_filter_step(struct key_filter *f, struct node *node, ui
     bool pays = atomic_load(&node->memory.ghosts) >= EVICTED_LEAST && gossip_level(node->gossip) >= LEVEL_FAR_LINKS;
     if (scan->next_shard > shard || !pays) return KEY_FILTER_DONE;
     if (scan->next_shard < shard) *scan = (struct name_scan){.next_shard = shard};
-    name_scan_ask(scan, node, KEYS_A_POLL, NULL);
+    name_scan_ask(scan, node, KEYS_PER_POLL, NULL);
     return scan->poll || scan->next_shard == shard ? KEY_FILTER_WAIT : KEY_FILTER_DONE;
 }
 

@@ -18,12 +18,13 @@ void key_hold_fini(struct key_hold *h);
 struct keeper_status;
 bool uses_checkpoints(const struct host *host, const struct keeper_status *disk); /* for a node without a write-ahead log */
 bool has_larger_peer(const struct node *node);                                    /* the node evicts, and a peer has more room */
-bool tokens_are_reached(struct node *node, struct bytes tokens, int64_t now_us);  /* as token_pack has written them */
+bool tokens_are_reached(struct node *node, struct bytes tokens, int64_t now_us);  /* `tokens` come from token_pack */
 bool key_hold_values(struct key_hold *h, struct node *node, uint32_t first_shard, uint32_t end_shard, int64_t now_us);
 bool key_hold_store(struct key_hold *h, struct node *node); /* the object store, if there is one, has this node's writes */
-/* Both, for all shards, and then the disk. Without a write-ahead log, that takes a checkpoint. ERR_BUSY: ask again. */
+/* Runs key_hold_values for all shards and key_hold_store, and then waits for the disk. Without a write-ahead log, that takes a
+ * checkpoint. ERR_BUSY: ask again. */
 enum status key_hold_all(struct key_hold *h, struct host *host, int64_t now_us) MUST_CHECK;
-/* A key is renamed to or from this group. Groups write their checkpoints at different times, so a node with only `save` needs a log.
+/* Call it before a RENAME across groups. Groups write checkpoints at different times, so a node with only `save` needs a write-ahead log.
  * False: the log is about to begin. A disk that fails refuses no RENAME. */
 bool key_hold_renames(struct host *host, int64_t now_us) MUST_CHECK;
 /* Syncs any log at the target. A power failure could otherwise take both names of a key that was written long ago. */

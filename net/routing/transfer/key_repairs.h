@@ -9,7 +9,7 @@
 struct key_repairs {
     uint32_t shards_done;
     struct key_walk walk;
-    int64_t refused_us; /* since when no node can send the next value; 0: one can */
+    int64_t refused_us; /* when the next value became unreachable; 0: it is reachable */
 };
 void key_repairs_fini(struct key_repairs *r);
 /* Poll it until it is true, with no shard locked, and call node_flush. The node's next token then covers the repairs. */

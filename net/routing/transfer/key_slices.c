@@ -11,7 +11,7 @@
 #include "net/routing/transfer/key_transfer.h"
 
 #define SLICE_BYTES (48U << 10) /* larger deltas are paced */
-#define WRITE_BYTES 24U         /* of a delta, for each element beside its names and its value */
+#define WRITE_BYTES 24U         /* a delta's overhead for each element */
 #define STRING_BYTES_MAX (UINT64_C(1) << 31)
 #define SIZE_SAMPLES 64U
 #define LASTING_MS 86400000 /* a field with such a TTL outlives the transfer */
@@ -28,7 +28,7 @@ union score_bits {
     uint64_t bits;
 };
 
-/* In elements, or in bytes for a string. */
+/* Returns the number of elements, or the length of a string. */
 static uint64_t size_of(const struct shard *shard, const struct key *key) {
     struct scratch scratch;
     enum key_type type = key_type(shard, key);

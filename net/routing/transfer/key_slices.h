@@ -52,7 +52,7 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
 void key_slices_pack_abort(struct key_cursor *cursor, struct bytes stored_name, struct buf *out);
 bool key_slices_are_needed(const struct rdb_key *key);
 
-/* For key_transfer.c. The first leaves the elements in t->value. */
+/* Only key_transfer.c calls these. key_slices_unpack leaves the elements in t->value. */
 void key_slices_unpack(struct unpacker *u, struct key_transfer *t);
 bool key_slices_write(struct call *call, struct place *to, const struct key_transfer *t) MUST_CHECK;
 

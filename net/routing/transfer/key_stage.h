@@ -11,7 +11,7 @@ struct key_stage {
     struct fifo records;
     bool is_whole;
     uint64_t key_bytes;      /* an estimate; 0 for a key in one record */
-    uint64_t bytes, counted; /* of the records; in used_memory */
+    uint64_t bytes, counted; /* the size of the records, and the amount added to used_memory */
 };
 
 bool key_stage_add(struct key_stage *s, struct node *node, struct bytes records) MUST_CHECK; /* false: they are malformed */

@@ -64,7 +64,7 @@ bool key_transfer_unpack(struct unpacker *u, struct key_transfer *out) MUST_CHEC
  * False: the call has an error or is parked. The key is unchanged, but for earlier slices, which are deleted. */
 bool key_transfer_write(struct call *call, struct place *to, const struct key_transfer *t) MUST_CHECK;
 
-/* All but the value, for a copy within one node, which needs no dump and may go in slices. Call key_transfer_fini afterwards. */
+/* Read and write a key's expiry, note and consumer groups, for a copy within one node. Call key_transfer_fini afterwards. */
 void key_transfer_read_attributes(const struct rdb_key *key, struct key_transfer *out);
 void key_transfer_write_attributes(const struct call *call, const struct place *to, const struct key_transfer *t, bool with_expiry);
 

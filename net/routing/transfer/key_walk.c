@@ -6,7 +6,7 @@
 #include "net/routing/transfer/key_transfer.h"
 
 #define WINDOW_AT_FIRST 2U
-#define WINDOW_SHARE 16U /* of maxmemory */
+#define WINDOW_SHARE 16U /* fetched keys take about 1/16 of maxmemory at most */
 #define SIZE_SAMPLES 16U
 
 static const uint64_t *hashes_of(const struct key_walk *w) { return (const uint64_t *)(const void *)w->hashes.data; }
@@ -27,7 +27,7 @@ static enum key_walk_slice stay(struct key_walk *w, enum key_walk_slice why) {
 }
 
 void key_walk_skip(struct key_walk *w) {
-    w->history.keys++; /* else values that nobody has would be asked for two at a time */
+    w->history.keys++; /* widens the window, or lost values would be requested two at a time */
     w->cursor = (struct key_cursor){0};
     w->is_thinning = false;
     move_on(w);

@@ -8,7 +8,7 @@
 #include "net/node/node.h"
 #include "net/routing/transfer/key_slices.h"
 
-/* Fetched keys are pinned, and their sizes are not known before. So with a `maxmemory`, the window starts small and follows these. */
+/* Fetched keys are pinned, and their sizes are unknown in advance. So with `maxmemory`, the window starts small and adapts to them. */
 struct fetch_history {
     uint64_t keys, largest_bytes;
 };
@@ -27,7 +27,7 @@ struct key_walk {
     struct buf hashes;
     size_t at, first_evicted, pinned_to; /* indexes of hashes; those from `at` to pinned_to are pinned */
     struct key_cursor cursor;            /* in the key at `at` */
-    struct buf sliced_name;              /* of that key, which may end between two slices */
+    struct buf sliced_name;              /* the name of that key, in case it expires between two slices */
     bool is_thinning;
 };
 void key_walk_fini(struct key_walk *w); /* keeps the history */

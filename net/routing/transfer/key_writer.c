@@ -7,7 +7,7 @@
 #define ASK_US 3000
 #define PEERS_US_MOST 250000 /* a reachable but stalled peer must not stop the transfer */
 
-/* Else the replication log would lose slices that a peer lacks. */
+/* The writer waits for its peers, or the replication log would drop slices that a peer still lacks. */
 bool slice_pace_waits(struct slice_pace *pace, struct node *node, uint32_t shard, int64_t now_us) {
     if (shard_peers_keep_up(node->shards[shard]) || now_us >= pace->since_us + PEERS_US_MOST) {
         pace->since_us = now_us;

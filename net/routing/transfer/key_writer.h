@@ -13,7 +13,7 @@ bool slice_pace_waits(struct slice_pace *pace, struct node *node, uint32_t shard
 
 /* The receiver's state between batches. Starts as {0}. */
 struct key_writer {
-    bool has_part; /* of a key whose last slice has not come. It is pinned */
+    bool has_part; /* a key still lacks its last slice, and is pinned */
     struct buf name;
     uint32_t replica;
     struct slice_pace pace;

@@ -10,16 +10,16 @@
 
 #define RETRY_MS 100
 #define RETRY_MS_MOST 20000 /* each attempt that fails may hold up writes */
-#define STALL_MS 5000       /* without an answer, and a millisecond more for so many bytes of the shard: */
-#define STALL_BYTES 2000
+#define STALL_MS 5000       /* an attempt fails after this time without progress */
+#define STALL_BYTES 2000    /* the timeout grows by 1 ms for so many bytes of the shard */
 #define ANNOUNCE_MS 3000
 #define BYTES_AT_ONCE (768U << 10)
 #define SPAN_BYTES (2U << 20) /* small shards are frozen together, up to so much data */
-#define SPAN_PART 8U          /* and this part of all shards */
-#define SPAN_MS_LEAST 100U    /* and what the limit allows in the time of an attempt, within these bounds */
+#define SPAN_PART 8U          /* an attempt freezes at most 1/8 of all shards */
+#define SPAN_MS_LEAST 100U    /* bounds the expected duration of an attempt, which the rate limit turns into bytes */
 #define SPAN_MS_MOST 1000U
-#define GHOST_BYTES 4096U /* guesses for an evicted value, and for the work that a key of the target is to CLEAR */
-#define TARGET_KEY_BYTES 256U
+#define GHOST_BYTES 4096U       /* the assumed size of an evicted value */
+#define TARGET_KEY_BYTES 256U   /* CLEAR takes as long for one key as copying so many bytes */
 #define STUCK_MS (7 * RETRY_MS) /* the pause after three failures in a row */
 
 enum stage {
@@ -119,7 +119,7 @@ static void give_up(struct migrator *m) {
         atomic_fetch_add(&m->grouped->moves_interrupted, 1);
         log_line(LOG_WARNING, "groups: the move from %s to %s pauses, and will resume automatically: %s", m->group->text, c->move.to.text,
                  c->obstacle);
-        c->patience_us = sooner(2 * c->patience_us + RETRY_MS * MS, RETRY_MS_MOST * MS);
+        c->patience_us = min_i64(2 * c->patience_us + RETRY_MS * MS, RETRY_MS_MOST * MS);
     }
     stop(m, c->patience_us + (int64_t)rng_below(&m->rng, 2 * RETRY_MS * MS));
 }
@@ -476,7 +476,7 @@ static bool has_stalled(struct migrator *m) {
     return true;
 }
 
-bool coordinator_rests(const struct migrator *m) { return m->coordinator.stage == IDLE || m->coordinator.stage == RESTING; }
+bool coordinator_is_idle(const struct migrator *m) { return m->coordinator.stage == IDLE || m->coordinator.stage == RESTING; }
 
 int64_t coordinator_step(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
@@ -488,7 +488,7 @@ int64_t coordinator_step(struct migrator *m) {
     if (!is_ok || has_stalled(m) || !advance(m)) give_up(m);
     if (c->stage != stage || c->keys.steps != steps) return m->now_us;
     if (c->stage == RESTING) return rest_end_us(m);
-    return participants_have_answered(c) || (c->stage == COPYING && !c->has_packed) ? look_again_us(m, c->progress_us) : INT64_MAX;
+    return participants_have_answered(c) || (c->stage == COPYING && !c->has_packed) ? next_poll_us(m, c->progress_us) : INT64_MAX;
 }
 
 void coordinator_init(struct migrator *m, struct waker waker) { mailbox_init(&m->coordinator.mail, m->mesh, waker); }

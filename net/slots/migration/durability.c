@@ -10,8 +10,8 @@
 #include "persist/disk/temporary_log.h"
 
 #define RETRY_MS 1000
-#define LOG_MS 2000   /* a temporary log outlasts its last use by so much */
-#define BYTES_A_US 10 /* of a slow disk */
+#define LOG_MS 2000     /* a temporary log outlasts its last use by so much */
+#define BYTES_PER_US 10 /* the assumed speed of a slow disk */
 
 struct durability {
     bool *marked; /* by shard */
@@ -44,7 +44,7 @@ int64_t durability_patience_us(const struct migrator *m) {
     uint64_t bytes = 0;
     ROSTER_EACH (f, &m->nodes)
         if (claim_concerns(&m->coordinator.move, &f->group) && f->announcement.bytes > bytes) bytes = f->announcement.bytes;
-    return (int64_t)(bytes / m->node->shard_count / BYTES_A_US);
+    return (int64_t)(bytes / m->node->shard_count / BYTES_PER_US);
 }
 
 /* ------------------------------------------------------------------- shards */
@@ -114,12 +114,12 @@ int64_t durability_step(struct migrator *m) {
     }
     if (is_new) durability_mark_map(m);
     enum status status = is_new || d->is_due ? durability_poll(m) : STATUS_OK;
-    if (status == STATUS_ERR_BUSY) return sooner(look_again_us(m, d->begun_us), m->now_us + 2 * MS);
-    if (status == STATUS_OK && m->looked_us == m->now_us) status = follow_mesh(m);
+    if (status == STATUS_ERR_BUSY) return min_i64(next_poll_us(m, d->begun_us), m->now_us + 2 * MS);
+    if (status == STATUS_OK && m->members_read_us == m->now_us) status = follow_mesh(m);
     if (status != STATUS_OK) d->retry_us = m->now_us + RETRY_MS * MS;
     if (status != STATUS_OK && status != d->failure)
         log_line(LOG_WARNING, "groups: the slot map or the other groups' addresses cannot be saved in dir: %s", status_text(status));
-    if (status != STATUS_OK || m->looked_us == m->now_us) d->failure = status;
+    if (status != STATUS_OK || m->members_read_us == m->now_us) d->failure = status;
     return INT64_MAX;
 }
 

@@ -11,7 +11,7 @@
 #include "gossip/replication/grace.h"
 #include "net/slots/migration/state.h"
 
-#define LETTER 'r'
+#define FIELD_PREFIX 'r'
 
 /* Appends the records as texts. The shard is locked. */
 static void list_records(struct node *node, struct buf *out) {
@@ -19,7 +19,7 @@ static void list_records(struct node *node, struct buf *out) {
     const struct key *key = shard_peek(shard, node->code.key, node_now(node).wall_ms);
     size_t at = 0;
     for (const struct field *f; key && key_type(shard, key) == KEY_HASH && (f = key_field_next(key, KEY_HASH, &at));)
-        if (field_name(f).len && field_name(f).data[0] == LETTER) pack_text(out, field_name(f));
+        if (field_name(f).len && field_name(f).data[0] == FIELD_PREFIX) pack_text(out, field_name(f));
 }
 
 /* Removes the record of the running migration, or all others. One that stays costs at most a grace period. */
@@ -66,7 +66,7 @@ bool failed_copies_begin(struct migrator *m, uint64_t receiver) {
     if (record->len || gossip_level(node->gossip) < LEVEL_FAR_LINKS) return true;
     struct replica_id process = gossip_process_of(node->gossip, receiver);
     if (!process.node || !shut_out_all(node) || !node_enter(node, node->code.shard)) return false;
-    buf_put_byte(record, LETTER);
+    buf_put_byte(record, FIELD_PREFIX);
     pack_number(record, process.node);
     pack_number(record, process.incarnation);
     ROSTER_EACH (f, &m->nodes)

@@ -12,7 +12,7 @@
 #include "net/clients/waiters.h"
 #include "net/slots/migration/state.h"
 
-#define LETTER 'g'
+#define FIELD_PREFIX 'g'
 #define NAME_BYTES 9U
 #define STORE_MS 2000 /* a node that resyncs has to store the map again */
 #define EXCHANGE_MS 200
@@ -43,7 +43,8 @@ static bool next_stored(struct shard *shard, const struct key *key, size_t *at, 
     struct scratch scratch;
     for (const struct field *f; key && key_type(shard, key) == KEY_HASH && (f = key_field_next(key, KEY_HASH, at));) {
         *name = field_name(f);
-        if (name->len == NAME_BYTES && name->data[0] == LETTER && map_unpack(field_value(shard, KEY_HASH, f, &scratch), map)) return true;
+        if (name->len == NAME_BYTES && name->data[0] == FIELD_PREFIX && map_unpack(field_value(shard, KEY_HASH, f, &scratch), map))
+            return true;
     }
     return false;
 }
@@ -75,7 +76,7 @@ static void read_stored(struct migrator *m, struct shard *shard, int64_t now_ms,
 static void store(struct migrator *m) {
     struct shard *shard = m->node->shards[m->node->code.shard];
     int64_t now_ms = node_now(m->node).wall_ms;
-    uint8_t own[NAME_BYTES] = {LETTER};
+    uint8_t own[NAME_BYTES] = {FIELD_PREFIX};
     struct buf names = {0};
     if (!node_enter(m->node, m->node->code.shard)) return;
     m->code_changes = atomic_load(&m->node->code.changes);
@@ -103,18 +104,18 @@ static bool has_map_of(const struct migrator *m, const struct roster_node *f) {
            (f->announcement.map_hash == m->hash || (f->node == m->exchange.answerer && roster_node_has(f, ANNOUNCEMENT_SERVES)));
 }
 
-static bool has_heard_groups_of(const struct migrator *m, const struct ranges *ranges) {
+static bool has_maps_of_groups(const struct migrator *m, const struct ranges *ranges) {
     struct group_id names[GROUPS_MAX];
     for (size_t i = map_groups(&(struct map){.claims = *ranges}, names); i--;) {
-        bool has_heard = group_is(&names[i], m->group);
-        ROSTER_EACH (f, &m->nodes) has_heard |= group_is(&f->group, &names[i]) && has_map_of(m, f);
-        if (!has_heard) return false;
+        bool has_map = group_is(&names[i], m->group);
+        ROSTER_EACH (f, &m->nodes) has_map |= group_is(&f->group, &names[i]) && has_map_of(m, f);
+        if (!has_map) return false;
     }
     return true;
 }
 
 /* A group that the map does not name may have got slots since. A node with `voter only` has not. */
-static bool has_heard_another_group(const struct migrator *m) {
+static bool has_map_of_another_group(const struct migrator *m) {
     bool knows_any = false;
     ROSTER_EACH (f, &m->nodes) {
         if (!*f->group.text || group_is(&f->group, m->group)) continue;
@@ -134,10 +135,10 @@ static bool is_map_confirmed(const struct migrator *m) {
         if (group_is(&f->group, m->group)) view = view_with(view, f->node);
     }
     return view == m->group_view ||
-           (has_heard_another_group(m) && has_heard_groups_of(m, &m->map.claims) && has_heard_groups_of(m, &m->map.plan.targets));
+           (has_map_of_another_group(m) && has_maps_of_groups(m, &m->map.claims) && has_maps_of_groups(m, &m->map.plan.targets));
 }
 
-static bool has_heard_all(const struct migrator *m) {
+static bool has_all_announcements(const struct migrator *m) {
     ROSTER_EACH (f, &m->nodes) {
         if (f->is_up && !f->is_self && !f->is_heard) return false;
         if (may_have_more(m, f) && !m->exchange.answerer) return false;
@@ -152,7 +153,7 @@ static void try_to_open(struct migrator *m) {
     if (!atomic_exchange(&m->slot_map->is_unconfirmed, is_stuck) && is_stuck)
         log_line(LOG_WARNING, "groups: no key is served, since slots may have moved while this node was away. It waits for a node that "
                               "serves, or for all members of its group. ANNEAL FORGET removes a member that is lost");
-    m->is_open = is_sure && (m->now_us >= m->loaded_us + patience_us || has_heard_all(m));
+    m->is_open = is_sure && (m->now_us >= m->loaded_us + patience_us || has_all_announcements(m));
 }
 
 static uint64_t hash_of_groups(const struct map *map) {
@@ -226,7 +227,7 @@ static void end_exchange(struct migrator *m) {
     m->exchange.due_us = m->now_us + EXCHANGE_MS * MS;
 }
 
-static void read_letters(struct migrator *m) {
+static void read_messages(struct migrator *m) {
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&m->exchange.mail); letter_next(&letters, &letter);) {
         bool is_map = !letter.is_end && grouped_learn_packed(m->grouped, letter.bytes);
@@ -256,7 +257,7 @@ static void begin_exchange(struct migrator *m) {
 }
 
 int64_t maps_step(struct migrator *m) {
-    read_letters(m);
+    read_messages(m);
     bool is_settled = maps_settle(m);
     if (m->exchange.line && m->now_us >= m->exchange.due_us) end_exchange(m);
     if (!m->exchange.line && m->now_us >= m->exchange.due_us) begin_exchange(m);

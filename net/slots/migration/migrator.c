@@ -6,10 +6,10 @@
 #include "net/slots/migration/state.h"
 
 #define IDLE_MS 100
-#define LOOK_MS 5  /* between two looks at the members, at least */
-#define POST_MS 20 /* between two announcements that have news, at least */
+#define POLL_MS 5      /* the shortest interval between two reads of the member list */
+#define ANNOUNCE_MS 20 /* the shortest interval between two announcements */
 
-uint64_t migrator_look_at_group(struct migrator *m) {
+uint64_t migrator_read_group(struct migrator *m) {
     struct member_line *all;
     size_t count = gossip_current_members(m->node->gossip, &all);
     m->self = all[0].id.node;
@@ -24,12 +24,12 @@ uint64_t migrator_look_at_group(struct migrator *m) {
     return m->group_view;
 }
 
-static void look(struct migrator *m) {
+static void read_members(struct migrator *m) {
     if (!m->loaded_us && !atomic_load(&m->host->loading)) m->loaded_us = m->now_us | 1;
-    if (m->looked_us && m->now_us < m->looked_us + LOOK_MS * MS) return;
-    m->looked_us = m->now_us;
+    if (m->members_read_us && m->now_us < m->members_read_us + POLL_MS * MS) return;
+    m->members_read_us = m->now_us;
     roster_look(m->grouped->roster, &m->nodes);
-    migrator_look_at_group(m);
+    migrator_read_group(m);
 }
 
 /* ------------------------------------------------------------------ announcement */
@@ -52,8 +52,8 @@ static bool has_news(const struct announcement *now, const struct announcement *
            now->quit_count != last->quit_count || memcmp(now->quits, last->quits, sizeof now->quits) != 0;
 }
 
-static int64_t post(struct migrator *m) {
-    if (m->post_us && m->now_us < m->post_us + POST_MS * MS) return m->post_us + POST_MS * MS;
+static int64_t announce(struct migrator *m) {
+    if (m->announced_us && m->now_us < m->announced_us + ANNOUNCE_MS * MS) return m->announced_us + ANNOUNCE_MS * MS;
     struct announcement p = {flags_of(m),          roster_nodes_view(&m->nodes, NULL), m->group_view, m->hash, map_weight(&m->map),
                              .holders = m->holders};
     struct beacon beacon = sentinel_beacon(m->host);
@@ -63,7 +63,8 @@ static int64_t post(struct migrator *m) {
     p.has_details = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
     p.capacity.maxmemory = atomic_load(&m->node->room.most);
     if (gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS) p.flags |= durability_flags(m) | orphans_flags(m) | returns_flags(m);
-    if (!has_news(&p, &m->posted, epoch, m->posted_epoch) && m->now_us < m->post_us + roster_every_us(m->nodes.count)) return INT64_MAX;
+    if (!has_news(&p, &m->announced, epoch, m->announced_epoch) && m->now_us < m->announced_us + roster_every_us(m->nodes.count))
+        return INT64_MAX;
     beacon.ready_since_ms = (uint64_t)m->host->started.wall_ms;
     memcpy(p.beacon, &beacon, sizeof beacon);
     memcpy(p.obstacle, m->coordinator.obstacle, sizeof p.obstacle);
@@ -73,9 +74,9 @@ static int64_t post(struct migrator *m) {
     heavy_slots_list(m->heavy_slots, &p.capacity);
     profile_of(m->host, &p.profile);
     roster_post(m->grouped->roster, &p);
-    m->posted = p;
-    m->posted_epoch = epoch;
-    m->post_us = m->now_us;
+    m->announced = p;
+    m->announced_epoch = epoch;
+    m->announced_us = m->now_us;
     return INT64_MAX;
 }
 
@@ -83,23 +84,23 @@ static int64_t post(struct migrator *m) {
 
 int64_t migrator_step(struct migrator *m) {
     m->now_us = node_now(m->node).mono_us;
-    look(m);
-    int64_t next_us = m->looked_us + (m->looked_us == m->now_us ? (m->is_open ? IDLE_MS : POST_MS) : LOOK_MS) * MS;
+    read_members(m);
+    int64_t next_us = m->members_read_us + (m->members_read_us == m->now_us ? (m->is_open ? IDLE_MS : ANNOUNCE_MS) : POLL_MS) * MS;
     bootstrap_step(m);
-    next_us = sooner(next_us, maps_step(m));
-    next_us = sooner(next_us, refresh_step(m));
+    next_us = min_i64(next_us, maps_step(m));
+    next_us = min_i64(next_us, refresh_step(m));
     handover_step(m);
-    next_us = sooner(next_us, participant_step(m));
-    next_us = sooner(next_us, coordinator_step(m));
-    next_us = sooner(next_us, orphan_scan_step(m));
-    next_us = sooner(next_us, orphans_step(m));
-    next_us = sooner(next_us, durability_step(m));
-    if (m->looked_us == m->now_us) {
+    next_us = min_i64(next_us, participant_step(m));
+    next_us = min_i64(next_us, coordinator_step(m));
+    next_us = min_i64(next_us, orphan_scan_step(m));
+    next_us = min_i64(next_us, orphans_step(m));
+    next_us = min_i64(next_us, durability_step(m));
+    if (m->members_read_us == m->now_us) {
         participant_thaw(m);
         returns_step(m);
-        if (m->loaded_us) next_us = sooner(next_us, heavy_slots_step(m->heavy_slots, m->now_us));
-        next_us = sooner(next_us, aims_step(m));
-        next_us = sooner(next_us, post(m));
+        if (m->loaded_us) next_us = min_i64(next_us, heavy_slots_step(m->heavy_slots, m->now_us));
+        next_us = min_i64(next_us, targets_step(m));
+        next_us = min_i64(next_us, announce(m));
     }
     node_flush(m->node);
     return next_us;

@@ -10,11 +10,11 @@
  * The shard's removals (lattice/cache/receipts.h) follow its keys, a chunk at a time.
  *
  * A sweep fetches every evicted key to learn its name. So it runs only with a cause: orphan_scan.c has found an orphan, this node has
- * missed a migration, its map has lost, or its files were damaged. 
+ * missed a migration, its map has lost, or its files were damaged.
  *
- * Receipts tell exactly which writes are new. Without them, an orphan is surely new if it was written after its slot's last migration. So is any orphan on a **witness**: a process that took part in
- * the whole migration, and so has the deletes of all that was copied. Of the members that announce orphans, one sweeps at a time:
- * witnesses first, then the lowest id. */
+ * Receipts tell exactly which writes are new. Without them, an orphan is surely new if it was written after its slot's last migration.
+ * Every orphan on a **witness** is new, too. That is a process that took part in the whole migration, and so has deleted all copied keys.
+ * Of the members that announce orphans, one sweeps at a time: witnesses first, then the lowest id. */
 #include "core/log.h"
 #include "gossip/trips.h"
 #include "net/commands/rdb/values.h"
@@ -23,12 +23,12 @@
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 
-#define LAG_SHARDS 2U /* by so many shards a participant's stored map may lag */
+#define LAG_ATTEMPTS 2U /* the number of attempts by which a participant's stored map may lag */
 #define BATCH_KEYS 256U
 #define BATCH_BYTES (96U << 10)
 #define LATE_BYTES_MAX (1U << 20) /* without receipts, a larger key is only saved */
 #define FETCHED_AT_ONCE 16U
-#define TURN_MS 500 /* for the announcements of other members */
+#define TURN_MS 500 /* a sweep waits this long for the announcements of other members */
 #define RETRY_MS 10000
 #define REPORT_MS 10000
 
@@ -37,7 +37,7 @@ struct orphans {
     bool has_checked_load, is_again_due, has_turn;
     bool has_skipped_moves;                           /* some slots were migrating */
     int64_t found_us;                                 /* 0: this sweep has found no orphan */
-    int64_t due_us, report_us, retry_us, patience_us; /* the last two: for keys that were unreachable */
+    int64_t due_us, report_us, retry_us, patience_us; /* retry_us and patience_us schedule a sweep for unreachable keys */
     uint64_t map_hash;                                /* when the walk began */
     struct key_walk walk;
     struct orphan *batch;
@@ -48,7 +48,7 @@ struct orphans {
     struct group_id asked; /* the group that has been sent late writes */
     struct orphan_file file;
     uint64_t swept, sent;
-    bool has_heard_peer; /* announce orphans */
+    bool peer_has_orphans; /* a peer announces orphans */
     struct witness {
         struct slot_set begun, ended;
         uint64_t incarnation;
@@ -141,7 +141,7 @@ static bool has_missed_move(const struct migrator *m, const struct map *before) 
         if (!held) continue;
         RANGES_EACH (now, &m->map.claims) {
             if (now->last < then->first || now->first > then->last) continue;
-            if (held > shards_held(m, &now->claim) + (claim_concerns(&now->claim, m->group) ? LAG_SHARDS * coordinator_span_most(m) : 0))
+            if (held > shards_held(m, &now->claim) + (claim_concerns(&now->claim, m->group) ? LAG_ATTEMPTS * coordinator_span_most(m) : 0))
                 return true;
         }
     }
@@ -159,17 +159,17 @@ void orphans_compare(struct migrator *m, const struct map *before) {
 }
 
 /* A witness can hand over more than the member that has found the orphans. */
-static void hear_peers(struct migrator *m) {
+static void note_peer_orphans(struct migrator *m) {
     struct orphans *o = m->orphans;
-    bool hears = false;
+    bool any = false;
     ROSTER_EACH (f, &m->nodes)
-        hears |= !f->is_self && group_is(&f->group, m->group) && roster_node_has(f, ANNOUNCEMENT_ORPHANS) &&
-                 !roster_node_has(f, ANNOUNCEMENT_WITNESS);
-    if (hears && !o->has_heard_peer && !o->found_us && slot_set_count(&o->witness.ended)) {
+        any |= !f->is_self && group_is(&f->group, m->group) && roster_node_has(f, ANNOUNCEMENT_ORPHANS) &&
+               !roster_node_has(f, ANNOUNCEMENT_WITNESS);
+    if (any && !o->peer_has_orphans && !o->found_us && slot_set_count(&o->witness.ended)) {
         o->found_us = m->now_us | 1;
         orphans_suspect(m);
     }
-    o->has_heard_peer = hears;
+    o->peer_has_orphans = any;
 }
 
 static bool has_loaded_damage(const struct migrator *m) {
@@ -411,7 +411,7 @@ static int64_t sweep(struct migrator *m) {
 int64_t orphans_step(struct migrator *m) {
     struct orphans *o = m->orphans;
     if (!m->is_open) return INT64_MAX;
-    hear_peers(m);
+    note_peer_orphans(m);
     if (!o->shards_left && has_cause(m)) begin_sweep(m);
     if (!o->shards_left) return INT64_MAX;
     follow_resync(m);

@@ -170,7 +170,7 @@ static void answer(struct migrator *m, uint64_t line, const struct transfer_requ
     bool has_token = !t->failure && gossip_token(m->node->gossip, m->participant.joined_us, &token) == STATUS_OK;
     pack_number(&out, has_token);
     token_pack(&out, &token);
-    pack_number(&out, t->kind == MOVE_FREEZE && has_token ? migrator_look_at_group(m) : 0);
+    pack_number(&out, t->kind == MOVE_FREEZE && has_token ? migrator_read_group(m) : 0);
     if (has_token)
         pack_text(&out, t->kind == MOVE_JOIN || t->kind == MOVE_COMMIT ? buf_bytes(&m->packed) : (struct bytes){0});
     else
@@ -196,7 +196,7 @@ static void leave_move(struct migrator *m) {
     key_writer_fini(&p->writer, m->node);
 }
 
-static void take_letter(struct migrator *m, const struct letter *letter) {
+static void take_message(struct migrator *m, const struct letter *letter) {
     struct participant *p = &m->participant;
     if (!p->line && !letter->is_end && letter->bytes.len && letter->bytes.data[0] == MOVE_JOIN) {
         p->line = letter->line;
@@ -236,11 +236,12 @@ static bool run_request(struct migrator *m) {
 int64_t participant_step(struct migrator *m) {
     struct participant *p = &m->participant;
     struct letter letter;
-    for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_letter(m, &letter);
+    for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_message(m, &letter);
     const struct roster_node *coordinator = roster_nodes_find(&m->nodes, p->coordinator);
-    if (p->line && (atomic_load(&m->grouped->stops) || (coordinator && !coordinator->is_up && m->looked_us > p->joined_us))) leave_move(m);
+    if (p->line && (atomic_load(&m->grouped->stops) || (coordinator && !coordinator->is_up && m->members_read_us > p->joined_us)))
+        leave_move(m);
     while (p->requests.first && run_request(m)) node_flush(m->node);
-    return p->requests.first ? look_again_us(m, p->since_us) : INT64_MAX;
+    return p->requests.first ? next_poll_us(m, p->since_us) : INT64_MAX;
 }
 
 /* ------------------------------------------------------------------ thawing */

@@ -5,7 +5,7 @@
 #include "gossip/trips.h"
 #include "net/slots/migration/state.h"
 
-#define ANSWER_MS 2000 /* then the node serves, as it would in a partition */
+#define ANSWER_MS 2000 /* without an answer in this time, the node serves as in a partition */
 #define AGAIN_MS 20
 
 static uint64_t *lines_of(const struct refresh *r) { return (uint64_t *)(void *)r->lines.data; }
@@ -48,12 +48,12 @@ static void take_answers(struct migrator *m) {
 
 static bool is_idle(const struct migrator *m) { return atomic_load(&m->slot_map->refreshes_done) == m->refresh.ticket; }
 
-static void follow_doubt(struct migrator *m) {
+static void recheck_stale_map(struct migrator *m) {
     struct refresh *r = &m->refresh;
-    if (!r->doubted_us || m->now_us >= r->stepped_us + STALL_US) r->doubted_us = m->now_us;
-    bool is_sure = r->answered_us >= r->doubted_us && is_idle(m), is_alone = m->nodes.count == 1 || !m->is_open;
-    if (is_sure || is_alone || m->now_us >= r->doubted_us + patience_us(m)) {
-        r->doubted_us = 0;
+    if (!r->stale_since_us || m->now_us >= r->stepped_us + STALL_US) r->stale_since_us = m->now_us;
+    bool is_sure = r->answered_us >= r->stale_since_us && is_idle(m), is_alone = m->nodes.count == 1 || !m->is_open;
+    if (is_sure || is_alone || m->now_us >= r->stale_since_us + patience_us(m)) {
+        r->stale_since_us = 0;
         atomic_store(&m->slot_map->trusted_until_us, m->now_us + STALL_US);
         maps_wake_clients(m);
     } else if (is_idle(m) && m->now_us >= r->began_us + AGAIN_MS * MS) {
@@ -69,10 +69,10 @@ int64_t refresh_step(struct migrator *m) {
         maps_wake_clients(m);
     }
     grouped_note_running(m->grouped, m->now_us);
-    if (slot_map_may_be_stale(m->slot_map, m->now_us)) follow_doubt(m);
+    if (slot_map_may_be_stale(m->slot_map, m->now_us)) recheck_stale_map(m);
     r->stepped_us = m->now_us;
     if (!is_idle(m) || r->ticket == atomic_load(&m->slot_map->refreshes_wanted))
-        return r->doubted_us ? m->now_us + AGAIN_MS * MS : INT64_MAX;
+        return r->stale_since_us ? m->now_us + AGAIN_MS * MS : INT64_MAX;
     begin_round(m);
     return m->now_us;
 }

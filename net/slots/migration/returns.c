@@ -8,15 +8,15 @@
 #include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 
-#define MEMORY_PART 3U /* of maxmemory */
-#define FULL_PART 16U  /* the same, if no more than that is free */
+#define MEMORY_PART 3U /* receipts take at most a third of maxmemory */
+#define FULL_PART 16U  /* receipts may take 1/16 of maxmemory even on a full node */
 #define COUNT_MS 1000
 #define WARN_MS 60000
 #define MAP_MS 10000    /* the map of a failed attempt may be lost */
 #define TOKENS_MS 30000 /* a token is lost with its process */
 #define SETTLED_MS 5000
 
-static bool has_level(const struct migrator *m) { return gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS; }
+static bool has_level_3(const struct migrator *m) { return gossip_level(m->node->gossip) >= LEVEL_FAR_LINKS; }
 
 /* ----------------------------------------------------------------- the budget */
 
@@ -52,7 +52,7 @@ void returns_warn(struct migrator *m) {
 static bool may_trim(const struct migrator *m) {
     ROSTER_EACH (f, &m->nodes)
         if (group_is(&f->group, m->group) && roster_node_has(f, ANNOUNCEMENT_ORPHANS)) return false;
-    return gossip_count_in_grace(m->node->gossip) && coordinator_is_self(m) && coordinator_rests(m) && !map_frozen_for(&m->map, m->group);
+    return gossip_count_in_grace(m->node->gossip) && coordinator_is_self(m) && coordinator_is_idle(m) && !map_frozen_for(&m->map, m->group);
 }
 
 static void keep_budget(struct migrator *m) {
@@ -82,7 +82,7 @@ void returns_prepare(struct migrator *m) {
         pack_number(&c->keys.receipts.participants, p->node);
         view = view_with(view, p->node);
     }
-    if (!has_level(m) || (!gossip_grace_runs(m->node->gossip) && migrator_look_at_group(m) == view)) return;
+    if (!has_level_3(m) || (!gossip_grace_runs(m->node->gossip) && migrator_read_group(m) == view)) return;
     uint64_t bytes = count_bytes(m);
     c->keys.receipts.ballot = c->move.ballot;
     c->keys.receipt_room = sub_or_zero(budget_of(m, bytes), bytes);

@@ -23,13 +23,13 @@ struct slot_keys {
     struct receipt_writer receipts; /* its ballot is 0 if packing writes none */
     uint64_t receipt_room;          /* bytes that are left of their budget */
     bool is_over_budget;            /* from this shard on, packing writes none */
-    bool has_changed_key;           /* between two slices */
+    bool has_changed_key;           /* a large key has changed between two slices */
     int64_t thinned_end_ms;         /* the expiry that the key had before thinning hid it */
     struct slice_pace pace;
 };
 enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or a slow script */, SLICE_FAILED };
 
-/* These end the last walk. */
+/* Both functions end the previous walk. */
 void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots);
 void slot_keys_fini(struct slot_keys *s);
 /* Each call does a slice of the work, in the shard that walk.shard named before. FAILED: has_changed_key is set, or this release

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_STATE_H
 #define ANNEAL_NET_SLOTS_MIGRATION_STATE_H
 
+#include "core/minmax.h"
 #include "net/clients/host.h"
 #include "net/routing/transfer/key_hold.h"
 #include "net/routing/transfer/key_repairs.h"
@@ -10,7 +11,6 @@
 #include "net/slots/migration/migrator.h"
 #include "net/slots/migration/slot_keys.h"
 
-#define MS INT64_C(1000)
 #define BATCHES_AT_ONCE 64U
 
 /* Messages on LINE_MOVE. A participant answers its coordinator's requests (net/routing/transfer/requests.h) in order.
@@ -82,13 +82,13 @@ struct refresh {
     struct buf lines; /* that wait for an answer */
     uint64_t ticket;
     int64_t began_us, answered_us; /* of the last round, and of the last one that got a map */
-    int64_t stepped_us, doubted_us;
+    int64_t stepped_us, stale_since_us;
 };
 
 struct orphan_scan {
     uint32_t shard, database, cursor;
     uint32_t hurried;   /* shards that are left to scan at full speed */
-    uint64_t *versions; /* by shard: of its writes and the map, when its last scan began */
+    uint64_t *versions; /* by shard: a hash of its write count and the map at its last scan */
     uint64_t group_view;
     int64_t due_us;
 };
@@ -105,7 +105,7 @@ struct handover {
     uint64_t stored; /* a hash of the losing maps */
     uint64_t swept;  /* `stored` after the last complete sweep */
     bool is_due;
-    bool is_sending_keys, has_sent_keys; /* the latter: the receiver has confirmed the last batch */
+    bool is_sending_keys, has_sent_keys; /* has_sent_keys: the receiver has confirmed the last batch */
     struct participant_line receiver;
     struct buf names; /* of the revocations that were sent */
     size_t backlog;   /* of the line, at the last step */
@@ -121,30 +121,30 @@ struct migrator {
     struct gossip *mesh;
     const struct group_id *group;
     struct rng rng;
-    int64_t now_us, loaded_us; /* the latter is 0 while the node loads */
+    int64_t now_us, loaded_us; /* loaded_us is 0 while the node loads */
     struct roster_nodes nodes;
-    uint64_t self, group_view; /* the latter: of the members of this group, as its own gossip knows them */
-    bool has_ungrouped;        /* some of these are in no group yet */
-    int64_t looked_us;
+    uint64_t self, group_view; /* group_view: a hash of this group's members, by its own gossip */
+    bool has_ungrouped;        /* some members are in no group yet */
+    int64_t members_read_us;
     /* A copy of the slot map, and the versions of it that were last copied, stored and published. */
     struct map map;
     struct buf packed;
     uint64_t hash, copied, stored, published;
     uint64_t *served;             /* by shard: a hash of the slots in which this group has its keys */
     uint64_t holders;             /* a hash of the groups in the map that is published */
-    int64_t stored_us, mapped_us; /* the latter: when it first had both its data and a map */
+    int64_t stored_us, mapped_us; /* mapped_us: when the node first had both its data and a map */
     uint64_t code_changes;        /* when the stored maps were last read */
     uint64_t bootstrap_ticket;
     bool has_bootstrapped;
     bool is_open; /* the map is known to be current, and may be published */
-    struct announcement posted;
-    uint64_t posted_epoch;
-    int64_t post_us, warned_us;
+    struct announcement announced;
+    uint64_t announced_epoch;
+    int64_t announced_us, warned_us;
     struct {
         struct mailbox mail;
         uint64_t line;
         int64_t due_us;
-        uint64_t answerer; /* the last one; 0: none has answered yet */
+        uint64_t answerer; /* the last node that answered, or 0 */
     } exchange;
     struct participant participant;
     struct coordinator coordinator;
@@ -157,10 +157,9 @@ struct migrator {
     struct heavy_slots *heavy_slots;
 };
 
-static inline int64_t sooner(int64_t a, int64_t b) { return a < b ? a : b; }
 /* The time of the next poll. The interval grows with the wait. */
-static inline int64_t look_again_us(const struct migrator *m, int64_t since_us) {
-    return m->now_us + 100 + sooner((m->now_us - since_us) / 8, 50 * MS);
+static inline int64_t next_poll_us(const struct migrator *m, int64_t since_us) {
+    return m->now_us + 100 + min_i64((m->now_us - since_us) / 8, 50 * MS);
 }
 
 /* maps.c */
@@ -181,7 +180,7 @@ void durability_mark(struct migrator *m, uint32_t shard);
 void durability_mark_map(struct migrator *m);
 enum status durability_poll(struct migrator *m);          /* OK: the shards are on disk as they were when marked. ERR_BUSY: not yet */
 unsigned durability_flags(const struct migrator *m);      /* for the announcement */
-int64_t durability_patience_us(const struct migrator *m); /* of the coordinator, for a participant to save a shard */
+int64_t durability_patience_us(const struct migrator *m); /* the time that a participant gets to save a shard */
 int64_t durability_step(struct migrator *m);
 void durability_init(struct migrator *m);
 void durability_fini(struct migrator *m);
@@ -190,7 +189,7 @@ void durability_fini(struct migrator *m);
 bool orphans_is_foreign(const void *migrator, struct bytes stored_name); /* false while the key's slot migrates */
 void orphans_suspect(struct migrator *m);
 void orphans_found(struct migrator *m);                             /* in the shard that is being scanned */
-void orphans_compare(struct migrator *m, const struct map *before); /* with `map`, which replaces it */
+void orphans_compare(struct migrator *m, const struct map *before); /* m->map has just replaced `before` */
 void orphans_witness(struct migrator *m);                           /* this node has all writes of its group's coordinator */
 unsigned orphans_flags(const struct migrator *m);                   /* for the announcement; 0: no orphan is known */
 bool orphans_are_swept(const struct migrator *m);
@@ -221,9 +220,9 @@ void handover_step(struct migrator *m);
 void handover_init(struct migrator *m, struct waker waker);
 void handover_fini(struct migrator *m);
 
-uint64_t migrator_look_at_group(struct migrator *m); /* returns group_view */
+uint64_t migrator_read_group(struct migrator *m); /* returns group_view */
 void bootstrap_step(struct migrator *m);
-int64_t aims_step(struct migrator *m);
+int64_t targets_step(struct migrator *m);
 
 /* participant.c */
 int64_t participant_step(struct migrator *m);
@@ -234,7 +233,7 @@ void participant_fini(struct migrator *m);
 
 /* coordinator.c */
 uint32_t coordinator_span_most(const struct migrator *m); /* shards that one attempt may freeze */
-bool coordinator_rests(const struct migrator *m);         /* no attempt runs */
+bool coordinator_is_idle(const struct migrator *m);       /* no attempt runs */
 int64_t coordinator_step(struct migrator *m);
 void coordinator_init(struct migrator *m, struct waker waker);
 void coordinator_fini(struct migrator *m);

@@ -8,17 +8,17 @@
 #include "net/routing/forwarding/route.h"
 #include "net/slots/migration/state.h"
 
-#define AGAIN_MS 20       /* between two lines to one group */
+#define AGAIN_MS 20       /* the pause before reconnecting to a group */
 #define WELCOME_MS 2000   /* for a node to take the line */
 #define KEEP_MS 5000      /* a route keeps its node at least so long */
-#define RETURNED_MS 30000 /* the same after a return, since each attempt makes clients wait */
+#define RETURNED_MS 30000 /* replaces KEEP_MS after a failed switch, since each switch makes clients wait */
 #define ALIKE_US 20000    /* round trips that differ less count as equal */
 
 static unsigned class_of(const struct roster_node *f) {
     return 4U * roster_node_has(f, ANNOUNCEMENT_READY) + 2U * f->is_near + !(f->announcement.flags & ANNOUNCEMENT_SMALLER);
 }
 
-/* A busy node may post late, and still serves. */
+/* A busy node still serves, even if its announcement is late. */
 static bool may_serve(const struct roster_node *f) { return f && f->is_up && f->announcement.flags & ANNOUNCEMENT_SERVES; }
 
 static const struct roster_node *best_of(const struct migrator *m, const struct group_id *group, uint64_t failed) {
@@ -26,8 +26,9 @@ static const struct roster_node *best_of(const struct migrator *m, const struct 
     uint64_t most = 0;
     ROSTER_EACH (f, &m->nodes) {
         if (!group_is(&f->group, group) || !may_serve(f)) continue;
-        if (group_is(group, m->group) && (f->is_self || f->announcement.flags & ANNOUNCEMENT_SMALLER)) continue; /* see aim_for_expiries */
-        uint64_t steps = f->is_near ? 0 : (uint64_t)sooner(f->round_trip_us / ALIKE_US, UINT8_MAX);
+        if (group_is(group, m->group) && (f->is_self || f->announcement.flags & ANNOUNCEMENT_SMALLER))
+            continue; /* see choose_expiry_source */
+        uint64_t steps = f->is_near ? 0 : (uint64_t)min_i64(f->round_trip_us / ALIKE_US, UINT8_MAX);
         uint64_t score = (uint64_t)(f->node != failed) << 48 | (uint64_t)class_of(f) << 40 | (UINT8_MAX - steps) << 32 |
                          view_with(0, f->node ^ view_with(0, m->self)) >> 32;
         if (!best || score > most) best = f;
@@ -36,7 +37,7 @@ static const struct roster_node *best_of(const struct migrator *m, const struct 
     return best;
 }
 
-/* A node that has just started has not heard all announcements yet. And one that only lacks the map gets it in a moment. */
+/* A node that has just started has not received all announcements yet. One that only lacks the map gets it in a moment. */
 static bool may_serve_soon(const struct migrator *m, const struct group_id *group) {
     ROSTER_EACH (f, &m->nodes) {
         bool lacks_map = f->announcement.flags & ANNOUNCEMENT_LOADED && !f->announcement.holders;
@@ -45,7 +46,7 @@ static bool may_serve_soon(const struct migrator *m, const struct group_id *grou
     return false;
 }
 
-static int64_t aim(struct migrator *m, struct route *route, const struct group_id *group) {
+static int64_t choose_node(struct migrator *m, struct route *route, const struct group_id *group) {
     struct route_link view = route_look(route);
     const struct roster_node *present = roster_nodes_find(&m->nodes, view.node);
     bool is_late = !view.is_welcome && m->now_us > view.aimed_us + WELCOME_MS * MS + 3 * gossip_trip_us(m->mesh);
@@ -64,26 +65,26 @@ static int64_t aim(struct migrator *m, struct route *route, const struct group_i
 }
 
 /* Ghosts have no names, so only a node with the key can say that it has expired. */
-static int64_t aim_for_expiries(struct migrator *m) {
+static int64_t choose_expiry_source(struct migrator *m) {
     struct route *route = m->grouped->expiries;
     bool may_lack_names = room_evicts(m->node) && gossip_company(m->node->gossip) == COMPANY_HEARD;
     bool is_needed = may_lack_names && events_chosen(m->host) & EVENT_EXPIRED && gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
-    int64_t next_us = is_needed ? aim(m, route, m->group) : INT64_MAX;
+    int64_t next_us = is_needed ? choose_node(m, route, m->group) : INT64_MAX;
     if (!is_needed && route_look(route).node) route_set_target(route, 0);
     route_tick(route);
     return next_us;
 }
 
-int64_t aims_step(struct migrator *m) {
+int64_t targets_step(struct migrator *m) {
     struct holders holders = slot_map_holders(m->slot_map);
-    int64_t next_us = aim_for_expiries(m);
+    int64_t next_us = choose_expiry_source(m);
     for (size_t i = 0; i < holders.count; i++)
         if (holders.groups[i] > GROUP_OWN) slots_destination.route(m->host, holders.groups[i]);
     for (unsigned group = GROUP_OWN; group < atomic_load(&m->slot_map->named); group++) {
         struct route *route = atomic_load(&m->grouped->routes[group]);
         if (!route) continue;
         if (group != GROUP_OWN)
-            next_us = sooner(next_us, aim(m, route, &m->slot_map->names[group]));
+            next_us = min_i64(next_us, choose_node(m, route, &m->slot_map->names[group]));
         else if (!route_look(route).line)
             route_set_target(route, m->self);
         route_tick(route);
