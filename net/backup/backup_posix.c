@@ -30,7 +30,7 @@ static bool take_pages(struct tool *t, struct taking *taking, int fd) {
     return (ftruncate(fd, (off_t)taking->at.bytes) == 0 && fsync(fd) == 0) || fail_file(t);
 }
 
-/* Changes `path`. Some file systems cannot sync a folder. */
+/* Modifies the string `path`. Some file systems cannot sync a folder. */
 static bool sync_folder_of(struct tool *t, char *path) {
     int fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) return true;
@@ -39,7 +39,7 @@ static bool sync_folder_of(struct tool *t, char *path) {
     return is_synced;
 }
 
-/* Only a reader can tell which keys later passes have replaced. */
+/* Counts by reading the file back, since later passes replace keys of earlier ones. */
 static bool count_keys(struct tool *t, struct taking *taking, const char *path) {
     struct backup_reader reader;
     int fd;

@@ -13,7 +13,7 @@
 struct restoring {
     struct tool *tool;
     struct backup_reader file;
-    unsigned database; /* currently selected */
+    unsigned database; /* the selected database */
     uint64_t left_out;
 };
 
@@ -35,7 +35,7 @@ static bool check_file(struct restoring *r) {
     return tool_fail(r->tool, "nothing was written: this backup needs --partial", bytes_str(backup_gaps_text(r->file.gaps)));
 }
 
-/* DBSIZE leaves the decided keys out while there is no leader. A page of a backup needs one. */
+/* DBSIZE omits the decided keys while there is no Raft leader. A request for a backup page fails then, so it serves as the probe. */
 static bool await_leader(struct tool *t) {
     struct buf question = {0};
     struct tool_reply reply;

@@ -142,7 +142,7 @@ static void begin_round(struct taking *t, bool is_first, int64_t now_us) {
 }
 
 static void end_round(struct taking *t) {
-    if (t->round.members != t->round.members_before) key_ranges_add_all(&t->round.ranges); /* a node left with its notes */
+    if (t->round.members != t->round.members_before) key_ranges_add_all(&t->round.ranges); /* a departed node's keys are unknown */
     if (t->round.is_first || (t->round.ranges.len && t->at.pass < PASSES_MOST && t->round.vain < VAIN_PASSES_MOST)) {
         if (!t->round.is_first) backup_write_pass(&t->at, buf_bytes(&t->round.ranges), &t->out);
         t->shard = 0;
@@ -270,7 +270,7 @@ void taking_reply(struct taking *t, struct bytes text, bool is_error, int64_t mo
     t->pause_us = 0;
     if (!is_error) t->page_fails_us = 0;
     if (t->stage == TAKE_END)
-        end_place_of_round(t); /* after an error, too: notes and pauses also end with time */
+        end_place_of_round(t); /* even after an error, since key tracking and write pauses time out */
     else if (is_error)
         take_error(t, text, mono_us);
     else if (t->stage == TAKE_ROUND)

@@ -14,12 +14,12 @@
 
 #define TAKE_ARGS 4
 
-/* Set the first two fields, and the rest to zero. */
+/* A backup in progress. The caller sets the first two fields, and zeroes the rest. */
 struct taking {
     int64_t patience_us; /* how long to retry an unavailable part */
-    bool is_partial;     /* gaps are noted in the file, and are no failure */
+    bool is_partial;     /* unavailable parts are noted in the file, and do not fail the backup */
     enum { TAKE_OUTLINE, TAKE_ROUND, TAKE_PAGES, TAKE_CODE, TAKE_LAST_OUTLINE, TAKE_END, TAKE_DONE, TAKE_FAILED } stage;
-    struct buf out, error; /* error: why it has failed or pauses */
+    struct buf out, error; /* error: why the backup has failed or is waiting */
     int64_t pause_us;
     struct backup_position at, shard_at;
     unsigned gaps, restarts;

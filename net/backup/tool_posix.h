@@ -7,7 +7,7 @@
 bool backup_tool_is_meant(int argc, char **argv);
 int backup_tool_run(struct config *config, int argc, char **argv); /* frees the options, and returns the exit code */
 
-/* The rest is for this folder. Functions that return false have put the reason into `error`. */
+/* The declarations below are private to this folder. Functions that return false put the reason into `error`. */
 struct tool {
     const char *path;
     bool is_partial, replaces;
@@ -19,7 +19,7 @@ struct tool {
 };
 
 struct tool_reply {
-    char type;         /* its first byte in RESP2 */
+    char type;         /* the RESP2 type byte */
     struct bytes text; /* valid until the next reply */
 };
 
@@ -29,7 +29,7 @@ bool tool_receive(struct tool *t, struct tool_reply *out) MUST_CHECK; /* sends t
 /* Retries the command after transient errors. Any other error is a failure. */
 bool tool_call(struct tool *t, const struct bytes *argv, size_t argc, struct tool_reply *out) MUST_CHECK;
 #define TOOL_CALL(t, out, ...) tool_call(t, (struct bytes[]){__VA_ARGS__}, sizeof(struct bytes[]){__VA_ARGS__} / sizeof(struct bytes), out)
-void tool_progress(struct tool *t, uint64_t percent, uint64_t keys, struct bytes waits_for); /* a line a second at most */
+void tool_progress(struct tool *t, uint64_t percent, uint64_t keys, struct bytes waits_for); /* prints at most one line a second */
 
 bool tool_backup(struct tool *t) MUST_CHECK;  /* backup_posix.c */
 bool tool_restore(struct tool *t) MUST_CHECK; /* restore_posix.c */

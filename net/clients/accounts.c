@@ -72,7 +72,7 @@ static void review_connections(struct host *h, struct review *r) {
         if (s->login.account != r->account) continue;
         atomic_store(&s->login.is_free, false);
         if (s->next_protocol && (r->user || atomic_load(&r->account->is_deleted)))
-            outbox_ring(s->outbox); /* that protocol reviews its user, and tells its client */
+            outbox_ring(s->outbox); /* the session's protocol checks the user again, and notifies its client */
         else if (r->user ? atomic_load(&s->monitors) && !may_monitor : s->login.is_counted)
             end_connection(r, s);
     }

@@ -18,7 +18,7 @@ struct accounts {
     struct denials denials;
     pthread_mutex_t changing;
     struct shared_users *shared; /* NULL without acl-replicate */
-    atomic_bool were_changed;    /* by a command, so CONFIG REWRITE writes them */
+    atomic_bool were_changed;    /* a command has changed the users, so CONFIG REWRITE writes them */
 };
 
 void accounts_open(struct host *h);
@@ -31,7 +31,7 @@ bool accounts_set(struct host *h, struct bytes name, const struct user_rules *ru
 bool accounts_delete(struct host *h, struct bytes name, struct session *by);
 /* Replaces all users with `fresh`. `everywhere`: on all nodes, if users are replicated. */
 void accounts_replace(struct host *h, struct users *fresh, bool everywhere, struct session *by);
-/* Call it when requirepass was set: it becomes the only password of the default user. */
+/* Makes requirepass the only password of the default user. Call it when that option changes. */
 void accounts_follow_password(struct host *h, struct session *by);
 /* Applies the changes of other nodes. Call it about every 100 ms, and with `now` before a node that has started serves data. */
 void accounts_follow_cluster(struct host *h, bool now);
@@ -40,8 +40,8 @@ bool accounts_is_name(struct bytes name);
 /* Counts a refusal, and adds it to ACL LOG with the present time. */
 void accounts_deny(struct host *h, struct denial denial);
 
-/* For shared_users.c, with `changing` held. Takes the reference to `user`; NULL deletes it. `ends_all`: its connections end. Returns a
- * reference to the account, or NULL if it is deleted. */
+/* For shared_users.c, with `changing` held. Takes over the reference to `user`; NULL deletes the account. `ends_all` closes its
+ * connections. Returns a reference to the account, or NULL if it was deleted. */
 struct account *accounts_install(struct host *h, struct bytes name, struct user *user, bool ends_all, struct session *by);
 
 #endif

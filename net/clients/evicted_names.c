@@ -3,7 +3,7 @@
 #include "lattice/cache/evicted_keys.h"
 
 #define KEYS_A_TICK 2048U
-#define PAUSE_US 500000 /* between passes. It doubles while keys get no answer */
+#define PAUSE_US 500000 /* the pause between passes; doubles while keys get no answer */
 #define PAUSE_US_MOST 64000000
 
 struct answers {

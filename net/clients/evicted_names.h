@@ -10,12 +10,12 @@
 /* A pass over all evicted keys. Starts as {0}. */
 struct evicted_names {
     struct name_scan scan;
-    uint64_t learned; /* ghosts that the node had got from others when the pass began */
+    uint64_t learned; /* ghosts received from peers before this pass began */
     bool has_missed;  /* some key of this pass got no answer */
     int64_t asked_us, pause_us;
 };
 
 void evicted_names_tick(struct evicted_names *n, struct node *node);
-void evicted_names_fini(struct evicted_names *n, struct node *node); /* leaves it as {0} */
+void evicted_names_fini(struct evicted_names *n, struct node *node); /* resets *n to {0} */
 
 #endif

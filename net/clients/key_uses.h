@@ -22,7 +22,7 @@ static inline bool key_uses_are_noted(const struct key_uses *u) { return atomic_
 
 struct key_usage {
     int64_t at_us; /* rounded down to a quarter of a second */
-    bool was_read; /* since its value was last replaced */
+    bool was_read; /* the key was read since its value was last replaced */
 };
 void key_uses_note(struct key_uses *u, struct node *node, uint32_t shard, uint64_t key_hash, struct key_usage usage);
 struct key_usage key_uses_find(const struct key_uses *u, uint32_t shard, uint64_t key_hash);

@@ -1,4 +1,4 @@
-/* Which user a client is. Only the client's thread calls these functions. */
+/* The user that a client is logged in as. Only the client's thread calls these functions. */
 #ifndef ANNEAL_NET_CLIENTS_LOGIN_H
 #define ANNEAL_NET_CLIENTS_LOGIN_H
 
@@ -10,12 +10,12 @@ struct session;
 struct login {
     /* The client is logged in, may do everything and has no limits, so the gate skips its checks. A change of the user clears it. */
     atomic_bool is_free;
-    bool has_all, has_rates; /* of `user` */
+    bool has_all, has_rates; /* has_all: `user` has all rights and no limits; has_rates: it has rate limits */
     struct user *user;       /* as of the last login_look */
     size_t unbilled;         /* bytes of LIMIT errors, which are not charged to a client that retries */
-    /* These two change under the host's lock. */
-    struct account *account; /* the default one while the client is not logged in */
-    bool is_counted;         /* among the account's connections */
+    /* The host's lock guards changes of the next two fields. */
+    struct account *account; /* the default account while the client is not logged in */
+    bool is_counted;         /* the client counts as a connection of the account */
 };
 
 void login_init(struct session *s);
@@ -24,11 +24,11 @@ void login_fini(struct session *s);
 
 /* These return false, and change nothing, if the user is at its connection limit. */
 bool login_as(struct session *s, struct account *account);
-bool login_if_open(struct session *s); /* as the default user, if that needs no password */
+bool login_if_open(struct session *s); /* logs in as the default user, if that needs no password */
 void login_out(struct session *s);
-void login_borrow(struct session *s, struct account *account); /* for a remote session, which is no connection of the account */
+void login_borrow(struct session *s, struct account *account); /* for a remote session, which does not count as a connection */
 
-void login_look(struct session *s); /* call it if !login_is_current, or if is_free may be set again */
+void login_look(struct session *s); /* refreshes `user`; call it if !login_is_current, or if is_free may be set again */
 static inline bool login_is_current(const struct login *l) {
     return l->user == atomic_load_explicit(&l->account->user, memory_order_relaxed);
 }
@@ -36,11 +36,11 @@ static inline bool login_is_free(const struct login *l) { return atomic_load_exp
 const struct user *login_user(struct session *s);
 void login_charge_replies(struct session *s, size_t bytes); /* call it if has_rates */
 
-/* An attempt with a password, over any protocol. Any thread. */
+/* A login attempt with a password, over any protocol and on any thread. */
 struct attempt {
     const char *peer, *context; /* context: see struct denial */
     struct bytes name, password;
-    bool any_name;       /* a name that no user has stands for the default user */
+    bool any_name;       /* an unknown name means the default user */
     bool needs_password; /* a user with nopass is refused */
     struct bytes client; /* for ACL LOG */
 };

@@ -15,15 +15,15 @@
 struct lookahead {
     struct fifo misses;
     size_t weight;
-    uint64_t position; /* of the last request that was looked at. The next three fields are as that one leaves them */
+    uint64_t position; /* the last request looked at. The next three fields hold the state after that request */
     unsigned database;
     bool in_multi;
-    struct sorted written; /* hashes of keys, which later requests will find here */
+    struct sorted written; /* hashes of the keys that earlier requests will write */
     struct mem_account account;
 };
 
 bool lookahead_is_wanted(const struct session *s); /* the client waits for other nodes, and there is room for more misses */
-struct lookahead *lookahead_of(struct session *s); /* makes it on first use */
+struct lookahead *lookahead_of(struct session *s); /* allocates on first use */
 void lookahead_note_write(struct lookahead *l, uint64_t key_hash);
 /* Takes over the question. NULL stands for a fetch, which only counts against the limit. */
 void lookahead_add(struct lookahead *l, uint64_t key_hash, struct question *question, int64_t now_us);

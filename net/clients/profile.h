@@ -1,4 +1,4 @@
-/* The texts that a node tells the others about itself, from format level 3 on. They travel with its beacon (sentinel.h).
+/* The text fields that a node announces about itself, from format level 3 on. They travel with its beacon (sentinel.h).
  *
  *   profile := ip hostname nodename bus-port cross-slot sentinel-port sentinel-tls-port        packed as core/pack.h says */
 #ifndef ANNEAL_NET_CLIENTS_PROFILE_H
@@ -18,9 +18,9 @@ struct profile {
 };
 
 struct host;
-void profile_of(const struct host *h, struct profile *out); /* may be called with the lock of gossip */
+void profile_of(const struct host *h, struct profile *out); /* the gossip lock may be held */
 void profile_pack(const struct profile *p, struct buf *out);
-void profile_unpack(struct unpacker *u, struct profile *out); /* all zero after an error */
+void profile_unpack(struct unpacker *u, struct profile *out); /* zeroes *out on error */
 
 /* Adds up the cross-slot commands of several profiles. `sums` starts as {0}. */
 void profile_add_cross_slot(const struct profile *p, struct buf *sums);

@@ -7,7 +7,8 @@
 /* ---------------------------------------------------------------- on a leaf */
 
 struct pubsub_observer {
-    /* The subscribers of a name have changed. The lock of pub/sub is held. False disconnects the client that has just subscribed. */
+    /* Called under the pub/sub lock when a name's subscriber count changes. Returning false disconnects the client that has just
+     * subscribed. */
     bool (*counted)(void *arg, enum subject subject, struct bytes name, uint64_t count);
     void *arg;
 };
@@ -24,22 +25,22 @@ uint64_t pubsub_cut_all(struct channels *c, bool (*is_spared)(enum subject subje
 void pubsub_subscribe_for(struct session *s, enum subject subject, struct bytes name, uint64_t count);
 
 struct keyspace_event {
-    int64_t classes; /* its class, and EVENT_TO_KEY or EVENT_TO_NAME */
-    bool is_chosen;  /* by this node's notify-keyspace-events */
+    int64_t classes; /* the event's class, and EVENT_TO_KEY or EVENT_TO_NAME */
+    bool is_chosen;  /* this node's notify-keyspace-events selects the event */
     unsigned database;
     struct bytes key;
 };
 /* Any thread calls these functions, with the lock of pub/sub held. */
 struct message_filter {
     bool (*wants)(void *arg, const struct keyspace_event *event);
-    /* For a message of `len` bytes, whose subscription has `waiting_bytes` in the outbox. After false, that subscription gets only a last
-     * message, which ends behind the subscription's name. */
+    /* Decides whether to queue a message of `len` bytes, whose subscription has `waiting_bytes` in the outbox. After a refusal, the
+     * subscription gets one last message, truncated after the subscription's name. */
     bool (*admits)(void *arg, size_t len, size_t waiting_bytes);
     void *arg;
 };
-void pubsub_filter(struct session *s, struct message_filter filter);                       /* before its first subscription */
+void pubsub_filter(struct session *s, struct message_filter filter);                       /* call it before the session subscribes */
 void pubsub_taken(struct session *s, enum subject subject, struct bytes name, size_t len); /* an admitted message has left the outbox */
-/* pubsub_tell for an event. A subscriber without a filter gets it if it is chosen. */
+/* Like pubsub_tell, for a keyspace event. Subscribers without a filter get the event only if is_chosen. */
 void pubsub_tell_event(struct channels *c, const struct post *post, const struct keyspace_event *event);
 
 #endif

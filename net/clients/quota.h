@@ -1,11 +1,11 @@
-/* The memory of all clients of a node, which maxmemory-clients limits. Connections count their buffers here (net/server/server.h),
+/* The total memory of a node's clients, which maxmemory-clients limits. Connections count their buffers here (net/server/server.h),
  * commands a long reply while they make it (net/commands/engine/fitting.h), and publishers their messages. Starts as {0}. Any thread. */
 #ifndef ANNEAL_NET_CLIENTS_QUOTA_H
 #define ANNEAL_NET_CLIENTS_QUOTA_H
 
 #include "core/lanes.h"
 
-/* Allowed beyond the limit until the largest clients are disconnected. Otherwise one large client would shut out all others. */
+/* Clients may exceed the limit by this much until the largest are disconnected. Otherwise one large client would shut out all others. */
 #define QUOTA_OVERDRAFT_BYTES (2U << 20)
 #define QUOTA_REFUSAL "ERR the reply would exceed maxmemory-clients"
 

@@ -1,4 +1,4 @@
-/* Whether clients should be sent to this node: for /readyz, and for SENTINEL. Any thread; no shard may be locked, nor gossip. */
+/* Readiness, for /readyz and SENTINEL: whether clients should be sent to this node. Any thread, with no shard or gossip lock held. */
 #ifndef ANNEAL_NET_CLIENTS_READY_H
 #define ANNEAL_NET_CLIENTS_READY_H
 

@@ -32,7 +32,7 @@ static bool is_four(const uint64_t ip[2]) { return !ip[0] && ip[1] >> 32 == MAPP
 static bool is_any(const uint64_t ip[2]) { return !ip[0] && (!ip[1] || ip[1] == MAPPED << 32); }
 static bool is_loopback(const uint64_t ip[2]) { return is_four(ip) ? (uint8_t)(ip[1] >> 24) == 127 : !ip[0] && ip[1] == 1; }
 
-/* Without replica-announce-ip, the first address of `bind` that other machines can reach counts. */
+/* Without replica-announce-ip, uses the first address of `bind` that other machines can reach. */
 static void find_own_ip(const struct config *config, uint64_t ip[2]) {
     struct buf announced = {0}, bind = {0};
     config_string(config, OPTION_REPLICA_ANNOUNCE_IP, &announced);
@@ -48,7 +48,7 @@ static void find_own_ip(const struct config *config, uint64_t ip[2]) {
     buf_fini(&bind);
 }
 
-/* A gossip address is host:port or [host]:port, maybe with more behind an @. */
+/* A gossip address is host:port or [host]:port, optionally with an @ suffix. */
 static void put_host(const struct beacon *b, const char *address, char out[GOSSIP_ADDRESS_MAX]) {
     uint8_t bytes[16];
     const char *host = address + (*address == '[');
@@ -104,7 +104,7 @@ size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]
     return count;
 }
 
-/* Returns the number behind the profile. */
+/* Returns the number that follows the profile in the report. */
 static int64_t read_profile(const struct gossip_view *view, struct profile *out) {
     uint8_t packed[8 * GOSSIP_REPORT_MAX] = {0};
     size_t len = 0;
@@ -191,7 +191,7 @@ bool sentinel_look(struct host *h, struct buf *nodes) {
     atomic_store(&h->sentinel->was_asked, true);
     gossip_look(g);
     look_at_self(h);
-    pthread_mutex_lock(&h->sentinel->lock); /* so that an older look cannot announce after a newer one */
+    pthread_mutex_lock(&h->sentinel->lock); /* keeps an older result from being announced after a newer one */
     c.count = node_list_members(h->node, &c.members);
     struct beacon own = sentinel_beacon(h);
     struct profile profile;

@@ -16,22 +16,22 @@ struct host;
 
 #define SENTINEL_CHANNEL "+switch-master"
 
-/* The numbers by which a node describes itself in its report. */
+/* The numeric fields that a node announces about itself in its gossip report. */
 struct beacon {
-    uint64_t ready_since_ms; /* when its process started; 0: it is not ready, or is of a release that does not say so */
+    uint64_t ready_since_ms; /* process start time; 0: the node is not ready, or its release does not report this */
     uint64_t port;
     uint64_t ip[2]; /* IPv6, or IPv4 mapped into it; 0: clients use the host of its gossip address */
     uint64_t cluster_port, cluster_tls_port;
 };
 #define SENTINEL_REPORT_AT 7                                                                /* index of the beacon in a report */
-#define SENTINEL_BEACON_END (SENTINEL_REPORT_AT + sizeof(struct beacon) / sizeof(uint64_t)) /* the number of leaves stands here */
-#define SENTINEL_PROFILE_AT (SENTINEL_BEACON_END + 1)                                       /* 8 bytes of it in each number */
+#define SENTINEL_BEACON_END (SENTINEL_REPORT_AT + sizeof(struct beacon) / sizeof(uint64_t)) /* index of the leaf count */
+#define SENTINEL_PROFILE_AT (SENTINEL_BEACON_END + 1)                                       /* index of the profile, 8 bytes per number */
 
 struct sentinel_node {
     uint64_t id, since_ms;
     char host[GOSSIP_ADDRESS_MAX];
     uint16_t port, cluster_port, cluster_tls_port;
-    bool is_near; /* in this node's region */
+    bool is_near; /* the node is in our region */
     struct profile profile;
 };
 
@@ -44,9 +44,9 @@ struct sentinel {
 
 void sentinel_init(struct host *h);
 void sentinel_fini(struct host *h);
-struct beacon sentinel_beacon(const struct host *h);                               /* may be called with the lock of gossip */
+struct beacon sentinel_beacon(const struct host *h);                               /* the gossip lock may be held */
 size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]); /* adds beacon and profile, and returns the new count */
-int64_t sentinel_read_intact_ms(const struct gossip_view *view); /* room_intact_ms, which follows the profile; 0: it is not told */
+int64_t sentinel_read_intact_ms(const struct gossip_view *view); /* the node's room_intact_ms, after its profile; 0: not reported */
 
 /* Appends the ready nodes (struct sentinel_node), the master first, and announces a new master. Returns false while a node that is up has
  * not said whether it is ready. */
@@ -61,7 +61,7 @@ struct sentinel_node sentinel_node_of(uint64_t id, const char *address, bool is_
 int sentinel_master_first(const void *a, const void *b); /* compares nodes, for qsort */
 /* Call it about once a second, and every 100 ms while it returns true. */
 bool sentinel_tick(struct host *h);
-/* The node will stop, so it is not ready any more. Its subscribers hear of the next master before their connections close. */
+/* Marks the node as not ready before it stops. Subscribers are notified of the next master before their connections close. */
 void sentinel_stop(struct host *h);
 
 #endif

@@ -13,11 +13,11 @@
 
 struct shared_users {
     struct host *host;
-    struct buf bytes; /* of the versions */
+    struct buf bytes; /* storage for the versions */
     struct version *versions;
     size_t count;
-    uint64_t hash;    /* of all versions */
-    uint64_t changes; /* node->code.changes at the last look */
+    uint64_t hash;    /* covers all versions */
+    uint64_t changes; /* node->code.changes at the last read */
     int64_t look_us;
 };
 
@@ -87,7 +87,7 @@ static struct versions versions_of(const struct shared_users *s, struct bytes na
     return end > from ? (struct versions){s->versions + from, end - from} : (struct versions){0};
 }
 
-/* While a node starts, clients log in by its own users. They must log in again if the cluster has other passwords. */
+/* While a node starts, logins are checked against its local users. Those clients must log in again if the cluster's passwords differ. */
 static bool ends_connections(const struct shared_users *s, const struct account *old, const struct user *user, const struct merged *m) {
     if (!old) return false;
     if (old->deaths != m->deaths) return true;

@@ -16,7 +16,7 @@ void shared_users_free(struct shared_users *s);
 
 /* Reads the versions, and installs the changed users. Without `now` it runs only when due, and waits for no slow script. */
 void shared_users_follow(struct shared_users *s, bool now, struct session *by);
-/* Writes some parts of a user, or with NULL its deletion. They replace the versions that shared_users_follow has read last. */
+/* Writes some parts of a user, or its deletion if `user` is NULL. This replaces the versions that shared_users_follow read last. */
 void shared_users_write(struct shared_users *s, struct bytes name, const struct user *user, unsigned parts, struct session *by);
 
 #endif

@@ -1,4 +1,4 @@
-/* A client thread, as seen by work that it does besides serving its connections. */
+/* The interface that a client thread offers to the background work that it runs between requests. */
 #ifndef ANNEAL_NET_CLIENTS_THREAD_PORT_H
 #define ANNEAL_NET_CLIENTS_THREAD_PORT_H
 
@@ -6,8 +6,8 @@
 
 struct thread_port {
     void (*wake)(void *arg); /* makes the thread step its work soon. Any thread, with any locks held */
-    /* For a step that takes long: a new thread takes this one's place, and steps the same work, until come_back. False: nothing has
-     * changed. Both are NULL in the simulator. */
+    /* Before a long step: a new thread takes over this thread's work until come_back. Returns false if none did. Both are NULL in the
+     * simulator. */
     bool (*step_aside)(void *arg);
     void (*come_back)(void *arg);
     void *arg;

@@ -92,7 +92,7 @@ static bool read_option_line(struct reading *r, struct bytes line, struct buf *e
     return good;
 }
 
-/* `path`: of the aclfile; NULL for the option. */
+/* `path` names the aclfile, or is NULL for the option `user`. */
 static bool read_lines(struct reading *r, const char *path, struct bytes text, struct buf *error) {
     unsigned errors = 0;
     for (unsigned number = 1; text.len && errors < ERRORS_SHOWN; number++) {

@@ -44,8 +44,8 @@ struct wait_reason {
     bool must_end;
     /* The command waits on another node. CLIENT UNBLOCK only wakes the session, whose owner forwards it (wait_take_unblock). */
     bool is_elsewhere;
-    bool is_for_nodes; /* other nodes are to answer, so the misses of later requests start meanwhile (lookahead.h) */
-    /* Both may be NULL, and are called with no shard locked. */
+    bool is_for_nodes; /* the command waits for other nodes, so later requests start their fetches meanwhile (lookahead.h) */
+    /* Both callbacks may be NULL, and run with no shard locked. */
     void (*wake)(struct session *s, void *state);   /* the command is about to be tried again */
     void (*cancel)(struct session *s, void *state); /* the wait is over, with or without a reply: releases the state */
 };
@@ -58,10 +58,10 @@ struct wait {
     bool hurries;                     /* with must_end: the client is gone */
     uint8_t database;                 /* with must_end: the stored database at the start, despite any SWAPDB */
     const struct wait_reason *reason; /* NULL: the present command has not waited */
-    int64_t deadline_us;              /* of the monotonic clock; INT64_MAX for none */
+    int64_t deadline_us;              /* monotonic time; INT64_MAX: no deadline */
     int64_t due_us;                   /* when the command must be tried again at the latest; a reason may bring it forward */
-    int64_t worked_us;                /* that another thread or node has spent on the command */
-    int64_t missed_us;                /* that it has waited for its keys */
+    int64_t worked_us;                /* time that another thread or node has spent on the command */
+    int64_t missed_us;                /* time that the command has waited for its keys */
     struct bytes *argv;               /* the copy of the arguments */
     size_t argc;
     struct kept_state *states;
@@ -70,8 +70,8 @@ struct wait {
     struct session *next_ready;
 };
 
-/* Parks the session, and copies the arguments unless they are the copy. Returns the reason's state, which is zero at first.
- * If the command has begun, a reason that is not in_handler only says when to try again. */
+/* Parks the session, and copies the arguments unless they are already the copy. Returns the reason's state, which starts zeroed. If the
+ * command has begun, a reason without in_handler only sets the retry time. */
 void *wait_park(struct session *s, const struct wait_reason *reason, int64_t deadline_us, const struct bytes *argv, size_t argc);
 /* Returns a new state for a command that may park for this reason, but works first. */
 void *wait_begin(struct session *s, const struct wait_reason *reason);
@@ -87,7 +87,7 @@ void wait_restart(struct session *s, const struct wait_reason *kept);
 void *wait_state(const struct session *s, const struct wait_reason *reason);
 /* Call this before the command is tried again. Returns false if CLIENT UNBLOCK wants an error in its place. */
 bool wait_wake(struct session *s);
-/* The command has replied, or its client is gone. */
+/* Ends the wait, when the command has replied or its client is gone. */
 void wait_end(struct session *s);
 
 /* For CLIENT UNBLOCK, from any thread: a blocked command times out, or gets an error. Returns false if none is blocked. The session must
@@ -95,7 +95,7 @@ void wait_end(struct session *s);
 bool wait_unblock(struct session *s, bool error);
 /* For a wait that is_elsewhere: true once after wait_unblock. */
 bool wait_take_unblock(struct session *s, bool *error);
-void wait_is_back(struct session *s); /* that wait is over, and CLIENT UNBLOCK is too late for it */
+void wait_is_back(struct session *s); /* the remote wait is over, so CLIENT UNBLOCK no longer applies */
 bool wait_is_blocked(const struct session *s);
 
 #endif

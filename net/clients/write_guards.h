@@ -7,16 +7,16 @@
 
 struct host;
 struct write_guards {
-    atomic_uint troubles; /* a bit for each; 0: no write is refused */
+    atomic_uint troubles; /* one bit per cause; 0: no write is refused */
     const char *imposed;
 };
 
 void write_guards_note_save(struct host *h, bool has_failed);
-/* Refuses writes with this error; NULL ends that. Only for the Raft leader's host, which has one thread. */
+/* Refuses writes with this error, or allows them again with NULL. Only for the Raft leader's host, which has one thread. */
 void write_guards_impose(struct host *h, const char *refusal);
 /* Call it about once a second, and when options have changed. No shard may be locked. */
 void write_guards_count_peers(struct host *h);
-/* True if the last checkpoint has failed, and the options ask for one that succeeds. */
+/* True if the last checkpoint has failed, and the options require a successful one. */
 bool write_guards_need_save(const struct host *h);
 /* The error for a write, or NULL. It takes no lock. */
 const char *write_guards_refusal(const struct host *h);

@@ -12,8 +12,8 @@
 #define LOOK_MS 100
 #define PROGRESS_MS 10000
 #define OBJECT_BYTES (8U << 20)     /* an object is closed at this size, except the first of a generation */
-#define OBJECT_BYTES_MIN (3U << 20) /* with a small maxmemory */
-#define OBJECT_WEIGHT (128U << 10)  /* each counts as at least so many bytes, since a restore reads them one by one */
+#define OBJECT_BYTES_MIN (3U << 20) /* the object size for a small maxmemory */
+#define OBJECT_WEIGHT (128U << 10)  /* each object counts as at least this size, since a restore reads them one by one */
 
 struct backup {
     struct backup_config config;
@@ -21,10 +21,10 @@ struct backup {
     enum { IDLE, RESTORING, STORING, LISTING, DELETING } job;
     _Atomic uint64_t begun;             /* see backup_begin */
     _Atomic uint64_t has_all;           /* this node has nothing left to upload up to this index */
-    _Atomic uint64_t stored_leadership; /* of the last object that was uploaded */
+    _Atomic uint64_t stored_leadership; /* the leadership of the last uploaded object */
     atomic_bool stops;
 
-    pthread_mutex_t lock; /* guards these: */
+    pthread_mutex_t lock; /* guards the next group of fields */
     uint64_t asking_leadership, answered_leadership;
     struct restored answer;
 
@@ -34,19 +34,19 @@ struct backup {
     uint64_t reading_leadership;
     int64_t progress_us;
 
-    uint64_t leadership, epoch, index; /* of the generation, and its last entry; leadership 0: there is none */
+    uint64_t leadership, epoch, index; /* the current generation and its last entry; leadership 0: no generation */
     struct raft_backup_generation generation;
-    uint32_t number; /* of the next object */
+    uint32_t number; /* the next object's number */
     uint64_t first_bytes, later_bytes;
     struct buf batches, batch;
-    int64_t time_ms; /* of the last batch */
+    int64_t time_ms; /* the last batch's time */
     int64_t next_us, packed_us;
-    uint64_t awaiting_leadership, awaited; /* the next generation waits for a snapshot with this entry; 0: it does not */
+    uint64_t awaiting_leadership, awaited; /* the next generation waits for a snapshot with this entry; 0: no wait */
     bool is_too_large;
 
-    /* While a generation begins in parts. Its objects are those of `snapshot`, one with `log`, and at last object 0. */
+    /* A generation whose start takes several objects: first those of `snapshot`, then one with `log`, and finally object 0. */
     struct {
-        struct spool *snapshot; /* NULL: it does not */
+        struct spool *snapshot; /* NULL: no such upload is in progress */
         size_t chunk;
         struct buf log;
         uint32_t count;
@@ -151,7 +151,7 @@ static bool read_time(struct backup *b, struct spool *snapshot) {
     return is_read;
 }
 
-/* Reserves room for the log after it, since a buffer that grows is copied. */
+/* Also reserves room for the Raft log that follows, since growing the buffer would copy it. */
 static bool pack_snapshot(struct backup *b, struct spool *snapshot) {
     if (spool_bytes(snapshot) > OBJECT_BYTES) mem_purge();
     snapshot_reserve(&b->batches, spool_bytes(snapshot) + 2 * b->config.part_bytes);
@@ -182,7 +182,7 @@ static void pack_part(struct backup *b) {
     if (!b->number) raft_backup_pack_begin(&b->batches, b->parts.count);
 }
 
-/* Returns false if the log has lost some of the entries meanwhile, or if no object can hold them. */
+/* Returns false if the Raft log has dropped some of the entries meanwhile, or if no object can hold them. */
 static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
     while (b->index < upto && b->batches.len < most && voter_read(b->config.voter, b->epoch, &b->index, &b->batch))
         pack_batch(b, &b->batch);
@@ -205,8 +205,8 @@ static bool can_begin_generation(struct backup *b) {
     return !b->is_too_large;
 }
 
-/* A generation must begin with all that earlier ones have. A long log would be in memory twice for that, so a new snapshot replaces it.
- * The leader's last generation goes on meanwhile. */
+/* A generation must start with everything that earlier ones hold. Packing a long Raft log would double its memory, so this waits for a new
+ * snapshot instead. The leader's previous generation continues meanwhile. */
 static bool awaits_snapshot(struct backup *b, const struct voter_view *view) {
     if (!b->awaited) b->awaited = view->commit;
     if (view->snapshot >= b->awaited || view->log_bytes <= RAFT_BACKUP_PART_BYTES) return false;
@@ -239,13 +239,13 @@ static bool is_generation_long(const struct backup *b) {
 
 static bool is_held_up(const struct backup *b) { return !b->leadership && (b->awaited || b->is_too_large); }
 
-/* No limit counts an object, and its buffer takes up to three times its size while it grows. */
+/* No memory limit covers an object's buffer, which takes up to three times its size while it grows. */
 static size_t object_bytes(const struct backup *b) {
     uint64_t maxmemory = (uint64_t)option(b, OPTION_MAXMEMORY);
     return maxmemory ? min_u64(max_u64(maxmemory / 64, OBJECT_BYTES_MIN), OBJECT_BYTES) : OBJECT_BYTES;
 }
 
-/* A leader that stops continues its generation after it has handed over, since the next one may be stopping, too. */
+/* A stopping leader continues its generation after the handover, since its successor may be stopping too. */
 static bool pack_object(struct backup *b, int64_t now_us) {
     uint64_t begun = atomic_load(&b->begun);
     struct voter_view view = voter_look(b->config.voter);

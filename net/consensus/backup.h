@@ -24,7 +24,7 @@ int64_t backup_step(struct backup *b); /* returns when to call again, by the mon
 void backup_set_keys(struct backup *b, const struct keyring *keys);
 
 struct restored {
-    size_t bytes; /* that were read; 0: the store has no decided keys, and there is no replica */
+    size_t bytes; /* bytes read; 0: the store has no decided keys, and there is no replica */
     struct replica replica;
     bool is_invalid; /* a batch could not be applied */
 };

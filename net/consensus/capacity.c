@@ -2,11 +2,11 @@
 
 #include "core/minmax.h"
 
-#define RESERVE_PART 16U /* of maxmemory. A voter that is almost full would soon hand the leadership back */
+#define RESERVE_PART 16U /* 1/16 of maxmemory, since an almost full voter would soon hand the leadership back */
 
 static bool has_room(struct node *front, uint64_t most) {
     if (room_make(front) || room_admits(front) != ROOM_REFUSES) return true;
-    return room_bytes_over(front, most) <= atomic_load(&front->queues.excess); /* a snapshot is soon written */
+    return room_bytes_over(front, most) <= atomic_load(&front->queues.excess); /* the next snapshot frees the excess */
 }
 
 struct voter_capacity voter_capacity_of(const struct host *h, uint64_t own) {

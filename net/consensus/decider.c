@@ -9,7 +9,7 @@
 #define FOLLOW_MS 20
 #define SUMMARY_MS 100
 #define SNAPSHOT_AGAIN_MS 1000
-#define SNAPSHOT_PACE 24U      /* bytes that a snapshot writes for each byte that the log grows meanwhile */
+#define SNAPSHOT_PACE 24U      /* snapshot bytes written for each byte that the Raft log grows meanwhile */
 #define LARGE_BYTES (4U << 20) /* a smaller snapshot does not matter for memory */
 
 struct decider {
@@ -26,9 +26,9 @@ struct decider {
     bool is_broken;
     int64_t summary_us;
     uint64_t published_rule;
-    uint64_t log_bytes; /* when the snapshot was begun */
+    uint64_t log_bytes; /* the Raft log's size when the snapshot began */
     uint64_t snapshot_index;
-    int64_t snapshot_us; /* no snapshot begins before, since the last one has failed */
+    int64_t snapshot_us; /* the earliest retry after a failed snapshot */
     uint64_t peak_bytes; /* the largest size of the keys since they last shrank */
     struct defrag_aside defrag;
 };
@@ -65,7 +65,7 @@ static void load_snapshot(struct decider *d) {
     spool_drop(snapshot);
 }
 
-/* It stops at the view's commit index, so that a steady stream of entries does not put the next snapshot off. */
+/* Applies entries only up to the view's commit index, so that steady writes do not postpone the next snapshot. */
 static void follow(struct decider *d, const struct voter_view *view) {
     if (d->epoch != view->epoch || d->applied < view->before) load_snapshot(d);
     while (!d->is_broken && d->applied < view->commit && voter_read_pieces(d->config.voter, d->epoch, &d->applied, apply_piece, d)) {
@@ -84,7 +84,7 @@ static void refuse_requests(struct decider *d) {
 
 /* ------------------------------------------------------------------ leading */
 
-/* Eviction could not keep up with a proposal that has all keys, so it runs first. */
+/* Evicts in advance, since eviction could not keep up with a proposal that holds all keys. */
 static void make_room_for(struct decider *d, uint64_t proposal_bytes) {
     struct node *front = d->config.host->node;
     uint64_t counted = 0, before;
@@ -126,7 +126,7 @@ static bool restore(struct decider *d, bool *is_restored) {
     return !d->is_broken && propose_restored(d);
 }
 
-/* A new leader knows what is committed only when an entry of its own is. */
+/* A new leader learns the commit index only by committing an entry of its own. */
 static void try_to_lead(struct decider *d, const struct voter_view *view) {
     struct leadership_config config = {
         d->config.host, d->config.voter, &d->replica, *view, .stopped = &d->stopped, .backup = d->config.backup, .waker = d->config.waker};
@@ -150,12 +150,12 @@ static void end_leadership(struct decider *d) {
 
 /* ----------------------------------------------------------------- stepping */
 
-/* Writes during a snapshot take memory in the log, so they wait for its steps. */
+/* Writes during a snapshot grow the Raft log in memory, so they wait while the snapshot lags. */
 static bool snapshot_lags(const struct decider *d, const struct voter_view *view) {
     return view->log_bytes > d->log_bytes + snapshot_writer_bytes(d->replica.snapshot) / SNAPSHOT_PACE;
 }
 
-/* A leader's snapshot is the state after a batch, so all that has run is sealed before each slice. Returns true if it goes on. */
+/* A leader's snapshot must end at a batch, so pending writes are sealed before each slice. Returns true if more slices follow. */
 static bool make_snapshot(struct decider *d, const struct voter_view *view, int64_t now_us) {
     struct spool_config config = voter_spool_config(d->config.voter);
     struct spool *snapshot;
@@ -174,7 +174,7 @@ static bool make_snapshot(struct decider *d, const struct voter_view *view, int6
     return false;
 }
 
-/* Deletes add little to the log, so the snapshot would keep the deleted keys, and a restart would load them. */
+/* Deletes add little to the Raft log, so the old snapshot would keep the deleted keys, and a restart would load them. */
 static void note_size(struct decider *d, uint64_t bytes) {
     bool has_shrunk = 2 * bytes + LARGE_BYTES < d->peak_bytes;
     if (has_shrunk) voter_want_snapshot(d->config.voter);

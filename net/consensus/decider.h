@@ -1,4 +1,4 @@
-/* Keeps a voter's replica of the decided keys in step with the log, makes its snapshots, and serves while the voter leads (leadership.h).
+/* Applies the Raft log to a voter's replica of the decided keys, makes snapshots, and serves while the voter leads (leadership.h).
  *
  *     follows --- elected ---> commits a batch of its own, and applies all before it ---> leads
  *        ^                                                                                  |
@@ -11,7 +11,7 @@
 #include "net/consensus/backup.h"
 
 struct decider_config {
-    struct host *host; /* of the node's clients */
+    struct host *host; /* the host that serves the node's clients */
     struct voter *voter;
     struct waker waker;    /* the voter's `reader` */
     struct backup *backup; /* NULL: there is no object store */

@@ -18,7 +18,7 @@ struct consensus {
     _Atomic int64_t backup_behind_ms; /* lag of the Raft backup in the object store */
     _Atomic uint64_t backup_failures;
     atomic_bool disk_fails;      /* see voter_view */
-    const char *_Atomic refusal; /* of writes, while this node leads */
+    const char *_Atomic refusal; /* the error for writes while this node leads, or NULL */
     atomic_bool restore_lacks_object;
     pthread_mutex_t lock; /* guards backup_error */
     char backup_error[METRIC_TEXT_BYTES];

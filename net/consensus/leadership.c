@@ -15,7 +15,7 @@
 #define SLEW_MS 8     /* a clock ahead of the cluster's loses 1 ms per SLEW_MS */
 #define DELAY_MS 3000 /* a slow message can make a peer's clock look behind by so much */
 #define KEPT_BYTES (256U << 10)
-#define RETURN_MS 60000 /* events are logged for so long after the last node has wanted them, since it may come back */
+#define RETURN_MS 60000 /* events are still logged this long after the last node wanted them, since it may return */
 #define ARRIVAL_MS 1000 /* nodes find a new leader within this time */
 #define UNSEALED UINT64_MAX
 
@@ -38,12 +38,12 @@ struct leadership {
     int64_t wanted_events, wanted_us; /* the classes that downstream nodes want; since when */
     struct rule_coordinator *coordinator;
     struct held *first, **end;
-    uint64_t sealed, released; /* indexes of batches */
+    uint64_t sealed, released; /* Raft log indexes of the last sealed and released batch */
     uint64_t rule_at;          /* the batch with a new rule, or UNSEALED; 0: the rule is committed */
-    uint64_t rule_index;       /* of the last batch of this leadership that has committed a rule */
+    uint64_t rule_index;       /* this leadership's last batch that committed a rule */
     int64_t due_since_us;      /* when the oldest unsealed work arrived; 0: none */
     int64_t chores_us, mark_us;
-    int64_t expiry_us; /* active expiry waits until then, or a burst of it could push events out of the Raft log before any node is back */
+    int64_t expiry_us; /* active expiry starts then. An earlier burst could push events out of the Raft log before nodes reconnect */
     int64_t offset_ms; /* the leader's time minus the monotonic clock */
     int64_t slewed_us, stepped_us; /* when offset_ms last fell; when the last step ended */
 };
@@ -53,7 +53,8 @@ static struct replica *replica_of(const struct leadership *r) { return r->config
 
 /* ---------------------------------------------------------- time and memory */
 
-/* If the cluster has two times, the earlier may be due to a delayed message. It would later jump, and expire locks early. */
+/* If the cluster's clocks suggest two times, the earlier may come from a delayed message. Using it would cause a jump later, which expires
+ * locks early. */
 static struct now cluster_now(const struct node *node) {
     struct now now = node_now(node);
     int64_t later_ms = gossip_later_ms(node->gossip, now.mono_us);
@@ -164,7 +165,7 @@ static bool has_news(const struct leadership *r) {
 /* Invalidations follow the replies of their batch, since a read in it may be outdated already. */
 static void hold(struct leadership *r, struct held *held, struct downstream *peer) {
     size_t before = peer->out.len;
-    if (peer->wanted_events && peer->stage != DOWNSTREAM_GREETED) buf_put_bytes(&peer->out, buf_bytes(&r->events)); /* else by welcome */
+    if (peer->wanted_events && peer->stage != DOWNSTREAM_GREETED) buf_put_bytes(&peer->out, buf_bytes(&r->events)); /* else in welcome() */
     if (peer->wants) buf_put_bytes(&peer->out, buf_bytes(&r->changes));
     peer->notice_bytes += peer->out.len - before;
     if (!peer->out.len && peer->stage != DOWNSTREAM_GREETED) return;

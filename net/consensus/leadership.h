@@ -17,12 +17,12 @@ struct leadership_config {
     struct voter *voter;
     struct replica *replica; /* has applied the whole Raft log */
     struct voter_view view;
-    uint64_t index;               /* of the last entry */
+    uint64_t index;               /* the last Raft log index */
     bool is_restored;             /* the replica has keys from the object store that are not committed yet */
     struct forwarded_id *stopped; /* see struct node_runner; it outlives the leadership */
     struct backup *backup;        /* NULL without an object store */
     struct waker waker;
-    struct logged_events *events; /* they outlive the leadership */
+    struct logged_events *events; /* outlives the leadership */
 };
 
 struct leadership *leadership_begin(const struct leadership_config *config);

@@ -12,21 +12,21 @@
 #include "net/routing/invalidation/event_backlog.h"
 #include "persist/decided/raft_log.h"
 
-/* Set `node`, and the rest to zero. */
+/* The caller sets `node`, and zeroes the other fields. */
 struct logged_events {
     struct node *node;
     int64_t classes;
-    struct lineage lineage;       /* of the indexes */
-    uint64_t index;               /* of the last batch in the backlog */
+    struct lineage lineage;       /* the lineage that the indexes refer to */
+    uint64_t index;               /* the last batch in the backlog */
     struct event_backlog backlog; /* (index items)* */
 };
 
-void logged_events_follow(struct logged_events *all, struct lineage lineage);           /* at each step of the voter */
-void logged_events_keep(struct logged_events *all, uint64_t index, struct bytes items); /* of a committed batch, which may be repeated */
-void logged_events_apply(struct logged_events *all, uint64_t index, struct bytes part); /* does so for batch_reader.events */
+void logged_events_follow(struct logged_events *all, struct lineage lineage);           /* call it at each step of the voter */
+void logged_events_keep(struct logged_events *all, uint64_t index, struct bytes items); /* adds a committed batch, unless it is a repeat */
+void logged_events_apply(struct logged_events *all, uint64_t index, struct bytes part); /* logged_events_keep for batch_reader.events */
 void logged_events_put_backlog(const struct logged_events *all, uint64_t after_index, struct buf *items);
 
 void logged_events_put(struct buf *batch, int64_t classes, struct bytes items);
-struct bytes logged_events_of(struct bytes batch); /* its items */
+struct bytes logged_events_of(struct bytes batch); /* returns the batch's event items */
 
 #endif

@@ -13,17 +13,17 @@
 struct replica {
     const struct node *front; /* the node of the merged keys */
     struct node *node;
-    int64_t time_ms; /* of the last batch */
+    int64_t time_ms; /* the last batch's time */
     struct buf rule;
     uint64_t rule_number;             /* 0: no leader has begun yet */
-    uint64_t packed;                  /* a leader's writes that are in batches */
-    struct snapshot_writer *snapshot; /* NULL: none is under way */
+    uint64_t packed;                  /* the leader's writes that are already in batches */
+    struct snapshot_writer *snapshot; /* NULL: no snapshot is in progress */
     struct replay replay;
 };
 
-void replica_reset(struct replica *r); /* empties it, and makes it a follower's */
+void replica_reset(struct replica *r); /* empties the replica, and puts it into follower mode */
 void replica_fini(struct replica *r);
-/* For applying batches. After one that is malformed, or does not follow the one before, the replica is of no use. */
+/* Returns a reader that applies batches. A malformed or out-of-order batch leaves the replica unusable. */
 struct batch_reader replica_reader(struct replica *r);
 void replica_tidy(struct replica *r); /* for a follower, from time to time: frees memory */
 

@@ -37,7 +37,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
     return v;
 }
 
-/* A node with `voter only` hears no voter until another node has a group. It must not found a lineage beside theirs. */
+/* A node with `voter only` reaches no voter until another node has a group. It must not found a second lineage meanwhile. */
 static bool has_joined(const struct host *h) {
     return !atomic_load(&h->loading) && (!options_voter_only(h->config) || slot_map_is_published(host_slot_map(h)));
 }

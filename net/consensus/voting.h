@@ -12,10 +12,10 @@ enum voting_part { VOTING_VOTER, VOTING_DECIDER, VOTING_WRITER, VOTING_BACKUP, V
 struct voting_config {
     struct host *host;
     struct disk_port disk;
-    struct store store; /* as in struct backup_config; {0}: there is none. Else voting_close closes it */
+    struct store store; /* see struct backup_config; {0}: no store. voting_close closes it */
     struct keyring keys;
     struct waker wakers[VOTING_PARTS];
-    uint64_t log_bytes; /* these two are as in struct voter_config; 0: the usual */
+    uint64_t log_bytes; /* see struct voter_config for this and the next field; 0: the default */
     size_t piece_bytes;
 };
 
@@ -30,6 +30,6 @@ struct voting {
 /* Reads the disk. NULL: *error says why. */
 struct voting *voting_open(const struct voting_config *config, struct buf *error);
 int64_t voting_step(struct voting *v, enum voting_part part); /* returns when to call again, by the monotonic clock */
-void voting_close(struct voting *v);                          /* no step may run, and no client */
+void voting_close(struct voting *v);                          /* no step or client may be running */
 
 #endif

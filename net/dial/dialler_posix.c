@@ -10,19 +10,19 @@
 #include "core/mem.h"
 
 #define STAGGER_US 250000
-#define ATTEMPTS_MAX 8U /* at a time; one more ends the oldest */
+#define ATTEMPTS_MAX 8U /* concurrent attempts; one more cancels the oldest */
 
 struct dialler {
     struct dialler_config config;
     struct resolved name;
     bool is_resolved, is_stale;
-    int64_t began_us; /* the lookup, or the latest attempt */
+    int64_t began_us; /* start of the lookup, or of the latest attempt */
     uint32_t tried, open;
     struct attempt {
         int fd;
         union ip_address *address;
-    } attempts[ATTEMPTS_MAX]; /* the first `open`, oldest first */
-    int error;                /* of the attempt that failed last */
+    } attempts[ATTEMPTS_MAX]; /* the first `open` entries are in use, oldest first */
+    int error;                /* errno of the last failed attempt */
 };
 
 struct dialler *dialler_open(const struct dialler_config *config) {

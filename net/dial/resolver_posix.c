@@ -1,6 +1,6 @@
 /* getaddrinfo may take half a minute, and cannot be cancelled. So each lookup has a thread of its own, and its result belongs to the name.
  * A caller that gives up and dials again finds the same lookup running, or its answer. */
-#define _GNU_SOURCE /* EAI_NODATA */
+#define _GNU_SOURCE /* for EAI_NODATA */
 #include "net/dial/resolver_posix.h"
 
 #include <arpa/inet.h>
@@ -17,14 +17,14 @@
 #define SLOW_US 500000
 #define PAUSE_US_MIN 1000
 #define PAUSE_US_MAX 100000
-#define NAMES_MAX 1024U /* then the name that was looked up longest ago is forgotten */
+#define NAMES_MAX 1024U /* beyond this count, the name looked up longest ago is forgotten */
 
 struct name {
     struct name *next;
-    int64_t began_us, ended_us; /* of the last lookup; 0: there was none */
-    bool is_asked;              /* a thread uses it */
-    int error;                  /* of getaddrinfo */
-    struct buf addresses;       /* of union ip_address */
+    int64_t began_us, ended_us; /* times of the last lookup; 0: none yet */
+    bool is_asked;              /* a lookup thread is using this entry */
+    int error;                  /* the result of getaddrinfo */
+    struct buf addresses;       /* array of union ip_address */
     char host[];
 };
 
@@ -106,7 +106,7 @@ enum resolver_state resolver_ask(const char *host, struct resolved *out) {
     return state;
 }
 
-/* Polling so adds an eighth to the wait, and no thread has to wake a caller that may be gone. */
+/* Polling at this pace adds an eighth to the wait, and no thread has to wake a caller that may be gone. */
 int64_t resolver_pause_us(int64_t asked_us) { return min_i64(PAUSE_US_MIN + (os_mono_us() - asked_us) / 8, PAUSE_US_MAX); }
 
 bool resolver_is_ip(const char *host) { return read_ip(host, &(union ip_address){0}); }

@@ -16,7 +16,7 @@ union ip_address {
 
 /* The result of a name's last lookup. */
 struct resolved {
-    const char *error; /* why it brought no address; else NULL */
+    const char *error; /* why the lookup found no address, or NULL */
     bool has_failed;   /* SERVFAIL or a timeout, unlike NXDOMAIN. The addresses are then those of the last answer */
     uint32_t count;
     union ip_address addresses[RESOLVER_ADDRESSES_MAX]; /* in the system's order of preference, without ports */
@@ -30,7 +30,7 @@ enum resolver_state {
 
 /* Starts a lookup if one is needed, and never waits for it. Call it again after resolver_pause_us. An IP address is done at once. */
 enum resolver_state resolver_ask(const char *host, struct resolved *out);
-int64_t resolver_pause_us(int64_t asked_us); /* for a caller that first asked at this time of os_mono_us */
+int64_t resolver_pause_us(int64_t asked_us); /* asked_us: os_mono_us of the caller's first resolver_ask */
 
 bool resolver_is_ip(const char *host);
 void resolver_write_ip(const union ip_address *address, char out[INET6_ADDRSTRLEN]);

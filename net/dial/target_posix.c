@@ -6,7 +6,7 @@
 #include "core/clock_posix.h"
 #include "core/minmax.h"
 
-#define TIMEOUT_US 3000000 /* then the name is looked up again, since the peer may have moved */
+#define TIMEOUT_US 3000000 /* after this timeout the name is looked up again, since the peer may have moved */
 #define PAUSE_US_MIN 250000
 #define PAUSE_US_MAX 3000000
 
@@ -22,7 +22,7 @@ void target_set(struct target *t, const char *host, uint16_t port) {
     if (!t->is_name) snprintf(t->ip, sizeof t->ip, "%s", host);
 }
 
-/* A connection is given up only for an address that a new answer has brought. */
+/* An existing connection is dropped only for an address from a fresh DNS answer. */
 static bool take_result(struct target *t, bool is_connected, const struct dialler_result *found) {
     target_end_search(t);
     t->pause_us = min_i64(max_i64(2 * t->pause_us, PAUSE_US_MIN), PAUSE_US_MAX);
@@ -35,7 +35,7 @@ static bool take_result(struct target *t, bool is_connected, const struct dialle
 
 bool target_step(struct target *t, bool is_connected, int64_t *sleep_us) {
     struct dialler_result found;
-    if (t->was_connected && !is_connected) target_end_search(t); /* it would await a slow lookup */
+    if (t->was_connected && !is_connected) target_end_search(t); /* the running search would wait for a slow lookup */
     t->was_connected = is_connected;
     if (!t->is_name || (is_connected && !t->is_stale && !t->dialler)) {
         t->pause_us = 0;

@@ -11,12 +11,12 @@
 struct target {
     char host[TARGET_HOST_BYTES_MAX + 1];
     uint16_t port;
-    char ip[INET6_ADDRSTRLEN]; /* "": there is none yet */
+    char ip[INET6_ADDRSTRLEN]; /* "": no address yet */
     bool is_name;
     bool is_stale;            /* `ip` is from an earlier lookup, and another node may have it by now */
     bool was_connected;       /* at the last step */
     struct dialler *dialler;  /* NULL: no search runs */
-    int64_t due_us, pause_us; /* of the next search, and before it */
+    int64_t due_us, pause_us; /* when the next search starts; the pause before it */
 };
 
 /* A running search for the same host and port goes on, so that frequent redials still get to the last address. */

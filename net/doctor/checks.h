@@ -7,16 +7,16 @@
 struct finding {
     struct finding *next;
     enum finding_kind kind;
-    uint64_t id;            /* the same for as long as it lasts */
+    uint64_t id;            /* stable while the finding lasts */
     struct buf text, lines; /* sentences, and lines of configuration */
 };
 
 struct findings {
     struct finding *first, **end;
-    enum finding_kind kind; /* of the check that runs */
-    struct buf *notes;      /* NULL: they are not wanted */
+    enum finding_kind kind; /* the kind that the running check reports */
+    struct buf *notes;      /* NULL: the caller wants no notes */
 };
-/* `subject` and `variant` tell it from other findings of its kind. */
+/* `subject` and `variant` distinguish findings of the same kind. */
 struct finding *findings_add(struct findings *to, const char *subject, unsigned variant);
 void finding_put_option(struct finding *f, int option, struct buf *value); /* frees the value */
 

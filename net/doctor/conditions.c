@@ -159,7 +159,7 @@ void find_stalled_restore(struct checkup *c) {
         put_backup_error(host_consensus(c->host), &c->text);
 }
 
-/* Only the uploads of a checkpoint may fail, if the store limits their size. */
+/* If the store limits object sizes, checkpoint uploads may fail while the others succeed. */
 void find_store_behind(struct checkup *c) {
     struct archive_status store = store_of(c);
     int64_t late_ms = store.behind_us / 1000 - config_integer(c->host->config, OPTION_SEGMENT_INTERVAL_MS);

@@ -11,7 +11,7 @@
 #include "net/doctor/health.h"
 #include "net/options.h"
 
-#define TICK_US 900000 /* a caller that comes each second is never too early */
+#define TICK_US 900000 /* under a second, so that a call once a second is never skipped */
 #define SAMPLES_A_TICK 8U
 #define LOGGED_MAX 256U
 

@@ -1,4 +1,4 @@
-/* Finds risky settings and uses of a node, and the lines of configuration that mend them (README.md). Sans-I/O.
+/* Finds risky settings and uses of a node, and the lines of configuration that fix them (README.md). Sans-I/O.
  *
  * Threads: any. */
 #ifndef ANNEAL_NET_DOCTOR_DOCTOR_H
@@ -6,7 +6,7 @@
 
 #include "core/metric.h"
 
-/* X(KIND, name, help). The function check_name finds it (checks.h), and its metric is doctor_name. */
+/* X(KIND, name, help). Each finding has a function check_name (checks.h) and a metric doctor_name. */
 #define FINDINGS(X)                                                                                                                        \
     X(MERGED_LOCKS, merged_locks, "key prefixes with locks on merged keys")                                                                \
     X(MERGED_QUEUES, merged_queues, "key prefixes with queues on merged keys")                                                             \
@@ -36,11 +36,11 @@ extern const struct metric_table doctor_metrics;
 struct host;
 void doctor_open(struct host *h);
 void doctor_close(struct host *h);
-void doctor_forget(struct host *h); /* what clients have done so far */
+void doctor_forget(struct host *h); /* drops the evidence about clients */
 
 /* These renew the findings, and log new ones. The caller holds no lock. doctor_tick does so at most once a second, and calls health_tick. */
 void doctor_tick(struct host *h);
-void doctor_examine(struct host *h, struct buf *notes); /* a line for each accepted kind, and each risk of a larger cluster */
+void doctor_examine(struct host *h, struct buf *notes); /* notes: a line per accepted kind, and per risk in a larger cluster */
 
 /* These read the last findings. Each of `lines` ends with a newline. */
 typedef void doctor_visit(void *arg, const char *kind, struct bytes text, struct bytes lines);

@@ -1,4 +1,4 @@
-/* Remembers the risky things that clients have done, by key pattern. It has a fixed size, and takes no new patterns of a kind that is full.
+/* Records risky client behaviour by key pattern. The size is fixed: a kind that is full takes no new patterns.
  *
  * Threads: any. */
 #ifndef ANNEAL_NET_DOCTOR_EVIDENCE_H
@@ -14,11 +14,11 @@
 struct clue {
     enum finding_kind kind;
     enum cross_slot_remedy remedy;
-    unsigned database; /* as clients select it */
+    unsigned database; /* the number that clients SELECT */
     struct key_pattern pattern;
     bool needs_database; /* no pattern covers these keys and those that are used with them */
     int64_t seen_us;
-    uint64_t count; /* of sampled writes to revoked keys */
+    uint64_t count; /* sampled writes to revoked keys */
     size_t key_len;
     uint8_t key[128]; /* both ends of the last key, to tell whether a rule covers it. It is never shown */
 };
@@ -34,8 +34,8 @@ struct evidence {
     pthread_mutex_t lock;
     struct clues clues;
     struct claim_run {
-        uint64_t id;       /* of the last claim's client and key; 0: it is released */
-        unsigned releases; /* of the claims before, without a gap */
+        uint64_t id;       /* identifies the last claim's client and key; 0: released */
+        unsigned releases; /* how many earlier claims in a row were released */
     } claims[SIGN_BUCKETS];
 };
 struct evidence *host_evidence(const struct host *h);
@@ -50,7 +50,7 @@ void evidence_add(struct evidence *e, struct clue clue, struct bytes key, const 
 void evidence_widen(struct evidence *e, unsigned database, const struct key_list *keys);
 void evidence_claim(struct evidence *e, uint64_t client, struct bytes key);
 unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key); /* returns how many claims in a row were released */
-/* Drops the clues that are over, and copies the others. */
+/* Drops the clues for which is_over returns true, and copies the others. */
 void evidence_sift(struct evidence *e, bool (*is_over)(const struct clue *c, const void *arg), const void *arg, struct clues *out);
 void evidence_clear(struct evidence *e);
 

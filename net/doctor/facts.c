@@ -9,7 +9,7 @@
 #include "net/leaf/copies/copies.h"
 #include "net/options.h"
 
-#define CLUE_US (INT64_C(25) * 3600 * 1000000) /* a nightly job keeps its finding */
+#define CLUE_US (INT64_C(25) * 3600 * 1000000) /* over a day, so that a nightly job keeps its finding */
 #define REVOKED_WRITES_US (INT64_C(600) * 1000000)
 #define TRIP_SAMPLES_MIN 3U
 #define SLOW_TICKS 16U
@@ -18,7 +18,7 @@
 
 /* ------------------------------------------------------------------ members */
 
-/* A measurement stands until the next one, and may have spanned a stall. So each counts once. */
+/* Gossip repeats a measurement until the next one, and it may have spanned a stall. So each measurement counts once. */
 static void trip_add(struct trip *t, int64_t us) {
     if (!us)
         t->count = 0;
@@ -63,7 +63,7 @@ static bool has_several(const struct roll *roll, const char *(*name_of)(const st
     return false;
 }
 
-/* Leaves only the voters in the roll. */
+/* Also removes the non-voters from `roll`. */
 static void gather_voters(struct facts *f, struct host *h, struct roll *roll) {
     struct voter_status status;
     size_t kept = 0;
@@ -174,7 +174,7 @@ static void gather_clues(struct facts *f, const struct host *h) {
     matcher_drop(r.final_deletes);
 }
 
-/* The members judge the keys and their use. */
+/* A leaf skips the checks of keys and their use, which its members do. */
 static void gather_leaf(struct facts *f, const struct host *h) {
     struct copies_stats copies;
     copies_stats(host_copies(h), &copies);

@@ -7,7 +7,7 @@
 
 #define TRIP_SAMPLES 10U
 
-/* The least of the last samples counts, so a busy moment is not taken for distance. */
+/* A round trip time: the minimum of the last samples, so that a busy moment is not mistaken for distance. */
 struct trip {
     int64_t samples_us[TRIP_SAMPLES];
     uint64_t count;
@@ -28,20 +28,20 @@ struct facts {
     unsigned level;
     bool accepts[FINDING_KINDS]; /* doctor-accept */
 
-    size_t nodes, peers; /* of all groups; the others of this one */
+    size_t nodes, peers; /* nodes in all groups; other nodes in this group */
     bool has_other_groups, has_other_regions;
-    struct trip to_peers, to_voters; /* the farthest */
-    size_t voters, voters_together;  /* in the region that has most */
+    struct trip to_peers, to_voters; /* round trips to the farthest peer and voter */
+    size_t voters, voters_together;  /* voters_together: the most voters in one region */
     char voters_region[GOSSIP_REGION_MAX];
 
-    uint64_t memory_bytes, used_bytes; /* the first is the limit of the process; 0: unknown */
-    uint64_t leaf_limit;               /* of a leaf's copies, also without maxmemory; 0 on a member */
+    uint64_t memory_bytes, used_bytes; /* memory_bytes: the process's memory limit; 0: unknown */
+    uint64_t leaf_limit;               /* the limit for a leaf's copies, even without maxmemory; 0 on a member */
     bool is_crowded;                   /* see oom_is_crowded */
-    uint64_t stored_shard_bytes;       /* of the largest shard, with its values on the SSD; 0 without an object store */
+    uint64_t stored_shard_bytes;       /* size of the largest shard, including its values on the SSD; 0 without an object store */
     uint64_t keys, expiring_keys;
-    bool is_saved; /* on a disk of this group, or in the object store */
+    bool is_saved; /* the data are on a disk of this group, or in the object store */
     bool has_imported, has_sessions;
-    char unloaded[METRIC_TEXT_BYTES]; /* import_unloaded */
+    char unloaded[METRIC_TEXT_BYTES]; /* the metric import_unloaded */
     uint64_t ticks;
 };
 

@@ -37,7 +37,7 @@ struct health {
         bool has_begun;
         int64_t first_us, last_us;
         uint64_t subject;
-        struct buf text; /* empty until it has lasted long enough */
+        struct buf text; /* empty until the condition has lasted long enough */
     } states[KIND_COUNT];
 };
 

@@ -6,7 +6,7 @@
 
 #include "core/metric.h"
 
-/* X(name, severity, seconds that it must last, headline). The function find_name looks for it (conditions.h), and its metric is health_name.
+/* X(name, severity, seconds that it must last, headline). Each condition has a function find_name (conditions.h) and a metric health_name.
  * Causes come before their symptoms. */
 #define CONDITIONS(X)                                                                                                                      \
     X(stalled_restore, CRITICAL, 0, "The restore lacks an object")                                                                         \
@@ -47,7 +47,7 @@ void health_tick(struct host *h);
 struct condition {
     const char *name, *headline;
     bool is_critical;
-    struct bytes text; /* the cause and the remedy; it has no key and no secret */
+    struct bytes text; /* the cause and the remedy, without key names or secrets */
 };
 void health_each(const struct host *h, void (*visit)(void *arg, const struct condition *c), void *arg);
 struct health_counts health_count(const struct host *h);

@@ -1,5 +1,5 @@
-/* The findings about what clients do with keys. A line has the option's present value and the rules of all findings, so that no CONFIG SET
- * takes back another. */
+/* The findings about how clients use keys. A suggested line has the option's current value plus the rules of all findings, so that one
+ * CONFIG SET does not undo another. */
 #include "core/minmax.h"
 #include "net/doctor/checks.h"
 #include "net/options.h"

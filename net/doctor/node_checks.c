@@ -70,7 +70,7 @@ static struct finding *add_wait(struct findings *out, enum option option, int64_
     return f;
 }
 
-/* Copies the rules with auto for each number below the round trip. Returns one of these numbers, or 0. */
+/* Copies the rules, and replaces each timeout below the round trip with `auto`. Returns one of the replaced timeouts, or 0. */
 static int64_t lengthen_rules(struct bytes rules, int64_t round_trip_ms, struct buf *out) {
     int64_t short_ms = 0, ms;
     bool follows_name = false;
@@ -119,14 +119,14 @@ void check_voters_in_one_region(const struct facts *facts, struct findings *out)
         "The region %s has %zu of %zu voters. Without it, decided keys fail in all other regions. Spread the voters over three regions "
         "by ANNEAL VOTER ADD or REPLACE; a small node at a third site is enough. Start each new voter with this:",
         facts->voters_region, facts->voters_together, facts->voters);
-    buf_put_str(&f->lines, "voter yes\nvoters 3\n"); /* with `voters 1`, a new one that reaches no node would begin anew */
+    buf_put_str(&f->lines, "voter yes\nvoters 3\n"); /* with `voters 1`, an isolated new voter would found an empty cluster */
 }
 
 /* ------------------------------------------------------------------- memory */
 
-#define PROCESS_BYTES (UINT64_C(32) << 20) /* a process takes up to 1.25 times maxmemory, and this */
+#define PROCESS_BYTES (UINT64_C(32) << 20) /* a process takes up to 1.25 times maxmemory, plus this much */
 #define CLIENTS_PERCENT 15U
-#define SHARD_BYTES (UINT64_C(4) << 20) /* the bound has room for the copies of such a shard, and of this part of maxmemory */
+#define SHARD_BYTES (UINT64_C(4) << 20) /* that bound covers the copies of a shard of this size plus maxmemory / SHARD_PART */
 #define SHARD_PART 16U
 
 static unsigned long long in_mb(uint64_t bytes) { return bytes >> 20; }

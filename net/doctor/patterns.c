@@ -53,8 +53,8 @@ static bool is_of_topic(struct bytes word, enum topic topic, bool is_first) {
     return false;
 }
 
-/* True if the key has only words and separators before `end`, and more behind it. An id tends to follow a colon, a brace, or a word such
- * as "token". Behind these, only the topic's word at `known` may stand. */
+/* True if the key has only words and separators before `end`, and continues after it. Ids tend to follow a colon, a brace, or a word such
+ * as "token". So after one of these, only the topic's word at `known` is allowed. */
 static bool may_show(struct bytes key, size_t known, size_t end) {
     bool has_letters = false, expects_id = false;
     if (end > PREFIX_BYTES_MAX || skip(key, end, is_separator) >= key.len) return false;
@@ -84,7 +84,7 @@ static struct key_pattern around_word(struct bytes key, size_t from, size_t end)
     return part_of(key, !from || may_show(key, from, end) ? 0 : from - 1, end);
 }
 
-/* A URL or a query ends the search: page:/shop/door-lock is no lock. */
+/* A URL or a query ends the search: page:/shop/door-lock is not a lock. */
 bool key_pattern_by_topic(struct bytes key, enum topic topic, struct key_pattern *out) {
     for (size_t at = 0; at < min_u64(key.len, SEARCHED_BYTES_MAX); at++) {
         size_t end = skip(key, at, is_letter), behind = skip(key, end, is_digit);

@@ -1,4 +1,4 @@
-/* Patterns that stand for a key and its like, without their ids: lock:* for lock:7, and *:lock for order:7:lock.
+/* Patterns that match a key and similar keys, without their ids: lock:* for lock:7, and *:lock for order:7:lock.
  *
  * A pattern never has a whole key. It has only letters, the separators : _ - . | { } and a star at one or both ends, so it needs no quoting. */
 #ifndef ANNEAL_NET_DOCTOR_PATTERNS_H

@@ -1,5 +1,5 @@
-/* Tells locks and queues from what caches do with the same commands. A cache also sets keys with NX, deletes them, and pops from lists.
- * So a command alone is no evidence: the key's name, its value, or the way in which it is deleted must fit too. */
+/* Distinguishes locks and queues from caches that use the same commands. A cache also sets keys with NX, deletes them, and pops from lists.
+ * So a command alone is no evidence: the key's name, its value, or how it is deleted must fit too. */
 #include "net/doctor/signs.h"
 
 #include <ctype.h>
@@ -61,7 +61,7 @@ static void note(const struct call *call, enum finding_kind kind, struct bytes k
 
 static bool is_among(uint8_t c, const char *set) { return c && strchr(set, c); }
 
-/* Pages and JSON are cached values, and limiters begin with 0. */
+/* True if the value could name a lock's holder. HTML and JSON are cached values, and rate limiters start at 0. */
 static bool may_name_holder(struct bytes value) {
     return !value.len || (value.len <= TOKEN_BYTES_MAX && !is_among(value.data[0], "<{[") && !bytes_is(value, "0"));
 }
@@ -72,7 +72,7 @@ static bool is_token(struct bytes value) {
     return true;
 }
 
-/* Letters and digits take turns in a UUID, and in hex. */
+/* Letters and digits alternate often in a UUID or a hex token. */
 static bool is_random(struct bytes token) {
     size_t turns = 0;
     for (size_t i = 1; i < token.len; i++) turns += isalpha(token.data[i - 1]) && isdigit(token.data[i]);

@@ -10,7 +10,7 @@
 #define LOCK_MS_BELOW 60000
 
 enum sign {
-    SIGN_CLAIM, /* four classes: claim_class */
+    SIGN_CLAIM, /* the first of four classes; see claim_class */
     SIGN_NAMED_CLAIM = SIGN_CLAIM + 4,
     SIGN_DELETE,
     SIGN_RELEASE,
@@ -37,16 +37,16 @@ static inline __attribute__((always_inline)) bool sign_is_sampled(const struct c
     return true;
 }
 
-/* Call each of these if sign_is_sampled says so for its sign. */
+/* Call each function below only if sign_is_sampled is true for its sign. */
 void sign_claim(const struct call *call, struct bytes value, int64_t until_ms);         /* argv[1] was absent, and is set; 0: no TTL */
 void sign_delete(const struct call *call, struct bytes key, const struct place *place); /* before a string is deleted */
 void sign_release(const struct call *call);                                             /* argv[1] is deleted because of its value */
 void sign_pop(const struct call *call, struct bytes key);                               /* some items stay, or the key has a TTL */
 void sign_consume(const struct call *call, struct bytes key);                           /* the client waits for items, or takes the last */
-void sign_script(const struct call *script);                                            /* it has written */
-void sign_exec(const struct call *exec);                                                /* before it runs */
+void sign_script(const struct call *script);                                            /* the script has written */
+void sign_exec(const struct call *exec);                                                /* before EXEC runs */
 
-void sign_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms); /* it takes the sample itself */
+void sign_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms); /* calls sign_is_sampled itself */
 
 enum cross_slot_remedy { REMEDY_DECIDE, REMEDY_SPLIT, REMEDY_UPGRADE };
 /* A request would get CROSSSLOT across groups. `key` is one of its keys, or empty. */
@@ -61,7 +61,7 @@ static inline bool spells_lock(const uint8_t *at) {
     return !memcmp(&letters, "lock", sizeof letters);
 }
 
-/* Locks and caches often share a prefix. So claims have samples of their own if they differ in a way that is quick to see. */
+/* Locks and caches often share a prefix. So claims are sampled separately by properties that are cheap to test. */
 static inline enum sign claim_class(const struct call *call, size_t value_len, int64_t until_ms) {
     struct bytes key = call->argv[1];
     if (key.len >= 4 && (spells_lock(key.data) || spells_lock(key.data + key.len - 4))) return SIGN_NAMED_CLAIM;
@@ -77,7 +77,7 @@ static inline __attribute__((always_inline)) void call_consumes(const struct cal
     if (sign_is_sampled(call, SIGN_CONSUME, call->argv[key])) sign_consume(call, call->argv[key]);
 }
 
-/* Feeds and limiters pop to trim a key. They never take its last item, or else it has a TTL. */
+/* Feeds and rate limiters pop to trim a key. Unlike queues, they leave the last item, or the key has a TTL. */
 static inline __attribute__((always_inline)) void call_pops(const struct call *call, size_t key, const struct place *place,
                                                             bool takes_last) {
     if (!sign_is_sampled(call, takes_last ? SIGN_CONSUME : SIGN_POP, call->argv[key])) return;

@@ -12,7 +12,7 @@ struct relay;
 /* Gets the plain socket of a client, and must close it. */
 typedef void relay_take(void *arg, int fd, const struct sockaddr *peer, socklen_t peer_len);
 
-/* Serves the clients of a listening socket, which it closes in the end, also after a failure. Returns NULL on failure. */
+/* Serves the clients of a listening socket. Takes ownership of `fd`, even on failure. Returns NULL on failure. */
 struct relay *relay_open(const struct listener *listener, int fd, relay_take *take, void *arg);
 void relay_close(struct relay *r);
 /* A descriptor that is readable while relay_run has something to do. */

@@ -38,14 +38,14 @@ static void end(struct relay *r, struct passage *p) {
     size_t at = 0;
     while (r->passages[at] != p) at++;
     for (r->count--; at < r->count; at++) r->passages[at] = r->passages[at + 1];
-    epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->link.fd, NULL); /* close alone may leave them there (peers/keepalive.h) */
+    epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->link.fd, NULL); /* close alone may leave the sockets in epoll (peers/keepalive.h) */
     epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->inner, NULL);
     r->listener.kind->close(&p->link, p->sent < p->len);
     close(p->inner);
     mem_free(p);
 }
 
-/* Returns false if the client is lost. The library refuses a request long before the limit here. */
+/* Returns false if the client is gone. libmicrohttpd refuses a request long before the limit here. */
 static bool pass_request(struct passage *p) {
     uint8_t piece[PIECE_BYTES];
     while (!p->is_through) {

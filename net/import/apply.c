@@ -19,7 +19,7 @@ void apply_error(struct applier *a, const char *format, ...) {
     vsnprintf(text, METRIC_TEXT_BYTES, format, args);
     va_end(args);
     for (; *text; text++)
-        if (*text < ' ' || *text > '~') *text = '?'; /* parts are from the source, and INFO has a field a line */
+        if (*text < ' ' || *text > '~') *text = '?'; /* the source's text must not break a line of INFO */
 }
 
 static struct bytes error_text(struct bytes reply) { return bytes_of(reply.data + 1, reply.len - 3); }
@@ -70,7 +70,7 @@ struct source_key apply_key(const struct applier *a, const struct call *call, co
     return source_key_of(call->node, use->flags & USE_ELSEWHERE ? use->database : (unsigned)a->database, call->argv[use->at]);
 }
 
-/* The time that was set back holds for all steps of a command. */
+/* The clock stays set back (lag.h) for all steps of a command. */
 static struct bytes submit(struct applier *a, struct call call, enum form_kind kind) {
     int64_t latest_ms = a->writer.hints.latest_ms;
     struct bytes reply = writer_call(&a->writer, &call);
@@ -80,12 +80,12 @@ static struct bytes submit(struct applier *a, struct call call, enum form_kind k
     return reply;
 }
 
-/* For the next command. The deletes in a file are long past. */
+/* Sets whether the next command may revoke keys. The deletes in a file are too old for that. */
 static void allow_logouts(struct applier *a, bool allows) {
     a->writer.session.import_mode = allows && a->source ? IMPORT_FINAL : IMPORT_PLAIN;
 }
 
-/* Returns false, and counts that, if this node has fewer databases. */
+/* Returns false, and counts the failure, if this node has too few databases. */
 bool apply_select(struct applier *a, uint64_t database, struct tally *tally) {
     char text[32];
     if (a->selected && (uint64_t)a->selected - 1 == database) return true;
@@ -112,7 +112,7 @@ struct bytes apply_restore(struct applier *a, const struct source_key *key, stru
     return APPLY_STEP(a, key->database, bytes_str("restore"), key->name, expiry, dump, bytes_str("replace"), bytes_str("absttl"));
 }
 
-/* A key is deleted also if there is no room to revoke it. */
+/* The key is deleted even if there is no room to revoke it. */
 bool apply_delete(struct applier *a, const struct source_key *key, bool is_logout) {
     if (!apply_select(a, key->database, &a->failed)) return true;
     allow_logouts(a, is_logout);
@@ -132,7 +132,7 @@ static bool scan_database(struct applier *a, unsigned database, key_visit *visit
     struct bytes cursor = bytes_str("0");
     bool good;
     do {
-        a->writer.hints.latest_ms = 1; /* expired keys wait for the source, too */
+        a->writer.hints.latest_ms = 1; /* includes expired keys that are held for the source */
         buf_set(&page, APPLY_STEP(a, database, bytes_str("scan"), cursor, bytes_str("count"), bytes_str("1000")));
         a->writer.hints.latest_ms = 0;
         struct bytes rest = buf_bytes(&page);
@@ -177,8 +177,8 @@ static void count_failure(struct applier *a, struct pending p, size_t index, str
     }
 }
 
-/* A source passes on only what has changed something, so a change of an expiry must find its key. A key that a client has deleted here
- * is not fetched. */
+/* A source replicates only commands that changed something, so an expiry change must find its key. A key that a client has deleted here is
+ * not fetched. */
 static void count_reply(struct applier *a, struct pending p, size_t index, struct bytes reply) {
     const struct command *c = p.command;
     if (reply_is_error(reply)) {
@@ -199,7 +199,7 @@ static void commit(struct applier *a) {
     a->is_no_logout = a->writer.session.has_lost_reply = false;
 }
 
-/* The keys of a source's transaction may be in several places here. Its commands then run one by one. */
+/* The keys of a source's transaction may be in several groups here, or partly decided. Its commands then run one by one. */
 static enum applied begin_transaction(struct applier *a) {
     if (!routing_has_all_keys(a->writer.session.host)) return APPLIED_ALL;
     if (!a->in_transaction && apply_is_refused(a, WRITER_RUN(&a->writer, bytes_str("multi")))) return APPLIED_REFUSED;
@@ -234,7 +234,7 @@ static enum applied end_transaction(struct applier *a) {
     return APPLIED_ALL;
 }
 
-/* For a file. DEL needs nothing of its keys, and removes an expired one as it is. */
+/* For commands from a file. DEL needs no values, and removes an expired key as it is. */
 static void look_at_keys(struct applier *a, struct call *call) {
     struct description d = {.made = false};
     description_make(call, &d);

@@ -9,11 +9,11 @@
 #include "core/status.h"
 #include "net/import/url.h"
 
-#define DIAL_LOOK_MS 50 /* `stops` is looked at so often */
+#define DIAL_LOOK_MS 50 /* how often `stops` is checked */
 
 struct dial {
     int fd;
-    struct ssl_st *tls; /* NULL: plain */
+    struct ssl_st *tls; /* NULL: no TLS */
     const atomic_bool *stops;
     char error[200]; /* why the last call failed */
 };

@@ -9,7 +9,7 @@
 
 #include "core/bytes.h"
 
-#define ENVELOPE_AUTHORS 64U /* a server is a new author after each start, so the one that has been silent longest is forgotten */
+#define ENVELOPE_AUTHORS 64U /* each server start is a new author; beyond this count, the longest silent is forgotten */
 
 /* Starts as {0}. */
 struct envelopes {
@@ -19,7 +19,7 @@ struct envelopes {
     } authors[ENVELOPE_AUTHORS];
     size_t count;
     unsigned depth;
-    int64_t sent_ms; /* of the last envelope; 0: there was none */
+    int64_t sent_ms; /* the time of the last envelope; 0: none yet */
 };
 
 struct applier;

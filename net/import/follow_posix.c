@@ -9,7 +9,7 @@
  * snapshot := "$" length CRLF | RDB file                        from its disk
  * snapshot := "$EOF:" mark CRLF | RDB file | mark               diskless. The mark has 40 random bytes, and no command follows before an ACK
  *
- * The offset counts the bytes of the commands. It does not move inside a transaction, so after a cut the source sends all of it again.
+ * The offset counts the bytes of the commands. It does not move inside a transaction, so after a disconnect the source resends all of it.
  * A side that has nothing to say yet sends newlines, to show that it is alive. */
 #include "net/import/follow_posix.h"
 
@@ -26,7 +26,7 @@
 #define ID_BYTES SOURCE_ID_BYTES
 #define SILENCE_S 60 /* Redis's repl-timeout. A source sends PING every 10 s */
 #define QUERY_SILENCE_S 10
-#define DRAIN_US (5 * SECOND_US) /* after END, a source that still writes and tells no offset is followed for so long */
+#define DRAIN_US (5 * SECOND_US) /* how long END follows a source that still writes and reports no offset */
 #define RETRY_MS_MIN 100
 #define RETRY_MS_MAX 5000
 
@@ -67,7 +67,7 @@ static bool introduce(struct follower *f) {
 /* ------------------------------------------------------------------ snapshot */
 
 struct transfer {
-    int64_t left; /* bytes of the file that are not taken; -1: a mark ends it */
+    int64_t left; /* bytes of the file not consumed yet; -1: a mark ends the file */
     uint8_t mark[ID_BYTES];
 };
 
@@ -83,7 +83,7 @@ static bool read_transfer(struct follower *f, struct transfer *t) {
     return cut(f, "the source sends no snapshot: ", line);
 }
 
-/* Sets *file to the bytes of the file that are here. Returns true if these are the last ones. */
+/* Sets *file to the bytes of the file that have arrived. Returns true if they include its end. */
 static bool look_at_file(const struct follower *f, const struct transfer *t, struct bytes *file) {
     *file = link_unread(&f->link);
     if (t->left >= 0) {
@@ -95,7 +95,7 @@ static bool look_at_file(const struct follower *f, const struct transfer *t, str
     return memcmp(file->data + file->len, t->mark, ID_BYTES) == 0;
 }
 
-/* A record that is not whole is read again only when twice as many bytes are here, so a large key takes linear time. */
+/* An incomplete record is parsed again only when twice as many bytes have arrived, so a large key takes linear time. */
 static bool load_snapshot(struct follower *f) {
     struct transfer t;
     if (!read_transfer(f, &t)) return false;
@@ -141,7 +141,7 @@ static bool synchronise(struct follower *f) {
     if (!link_read_line(&f->link, &line)) return false;
     struct bytes rest = line, word = bytes_take_word(&rest);
     if (*f->history && bytes_is(word, "+continue")) {
-        take_id(&rest, f->history); /* a new one, after a failover */
+        take_id(&rest, f->history); /* a failover changes the replication id */
         status->import_partial_syncs++;
         return true;
     }
@@ -174,7 +174,7 @@ static bool acknowledge(struct follower *f) {
     return link_flush(&f->link);
 }
 
-/* Applies the whole commands that are here. The source's offset counts those of an open transaction, too. */
+/* Applies the complete commands that have arrived. The source's offset also counts those of an open transaction. */
 static bool apply_commands(struct follower *f, struct resp_parser *parser) {
     struct applier *a = applier_of(f);
     const struct bytes *argv;
@@ -203,7 +203,7 @@ static ssize_t await_commands(struct follower *f, struct lag_sample *sample) {
     int64_t began_us = os_mono_us();
     ssize_t got = link_receive(&f->link, f->source.stale.wanted.count && f->source.can_fetch ? DIAL_LOOK_MS / 10 : DIAL_LOOK_MS);
     int64_t waited_us = (got > 0 ? f->link.heard_us : os_mono_us()) - began_us;
-    if (waited_us > SECOND_US / 2) *sample = (struct lag_sample){0}; /* this process has stood still */
+    if (waited_us > SECOND_US / 2) *sample = (struct lag_sample){0}; /* this process has stalled */
     lag_note_wait(sample, source_node(&f->source), waited_us, is_between, got > 0, &f->source.level_ms);
     return got;
 }
@@ -227,7 +227,7 @@ static void approach_end(struct follower *f, bool is_level) {
     live_note_progress(f->live);
 }
 
-/* A diskless source may miss the first ACK, and sends nothing until the next one. So they are frequent until it has spoken. */
+/* A diskless source may miss the first ACK, and sends nothing until the next one. So ACKs are frequent until data arrive. */
 static void follow_commands(struct follower *f) {
     struct request_limits limits = apply_limits(applier_of(f));
     struct resp_parser parser;

@@ -15,11 +15,11 @@ struct live {
     pthread_mutex_t lock;
     struct follower *followers;
     struct import_losses losses;
-    struct tally failed; /* by followers that are gone */
+    struct tally failed; /* failures of the followers that have ended */
     int64_t held_ms;     /* see expire_hold */
-    int64_t progress_us; /* since END: when the import last came nearer to its end */
+    int64_t progress_us; /* when the import last made progress after END */
     bool was_whole;      /* all followers have had their snapshots */
-    /* For a cluster. */
+    /* The fields below are for a Redis Cluster. */
     struct link_owner owner;
     struct link link;
     struct source_url asked;
@@ -30,45 +30,45 @@ struct live {
 enum follower_state { FOLLOWER_CONNECTING, FOLLOWER_LOADING, FOLLOWER_FOLLOWING };
 
 struct follower {
-    struct source source; /* first, for its port */
+    struct source source; /* must be first: its port casts it to the follower */
     struct live *live;
     struct follower *next;
-    struct source_url url; /* shares the user and password of the import's */
+    struct source_url url; /* shares the user and password of the import's URL */
     pthread_t thread;
     atomic_bool stops;
     bool has_thread, is_running;
     bool has_failed;     /* another attempt would only burden the source with another snapshot */
     bool is_awaited;     /* a new primary, which END waits for */
-    bool is_one_of_many; /* it is in a Redis Cluster whose other primaries are not followed */
+    bool is_one_of_many; /* the source is in a Redis Cluster whose other primaries are not followed */
     enum follower_state state;
     struct link_owner owner;
     struct link link;
     char history[SOURCE_ID_BYTES + 1]; /* the source's replication id; empty: a snapshot is needed */
-    int64_t offset;                    /* up to which commands are applied. import_offset also waits for stale keys */
-    int64_t level_us;                  /* when it had last applied all that it had received */
+    int64_t offset;                    /* commands are applied up to here. import_offset also waits for stale keys */
+    int64_t level_us;                  /* when the follower had last applied everything that it had received */
     struct {
         int64_t began_us;
-        int64_t offset; /* of the source at END; -1: unknown */
+        int64_t offset; /* the source's offset at END; -1: unknown */
         uint64_t fewest_stale;
         bool is_reached;
-        bool has_retried; /* in vain */
+        bool has_retried; /* END has used its one reconnect */
     } end;
     struct query { /* query_posix.c */
         struct link link, other;
         char other_id[SOURCE_ID_BYTES + 1];
         bool has_info, has_expiretime, is_replica;
-        bool is_cut_off;                     /* a replica without its primary */
-        int64_t offset, looked_us;           /* of the last look */
-        int64_t open_us, other_us, fetch_us; /* not before these times */
+        bool is_cut_off;                     /* the source is a replica that has lost its primary */
+        int64_t offset, looked_us;           /* from the last query_look */
+        int64_t open_us, other_us, fetch_us; /* the earliest times of the next attempts */
         struct buf fetched, redirected;
-        size_t taken; /* of `fetched` */
+        size_t taken; /* bytes of `fetched` consumed */
     } query;
 };
 
 /* live_posix.c */
 void live_show(struct live *l);
 bool live_goes_on(struct live *l);       /* false: the node stops, or END has waited in vain */
-void live_sleep(struct live *l, int ms); /* without the lock */
+void live_sleep(struct live *l, int ms); /* releases the lock meanwhile */
 void live_note_progress(struct live *l);
 
 /* primaries_posix.c: asks the cluster for its primaries, and gives each a follower. False: see link.dial.error. */
@@ -77,17 +77,17 @@ bool primaries_follow(struct live *l);
 /* follow_posix.c, for the importer's thread. `node` is NULL for the import's URL. */
 struct follower *follower_new(struct live *l);
 void follower_start(struct follower *f, const struct cluster_node *node);
-void follower_stop(struct follower *f); /* and waits for its thread */
+void follower_stop(struct follower *f); /* waits for the follower's thread */
 void follower_free(struct follower *f);
-bool follower_may_reach_end(const struct follower *f); /* else END does not wait for it */
+bool follower_may_reach_end(const struct follower *f); /* false: END does not wait for this follower */
 
-/* query_posix.c: what the stream does not tell is asked on a second connection, which is opened when it is first needed. */
+/* query_posix.c: a second connection, opened on first use, asks for the facts that the replication stream lacks. */
 extern const struct source_port query_port;
 bool query_introduce(struct follower *f); /* on the first connection, before PSYNC */
 bool query_look(struct follower *f);      /* renews query.offset, the counters and the topology */
-bool query_is_level(struct follower *f);  /* the source has no write behind the offset. It needs only PSYNC */
+bool query_is_level(struct follower *f);  /* true if the source has no write after the offset; needs only PSYNC */
 void query_step(struct follower *f);      /* between commands: fetches stale keys */
-bool query_apply(struct follower *f);     /* writes those that belong to the present offset. False: the node refuses writes */
+bool query_apply(struct follower *f);     /* writes the fetched keys of the current offset. False: the node refuses writes */
 void query_close(struct follower *f);
 
 #endif

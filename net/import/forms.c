@@ -30,7 +30,7 @@ static bool is_any(const struct form *f, size_t at, const char *words) {
     return false;
 }
 
-/* Returns the place of the word, or argc. The options of HSETEX end at FIELDS. */
+/* Returns the index of the word, or argc. The options of HSETEX end at FIELDS. */
 static size_t find_option(const struct form *f, size_t from, const char *word) {
     for (size_t at = from; at < f->argc && !bytes_is(f->argv[at], "fields"); at++)
         if (bytes_is(f->argv[at], word)) return at;
@@ -172,7 +172,7 @@ static void release(struct form *f, unsigned ids) {
     append(f, "9223372036854775807");
 }
 
-/* ---------------------------------------------------------------------- rest */
+/* ------------------------------------------------------------ other commands */
 
 /* Each primary of a cluster sends the same libraries. */
 static void function(struct form *f, unsigned at) {

@@ -8,26 +8,26 @@
 
 enum form_kind {
     FORM_COMMAND,
-    FORM_NOTHING,       /* it changes no data */
+    FORM_NOTHING,       /* the command changes no data */
     FORM_MIGRATED,      /* the RESTORE of a key from another primary of a Redis Cluster */
     FORM_MEMBER_EXPIRY, /* an HPEXPIREAT, which KeyDB also has for sets and sorted sets */
     FORM_ENVELOPE,      /* envelopes.h */
-    FORM_FOREIGN,       /* no command here does what it has done to the key argv[1] */
+    FORM_FOREIGN,       /* no anneal command can repeat this write to the key argv[1] */
     FORM_DROP_SLOTS,    /* removes all keys of some slots. From argv[1] on, each two arguments are the first and last slot of a range */
 };
 
 /* Starts as {0}. */
 struct form {
     enum form_kind kind;
-    const struct command *command; /* NULL: anneal has none with this name and so many arguments */
+    const struct command *command; /* NULL: no command has this name and arity */
     struct bytes *argv;
     size_t argc;
-    int64_t end_ms;       /* the expiry in its arguments, in Unix time; 0: none */
-    int64_t field_end_ms; /* the first expiry of a field in its dump */
-    bool moves_slots;     /* it is part of an atomic slot migration */
-    bool was_relative;    /* Redis 6 sends a TTL, which has begun when the source ran the command */
+    int64_t end_ms;       /* the expiry in the arguments, in Unix time; 0: none */
+    int64_t field_end_ms; /* the earliest field expiry in the dump */
+    bool moves_slots;     /* the command is part of an atomic slot migration */
+    bool was_relative;    /* Redis 6 sends a relative TTL, which started when the source ran the command */
     int64_t now_ms;
-    /* The rest is private. */
+    /* The fields below are private. */
     struct buf words, dump;
     char number[24];
 };

@@ -5,7 +5,7 @@
 
 #define END_MS_MAX ((UINT64_C(1) << 48) - 1)
 
-/* As a seed, the database would give "n24" in database 3 the hash of "n27" in database 0. */
+/* The database is not used as the hash seed: "n24" in database 3 would collide with "n27" in database 0. */
 struct source_key source_key_of(const struct node *node, unsigned database, struct bytes name) {
     unsigned stored = databases_stored(&node->databases, database);
     return (struct source_key){name, database, stored, max_u64(hash_content(name, 0) + stored, 1)};
@@ -61,7 +61,7 @@ void imported_remove(struct imported *keys, uint64_t hash) {
     if (!key) return;
     size_t gap = (size_t)(key - part->at);
     for (size_t at = after(part, gap); part->at[at].hash; at = after(part, at)) {
-        if (at - home_of(part, part->at[at].hash) < at - gap) continue; /* its home is behind the gap, also across the end */
+        if (at - home_of(part, part->at[at].hash) < at - gap) continue; /* the entry's home slot is after the gap, with wraparound */
         part->at[gap] = part->at[at];
         gap = at;
     }

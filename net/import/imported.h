@@ -1,5 +1,5 @@
-/* The keys that a followed source has, as far as its stream has told: a hash and an expiry for each, but no name. After a second snapshot,
- * those that it lacks are deleted. Keys that only clients have written stay. Sans-I/O. */
+/* The keys of a followed source, as known from its stream: a hash and an expiry for each, but no name. After a second snapshot, the keys
+ * that the source no longer has are deleted. Keys that only clients have written stay. Sans-I/O. */
 #ifndef ANNEAL_NET_IMPORT_IMPORTED_H
 #define ANNEAL_NET_IMPORT_IMPORTED_H
 
@@ -7,7 +7,7 @@
 
 struct source_key {
     struct bytes name;
-    unsigned database, stored; /* its number, and the stored database, which SWAPDB does not change */
+    unsigned database, stored; /* the database number, and the stored database, which SWAPDB does not change */
     uint64_t hash;
 };
 struct source_key source_key_of(const struct node *node, unsigned database, struct bytes name);
@@ -17,12 +17,12 @@ struct imported_key {
     uint64_t end_ms : 48; /* no part of the key expires earlier; 0: never */
     uint64_t stored : 8;
     uint64_t fields_expire : 1;
-    uint64_t is_queued : 1; /* the open transaction writes it */
-    uint64_t is_unseen : 1; /* by the present snapshot or scan */
+    uint64_t is_queued : 1; /* the open transaction writes the key */
+    uint64_t is_unseen : 1; /* the current snapshot or scan has not reached the key */
 };
 void imported_set_end(struct imported_key *key, int64_t end_ms);
 
-#define IMPORTED_PARTS 64U /* so that growing needs little room */
+#define IMPORTED_PARTS 64U /* many small tables, so that growing one needs little extra memory */
 
 /* Starts as {0}. Adding or removing a key moves others. */
 struct imported {
@@ -35,7 +35,7 @@ struct imported {
 
 void imported_prefetch(const struct imported *keys, uint64_t hash);
 struct imported_key *imported_find(const struct imported *keys, uint64_t hash);
-struct imported_key *imported_add(struct imported *keys, const struct source_key *key); /* or finds it */
+struct imported_key *imported_add(struct imported *keys, const struct source_key *key); /* returns the existing entry, if any */
 void imported_remove(struct imported *keys, uint64_t hash);
 /* `stays` may change a key, and may see one twice. */
 void imported_filter(struct imported *keys, bool (*stays)(struct imported_key *key, const void *arg), const void *arg);

@@ -88,7 +88,7 @@ static void *run(void *importer) {
 }
 
 static bool start_thread(struct importer *i, const char *source) {
-    if (i->has_thread) pthread_join(i->thread, NULL); /* it has published its end, and takes the lock no more */
+    if (i->has_thread) pthread_join(i->thread, NULL); /* the thread has published its end, and needs no lock any more */
     struct import_status first = {.import_state = "connecting", .import_running = true};
     snprintf(first.import_source, METRIC_TEXT_BYTES, "%s", source);
     i->applier = (struct applier){.status = first};

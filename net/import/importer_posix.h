@@ -12,7 +12,8 @@ struct importer *importer_new(struct host *host); /* the host need not be initia
 void importer_stop(struct importer *i);
 void importer_free(struct importer *i);
 
-/* Any thread may call these three. The first returns NULL or an error reply, and the second false if no server is followed. */
+/* Any thread may call the next three functions. importer_follow returns NULL or an error reply. importer_end returns false if no server is
+ * followed. */
 const char *importer_follow(struct importer *i, struct bytes url, bool is_cluster);
 bool importer_end(struct importer *i);
 void importer_status(struct importer *i, struct import_status *out);
@@ -21,21 +22,21 @@ void importer_status(struct importer *i, struct import_status *out);
  * serves clients. False: the file cannot be loaded, and *error says why. */
 struct load_peers;
 bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf *error) MUST_CHECK;
-/* Marks an AOF of that age as seen, if it would be loaded without appendonly yes. */
+/* Marks an AOF older than `before` as seen, if it would be loaded without appendonly yes. */
 void importer_ignore_aof_before(const struct config *config, time_t before);
 
-/* The rest is for the files of this folder. */
+/* The declarations below are private to this folder. */
 struct importer {
     struct host *host;
     struct counts *counts;
     atomic_bool ends;              /* the import applies what has arrived, and then ends */
-    atomic_bool stops;             /* it ends at once */
+    atomic_bool stops;             /* the import ends at once */
     struct applier applier;        /* only the import's thread uses it */
-    struct topology last_topology; /* see topology_has_evaded; also that thread's */
-    pthread_mutex_t lock;          /* guards the rest */
+    struct topology last_topology; /* see topology_has_evaded; only the import's thread uses it */
+    pthread_mutex_t lock;          /* guards the fields below */
     struct import_status shown;
     int64_t level_us;         /* when the import had last applied all that the source had sent */
-    struct buf unloaded_path; /* of a file that the start has skipped, with its 0 */
+    struct buf unloaded_path; /* the NUL-terminated path of a file that was skipped at startup */
     const char *why_unloaded;
     pthread_t thread;
     bool has_thread, is_closed;
@@ -43,9 +44,9 @@ struct importer {
     void *arg;
 };
 
-/* Runs `work` in a new thread. It returns false if the import has failed. Returns NULL or an error reply. */
+/* Runs `work` in a new thread, and returns NULL or an error reply. `work` returns false if the import has failed. */
 const char *importer_start(struct importer *i, const char *source, bool (*work)(struct importer *i, void *arg), void *arg);
-/* For that thread: flushes its writes, and shows in INFO how far it is. `level_us`: 0 leaves it as it is. */
+/* For the import's thread: flushes its writes, and updates the progress in INFO. A `level_us` of 0 keeps the old value. */
 void importer_show(struct importer *i, const char *state, int64_t level_us);
 
 #endif

@@ -3,7 +3,7 @@
 #include "lattice/cache/held.h"
 
 #define SAMPLE_US 1000000
-#define TYPE_FIELD_EXPIRIES_FIRST 22U /* of RDB */
+#define TYPE_FIELD_EXPIRIES_FIRST 22U /* the first RDB type with field TTLs */
 #define TYPE_FIELD_EXPIRIES_LAST 25U
 
 void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_heard,

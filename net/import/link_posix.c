@@ -91,7 +91,7 @@ bool link_ask(struct link *l, const char *words, struct link_reply *reply) {
     return link_read(l, reply);
 }
 
-/* The reply is not repeated: a server without AUTH would have the password in it. */
+/* The error does not quote the reply, since a server without AUTH would echo the password. */
 static bool log_in(struct link *l, const struct source_url *url) {
     struct bytes line;
     resp_array(&l->out, url->user.len ? 3 : 2);

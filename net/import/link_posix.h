@@ -5,26 +5,26 @@
 #include "net/import/dial.h"
 
 struct link_owner {
-    void (*waits)(void *arg, bool begins); /* around each call that may block */
+    void (*waits)(void *arg, bool begins); /* called before and after each call that may block */
     bool (*goes_on)(void *arg);            /* asked after each wait */
     const atomic_bool *stops;              /* ends connecting and sending */
     struct config *config;
     void *arg;
 };
 
-/* Set `owner` and `silence_s`, and the rest to zero. */
+/* The caller sets `owner` and `silence_s`, and zeroes the other fields. */
 struct link {
     const struct link_owner *owner;
-    int silence_s; /* so long the source may take */
+    int silence_s; /* timeout for a silent source */
     bool is_open;
     struct dial dial;
     struct buf in, out;
-    size_t taken; /* bytes at the front of `in` that are done with */
+    size_t taken; /* bytes of `in` consumed */
     int64_t heard_us, spoke_us;
 };
 
-bool link_open(struct link *l, const struct source_url *url) MUST_CHECK; /* and logs in */
-void link_close(struct link *l);                                         /* also after a failure */
+bool link_open(struct link *l, const struct source_url *url) MUST_CHECK; /* connects and logs in */
+void link_close(struct link *l);                                         /* call it after a failure too */
 bool link_fail(struct link *l, const char *why, struct bytes detail);    /* returns false */
 
 /* Queues a command: the words, and then `last` unless it is NULL. */
@@ -33,10 +33,10 @@ bool link_flush(struct link *l) MUST_CHECK;
 ssize_t link_receive(struct link *l, int wait_ms) MUST_CHECK; /* how many bytes came, or -1 */
 struct bytes link_unread(const struct link *l);
 
-/* These send what is queued. The texts are valid until more is received. */
+/* These send the queued commands first. The returned texts are valid until the next receive. */
 bool link_read_line(struct link *l, struct bytes *line) MUST_CHECK; /* not empty, and without CRLF */
 struct link_reply {
-    char type; /* its first byte. The elements of an array follow as replies of their own */
+    char type; /* the RESP type byte. The elements of an array follow as separate replies */
     struct bytes text;
 };
 bool link_read(struct link *l, struct link_reply *reply) MUST_CHECK;

@@ -10,7 +10,7 @@
 #include "net/import/lag.h"
 
 #define STEP_MS 10
-#define PATIENCE_US (15 * SECOND_US) /* of END, while nothing comes nearer to it. An idle source sends PING every 10 s */
+#define PATIENCE_US (15 * SECOND_US) /* END gives up after this long without progress. An idle source sends PING every 10 s */
 #define TOPOLOGY_US (SECOND_US / 2)
 #define SILENCE_S 5
 

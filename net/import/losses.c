@@ -9,7 +9,7 @@
 
 static int64_t ms_since(const struct import_losses *l, int64_t us) { return (node_now(l->host->node).mono_us - us) / 1000; }
 
-/* Lists those that have not left and are not gone, this node first. */
+/* Lists the members that have not left and are not gone, this node first. */
 static void list_members(struct gossip *g, struct buf *out) {
     struct member_line *all;
     size_t count = gossip_current_members(g, &all);

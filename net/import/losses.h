@@ -7,9 +7,9 @@
 struct import_losses {
     struct host *host;
     int64_t began_us, ended_us;
-    struct buf members; /* of struct member_line, when the import began */
-    /* The result of the last look. */
-    struct buf text;     /* "; " and a clause for each such node */
+    struct buf members; /* the members when the import began, as struct member_line */
+    /* The result of the last import_losses_look. */
+    struct buf text;     /* "; " and a clause for each node that may have lost keys */
     bool some_tell_none; /* a member has answered without its evictions, as 0.3.0 does */
 };
 

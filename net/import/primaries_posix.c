@@ -29,7 +29,7 @@ static void follow_primary(struct live *l, const struct topology *now, const str
     if (!f) f = predecessor_of(l, now, primary);
     if (!f) f = follower_new(l);
     follower_stop(f);
-    if (f->source.is_retired) *f->history = 0; /* others have taken its keys */
+    if (f->source.is_retired) *f->history = 0; /* other followers have taken its keys */
     f->source.is_retired = false;
     f->is_awaited = l->was_whole;
     follower_start(f, primary);
@@ -56,7 +56,7 @@ static void retire_others(struct live *l) {
     }
 }
 
-/* A node that was removed knows no slots, and one that is cut off hears of no failover. */
+/* A removed node knows no slots, and a partitioned one misses failovers. */
 static bool is_credible(const struct topology *t) {
     size_t up = 0, all = 0;
     for (size_t i = 0; i < t->count; i++) {

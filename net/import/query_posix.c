@@ -13,10 +13,10 @@
 #include "net/options.h"
 
 #define PIPELINE_KEYS 32U
-#define PIPELINES_MAX 32U /* of one round, whose keys wait in memory for their offsets */
+#define PIPELINES_MAX 32U /* per round, since the fetched keys wait in memory for their offsets */
 #define ROUND_BYTES (8U << 20)
-#define PAUSE_MS 20    /* between two rounds, and between two looks at a cluster */
-#define PAUSE_FACTOR 4 /* and so many times the round's own time, since DUMP of a large key blocks the source */
+#define PAUSE_MS 20    /* the pause between rounds, and between polls of a cluster */
+#define PAUSE_FACTOR 4 /* this multiple of a round's duration is added, since DUMP of a large key blocks the source */
 
 static struct bytes info_field(struct bytes info, const char *name) {
     while (info.len) {
@@ -81,7 +81,7 @@ void query_close(struct follower *f) {
     f->query.offset = -1;
 }
 
-/* --------------------------------------------------------------------- looks */
+/* ------------------------------------------------------------------- polling */
 
 struct counters {
     int64_t expired, evicted;
@@ -112,7 +112,7 @@ static bool read_mode(struct link *l, bool *is_in_cluster) {
     return true;
 }
 
-/* Other errors, such as BUSY, LOADING and CLUSTERDOWN, pass. */
+/* Other errors, such as BUSY, LOADING and CLUSTERDOWN, are temporary. */
 static bool is_lasting(struct bytes error) { return error_has_code(error, "NOPERM") || error_has_code(error, "ERR"); }
 
 bool query_introduce(struct follower *f) {
@@ -145,7 +145,7 @@ static bool read_topology(struct follower *f) {
     return true;
 }
 
-/* The answers cover the DELs before the first offset, and none behind the second. A replica counts none of its primary's. */
+/* The counters cover the DELs before the first offset, and none after the second. A replica does not count its primary's DELs. */
 bool query_look(struct follower *f) {
     struct query *q = &f->query;
     struct counters c;
@@ -166,7 +166,7 @@ bool query_look(struct follower *f) {
     return true;
 }
 
-/* A source sends what a replica lacks right behind +CONTINUE. A new connection shows that even if the first one is stalled. */
+/* A source sends the missing writes right after +CONTINUE. A new connection shows them even if the first one is stalled. */
 bool query_is_level(struct follower *f) {
     struct link *l = &f->query.link;
     struct link_reply reply;
@@ -338,7 +338,7 @@ static void fetch_round(struct follower *f) {
     park_redirected(f);
 }
 
-/* With final-deletes the counters are read each second, so that an old eviction does not pass for the cause of a new DEL. */
+/* With final-deletes the counters are read each second, so that an old eviction is not mistaken for the cause of a new DEL. */
 void query_step(struct follower *f) {
     struct query *q = &f->query;
     int64_t now_us = os_mono_us();

@@ -22,7 +22,7 @@ void apply_begin_snapshot(struct applier *a) {
     if (a->source) source_begin_snapshot(a->source);
 }
 
-/* RESTORE takes the value as it was read, which saves a copy and a checksum. Only a key that another node writes needs them. */
+/* RESTORE takes the parsed value, which saves a copy and a checksum. Only a key that is forwarded to another node needs a dump. */
 static struct bytes write_key(struct applier *a) {
     const struct rdb_reader *r = &a->reader;
     char text[24];
@@ -61,7 +61,7 @@ static bool load_key(struct applier *a) {
     return true;
 }
 
-/* KeyDB has these behind their key. Only fields of hashes expire here. */
+/* KeyDB stores member expiries after their key. In anneal, only hash fields can expire. */
 static bool load_member_expiry(struct applier *a) {
     const struct rdb_reader *r = &a->reader;
     char text[24];

@@ -3,9 +3,9 @@
 #include "net/commands/engine/final.h"
 #include "net/import/lag.h"
 
-#define SOURCE_CLOCK_MS 100 /* the source may see a key expire so much earlier */
+#define SOURCE_CLOCK_MS 100 /* clock skew: the source may see a key expire this much earlier */
 #define UNTIDY_FROM (1U << 18)
-#define EXTENSION_MS_MAX 600000 /* after so long, even a source that is a lagging replica extends no key */
+#define EXTENSION_MS_MAX 600000 /* after this long, not even a lagging source extends a key's TTL */
 
 /* ------------------------------------------------------------------- holders */
 
@@ -53,7 +53,7 @@ static bool hand_over(struct source *s, const struct source_key *key, const stru
     struct source *heir = s->sibling;
     while (heir != s && (heir->is_retired || strcmp(heir->node_id, target->id) != 0)) heir = heir->sibling;
     if (heir == s && (*s->node_id || !s->port.may_have(s, target, key))) return false;
-    is_logout &= imported_find(&s->keys, key->hash) != NULL; /* else it has arrived there, and has ended there */
+    is_logout &= imported_find(&s->keys, key->hash) != NULL; /* otherwise the key reached the target, and was removed there */
     imported_remove(&s->keys, key->hash);
     if (heir != s)
         source_doubt(heir, key)->is_logout = is_logout;
@@ -78,7 +78,7 @@ static bool release(struct source *s, const struct source_key *key, enum removal
     return true;
 }
 
-/* A transaction may be discarded, so it ends no staleness. */
+/* A transaction may be discarded, so its keys stay stale. */
 bool source_remove(struct source *s, const struct source_key *key, enum removal why) {
     if (!release(s, key, why)) return false;
     if (!s->applier.in_transaction) stale_remove(&s->stale, key->hash);

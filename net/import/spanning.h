@@ -4,7 +4,8 @@
 
 #include "net/import/apply.h"
 
-/* False: a step has failed, or the command has none, as SUNIONSTORE, whose result is quicker to fetch. Not in a transaction. */
+/* Returns false if a step has failed, or the command cannot be split. For SUNIONSTORE, fetching the result is faster. Not in a
+ * transaction. */
 bool spanning_run(struct applier *a, const struct call *call);
 
 #endif

@@ -6,8 +6,8 @@
 
 struct stale_key {
     uint64_t hash;
-    const char *failed; /* the name of a command that has failed on it, or NULL */
-    bool is_logout;     /* if it turns out to be absent, a client of the source has deleted it */
+    const char *failed; /* the name of a command that has failed on the key, or NULL */
+    bool is_logout;     /* if the key turns out to be absent, a client of the source has deleted it */
     uint8_t stored;
     size_t len;
     uint8_t name[];
@@ -16,17 +16,17 @@ struct stale_key {
 /* Starts as {0}. */
 struct stale_keys {
     struct table wanted;
-    struct table parked; /* the source has redirected their fetch, but may have a copy in a slot that it does not serve */
+    struct table parked; /* keys whose fetch was redirected. The source may still have a copy in a slot that it does not serve */
     uint32_t cursor;
     struct mem_account account;
 };
 
 struct stale_key *stale_find(const struct stale_keys *s, uint64_t hash);
-struct stale_key *stale_add(struct stale_keys *s, const struct source_key *key); /* or finds it. A parked key is wanted again */
+struct stale_key *stale_add(struct stale_keys *s, const struct source_key *key); /* returns the existing entry, if any, and unparks it */
 void stale_park(struct stale_keys *s, uint64_t hash);
 void stale_remove(struct stale_keys *s, uint64_t hash);
-/* Visits about so many wanted keys, and others the next time. False: these were the last ones. */
+/* Visits about `count` wanted keys, continuing from the last call. Returns false at the end. */
 bool stale_scan(struct stale_keys *s, size_t count, void (*visit)(void *key, void *arg), void *arg);
-void stale_fini(struct stale_keys *s); /* leaves it empty */
+void stale_fini(struct stale_keys *s); /* leaves *s empty */
 
 #endif

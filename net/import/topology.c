@@ -14,7 +14,7 @@ static bool copy_text(char *to, size_t room, struct bytes text) {
     return text.len < room && (size_t)snprintf(to, room, "%.*s", (int)text.len, (const char *)text.data) == text.len;
 }
 
-/* Certificates name hosts. A node that has met no other does not know its address. */
+/* With TLS the host name is preferred, since certificates name hosts. A node that has met no other does not know its own address. */
 static bool read_address(struct cluster_node *node, struct bytes text, const struct source_url *asked) {
     struct bytes ports = text_take_until(&text, ','), name = text_take_until(&text, ','), address = text_take_until(&ports, '@');
     size_t at = address.len;

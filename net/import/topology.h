@@ -5,7 +5,7 @@
 #include "net/import/url.h"
 #include "net/routing/locating/slots.h"
 
-#define SOURCE_ID_BYTES 40U /* of a node, of a replication history, and of a snapshot's end mark */
+#define SOURCE_ID_BYTES 40U /* length of a node id, a replication id, and a snapshot's end mark */
 
 struct cluster_node {
     char id[SOURCE_ID_BYTES + 1], primary[SOURCE_ID_BYTES + 1]; /* primary: its own id, unless it is a replica */
@@ -24,9 +24,9 @@ struct topology {
 
 /* False: the text is malformed, and the topology is empty. `asked` is the address of the node. */
 bool topology_read(struct topology *t, struct bytes text, const struct source_url *asked);
-void topology_fini(struct topology *t); /* leaves it empty */
+void topology_fini(struct topology *t); /* leaves *t empty */
 struct cluster_node *topology_find(const struct topology *t, struct bytes id);
-struct source_url topology_url(const struct cluster_node *node, const struct source_url *like); /* shares its user and password */
+struct source_url topology_url(const struct cluster_node *node, const struct source_url *like); /* shares the user and password of `like` */
 /* The other primary to which the key's slot has gone or is going, or NULL. */
 const struct cluster_node *topology_target(const struct topology *t, struct bytes key);
 /* For primaries that are imported in turn: true if a slot has moved to one whose import had ended. *last becomes a copy of `now`. */

@@ -5,15 +5,15 @@
 #include "net/import/source.h"
 #include "net/routing/routing.h"
 
-#define NODE_CLOCKS_MS 100 /* another node may see a key expire so much earlier */
+#define NODE_CLOCKS_MS 100 /* clock skew: another node may see a key expire this much earlier */
 
 struct used_key {
     struct source_key key; /* its name is in used.names */
-    size_t name_at, index; /* index: of its command in the transaction */
+    size_t name_at, index; /* index: the command's position in the transaction */
     struct imported_key before;
     int64_t needs_end_ms; /* the first expiry of all keys that the command needs */
     bool is_remote, is_logout;
-    bool may_change_end; /* in a way that its arguments do not tell */
+    bool may_change_end; /* the command may change the expiry in a way that its arguments do not show */
 };
 
 static size_t used_count(const struct source *s) { return s->used.keys.len / sizeof(struct used_key); }
@@ -49,7 +49,7 @@ static bool may_have_expired(const struct source *s, const struct call *call, in
 
 /* ----------------------------------------------------------------------- DEL */
 
-/* If there are more such DELs than evictions, any of them may be a client's. */
+/* Counts a DEL as an eviction. If such DELs outnumber the source's evictions, any of them may be a client's. */
 static enum removal take_for_evicted(struct source *s, const struct source_key *key, bool is_final) {
     if (source_has_expired(s, key)) return REMOVAL_PLAIN;
     s->taken_for_evicted += is_final;
@@ -87,7 +87,7 @@ static bool remove_keys(struct source *s, const struct call *call, const struct 
 /* An active replica of KeyDB sends no DEL for a key that expires. */
 static bool has_expired_there(const struct source *s, int64_t end_ms) { return is_due(end_ms, s->applier.envelopes.sent_ms); }
 
-/* Sets the time back for a key that is held. One that only clients have written stays expired. */
+/* Sets the clock back for a held key. A key that only clients have written stays expired. */
 static void look_at_expiry(struct source *s, const struct call *call, const struct source_key *key, struct imported_key known) {
     if (!known.hash || has_expired_there(s, known.end_ms)) return;
     int64_t here_ms = lag_first_end(&s->applier.writer, key);
@@ -98,7 +98,7 @@ static void look_at_expiry(struct source *s, const struct call *call, const stru
 
 struct needs {
     bool is_stale;
-    struct imported_key first; /* of the first key */
+    struct imported_key first; /* the entry of the command's first key */
     int64_t end_ms;
 };
 

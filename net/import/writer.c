@@ -24,7 +24,7 @@ void writer_fini(struct writer *w) {
     buf_fini(&w->reply);
 }
 
-/* If the log fails, the gate refuses the next write. */
+/* If the write-ahead log fails, the gate refuses the next write. */
 void writer_flush(struct writer *w) {
     struct node *node = w->session.host->node;
     if (!w->in_turn) return;

@@ -15,7 +15,7 @@ struct writer {
     /* Sleeps for a moment while a command waits, as for CLIENT PAUSE. False: the command is given up, and gets an error. */
     bool (*rest)(void *arg);
     void *arg;
-    size_t rests; /* of the last command that waited */
+    size_t rests; /* calls of `rest` for the last command that waited */
 };
 
 /* The writer must not move in memory. */
@@ -26,7 +26,7 @@ struct bytes writer_call(struct writer *w, struct call *call);
 #define WRITER_RUN(w, ...)                                                                                                                 \
     writer_call(w,                                                                                                                         \
                 &(struct call){.argv = (struct bytes[]){__VA_ARGS__}, .argc = sizeof(struct bytes[]){__VA_ARGS__} / sizeof(struct bytes)})
-/* Passes the writes to the disk log and the peers. Call it before the thread sleeps. */
+/* Passes the writes to the write-ahead log and the peers. Call it before the thread sleeps. */
 void writer_flush(struct writer *w);
 
 #endif

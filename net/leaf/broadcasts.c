@@ -18,7 +18,7 @@ struct broadcasts {
     pthread_mutex_t lock;
     uint64_t connection, changes;
     struct prefixes told;
-    uint64_t sent, flush_at; /* numbers of PREFIXES. Clients may miss changes until flush_at is confirmed */
+    uint64_t sent, flush_at; /* sequence numbers of PREFIXES items. Clients may miss changes until flush_at is confirmed */
     _Atomic uint64_t confirmed;
 };
 
@@ -51,7 +51,7 @@ static void disconnect(void *host, uint64_t session_id, struct bytes prefix) {
     if (ports->kill) ports->kill(ports->arg, session_id);
 }
 
-/* BCAST lists names, which the right to read their keys does not allow by itself. */
+/* BCAST reveals key names, which the right to read those keys does not allow by itself. */
 static bool is_forbidden(const struct host *h) {
     struct user *user = upstream_user(h->upstream);
     bool may = !user || user_may(user, "client|tracking", NULL, 0);

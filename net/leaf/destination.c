@@ -28,7 +28,7 @@ static void refuse(struct call *call, const char *code, const struct command *c)
 
 struct plan {
     bool goes_upstream, has_local, needs_member;
-    const struct command *refused, *login; /* login: it would change the protocol or the rights of the commands behind it */
+    const struct command *refused, *login; /* login: a command that would change the protocol or the rights of later ones */
 };
 
 static struct plan plan_of(const struct transaction *t) {
@@ -119,7 +119,7 @@ static void run(struct call *call) {
     dispatch(call, where);
 }
 
-/* No request follows one that blocks, since it would wait on the member all that time. */
+/* No request may follow a blocking one in a batch, since it would wait on the member all that time. */
 static bool can_batch(const struct call *call) {
     struct session *s = call->session;
     const struct command *c = call->command;

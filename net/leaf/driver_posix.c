@@ -18,7 +18,7 @@ struct leaf_driver {
     struct host *host;
     struct numbered {
         struct leaf_socket *socket;
-        uint64_t number; /* 0: the place is free */
+        uint64_t number; /* 0: the entry is free */
     } sockets[SOCKETS];
     int wake_fd;
     struct buf password;

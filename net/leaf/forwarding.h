@@ -29,7 +29,7 @@ struct leaf_batch {
     uint64_t written[16];   /* a Bloom filter of the keys that the batch writes */
     bool has_watch, has_forwarded, writes_any_key;
     bool has_missed; /* the first held read must be forwarded */
-    bool goes_alone; /* without the other held reads */
+    bool goes_alone; /* that read is forwarded without the other held reads */
 };
 struct leaf_batch *forwarding_batch(struct sender *sender);
 

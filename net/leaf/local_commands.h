@@ -16,22 +16,22 @@ enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD, LOCAL_LEASES };
 
 /* Each function may be NULL. */
 struct local_commands {
-    /* For a client with nothing pending. True: it has appended the reply, or parked the client (clients/wait.h), whose call then comes here
-     * again. LEAF_COPIES gets the calls with ON_LEAF_COPY, except after WATCH, and false leads to `hold`. LEAF_MESSAGES gets those with
-     * ON_LEAF_HERE, also those that join a batch, and false leads to gate_run. */
+    /* Tries to answer the call of a client with nothing pending. Returns true if it has appended the reply, or parked the client
+     * (clients/wait.h), whose call then comes here again. LEAF_COPIES gets the calls with ON_LEAF_COPY, except after WATCH; false leads to
+     * `hold`. LEAF_MESSAGES gets the calls with ON_LEAF_HERE, even if they join a batch; false leads to gate_run. */
     bool (*answer)(void *state, struct call *call);
 
-    /* Of LEAF_COPIES. `hold` begins the fetches that the call needs, if any, and returns a handle. NULL: forward the call.
-     * is_behind: the batch has forwarded requests. is_written: these may write a key of the call. */
+    /* Only for LEAF_COPIES. Starts any fetches that the call needs, and returns a handle. NULL: forward the call. is_behind: the batch has
+     * forwarded requests. is_written: those requests may write a key of the call. */
     void *(*hold)(void *state, struct call *call, bool is_behind, bool is_written);
     bool (*stays)(void *state, void *handle, struct call *call); /* later requests are about to leave. False: forward the call, too */
     /* The held read's turn has come. It must not park, so the call has in_transaction. After LOCAL_WAITS, any thread calls worker_add_ready
      * for the session to have it resumed again. LOCAL_FORWARD gives TRYAGAIN if the leaf is offline. */
     enum local_outcome (*resume)(void *state, void *handle, struct call *call);
-    void (*release)(void *state, void *handle); /* once, also without `resume`. The session must not be woken afterwards */
+    void (*release)(void *state, void *handle); /* called once, even without `resume`. The session must not be woken afterwards */
     bool (*prefetch)(void *state, const struct call *call, const struct key_use *use); /* see routing_prefetch */
 
-    /* Before any command leaves, also one of a transaction. call->database is the selected one. */
+    /* Called before any command is forwarded, including those of a transaction. call->database is the selected database. */
     void (*forwards)(void *state, struct call *call);
     void (*refuses)(void *state, struct call *call); /* in place of `forwards`, while the leaf is offline */
 };

@@ -24,7 +24,7 @@ struct messages {
     struct broadcasts *broadcasts;
     _Atomic uint64_t connection, received, closed;
     pthread_mutex_t lock;  /* guards the next field, and changes of `connection` */
-    int64_t event_classes; /* as the member knows them */
+    int64_t event_classes; /* as last sent to the member */
     bool has_logged;       /* in this tick */
 };
 
@@ -68,7 +68,7 @@ static bool answer(void *state, struct call *call) {
         broadcasts_run(m->broadcasts, call);
     else
         gate_run(call);
-    if (flags & COMMAND_ADMIN) follow_event_classes(m); /* ahead of the client's next write */
+    if (flags & COMMAND_ADMIN) follow_event_classes(m); /* must reach the member before the client's next write */
     return true;
 }
 

@@ -17,10 +17,10 @@ const struct metric_table order_metrics = METRIC_TABLE("upstream_", ORDER_METRIC
 struct order {
     struct host *host;
     struct dependencies *dependencies;
-    struct buf processes; /* of the member's frames */
+    struct buf processes; /* the process indexes used in the member's frames */
     bool is_ready;
     int64_t log_refusal_us, log_loss_us;
-    pthread_mutex_t lock; /* of `stats` */
+    pthread_mutex_t lock; /* guards `stats` */
     struct order_stats stats;
 };
 
@@ -76,7 +76,7 @@ static void greeted(void *state) {
 
 static bool is_ready(void *state) { return ((struct order *)state)->is_ready; }
 
-/* -------------------------------------------------------- the member's news */
+/* -------------------------------------------------------- the member's items */
 
 static bool may_log(const struct order *o, int64_t *next_us) {
     int64_t now_us = node_now(o->host->node).mono_us;

@@ -1,5 +1,5 @@
-/* The leaf's end of LEAF_ORDER. It keeps the dependencies (net/commands/engine/dependencies.h) that its members tell, and hands them to
- * each new member before it goes online. */
+/* The leaf's end of LEAF_ORDER. It keeps the dependencies (net/commands/engine/dependencies.h) that members send, and hands them to each
+ * new member before the leaf goes online. */
 #ifndef ANNEAL_NET_LEAF_ORDER_H
 #define ANNEAL_NET_LEAF_ORDER_H
 
@@ -19,7 +19,7 @@ extern const struct metric_table order_metrics;
 
 extern const struct upstream_service order_upstream_service;
 
-/* Remembers a purge that an invalidation has told of. */
+/* Records a purge that an invalidation has reported. */
 void order_note_purge(struct upstream *u, uint64_t tag, uint64_t clock, bool is_soft);
 void order_stats(const struct upstream *u, struct order_stats *out); /* any thread */
 int64_t order_minority(const struct upstream *u);                    /* members_reached, or 0 for a majority. The driver's thread */

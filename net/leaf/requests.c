@@ -9,7 +9,7 @@
 #include "net/leaf/wire/commands.h"
 #include "net/routing/forwarding/forward_call.h"
 
-#define LATER_WORDS 512U /* the filter errs for 1 key in 200 if a batch uses 1,000 */
+#define LATER_WORDS 512U /* 1 false positive in 200 if a batch uses 1,000 keys */
 
 static void *state_of(const struct session *s, enum leaf_service service) { return upstream_state(s->host->upstream, service); }
 static bool is_offline(const struct session *s) { return upstream_stage(s->host->upstream) == UPSTREAM_OFFLINE; }
@@ -131,12 +131,12 @@ static struct forwarded *add_request(const struct call *call, struct forward_opt
 struct held {
     struct forwarded *request;
     void *handle;
-    struct transaction *transaction; /* of an EXEC */
+    struct transaction *transaction; /* set for an EXEC */
     struct held *earlier;
-    size_t later_keys; /* where those of later requests begin in `used_keys` */
+    size_t later_keys; /* where the keys of later requests begin in `used_keys` */
 };
 
-/* A held read as a call again. Its session has the database, the transaction and the CLIENT CACHING of that time. */
+/* A held read, unpacked into a call. Its session gets the database, transaction and CLIENT CACHING from when the read arrived. */
 struct held_call {
     struct call call;
     struct packed_command command;
@@ -220,7 +220,7 @@ bool requests_hold(struct call *call) {
     *h = (struct held){e, handle, transaction_take(s), b->last_held, b->used_keys.len};
     e->held = b->last_held = h;
     e->is_paused = true;
-    if (s->routing->count == 1) worker_add_ready(s->worker, s); /* no reply will wake it */
+    if (s->routing->count == 1) worker_add_ready(s->worker, s); /* no reply will wake the session */
     return true;
 }
 

@@ -8,8 +8,8 @@
 extern const struct local_commands *const local_commands[LEAF_SERVICES]; /* NULL for a service that has none */
 extern const struct carrier leaf_carrier;
 
-/* For EXEC, it forwards the queued commands that belong upstream, and leaves the transaction with the session.
- * False: it has appended an error instead. */
+/* Forwards the call. For EXEC, forwards the queued commands that belong upstream, and leaves the transaction with the session. Returns
+ * false after appending an error. */
 bool requests_forward(struct call *call, bool is_alone);
 void requests_add(struct call *call, bool is_alone); /* like requests_forward, but an offline leaf refuses it later */
 bool requests_hold(struct call *call);               /* takes the transaction of an EXEC. False: the call must be forwarded */

@@ -14,10 +14,10 @@
 struct leaf_socket {
     enum { CONNECTS, SHAKES_HANDS, IS_OPEN, HAS_FAILED } stage;
     int fd;
-    SSL *tls; /* NULL: plain */
+    SSL *tls; /* NULL: no TLS */
     struct config *config;
     struct address to;
-    struct dialler *dialler; /* while it connects */
+    struct dialler *dialler; /* set while connecting */
     int64_t pause_us;        /* until the dialler's next step */
     bool read_wants_write, is_full, has_read;
     char error[256];
@@ -28,7 +28,7 @@ static void fail(struct leaf_socket *s, const char *what, const char *why) {
     snprintf(s->error, sizeof s->error, "%s: %s", what, why);
 }
 
-/* ---------------------------------------------------------------- the dial */
+/* ------------------------------------------------------------------ dialling */
 
 static void await_connection(struct leaf_socket *s) {
     struct dialler_result result;
@@ -94,7 +94,7 @@ void leaf_socket_close(struct leaf_socket *s) {
     mem_free(s);
 }
 
-/* --------------------------------------------------------------- the bytes */
+/* ------------------------------------------------------- reading and writing */
 
 const char *leaf_socket_error(const struct leaf_socket *s) { return s->stage == HAS_FAILED ? s->error : NULL; }
 
@@ -119,7 +119,7 @@ size_t leaf_socket_read(struct leaf_socket *s, void *data, size_t room) {
     return 0;
 }
 
-/* The next read reports a failure, after the member's last words. */
+/* A failure is reported by the next read, so that the member's last bytes are read first. */
 size_t leaf_socket_write(struct leaf_socket *s, struct bytes bytes) {
     size_t total = 0;
     if (s->stage != IS_OPEN) return 0;

@@ -25,6 +25,6 @@ extern const struct metric_table upstream_metrics;
 
 struct upstream;
 void upstream_status(struct upstream *u, struct upstream_status *out);
-const char *upstream_why_unready(struct upstream *u); /* NULL: it is ready */
+const char *upstream_why_unready(struct upstream *u); /* NULL: the leaf is ready */
 
 #endif

@@ -12,7 +12,7 @@ bool subscribing_is_local(enum subject subject, struct bytes name) {
     return bytes_equal(name, bytes_str("__redis__:invalidate")) || bytes_equal(name, bytes_str(SENTINEL_CHANNEL));
 }
 
-/* A client that has subscribed in vain is disconnected, since the later commands of its batch have built on that. */
+/* A client whose subscription has failed is disconnected, since the later commands of its batch assumed success. */
 static void confirm(struct session *s, const struct command *command, struct bytes confirmations, size_t parts, struct buf *out) {
     struct buf reply = {0};
     bool is_refused = s->routing->first->state == FORWARDED_REFUSED;

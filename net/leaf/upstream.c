@@ -16,7 +16,7 @@
 #define REPORT_US (900 * MS)
 #define PAUSE_US_FIRST (50 * MS)
 #define PAUSE_DOUBLINGS 5U
-#define QUICK_FLAPS 8U /* then the pauses grow, since each connection makes the member revalidate */
+#define QUICK_FLAPS 8U /* after this many flaps the pauses grow, since each connection makes the member revalidate */
 #define ROUNDS_BEFORE_OFFLINE 3U
 #define LASTING_US (3 * SECOND_US)
 #define AUTO_TIMEOUT_US_MAX (10 * SECOND_US) /* a pause of the leaf looks like a long round trip */
@@ -116,7 +116,7 @@ void upstream_status(struct upstream *u, struct upstream_status *out) {
     snprintf(out->state, sizeof out->state, "%s", STAGES[stage]);
 }
 
-/* BullMQ knows an outage by the word ECONNREFUSED. After other errors it retries without a pause, and drops the result of its job. */
+/* BullMQ recognises an outage by the word ECONNREFUSED. After other errors it retries without a pause, and drops the result of its job. */
 void upstream_put_down_error(struct upstream *u, struct buf *out) {
     pthread_mutex_lock(&u->lock);
     buf_printf(out, "-TRYAGAIN this leaf has no upstream: %s (retry as after ECONNREFUSED)\r\n",
@@ -209,7 +209,7 @@ static void tell_offline(struct upstream *u) {
     SERVICES_EACH (i, offline) upstream_services[i]->offline(u->states[i]);
 }
 
-/* The text may be a stranger's, and goes into INFO and replies. */
+/* The text may come from an untrusted server, and appears in INFO and replies. */
 static void note_error(struct upstream *u, const char *why) {
     u->status.failures++;
     snprintf(u->status.last_error, sizeof u->status.last_error, "%.120s: %.256s", u->dialled.address, why);

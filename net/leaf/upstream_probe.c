@@ -11,14 +11,14 @@
 #include "net/leaf/upstream_private.h"
 
 #define MINORITY_PAUSE_US (500 * MS)
-#define PAUSE_US (10 * SECOND_US) /* for each address. It doubles while that member is well, but no better */
+#define PAUSE_US (10 * SECOND_US) /* between probes of one address; doubles while that member is healthy, but no better */
 #define PAUSE_DOUBLINGS 3U
-#define PATIENCE_US (2 * SECOND_US) /* beside some round trips */
-#define DIAL_US (6 * SECOND_US)     /* more, unless the leaf is in a hurry: a name server may be slow */
+#define PATIENCE_US (2 * SECOND_US) /* a probe's timeout, plus some round trips */
+#define DIAL_US (6 * SECOND_US)     /* added for a slow name server, unless the leaf is in a hurry */
 #define PINGS 3U
 #define INPUT_BYTES_MAX (1U << 20)
 
-/* ---------------------------------------------------------------- the times */
+/* -------------------------------------------------------------------- timing */
 
 static void plan(struct upstream *u, struct upstream_address *a) {
     a->probe_us = upstream_now_us(u) + upstream_jitter_us(u, PAUSE_US << min_u64(a->good_probes, PAUSE_DOUBLINGS));

@@ -133,7 +133,7 @@ static bool check_http_bind(struct app *a) {
     return good;
 }
 
-/* --------------------------------------------------------------- the whole */
+/* ---------------------------------------------------------------- all checks */
 
 static void check_member(struct app *a, struct peer_ports *gossip) {
     a->host.is_from_redis = from_redis_adopt(a->config, false);

@@ -4,7 +4,7 @@
 
 #include "net/main/start_posix.h"
 
-/* Removes --check-config from the arguments, wherever it stands. False: they lack it. */
+/* Removes --check-config from the arguments. Returns false if it is not among them. */
 bool check_take_flag(int *argc, char **argv);
 /* Needs the loaded options. Prints warnings and errors, and returns the exit code. */
 int check_config(struct app *a);

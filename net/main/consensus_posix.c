@@ -9,19 +9,19 @@
 #include "persist/disk/disk_posix.h"
 
 #define HAND_OVER_US 2000000
-#define FLUSH_US 5000000 /* for the object store */
+#define FLUSH_US 5000000 /* the wait for the object store */
 #define LOOK_US 5000
-#define SETTLE_US 100000 /* for the next leader to answer this node's clients */
+#define SETTLE_US 100000 /* the wait for the next leader to answer this node's clients */
 
 struct consensus_threads {
     struct disk *disk;
     struct voting *voting;
-    unsigned reloads; /* host.reloads, when the keys were read */
-    size_t parts_run; /* the last one needs an object store */
+    unsigned reloads; /* host.reloads when the encryption keys were last read */
+    size_t parts_run; /* the last part runs only with an object store */
     struct stepper parts[VOTING_PARTS];
 };
 
-/* The archive logs what has changed, or why nothing has. */
+/* Logs nothing, since the archive reports the result of the reload. */
 static void follow_keys(struct consensus_threads *v) {
     struct host *h = v->voting->host;
     struct keyring keys = {0};

@@ -41,7 +41,7 @@ static struct bytes take_last_name(struct bytes *path) {
     return text_from(whole, path->len);
 }
 
-/* my-redis.conf or /etc/redis/6379.conf */
+/* True for paths like my-redis.conf or /etc/redis/6379.conf. */
 static bool is_named_for_redis(struct bytes path) {
     static const char *const servers[][2] = {{"*redis*", "redis"}, {"*valkey*", "valkey"}, {"*keydb*", "keydb"}};
     struct bytes file = take_last_name(&path), folder = take_last_name(&path);

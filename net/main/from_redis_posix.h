@@ -7,7 +7,8 @@
 /* Returns true if the options or the data in dir are from Redis, Valkey or KeyDB. It has then set and logged those defaults. Call it
  * before clients are served. `marks_dir`: dir is claimed, and gets a marker file. */
 bool from_redis_adopt(struct config *config, bool marks_dir);
-/* 0.2.0 has served beside an AOF without loading it. That AOF is outdated, and an upgrade must not load it. Call it before dir is claimed. */
+/* Release 0.2.0 ran beside an AOF without loading it. That AOF is outdated, so an upgrade must not load it. Call it before dir is
+ * claimed. */
 void from_redis_keep_ignoring(const struct config *config);
 
 #endif

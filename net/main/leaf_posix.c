@@ -14,7 +14,7 @@
 static const char NO_PEERS[] = "is no member of the cluster", NO_FILES[] = "stores nothing",
                   NO_RULES[] = "follows the rules of its members", NO_TOPOLOGY[] = "serves clients as a single server";
 
-/* Ranges of the table of options. */
+/* The ranges of option_table that only members may set. */
 static const struct {
     enum option first, last;
     const char *why;
@@ -50,7 +50,7 @@ static bool is_default(size_t option, struct bytes value) {
     return is_equal;
 }
 
-/* The node would be a cluster of its own, and accept writes that reach no member. */
+/* Rejects leaf options without `upstream`: the node would form its own cluster, and accept writes that reach no member. */
 bool leaf_is_not_meant(struct app *a) {
     bool good = true;
     for (int i = OPTION_UPSTREAM_USER; i <= OPTION_UPSTREAM_TLS && good; i++) {
@@ -122,7 +122,7 @@ static bool check_options(struct app *a) {
     return good;
 }
 
-/* The member's last writes may be nowhere else, and its peers would wait for it. */
+/* Refuses the dir of a former member: its last writes may be nowhere else, and its peers would wait for it. */
 static bool check_dir(struct app *a) {
     char *dir = option_text(a, OPTION_DIR);
     struct buf path = {0};

@@ -8,7 +8,7 @@
 #define LOOK_US 5000
 
 struct leaves_threads {
-    struct stepper timer; /* must be first: leaves_thread_free frees both by it */
+    struct stepper timer; /* must be first: leaves_thread_free frees the struct through it */
     struct clients_work runners;
 };
 

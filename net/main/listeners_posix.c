@@ -72,7 +72,7 @@ void listeners_follow_options(struct app *a) {
 
 /* --------------------------------------------------------------- listening */
 
-/* The ports for clients. Port 0 means none. Redis clients get any free one if they would have no way in. */
+/* The ports for clients. Port 0 means none. If Redis clients would have no other way to connect, they get any free port. */
 static const struct {
     int port_option;
     const struct protocol *protocol;
@@ -89,7 +89,7 @@ static const struct {
 };
 #define ENDPOINTS (sizeof endpoints / sizeof *endpoints)
 
-/* Returns how many there are. *named gets their options, for an error. */
+/* Returns the listener count. *named gets their option names, for an error message. */
 static size_t list_listeners(const struct app *a, const char *bind, bool has_socket, struct listener *out, struct buf *named) {
     size_t count = 0;
     for (size_t i = 0; i < ENDPOINTS; i++) {

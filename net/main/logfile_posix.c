@@ -3,7 +3,7 @@
  *
  * A pipe, socket or terminal blocks when its reader stalls. Their lines go through a queue to a thread that does nothing else. A full
  * queue drops its older half, since the last lines explain an exit. The next line that is written follows a count of the dropped ones. */
-#define _GNU_SOURCE /* dup3 */
+#define _GNU_SOURCE /* for dup3 */
 #include "net/main/logfile_posix.h"
 
 #include <errno.h>

@@ -11,7 +11,7 @@
 #define EARLY_LOOKUPS 30U /* nodes that start together appear under their name within seconds */
 #define EARLY_US SECOND_US
 #define LATER_US (5 * SECOND_US)
-#define MISSES_LOGGED 10U /* before that, a name without addresses is usual at a start */
+#define MISSES_LOGGED 10U /* fewer misses are not logged, since they are normal at startup */
 
 /* -------------------------------------------------------------------- ports */
 
@@ -84,7 +84,7 @@ static bool read_addresses(struct app *a, bool listens, struct peer_ports *ports
     bool good = may_advertise(a, bind, advertise) && choose_ports(a, advertise, &config) && (!listens || listen_for_peers(a, bind, config));
     *ports = a->replicator ? replicator_listens(a->replicator) : config.ports;
     address_of_node(bind, *ports, advertise, a->address);
-    good = good && complete_join(a, join, ports->direct ? ports->direct : 1); /* a check has got no free port */
+    good = good && complete_join(a, join, ports->direct ? ports->direct : 1); /* --check-config has bound no port */
     mem_free(bind);
     mem_free(advertise);
     mem_free(join);

@@ -18,7 +18,7 @@ struct peering_names {
         char entry[GOSSIP_ADDRESS_MAX];
         struct address address;
         int64_t due_us;
-        uint64_t lookups, misses; /* the misses are in a row */
+        uint64_t lookups, misses; /* misses: consecutive failed lookups */
         bool has_failed;
     } at[GOSSIP_JOINS_MAX];
 };

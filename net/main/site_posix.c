@@ -22,8 +22,8 @@ struct site_watch {
     struct buf path; /* with a terminating 0 */
     enum site site;
     char folder[SITE_FOLDER_BYTES], past_folder[SITE_FOLDER_BYTES];
-    struct store home, past; /* their roots; {0}: not open */
-    uint64_t manifest;       /* of restore-to */
+    struct store home, past; /* roots of object-store and restore-from; {0}: not open */
+    uint64_t manifest;       /* the manifest that restore-to names */
     struct bell bell;
     bool is_checked, is_lost;
     struct {
@@ -56,7 +56,7 @@ struct caller {
     struct site_watch *site_watch;
     struct store *store;
     struct buf *error;
-    int64_t give_up_us; /* INT64_MAX: never. Else it also gives up at the first failure */
+    int64_t give_up_us; /* INT64_MAX: never. With a deadline, the first failure also ends the wait */
     bool has_complained;
 };
 
@@ -69,7 +69,7 @@ static bool waits(struct caller *c) {
     return BUF_FAIL(c->error, "stopped while loading");
 }
 
-/* Only closing the store takes a request back. */
+/* A request can be cancelled only by closing the store. */
 static bool ask_once(struct caller *c, struct store_request *r) {
     if (store_submit(c->store, r) != STATUS_OK) {
         store_answer(r, STORE_REFUSED, "the request is invalid");
@@ -101,7 +101,7 @@ static int64_t end_of_patience(const struct site_watch *s) {
     return now_us(s) + config_integer(s->config.host->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000;
 }
 
-/* Puts the name of the store in front of a reason, and frees that. Returns true if there was none. */
+/* Appends the store's name and the reason to *error, and frees `why`. Returns true if there is no reason. */
 static bool is_silent(const char *store, struct buf *why, struct buf *error) {
     bool is = !why->len;
     if (!is) buf_printf(error, "%s: %.*s", store, (int)why->len, text_of(why));

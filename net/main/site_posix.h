@@ -10,7 +10,7 @@
 struct site_watch_config {
     const struct host *host;
     const char *dir;
-    bool has_data; /* in `dir` */
+    bool has_data; /* `dir` has data */
     bool (*is_interrupted)(void *arg);
     void *arg;
 };

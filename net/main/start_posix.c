@@ -48,7 +48,7 @@ static const char *setting(void *arg, uint32_t index, struct buf *value) {
     return option_table[equal[index]].name;
 }
 
-/* Where the system does not tell its boot, each process has a home of its own. */
+/* If the system has no boot id, each process gets a different home. */
 static uint64_t home_of(const char *dir) {
     struct buf place = {0}, error = {0};
     uint64_t home = os_place(dir, &place, &error) == STATUS_OK ? hash_content(buf_bytes(&place), 0) : os_entropy();

@@ -23,7 +23,7 @@ struct app {
     struct ssd_threads *ssd; /* NULL: there is no ssd-dir */
     struct importer *importer;
     struct slots_threads *slots;         /* NULL: this node is in no group */
-    struct consensus_threads *consensus; /* NULL: this node is no voter */
+    struct consensus_threads *consensus; /* NULL: this node is not a voter */
     struct stepper *rule_thread, *leaves_thread;
     char address[GOSSIP_ADDRESS_MAX];
     char *cluster_name, *region, *group;

@@ -18,8 +18,8 @@
 #include "net/node/mesh.h"
 
 #define LOOK_US INT64_C(5000)
-#define ASK_US INT64_C(200000)   /* between two questions to the peers */
-#define GRACE_US INT64_C(250000) /* even without a timeout, the peers get so long to say what they have */
+#define ASK_US INT64_C(200000)   /* the interval between polls of the peers */
+#define GRACE_US INT64_C(250000) /* even without a timeout, the peers get this long to confirm writes */
 #define LAST_FRAMES_US INT64_C(20000)
 
 struct stop {
@@ -27,10 +27,10 @@ struct stop {
     struct parting *parting;
     int signals;
     int64_t end_us;
-    int64_t ask_us, log_us; /* when these are due next */
+    int64_t ask_us, log_us; /* when the next poll and log line are due */
     struct parting_news news;
     bool hands_over;               /* step 2 is not over */
-    struct gossip_handover values; /* the result of its last round */
+    struct gossip_handover values; /* the result of the last round of step 2 */
 };
 
 static int64_t now_us(const struct stop *s) { return node_now(s->app->node).mono_us; }
@@ -85,7 +85,8 @@ static void wait_for_peers(struct stop *s) {
     }
 }
 
-/* The last digest confirms the writes of peers, which may be stopped next. A peer that leaves meanwhile makes this node answer for its writes too. */
+/* The last digest confirms the writes of peers, which may be stopped next. If a peer leaves meanwhile, this node becomes responsible for
+ * its writes too. */
 static void wait_and_confirm(struct stop *s) {
     do {
         wait_for_peers(s);
@@ -138,7 +139,7 @@ static bool log_writes(const struct stop *s, bool had_left, struct durable_end e
 enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     bool leaves = !durable_keeps(a->durable), had_left = gossip_has_left(a->node->gossip);
     int64_t timeout_us = config_integer(a->config, OPTION_SHUTDOWN_TIMEOUT) * SECOND_US;
-    struct stop s = {.app = a, .parting = parting, .signals = signals, .hands_over = leaves && !had_left}; /* LEAVE has done that */
+    struct stop s = {.app = a, .parting = parting, .signals = signals, .hands_over = leaves && !had_left}; /* LEAVE has handed over */
     s.end_us = now_us(&s) + (timeout_us ? timeout_us : GRACE_US);
     s.log_us = now_us(&s) + SECOND_US;
     durable_hurry(a->durable);

@@ -9,7 +9,7 @@
 #include "net/server/pipeline.h"
 #include "net/server/request.h"
 
-#define LOGIN_BYTES_MAX (4U << 10) /* of the whole packet; the server holds no more for a client that has not logged in */
+#define LOGIN_BYTES_MAX (4U << 10) /* packet size limit for a client that has not logged in */
 
 /* One turn of a client. */
 struct serving {
@@ -89,7 +89,7 @@ static enum packet_status check_header(const struct session *s, const struct pac
     return p->form->command == MC_BINARY_LOGIN && PACKET_HEADER_BYTES + p->body_bytes > LOGIN_BYTES_MAX ? PACKET_DENIED : PACKET_OK;
 }
 
-/* The extras have arrived. */
+/* Call it once the extras have arrived. */
 static bool is_too_large(const struct session *s, const struct packet *p) {
     if (!(p->form->traits & PACKET_MAY_VALUE) || p->form->command == MC_BINARY_LOGIN) return false;
     return !memcached_fits(s->host, p->key_bytes, value_bytes(p), p->extras_bytes && take_big_endian(p->header + PACKET_HEADER_BYTES, 4));
@@ -149,7 +149,7 @@ static void remove_old_value(struct serving *v, const struct packet *p) {
     request_run(&v->turn, &(struct call){.command = v->client->commands[MC_SET], .argv = argv, .argc = sizeof argv / sizeof *argv});
 }
 
-/* For a packet whose header is right. Returns false if more of it must arrive. */
+/* Serves a packet whose header is valid. Returns false if its body is incomplete. */
 static bool serve_body(struct serving *v, const struct packet *p) {
     struct session *s = v->client->session;
     size_t left = v->query.len - v->at;

@@ -10,7 +10,7 @@ struct binary_client {
     struct session *session;               /* NULL: the client does not speak this protocol */
     const struct command *const *commands; /* by enum memcached_command */
     uint64_t skips;                        /* bytes of a refused packet that are still to come */
-    uint64_t taken, seen;                  /* offsets in the input: of the query, and behind the last packet whose misses have started */
+    uint64_t taken, seen; /* input offsets: the start of the query, and the end of the last packet whose fetches have started */
 };
 
 /* The session and the commands outlive the client. From now on the errors of the session are packets. */

@@ -3,15 +3,15 @@
 #include "core/minmax.h"
 #include "net/node/node.h"
 
-#define TRIM_US 2000            /* between two passes over all replication logs */
-#define HELD_SPILLED_BYTES 128U /* about what an expired key takes once its value is on the SSD */
+#define TRIM_US 2000            /* the interval between passes over all replication logs */
+#define HELD_SPILLED_BYTES 128U /* approximate memory of an expired key whose value is on the SSD */
 #define SLACK_BYTES (UINT64_C(2) << 20)
 #define WARN_US 10000000
 #define WARN_AGAIN_US 60000000
 
 struct shares {
     uint64_t log, resets, held, revoked;
-    uint64_t stuck, ended; /* of the resets and of the revocations: the parts that wait for an unreachable member */
+    uint64_t stuck, ended; /* bytes of resets and of ended revocations that wait for an unreachable member */
 };
 
 static uint64_t load(const _Atomic uint64_t *number) { return atomic_load_explicit(number, memory_order_relaxed); }
@@ -83,7 +83,7 @@ uint64_t budget_excess(const struct node *node) {
     return moving + (rest ? min_u64(rest, budget_slack(node) + (s.stuck ? load(&node->room.oom.granted) : 0)) : 0);
 }
 
-/* Each shard keeps the same part of its replication log. */
+/* Each shard keeps the same fraction of its replication log. */
 static void trim_logs(struct node *node, uint64_t bytes, uint64_t aim) {
     int64_t now_us = node_now(node).mono_us, last_us = atomic_load(&node->budget.trimmed_us);
     if (now_us - last_us < TRIM_US || !atomic_compare_exchange_strong(&node->budget.trimmed_us, &last_us, now_us)) return;

@@ -8,7 +8,7 @@
  *   3. Expired keys, the oldest first (expire.h).
  *   4. The member, if stuck resets and revocations take three quarters of the budget. A majority declares it gone.
  *
- * Revocations are promises, and stay. On a node that evicts, one application cannot add more than three quarters of the budget.
+ * Revocations are never given up. On a node that evicts, one application cannot add more than three quarters of the budget.
  *
  * Threads: any, with no shard locked. */
 #ifndef ANNEAL_NET_NODE_BUDGET_H
@@ -22,11 +22,11 @@
 
 /* Part of a node. */
 struct budget {
-    uint64_t least_bytes; /* without a limit */
+    uint64_t least_bytes; /* the minimum budget without maxmemory */
     _Atomic int64_t trimmed_us;
-    int64_t warns_us;                            /* see budget_warns; 0: the node keeps its limit */
+    int64_t warns_us;                            /* see budget_warns; 0: the node is within its limit */
     atomic_bool is_overfull;                     /* as the last REVOKE found it */
-    _Atomic uint64_t revoked_before[MEM_OWNERS]; /* mem_total.revoked_by, when that began */
+    _Atomic uint64_t revoked_before[MEM_OWNERS]; /* mem_total.revoked_by when the node became overfull */
 };
 #define BUDGET_LEAST_BYTES (UINT64_C(64) << 20)
 
@@ -42,9 +42,9 @@ uint64_t budget_held_bytes(const struct node *node);
 /* Bookkeeping may exceed maxmemory by this much: a 32nd, or on a small node an eighth up to 2 MB. */
 uint64_t budget_slack(const struct node *node);
 uint64_t budget_moving_bytes(const struct node *node); /* resets that are not stuck */
-/* Bytes of bookkeeping that cause no ordinary eviction: resets that are not stuck (see oom.h), and up to the slack of the rest. */
+/* Bytes of bookkeeping that cause no ordinary eviction: resets that are not stuck (see oom.h), and other bookkeeping up to budget_slack. */
 uint64_t budget_excess(const struct node *node);
-/* Gives up replication logs, resets and members, as far as it is necessary. Cheap if it is not. */
+/* Gives up replication logs, resets and members until the budget holds. Cheap while it does. */
 void budget_keep(struct node *node);
 /* True once a minute while bookkeeping has kept the node far beyond maxmemory for some seconds, for a warning. One thread calls it. */
 bool budget_warns(struct node *node);

@@ -1,4 +1,4 @@
-/* The share of the allocator is used like this, beside any room that the data leave below maxmemory:
+/* The memory that the allocator may waste is divided like this, beside any room that the data leave below maxmemory:
  *
  *     0 ........ 3/8: writers begin a pass ........ 3/4: it has ended, and free pages are purged ........ 1: jemalloc's own tables
  *
@@ -11,20 +11,20 @@
 #include "net/node/node.h"
 #include "net/options.h"
 
-#define STEP_BYTES (64U << 10) /* that a thread allocates before it reports them */
-#define LOCKED_PIECES 256      /* that are looked at while a shard is locked once */
+#define STEP_BYTES (64U << 10) /* a thread reports its allocations in steps of this size */
+#define LOCKED_PIECES 256      /* allocations examined per hold of a shard's lock */
 #define SLICE_US 1000
-#define WRITER_US_MAX 25000 /* that one write works; the rest is left to the next */
+#define WRITER_US_MAX 25000 /* work limit per write; the next write continues */
 #define MEASURE_US 1000000
 
 struct defrag {
     struct node *node;
     const struct config *config;
     _Atomic uint64_t hits, misses, total_us, percent;
-    _Atomic uint64_t passes; /* that have ended */
+    _Atomic uint64_t passes; /* completed passes */
     _Atomic int64_t credit;  /* bytes that writers may allocate before the heap is measured again */
     atomic_bool is_urgent;   /* writers work on the pass */
-    pthread_mutex_t lock;    /* of the rest */
+    pthread_mutex_t lock;    /* guards the fields below */
     int64_t measured_us, due_us;
     uint64_t holes, floor;
     struct pass {
@@ -32,7 +32,7 @@ struct defrag {
         uint32_t shard;
         struct defrag_cursor cursor;
         uint64_t seen_bytes, moved_bytes;
-        uint64_t owed_bytes; /* writers work until so many are seen */
+        uint64_t owed_bytes; /* writers work until the pass has examined this many bytes */
     } pass;
 };
 

@@ -15,28 +15,28 @@
 struct defrag;
 struct node;
 
-/* Call it while no other thread uses the node. NULL: the allocator is not jemalloc. The functions below accept that. */
+/* Call it while no other thread uses the node. Returns NULL if the allocator is not jemalloc. The functions below accept NULL. */
 struct defrag *defrag_new(struct node *node, const struct config *config);
 void defrag_free(struct defrag *d);
 
 /* For a node with maxmemory, between writes. Mostly it only compares two numbers. */
 void defrag_keep_up(struct defrag *d);
-/* Works for about a millisecond, if that is due. Returns after how many milliseconds it wants the next call. */
+/* Works for about a millisecond if work is due. Returns the milliseconds until the next call. */
 int64_t defrag_tick(struct defrag *d);
 
 /* A shard outside the node, which only one thread uses: that of the decided keys. Starts as {0}. */
 struct defrag_aside {
-    uint64_t passes; /* that it has followed */
+    uint64_t passes; /* the node's passes that this shard has followed */
     bool runs;
     struct defrag_cursor cursor;
 };
-/* That thread calls it between its writes. The shard is moved once for each pass of the node. True: call it again soon. */
+/* Defragments the shard once per pass of the node. The shard's thread calls it between writes. Returns true to be called again soon. */
 bool defrag_follow(struct defrag *d, struct shard *shard, struct defrag_aside *aside);
 
 struct defrag_stats {
-    uint64_t hits, misses; /* allocations that were moved, and left */
+    uint64_t hits, misses; /* allocations moved, and left in place */
     uint64_t total_us;
-    uint64_t percent; /* of a thread's time that the present pass gets in the background; 0: none runs */
+    uint64_t percent; /* the current pass's share of a thread's time in the background; 0: no pass runs */
 };
 struct defrag_stats defrag_stats(const struct defrag *d);
 void defrag_reset_stats(struct defrag *d);

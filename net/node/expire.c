@@ -4,15 +4,15 @@
 #include "lattice/cache/revival.h"
 #include "net/node/node.h"
 
-#define GRACE_MS 5000 /* keys that another node wrote are left to that node for so long */
-#define AT_ONCE 128   /* keys that are looked at while a shard is locked once */
+#define GRACE_MS 5000 /* the node that wrote a key gets this long to remove it first */
+#define AT_ONCE 128   /* keys examined per hold of a shard's lock */
 #define SLICE 2048    /* work (shard_expiry_work) of one call: a millisecond or two */
-/* A thread whose clients keep it busy comes back seldom. It does more in a call then, or keys would expire faster than they go. */
+/* A busy thread calls rarely, so it does more work per call. Otherwise keys would expire faster than they are removed. */
 #define WORK_A_MS 400
 #define SLICE_MOST 65536
 #define CATCH_UP_MOST (UINT64_C(1) << 20)
 
-#define EARLY_AT_ONCE_BYTES 8192U                /* that are freed while a shard is locked once */
+#define EARLY_AT_ONCE_BYTES 8192U                /* bytes freed per hold of a shard's lock */
 #define EARLY_A_STEP_BYTES (UINT64_C(256) << 10) /* so that clients wait for some milliseconds only */
 #define WARN_US 60000000
 
@@ -97,7 +97,7 @@ size_t expire_slice(struct node *node, uint32_t first, uint32_t step, struct exp
     return removed;
 }
 
-/* Entering a shard makes the writes. One that a slow script holds merges nothing meanwhile. */
+/* Locking a shard performs its revivals. A shard that a slow script holds merges nothing meanwhile. */
 void expire_revive(struct node *node) {
     if (!atomic_load_explicit(&node->memory.revives, memory_order_relaxed) || atomic_load(&node->room.replays)) return;
     atomic_store(&node->memory.revives, false);

@@ -16,7 +16,7 @@
 
 /* Part of a node. Starts as {0}. */
 struct expire {
-    _Atomic uint64_t early;     /* keys that were removed before all members had confirmed their end */
+    _Atomic uint64_t early;     /* keys removed before all members had confirmed their expiry */
     _Atomic uint64_t had_bytes; /* the node's memory when it last reached a majority */
     _Atomic uint32_t next_shard;
     uint64_t warned_of; /* see expire_warns */
@@ -40,7 +40,7 @@ static inline size_t node_expire(struct node *node, uint32_t first, uint32_t ste
     return expire_slice(node, first, step, &round);
 }
 void expire_catch_up(struct node *node, uint32_t shard); /* notices all keys of a shard that have expired by now */
-/* Removes held keys of about so many bytes, the oldest of each shard first. Returns how many. */
+/* Removes about `bytes` of held keys, the oldest of each shard first. Returns the count. */
 size_t expire_early(struct node *node, uint64_t bytes);
 /* Brings back expired keys whose TTL another node has extended (lattice/cache/revival.h). Call it after each frame. */
 void expire_revive(struct node *node);

@@ -24,12 +24,12 @@ void node_leave(struct node *node) {
     if (node->mesh) gossip_leave(node->mesh->gossip, node_now(node->mesh));
 }
 
-/* The group of the member learns it from the mesh. */
+/* The member's own group learns of this through the mesh. */
 enum status node_forget(struct node *node, uint64_t id) {
     enum status in_group = gossip_forget(node->gossip, id);
     if (!node->mesh || in_group == STATUS_ERR_BUSY) return in_group;
     enum status in_mesh = gossip_forget(node->mesh->gossip, id);
-    /* The mesh may find it down a heartbeat later, and migrations would then still wait for it. */
+    /* The mesh may see the member as down a heartbeat later, and migrations would then still wait for it. */
     if (in_group == STATUS_OK && in_mesh == STATUS_ERR_BUSY) gossip_forget_suspect(node->mesh->gossip, id);
     return in_group == STATUS_OK ? STATUS_OK : in_mesh;
 }
@@ -38,7 +38,7 @@ enum status node_upgrade(struct node *node, struct buf *why) {
     return node->mesh ? gossip_upgrade_groups(node->gossip, node->mesh->gossip, why) : gossip_upgrade(node->gossip, why);
 }
 
-/* Only the counters of frames are added up. The others tell of this node's data. */
+/* Only the frame counters are summed. The other counters describe this node's data. */
 void node_gossip_stats(struct node *node, struct gossip_stats *out) {
     struct gossip_stats mesh;
     gossip_stats(node->gossip, out);

@@ -11,7 +11,7 @@
 struct node *node_of_frame(struct node *node, struct bytes frame);
 /* Call it after steps of either gossip. True: both need a GOSSIP_TICK now. */
 bool node_couple(struct node *node);
-/* These do what the functions of gossip/gossip.h with such names do. */
+/* These act like the functions of the same names in gossip/gossip.h. */
 enum keyring_change node_set_keys(struct node *node, const struct keyring *keys);
 void node_pause(struct node *node, bool pause);
 void node_leave(struct node *node);

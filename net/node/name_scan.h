@@ -9,9 +9,9 @@
 
 /* Starts as {0}. */
 struct name_scan {
-    uint32_t next_shard; /* the number of shards at the end */
+    uint32_t next_shard; /* equals the shard count when the scan is done */
     uint64_t next_hash;
-    struct buf batch;            /* struct key_name */
+    struct buf batch;            /* array of struct key_name */
     struct key_names_poll *poll; /* NULL: no batch is open */
 };
 

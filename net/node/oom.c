@@ -14,7 +14,7 @@
 #define ESTIMATE_SLOTS 2048U
 #define ESTIMATE_US 50000
 #define WATCH_US 500000
-#define SEARCH_PART 16 /* of its time, a node searches in vain at most */
+#define SEARCH_PART 16 /* fruitless searches take at most 1/16 of the time */
 #define SENDING_US 20000
 #define RESETS_US 100000 /* near peers have confirmed resets by then */
 #define RESETS_US_MOST 30000000
@@ -24,7 +24,7 @@ void oom_init(struct oom *s) {
     oom_set(s, 0, false, true);
 }
 
-/* The write is to be done when its time is over, so the node gives up earlier. */
+/* A write must finish within evicted-writes-ms, so the patience is shorter. */
 void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes, bool sheds) {
     int64_t us = evicted_writes_ms * 1000 / 3 * 2;
     atomic_store(&s->patience_us, us > PATIENCE_US_LEAST ? us : PATIENCE_US_LEAST);
@@ -87,7 +87,7 @@ static uint64_t estimate_residue(struct node *node, int64_t now_us, bool is_capp
 
 uint64_t oom_residue_bytes(struct node *node) { return estimate_residue(node, node_now(node).mono_us, true); }
 
-/* The estimate varies, so the warning ends lower than it begins. */
+/* The estimate varies, so the warning has hysteresis. */
 void oom_watch_residue(struct node *node, uint64_t most) {
     struct oom *s = &node->room.oom;
     if (!room_evicts(node) || !oom_has_larger_member(node) || most < s->floor_bytes || atomic_load(&node->room.replays)) return;
@@ -119,12 +119,12 @@ void oom_limit_residue(struct node *node, uint64_t most, struct eviction how) {
     delete_oldest(node, most + left, how);
 }
 
-/* The rest may be what fills the node, such as a large value that a client waits for. So keys of larger nodes keep half of the room. */
+/* Other memory may be filling the node, such as a large value that a client waits for. So keys of larger nodes keep half of the room. */
 static bool delete_for_rest(struct node *node, uint64_t most, struct eviction how) {
     uint64_t aim = aim_of(node, most);
     bool helps =
         !oom_has_larger_member(node) || estimate_residue(node, node_now(node).mono_us, false) >= aim / 2 + room_bytes_over(node, aim);
-    how.own_only = false; /* which would spare hot keys, and a few large collections may all be hot */
+    how.own_only = false; /* own_only would spare hot keys, and a few large collections may all be hot */
     return helps && may_delete(node, most) && delete_oldest(node, aim, how);
 }
 
@@ -145,7 +145,7 @@ static bool make_way_for_large(struct node *node, uint64_t aim, struct eviction 
            evict_trusting(node, aim, how, EVICT_VALUES, TRUST_NONE);
 }
 
-/* Writers keep their own values, so those of peers can go. */
+/* The node that wrote a value keeps it, so this node may evict the values of peers. */
 static bool leave_to_writers(struct node *node, uint64_t aim, struct eviction how) {
     bool has_unconfirmed = false;
     how.finds_unconfirmed = &has_unconfirmed;
@@ -176,7 +176,7 @@ bool oom_give_up(struct node *node, uint64_t most, struct eviction how, int64_t 
     bool is_done = oom_has_larger_member(node) &&
                    (leave_to_writers(node, aim, how) || (!keeps_own && evict_trusting(node, aim, how, EVICT_VALUES, TRUST_SENT)));
     if (!room_bytes_over(node, most)) return true;
-    /* Values that were just written can go in a moment, and must not cost a key. */
+    /* Values that were just written become evictable in a moment, so no key is deleted for them. */
     if (!is_done && short_us >= SENDING_US)
         is_done = (!keeps_own && evict_trusting(node, aim, how, EVICT_UNSHARED, TRUST_SENT)) || delete_for_rest(node, most, how);
     return is_done && aim <= most;
@@ -210,7 +210,7 @@ bool oom_grant(struct node *node, uint64_t most) {
            !room_bytes_over(node, most);
 }
 
-/* 0 if writes need not wait. Else *aim is what the rest may take beside the resets. */
+/* Returns 0 if writes need not wait. Otherwise *aim is the memory left for everything but the resets. */
 static uint64_t over_by_resets(const struct node *node, uint64_t most, uint64_t *aim) {
     uint64_t slack = budget_slack(node), beyond = node_mem_about(node) > most + slack ? sub_or_zero(budget_moving_bytes(node), slack) : 0;
     *aim = sub_or_zero(most, beyond);

@@ -22,18 +22,18 @@ struct oom {
     uint64_t floor_bytes; /* tests lower it */
     _Atomic int64_t patience_us;
     atomic_bool deletes;          /* evict-everywhere */
-    atomic_bool sheds;            /* that option was not set to no (room_shedding.h) */
+    atomic_bool sheds;            /* evict-everywhere was not explicitly set to no (room_shedding.h) */
     atomic_bool has_unconfirmed;  /* the last search after the patience has found own values that wait for a peer */
     atomic_bool is_crowded;       /* see oom_is_crowded */
     _Atomic uint64_t residue;     /* the last estimate of oom_watch_residue */
-    _Atomic int64_t watch_us;     /* when the next one is due */
-    _Atomic uint64_t deleted;     /* keys, so far */
-    _Atomic uint64_t began_bytes; /* by so much the node was over its limit when eviction first failed; 0: it has succeeded since */
-    atomic_bool is_overdue;       /* the patience has run out since then */
+    _Atomic int64_t watch_us;     /* when the next estimate is due */
+    _Atomic uint64_t deleted;     /* keys deleted so far */
+    _Atomic uint64_t began_bytes; /* the excess over the limit when eviction first failed; 0: it has succeeded since */
+    atomic_bool is_overdue;       /* eviction has failed for longer than the patience */
     _Atomic uint64_t granted;     /* bytes beyond the slack, while stuck resets would leave no room for keys */
     _Atomic int64_t estimate_us;  /* when ghosts and counters are estimated next */
-    _Atomic int64_t surplus;      /* bytes of them that are still to be deleted */
-    _Atomic int64_t resets_us;    /* since when writes wait for resets; 0: they do not */
+    _Atomic int64_t surplus;      /* bytes of ghosts and counters still to delete */
+    _Atomic int64_t resets_us;    /* since when writes have waited for resets; 0: no wait */
     _Atomic int64_t again_us;     /* when keys are next evicted for resets */
 };
 
@@ -41,7 +41,7 @@ struct node;
 struct eviction;
 void oom_init(struct oom *s);
 void oom_set(struct oom *s, int64_t evicted_writes_ms, bool deletes, bool sheds);
-uint64_t oom_residue_bytes(struct node *node); /* about what would stay if all values were evicted */
+uint64_t oom_residue_bytes(struct node *node); /* estimates the memory left if all values were evicted */
 int64_t oom_patience_us(const struct node *node);
 uint64_t oom_overdraft(uint64_t most);
 bool oom_has_larger_member(const struct node *node);
@@ -56,16 +56,16 @@ bool oom_is_crowded(const struct node *node); /* beside a larger node, ghosts an
 
 /* Before a round of evictions in front of a larger node: keeps a quarter of the room for values. */
 void oom_limit_residue(struct node *node, uint64_t most, struct eviction how);
-/* After a round that has failed for `short_us`. True if there is room now. */
+/* Applies the last resorts after eviction has failed for `short_us`. Returns true if there is room now. */
 bool oom_give_up(struct node *node, uint64_t most, struct eviction how, int64_t short_us);
 /* After a round that has found no keys. True if stuck resets are the reason, and the node may use more memory now. */
 bool oom_grant(struct node *node, uint64_t most);
-/* For a client that must not wait for room. */
+/* True if a client that cannot wait for room may exceed the limit. */
 bool oom_lends(const struct node *node);
-/* After a round that has made room. */
+/* Call it after a round of evictions that has made room. */
 void oom_end(struct oom *s);
 /* False while resets take the node too far beyond its limit. */
 bool oom_limit_resets(struct node *node, uint64_t most);
-bool oom_resets_are_overdue(const struct node *node); /* that has lasted too long for a write to wait */
+bool oom_resets_are_overdue(const struct node *node); /* resets have blocked writes for too long to keep waiting */
 
 #endif

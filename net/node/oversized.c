@@ -6,13 +6,13 @@
 #include "lattice/cache/reclaim.h"
 #include "net/node/node.h"
 
-#define MARGIN_PART 32U /* of maxmemory, for the node's tables and logs */
+#define MARGIN_PART 32U /* 1/32 of maxmemory is left for the node's tables and replication logs */
 #define LEAST_BYTES (1U << 20)
 #define AGAIN_US 1000
-#define SEARCH_PART 16 /* of its time, a node searches in vain at most */
+#define SEARCH_PART 16 /* fruitless searches take at most 1/16 of the time */
 #define WARN_US 60000000
 
-/* Only a shard beyond the limit can have such a key. */
+/* Only a shard larger than the limit can hold an oversized key. */
 static uint64_t bytes_if_large(const struct shard *shard, uint64_t limit) {
     uint64_t bytes = shard_mem_about(shard);
     return bytes > limit ? bytes : 0;

@@ -1,4 +1,4 @@
-/* A key that alone fills maxmemory is evicted first, since all other keys would go for it in vain.
+/* A key that alone fills maxmemory is evicted first, since evicting all other keys would not help.
  *
  * An oversized key stays while a client reads it, or until a larger peer has confirmed it. Its memory then evicts no other
  * key, and writes wait, for the node's patience at most (oom.h). If the policy exempts the key, writes are refused until it is deleted.
@@ -15,10 +15,10 @@
 struct oversized {
     _Atomic uint64_t staying_bytes;
     atomic_bool is_exempt;
-    _Atomic int64_t since_us;        /* since when a key stays; 0: none does */
-    _Atomic int64_t again_us;        /* the next search is not before this time, */
-    _Atomic uint64_t searched_bytes; /* unless the large shards differ much from this size */
-    _Atomic int64_t resets_us;       /* until then, the resets that such a key has left of its counters evict no other key */
+    _Atomic int64_t since_us;        /* since when an oversized key has been kept; 0: there is none */
+    _Atomic int64_t again_us;        /* the earliest time of the next search */
+    _Atomic uint64_t searched_bytes; /* a search starts earlier if the large shards differ much from this size */
+    _Atomic int64_t resets_us;       /* until then, the counter resets left by an oversized key evict no other key */
     _Atomic int64_t warns_us;
 };
 

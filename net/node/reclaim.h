@@ -5,8 +5,8 @@
 #include "net/node/node.h"
 
 static inline bool node_has_reclaims(const struct node *node) { return atomic_load_explicit(&node->memory.reclaims, memory_order_relaxed); }
-/* Does one slice, of about a millisecond. A node that `hurries` is full, and does not wait until peers have the last slice.
- * False: there was nothing that could go on. */
+/* Frees one slice, in about a millisecond. A node that `hurries` is full, and does not wait for peers to get the previous slice. Returns
+ * false if no progress was possible. */
 bool node_reclaim(struct node *node, bool hurries);
 
 #endif

@@ -22,7 +22,7 @@
 #define LARGE_PART 16U /* a key of this fraction of the limit goes last, since it frees far more than is needed */
 #define VAIN_SAMPLES 8U
 #define AT_ONCE_BYTES 8192U
-#define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and this fraction of it, since no peer is served yet */
+#define BUFFER_BYTES (9U << 20) /* load buffers may exceed the limit by this plus a fraction of it, since no peer is served yet */
 #define PURGE_BYTES (512U << 10)
 #define BUFFER_PART 8U
 #define SMALL_OBJECTS 8U
@@ -34,11 +34,11 @@ struct loading {
     struct vclock *droppable; /* by shard, guarded by its lock */
     struct vclock *earlier;   /* the writes of each shard when own writes last became droppable */
     atomic_bool is_over;
-    _Atomic uint64_t reserved;      /* of the limit, for objects that a larger node has written */
-    unsigned small_objects;         /* in a row since then */
-    pthread_mutex_t lock;           /* guards what follows */
-    uint32_t next;                  /* shard */
-    uint64_t vain_bytes;            /* nothing could go at this size */
+    _Atomic uint64_t reserved;      /* bytes of the limit set aside for objects that a larger node has written */
+    unsigned small_objects;         /* small objects in a row since the reservation */
+    pthread_mutex_t lock;           /* guards the fields below */
+    uint32_t next;                  /* the next shard */
+    uint64_t vain_bytes;            /* the memory use at which nothing could be dropped */
     uint64_t kept_log, kept_resets; /* bytes that had to stay */
     bool has_dropped;
 };
@@ -64,7 +64,8 @@ static bool find_only_writer(const struct node *node, const struct shard *shard,
     return true;
 }
 
-/* A reset may go when the node that counted has seen it (lattice/replication/forget.c). Without peers, that is only known if that node made it. */
+/* A reset may be forgotten once the node that incremented has seen it (lattice/replication/forget.c). Without peers, that is known only if
+ * the same node made the reset. */
 static void forget_resets(struct loading *l) {
     struct node *node = l->node;
     if (atomic_load(&node->memory.reset_bytes) < l->kept_resets + limit_of(node) / SPARE_PART) return;
@@ -72,7 +73,7 @@ static void forget_resets(struct loading *l) {
         struct vclock among = {0};
         shard_lock(node->shards[s]);
         bool may_forget = find_only_writer(node, node->shards[s], &among);
-        for (int pass = 0; may_forget && pass < 2; pass++) shard_forget_among(node->shards[s], &among); /* the first one lists them */
+        for (int pass = 0; may_forget && pass < 2; pass++) shard_forget_among(node->shards[s], &among); /* pass 0 only lists resets */
         shard_unlock(node->shards[s]);
         vclock_fini(&among);
     }
@@ -124,7 +125,7 @@ static bool drop_values(struct loading *l) {
 
 enum writes { OF_OTHERS, OWN_EARLIER, OWN };
 
-/* Makes the next of these writes droppable. False: all were. */
+/* Makes a further share of the writes `which` droppable. Returns false if all were droppable already. */
 static bool allow_more(struct loading *l, enum writes which, unsigned part) {
     const struct node *node = l->node;
     bool any = false, own = which != OF_OTHERS;
@@ -143,14 +144,14 @@ static bool allow_more(struct loading *l, enum writes which, unsigned part) {
     return any;
 }
 
-/* Each try visits all keys, so the part grows to a half. */
+/* Each attempt visits all keys, so the share grows up to a half. */
 static bool drop_oldest(struct loading *l, enum writes which) {
     for (unsigned part = AGE_PART; allow_more(l, which, part); part = part > 2 ? part / 2 : 2)
         if (drop_values(l)) return true;
     return false;
 }
 
-/* Counters tell ages only within a shard, and the oldest value of a shard with few keys may be the newest of the node. */
+/* Dot counters show age only within a shard: the oldest value of a shard with few keys may be the newest of the node. */
 static bool drop_own(struct loading *l) {
     bool fits = drop_oldest(l, OWN_EARLIER) || drop_oldest(l, OWN);
     for (uint32_t s = 0; s < l->node->shard_count; s++) {
@@ -194,7 +195,7 @@ static void trim_logs(struct loading *l) {
 static void purge_now_and_then(const struct node *node) {
     static _Thread_local const volatile uint64_t *allocated;
     static _Thread_local uint64_t purged_at;
-    if (!node->defrag) return; /* another allocator */
+    if (!node->defrag) return; /* the allocator is not jemalloc */
     if (!allocated) allocated = heap_thread_bytes();
     if (*allocated - purged_at < PURGE_BYTES + limit_of(node) / SPARE_PART) return;
     purged_at = *allocated;
@@ -229,7 +230,8 @@ static void make_room_for_store(void *self) { make_room(self, false); }
 
 static void read_members(void *self, struct bytes table) { shedding_read_members(((struct loading *)self)->node, table); }
 
-/* Large objects are read first, so the room is given back when small ones follow. If a large one comes after that, it is kept. */
+/* Large objects are read first, so the reserved memory is released when small ones follow. After another large object, it stays
+ * reserved. */
 static void reserve(void *self, uint64_t bytes) {
     struct loading *l = self;
     uint64_t most = limit_of(l->node), beside = BUFFER_BYTES + most / BUFFER_PART;

@@ -16,7 +16,7 @@
 struct shedding {
     pthread_mutex_t lock;
     uint32_t kept;       /* see shard_shed */
-    uint64_t vain_bytes; /* nothing could go at this size */
+    uint64_t vain_bytes; /* the memory use at which nothing could be deleted */
     atomic_bool has_members;
     bool is_finished;
 };

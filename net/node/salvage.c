@@ -19,7 +19,7 @@
 #define COUNTS_BYTES_MAX (2U << 20) /* further increments are only counted, until the file is written */
 #define READ_TOGETHER 8U
 #define GATHER_US 1000000
-#define BYTES_A_TICK (32U << 20) /* of shards that are searched for deleted keys */
+#define BYTES_A_TICK (32U << 20) /* shard bytes searched for deleted keys per tick */
 
 struct salvage {
     struct node *node;
@@ -28,7 +28,7 @@ struct salvage {
     int64_t named_ms;
     pthread_mutex_t counts_lock;
     struct counts {
-        struct shard *shard; /* NULL: none wait */
+        struct shard *shard; /* NULL: no increments wait to be saved */
         uint64_t entries, left_out;
         int64_t due_us;
     } counts;
@@ -37,7 +37,7 @@ struct salvage {
         struct buf at_once, later; /* a struct kept and its name, for each revocation and purge */
         struct deleted deleted;
     } * carried;       /* for each shard; NULL: the node has never resynced */
-    uint32_t finished; /* shards that have got all of it */
+    uint32_t finished; /* shards that have got all their carried data back */
 };
 
 /* --------------------------------------------------------------------- files */
@@ -50,7 +50,7 @@ struct file {
     int handle;
     enum status status;
     uint64_t left_out;
-    struct vclock spared; /* of the present shard: see list_spared */
+    struct vclock spared; /* for the current shard; see list_spared */
 };
 
 static void write_out(struct file *f, struct buf *out) {
@@ -71,7 +71,7 @@ static void list_spared(const struct node *node, const struct shard *shard, uint
 
 static void note_found(struct key *key, void *found) { *(bool *)found = key; }
 
-/* An evicted key that is left out takes all keys of its tag along. */
+/* Skipping an evicted key skips all keys with the same tag. */
 static bool has_tag_in_memory(const struct file *f, struct shard *shard) {
     bool found = false;
     for (unsigned d = 0; d < DATABASES_MAX && !found; d++)
@@ -198,9 +198,9 @@ uint64_t salvage_dropped_count(const struct salvage *s) { return atomic_load(&s-
 struct kept {
     bool is_purge;
     uint64_t clock;
-    int64_t until_ms; /* of a revocation */
-    struct dot dot;   /* of one that the cluster may have had */
-    uint64_t writes;  /* of that dot's replica, in all shards; 0: the dot was stable */
+    int64_t until_ms; /* when a revocation ends */
+    struct dot dot;   /* the dot of a revocation that the cluster may have had */
+    uint64_t writes;  /* the write count of that dot's replica in all shards; 0: the dot was stable */
     size_t len;
 };
 
@@ -208,7 +208,7 @@ struct keeping {
     struct carried *to;
     struct shard *shard;
     const struct vclock *writes; /* NULL: all revocations are kept */
-    uint64_t shared;             /* resync_shared */
+    uint64_t shared;             /* the result of resync_shared */
 };
 
 static void keep(const struct keeping *k, struct kept one, struct bytes name) {
@@ -283,7 +283,7 @@ void salvage_before_reset(struct salvage *s) {
     vclock_fini(&writes);
 }
 
-/* A vector covers all writes of a retired replica, also those that never arrived. Only their number tells. */
+/* A vector covers all writes of a retired replica, even those that never arrived. Only the write count shows the difference. */
 static bool cluster_has_had(const struct node *node, const struct shard *shard, const struct kept *one) {
     uint32_t replica = dot_replica(one->dot);
     uint64_t point, writes;

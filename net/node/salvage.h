@@ -16,7 +16,7 @@ struct salvage *salvage_new(struct node *node);
 void salvage_free(struct salvage *s);
 void salvage_save_to(struct salvage *s, const struct disk_port *dir); /* NULL: nowhere. Any thread */
 void salvage_step(struct salvage *s);                                 /* saves dropped increments when that is due. It may block */
-uint64_t salvage_dropped_count(const struct salvage *s);              /* entries of counters, since the start */
+uint64_t salvage_dropped_count(const struct salvage *s);              /* counter entries dropped since the start */
 
 /* The node empties its shards between these two calls. No shard may be locked. */
 void salvage_before_reset(struct salvage *s);

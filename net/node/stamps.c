@@ -9,7 +9,7 @@
 #define CLOCK_UNSTAMPED 1
 #define CLOCK_MOST (UINT64_MAX >> 1) /* leaves room for a later clock */
 enum { STAMP_LETTER = 'c', STAMP_BYTES = 17 };
-enum { WRITER_END = 6, VERSION_NAME_AT = 10 }; /* in the field of a user's version */
+enum { WRITER_END = 6, VERSION_NAME_AT = 10 }; /* offsets in the field of a user's version */
 
 struct stamp {
     uint64_t clock, hash;
@@ -131,7 +131,7 @@ static uint64_t floor_of(struct book *b, struct bytes name) { return is_code(nam
 
 struct finding {
     struct stamp stamp;
-    struct bytes text; /* in the shard */
+    struct bytes text; /* points into the shard */
     bool is_settled;
 };
 

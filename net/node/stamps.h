@@ -1,4 +1,4 @@
-/* Scripts, libraries, users and the order of databases as **facts**, which groups can merge.
+/* Represents scripts, libraries, users and the order of databases as **facts**, which groups can merge.
  *
  * Groups share no causal context, so a fact has a clock. Of two facts with one name the greater wins: by the clock, then a deletion, then
  * by the hash of the text. A **floor** is a fact that deletes all facts of its family whose clock is not later. So SCRIPT FLUSH leaves one
@@ -44,9 +44,9 @@ void stamps_note_field(struct node *node, struct bytes field, int64_t now_ms, st
 void stamps_note_flush(struct node *node, uint8_t letter, int64_t now_ms, struct buf *news);     /* after removing a whole family */
 uint64_t stamps_version_id(struct node *node, uint64_t random, int64_t now_ms);                  /* for a user's next version */
 void stamps_note_order(struct node *node, int64_t now_ms, struct buf *news);                     /* needs node->databases.shard instead */
-uint64_t stamps_order_clock(struct node *node, int64_t now_ms);                                  /* so does this; 0: there was no SWAPDB */
+uint64_t stamps_order_clock(struct node *node, int64_t now_ms); /* needs node->databases.shard; 0: there was no SWAPDB */
 
-/* Call these around FLUSHALL of any shard. The second gets what the first has returned. */
+/* Call these around FLUSHALL of any shard, and pass the result of the first to the second. */
 uint64_t stamps_flush_begins(struct node *node, uint32_t shard, int64_t now_ms);
 void stamps_flush_ends(struct node *node, uint64_t order_clock, int64_t now_ms);
 

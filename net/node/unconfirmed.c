@@ -10,7 +10,7 @@
 
 #define LOOK_US 1000
 #define IDLE_LOOK_US 100000
-#define LOOK_PART 16 /* of its time, a node looks for confirmations at most */
+#define LOOK_PART 16 /* checking confirmations takes at most 1/16 of the time */
 #define ASK_US 5000
 #define ASKS_A_TRIP 2
 
@@ -59,7 +59,7 @@ static void forget_confirmed(struct node *node, uint32_t index) {
     node_unlock(node, index);
 }
 
-/* True for one of the threads that find it due. */
+/* Returns true for only one of the threads that find *next_us due. */
 static bool take_turn(_Atomic int64_t *next_us, int64_t now_us, int64_t pause_us) {
     int64_t due_us = atomic_load(next_us);
     return now_us >= due_us && atomic_compare_exchange_strong(next_us, &due_us, now_us + pause_us);

@@ -11,8 +11,8 @@
 
 struct unconfirmed {
     struct unconfirmed_shard *shards;
-    _Atomic uint64_t bytes;          /* of all listed writes */
-    _Atomic int64_t look_us, ask_us; /* when confirmations are next looked for, and asked for */
+    _Atomic uint64_t bytes;          /* total size of the listed writes */
+    _Atomic int64_t look_us, ask_us; /* when confirmations are next checked, and requested */
 };
 
 struct node;

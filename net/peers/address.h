@@ -12,7 +12,7 @@ struct address {
     struct peer_ports ports;
 };
 
-/* Returns false if the text is no address. */
+/* Returns false if the text is not an address. */
 bool address_read(const char *text, struct address *out) MUST_CHECK;
 /* Like address_read, but the port may be left out: "name", "10.0.0.1", "[::1]" and "::1" get `port`. */
 bool address_read_or(const char *text, uint16_t port, struct address *out) MUST_CHECK;

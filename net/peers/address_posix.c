@@ -60,7 +60,7 @@ void address_of_node(const char *bind, struct peer_ports listens, const char *ad
     else
         address_write(bind, listens.direct, out);
     if (strchr(out, '@') || !address_read(out, &told)) return;
-    bool one_port = listens.broadcast == listens.direct; /* a router may give it another number */
+    bool one_port = listens.broadcast == listens.direct; /* a router may map the port to another number */
     if (one_port || listens.broadcast != address_implied_port(listens.direct))
         snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", one_port ? told.ports.direct : listens.broadcast);
 }

@@ -11,9 +11,9 @@
 #define KEEPALIVE_DEAD_MS 7000
 
 void keepalive_start(int fd);
-/* The same for a connection of nng. Returns its socket, which is valid until NNG_PIPE_EV_REM_POST, or -1 if it has ended.
- * The search holds each file of the process for a moment, as lsof does. epoll keeps reporting a closed file while it is held, so all
- * code must take a socket out of epoll before it closes it. */
+/* Starts keepalive on a connection of nng. Returns its socket, which is valid until NNG_PIPE_EV_REM_POST, or -1 if it has ended. Finding
+ * the socket briefly holds each file of the process, as lsof does. epoll keeps reporting a closed file while it is held, so all code must
+ * remove a socket from epoll before closing it. */
 int keepalive_start_pipe(nng_pipe pipe);
 /* How long the connection may still be silent. 0: it is dead. INT64_MAX: it awaits no acknowledgement. */
 int64_t keepalive_left_ms(int fd);

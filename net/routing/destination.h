@@ -22,8 +22,8 @@ struct sender;
 /* Takes the requests of clients (forward.h) to a destination. The client's thread calls these functions. */
 struct carrier {
     struct sender *(*add_sender)(struct session *s, unsigned destination);
-    void (*drop_sender)(struct sender *c); /* frees it. Its requests may be freed then */
-    void (*send)(struct sender *c);        /* the unsent requests of a sender that has no open one */
+    void (*drop_sender)(struct sender *c); /* frees the sender, after which its requests may be freed */
+    void (*send)(struct sender *c);        /* sends the unsent requests; the sender has none in flight */
     /* Forwards CLIENT UNBLOCK for a blocking request, and repeats it whenever the request is resent. */
     void (*unblock)(struct forwarded *e, bool error);
     void (*resume)(struct forwarded *paused); /* the client has read all earlier replies */
@@ -40,7 +40,7 @@ struct destination_kind {
     void (*put_down_error)(const struct host *h, unsigned number, struct buf *out);
     unsigned (*wants)(const struct route_link *link, int64_t *event_classes); /* the content of WANT (protocol.h) */
 
-    /* The rest may be NULL. */
+    /* The functions below may be NULL. */
     void (*tick)(struct host *h);
     void (*follow_options)(struct host *h);
     void (*wake)(struct host *h); /* a route needs a new node, or the table a refresh. NULL: a route dials the same node again */
@@ -57,7 +57,7 @@ struct destination_kind {
     void (*broadcast)(struct host *h, struct bytes news);            /* see routing_broadcast */
     bool (*join)(struct host *h, struct bytes news);                 /* takes the news of a forwarded request; false: try again */
 
-    /* A sole destination has only these, and put_down_error. */
+    /* A sole destination sets only the fields below, and put_down_error. */
     const struct carrier *carrier;              /* in place of a route */
     void (*run)(struct call *call);             /* see routing_run */
     bool (*can_batch)(const struct call *call); /* see batching.h */
@@ -75,14 +75,14 @@ static inline const struct destination_kind *destination_kind(unsigned number) {
 
 /* host->router. Any thread. */
 struct router {
-    const struct destination_kind *sole;  /* it has all keys: the upstream of a leaf (net/leaf); else NULL */
+    const struct destination_kind *sole;  /* the destination of all keys: the upstream of a leaf (net/leaf); else NULL */
     const struct rule *_Atomic rule;      /* which keys are decided; NULL: none */
     _Atomic int64_t rule_is_new_until_us; /* until then, commands wait for keys that change their kind (fence.h) */
     struct slot_map *slot_map;            /* which group has a merged key; NULL: the node is in no group */
     struct consensus *consensus;          /* the destinations' own state, which routing never looks into */
     struct group_state *grouped;
     _Atomic int64_t event_classes; /* keyspace events that other nodes want */
-    /* Queues an event for those nodes. The key's shard is locked. NULL: this host serves no other node. */
+    /* Queues a keyspace event for other nodes. The key's shard is locked. NULL: this host serves no other node. */
     void (*hold_event)(struct host *h, unsigned class, struct bytes stored_name, struct bytes item);
     void (*note_events_sent)(struct host *h, uint32_t shard); /* see routing_note_events_sent; may be NULL */
     _Atomic int64_t rule_copied_ms;                           /* when a new rule last copied keys; INT64_MAX while it does */
@@ -98,7 +98,7 @@ struct router {
     atomic_uint swaps; /* SWAPDBs that are under way; a change of the rule waits for them */
     struct {
         atomic_bool is_known;          /* a leader has reported its keys since this node's start */
-        atomic_bool in[DATABASES_MAX]; /* it has reported some in this database, or a client has used one there */
+        atomic_bool in[DATABASES_MAX]; /* a leader has reported decided keys in this database, or a client has used one */
     } decided;
 #define X(name, ...) _Atomic uint64_t name;
     ROUTER_COUNTERS(X)

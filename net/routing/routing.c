@@ -136,7 +136,7 @@ static void run_in_group(struct call *call, struct location *where, unsigned cha
     } else if (is_exec && where->local_only) {
         split_exec_begin(call, where, keys->group);
     } else if (!redirects(call, keys)) {
-        wait_restart(s, NULL); /* a blocked client waits on at the key's new group */
+        wait_restart(s, NULL); /* a blocked client keeps waiting at the key's new group */
         forward_read(call, keys->group, keys->slot);
         s->routing->map_changes = changes;
     }
@@ -151,7 +151,7 @@ static bool rule_breaks_watch(const struct session *s, const struct location *wh
     return (is_apart && s->routing->watched_rule != where->rule) || locate_watch_has_moved(s->host, t);
 }
 
-/* Otherwise a key of Redis's files is loaded here, and the first leader adopts it. */
+/* If false, a key from Redis's files is loaded locally, and the first leader adopts it. */
 static bool is_at_voters(const struct location *where) {
     return where->used == KEYS_DECIDED && !where->is_changing && !rule_is_assumed(where->rule);
 }

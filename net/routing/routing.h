@@ -1,5 +1,5 @@
-/* The one way out of a node. Clients, the gate and the server call these functions, and know no destination (destination.h). README.md
- * shows the way of a command. Only a session's own thread may use it. */
+/* The interface for forwarding commands to other nodes. Clients, the gate and the server call these functions, and know no destination
+ * (destination.h). README.md shows the path of a command. Only a session's own thread may use the session. */
 #ifndef ANNEAL_NET_ROUTING_ROUTING_H
 #define ANNEAL_NET_ROUTING_ROUTING_H
 
@@ -54,14 +54,15 @@ size_t routing_pending_bytes(const struct session *s);
 uint32_t routing_batch_bytes(const struct host *h); /* the input that is worth reading for one batch */
 /* Replaces gate_admit while requests are pending. The call joins their batch or waits. */
 enum verdict routing_admit_behind(struct call *call);
-/* Moves the bytes of `out` from `from` on behind the pending replies. A session that is closing gets them all first. */
+/* Moves the bytes of `out` after offset `from` behind the pending replies. A closing session still gets all those replies first. */
 void routing_hold_reply(struct session *s, struct buf *out, size_t from);
 void routing_send(struct session *s);                     /* at the end of a turn: sends the pending requests, and parks the client */
 bool routing_collect(struct session *s, struct buf *out); /* appends the replies that have come; false: more are to come */
 bool routing_is_done(const struct session *s);            /* the client was parked only for these replies, and has no command to retry */
-bool routing_hold_monitor_lines(struct session *s, struct bytes lines); /* behind those of pending requests; false: there are none */
+bool routing_hold_monitor_lines(struct session *s, struct bytes lines); /* queues them behind pending requests; false: none is pending */
 void routing_end_session(struct session *s);
-/* For a client that is gone. True: its command must not stop halfway, so routing ends it, and frees the session then (detached.h). */
+/* Call it when a client is gone. Returns true if its command must not stop halfway: routing then finishes it, and frees the session
+ * (detached.h). */
 bool routing_detach(struct session *s);
 bool routing_runs_detached(struct session *s); /* for a session that is ready. False: it is not detached */
 
@@ -77,7 +78,7 @@ bool routing_tracks_reads(const struct session *s);         /* the client's node
 void routing_report_reads(struct call *call, const struct description *d);
 int64_t routing_event_classes(const struct host *h); /* the keyspace events that other nodes have subscribed to */
 void routing_send_event(struct host *h, unsigned class, struct bytes name, unsigned database, struct bytes stored_name);
-void routing_note_events_sent(struct host *h, uint32_t shard); /* those of all writes to this locked shard */
+void routing_note_events_sent(struct host *h, uint32_t shard); /* the events of all writes to this locked shard are sent */
 /* Sends the event `expired` to subscribers here and on other nodes (expiry_events.h). False: send it like any other event. */
 bool routing_send_expiry(struct host *h, unsigned database, struct bytes stored_name, int64_t at_ms);
 

@@ -85,7 +85,7 @@ static struct string *intern(lua_State *L, struct bytes text) {
         s = __real_luaS_newlstr(L, (const char *)text.data, text.len);
         rehash(g, s, hash);
     } else if (s->colour & WHITES & ~(unsigned)g->white) {
-        s->colour ^= WHITES; /* it was garbage, and the sweep has not reached it yet */
+        s->colour ^= WHITES; /* revives a dead string that the sweep has not reached yet */
     }
     return s;
 }

@@ -8,7 +8,7 @@
 /* Starts as {0}, and must not move while it is set. */
 struct deadline {
     int64_t at_us;
-    size_t place; /* in the heap, from 1; 0: it is not set */
+    size_t place; /* 1-based index in the heap; 0: not set */
 };
 
 /* Starts as {0}. It has no memory while no deadline is set. */
@@ -17,8 +17,8 @@ struct deadlines {
     size_t count, cap;
 };
 
-void deadlines_set(struct deadlines *all, struct deadline *one, int64_t at_us); /* it may be set already */
-void deadlines_clear(struct deadlines *all, struct deadline *one);              /* it need not be set */
+void deadlines_set(struct deadlines *all, struct deadline *one, int64_t at_us); /* `one` may be set already */
+void deadlines_clear(struct deadlines *all, struct deadline *one);              /* `one` need not be set */
 static inline struct deadline *deadlines_first(const struct deadlines *all) { return all->count ? all->heap[1] : NULL; }
 
 #endif

@@ -1,6 +1,6 @@
 /* Clients in a handshake (guests) are kept in order of arrival. Addresses are hashed with a random key, so that a client cannot choose one
  * that collides with another's. */
-#define _GNU_SOURCE /* accept4 */
+#define _GNU_SOURCE /* for accept4 */
 #include <errno.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -11,8 +11,8 @@
 #include "core/mem.h"
 #include "net/server/greeter.h"
 
-#define STEPS 8    /* in one run; each may take a millisecond */
-#define ACCEPTS 64 /* in one run */
+#define STEPS 8    /* handshake steps per greeter_run; each may take a millisecond */
+#define ACCEPTS 64 /* accepts per greeter_run */
 #define ORIGINS 4096u
 #define STALLED_MS 1000
 #define REST_MS 10
@@ -93,7 +93,7 @@ static bool has_stalled(const struct greeter *g, const struct guest *guest) {
     return g->now_ms - guest->came_ms >= STALLED_MS && poll(&(struct pollfd){.fd = guest->link.fd, .events = POLLIN}, 1, 0) == 0;
 }
 
-/* Ends a handshake in favour of the newest one. Returns false if none deserves that. */
+/* Ends one handshake to make room for a new client. Returns false if none qualifies. */
 static bool make_room(struct greeter *g) {
     struct guest *chosen = g->guests[0], *newest = g->guests[g->count - 1];
     for (size_t i = 1; i < g->count; i++)

@@ -27,7 +27,7 @@ struct listener {
 struct link {
     const struct listener *listener;
     int fd;
-    void *state;              /* of the kind */
+    void *state;              /* owned by the connection kind */
     bool wants_write;         /* handshake or read cannot go on until the socket takes bytes; it is called again then */
     bool is_local;            /* the client is on this machine */
     char peer[56], local[56]; /* addresses of the client, and of the server as the client sees it */
@@ -39,7 +39,7 @@ struct connection_kind {
     /* Appends listening sockets (int) to fds, and sets l->port. Returns false on failure, with errno. The server closes the sockets. */
     bool (*listen)(struct listener *l, struct buf *fds);
     void (*open)(struct link *link, const struct sockaddr_storage *peer);
-    /* May be NULL. A client has no session until it is done, and gets linger_ms for it. Until then it does not count for clients_max. */
+    /* May be NULL. The handshake must end within linger_ms. Until then the client has no session, and does not count for clients_max. */
     enum handshake (*handshake)(struct link *link);
     /* Like recv and send. After EAGAIN, write gets the same bytes again, maybe more, and maybe at another address. */
     ssize_t (*read)(struct link *link, void *data, size_t len);
@@ -48,7 +48,7 @@ struct connection_kind {
     bool (*pending)(const struct link *link);
     /* Returns the written bytes that are not acknowledged, which reveals a slow reader. */
     int (*unacked)(const struct link *link);
-    /* Closes the socket, and frees the state. `cut`: replies are left, and the client should notice that. */
+    /* Closes the socket, and frees the state. `cut`: unsent replies remain, and the client should notice that. */
     void (*close)(struct link *link, bool cut);
     size_t state_bytes; /* approximate memory per connection */
 };

@@ -168,7 +168,7 @@ static bool unix_listen(struct listener *l, struct buf *fds) {
     return bind(fd, (struct sockaddr *)&at, sizeof at) == 0 && (!mode || chmod(at.sun_path, mode) == 0) && listen(fd, l->backlog) == 0;
 }
 
-/* Redis names both ends "path:0". A long path is cut in front. */
+/* Redis names both ends "path:0". A long path loses its beginning. */
 static void unix_open(struct link *link, const struct sockaddr_storage *peer) {
     struct sockaddr_un at = {0};
     socklen_t len = sizeof at - 1;

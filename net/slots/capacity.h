@@ -13,8 +13,8 @@ struct capacity {
     uint64_t maxmemory; /* 0: no limit */
     uint64_t ssd_bytes; /* ssd-max-size */
     uint64_t decided_bytes;
-    uint64_t bytes; /* of merged keys, in memory and on the SSD */
-    bool evicts;    /* by its policy */
+    uint64_t bytes; /* size of the merged keys, in memory and on the SSD */
+    bool evicts;    /* the node's policy allows eviction */
     size_t heavy_count;
     struct heavy_slot {
         unsigned slot;

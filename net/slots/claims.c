@@ -210,7 +210,7 @@ uint32_t claim_shards_held(const struct claim *c, const struct group_id *group, 
     return (group_is(&c->owner, group) ? of_owner : 0) + (group_is(&c->to, group) ? shards - of_owner : 0);
 }
 
-/* Any coordinator computes the same claim. So one that was lost, and tells its claim late, undoes no progress. */
+/* Every coordinator computes the same claim. So a late claim from a lost coordinator undoes no progress. */
 struct claim claim_return(const struct claim *cancelled) {
     return (struct claim){cancelled->to, cancelled->owner, cancelled->epoch + 1, .course = COURSE_RETURN, .end = cancelled->done};
 }
@@ -254,7 +254,7 @@ bool map_end_attempt(struct map *m, const struct claim *attempt, bool commits) {
     return map_raise(m, &slots, &ended);
 }
 
-/* ---------------------------------------------------------------- questions */
+/* ------------------------------------------------------------------- queries */
 
 uint64_t map_epoch(const struct map *m) {
     uint64_t epoch = 0;

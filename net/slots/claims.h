@@ -1,4 +1,4 @@
-/* The map says which group has each slot. Nodes exchange maps and join them, in any order and any number of times.
+/* The slot map says which group has each slot. Nodes exchange maps and join them, in any order and any number of times.
  *
  * Each slot has a **claim**. Claims are totally ordered, and a join takes the greater one for each slot. So the join is idempotent,
  * commutative and associative, and the bottom is the empty map. Only the owner of a slot raises its claim, and only while all its members
@@ -9,7 +9,7 @@
  *     epoch  done  ballot  frozen
  *       1      0      0      no      a has the slot
  *       2      0      0      no      it moves from a to b
- *       2      0     71      yes     nobody writes its keys in shard 0
+ *       2      0     71      yes     no node writes its keys in shard 0
  *       2      1     71      no      b has these keys
  *       2      1     72      yes
  *       2      1     72      no      that attempt was given up, and a still has shard 1
@@ -47,12 +47,12 @@ struct claim {
     struct group_id owner, to; /* equal unless the slot moves */
     uint64_t epoch;
     uint32_t done;        /* `to` has the keys of the shards below this one */
-    uint64_t ballot;      /* of the last attempt to move a shard. After the migration: a time later than its writes, or 0 */
-    bool is_frozen;       /* that attempt, for the shard `done`, has not ended */
-    uint64_t coordinator; /* of that attempt */
+    uint64_t ballot;      /* identifies the last attempt to move a shard. After the migration: a time later than its writes, or 0 */
+    bool is_frozen;       /* the attempt to move shard `done` has not ended */
+    uint64_t coordinator; /* the node that runs that attempt */
     unsigned span_log;    /* a frozen attempt has 2^span_log shards from `done` on; above 0 only from format level 3 on */
     enum course course;
-    uint32_t end; /* of a return: `to` has kept the shards from this one on */
+    uint32_t end; /* for a return: `to` has kept the shards from this one on */
 };
 /* The owner has the shards from `done` up to this one, and `to` has all others. */
 static inline uint32_t claim_end(const struct claim *c, uint32_t shards) {
@@ -90,7 +90,7 @@ struct map {
     uint64_t founded; /* creation time; 0: the map is empty */
     struct ranges claims;
     struct plan {
-        uint64_t stamp;        /* 0: there is none */
+        uint64_t stamp;        /* 0: there is no plan */
         uint64_t limit;        /* bytes a second; 0: as the option says */
         struct ranges targets; /* the planned owners */
         struct buf drained;    /* packed; empty in a plan from below level 3 */
@@ -98,7 +98,7 @@ struct map {
 };
 
 void map_fini(struct map *m);
-bool map_join(struct map *m, const struct map *other); /* true if it has changed */
+bool map_join(struct map *m, const struct map *other); /* true if *m has changed */
 /* Sets the claim of each slot in `slots` whose current claim is lower. */
 bool map_raise(struct map *m, const struct slot_set *slots, const struct claim *claim);
 void map_pack(const struct map *m, struct buf *out);
@@ -107,7 +107,7 @@ bool map_unpack(struct bytes packed, struct map *out) MUST_CHECK;
 /* A migration consists of all slots whose claims have the same groups, epoch and direction. They always share one claim. */
 bool claim_is_of_move(const struct claim *c, const struct claim *move);
 void map_slots_of_move(const struct map *m, const struct claim *move, struct slot_set *out);
-const struct claim *map_find_move(const struct map *m, const struct claim *move);      /* NULL: it has ended */
+const struct claim *map_find_move(const struct map *m, const struct claim *move);      /* NULL: the migration has ended */
 const struct claim *map_find_ballot(const struct map *m, const struct claim *attempt); /* NULL unless that attempt is frozen */
 const struct claim *map_frozen_for(const struct map *m, const struct group_id *group); /* NULL: there is none */
 /* Ends an attempt, unless it has ended. With `commits`, its shards go to the new group. */

@@ -10,7 +10,7 @@
 #include "net/slots/group.h"
 
 #define WAITING_BYTES_MAX (32U << 20) /* further events are dropped, as messages of PUBLISH are */
-#define RECORDS_BYTES (64U << 10)     /* so many wake the serving thread */
+#define RECORDS_BYTES (64U << 10)     /* this many queued bytes wake the serving thread */
 #define REFRESH_MS 1000
 #define LAG_MS 250 /* nodes notice the expiry of a field within this time of each other */
 
@@ -19,12 +19,12 @@ struct event_stream {
     pthread_mutex_t lock;
     struct buf waiting;          /* items for the next step */
     struct vclock *sent;         /* by shard: the writes whose events were queued */
-    struct event_cursor changes; /* of `sent`, since the last step */
+    struct event_cursor changes; /* changes of `sent` since the last step */
     struct buf records;          /* for the backlog, in the next step */
     struct buf counters;         /* scratch */
-    /* Only the serving thread uses the rest. */
+    /* Only the serving thread uses the fields below. */
     struct event_backlog backlog;
-    struct buf items, changed_cursor, whole_cursor; /* of the current step */
+    struct buf items, changed_cursor, whole_cursor; /* valid during the current step */
     int64_t refresh_us;
 };
 

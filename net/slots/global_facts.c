@@ -24,7 +24,7 @@ void facts_pack_floor(struct node *node, struct buf *out) {
 
 void facts_sum_purges(struct node *node, struct sums *sums) { purges_sums(&node->purges, sums->of + FACTS_BOOK_BUCKETS); }
 
-/* ------------------------------------------------------------------ joining */
+/* ------------------------------------------------------------------- merging */
 
 /* The book of a fact; BOOKS for a purge. */
 static enum book_kind home_of(const struct fact *fact) {

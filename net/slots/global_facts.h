@@ -24,8 +24,8 @@ struct sums {
 
 /* For the command PURGE, which holds the shard of the purges. */
 void facts_note_purge(struct node *node, struct bytes tag, enum purge_how how, struct buf *news);
-/* These need no shard. */
-purge_visit facts_pack_purge; /* into a struct buf */
+/* These need no shard lock. */
+purge_visit facts_pack_purge; /* appends to a struct buf */
 void facts_pack_floor(struct node *node, struct buf *out);
 
 /* Joins packed facts into the hidden keys, and adds the size of the new ones to *news_bytes. Skips malformed facts. Call node_flush

@@ -16,13 +16,13 @@
 #include "core/minmax.h"
 
 #define EXCHANGE_US (1000 * MS)
-#define RETRY_US (200 * MS) /* while the node is not informed */
+#define RETRY_US (200 * MS) /* the retry interval until is_informed */
 #define ANSWER_US (60000 * MS)
-#define WASTE_US_A_BYTE 16 /* 64 kB a second */
+#define WASTE_US_A_BYTE 16 /* limits useless exchanges to 64 kB a second */
 #define WASTE_US_MOST (10000 * MS)
 #define LOOK_US (200 * MS)
-#define LOOK_US_A_FACT 100        /* so that very many scripts cost little */
-#define NEWS_US (2 * MS)          /* between two batches of news */
+#define LOOK_US_A_FACT 100        /* a pause per fact, so that very many scripts cost little */
+#define NEWS_US (2 * MS)          /* the pause between batches of news */
 #define NEWS_BYTES_MAX (4U << 20) /* limit of queued news, here or on a line; exchanges repair the rest */
 #define RECENT_BYTES (32U << 10)
 #define NEWS_LINE_US (30000 * MS)
@@ -43,9 +43,9 @@ struct other {
 };
 
 struct exchange {
-    uint64_t line, node; /* 0: none runs */
+    uint64_t line, node; /* 0: no exchange is running */
     char group[GOSSIP_GROUP_MAX];
-    int64_t due_us; /* of the answer, or of the next exchange */
+    int64_t due_us; /* when the answer, or the next exchange, is due */
     size_t bytes, news_bytes;
 };
 

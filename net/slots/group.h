@@ -21,11 +21,11 @@ struct group_state {
     struct host *host;
     struct slot_map *slot_map;
     struct roster *roster;
-    struct sent_messages *sent_messages; /* these two: message_order.h */
+    struct sent_messages *sent_messages; /* see message_order.h for this and the next field */
     struct held_messages *held_messages;
     struct seen_writes *seen_writes;
     struct event_stream *events;
-    struct route *expiries;                      /* to a larger node of this group, which has the names of evicted keys */
+    struct route *expiries;                      /* a route to a larger node of this group, which has the names of evicted keys */
     struct global_state *global;                 /* carries scripts, users and purges to other groups */
     struct route *_Atomic routes[GROUP_NUMBERS]; /* by group number */
     pthread_mutex_t lock;                        /* guards route creation, `map` and the wakers */
@@ -45,9 +45,9 @@ void grouped_stop(struct group_state *g);
 bool grouped_serves(struct group_state *g);
 
 bool grouped_learn_map(struct group_state *g, const struct map *map);             /* true if g->map changed */
-bool grouped_learn_packed(struct group_state *g, struct bytes packed) MUST_CHECK; /* false: it is malformed */
+bool grouped_learn_packed(struct group_state *g, struct bytes packed) MUST_CHECK; /* false: the map is malformed */
 uint64_t grouped_copy_map(struct group_state *g, struct map *out);                /* replaces *out, and returns slot_map.learned */
-/* For the migration thread, with no shard locked. False: a slow script is in the way, so try again. */
+/* For the migration thread, with no shard locked. Returns false if a slow script holds a shard; retry then. */
 bool slot_map_publish(struct slot_map *a, const struct map *map) MUST_CHECK;
 
 /* Slots may move while the process is stalled. Two threads report that it runs, since a disk or a script may block one. */

@@ -20,7 +20,7 @@ struct publisher {
         struct group_tokens tokens;
         struct buf posts;
     } first, later;
-    int64_t since_us; /* of the first round */
+    int64_t since_us; /* when the first round began */
     uint64_t refresh; /* the ticket of slot_map_refresh that the first round waits for; 0: none */
 };
 

@@ -22,7 +22,7 @@ struct group_token {
     struct group_id group;
     struct gossip_token token;
     int64_t noted_us;
-    uint64_t line, ticket; /* of the AWAIT that was sent for it */
+    uint64_t line, ticket; /* identify the AWAIT that was sent for this token */
 };
 /* The newest token of each process. A full table drops its oldest one. Starts as {0}. */
 struct group_tokens {
@@ -41,7 +41,7 @@ void sent_messages_note_write(struct sent_messages *m, const struct group_id *gr
 void sent_messages_add(struct sent_messages *m, const struct post *post);
 void sent_messages_end_command(struct sent_messages *m, const struct session *s);
 
-struct held_messages *held_messages_new(struct host *host); /* no lock may be held for these three */
+struct held_messages *held_messages_new(struct host *host); /* this and the next two functions need all locks released */
 void held_messages_free(struct held_messages *m);
 bool held_messages_step(struct held_messages *m); /* true: messages wait, so call it again soon */
 void held_messages_note_reached(struct held_messages *m, uint64_t ticket);

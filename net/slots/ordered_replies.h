@@ -10,7 +10,7 @@
 /* Replies that wait for earlier tickets. Starts as {0}. */
 struct ordered_replies {
     struct waiting_replies *first;
-    bool have_reads; /* some track keys */
+    bool have_reads; /* some of the replies are for tracked reads */
     _Atomic uint64_t last_ticket;
 };
 
@@ -24,7 +24,7 @@ struct tickets {
 void ordered_replies_draw(struct ordered_replies *all, const struct share *share, struct tickets *t); /* in the share's thread */
 /* Copies the share's `out`, and takes its tickets and relayed writes. */
 void ordered_replies_add(struct ordered_replies *all, const struct share *share, struct tickets *t, struct relayed_writes **relayed);
-void ordered_replies_release(struct ordered_replies *all, struct downstream *whole, uint64_t before);       /* to whole->out */
-void ordered_replies_note_change(struct ordered_replies *all, struct downstream *whole, struct bytes item); /* repeats it behind them */
+void ordered_replies_release(struct ordered_replies *all, struct downstream *whole, uint64_t before);       /* appends to whole->out */
+void ordered_replies_note_change(struct ordered_replies *all, struct downstream *whole, struct bytes item); /* resent after the replies */
 
 #endif

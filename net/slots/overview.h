@@ -23,7 +23,7 @@ struct overview {
     struct roster_nodes nodes;
     struct group_line *lines;
     size_t count;
-    unsigned slots_left; /* of all groups */
+    unsigned slots_left; /* the total of all groups */
 };
 /* No lock of gossip or of a shard may be held. */
 void overview_take(struct group_state *g, struct overview *out);

@@ -7,7 +7,7 @@
 /* Makes the first map, in which these groups have equal ranges of slots. */
 void plan_initial(const struct group_id *groups, size_t count, uint64_t stamp, struct map *out);
 
-/* The groups that shall have slots. */
+/* The groups that are to own slots. */
 struct takers {
     const struct group_id *groups;
     size_t count;
@@ -28,9 +28,10 @@ void plan_set_drained(struct map *m, const struct group_id *groups, size_t count
 bool plan_has_drained(const struct map *m, const struct group_id *group);
 /* The group that has the slot when its migration is over, if it is in one. */
 static inline const struct group_id *plan_next_owner(const struct claim *c) { return c->course == COURSE_CANCELLED ? &c->owner : &c->to; }
-unsigned plan_slots_wanted(const struct map *m, const struct claim *move); /* those of a migration that are planned for its target */
+unsigned plan_slots_wanted(const struct map *m, const struct claim *move); /* the migration's slots that the plan gives to its target */
 
-/* Find a group to which `from` owes slots that are not moving yet, and those slots. `draw` picks among groups. False: there are none. */
+/* These find a group to which `from` owes slots that are not moving yet, and those slots. `draw` picks among groups. False: none are
+ * owed. */
 bool plan_next_move(const struct map *m, const struct group_id *from, uint64_t draw, struct group_id *to);
 bool plan_slots_to_give(const struct map *m, const struct group_id *from, const struct group_id *to, struct slot_set *slots);
 

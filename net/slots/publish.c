@@ -76,7 +76,7 @@ static void note_thawed(struct slot_map *a, const struct slot_range *range, uint
     }
 }
 
-/* The slots of which some keys get another group, and those among them that this group loses keys of. */
+/* The slots in which some keys change their group, and the subset in which this group loses keys. */
 struct moved_slots {
     struct slot_set all, own;
 };
@@ -103,7 +103,8 @@ static void suspect_copies(const struct slot_map *a, const struct moved_slots *m
     copy_index_suspect(a->copies, COPIES_OF_NODES, &moved->own);
 }
 
-/* The new group does not know who has copies. They become suspect before it can reply, and again for the fetches in between. */
+/* The new group does not know which nodes have copies. So copies become suspect before it can reply, and again afterwards, for the fetches
+ * in between. */
 static void store_words(struct slot_map *a, const struct slot_range *range, uint64_t word) {
     struct moved_slots moved = {0};
     find_moved(a, range, word, &moved);

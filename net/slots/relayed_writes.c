@@ -3,17 +3,17 @@
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
 
-#define VALUES_US 1000000 /* then a ghost is enough, since a read fetches its value */
+#define VALUES_US 1000000 /* after this wait a ghost on the peer is enough, since a read fetches its value */
 #define PATIENCE_US 30000000
 #define ASK_AGAIN_US 20000 /* a question or its answer may be lost */
 
 struct relayed_writes {
     uint64_t *shards;        /* bitmap of the shards that relayed writes have changed; NULL: none */
-    uint64_t *unmarked;      /* those of `first` that have no mark yet; NULL: none */
+    uint64_t *unmarked;      /* the shards of `first` that have no mark yet; NULL: none */
     struct buf first, later; /* replies that wait for `marks`, and those behind them */
     struct buf marks;
     struct written *written, *awaited; /* the writes of `shards`, and those of `marks`; may be NULL */
-    struct relayed_writes *taken;      /* list of those that shares have noted */
+    struct relayed_writes *taken;      /* list of the writes taken from shares */
     uint32_t peers;
     int64_t since_us, ask_us, values_us;
 };

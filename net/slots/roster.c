@@ -88,7 +88,7 @@ void roster_wake_by(struct roster *r, struct waker waker) {
     pthread_mutex_unlock(&r->lock);
 }
 
-/* ------------------------------------------------------------------ looking */
+/* ------------------------------------------------------------------- queries */
 
 static int by_node(const void *a, const void *b) {
     uint64_t x = ((const struct roster_node *)a)->node, y = ((const struct roster_node *)b)->node;

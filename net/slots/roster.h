@@ -21,33 +21,33 @@
 /* The numbers are part of the wire format. */
 enum announcement_flag {
     ANNOUNCEMENT_POSTED = 1,
-    ANNOUNCEMENT_LOADED = 2,    /* it has its group's data */
-    ANNOUNCEMENT_SERVES = 4,    /* it also has a slot map, and takes forwarded requests */
+    ANNOUNCEMENT_LOADED = 2,    /* the node has its group's data */
+    ANNOUNCEMENT_SERVES = 4,    /* the node also has a slot map, and takes forwarded requests */
     ANNOUNCEMENT_READY = 8,     /* see ready_why_not */
-    ANNOUNCEMENT_HAS_KEYS = 16, /* from before there was a map, or members without a group that may take some */
-    ANNOUNCEMENT_UNSURE = 32,   /* it has just started, and an older cluster may yet find it */
-    ANNOUNCEMENT_LEVELED = 64,  /* its group has the format level that slot migration needs */
+    ANNOUNCEMENT_HAS_KEYS = 16, /* the node has keys from before the first map, or members without a group that may take some */
+    ANNOUNCEMENT_UNSURE = 32,   /* the node has just started, and an older cluster may yet find it */
+    ANNOUNCEMENT_LEVELED = 64,  /* the node's group has the format level that slot migration needs */
     ANNOUNCEMENT_EVICTS = 128,
-    ANNOUNCEMENT_SMALLER = 4096,     /* a member of its group has more room, and keeps the keys that it evicts. From format level 3 on */
-    ANNOUNCEMENT_PERSISTS = 1 << 13, /* it has a write-ahead log, `save` or an object store */
-    ANNOUNCEMENT_VOLATILE = 1 << 14, /* it has none of these, and no checkpoint */
-    ANNOUNCEMENT_ORPHANS = 1 << 15,  /* it has found keys of other groups */
-    ANNOUNCEMENT_WITNESS = 1 << 16,  /* and it has seen slots leave its group (migration/orphans.c) */
-    ANNOUNCEMENT_SAVING = 1 << 20,   /* it writes the checkpoint with which its temporary log begins */
-    ANNOUNCEMENT_SETTLED = 1 << 21,  /* it needs no receipts (migration/returns.c) */
+    ANNOUNCEMENT_SMALLER = 4096,     /* a larger member of the group keeps the keys that the node evicts. From format level 3 on */
+    ANNOUNCEMENT_PERSISTS = 1 << 13, /* the node has a write-ahead log, `save` or an object store */
+    ANNOUNCEMENT_VOLATILE = 1 << 14, /* the node has no persistence, and no checkpoint */
+    ANNOUNCEMENT_ORPHANS = 1 << 15,  /* the node has found keys of other groups */
+    ANNOUNCEMENT_WITNESS = 1 << 16,  /* the node has also seen slots leave its group (migration/orphans.c) */
+    ANNOUNCEMENT_SAVING = 1 << 20,   /* the node is writing the checkpoint that starts its temporary write-ahead log */
+    ANNOUNCEMENT_SETTLED = 1 << 21,  /* the node needs no migration tombstones (migration/returns.c) */
 };
 
 struct announcement {
     unsigned flags;
-    uint64_t view, group_view;     /* hashes of the members of its mesh, and of its group's own gossip */
-    uint64_t map_hash, map_weight; /* 0: it has no map */
+    uint64_t view, group_view;     /* hashes of the member lists of the node's mesh and group */
+    uint64_t map_hash, map_weight; /* 0: the node has no slot map */
     uint64_t holders;              /* a hash of the groups in that map */
     uint64_t keys, bytes;
     uint64_t beacon[ANNOUNCEMENT_BEACON];
-    char obstacle[OBSTACLE_BYTES]; /* why the slot migration that it coordinates is stalled */
+    char obstacle[OBSTACLE_BYTES]; /* why the slot migration that the node coordinates is stalled */
     size_t quit_count;
-    uint64_t quits[ANNOUNCEMENT_QUITS]; /* ballots that it will never commit */
-    bool has_details;                   /* the two below */
+    uint64_t quits[ANNOUNCEMENT_QUITS]; /* ballots that the node will never commit */
+    bool has_details;                   /* the next two fields were sent */
     struct capacity capacity;
     struct profile profile;
 };
@@ -56,9 +56,9 @@ struct roster_node {
     uint64_t node;
     struct group_id group; /* empty for a node with `voter only` */
     char address[GOSSIP_ADDRESS_MAX];
-    bool is_self, is_near; /* in this node's region */
-    bool is_up;            /* and this node has a connection to it */
-    bool is_heard;         /* it is up, and its announcement is fresh */
+    bool is_self, is_near; /* is_near: in this node's region */
+    bool is_up;            /* the node is up, and connected to this one */
+    bool is_heard;         /* is_up, and the announcement is fresh */
     int64_t round_trip_us; /* 0: unknown */
     struct announcement announcement;
 };
@@ -74,14 +74,14 @@ struct roster_nodes {
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): the first argument names a new variable */
 #define ROSTER_EACH(f, all) for (const struct roster_node *f = (all)->at; (all)->count && (f) < (all)->at + (all)->count; (f)++)
 void roster_nodes_fini(struct roster_nodes *all);
-const struct roster_node *roster_nodes_find(const struct roster_nodes *all, uint64_t node);  /* NULL: it is not there */
-uint64_t roster_nodes_view(const struct roster_nodes *all, const struct group_id *group);    /* of all groups if that is NULL */
+const struct roster_node *roster_nodes_find(const struct roster_nodes *all, uint64_t node);  /* NULL: unknown node */
+uint64_t roster_nodes_view(const struct roster_nodes *all, const struct group_id *group);    /* `group` NULL: all groups */
 size_t roster_nodes_groups(const struct roster_nodes *all, struct group_id out[GROUPS_MAX]); /* sorted */
 uint64_t view_with(uint64_t view, uint64_t node);
 
 struct roster *roster_new(struct node *node);
 void roster_free(struct roster *r);
-void roster_wake_by(struct roster *r, struct waker waker); /* when an announcement has other flags or quits */
+void roster_wake_by(struct roster *r, struct waker waker); /* rung when an announcement's flags or quits change */
 void roster_post(struct roster *r, const struct announcement *own);
 int64_t roster_every_us(size_t nodes);                        /* the time between a node's announcements */
 void roster_look(struct roster *r, struct roster_nodes *out); /* replaces *out. No lock of gossip or of a shard may be held */

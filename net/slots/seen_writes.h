@@ -1,4 +1,4 @@
-/* Lets clients read their own writes, and those that messages have told of, when a route begins or turns to another node. From format
+/* Lets clients read their own writes, and those that messages have announced, when a route begins or turns to another node. From format
  * level 3 on.
  *
  * The node keeps the newest token of each process whose writes its clients know of. A new line sends those of its group as AWAIT, right

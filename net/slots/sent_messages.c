@@ -9,7 +9,7 @@
 struct sent_messages {
     struct host *host;
     atomic_bool has_own_writes;
-    pthread_mutex_t lock; /* guards the rest */
+    pthread_mutex_t lock; /* guards the fields below */
     struct replica_id self;
     struct group_tokens written;
 };
@@ -22,7 +22,7 @@ static void note(struct sent_messages *m, const struct group_id *group, struct g
     group_tokens_put(&m->written, &(struct group_token){*group, token, .noted_us = node_now(m->host->node).mono_us});
 }
 
-/* A group that has all slots needs them too, since a write that a peer must pull arrives after the message. */
+/* Even a group that has all slots needs tokens, since a write that a peer must pull arrives after the message. */
 static void send_tokens(struct sent_messages *m) {
     struct buf tokens = {0};
     if (!m->written.count) return;

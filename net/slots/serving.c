@@ -18,7 +18,7 @@
 
 #define IDLE_MS 100
 #define TOKEN_MS 1000   /* the wait for the token of a GOODBYE, also if its node is unreachable */
-#define BEHIND_MS 250   /* between two BEHIND */
+#define BEHIND_MS 250   /* the interval between BEHIND items */
 #define LEAVING_MS 1500 /* time for running requests to finish */
 #define KEPT_BYTES (256U << 10)
 
@@ -29,13 +29,13 @@ struct serving {
     struct mailbox mail;
     struct line_user user;
     struct runners *runners;
-    struct downstream *closed; /* their shares have not all ended */
+    struct downstream *closed; /* closed downstreams whose shares have not all ended */
     atomic_bool has_others;
     unsigned thread_count;
-    pthread_mutex_t lock; /* guards the rest */
+    pthread_mutex_t lock; /* guards the fields below */
     bool is_stepping, has_mail;
-    unsigned waiting;           /* runners that found a step in their way */
-    bool has_yielded;           /* a step was put off for them */
+    unsigned waiting;           /* runners blocked by a step */
+    bool has_yielded;           /* a step was postponed for those runners */
     int64_t stepped_us, due_us; /* the end of the last step, and the latest start of the next */
     struct runner_timer {
         int64_t due_us;
@@ -120,7 +120,7 @@ static void follow_wants(struct downstreams *peers) {
 
 /* ---------------------------------------------------- the order of messages */
 
-#define AWAITS_MAX 4096U /* further ones get no answer, and time out */
+#define AWAITS_MAX 4096U /* further AWAITs get no answer, and time out */
 
 struct await {
     uint64_t ticket;

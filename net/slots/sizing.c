@@ -21,7 +21,7 @@ static uint64_t memory_of(const struct capacity *c) {
 
 static uint64_t room_of(const struct capacity *c) { return c->maxmemory ? memory_of(c) + c->ssd_bytes / 4 * 3 : SIZING_UNLIMITED; }
 
-/* Returns how much data of such keys the node can keep ghosts or an index for. */
+/* Returns how much data, in keys of this size, the node can keep ghosts or an index for. */
 static uint64_t reach_of(const struct capacity *c, uint64_t bytes_a_key) {
     uint64_t keys = memory_of(c) / 4 * 3 / (c->ssd_bytes ? INDEX_BYTES : GHOST_BYTES), bytes;
     if (!c->maxmemory || !bytes_a_key || __builtin_mul_overflow(keys, bytes_a_key, &bytes)) return SIZING_UNLIMITED;

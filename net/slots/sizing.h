@@ -7,16 +7,16 @@
 #define SIZING_UNLIMITED UINT64_MAX
 
 struct group_size {
-    bool takes;                     /* it shall have slots */
-    const struct capacity *fullest; /* of its nodes; NULL: none has announced one, and the room is unknown */
-    uint64_t nominal_room;          /* by the options of its nodes, so it is equal for equal groups */
-    uint64_t room;                  /* less, if keys are so small that their ghosts or the SSD's index set the limit */
-    bool evicts;                    /* beyond its room */
+    bool takes;                     /* the group is to own slots */
+    const struct capacity *fullest; /* the group's fullest node; NULL: none has announced its capacity */
+    uint64_t nominal_room;          /* from the nodes' options alone, so it is equal for equal groups */
+    uint64_t room;                  /* below nominal_room if keys are so small that ghosts or the SSD's index set the limit */
+    bool evicts;                    /* the group evicts when it is full */
     uint64_t bytes, planned_bytes;
 };
 
-/* `sizes` has an entry for each line of the overview, of which the caller sets only `takes`, for at least one. The plan is set in o->map.
- * Returns a group that has no room for it, or NULL. Shares are equal if the room of a taker is unknown. */
+/* Sets a plan in o->map. `sizes` has an entry for each line of the overview. The caller sets only `takes`, for at least one group. Returns
+ * a group that has no room for the plan, or NULL. Shares are equal if the room of a taker is unknown. */
 const struct group_size *sizing_plan(struct overview *o, struct group_size *sizes, uint32_t shards, uint64_t stamp, uint64_t limit);
 
 #endif

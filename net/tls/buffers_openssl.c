@@ -12,7 +12,7 @@
 #define RECORD_BYTES (16U << 10)
 #define BUFFER_BYTES (20U << 10)
 
-/* By lane, since a thread that replaces one with a slow script ends again, and would leak its own. */
+/* Indexed by lane rather than thread-local: a thread that stands in during a slow script exits again, and would leak its buffer. */
 static struct { _Alignas(LINE_BYTES) void *_Atomic buffer; } spares[SERVER_THREADS_MAX];
 
 static void *swap_spare(void *buffer) { return atomic_exchange(&spares[lane_of_thread % SERVER_THREADS_MAX].buffer, buffer); }

@@ -9,7 +9,7 @@
 #include "net/tls/context_openssl.h"
 
 struct identity {
-    int certificate, key, passphrase; /* options */
+    int certificate, key, passphrase; /* option numbers */
 };
 
 static const struct identity AS_CLIENT = {OPTION_TLS_CLIENT_CERT_FILE, OPTION_TLS_CLIENT_KEY_FILE, OPTION_TLS_CLIENT_KEY_FILE_PASS},
@@ -43,7 +43,7 @@ static int use_key(SSL_CTX *context, const char *path) { return SSL_CTX_use_Priv
 
 static bool load_key(SSL_CTX *context, const struct config *config, struct identity own, struct buf *error) {
     char *passphrase = config_c_string(config, own.passphrase);
-    SSL_CTX_set_default_passwd_cb_userdata(context, passphrase); /* also an empty one, or OpenSSL would ask at the terminal */
+    SSL_CTX_set_default_passwd_cb_userdata(context, passphrase); /* even if empty, or OpenSSL would prompt on the terminal */
     bool good = load(context, config, own.key, use_key, error) ||
                 BUF_FAIL(error, "; check it against %s and %s", option_table[own.certificate].name, option_table[own.passphrase].name);
     SSL_CTX_set_default_passwd_cb_userdata(context, NULL);

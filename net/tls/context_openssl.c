@@ -1,5 +1,5 @@
 /* OpenSSL's errors about files say little, such as "no start line". So the files are read here, to give better errors. */
-#define _GNU_SOURCE /* memmem */
+#define _GNU_SOURCE /* for memmem */
 #include "net/tls/context_openssl.h"
 
 #include <dirent.h>
@@ -21,9 +21,9 @@ struct making {
     SSL_CTX *context;
     struct buf *error;
     bool is_client;
-    int option;      /* the one that is being applied */
-    char *text;      /* its value */
-    struct buf file; /* the file that it names */
+    int option;      /* the option being applied */
+    char *text;      /* the option's value */
+    struct buf file; /* the content of the file that the option names */
 };
 
 static const char *take_option(struct making *m, int option) {
@@ -96,7 +96,7 @@ static bool use_key(struct making *m) {
     struct buf passphrase = {0};
     config_string(m->config, OPTION_TLS_KEY_FILE_PASS, &passphrase);
     buf_put_byte(&passphrase, 0);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, NULL, passphrase.data); /* with NULL, it would ask on the terminal */
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, NULL, passphrase.data); /* with NULL, OpenSSL would prompt on the terminal */
     const char *why = key ? NULL : why_no_key(m, passphrase.len > 1);
     if (key && X509_check_private_key(SSL_CTX_get0_certificate(m->context), key) != 1)
         why = "it is not the key of the first certificate in tls-cert-file";
@@ -117,7 +117,7 @@ static bool use_authorities(struct making *m) {
     if (has_file && !each_certificate(m, OPTION_TLS_CA_CERT_FILE, use_authority)) return false;
     const char *path = take_option(m, OPTION_TLS_CA_CERT_DIR);
     if (*path) {
-        DIR *directory = opendir(path); /* OpenSSL would look only when a client comes */
+        DIR *directory = opendir(path); /* OpenSSL would check it only when a client connects */
         if (!directory) return refuse(m, strerror(errno));
         closedir(directory);
         return SSL_CTX_load_verify_locations(m->context, NULL, path) == 1 || refuse_as_openssl(m);

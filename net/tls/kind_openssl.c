@@ -12,7 +12,7 @@
 #include "net/tls/context_openssl.h"
 #include "net/tls/settings_openssl.h"
 
-#define HELLO_HEAD_BYTES 9 /* of the record, and of the message in it, up to its length */
+#define HELLO_HEAD_BYTES 9 /* the record header, and the handshake message's type and length */
 
 struct secured {
     SSL *ssl;

@@ -24,7 +24,7 @@ struct tls {
     pthread_mutex_t lock;     /* guards the pointer to the context; a handshake waits for no file */
     SSL_CTX *context;
     struct tls_watcher *watcher;
-    uint64_t loaded_hash, seen_hash; /* of the files: before the context was made, and at the last check */
+    uint64_t loaded_hash, seen_hash; /* hashes of the files: before the context was made, and at the last check */
     bool has_warned;                 /* about the files of seen_hash */
 };
 
@@ -57,7 +57,7 @@ static void renew(struct tls *tls) {
     struct buf why = {0};
     SSL_CTX *context = renewed_context(tls, &why);
     if (tls_files_hash(tls->host->config) != tls->seen_hash) {
-        SSL_CTX_free(context); /* they changed while they were read */
+        SSL_CTX_free(context); /* the files changed while they were read */
     } else if (context) {
         put_to_use(tls, context, tls->seen_hash);
         log_line(LOG_NOTICE, "the TLS files have changed, and new connections use them");

@@ -7,7 +7,7 @@
 
 struct tls_watcher;
 
-/* Calls `check` after pause_s, and again after as many seconds as that returns. A pause of 0 has no end. Returns NULL if no thread can be
+/* Calls `check` after pause_s, and again after the seconds that it returns. A pause of 0 is infinite. Returns NULL if no thread can be
  * started. */
 struct tls_watcher *tls_watcher_open(int64_t pause_s, int64_t (*check)(void *arg), void *arg);
 /* Ends the current pause. Any thread. */

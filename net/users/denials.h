@@ -11,7 +11,7 @@ enum denied { DENIED_NOT, DENIED_COMMAND, DENIED_KEY, DENIED_AUTH, DENIED_CHANNE
 
 struct denial {
     enum denied reason;
-    const char *context; /* "toplevel", "multi", "lua" or "http"; must last for ever */
+    const char *context; /* "toplevel", "multi", "lua" or "http"; must be a static string */
     struct bytes object, user, client;
     int64_t at_ms;
     /* denials_add sets the rest. Equal denials keep the id and the time of the first one. */
@@ -28,7 +28,7 @@ struct denials {
 
 void denials_init(struct denials *d);
 void denials_fini(struct denials *d);
-/* Copies the texts, and cuts long ones. A denial that equals a recent one is counted there. At most `most` are kept. */
+/* Copies the texts, and truncates long ones. A repeat of a recent denial only raises its count. Keeps at most `most` entries. */
 void denials_add(struct denials *d, const struct denial *denial, size_t most);
 void denials_reset(struct denials *d);
 /* Visits at most `most`, the newest first, with the lock held. Returns how many. */

@@ -10,8 +10,8 @@
 #define SLOTS 2048U
 #define WAYS 4U                     /* associativity of the tables */
 #define FIRST_US INT64_C(50000)     /* the first delay; each further guess doubles it */
-#define APART_US INT64_C(20000)     /* between two answers to one source, however many connections it has */
-#define FORGET_US INT64_C(60000000) /* after the last failure */
+#define APART_US INT64_C(20000)     /* the minimum gap between answers to one source, however many connections it has */
+#define FORGET_US INT64_C(60000000) /* an entry expires this long after its last failure */
 #define REMEMBERED 4U               /* wrong passwords kept per address and user */
 
 enum source { BY_PAIR, BY_ADDRESS, BY_USER, SOURCES };

@@ -20,7 +20,7 @@ bool rights_has_space(struct bytes rule) {
     return false;
 }
 
-/* True for "config|get" and "config". */
+/* True for the name "config|get" and the family "config". */
 static bool is_below(struct bytes name, struct bytes family) {
     return name.len > family.len && name.data[family.len] == '|' && memcmp(name.data, family.data, family.len) == 0;
 }

@@ -31,9 +31,9 @@ void rights_put(const struct rights *r, struct buf *out); /* all rules needed to
 void rights_put_commands(const struct rights *r, struct buf *out);
 void rights_put_keys(const struct rights *r, struct buf *out);
 void rights_put_channels(const struct rights *r, struct buf *out);
-void rights_put_databases(const struct rights *r, struct buf *out); /* only if it lists them */
+void rights_put_databases(const struct rights *r, struct buf *out); /* only if lists_databases */
 
-/* RIGHTS_DATABASES stands for all of them. */
+/* The number RIGHTS_DATABASES means all databases. */
 static inline bool rights_have_database(const struct rights *r, unsigned number) {
     return !r->lists_databases || (number < RIGHTS_DATABASES && r->databases[number / 64] >> (number % 64) & 1);
 }
@@ -43,6 +43,6 @@ static inline bool rights_have_all_keys(const struct rights *r, unsigned need) {
 bool rights_have_all(const struct rights *r);
 
 extern const char RULE_SYNTAX[];
-bool rights_has_space(struct bytes rule); /* or a NUL byte; such a rule could not be read back from a line */
+bool rights_has_space(struct bytes rule); /* also true for a NUL byte; either would break the rule's line */
 
 #endif

@@ -306,7 +306,7 @@ void user_intersect(struct user *u, const struct user *other, enum user_part par
     user_drop(both);
 }
 
-/* --------------------------------------------------------------- questions */
+/* ------------------------------------------------------------------- queries */
 
 static bool may(const struct user *u, const char *command, unsigned database, const struct bytes *key, bool all_keys, unsigned need) {
     size_t number;

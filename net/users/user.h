@@ -21,7 +21,7 @@ struct user {
     atomic_size_t references;
     bool enabled, nopass;
     enum { SANITIZE_UNSAID, SANITIZE, SANITIZE_SKIP } sanitize; /* only shown: RESTORE always checks its payload */
-    struct buf hashes;                                          /* of its passwords */
+    struct buf hashes;                                          /* password hashes */
     struct rights root;
     size_t selector_count;
     struct rights *selectors;
@@ -38,7 +38,7 @@ struct user_rules {
 struct user *user_new(bool all_channels); /* disabled, and may do nothing */
 struct user *user_copy(const struct user *u);
 struct user *user_keep(struct user *u);
-void user_drop(struct user *u); /* may be NULL */
+void user_drop(struct user *u); /* accepts NULL */
 
 /* Returns false at the first wrong rule, and explains it in *error; *u must then be dropped. *parts gets a bit for each part that a rule is
  * about, even if it changes nothing. */
@@ -49,7 +49,7 @@ bool user_apply_text(struct user *u, struct bytes text, struct user_rules how, s
 void user_put(const struct user *u, unsigned parts, struct buf *out);
 bool user_is_same(const struct user *a, const struct user *b, unsigned parts);
 void user_take_part(struct user *to, const struct user *from, enum user_part part);
-/* Takes away from a part of *u what `other` does not allow. */
+/* Removes from one part of *u the rights that `other` lacks. */
 void user_intersect(struct user *u, const struct user *other, enum user_part part);
 
 /* The timing reveals nothing about the passwords. `u` may be NULL. */

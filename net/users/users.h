@@ -12,8 +12,8 @@
 #define USER_DEFAULT "default"
 
 struct account {
-    struct user *_Atomic user; /* only to compare with: users_user gives a reference */
-    atomic_bool is_deleted;    /* its user may do nothing then */
+    struct user *_Atomic user; /* only for comparison: users_user returns a reference */
+    atomic_bool is_deleted;    /* the user of a deleted account may do nothing */
     atomic_size_t references;
     struct bytes name;
     /* For the thread that changes users: see versions.h. */
@@ -38,7 +38,7 @@ void users_fini(struct users *u);
 struct user *users_first_default(void);
 
 struct account *account_keep(struct account *a);
-void account_drop(struct account *a); /* may be NULL */
+void account_drop(struct account *a); /* accepts NULL */
 
 /* These return references, which the caller drops. */
 struct account *users_find(struct users *u, struct bytes name); /* NULL: there is none */

@@ -23,7 +23,7 @@ struct version {
     struct bytes field, value;
 };
 
-/* False: the field is no version. */
+/* Returns false if the field is not a version. */
 bool version_name(struct bytes field, struct bytes *name);
 /* For qsort: by name, then part, then id. */
 int version_compare(const void *a, const void *b);
@@ -37,10 +37,10 @@ struct versions {
 struct merged {
     bool is_deleted;
     uint64_t deaths;
-    unsigned parts, concurrent; /* a bit for each part that has a version, and that has several */
+    unsigned parts, concurrent; /* bit sets of the parts that have a version, and of those that have several */
 };
 
-/* Gives *user the parts that have versions. */
+/* Sets the parts of *user that have versions. */
 struct merged versions_merge(struct versions all, struct user *user);
 /* Changes when the versions do. */
 uint64_t versions_hash(struct versions all);

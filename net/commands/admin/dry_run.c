@@ -4,7 +4,7 @@
 #include "net/commands/engine/steps.h"
 #include "persist/rdb/value.h"
 
-#define BYTES_MOST (64U << 10) /* of all copies */
+#define BYTES_MOST (64U << 10) /* limit on the total size of the copies */
 #define COMMANDS_MOST 1000U
 #define DECLARED_MOST 64 /* limit of the keys compared */
 #define SAMPLES 4U
@@ -35,7 +35,7 @@ static struct node *copies_new(const struct node *of) {
     return node_new(&config);
 }
 
-/* The script holds other shards, so it must not wait. No other thread uses this one. */
+/* The script holds other shards, so it must not wait. No other thread uses the shard of the copies. */
 static void lock_copies(struct node *copies) {
     if (!shard_try_lock(copies->shards[0])) assert(false);
 }
@@ -64,7 +64,7 @@ static bool copy_value(struct dry_run *run, struct call restore, const struct rd
 
 static bool is_copied(const struct dry_run *run, uint64_t hash) { return run->copied.count && sorted_has(&run->copied, hash); }
 
-/* A key that is still evicted has a value which this command does not need. It is left out, and looked at again by the next one. */
+/* If the key is still evicted, this command does not need its value. The key is skipped, and the next command checks it again. */
 static bool copy_key(struct dry_run *run, const struct call *twin, const struct call *command, const struct key_use *use) {
     struct place from = use_locate(command, use);
     if (use->flags & (USE_ELSEWHERE | USE_PATTERN)) return false;
@@ -91,7 +91,7 @@ static bool run_on_copies(struct dry_run *run, struct node *copies, const struct
     return runs;
 }
 
-/* The steps of the gate that refuse a key which is out of reach. */
+/* Runs the steps of the gate that refuse an unavailable key. */
 static bool reaches_keys(const struct dry_run *run, struct call *command, const struct description *d) {
     if (node_has_busy_keys(command->node, command->now_ms) && busy_prepare(command, d) != GATE_RUN) return false;
     for (struct key_use *use = d->at; use < d->at + d->keys; use++) {

@@ -15,11 +15,11 @@ struct dry_run {
     struct sorted copied; /* hashes of keys */
     struct mem_account account;
     size_t bytes, commands;
-    struct buf refusal; /* the script's reply; empty: it may run */
+    struct buf refusal; /* the error reply for the script; empty: the script may run */
 };
 
 bool dry_run_is_needed(const struct call *script);
-bool dry_run_is_declared(const struct call *script, const struct call *command); /* KEYS has all keys of the command */
+bool dry_run_is_declared(const struct call *script, const struct call *command); /* true if KEYS lists all keys of the command */
 /* Replaces gate_run_locked. *copies is created on first use, and the caller keeps it for other scripts. False: the dry run ends. */
 bool dry_run_command(struct dry_run *run, struct node **copies, struct call *command) MUST_CHECK;
 void dry_run_fini(struct dry_run *run, struct node *copies);

@@ -89,7 +89,7 @@ static bool was_drained(const struct overview *o, const struct group_line *l) {
     return l->share.slots;
 }
 
-/* A drained group gets no slots of another one, unless no other is left. Returns false if there is no taker. */
+/* DRAIN gives slots to an already drained group only if no other is left. Returns false if no group can take them. */
 static bool choose_takers(const struct overview *o, const struct group_line *drained, struct group_size *sizes) {
     bool has_taker = false;
     for (int takes_any = !drained; takes_any < 2 && !has_taker; takes_any++) {

@@ -17,7 +17,7 @@ static void reply_incomplete(struct call *call, const char *head, const struct i
     buf_fini(&text);
 }
 
-/* Replies when the last write of the source is applied, so that none can replace what the client writes next. */
+/* Replies once the source's last write is applied, so that no imported write can overwrite the client's next one. */
 static void end_import(struct call *call) {
     const struct host *h = call->session->host;
     struct import_status status;

@@ -5,8 +5,8 @@
 #include "net/leaf/member/roster.h"
 #include "net/routing/routing.h"
 
-/* A later leaf names the highest version that it speaks, and takes +OK for version 1. It names its user, since a connection whose AUTH
- * has failed may still be the default user's. */
+/* A leaf of a newer release names its highest protocol version, and reads +OK as version 1. A leaf also names its user, since a connection
+ * whose AUTH has failed may still be logged in as the default user. */
 static const char *accept_leaf(struct call *call) {
     struct session *s = call->session;
     int64_t version;

@@ -1,4 +1,4 @@
-/* The commands of Redis Cluster. On cluster-client-port they show what shards.h says. All nodes of a shard take writes.
+/* The commands of Redis Cluster. On cluster-client-port they show the topology of shards.h. All nodes of a shard take writes.
  *
  * On other ports they fail as on a standalone Redis, since some clients detect the mode that way. */
 #include "lattice/values/hash.h"
@@ -42,7 +42,7 @@ static void cluster_myshardid(struct call *call) {
 
 static bool look(struct call *call, struct shown_cluster *c) { return is_for_clusters(call) && shards_look(call, c); }
 
-/* The last element has the names that the first one does not give. */
+/* The last element of the reply lists the node's other names, besides its preferred endpoint. */
 static void put_slots_node(struct buf *out, const struct sentinel_node *node, enum endpoint_type type) {
     bool adds_ip = type != ENDPOINT_IP, adds_hostname = type != ENDPOINT_HOSTNAME && *node->profile.hostname;
     resp_array(out, 4);
@@ -106,7 +106,7 @@ static void put_shard(struct call *call, const struct shown_cluster *c, const st
 static void cluster_shards(struct call *call) {
     struct shown_cluster c;
     if (!look(call, &c)) return;
-    int64_t offset = role_offset(call->node); /* nodes do not tell each other theirs */
+    int64_t offset = role_offset(call->node); /* nodes do not exchange their offsets */
     resp_array(call->out, c.shard_count);
     for (size_t i = 0; i < c.shard_count; i++) put_shard(call, &c, &c.shards[i], offset);
     shards_fini(&c);

@@ -21,7 +21,7 @@ struct search {
     struct bytes pattern, user;
     bool ends;
     int64_t want;
-    uint64_t cursor; /* as that of SCAN */
+    uint64_t cursor; /* like a SCAN cursor */
     size_t seen, count;
     struct buf found; /* replies, or the stored names of the keys */
 };
@@ -104,7 +104,7 @@ struct progress {
     uint64_t cursor;
     size_t count;
     int64_t moved_us;
-    uint8_t database; /* the stored one: SWAPDB may come in between */
+    uint8_t database; /* the stored database, since SWAPDB may run meanwhile */
 };
 
 static const struct wait_reason ENDING = {.name = "unrevoke", .state_bytes = sizeof(struct progress), .in_handler = true};

@@ -5,8 +5,8 @@
 #include "net/options.h"
 
 struct role {
-    struct shown_cluster cluster;       /* to be freed */
-    const struct sentinel_node *master; /* NULL: this node is no replica */
+    struct shown_cluster cluster;       /* the caller frees it */
+    const struct sentinel_node *master; /* NULL: this node is not a replica */
     const struct sentinel_node *replicas;
     size_t replica_count;
 };
@@ -17,7 +17,7 @@ int64_t role_offset(const struct node *node) { return (int64_t)(node_write_count
 
 static int64_t offset_for(const struct call *call) { return call->session->cluster_port ? role_offset(call->node) : 0; }
 
-/* False: the call is parked. */
+/* Returns false if the call is parked. */
 static bool look(struct call *call, struct role *r) {
     *r = (struct role){0};
     if (!call->session->cluster_port) return true;

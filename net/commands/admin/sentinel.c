@@ -14,7 +14,7 @@ static bool is_known(const struct call *call, struct bytes wanted) {
     return is;
 }
 
-/* Returns false if the call is parked, or has its error. */
+/* Returns false if the call is parked, or an error was appended. */
 static bool survey_named(struct call *call, struct survey *s) {
     if (is_known(call, call->argv[2])) return survey(call, s);
     return call_fail(call, "ERR No such master with that name; the option sentinel-names has those that this node answers for");
@@ -25,7 +25,7 @@ static void put_number(struct buf *out, const char *name, int64_t value) {
     resp_bulk_integer(out, value);
 }
 
-/* `more` fields follow. */
+/* The caller appends `more` further fields. */
 static void put_node(struct buf *out, struct bytes name, const struct sentinel_node *node, const char *flags, size_t more) {
     char id[SURVEY_ID_BYTES];
     survey_id(node->id, id);
@@ -43,7 +43,7 @@ static size_t count_near(const struct survey *s) {
     return count;
 }
 
-/* They follow the master in the survey. */
+/* The replicas follow the master in the survey. */
 static size_t count_replicas(const struct call *call, const struct survey *s) {
     return count_near(s) && config_bool(call->session->host->config, OPTION_SENTINEL_REPLICAS) ? count_near(s) - 1 : 0;
 }
@@ -93,7 +93,8 @@ static void sentinel_master(struct call *call) {
     buf_fini(&s.list);
 }
 
-/* The port of the kind by which the client has come. 0: the node has none, or cannot tell it below format level 3. */
+/* Returns the node's port of the kind that this client is connected to. 0: the node has none, or cannot announce it below format level
+ * 3. */
 static uint16_t port_as_sentinel(const struct session *s, const struct sentinel_node *node) {
     if (!s->sentinel_port) return node->port;
     return s->sentinel_port == SENTINEL_PORT_TLS ? node->profile.sentinel_tls_port : node->profile.sentinel_port;

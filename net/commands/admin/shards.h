@@ -11,7 +11,7 @@
 
 struct shown_shard {
     struct group_id group;
-    const struct sentinel_node *nodes; /* the master first; `port` is that of the client's kind */
+    const struct sentinel_node *nodes; /* the master first; `port` is of the kind that the client uses */
     size_t count;
 };
 struct shown_range {

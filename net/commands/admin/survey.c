@@ -10,7 +10,7 @@
 
 static const struct wait_reason REPORTS = {.name = "sentinel"};
 
-/* A leaf has no gossip address, so it names the one by which the client has come. */
+/* A leaf has no gossip address, so it reports the address that the client connected to. */
 static void name_own_host(const struct session *client, struct sentinel_node *node) {
     const char *host = client->at + (*client->at == '[');
     snprintf(node->host, sizeof node->host, "%.*s", (int)strcspn(host, *client->at == '[' ? "]" : ":"), host);

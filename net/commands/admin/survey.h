@@ -15,7 +15,7 @@ struct survey {
 
 /* Returns false if the call is parked. Otherwise the caller frees s->list. */
 bool survey(struct call *call, struct survey *s);
-void survey_id(uint64_t node, char out[SURVEY_ID_BYTES]); /* as long as the ids of Redis */
+void survey_id(uint64_t node, char out[SURVEY_ID_BYTES]); /* the id has the length of a Redis node id */
 void survey_put_id(struct buf *out, uint64_t node);       /* appends that id as a reply */
 
 #endif

@@ -76,7 +76,7 @@ struct sync {
     struct sync_rounds rounds;
     struct sync_spool spool;
     enum { SYNC_LOOKS, SYNC_SENDS, SYNC_SENT } stage;
-    bool has_libraries; /* this pass has taken them */
+    bool has_libraries; /* this pass has exported the function libraries */
     bool has_reply;     /* the file has the leader's last reply */
     uint32_t shard, shards;
     uint32_t self;    /* this node's replica; changes when the node drops its data */
@@ -120,7 +120,7 @@ static bool spool_key(void *arg, const struct rdb_key *key) {
     return sync_spool_add(&sync->spool, &sync->export, key, key_range_of(sync->shard, sync->shards, sync->export.cursor));
 }
 
-/* Asks for the next evicted keys of the shard, which is locked. False: the first one has not come in time. */
+/* Fetches the next evicted keys of the locked shard. Returns false if the first of them has timed out. */
 static bool fetch(const struct call *call, struct sync *sync) {
     int64_t patience_us = patience_of_writes_us(call->session->host);
     uint64_t hashes[FETCHED_TOGETHER];
@@ -129,7 +129,7 @@ static bool fetch(const struct call *call, struct sync *sync) {
     if (!sync->asked_us || sync->awaited != hashes[0]) sync->asked_us = call->mono_us;
     sync->awaited = hashes[0];
     if (!patience_us || call->mono_us - sync->asked_us > patience_us) return false;
-    if (sync->pins && hashes[0] <= sync->pinned[sync->pins - 1]) { /* the last ones that were asked for are not all here yet */
+    if (sync->pins && hashes[0] <= sync->pinned[sync->pins - 1]) { /* some values of the last fetch are still missing */
         while (hashes[count - 1] > sync->pinned[sync->pins - 1]) count--;
     } else {
         unpin(call->node, sync);
@@ -207,7 +207,7 @@ static void begin_file(const struct call *call, struct sync *sync) {
     sync->has_libraries = false;
 }
 
-/* Begins another pass, or the file. False: members have yet to answer. */
+/* Begins another pass, or starts to send the file. Returns false while members have yet to answer. */
 static bool end_pass(const struct call *call, struct sync *sync) {
     enum round_result result = has_keys(call) && !sync->spool.has_failed ? sync_rounds_next(call, &sync->rounds) : ROUND_DONE;
     if (result == ROUND_READS) {
@@ -248,7 +248,7 @@ static void fail(const struct call *call, const struct sync *sync, const char *e
     resp_error(call->out, error);
 }
 
-/* Only the call that does not park counts as the reply, and keys may look like an error. So that call has no keys. */
+/* The output of the final call counts as the reply, and key data could look like an error. So the final call sends no keys. */
 static void go_on(struct call *call, struct sync *sync) {
     const char *error = call->session->wait.deadline_us ? NULL : "UNBLOCKED the export was ended by CLIENT UNBLOCK";
     size_t before = call->out->len;

@@ -5,7 +5,7 @@
 #include "net/routing/forwarding/forward.h"
 
 #define PAGE_BYTES (2U << 20)
-#define REPLY_BYTES_MAX (UINT64_C(1) << 32) /* below format level 3. One reply is in memory several times on its way */
+#define REPLY_BYTES_MAX (UINT64_C(1) << 32) /* applies below format level 3, where one reply is copied several times */
 
 /* ---------------------------------------------------------------- the leader */
 
@@ -44,7 +44,7 @@ static void keep_export(struct session *s, struct spool *keys) {
     s->routing->export = spool_keep(keys);
 }
 
-/* A change of the rule has made or left such a copy. */
+/* True for the leader's copy of a merged key, which a change of decided-keys has made or left behind. */
 static bool is_merged(const void *rule, unsigned database, struct bytes name) {
     return rule_stored_kind(rule, database, name) == KEYS_MERGED;
 }

@@ -9,16 +9,16 @@
 #include "net/commands/engine/command.h"
 #include "persist/rdb/export.h"
 
-/* At the leader: the replies to these two requests. */
+/* The Raft leader's handlers for these two requests. */
 void sync_decided_export(struct call *call);
 void sync_decided_page(struct call *call);
 
-/* At the client's node. Starts as {0}. */
+/* The state at the client's node. Starts as {0}. */
 struct sync_decided {
     uint64_t pages, asked;
 };
 /* Appends the leader's last reply to the file. `out` is NULL in the first pass. */
 void sync_decided_take(const struct call *call, struct sync_decided *d, struct rdb_export *export, struct buf *out);
-void sync_decided_ask(struct call *call, struct sync_decided *d); /* for the next page; parks the client */
+void sync_decided_ask(struct call *call, struct sync_decided *d); /* requests the next page, and parks the client */
 
 #endif

@@ -35,7 +35,7 @@ static bool waits_for(const struct call *call, struct sync_rounds *r, uint64_t m
 static bool needs_pass(struct sync_rounds *r) {
     int64_t pass_us = r->began_us - r->read_us;
     bool is_vain = r->poll.round > 2 && pass_us > SHORT_PASS_US && pass_us > r->pass_us / 10 * 9;
-    if (r->poll.members != r->members && !r->is_impatient) key_ranges_add_all(&r->poll.ranges); /* a node left with its notes */
+    if (r->poll.members != r->members && !r->is_impatient) key_ranges_add_all(&r->poll.ranges); /* a departed node's keys are unknown */
     if (!r->poll.ranges.len) return false;
     r->pass_us = pass_us;
     if (r->poll.round <= PASSES_MOST && !is_vain) return true;
@@ -60,7 +60,7 @@ enum round_result sync_rounds_next(const struct call *call, struct sync_rounds *
     return ROUND_READS;
 }
 
-/* No answer is awaited, since notes and pauses also end with time. */
+/* Awaits no answer, since key tracking and write pauses time out anyway. */
 void sync_rounds_end(struct node *node, struct sync_rounds *r) {
     if (!r->poll.round) return;
     touched_poll_stop(node->gossip, &r->poll);

@@ -6,7 +6,7 @@
 #include "lattice/values/key_ranges.h"
 #include "persist/crc32c.h"
 
-#define SPARE_BYTES (UINT64_C(256) << 20) /* of the disk stay free, for the write-ahead log */
+#define SPARE_BYTES (UINT64_C(256) << 20) /* disk space kept free for the write-ahead log */
 
 struct head {
     uint32_t range : 18, pass : 6, database : 8;

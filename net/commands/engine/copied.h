@@ -12,10 +12,11 @@ struct call;
 extern _Thread_local struct copied_key {
     uint64_t version; /* memcached's cas */
     bool is_copy, is_stale, is_leased, needs_member;
-    uint32_t lease_ms; /* with needs_member: the handler wants a lease for so long */
+    uint32_t lease_ms; /* with needs_member: the length of the lease that the handler wants */
 } copied_key;
 
-/* Set while this thread runs EXEC on copies. The gate asks it with the shards locked. False: EXEC does nothing, and appends no reply. */
+/* Set while this thread runs EXEC on copies. The gate calls it with the shards locked. If it returns false, EXEC neither runs nor
+ * replies. */
 extern _Thread_local struct copied_exec {
     bool (*may_run)(void *arg, const struct call *calls, size_t count);
     void *arg;

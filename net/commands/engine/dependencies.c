@@ -28,14 +28,14 @@ struct dependencies {
     struct dependencies_config config;
     atomic_uint references;
     _Atomic int64_t waits_since_us;
-    pthread_mutex_t lock; /* of the rest */
+    pthread_mutex_t lock; /* guards the fields below */
     struct table entries;
     struct mem_account account;
     struct {
         struct fifo queue;
         size_t count, bytes;
     } lists[LISTS];
-    uint32_t round; /* counts STABLE */
+    uint32_t round; /* STABLE items so far */
     uint64_t told_count;
     struct buf told, processes;
     uint64_t last_told[LAST_TOLD]; /* hashes of items, by their name */
@@ -223,13 +223,13 @@ void dependencies_add(struct dependencies *all, const struct dependency *d) {
     pthread_mutex_unlock(&all->lock);
 }
 
-/* A node's own shards never go back, so it needs no dependencies for them beyond those that it has not met yet. */
+/* A node's own shards never lose writes, so for them it keeps only the dependencies that it has not met yet. */
 static bool is_needed(const struct dependencies *all, const struct dependency *d) {
     if (d->kind == DEPENDS_PURGE || d->kind == DEPENDS_SOFT_PURGE) return false;
     return d->kind == DEPENDS_STABLE || d->group != all->config.group || find(all, d) || of_shard(all, DEPENDS_FOLDED, d);
 }
 
-/* Hot keys, and scripts that loop, would repeat their items. */
+/* Skips items that were just sent, which hot keys and looping scripts would repeat. */
 static void pack_unless_told(struct dependencies *all, const struct dependency *d) {
     size_t from = all->told.len, processes = all->processes.len;
     dependency_pack(&all->told, &all->processes, d);
@@ -315,7 +315,7 @@ static void clear(struct dependencies *all) {
     table_fini(&all->entries, &all->account);
     buf_fini(&all->told);
     buf_fini(&all->processes);
-    all->round++; /* outdates last_told */
+    all->round++; /* invalidates last_told */
 }
 
 void dependencies_end_request(struct dependencies *all, struct buf *told) {

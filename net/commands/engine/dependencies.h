@@ -20,23 +20,23 @@
 /* These numbers are on the wire. */
 enum dependency_kind {
     /* The state of the key whose hash is `id`. */
-    DEPENDS_STRING, /* no counter. The clock is that of its value */
-    DEPENDS_VALUE,  /* of any other type */
+    DEPENDS_STRING, /* a string that is not a counter. clock: that of its value */
+    DEPENDS_VALUE,  /* a value of any other type */
     DEPENDS_ABSENT,
-    DEPENDS_REVOKED, /* clock: its stamp */
+    DEPENDS_REVOKED, /* clock: the revocation's timestamp */
     DEPENDS_FLUSH,   /* id: 1 + the stored database, or 0 for all */
     DEPENDS_PURGE,   /* id: the tag */
     DEPENDS_SOFT_PURGE,
     DEPENDS_FOLDED,
-    /* News from the node that serves the shard. */
-    DEPENDS_APPLIED, /* its vector, ahead of each state. digest: its dependency_source. clock: orders the states of one source */
+    /* Updates from the node that serves the shard. */
+    DEPENDS_APPLIED, /* the node's vector, sent before each state. digest: its dependency_source. clock: orders one source's states */
     DEPENDS_ENDED,   /* these processes have no further writes, so FOLDED is lowered */
     DEPENDS_REFUSED, /* a command got TRYAGAIN for lack of these writes */
-    DEPENDS_LOST,    /* a command has run without them, since they are lost or overdue */
-    /* News of the connection. */
+    DEPENDS_LOST,    /* a command has run without these writes, since they are lost or overdue */
+    /* Updates about the connection. */
     DEPENDS_STABLE,   /* all members have the states from before the last STABLE, if their source is one of these processes */
     DEPENDS_COMPLETE, /* the leaf has sent its table; the member has taken it */
-    DEPENDS_REACH,    /* the member reaches `id` of `clock` members. It is its first item */
+    DEPENDS_REACH,    /* the member's first item: it reaches `id` of `clock` members */
     DEPENDENCY_KINDS
 };
 static inline bool depends_on_key(enum dependency_kind kind) { return kind <= DEPENDS_REVOKED; }
@@ -51,7 +51,7 @@ struct dependency {
     uint32_t group, shard; /* group: dependency_group */
     uint32_t digest;       /* lattice/transfer/key_history.h */
     uint64_t id, clock;
-    int64_t until_ms; /* the end of the value or revocation; 0: none */
+    int64_t until_ms; /* when the value or revocation expires; 0: never */
     bool is_fetch;    /* the leaf gets this state as a copy */
     bool is_expiry;   /* the key is absent only because it has expired */
     bool has_sibling; /* the dots include a missing value, which this string hides */
@@ -71,16 +71,16 @@ bool dependency_unpack(struct unpacker *u, struct buf *processes, struct depende
 /* ------------------------------------------------------------------ a table */
 
 struct dependencies_config {
-    uint64_t seed;          /* of its hash table, since a leaf chooses the ids */
-    uint32_t group, source; /* of this node */
-    uint32_t self;          /* its replica, if the table lacks what that has met; else 0 */
+    uint64_t seed;          /* hash seed, since an untrusted leaf chooses the ids */
+    uint32_t group, source; /* this node's dependency_group and dependency_source */
+    uint32_t self;          /* this node's replica id, if the table omits dependencies that it has met; else 0 */
     /* Gets the items of dependencies_tell, with the table locked. NULL: they wait for dependencies_end_request. */
     void (*send)(void *arg, struct bytes items);
     void *arg;
-    const struct config *options; /* of a member */
+    const struct config *options; /* set on a member */
 };
 struct dependencies *dependencies_new(const struct dependencies_config *config);
-struct dependencies *dependencies_keep(struct dependencies *all); /* another reference. These two take NULL */
+struct dependencies *dependencies_keep(struct dependencies *all); /* adds a reference. This and the next function accept NULL */
 void dependencies_drop(struct dependencies *all);
 void dependencies_close(struct dependencies *all); /* ends the calls of `send`, and drops the reference */
 const struct dependencies_config *dependencies_config(const struct dependencies *all);
@@ -89,7 +89,7 @@ void dependencies_begin_wait(struct dependencies *all, int64_t now_us);
 int64_t dependencies_waited_us(const struct dependencies *all, int64_t now_us);
 
 void dependencies_add(struct dependencies *all, const struct dependency *d);
-/* Passes an item on to the leaf. It is also added, unless this node's own data make that needless. */
+/* Sends an item to the leaf. Also adds it to the table, unless this node's own data already guarantee it. */
 void dependencies_tell(struct dependencies *all, const struct dependency *d);
 typedef void dependency_taker(struct dependencies *all, const struct dependency *d);
 void dependencies_unpack(struct dependencies *all, struct bytes items, dependency_taker *take); /* items with indexes of their own */
@@ -100,11 +100,11 @@ bool dependencies_find(struct dependencies *all, struct dependency *d);
 void dependencies_remove(struct dependencies *all, const struct dependency *d);
 /* Calls `test` with the table locked, until it returns true. */
 bool dependencies_any(struct dependencies *all, bool (*test)(void *arg, const struct dependency *d), void *arg);
-/* Visits what a new member must know, FOLDED first. It forgets APPLIED, which the new member may lack. */
+/* Visits the items that the leaf's next member needs, FOLDED first. Drops APPLIED, since that member may lack those writes. */
 void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, const struct dependency *d), void *arg);
 
 struct dependencies_size {
-    uint64_t keys, bytes, told; /* told: states so far */
+    uint64_t keys, bytes, told; /* told: the states sent so far */
 };
 struct dependencies_size dependencies_size(struct dependencies *all);
 

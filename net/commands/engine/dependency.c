@@ -1,9 +1,9 @@
-/* One dependency, and its bytes. */
+/* One dependency, and its wire format. */
 #include "core/minmax.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/node/node.h"
 
-#define PROCESSES_MAX 1024U /* then the indexes begin anew */
+#define PROCESSES_MAX 1024U /* beyond this count, the indexes restart */
 
 void dependency_fini(struct dependency *d) {
     mem_free(d->dots);

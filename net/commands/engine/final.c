@@ -53,7 +53,7 @@ static bool moves_to_itself(const struct call *call, const struct description *d
     return d->keys == 2 && d->at[1].flags & USE_WRITES && bytes_equal(call->argv[d->at[0].at], call->argv[d->at[1].at]);
 }
 
-/* False if the command is sure to leave the key, which exists. */
+/* Returns false if the existing key is sure to survive the command. */
 static bool could_end(const struct call *call, const struct description *d, const struct key_use *use) {
     if (use->flags & USE_RESULT) return true;
     if (!(use->flags & USE_TAKES) || moves_to_itself(call, d)) return false;
@@ -65,7 +65,7 @@ static bool could_end(const struct call *call, const struct description *d, cons
     return place.type != KEY_STRING && place.type != KEY_UNKNOWN && (int64_t)key_field_count(place.key, place.type) <= most;
 }
 
-/* ---------------------------------------------------------------- the seam */
+/* ---------------------------------------------------------- the gate's steps */
 
 /* A key of the call that matches final-deletes. */
 struct final_key {

@@ -6,7 +6,7 @@
 #include "net/routing/routing.h"
 
 #define UNLIMITED (SIZE_MAX / 4)
-#define FORWARDED_COPIES 4U /* a forwarded reply exists as reply, item, message and on the line */
+#define FORWARDED_COPIES 4U /* a forwarded reply is held as reply, item, message and in the send queue */
 
 static struct host *front_of(const struct call *call) { return host_front(call->session->host); }
 
@@ -17,7 +17,8 @@ static size_t limit_of(const struct call *call) {
     return most ? min_u64(most, UNLIMITED) : UNLIMITED;
 }
 
-/* The reply of LPOP is the only copy of its item. So a write does not yield to other clients: they are disconnected afterwards. */
+/* The reply of LPOP is the only copy of its item. So a write is not refused for other clients' memory: those are disconnected
+ * afterwards. */
 static size_t room_beside(const struct call *call, size_t others) {
     size_t most = limit_of(call);
     if (most == UNLIMITED || call->in_script) return most;

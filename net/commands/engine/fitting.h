@@ -12,7 +12,7 @@
 bool fitting_grow(struct buf *out, size_t more);
 void fitting_settle(struct call *call);
 
-/* A call with a session runs between these two. */
+/* Each call with a session runs between fitting_begin and fitting_end. */
 static inline void fitting_begin(struct call *call) {
     resp_guard = (struct resp_guard){.out = call->out, .start = call->out->len, .grow = fitting_grow, .arg = call};
 }
@@ -21,7 +21,7 @@ static inline void fitting_end(struct call *call) {
     if (unlikely(resp_guard.claimed || resp_guard.is_refused)) fitting_settle(call);
 }
 
-/* How long the call's reply may be, for commands that measure it first or collect it elsewhere. */
+/* Returns the maximum length of the call's reply, for commands that measure it first or collect it elsewhere. */
 size_t fitting_room(const struct call *call);
 void fitting_refuse(const struct call *call, uint64_t bytes); /* `bytes`: the length that the reply would have */
 

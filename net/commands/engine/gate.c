@@ -123,7 +123,7 @@ INLINED bool gate_disk_failed(struct call *call) {
     return failure != STATUS_OK;
 }
 
-/* Slices, and a script that has written, must not stop halfway. */
+/* A command that runs in slices, or a script that has written, must not stop halfway. */
 static INLINED bool has_begun_writing(const struct call *call) {
     return wait_must_end(&call->session->wait) || (call->holding && call->holding->writes);
 }
@@ -146,7 +146,7 @@ static INLINED enum verdict admit_guarded(struct call *call, unsigned flags) {
     return refusal && !routing_stores_elsewhere(call) ? gate_refuse(call, refusal) : GATE_RUN;
 }
 
-/* Peers take no writes of a node that has left. */
+/* Peers reject the writes of a node that has left the cluster. */
 static INLINED enum verdict admit_member(struct call *call, unsigned flags) {
     if (likely(!(flags & COMMAND_WRITE) || !atomic_load_explicit(&call->node->leaves, memory_order_relaxed))) return GATE_RUN;
     if (wait_must_end(&call->session->wait) || routing_is_remote(call)) return GATE_RUN;
@@ -207,7 +207,7 @@ enum caller { CLIENTS = 1, SCRIPTS = 2 };
     X(CLIENTS, admit_unpaused)                                                                                                             \
     X(CLIENTS | SCRIPTS, admit_routed)
 
-/* EXEC needs all that its commands need. */
+/* The flags of EXEC include those of its queued commands. */
 static INLINED unsigned flags_of(const struct call *call) {
     const struct transaction *t = call->session->transaction;
     unsigned flags = call->command->flags;
@@ -248,7 +248,7 @@ static bool asks(const struct call *call) { return atomic_load_explicit(&call->n
 static bool has_revoked(const struct call *call) { return node_has_revoked(call->node); }
 static INLINED bool has_purges(const struct call *call) {
     const struct purges *p = &call->node->purges;
-    return purges_heard(p) || (call->in_transaction && p->newest); /* its view must note that a tag is not purged yet */
+    return purges_heard(p) || (call->in_transaction && p->newest); /* a transaction's view must record that a tag is not purged yet */
 }
 static INLINED bool deletes_finally(const struct call *call) {
     return call->command->flags & COMMAND_WRITE && call->session && config_integer(call->session->host->config, OPTION_FINAL_DELETES);
@@ -269,8 +269,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     return GATE_RUN;
 }
 
-/* X(is_active, prepare, spares_shared). spares_shared: it has nothing to do for the reads that sharing.c runs without a lock. If in doubt,
- * false. */
+/* X(is_active, prepare, spares_shared). spares_shared: the lock-free reads of sharing.c may skip the step. If in doubt, use false. */
 #define PREPARATIONS(X)                                                                                                                    \
     X(needs_fence, routing_fence, false)                                                                                                   \
     X(touching_matters, touching_prepare, true)                                                                                            \
@@ -386,7 +385,7 @@ static void lock_and_pass(struct call *call) {
             command_set_aside(call);
             return;
         }
-        sched_yield(); /* without a client, the call cannot come back later */
+        sched_yield(); /* a call without a client cannot be parked */
     }
     pass(call);
     command_unlock(call, &locks);
@@ -412,7 +411,7 @@ void gate_run(struct call *call) {
 
 void gate_run_locked(struct call *call) { run(call, pass); }
 
-/* Replies as a client that has not said HELLO 3 would get them. */
+/* Replies in RESP2. */
 void command_run_in(struct node *node, unsigned stored_database, const struct bytes *argv, size_t argc, struct buf *out) {
     const struct command *c = command_find(argv, argc);
     struct now now = node_now(node);

@@ -22,7 +22,8 @@ void gate_run_locked(struct call *call);
 /* EXEC and EVAL wait in advance for the values that their calls need, and are refused as a whole if any is missing. EXEC has locked the
  * shards of its calls, and EVAL has not. */
 enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) MUST_CHECK;
-/* For the requests behind a parked one, in their order, while lookahead_is_wanted. Nothing is locked, and `c` may be NULL. */
+/* Starts the fetches of a request behind a parked one. Call it in request order while lookahead_is_wanted, with no locks. `c` may be
+ * NULL. */
 void gate_look_ahead(struct session *s, const struct command *c, const struct bytes *argv, size_t argc, uint64_t position);
 /* True if writes are refused because the write-ahead log has failed. The error was appended. */
 bool gate_disk_failed(struct call *call);

@@ -8,8 +8,8 @@
  * record uses; *ms is then 0. */
 bool call_idle_ms(const struct call *call, const struct place *place, int64_t *ms, bool *was_read);
 
-/* For a write whose client has not read the key, though its row says that it may. Notes the use instead of the gate. `is_new`: the value
- * was replaced, so nobody has read it yet. */
+/* Records a use in place of the gate, for a write that did not read the key though its row says that it may. `is_new`: the value was
+ * replaced, so it counts as unread. */
 void call_note_write(struct call *call, struct bytes key, bool is_new);
 
 /* The gate's step after the handler. */

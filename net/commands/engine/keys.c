@@ -82,7 +82,7 @@ void description_add_result(const struct call *call, struct description *d, size
     description_add(call, d, spec, at);
 }
 
-/* False: the number of keys is wrong. The handler then replies with an error, and uses no key. */
+/* Returns false if the key count is wrong. The handler then replies with an error, and uses no key. */
 static bool add_keys(const struct call *call, struct description *d, size_t spec) {
     const struct key_spec *s = &command_specs(call->command)->at[spec];
     size_t first = (size_t)s->first, step = (size_t)s->numbers[s->counted ? 2 : 1];

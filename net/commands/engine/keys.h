@@ -65,7 +65,7 @@ struct key_spec {
 
 #define KEY_SPECS_MAX 3
 struct key_specs {
-    size_t only; /* the argument that is the only key of each call; 0: there is none, or there may be more */
+    size_t only; /* index of the command's only key; 0: it has none, or may have more */
     bool any;    /* the command has keys */
     size_t count;
     struct key_spec at[KEY_SPECS_MAX];
@@ -89,7 +89,7 @@ enum event_flag {
 };
 
 struct key_use {
-    size_t at; /* in argv */
+    size_t at; /* index in argv */
     unsigned flags;
     uint8_t spec, database;
 };

@@ -2,7 +2,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/permit.h"
 
-#define STEP_US 10000 /* waits end at multiples of this, so that a flood of logins wakes a thread seldom */
+#define STEP_US 10000 /* delays are rounded to this, so that a flood of logins causes few wakeups */
 
 static const struct wait_reason LOGIN = {.name = "login", .state_bytes = sizeof(bool), .is_told = true};
 

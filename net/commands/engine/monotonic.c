@@ -30,7 +30,7 @@
 
 /* ------------------------------------------------------------------ vectors */
 
-/* RETIRED: no vector tells any more how many writes of the process have arrived. */
+/* RETIRED: the process is in no vector any more, so the count of its arrived writes is unknown. */
 enum arrival { ARRIVED, RETIRED, LOST, OVERDUE, AWAITED };
 
 static uint64_t applied_of(struct node *node, uint32_t shard, struct replica_id process) {
@@ -38,8 +38,9 @@ static uint64_t applied_of(struct node *node, uint32_t shard, struct replica_id 
     return replica ? vclock_get(shard_applied(node->shards[shard]), replica) : 0;
 }
 
-/* The writer's silence counts, so a leaf that moves again does not wait again. The leaf's own member has had all unmet dependencies since
- * the handover, so it also gives up on a writer that only lags. A node of another group gets new ones with each request. */
+/* The timeout runs from when the writer fell silent, so a leaf that changes members again does not wait again. The leaf's own member has
+ * had all unmet dependencies since the handover, so it also times out a writer that only lags. A node of another group gets new
+ * dependencies with each request. */
 static bool is_overdue(const struct dependencies *all, struct node *node, struct replica_id writer) {
     const struct dependencies_config *config = dependencies_config(all);
     int64_t limit_us = config_integer(config->options, OPTION_LEAF_MISSING_WRITES_MS) * MS;
@@ -116,7 +117,7 @@ enum finding {
     SET_BACK,
     TTL_AWAITED,
     TTL_LOST,
-    UNREAD, /* only the evicted value can tell */
+    UNREAD, /* the result depends on an evicted value */
     OUTDATED,
     LOGGED_OUT,
     UNREVOKED,
@@ -185,7 +186,7 @@ static enum finding compare_absence(struct look *l, enum arrival arrival) {
     return arrival == AWAITED || l->seen.kind == DEPENDS_FLUSH ? OUTDATED : LOGGED_OUT;
 }
 
-/* An extension that is awaited is not repeated, since that would win over a later, shorter TTL. The expired key is held for it. */
+/* An awaited TTL extension is not repeated, since it would win over a later, shorter TTL. The expired key is kept until it arrives. */
 static enum finding compare_expiry(const struct look *l, enum arrival arrival) {
     int64_t here_ms = key_expiry(l->place.key);
     if (here_ms == seen_expiry(l)) return CURRENT;
@@ -264,7 +265,7 @@ static void judge(struct look *l) {
 
 static struct bytes name_of(const struct look *l) { return l->call->argv[l->use->at]; }
 
-/* No client sends such a command with a key. */
+/* True for a leaf's fetch. No client command has both COMMAND_NO_AUTH and a key. */
 static bool is_fetch(const struct call *call) { return call->command->flags & COMMAND_NO_AUTH && only_reads(call); }
 
 /* True for a write whose result wins over the missing ones. */
@@ -303,8 +304,8 @@ static enum remedy remedy_of(const struct look *l) {
     return l->finding != UNREVOKED && (may_send(l, "del", 2) || may_send(l, "set", 3)) ? DELETE : REFUSE;
 }
 
-/* In another group, each new client begins a wait. So those are parked only while the writer is heard.
- * A blocking command is parked until the writes are overdue, since libraries pass its errors on to the application. */
+/* In another group, each new client starts its own wait, so it is parked only while the writer is reachable. A blocking command is parked
+ * until the writes are overdue, since libraries pass its errors on to the application. */
 static int64_t parking_left_us(const struct call *call, const struct look *l) {
     const struct dependencies *all = call->session->dependencies;
     if (call->in_transaction) return 0;
@@ -392,7 +393,7 @@ static bool judge_shard(struct call *call, uint32_t shard, void *look) {
     return l->finding == CURRENT;
 }
 
-/* Like DEL, a flush would leave the writes that are missing. */
+/* Like DEL, a flush would not remove the writes that have yet to arrive. */
 bool monotonic_refuses_flush(struct call *call) {
     struct look l = {.call = call};
     if (monotonic_applies(call)) call_each_shard(call, 0, judge_shard, &l);
@@ -479,7 +480,7 @@ void monotonic_finish(struct call *call, const struct description *d) {
     }
 }
 
-/* A dependency that is not met stays. */
+/* Keeps a dependency that is not met yet. */
 void monotonic_note_change(struct dependencies *all, struct node *node, uint32_t shard, uint64_t key_hash) {
     const struct shard *own = node->shards[shard];
     if (shard_has_value(own, key_hash) || shard_self(own) != dependencies_config(all)->self) return;

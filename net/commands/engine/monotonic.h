@@ -20,12 +20,12 @@ void monotonic_note_purge(const struct call *call, struct bytes tag, enum purge_
 /* Tells the leaf if a key that it had copied is deleted or revoked now. */
 void monotonic_note_change(struct dependencies *all, struct node *node, uint32_t shard, uint64_t key_hash);
 
-/* Packs the dependencies of a call that goes to this group. It needs no lock. */
+/* Packs the dependencies of a call that is forwarded to `group`. Needs no lock. */
 void monotonic_pack(const struct call *call, uint32_t group, struct buf *out);
 
 bool monotonic_is_met(const struct dependencies *all, struct node *node, const struct dependency *d);
 void monotonic_tell_applied(struct dependencies *all, struct node *node, uint32_t shard);
-/* Lowers the shard's FOLDED by the writes that are lost or overdue. Returns true if this node then has the rest. */
+/* Removes lost and overdue writes from the shard's FOLDED vector. Returns true if this node has all remaining writes. */
 bool monotonic_review(struct dependencies *all, struct node *node, uint32_t shard);
 
 #endif

@@ -18,7 +18,7 @@ static inline bool command_may_go_upstream(const struct command *c) {
 /* SUBSCRIBE and its variants run on the leaf, and the member only checks them (net/leaf/subscribing.h). */
 static inline bool command_subscribes(const struct command *c) { return c->flags & (COMMAND_HEARS | COMMAND_HEARS_PATTERNS); }
 
-/* In a transaction, SELECT runs at both ends. */
+/* In a transaction, SELECT runs on both the leaf and its member. */
 static inline bool command_is_queued_upstream(const struct command *c) { return command_may_go_upstream(c) || c->flags & COMMAND_SELECTS; }
 
 #endif

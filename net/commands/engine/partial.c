@@ -24,15 +24,15 @@ enum partial_effect partial_effect_of(const struct call *call, const struct key_
     return type != KEY_NONE && (row->type == KEY_NONE || row->type == type) ? row->rule(call, use) : PARTIAL_WRONG;
 }
 
-/* A full node's ghosts may be of any age, and a client with a token knows that writes have arrived. So neither may take them for late.
- * A queue keeps its order, unless it would have to stand still until a partition ends. */
+/* Missing elements may not count as late writes on a full node, whose ghosts can be of any age, nor for a client whose token proves that
+ * they have arrived. A queue keeps its order, unless it would stall until a partition ends. */
 bool partial_is_enough(const struct call *call, const struct key_use *use) {
     enum partial_effect effect = partial_effect_of(call, use);
     if (effect == PARTIAL_EXACT || effect == PARTIAL_WRONG) return effect == PARTIAL_EXACT;
     if (!gossip_gets_all_values(call->node->gossip) || !call->session || call->session->has_awaited) return false;
     struct key_ref ref;
     uint32_t index = use_shard(call, use, &ref);
-    if (use->flags & USE_ACCESS) node_fetch(call->node, index, ref.hash, call->mono_us); /* its client wants them next */
+    if (use->flags & USE_ACCESS) node_fetch(call->node, index, ref.hash, call->mono_us); /* the client will want the rest next */
     return effect == PARTIAL_DELAYED || gossip_is_cut_from_holders(call->node->gossip, call->node->shards[index], ref.hash);
 }
 

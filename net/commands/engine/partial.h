@@ -5,11 +5,11 @@
 
 #include "lattice/cache/partial.h"
 
-/* What a call does without the missing elements, from best to worst. */
+/* How the missing elements affect a call, from best to worst. */
 enum partial_effect {
-    PARTIAL_EXACT,    /* the same as with them */
-    PARTIAL_DELAYED,  /* the same as if their writes had not arrived yet */
-    PARTIAL_REORDERS, /* it may take later items of a queue before them */
+    PARTIAL_EXACT,    /* the result does not depend on them */
+    PARTIAL_DELAYED,  /* the result is as if their writes had not arrived yet */
+    PARTIAL_REORDERS, /* the call may take queue items out of order */
     PARTIAL_WRONG,
 };
 

@@ -39,7 +39,7 @@ static size_t denied_channel(const struct rights *r, const struct call *call) {
 
 _Static_assert(DATABASES_MAX <= RIGHTS_DATABASES, "each database has a bit");
 
-/* EXEC has chosen the databases of its calls beforehand, also behind a SELECT that is then denied. */
+/* EXEC resolves the databases of its calls in advance, even after a SELECT that is then denied. */
 static unsigned database_of_call(const struct call *call) {
     const struct transaction *t = call->session->transaction;
     for (unsigned i = 0; call->in_transaction && i < DATABASES_MAX; i++)
@@ -218,7 +218,7 @@ static enum verdict admit_rate(struct call *call, unsigned flags) {
     return GATE_REFUSE;
 }
 
-/* ---------------------------------------------------------------- the step */
+/* ----------------------------------------------------------- the gate's step */
 
 /* A client that has not given a password is logged in as soon as none is needed any more. */
 static bool admit_stranger(struct call *call) {

@@ -10,22 +10,22 @@ struct permit {
     size_t at; /* the argument with the key or the channel */
 };
 
-/* Judges a call whose arity is right. It needs no lock, and has no effects. */
+/* Checks the user's rights for a call of valid arity. Needs no lock, and has no side effects. */
 struct permit permit_check(const struct user *user, const struct call *call);
-/* These judge by all users of the session: see routing_second_user. */
+/* These check all users of the session: see routing_second_user. */
 struct permit permit_check_session(const struct call *call);
 bool permit_key(struct session *s, const char *command, struct bytes key, unsigned need); /* in the selected database */
 
 /* For clients without login.is_free (login.h). */
 enum verdict permit_admit(struct call *call, unsigned flags) MUST_CHECK;
-/* EXEC asks again for each command, since the user may have changed after it was queued. */
+/* EXEC checks each command again, since the user may have changed after it was queued. */
 enum verdict permit_queued(struct call *call) MUST_CHECK;
 /* True if the caller may read every key with this command, as the patterns of SORT need it. */
 bool permit_reads_all(const struct call *call);
 
 /* For commands like AUTH. LOG_IN_LATER: the call is parked, or its error was appended. */
 #define LOGIN_WRONG "WRONGPASS invalid username-password pair or user is disabled."
-/* A leaf must not take this for the deletion of its user, so it knows these words. */
+/* A leaf recognises this text, and does not conclude that its user was deleted. */
 #define LOGIN_WRONG_WHILE_LOADING LOGIN_WRONG " This node is still loading its users."
 enum log_in { LOG_IN_DONE, LOG_IN_WRONG, LOG_IN_LATER };
 struct attempt;

@@ -30,7 +30,7 @@ static bool take_rename(struct unpacker *u, struct rename *out) {
     return !u->bad;
 }
 
-/* Returns an empty name if `name` was taken away. */
+/* Returns an empty name if the command `name` was renamed or disabled. */
 static struct bytes original_of(struct bytes packed, struct bytes name) {
     struct bytes original = name;
     struct rename r;
@@ -48,7 +48,7 @@ static struct bytes name_of(struct bytes packed, struct bytes original) {
     return original;
 }
 
-/* "config" of "config|get" */
+/* Returns "config" for "config|get". */
 static struct bytes family_of(struct bytes name) {
     const uint8_t *bar = name.len ? memchr(name.data, '|', name.len) : NULL;
     return bar ? bytes_of(name.data, (size_t)(bar - name.data)) : name;
@@ -93,7 +93,7 @@ static bool read_line(struct buf *packed, struct bytes line, struct buf *error) 
     return !why;
 }
 
-/* CONFIG REWRITE copies arguments into the file, and the next start has both. */
+/* CONFIG REWRITE copies command-line options into the file, so the next start sees such a line twice. */
 static bool is_repeated(struct bytes lines, struct bytes line) {
     while (lines.data < line.data)
         if (bytes_equal(text_take_line(&lines), line)) return true;

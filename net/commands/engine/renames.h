@@ -13,7 +13,7 @@ struct renames;
 
 /* *out stays NULL if no command is renamed. Returns false if a line is wrong, explained in *error. */
 bool renames_read(const struct config *config, struct renames **out, struct buf *error) MUST_CHECK;
-void renames_free(struct renames *r); /* may be NULL */
+void renames_free(struct renames *r); /* accepts NULL */
 bool renames_concern(const struct renames *r, const struct command *c);
 /* For tools: the name to send for a command. `r` may be NULL. */
 struct bytes renames_to_send(const struct renames *r, struct bytes original);
@@ -23,7 +23,7 @@ struct bytes renames_packed(const struct session *s);
 struct bytes renames_of_host(const struct host *h);
 /* The renames for a leaf's client. A command that this node has renamed is disabled, unless the leaf gives it the same name. */
 void renames_combine(const struct host *h, struct bytes of_leaf, struct buf *out);
-/* command_find and command_named, by the names of a session. */
+/* Like command_find and command_named, with the session's renames. */
 const struct command *renames_find(const struct session *s, const struct bytes *argv, size_t argc);
 const struct command *renames_named(const struct session *s, struct bytes name);
 /* Like renames_find, for a call that will run. It overwrites a new name in argv[0] with the original one. */
@@ -31,7 +31,8 @@ const struct command *renames_resolve(const struct session *s, const struct byte
 /* For imports: only overwrites argv[0]. Original names stay valid, since Redis replicates the commands that it rewrites by those. */
 void renames_undo(const struct host *h, const struct bytes *argv);
 bool renames_disable(const struct session *s, const struct command *c);
-/* memcached's commands cannot take a new name. So they are disabled if their counterpart is renamed or disabled. The host has renames. */
+/* memcached's commands cannot be renamed, so they are disabled if their Redis counterpart is renamed or disabled. Call it only if the host
+ * has renames. */
 bool renames_forbid_unnamed(const struct call *call);
 
 #endif

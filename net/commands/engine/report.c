@@ -9,7 +9,7 @@
 #define KEPT_BYTES 256U
 #define DENIALS_BYTES_MAX (1U << 20) /* a script may be denied in a loop */
 #define SLOW_BYTES_MAX (64U << 10)
-#define ERROR_BYTES_MAX 64U /* only the code is counted */
+#define ERROR_BYTES_MAX 64U /* error statistics need only the error code */
 
 enum record_kind { RECORD_RAN, RECORD_FAILED, RECORD_DENIED, RECORD_DEPENDENCIES, RECORD_MISSED };
 enum lookup { LOOKED_IN_VAIN = 1, LOOKED_AND_FOUND = 2, QUICK_MISS = 4 };
@@ -169,7 +169,7 @@ static void pass_dependencies(struct session *s, struct bytes items) {
     if (s->dependencies) dependencies_unpack(s->dependencies, items, dependencies_tell);
 }
 
-/* The request was not in the sample, was refused, or its reply was lost. */
+/* Counts a request without a timing: it was not sampled, was refused, or its reply was lost. */
 static void count_untimed(struct session *s, const struct command *command) {
     struct command_count *count = &s->counts->of[command_number(command)];
     count->timed_next += count_times_next(count);

@@ -17,7 +17,7 @@
 
 struct command_report {
     bool is_monitored;
-    bool is_untimed;            /* a quick command gets no RAN */
+    bool is_untimed;            /* fast commands get no RAN record */
     int64_t slower_us;          /* slowlog-log-slower-than of the client's node */
     uint64_t looked[2], missed; /* as in counts.h */
     struct buf records;
@@ -33,8 +33,8 @@ struct command_record {
     struct slow_command *slow; /* for SLOWLOG, or NULL. A function that gets the record takes it over */
 };
 
-/* slowlog.c */
-void command_show(struct session *s, const struct command_record *record);      /* in this node's tools. The caller then counts the call */
+/* Defined in slowlog.c. */
+void command_show(struct session *s, const struct command_record *record); /* in MONITOR, SLOWLOG and LATENCY; the caller counts the call */
 void command_show_slow(struct session *s, const struct command_record *record); /* only in SLOWLOG and LATENCY */
 int64_t command_slower_us(const struct session *s);                             /* the threshold of SLOWLOG for this client */
 void command_choose_timing(struct session *s);                                  /* sets session->timing */
@@ -46,22 +46,22 @@ void report_denied(struct command_report *r, enum denied reason, bool in_script,
 void report_dependencies(struct command_report *r, struct bytes items);
 void report_add(struct command_report *to, const struct command_report *from);
 void report_clear(struct command_report *r);
-void report_pack(const struct command_report *r, struct buf *out); /* as one text */
+void report_pack(const struct command_report *r, struct buf *out); /* packs the report as one text */
 
 enum report_of {
-    REPORT_OF_WHOLE,     /* the request was all of the command. The command is counted, even if the report is empty */
+    REPORT_OF_WHOLE,     /* the request was the whole command, which is counted even if the report is empty */
     REPORT_OF_PART,      /* the command is counted when it ends, with the time of its slowest part (wait.worked_us) */
     REPORT_OF_LATE_PART, /* the command was counted when it was sent. Its time is added, and its first slow part is logged */
 };
-/* Shows the report of a request that the client's `command` has caused. A client of another node passes it on. */
+/* Shows the report of a request that the client's `command` has caused. A remote session passes the report on instead. */
 void report_show(struct session *s, const struct command *command, enum report_of of, struct bytes report);
 
-/* A leaf gets no reports, since its member must log what it does. It gets copies of the SLOWLOG entries, and shows them in any thread while
- * the client waits for `command`. */
+/* A leaf gets no reports, since its commands must be logged on the member. The leaf gets copies of the SLOWLOG entries, which any thread
+ * may show while the client waits for `command`. */
 void report_pack_slow(const struct command_record *record, struct buf *out);
 void report_show_slow(struct session *s, const struct command *command, struct bytes entries);
 
-/* A hot copy repeats the lookup of the read that it was made of. The byte says whether that has found its key. */
+/* A read of a hot copy counts as the same hit or miss as the read that made the copy. The returned byte encodes which. */
 uint8_t report_lookup(struct bytes report);
 void report_repeat_lookup(const struct call *call, uint8_t lookup);
 

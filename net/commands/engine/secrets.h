@@ -6,10 +6,10 @@
 
 #include "net/commands/engine/command.h"
 
-bool secret_arguments(const struct call *call, size_t i);    /* all after the command's name: AUTH, ACL SETUSER */
+bool secret_arguments(const struct call *call, size_t i);    /* hides all arguments: AUTH, ACL SETUSER */
 bool secret_login(const struct call *call, size_t i);        /* AUTH username password */
 bool secret_remote_login(const struct call *call, size_t i); /* AUTH password, and AUTH2 username password */
-bool secret_options(const struct call *call, size_t i);      /* all but names of options, and values of public ones that can be set */
+bool secret_options(const struct call *call, size_t i);      /* shows only option names, and values of public settable options */
 bool secret_inner_command(const struct call *call,
                           size_t i); /* the arguments of a command that is only described, if it may have secrets */
 

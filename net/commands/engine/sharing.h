@@ -1,4 +1,4 @@
-/* Reads of a hot key run beside each other, without the lock of its shard (lattice/access/readers.h).
+/* Reads of a hot key run concurrently, without the lock of its shard (lattice/access/readers.h).
  *
  * A row may set `shares` if its handler looks at one key, writes nothing to the shard, and never waits: SHARES_ANY if it reads one
  * element, SHARES_SMALL if it reads many. test/contention needs a case for each such row. */

@@ -48,7 +48,7 @@ static const struct wait_reason SLICES = {
 struct slices *slices_of(const struct call *call) {
     struct slices *job = call->session && !call->in_transaction ? wait_state(call->session, &SLICES) : NULL;
     if (!job || !job->events) return job;
-    if (events_collected) command_notify_plainly(call); /* of void values, which were removed when the shards were locked */
+    if (events_collected) command_notify_plainly(call); /* reports the void values removed when the shards were locked */
     events_put_back(&job->events);
     return job;
 }
@@ -57,7 +57,7 @@ bool slices_hurry(const struct call *call) { return call->session->wait.hurries;
 
 struct slices *slices_begin(struct call *call) {
     if (!call->session || call->in_transaction || call->session->imports || call->session->host->front || slices_hurry(call)) return NULL;
-    if (routing_has_pending(call->session)) return NULL; /* its keys would stay reserved until the forwarded requests end */
+    if (routing_has_pending(call->session)) return NULL; /* reserved keys would stay reserved until the forwarded requests end */
     call->session->wait.database = call->database;
     return wait_begin(call->session, &SLICES);
 }
@@ -111,13 +111,13 @@ bool slices_wait(struct slices *job, struct call *call) {
 static uint64_t size_of(struct cuts cuts) { return cuts.at[0].to - cuts.at[0].from + cuts.at[1].to - cuts.at[1].from; }
 static uint64_t count_at(const struct place *place) { return place->key ? key_field_count(place->key, place->type) : 0; }
 
-/* Removes up to `most` ranks. The key may have ended meanwhile, as by its expiry. */
+/* Removes up to `most` ranks. The key may have expired or vanished meanwhile. */
 static void cut_some(struct call *call, struct place *place, struct cuts *cuts, rank_removal *remove, uint64_t most) {
     for (struct cut *cut = cuts->at; cut < cuts->at + 2 && most; cut++) {
         uint64_t count = cut->to - cut->from < most ? cut->to - cut->from : most;
         if (cut->to > count_at(place)) cut->to = cut->from;
         if (cut->to == cut->from) continue;
-        uint64_t from = cut->from && cut->to == count_at(place) ? cut->to - count : cut->from; /* a trim that stops leaves no hole */
+        uint64_t from = cut->from && cut->to == count_at(place) ? cut->to - count : cut->from; /* an interrupted trim leaves no hole */
         remove(call, place, from, from + count);
         call_place_again(call, place);
         cut->to -= count;
@@ -238,7 +238,7 @@ enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t c
     return GATE_RUN;
 }
 
-/* In a transaction or script, KEYS and its kin must agree with the commands around them. */
+/* In a transaction or script, commands like KEYS must agree with the commands around them. */
 static void merge_listed_keys(const struct call *call) {
     unsigned lists = COMMAND_EVERY_SHARD | COMMAND_READ;
     if ((call->command->flags & lists) != lists || !call->holds_every_shard) return;

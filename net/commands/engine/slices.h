@@ -18,16 +18,16 @@ struct slices {
     struct reserved_key *keys;
     size_t key_count;
     struct key_event *events;
-    int64_t waits_since_us, asks_us; /* for peers */
-    uint64_t numbers[5];             /* the handler's; 0 at first */
+    int64_t waits_since_us, asks_us; /* times of the wait for lagging peers */
+    uint64_t numbers[5];             /* the handler's own state, initially 0 */
 };
 
 struct slices *slices_of(const struct call *call);
 struct slices *slices_begin(struct call *call); /* NULL: the call cannot wait */
 /* False if the job has the key already. */
 bool slices_reserve(struct slices *job, const struct call *call, const struct place *place);
-void slices_release(struct slices *job);                                                    /* all keys; their shards must be locked */
-struct place slices_place(const struct slices *job, const struct call *call, size_t index); /* of a reserved key */
+void slices_release(struct slices *job); /* releases all reserved keys, whose shards must be locked */
+struct place slices_place(const struct slices *job, const struct call *call, size_t index); /* `index` selects a reserved key */
 /* True if a key has changed since it was reserved. The job's own writes count too. */
 bool slices_key_changed(const struct slices *job, const struct call *call, size_t index);
 /* Parks the call while peers lag. */
@@ -48,7 +48,8 @@ bool call_cut(struct call *call, struct place *place, struct cuts cuts, rank_rem
 /* Removes the keys in argv[1...] that are too large for one shard_delete. False: the call is parked. *removed counts them. */
 bool call_thin_keys(struct call *call, uint64_t *removed) MUST_CHECK;
 
-/* For a key that the command does not name, and that a large answer may not have reached yet (lattice/merging/merging.h). */
+/* Merges a key that the command does not name, since the merge of a large answer may not have reached it yet
+ * (lattice/merging/merging.h). */
 void call_merge_key(const struct call *call, struct bytes key);
 /* True if the shard has a key for which a command on all keys must wait. */
 bool call_meets_busy(const struct call *call, struct shard *shard);

@@ -7,9 +7,9 @@
 enum verdict evicted_prepare(struct call *call, const struct description *d);
 /* Sets call->shown if another node has one of the keys. The handler and ask_finish must follow then. */
 enum verdict ask_prepare(struct call *call, const struct description *d);
-struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash); /* the shard in which such a call finds a key */
+struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash); /* the shard that has the key for this call */
 void ask_hide(struct call *call, uint32_t shard, uint64_t key_hash);                 /* sets call->shown, so that a read misses the key */
-bool ask_is_new(const struct call *call, uint64_t key_hash);                         /* it is asked for although it is here */
+bool ask_is_new(const struct call *call, uint64_t key_hash); /* true if peers are asked for the key although it exists here */
 void ask_finish(struct call *call, const struct description *d);
 enum verdict revoked_prepare(struct call *call, const struct description *d);
 /* Sets call->finals if keys of the call match final-deletes. The handler and final_finish must follow then. */
@@ -18,11 +18,11 @@ void final_finish(struct call *call, const struct description *d);
 /* Sets call->has_opened if keys of the call are partial. The handler and partial_finish must follow then. */
 enum verdict partial_prepare(struct call *call, const struct description *d);
 void partial_finish(struct call *call, const struct description *d);
-/* For a call that finds no room, with nothing locked. GATE_REFUSE appends no reply. */
+/* Lets a call wait for memory. No shard is locked, and GATE_REFUSE appends no reply. */
 enum verdict evicted_await_room(struct call *call);
-/* For a call that may add data beside a larger peer, with nothing locked. A large write waits while too many are unconfirmed. */
+/* On a node with a larger peer, parks a large write while too many large values are unconfirmed. No shard is locked. */
 enum verdict evicted_await_share(struct call *call);
-/* Refuses a call for lack of room: by TRYAGAIN if a peer's confirmations will make some, and else by `oom_error`. */
+/* Refuses a call for lack of memory: with TRYAGAIN if a peer's confirmations will free some, and otherwise with `oom_error`. */
 enum verdict evicted_refuse_full(struct call *call, const char *oom_error);
 enum verdict busy_prepare(struct call *call, const struct description *d);
 /* See gate_gather. */

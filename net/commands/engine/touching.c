@@ -11,7 +11,7 @@ static bool is_writing_script(const struct call *call) {
 
 void touching_add(struct touching *t, const struct call *call) {
     struct description d = {.made = false};
-    t->has_several |= is_writing_script(call); /* it notes its keys itself */
+    t->has_several |= is_writing_script(call); /* a script records its own keys */
     if (!(call->command->flags & COMMAND_WRITE)) return;
     description_make(call, &d);
     for (size_t i = 0; i < d.keys; i++) {

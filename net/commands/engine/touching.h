@@ -11,13 +11,13 @@ static inline bool touching_matters(const struct call *call) { return atomic_loa
 
 /* The keys that one transaction or script has written. Starts as {0}. */
 struct touching {
-    struct buf ranges; /* of uint32_t */
+    struct buf ranges; /* array of uint32_t */
     uint64_t last_hash;
     bool has_several;
 };
 void touching_add(struct touching *t, const struct call *call);
-void touching_add_shard(struct touching *t, const struct node *node, uint32_t shard); /* all its keys */
-void touching_end(struct touching *t, const struct call *call);                       /* leaves it empty */
+void touching_add_shard(struct touching *t, const struct node *node, uint32_t shard); /* adds all keys of the shard */
+void touching_end(struct touching *t, const struct call *call);                       /* leaves *t empty */
 
 /* Steps of the gate. */
 enum verdict touching_prepare(struct call *call, const struct description *d);

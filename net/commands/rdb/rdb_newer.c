@@ -48,7 +48,7 @@ static void add_timed_hash(struct rdb_source *s, uint64_t earliest_ms) {
     }
 }
 
-/* The listpack is read as a list, whose items are then moved together. */
+/* The listpack is read as a list, whose items are then regrouped into fields. */
 static void add_triples(struct rdb_source *s) {
     struct rdb_value *v = s->value;
     v->kind = RDB_LIST;

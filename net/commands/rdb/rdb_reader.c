@@ -29,7 +29,7 @@ enum {
     CODE_END = 255,
 };
 #define HEADER_BYTES 9u
-#define CHECKSUM_SINCE 5u      /* the first version that has one */
+#define CHECKSUM_SINCE 5u      /* the first RDB version with a checksum */
 #define NOTHING RDB_FOUND_PART /* a record that the caller need not know */
 
 static enum rdb_found read_header(struct rdb_reader *r, struct rdb_source *s) {

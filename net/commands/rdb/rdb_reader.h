@@ -11,11 +11,11 @@
 
 enum rdb_found {
     RDB_FOUND_KEY,
-    RDB_FOUND_MEMBER_EXPIRY, /* of KeyDB: `member` of `key`, which was the last one */
-    RDB_FOUND_LIBRARY,       /* `key` is its code */
+    RDB_FOUND_MEMBER_EXPIRY, /* KeyDB: the expiry of `member` in `key`, the key read last */
+    RDB_FOUND_LIBRARY,       /* `key` holds the library's code */
     RDB_FOUND_FOREIGN,       /* something that anneal lacks; `foreign` names it */
-    RDB_FOUND_END,           /* and the checksum is right */
-    RDB_FOUND_PART,          /* the next record is not whole: call again with more bytes */
+    RDB_FOUND_END,           /* the end of the file, with a valid checksum */
+    RDB_FOUND_PART,          /* the next record is incomplete: call again with more bytes */
     RDB_FOUND_DAMAGE,        /* `error` says what is wrong */
 };
 
@@ -24,13 +24,13 @@ struct rdb_reader {
     uint64_t database;
     struct bytes key;
     struct rdb_value value;
-    int64_t expires_ms; /* of the key, in Unix time; 0: never */
+    int64_t expires_ms; /* the key's expiry in Unix time; 0: never */
     struct buf member;
     int64_t member_expires_ms;
     char foreign[32], error[96];
     int64_t stream_database; /* the database of the commands after a snapshot, until a SELECT */
-    uint64_t offset;         /* of the next record */
-    /* The rest is private. */
+    uint64_t offset;         /* file offset of the next record */
+    /* The fields below are private. */
     struct buf last_key;
     unsigned version;
     uint8_t type;
@@ -39,7 +39,7 @@ struct rdb_reader {
     int64_t next_expires_ms;
 };
 
-/* Reads up to the next thing that the caller needs to know, and moves *bytes past it. */
+/* Reads up to the next record that concerns the caller, and moves *bytes past it. */
 enum rdb_found rdb_reader_next(struct rdb_reader *r, struct bytes *bytes);
 /* For prefetching: if the next record is a string or a small hash, moves *bytes past it, and returns its key. Else returns nothing. */
 struct bytes rdb_reader_peek(struct bytes *bytes);

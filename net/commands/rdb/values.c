@@ -23,7 +23,7 @@ static const struct wait_reason LEVEL = {.name = "format level", .in_handler = t
 
 /* A new node is at format level 1 for a few seconds, which should not fail its first clients. */
 bool call_may_expire_fields(struct call *call, const struct shard *shard) {
-    bool may_rise = gossip_level_may_rise(call->node->gossip); /* first, since it turns false after the level has risen */
+    bool may_rise = gossip_level_may_rise(call->node->gossip); /* read first, since it turns false once the level has risen */
     if (shard_level(shard) >= LEVEL_LIFETIMES) return true;
     if (may_rise && call->session && !call->in_transaction)
         call_park(call, &LEVEL, call->mono_us + LEVEL_POLL_US);
@@ -98,7 +98,7 @@ static void write_field(const struct call *call, const struct place *to, const s
 
 #define AT_ONCE 32U
 
-/* False: it is no small hash or set, and nothing was written. */
+/* Returns false, and writes nothing, unless the value is a small hash or set. */
 static bool write_small(struct call *call, const struct place *to, const struct rdb_value *value) {
     struct bytes words[2 * AT_ONCE], *word = words;
     if ((value->kind != RDB_HASH && value->kind != RDB_SET) || value->count > AT_ONCE || value->fields_expire) return false;

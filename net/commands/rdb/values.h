@@ -6,16 +6,16 @@
 #include "net/commands/rdb/rdb.h"
 #include "persist/rdb/value.h"
 
-/* Redis 7.0 reads no stream that says when its consumers were active. */
+/* Redis 7.0 cannot read streams that include their consumers' active times. */
 enum dump_reader { DUMP_FOR_REDIS, DUMP_FOR_NODES };
-/* `out` is empty. False: this release does not know the type. */
+/* `out` must be empty. Returns false if this release does not know the type. */
 bool dump_value(const struct rdb_key *key, enum dump_reader reader, struct buf *out) MUST_CHECK;
 /* False: an error was appended. Else the caller frees the value, and passes *work to fitting_give. */
 bool restore_read(struct call *call, struct bytes dump, struct rdb_value *value, size_t *work) MUST_CHECK;
 /* Ask before writing a field with an expiry: nodes of format level 1 would show it for ever. False: the command waits for the level of a
  * new node, or an error was appended. */
 bool call_may_expire_fields(struct call *call, const struct shard *shard) MUST_CHECK;
-/* Replaces place->key. If its time is over already, the key is only removed. */
+/* Replaces place->key. If the expiry has passed, the key is only removed. */
 void restore_value(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms);
 /* Writes only the consumer groups, to a stream that has none. */
 void restore_groups(const struct call *call, const struct place *to, const struct rdb_value *value);

@@ -1,4 +1,4 @@
-/* ANNEAL BACKUP: the data of one place, a page at a time (persist/backup/page.h). net/backup puts the pages together.
+/* ANNEAL BACKUP: the data of one group, or the decided keys, a page at a time (persist/backup/page.h). net/backup assembles the pages.
  *
  * The node keeps no cursor between two pages, so any node of a group can give the next one. A shard's keys come in the order of their hashes,
  * and then its revocations. Evicted values are fetched for one page and dropped again, so that they push no other keys out. */
@@ -83,7 +83,7 @@ struct paging {
     struct backup_page page;
     struct rdb_export walk;
     const struct rule *rule; /* may be NULL */
-    enum key_kinds kind;     /* keys of the other kind are copies that a change of the rule has made or left */
+    enum key_kinds kind;     /* keys of the other kind are only copies, from a change of decided-keys */
     struct slot_set slots;
     bool has_slots, catches_up;
     struct catch_up catch_up;
@@ -93,12 +93,12 @@ struct paging {
     int64_t moved_us;
     uint64_t pinned[PINS_MOST];
     size_t pins;
-    size_t ahead; /* keys of the next shards that it has asked for */
+    size_t ahead; /* keys of the next shards that are prefetched */
     bool has_looked_ahead;
-    uint64_t left_out; /* keys whose values are out of reach */
+    uint64_t left_out; /* keys whose values are unavailable */
 };
 
-/* False: clients do not see the key here. */
+/* Returns false if clients do not see the key on this node. */
 static bool name_entry(const struct paging *p, struct bytes stored, struct backup_entry *e) {
     if (database_of(stored) >= DATABASES_MAX) return false;
     e->name = database_shown(stored);
@@ -137,7 +137,7 @@ static bool is_asked_for(const struct paging *p, uint32_t shards_ahead, uint32_t
 
 /* ------------------------------------------------------------- evicted values */
 
-/* A page may cost a round trip to another region. Short ones would be read more slowly than clients write. */
+/* Scales the page size, since a page may cost a round trip to another region. Short pages would not keep up with the clients' writes. */
 static uint64_t page_times(const struct node *node) {
     uint64_t fit = atomic_load(&node->room.most) / 8 / RDB_EXPORT_BYTES;
     return !fit || !gossip_gets_ghosts(node->gossip) ? 1 : fit < FAR_TIMES ? fit : FAR_TIMES;
@@ -145,7 +145,7 @@ static uint64_t page_times(const struct node *node) {
 
 static bool is_full(const struct paging *p) { return p->entries.len >= RDB_EXPORT_BYTES + p->walk.more_bytes; }
 
-/* Asks for the evicted key at the cursor, and for the next ones. False: they are left to the next page. */
+/* Fetches the evicted key at the cursor, and the next ones. Returns false if they are left to the next page. */
 static bool fetch(const struct call *call, struct paging *p, const struct shard *shard) {
     uint64_t hashes[WINDOW_MOST];
     size_t count = rdb_export_evicted_in(&p->walk, shard, buf_bytes(&p->ranges), p->shards, hashes, p->pins ? 1 : p->asked.window);
@@ -178,7 +178,7 @@ static void fetch_ahead(const struct call *call, struct paging *p) {
     }
 }
 
-/* As many as fill a page, since the size of an evicted value is not known. */
+/* Estimates how many keys fill a page, since the size of an evicted value is unknown. */
 static uint64_t next_window(const struct paging *p) {
     uint64_t used = 0;
     for (size_t i = 0; i < p->pins; i++) used += table_tag(p->pinned[i]) < p->page.cursor;
@@ -278,7 +278,7 @@ static void look_later(struct call *call, const struct paging *p) {
     call_park(call, &PAGING, call->mono_us + (look_us < LOOK_US_MOST ? look_us : LOOK_US_MOST));
 }
 
-/* A node that has started empty, and has reached no other, knows no member that it could miss. */
+/* A node that started empty and has reached no peer knows no members, so it cannot tell whose writes it lacks. */
 static bool has_missed_cluster(const struct node *node) {
     struct join_state join = gossip_join_state(node->gossip);
     return join.given && !join.answered && gossip_roll(node_wide(node), NULL, 0) == 1;

@@ -1,4 +1,4 @@
-/* Conditions on the value of a string, and the commands that are made of them: DIGEST, DELEX and DELIFEQ. */
+/* Conditions on the value of a string, and the commands built on them: DIGEST, DELEX and DELIFEQ. */
 #include "net/commands/types/compare.h"
 
 #include <inttypes.h>

@@ -6,7 +6,7 @@
 #include "net/routing/transfer/key_transfer.h"
 
 #define SLICE_BYTES (48U << 10) /* larger deltas are paced */
-#define WRITE_BYTES 24U         /* of a delta, for each element beside its names and its value */
+#define WRITE_BYTES 24U         /* delta overhead per element, besides its names and value */
 
 /* Elements are copied twice, since writing one key may move the other in memory. */
 struct batch {
@@ -71,7 +71,7 @@ static void copy_elements(struct call *call, const struct place *from, const str
     for (struct field *field; (field = key_field_next(from->key, type, &at));) collect(field, &b);
     if (to->key) shard_delete(to->shard, to->ref, call->now_ms);
     write_batch(call, &b, type, to);
-    /* Of a stream that was deleted while another node used a group, a consumer may be left, which is not copied. */
+    /* A stream that was deleted while another node used a group may have only a consumer left, which is not copied. */
     if (type == KEY_STREAM && !b.count) write_state(call, &(struct stream){.place = *to}, &(struct stream_state){.removed_count = 0});
 }
 
@@ -92,7 +92,7 @@ static void copy_at_once(struct call *call, const struct place *from, const stru
 
 /* ---------------------------------------------------------------- in slices */
 
-enum { STAGE, CURSOR, COPIED }; /* the job's numbers */
+enum { STAGE, CURSOR, COPIED }; /* indexes into slices.numbers */
 enum { BEGINS, CLEARS, THINS_TARGET, FILLS, THINS_SOURCE, DONE };
 
 static bool is_full(const struct batch *b) { return b->count >= shard_slice(b->from->shard) || b->sent_bytes >= SLICE_BYTES; }
@@ -111,21 +111,21 @@ static bool collect_slice(struct batch *b, uint64_t *cursor) {
     return *cursor < TABLE_TAGS;
 }
 
-/* Reserved keys change all the same by what is read from an object store, by a purge, or when time passes. */
+/* Even reserved keys can change: by data from an object store, by a purge, or by expiry. */
 static bool is_disturbed(const struct slices *job, const struct call *call, const struct place *from, const struct place *to) {
     if (slices_key_changed(job, call, 0)) return true;
     if (!job->numbers[COPIED]) return false;
     return !key_is_being_filled(to->key, call->now_ms) || key_field_count(to->key, from->type) < job->numbers[COPIED];
 }
 
-/* Returns true when the copy is whole. */
+/* Returns true when the copy is complete. */
 static bool fill(struct slices *job, struct call *call, struct place *from, struct place *to) {
     struct key_transfer attributes;
     if (is_disturbed(job, call, from, to)) {
         shard_delete(to->shard, to->ref, call->now_ms);
         call_place_again(call, from);
         call_place_again(call, to);
-        if (from->key && from->type != KEY_UNKNOWN) copy_at_once(call, from, to); /* else it is as if the copy had ended in its place */
+        if (from->key && from->type != KEY_UNKNOWN) copy_at_once(call, from, to); /* if the source is gone, the copy is gone too */
         return true;
     }
     struct batch b = batch_of(from, to);
@@ -141,7 +141,7 @@ static bool fill(struct slices *job, struct call *call, struct place *from, stru
     return !more;
 }
 
-/* Returns true if the key is thick, and a hidden part of it is left. */
+/* Returns true if the key is too large for one step, and a hidden part of it remains to be deleted. */
 static bool begin_delete(const struct call *call, struct place *place) {
     call_place_again(call, place);
     if (key_is_thick(place->shard, place->key)) return shard_thin(place->shard, place->ref.hash, call->now_ms);

@@ -9,7 +9,8 @@
 
 /* Replaces `to`, and with `moves` deletes `from`. False: an error is replied, or the call is parked. */
 bool copy_key(struct call *call, struct place *from, struct place *to, bool moves) MUST_CHECK;
-/* A handler calls this first. True if copy_key has parked the call before. Then it has gone on, and *done is what copy_key would return. */
+/* Resumes a copy that copy_key has parked; a handler calls this first. Returns false if there is none. Otherwise *done is copy_key's
+ * result. */
 bool copy_goes_on(struct call *call, bool moves, bool *done) MUST_CHECK;
 
 #endif

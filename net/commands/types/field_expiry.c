@@ -14,7 +14,7 @@ struct request {
     const struct bytes *fields; /* with HSETEX, each is followed by its value */
     size_t count;
     enum condition condition;
-    bool has_time; /* an option has said what becomes of the expiry */
+    bool has_time; /* an option sets or keeps the expiry */
     int64_t at_ms;
 };
 
@@ -234,7 +234,7 @@ static void cmd_hgetex(struct call *call) {
 static void cmd_hgetdel(struct call *call) {
     struct request r;
     if (!read_plain(call, &r)) return;
-    r.has_time = true; /* the time 0, which has passed */
+    r.has_time = true; /* at time 0, so the fields expire at once */
     get_fields(call, &r);
 }
 

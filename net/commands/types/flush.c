@@ -10,9 +10,9 @@
 #define FROZEN_LOOK_US 1000
 
 struct flush {
-    bool all; /* FLUSHALL */
+    bool all; /* FLUSHALL rather than FLUSHDB */
     struct slices *job;
-    uint64_t next_shard, keys; /* flushed in this call */
+    uint64_t next_shard, keys; /* keys: the count flushed in this call */
     uint64_t thinned;          /* the hash of the large key that is being removed; 0: none */
 };
 

@@ -14,7 +14,7 @@ bool refs_take(struct bytes word, enum refs *refs) {
     return *refs != REFS_UNSAID;
 }
 
-/* The groups that a removal has to regard. */
+/* The consumer groups that a removal must check. */
 struct readers {
     enum refs refs;
     struct group *groups;
@@ -69,7 +69,7 @@ uint64_t refs_trim(struct call *call, struct stream *s, enum refs refs, uint64_t
         if (!is_needed(call, s, &r, id)) ids[count++] = id;
     }
     state.removed_count += count;
-    if (count) write_state(call, s, &state); /* first, since without any element there would be no stream */
+    if (count) write_state(call, s, &state); /* written first, since a stream without any element does not exist */
     for (size_t i = 0; i < count; i++) {
         drop_references(call, s, &r, ids[i]);
         remove_id(call, s, ids[i]);
@@ -85,9 +85,9 @@ enum fate { FATE_UNKNOWN = -1, FATE_REMOVED = 1, FATE_NEEDED = 2 }; /* the reply
 
 struct removal {
     enum refs refs;
-    size_t first, count; /* of the ids in argv */
+    size_t first, count; /* the ids' position in argv */
     bool acknowledges;
-    uint64_t group; /* in which they are acknowledged */
+    uint64_t group; /* the group in which the ids are acknowledged */
 };
 
 /* [KEEPREF | DELREF | ACKED] IDS numids id ..., in any order from argv[at] on. Returns an error, or NULL. */
@@ -116,7 +116,7 @@ static enum fate remove_one(struct call *call, struct stream *s, const struct re
     return removed || r->acknowledges ? FATE_REMOVED : FATE_UNKNOWN;
 }
 
-/* An acknowledgement alone is no event. */
+/* An acknowledgement alone sends no keyspace event. */
 static void tell_nothing(struct call *call) {
     if (call->description && call_description(call)->events.first) call->description->events.first = NULL;
 }

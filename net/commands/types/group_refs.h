@@ -5,14 +5,14 @@
 #include "net/commands/types/stream.h"
 
 enum refs {
-    REFS_UNSAID, /* as REFS_KEEP */
+    REFS_UNSAID, /* no option given: acts as REFS_KEEP */
     REFS_KEEP,   /* the entry stays pending */
-    REFS_DELETE, /* it is no longer pending in any group */
-    REFS_ACKED,  /* it is removed only if all groups have read and acknowledged it */
+    REFS_DELETE, /* the entry is removed from all pending lists */
+    REFS_ACKED,  /* the entry is removed only if all groups have read and acknowledged it */
 };
 #define REFS_SYNTAX "[KEEPREF | DELREF | ACKED]"
 
-/* Takes the word if it is one of these options, and the first of them. */
+/* Parses KEEPREF, DELREF or ACKED. Returns false for other words, and if *refs is already set. */
 bool refs_take(struct bytes word, enum refs *refs);
 /* Trims with REFS_DELETE or REFS_ACKED: removes at most `most` of the first `among` entries. Returns how many. */
 uint64_t refs_trim(struct call *call, struct stream *s, enum refs refs, uint64_t among, uint64_t most);

@@ -12,7 +12,7 @@
 
 struct increx {
     bool decimal, saturate, persist, keeps_expiry; /* BYFLOAT, SATURATE, PERSIST, ENX */
-    size_t by_at, lower_at, upper_at, time_at;     /* in argv; 0: not given */
+    size_t by_at, lower_at, upper_at, time_at;     /* indexes in argv; 0: not given */
     const struct expiry_unit *unit;
     __int128 by, lower, upper;
     int64_t at_ms;
@@ -32,7 +32,7 @@ static bool read_by(struct call *call, struct increx *n) {
     return call_decimal(text, &n->by) == STATUS_OK || call_fail(call, "ERR Increment is not a valid float");
 }
 
-/* The place for the argument of this option. NULL: it has none, or another option excludes it. */
+/* Returns the field for this option's argument index. NULL: the option takes no argument, or conflicts with another. */
 static size_t *valued_option(struct increx *n, struct bytes word) {
     if (bytes_is(word, "byint") || bytes_is(word, "byfloat")) return &n->by_at;
     if (bytes_is(word, "lbound")) return &n->lower_at;
@@ -65,7 +65,7 @@ static bool read_options(struct call *call, struct increx *n) {
     return true;
 }
 
-/* A decimal bound beyond the range of counters is no bound. */
+/* A decimal bound beyond the range of counters is ignored. */
 static bool read_bound(const struct call *call, bool decimal, size_t at, __int128 *out) {
     if (!at) return true;
     if (!decimal) return read_integer(call->argv[at], out);
@@ -128,7 +128,7 @@ static bool write_increment(struct call *call, const struct place *place, const 
         return true;
     }
     shard_increase(place->shard, place->ref, n->by, call->now_ms);
-    if (changes_expiry && events_collected) command_notify(call, &call_description(call)->events); /* or "persist" would be lost */
+    if (changes_expiry && events_collected) command_notify(call, &call_description(call)->events); /* keeps the "persist" event */
     if (changes_expiry) shard_expire(place->shard, place->ref, n->at_ms, call->now_ms);
     return true;
 }

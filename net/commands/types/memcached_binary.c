@@ -92,7 +92,7 @@ static void reply_done(const struct call *call) {
     if (!is_quiet(call)) reply(call, (struct packet_reply){.status = PACKET_OK});
 }
 
-/* Clients take a cas of 0 for a failure, so an item that has expired at once gets one, too. */
+/* Clients treat a cas of 0 as a failure, so even an item that expires at once gets a nonzero cas. */
 static void reply_written(const struct call *call, struct bytes value) {
     struct cached item;
     if (is_quiet(call)) return;

@@ -74,7 +74,7 @@ void packet_put(struct buf *out, uint64_t tag, const struct packet_reply *reply)
 /* The value of the reply is memcached's text for the status. */
 void packet_put_failure(struct buf *out, uint64_t tag, enum packet_status status);
 
-void packet_get(struct call *call); /* also with a new expiry */
+void packet_get(struct call *call); /* also serves get-and-touch */
 void packet_set(struct call *call);
 void packet_add(struct call *call);
 void packet_replace(struct call *call);

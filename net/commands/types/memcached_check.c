@@ -2,7 +2,7 @@
 
 #include "net/commands/types/memcached_binary.h"
 
-/* Handlers of the text protocol take a malformed number for 0, so the count of arguments is enough. */
+/* Handlers of the text protocol read a malformed number as 0, so checking the argument count is enough. */
 static const struct {
     uint8_t least, most;
 } ARGUMENTS[] = {

@@ -4,7 +4,7 @@
 
 #include "net/commands/engine/command.h"
 
-const struct command *memcached_named(struct bytes name); /* "memcached|get"; NULL: there is none */
+const struct command *memcached_named(struct bytes name); /* looks up a name like "memcached|get"; NULL if unknown */
 /* True if the call's handler can read its arguments, and will do no more than its row says. */
 bool memcached_is_well_formed(const struct call *call);
 

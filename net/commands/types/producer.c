@@ -20,7 +20,7 @@ enum record { BY_MESSAGE = 1, BY_AGE, LIMITS };
 
 #define NUMBER_BYTES ((size_t)8)
 #define NAME_BYTES_MAX (GROUP_PREFIX_BYTES + NUMBER_BYTES + STREAM_ID_BYTES)
-#define FORGOTTEN_MAX 4 /* records of one producer, by one XADD */
+#define FORGOTTEN_MAX 4 /* records of one producer that one XADD may remove */
 
 /* A name or a value: up to three numbers. */
 struct numbers {
@@ -33,7 +33,7 @@ static struct bytes put_numbers(struct numbers numbers, uint8_t *out) {
     return bytes_of(out, numbers.count * NUMBER_BYTES);
 }
 
-/* Numbers that the text lacks are 0, since a peer may have sent any bytes. */
+/* Missing numbers read as 0, since a peer may have sent any bytes. */
 static struct numbers take_numbers(struct bytes text) {
     struct numbers numbers = {0};
     for (; numbers.count < 3 && (numbers.count + 1) * NUMBER_BYTES <= text.len; numbers.count++)
@@ -103,7 +103,7 @@ static uint64_t count_records(const struct stream *s, uint64_t producer) {
            walk_by_age(s, (struct numbers){1, {producer}}).walk.rank;
 }
 
-/* The message may have a later entry by now, which stays known. */
+/* If the message has a newer entry by now, that record stays. */
 static void forget(const struct call *call, struct stream *s, const struct aged *aged) {
     struct numbers message = {2, {aged->name.at[0], aged->value.at[1]}}, known = read_record(s, BY_MESSAGE, message);
     if (known.at[1] == aged->name.at[1] && known.at[2] == aged->name.at[2]) remove_record(call, s, BY_MESSAGE, message);

@@ -7,7 +7,7 @@
 
 /* The options as the client gave them. */
 struct message_name {
-    struct bytes producer; /* empty: there is no such option */
+    struct bytes producer; /* empty: neither option was given */
     struct bytes message;  /* empty: IDMPAUTO, so the fields name the message */
 };
 /* True if argv[at] is one of the options, with enough arguments. Appends no error. */
@@ -22,7 +22,7 @@ struct message {
 struct message producer_message(const struct call *call, const struct stream *s, const struct message_name *name, size_t fields);
 /* True if the stream remembers the message; *id is then that of its entry. Appends no error. */
 bool producer_recall(const struct call *call, const struct stream *s, struct message m, struct stream_id *id);
-/* Call it before the entry is written. It opens the stream again. */
+/* Records the message, and reopens the stream. Call it before the entry is written. */
 void producer_remember(struct call *call, struct stream *s, struct message m, struct stream_id id);
 
 #endif

@@ -3,7 +3,7 @@
 #include "net/routing/transfer/key_transfer.h"
 #include "persist/backup/entry.h"
 
-/* The backup has no purged values, so the tags are given anew: FLUSHALL has purged all older ones. */
+/* The backup has no purged values, so its tags get new stamps: FLUSHALL has purged all older ones. */
 static void make_note(const struct call *call, struct shard *shard, const struct backup_entry *e, struct note *note) {
     note->flags = e->number;
     note->stale = e->is_stale ? shard_new_version(shard, call->now_ms) : 0;
@@ -21,7 +21,8 @@ static void restore_key(struct call *call, struct place *to, const struct backup
         resp_integer(call->out, 1);
 }
 
-/* Quotas do not count, since the old cluster has promised these logouts. But eviction makes room only for half of maxmemory (net/node/budget.h). */
+/* Quotas do not apply, since the old cluster has acknowledged these logouts. But eviction frees at most half of maxmemory for them
+ * (net/node/budget.h). */
 static void restore_revocation(struct call *call, const struct place *to, const struct backup_entry *e) {
     const struct node *node = call->node;
     if (atomic_load(&node->memory.revoked_bytes_max) && atomic_load(&node->memory.revoked_bytes) > atomic_load(&node->room.most) / 2) {

@@ -5,7 +5,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"
 
-#define FETCHED_TOGETHER 16U /* their sizes are not known */
+#define FETCHED_TOGETHER 16U /* few, since the sizes of the values are unknown */
 
 static struct key_name *keys_of(const struct unnamed_keys *u) { return (struct key_name *)(void *)u->keys.data; }
 size_t unnamed_count(const struct unnamed_keys *u) { return u->keys.len / sizeof(struct key_name); }
@@ -36,7 +36,7 @@ size_t unnamed_add(struct unnamed_keys *u, const struct call *call, uint32_t ind
     for (bool has_one = first_evicted(call, shard, cursor, &hash); has_one && table_tag(hash) < end; has_one = next_evicted(shard, &hash)) {
         if (shard_is_spilled(shard, hash) || !shard_may_be_evicted(shard, call->database, hash, call->now_ms)) continue;
         struct key_name key = {.hash = hash, .shard = index};
-        if (!shard_listed_key(shard, hash, call->now_ms)) buf_put(&u->keys, &key, sizeof key); /* a part that is here has the name */
+        if (!shard_listed_key(shard, hash, call->now_ms)) buf_put(&u->keys, &key, sizeof key); /* a partly present key has its name here */
     }
     return unnamed_count(u) - before;
 }
@@ -82,7 +82,7 @@ struct naming {
     void *arg;
 };
 
-/* The key may have changed since it was met, and the peer may not have heard of a purge. True: its value is being fetched. */
+/* The key may have changed since the scan found it, and the peer may have missed a purge. Returns true if the value is being fetched. */
 static bool look_at(struct call *call, uint32_t index, void *naming) {
     const struct naming *n = naming;
     struct shard *shard = call->node->shards[index];

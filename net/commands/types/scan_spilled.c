@@ -104,7 +104,7 @@ struct looking {
     void *arg;
 };
 
-/* No room can be made during a command that cannot pause. So it spills or evicts the key again. */
+/* A command that cannot pause cannot wait for memory, so the key is spilled or evicted again at once. */
 static bool look_at(struct call *call, uint32_t index, void *looking) {
     const struct looking *l = looking;
     struct shard *shard = call->node->shards[index];

@@ -1,5 +1,5 @@
-/* Keys that SCAN, KEYS and RANDOMKEY meet on the SSD, where their names are. They are read back in batches, and stay pinned until the
- * command has seen them. */
+/* Names the spilled keys that SCAN, KEYS and RANDOMKEY come across. The names are on the SSD, so the keys are read back in batches, and
+ * stay pinned until the command has seen them. */
 #ifndef ANNEAL_NET_COMMANDS_TYPES_SCAN_SPILLED_H
 #define ANNEAL_NET_COMMANDS_TYPES_SCAN_SPILLED_H
 
@@ -10,7 +10,7 @@ struct met_keys {
     struct buf keys;
     size_t seen;
     uint64_t bytes;
-    int64_t since_us; /* when the last one was seen */
+    int64_t since_us; /* when the command last saw a key */
 };
 typedef void met_visit(struct shard *shard, struct key *key, void *arg);
 
@@ -21,10 +21,11 @@ uint32_t met_keys_scan(struct met_keys *m, const struct call *call, uint32_t sha
                        met_visit *visit, void *arg, size_t *seen);
 /* Adds an evicted key of the locked shard, whose value a peer has. */
 void met_keys_fetch(struct met_keys *m, const struct call *call, uint32_t shard, uint64_t hash);
-/* Adds a random key of the locked shard. False: it has none on the SSD. */
+/* Adds a random spilled key of the locked shard. Returns false if there is none. */
 bool met_keys_draw(struct met_keys *m, const struct call *call, uint32_t shard, struct rng *rng);
 
-/* Visits the keys that have come. If the command cannot pause, it waits for the disk. LATE: it has appended an error. */
+/* met_keys_visit visits the keys that were read back, and blocks on the disk if the command cannot pause. MET_LATE: an error was
+ * appended. */
 enum met_news { MET_ALL, MET_WAITS, MET_LATE };
 enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses, met_visit *visit, void *arg);
 #define MET_LOOK_US 1000 /* polling interval; the SSD reader wakes local clients sooner, but not remote sessions */

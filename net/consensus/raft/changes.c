@@ -52,7 +52,7 @@ static bool has_answered(struct voter *v, const struct membership *membership, s
         *check = (struct quorum_check){v->leadership, 0, v->now_us + (election_us(v) + v->sync_ms * MS) * QUORUM_CHECK_ELECTIONS};
     if (!check->index) {
         struct buf nothing = {0};
-        buf_put_byte(&nothing, 0); /* the library wants some bytes */
+        buf_put_byte(&nothing, 0); /* the library needs a non-empty entry */
         check->index = consensus_submit(v, RAFT_BARRIER, &nothing);
     }
     for (const struct raft_member *member = membership->at; member < membership->at + membership->count; member++)
@@ -117,7 +117,7 @@ static enum change_status change(struct voter *v, uint64_t added, uint64_t remov
     return status == CHANGE_DONE && removed ? remove_members(v, membership, removed, id, check, why) : status;
 }
 
-/* Neither id votes at one step of `add`. A new leader recognises that step by the two ids. */
+/* During one step of `add`, neither of the node's ids votes. A new leader recognises that step by the two ids. */
 bool has_lost_vote(const struct membership *membership, uint64_t node, uint64_t id) {
     size_t ids = 0;
     for (const struct raft_member *m = membership->at; m < membership->at + membership->count; m++) ids += m->node == node;
@@ -136,7 +136,7 @@ static uint64_t node_without_log(struct voter *v) {
     return 0;
 }
 
-/* The same nodes vote before and after, so no operator has to decide. */
+/* Restores lost votes automatically: the same nodes vote before and after, so no operator has to decide. */
 void changes_tick(struct voter *v) {
     struct buf why = {0};
     uint64_t node = v->leadership ? node_without_log(v) : 0;

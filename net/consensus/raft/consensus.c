@@ -19,7 +19,7 @@
 #define ADDRESS_BYTES 40
 #define HELD_BYTES_MAX (64U << 10) /* further messages are dropped, and Raft repeats them */
 #define RESULT_VERSION 2
-#define SNAPSHOT_AGAIN_MS 2000 /* Raft asks again for a snapshot to be sent; one that is under way goes on */
+#define SNAPSHOT_AGAIN_MS 2000 /* Raft then requests the snapshot again; a running transfer continues */
 
 /* The library allocates through core/mem.h, so the simulator attributes its memory to the right process. */
 static void *heap_malloc(void *data, size_t size) { return (void)data, mem_alloc(size); }
@@ -38,7 +38,7 @@ static void use_own_heap(void) {
 
 /* --------------------------------------------------------------- membership */
 
-/* The library wants a unique address for each member. It begins with the node. */
+/* The library needs a unique address for each member. The address starts with the node id. */
 static void address_of(uint64_t node, uint64_t id, char out[ADDRESS_BYTES]) {
     snprintf(out, ADDRESS_BYTES, "%016llx-%016llx", (unsigned long long)node, (unsigned long long)id);
 }
@@ -232,7 +232,7 @@ static void receive_part(struct voter *v, struct raft_message message, struct ra
     struct raft_append_entries *a = &message.append_entries;
     a->entries = count ? entries : NULL;
     a->n_entries = count;
-    /* A leader changes the membership only when the change before is committed. */
+    /* A leader changes the membership only after the previous change is committed. */
     bool extends = a->term >= v->raft_log.term && raft_log_term_at(&v->raft_log, a->prev_log_index) == a->prev_log_term;
     if (a->entries && a->entries->type == RAFT_CHANGE && extends) commit_membership(v, a->prev_log_index);
     feed(v, (struct raft_event){.type = RAFT_RECEIVE, .receive = {&message}});

@@ -2,12 +2,12 @@
  *
  * The library limits unacknowledged entries by their number. A small limit holds a far voter back. With a large one, it puts megabytes into
  * one message, which outlasts an election timeout, and repeats them at each heartbeat until the first answer. So the library has no limit
- * here, and only finds the place where a follower's log matches. From there on, each entry is sent once, in short messages. That is safe: a
+ * here, and only finds the index where a follower's log matches. From there on, each entry is sent once, in short messages. That is safe: a
  * leader may send any part of its log at any time. */
 #include "net/consensus/raft/state.h"
 
 #define MESSAGE_BYTES (32U << 10) /* a longer entry travels alone */
-#define PROBE_BYTES (4U << 10)    /* of a message that may be rejected */
+#define PROBE_BYTES (4U << 10)    /* size limit of a message that may be rejected */
 #define ENTRY_HEAD_BYTES 8U
 /* Entries for a far follower are collected for a small part of the round trip, since a frame has more bytes than most entries. */
 #define FAR_MS 40

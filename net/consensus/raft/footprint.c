@@ -1,10 +1,10 @@
 /* A voter's memory beside the decided keys. Large snapshots are on the disk, so that is mostly the Raft log.
  *
- * The log has a budget as large as the keys. A snapshot is due at half of it, and three quarters may be kept for a voter that catches up. */
+ * Its budget equals the size of the keys. A snapshot is due at half of it, and three quarters may be kept for a voter that catches up. */
 #include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
-#define LOG_PART 6U /* maxmemory cuts the budget down to this part of it at most, or snapshots would never pause */
+#define LOG_PART 6U /* maxmemory lowers the budget to no less than maxmemory / 6, or snapshots would never pause */
 
 /* Until the keys are loaded, their snapshot gives an estimate. */
 static uint64_t keys_bytes(const struct voter *v) {

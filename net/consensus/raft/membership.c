@@ -7,7 +7,7 @@
  *       +------------------------ a leader sends it entries ---------------+
  *
  * Two groups with a common node must never both begin. So a lineage is named after the ids of its founders, each id promises once, on the
- * disk, and the lineage begins when all have promised. A node that has ever heard of a lineage founds none: if the voters are lost, an operator
+ * disk, and the lineage begins when all have promised. A node that has ever seen a lineage founds none: if the voters are lost, an operator
  * must say so.
  *
  * Nodes that are partitioned from all voters can still found a second lineage. Its leader and the first one are **rivals**. The younger
@@ -20,7 +20,7 @@
 #define LISTEN_MS (3 * VOTER_ANNOUNCE_EVERY_MS)
 #define REMOVED_MS 3000  /* an announcement from before this node was added may still be in flight */
 #define GIVE_WAY_MS 2000 /* the last writes are applied and counted by then */
-#define FIRST_INDEX 2    /* of the founders' empty snapshot. The library sends no snapshot whose index is 1 */
+#define FIRST_INDEX 2    /* the index of the founders' empty snapshot. The library sends no snapshot with index 1 */
 
 static void draw_id(struct voter *v) {
     v->raft_log.id = v->config.clock.entropy(v->config.clock.self) | 1;
@@ -145,14 +145,14 @@ static bool reaches_member(struct gossip *g) {
     return up;
 }
 
-/* The voters may be behind the silent addresses of `join`. */
+/* Existing voters may be at the addresses of `join` that have not answered. */
 static bool is_partitioned(struct voter *v) {
     return gossip_join_state(v->config.group).given && !reaches_member(v->config.gossip) && !reaches_member(v->config.group);
 }
 
 static void listen_as_spare(struct voter *v, bool has_joined) {
     struct lineage known = voter_table_lineage(v->config.voter_table);
-    if (v->member.is_damaged) return; /* its file stays until it is added or recovers */
+    if (v->member.is_damaged) return; /* the file stays until this node is added or recovered */
     if (lineage_is_younger(known, v->raft_log.lineage)) empty_raft_log(v, RAFT_LOG_SPARE, known);
     if (v->raft_log.lineage.id || !has_joined) return;
     if (!v->member.listens_us || is_partitioned(v)) v->member.listens_us = v->now_us;
@@ -221,7 +221,7 @@ static void watch_rival(struct voter *v) {
     }
 }
 
-/* The log stays, with entries that may never have been committed. One more entry leaves this node as the only voter. */
+/* The Raft log stays, with entries that may never have been committed. One more entry leaves this node as the only voter. */
 static void recover(struct voter *v) {
     struct raft_log *l = &v->raft_log;
     struct voter_announcement rival;

@@ -5,7 +5,7 @@
 
 #include "net/consensus/raft/state.h"
 
-#define BACKLOG_BYTES_MAX (16U << 20) /* of a line. Raft sends again what is dropped beyond it */
+#define BACKLOG_BYTES_MAX (16U << 20) /* per stream. Messages beyond it are dropped, and Raft resends them */
 
 /* -------------------------------------------------------------------- peers */
 
@@ -18,7 +18,7 @@ struct raft_peer *peer_of(struct voter *v, uint64_t node) {
     struct raft_peer *all = v->peers.at;
     for (size_t i = 0; i < v->peers.count; i++)
         if (all[i].node == node) return &all[i];
-    if (v->peers.count == sizeof v->peers.at / sizeof *all) peers_forget(v); /* most are of voters that were replaced */
+    if (v->peers.count == sizeof v->peers.at / sizeof *all) peers_forget(v); /* most entries are for replaced voters */
     all[v->peers.count] = (struct raft_peer){.node = node};
     return &all[v->peers.count++];
 }
@@ -156,7 +156,7 @@ void message_take(struct voter *v, uint64_t node, struct bytes message, struct s
     if (m.type == RAFT_APPEND_ENTRIES) mem_free(m.append_entries.entries);
 }
 
-/* A voter's newer line has the greater number here, and the rest of an older one is dropped. */
+/* A voter's newer stream has the higher number. Messages that still arrive on an older stream are dropped. */
 void messages_take_letters(struct voter *v) {
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&v->mail); letter_next(&letters, &letter);) {

@@ -4,11 +4,11 @@
  * help it. A node that was ready once stays so while it only lags, as after a partition. */
 #include "net/consensus/raft/state.h"
 
-#define LISTEN_MS 3000    /* for the announcements of the other voters */
-#define MESH_MS 10000     /* for the nodes of other groups */
-#define ELECTION_MS 30000 /* for a leader, while a majority is reachable */
-#define ROUND_MS 2000     /* a voter has caught up when it is at most so far behind the leader, */
-#define ROUND_SYNCS 4     /* plus so many of its syncs */
+#define LISTEN_MS 3000    /* the wait for the other voters' announcements */
+#define MESH_MS 10000     /* the wait for the nodes of other groups */
+#define ELECTION_MS 30000 /* the wait for a leader, while a majority is reachable */
+#define ROUND_MS 2000     /* a voter has caught up when it lags the leader by at most this time */
+#define ROUND_SYNCS 4     /* the time of this many disk syncs is added to ROUND_MS */
 
 static const char LISTENS[] = "vote: the node has just started, and is looking for the leader of the voters";
 

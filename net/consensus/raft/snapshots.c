@@ -1,4 +1,4 @@
-/* Snapshots. The reader of the log makes them, and a leader sends its latest to a voter whose next entry is not in the log any more. That
+/* Snapshots. The Raft log's reader makes them, and a leader sends its latest to a voter whose next entry is not in the log any more. That
  * takes a line of its own, so that heartbeats pass it:
  *
  *   the length of the data, with Raft's message after it; then the data, in any number of messages
@@ -8,10 +8,10 @@
 #include "net/consensus/raft/state.h"
 
 #define BACKLOG_BYTES (4U << 20)
-#define LOGS_KEPT 4U        /* so many times the usual log is kept for a voter that catches up */
+#define LOGS_KEPT 4U        /* this multiple of the usual Raft log is kept for a voter that catches up */
 #define PIECES_IN_MEMORY 4U /* a longer snapshot is only on the disk */
 #define SHIP_AGAIN_MS 5
-#define SHIP_PAUSE_US 200 /* between two chunks, so that the other threads get the lock */
+#define SHIP_PAUSE_US 200 /* the pause between chunks, so that other threads get the lock */
 #define ENTRY_BYTES 256U  /* each entry counts as at least this size, which bounds their number */
 
 /* ------------------------------------------------------------------- taking */
@@ -26,7 +26,7 @@ static uint64_t log_bytes(const struct voter *v) {
 /* The bytes of Raft log that are kept for a voter that catches up. */
 static uint64_t catch_up_bytes(const struct voter *v) { return max_u64(LOGS_KEPT * log_bytes(v), footprint_catch_up_bytes_max(v)); }
 
-/* A damaged snapshot never gets into a new file, so the next one does not wait for that. */
+/* A damaged snapshot is never written to a new file, so the next snapshot does not wait for that file. */
 static bool awaits_file(const struct voter *v) { return v->disk.is_long && !spool_is_damaged(v->raft_log.snapshot.data); }
 
 bool snapshot_is_wanted(const struct voter *v) {
@@ -95,7 +95,7 @@ static uint64_t trailing_of(const struct voter *v, uint64_t index) {
     return count;
 }
 
-/* The voter would need another snapshot after this one, which keeps an old file on the disk meanwhile. */
+/* True if the follower would need another snapshot after this one. Sending it would only keep an old file on the disk. */
 static bool is_shipped_in_vain(const struct voter *v, const struct raft_peer *c) {
     return c->snapshot && c->snapshot_index < v->raft_log.before;
 }
@@ -180,7 +180,7 @@ static void take_letter(struct voter *v, const struct letter *letter) {
         v->arriving.length = unpack_number(&u);
         buf_put_bytes(&v->arriving.head, u.rest);
     } else if (letter->line == v->arriving.line) {
-        if (v->arriving.head.len) spool_append(v->arriving.data, letter->bytes); /* else it is installed, and must not change */
+        if (v->arriving.head.len) spool_append(v->arriving.data, letter->bytes); /* an installed snapshot must not change */
     } else {
         gossip_line_close(v->config.gossip, letter->line);
     }

@@ -1,22 +1,22 @@
-/* Writes the Raft log to the disk: one batch with one sync for all entries that have come since the last one.
+/* Writes the Raft log to the disk: one batch with one sync for all entries that have arrived since the last one.
  *
  * The writer has a thread of its own. It plans a write under the lock, performs it without, and notes the result under the lock again. Raft
  * goes on meanwhile: it may vote again, replace the entries that are being written, or drop the whole log.
  *
  * After an error the file's content is unknown. The voter then leaves Raft, so that another one can lead, and tries each second to replace
- * the file by what it has in memory. A file that was removed is such an error. */
+ * the file from its memory. A file that was removed is such an error. */
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
 #define BATCH_BYTES (8U << 20)
 #define AGAIN_MS 1000
-#define CHECK_MS 1000         /* between two checks that the file is there */
-#define SLOWEST_KEPT_MS 10000 /* a slow write is remembered this long, */
-#define SLOWEST_KEPT_TIMES 4  /* plus so many times its duration */
+#define CHECK_MS 1000         /* the interval between checks that the file still exists */
+#define SLOWEST_KEPT_MS 10000 /* how long a slow write is remembered */
+#define SLOWEST_KEPT_TIMES 4  /* this multiple of the write's duration is added to SLOWEST_KEPT_MS */
 
 static size_t batch_bytes(const struct voter *v) {
-    return queues_limit(gossip_queues(v->config.gossip), QUEUE_DISK, 2 * BATCH_BYTES) / 2; /* the file makes a copy */
+    return queues_limit(gossip_queues(v->config.gossip), QUEUE_DISK, 2 * BATCH_BYTES) / 2; /* writing the file copies the batch */
 }
 
 static bool owes_batch(const struct voter *v) {
@@ -63,7 +63,7 @@ static enum disk_write_kind plan_append(struct voter *v) {
     return WRITE_APPEND;
 }
 
-/* A long log goes to the new file in several batches. The last one also has the entries that have come meanwhile. */
+/* A long Raft log goes to the new file in several batches. The last one also has the entries that have come meanwhile. */
 static enum disk_write_kind plan_copy(struct voter *v) {
     uint64_t last = raft_log_last(&v->raft_log);
     v->disk.copy_end = min_u64(v->disk.copy_end, last);

@@ -7,12 +7,12 @@
 #include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
-#define HANG_MS 2000                          /* a disk hangs if it needs this much longer than those of a majority, */
-#define HANG_TIMES 4                          /* and so many times as long */
-#define FULL_MS (2 * VOTER_ANNOUNCE_EVERY_MS) /* voters that fill at the same time have said so by then */
-#define AGAIN_MS 10000                        /* each transfer pauses the clients, also one that fails */
+#define HANG_MS 2000                          /* a disk counts as hung if it takes this much longer than those of a majority */
+#define HANG_TIMES 4                          /* a hung disk must also take this many times as long */
+#define FULL_MS (2 * VOTER_ANNOUNCE_EVERY_MS) /* voters that fill up together have announced it within this time */
+#define AGAIN_MS 10000                        /* the pause between transfers, since even a failed one stalls clients */
 
-/* A higher bit matters more. */
+/* The ranking of successors. A higher bit outweighs all lower ones. */
 enum merit { HOLDS_CACHE = 1, HAS_ROOM = 2, SYNCS = 4, IS_CURRENT = 8, IS_UP = 16, IS_HEALTHY = IS_UP | IS_CURRENT | SYNCS };
 
 static bool is_other_voter(struct voter *v, const struct raft_member *m, struct voter_announcement *out) {
@@ -107,7 +107,7 @@ void succession_tick(struct voter *v) {
     note_limits(v, &membership);
     if (v->announced.capacity.limit > v->announced.summary.bytes) v->succession.had_room_us = v->now_us;
     if (!v->leadership) return;
-    unsigned room = gossip_level(v->config.gossip) >= LEVEL_FAR_LINKS ? HAS_ROOM : 0; /* lower levels do not announce it */
+    unsigned room = gossip_level(v->config.gossip) >= LEVEL_FAR_LINKS ? HAS_ROOM : 0; /* lower format levels do not announce capacity */
     v->succession.has_successor = successor(v, &membership, IS_UP | HAS_ROOM);
     if (disk_hangs(v))
         yield(v, &membership, IS_HEALTHY, "its disk does not answer");

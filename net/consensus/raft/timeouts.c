@@ -9,7 +9,7 @@
 #include "net/consensus/raft/state.h"
 
 #define TRIPS_AN_ELECTION 4
-#define SYNCS_A_VOTE 2 /* the one in progress, and the one with the vote */
+#define SYNCS_A_VOTE 2 /* the sync in progress, and the one that stores the vote */
 #define SYNCS_A_TRANSFER 4
 #define LOST_TRIP_MS_MAX 250 /* caps the round trip of a disconnected voter, whose last measurement may include a queue */
 
@@ -60,7 +60,7 @@ void timeouts_note_vote(struct voter *v) {
     await_result(v);
 }
 
-/* Each candidate is awaited once. One that cannot win would else keep all others from trying. */
+/* Waits only once for each candidate. Otherwise a candidate that cannot win would keep all others from trying. */
 void timeouts_note_pre_vote(struct voter *v, uint64_t node) {
     struct raft_peer *c = peer_of(v, node);
     if (!c->has_pre_vote) await_result(v);
@@ -88,7 +88,8 @@ void timeouts_hold(struct voter *v) {
     } else if (v->disk.owes_vote || !raft_is_ready(v) || raft_defers_mail(v) || is_within_syncs(v, v->election.voted_us, SYNCS_A_VOTE)) {
         r->election_timer_start = now;
     } else if (r->state == RAFT_CANDIDATE && now >= raft_timeout(r)) {
-        /* The library would begin a term without a pre-vote. Rivals would do so, too, during its sync, and split the votes each time. */
+        /* The library would begin a term without a pre-vote. Other candidates would do the same during the sync, and split the vote each
+         * time. */
         r->candidate_state.in_pre_vote = true;
         r->candidate_state.disrupt_leader = false;
     }

@@ -1,4 +1,4 @@
-/* The functions of voter.h that are about the log, and the voter's step. */
+/* The voter's step, and the functions of voter.h that access the Raft log. */
 #include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
@@ -6,7 +6,7 @@
 #include "net/consensus/raft/state.h"
 #include "persist/decided/piece.h"
 
-#define LOOK_MS 100 /* between two checks of the voter table */
+#define LOOK_MS 100 /* the interval between checks of the voter table */
 
 _Static_assert((int)RAFT_COMMAND == ENTRY_PROPOSAL, "the Raft log must recognise proposals");
 
@@ -15,7 +15,7 @@ void voter_lock(struct voter *v) {
     v->now_us = v->config.clock.now(v->config.clock.self).mono_us;
 }
 
-/* ------------------------------------------------------------------ the log */
+/* -------------------------------------------------------------- the Raft log */
 
 static const char *refusal_of(const struct voter *v) {
     if (v->rival.stops_writes)
@@ -189,7 +189,7 @@ static void announce_if_due(struct voter *v) {
                              gossip_level(v->config.group),
                              v->announced.capacity.maxmemory,
                              v->announced.capacity.offered > v->announced.summary.bytes,
-                             min_u64(own_sync_ms(v), 2 * VOTER_ANNOUNCE_EVERY_MS) / LOOK_MS, /* the others' timers must follow early */
+                             min_u64(own_sync_ms(v), 2 * VOTER_ANNOUNCE_EVERY_MS) / LOOK_MS, /* other voters' timers must adapt early */
                              v->leadership ? r->configuration_committed_index : 0};
     uint64_t digest = hash_content(bytes_of(news, sizeof news), 0);
     if ((digest == v->announced.digest && v->now_us < v->announced.next_us) || (role_of(v) == VOTER_FOUNDING && v->disk.is_outdated))

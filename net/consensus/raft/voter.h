@@ -11,16 +11,16 @@
 #include "persist/disk/disk.h"
 
 struct voter_config {
-    struct gossip *gossip; /* the one that reaches all nodes */
+    struct gossip *gossip; /* the gossip instance that reaches all nodes */
     struct clock_port clock;
     struct voter_table *voter_table;
     struct disk_port disk;
     uint64_t cluster;  /* a hash of the cluster's name */
     unsigned founders; /* the option `voters` */
     unsigned election_ms;
-    uint64_t log_bytes; /* a longer log is compacted once it also exceeds half of the keys. As many bytes are kept before the snapshot */
+    uint64_t log_bytes; /* a longer Raft log is compacted once it also exceeds half the keys' size. As much is kept before the snapshot */
     size_t piece_bytes; /* longer proposals take several entries, so that heartbeats pass between them */
-    struct waker own, reader; /* for the thread of voter_step, and for the one that follows voter_look */
+    struct waker own, reader; /* wake the thread of voter_step, and the one that polls voter_look */
     struct gossip *group;     /* the gossip of this node's data, which has the time and the format level */
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
     bool voter_only;          /* the node holds no merged keys */
@@ -40,19 +40,20 @@ int64_t voter_write(struct voter *v);
 bool voter_will_sync(const struct voter *v); /* for the writer: the planned write has a sync. The simulator delays such a call */
 
 struct voter_view {
-    uint64_t epoch;      /* changes when the log is replaced as a whole: begin again with the snapshot */
+    uint64_t epoch;      /* changes when the whole Raft log is replaced; the reader then restarts from the snapshot */
     uint64_t leadership; /* 0: this voter does not lead. Else a number that changes each time it becomes leader */
     struct lineage lineage;
     uint64_t before, commit; /* the entries after `before` are here; those up to `commit` will never change */
-    uint64_t snapshot;       /* its index */
+    uint64_t snapshot;       /* the snapshot's last index */
     bool wants_snapshot;
-    uint64_t log_bytes;  /* after the snapshot */
+    uint64_t log_bytes;  /* size of the Raft log after the snapshot */
     const char *refusal; /* a leader's error for writes, or NULL */
-    bool disk_fails;     /* it cannot write its Raft log or its snapshot */
+    bool disk_fails;     /* the voter cannot write its Raft log or its snapshot */
 };
 struct voter_view voter_look(struct voter *v);
 
-/* Appends a proposal to the log, and returns the index of its last entry. 0: the leadership is over, and the proposal may or may not be committed. */
+/* Appends a proposal to the Raft log, and returns the index of its last entry. 0: the leadership is over, and the proposal may or may not
+ * be committed. */
 uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposal);
 /* As voter_submit, for a proposal that is not in memory. 0 also if it cannot be read, or if another entry has come in between. */
 uint64_t voter_submit_spool(struct voter *v, uint64_t leadership, struct spool *proposal);
@@ -61,21 +62,22 @@ uint64_t voter_submit_spool(struct voter *v, uint64_t leadership, struct spool *
 bool voter_read(struct voter *v, uint64_t epoch, uint64_t *index, struct buf *proposal);
 /* As voter_read, but passes the proposal to `take` in pieces, without a copy. */
 bool voter_read_pieces(struct voter *v, uint64_t epoch, uint64_t *index, void (*take)(void *arg, struct bytes piece), void *arg);
-/* Returns a reference to the snapshot's data, which is NULL for an empty one, and sets the epoch and the index that it has. */
+/* Returns a reference to the snapshot's data (NULL if it is empty), and sets the snapshot's epoch and index. */
 struct spool *voter_snapshot(struct voter *v, uint64_t *epoch, uint64_t *index);
-/* Takes the reference to `data` as the state after the entry `index`, when that is committed. A leader passes its leadership if it may not be yet; others pass 0. */
+/* Offers `data` as the snapshot after entry `index`, and takes over the reference. The snapshot is used once that entry is committed. A
+ * leader passes its leadership if the entry may be uncommitted; others pass 0. */
 void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t leadership, uint64_t index, struct spool *data);
 struct spool_config voter_spool_config(const struct voter *v);  /* for the one thread that makes snapshots */
-void voter_keep_log(struct voter *v, uint64_t index);           /* keeps the entries after it, as for a voter that catches up; 0: none */
-void voter_want_snapshot(struct voter *v);                      /* requests a snapshot although the log is short */
-void voter_want_snapshot_with(struct voter *v, uint64_t index); /* unless the newest one has this entry */
+void voter_keep_log(struct voter *v, uint64_t index);           /* keeps the entries after `index`, as for a lagging voter; 0: none */
+void voter_want_snapshot(struct voter *v);                      /* requests a snapshot although the Raft log is short */
+void voter_want_snapshot_with(struct voter *v, uint64_t index); /* requests a snapshot, unless the newest covers `index` */
 /* Sets the summary and the rule that this voter announces. The rule must be committed. */
 void voter_tell(struct voter *v, const struct summary *summary, uint64_t rule_index, struct bytes rule);
 void voter_tell_capacity(struct voter *v, struct voter_capacity capacity);
-/* Returns the bytes that a leader lets the decided keys take, if its own limit is `own`. UINT64_MAX: any. */
+/* Returns the leader's limit for the decided keys in bytes, given its own limit `own`. UINT64_MAX: no limit. */
 uint64_t voter_memory_limit(struct voter *v, uint64_t own);
 const char *voter_why_unready(struct voter *v); /* for /readyz. NULL: the next voter may restart */
-/* The log has an entry that cannot be applied. This voter takes no further part until it starts again. */
+/* Takes this voter out of Raft until the next start, because an entry cannot be applied. */
 void voter_fail(struct voter *v);
 
 /* Poll the functions below while they return CHANGE_PENDING. *why explains CHANGE_REFUSED. */

@@ -6,15 +6,15 @@
 #include "core/locks.h"
 #include "lattice/values/hash.h"
 
-#define COPY_WAIT_MS 15000   /* commands wait so long for keys that are being copied */
-#define OPTIONS_WAIT_MS 3000 /* and so long for the operator to give all nodes the same options */
+#define COPY_WAIT_MS 15000   /* how long commands wait for keys that are being copied */
+#define OPTIONS_WAIT_MS 3000 /* how long commands wait for the operator to give all nodes the same options */
 
 struct voter_table {
     struct voter_table_config config;
     pthread_mutex_t lock;
     struct announcements last;
     struct voter_announcement leader; /* the last announcement of a leader */
-    struct announced led;             /* its sender and time; node 0 once it has stepped down */
+    struct announced led;             /* sender and time of `leader`; node 0 once that node has stepped down */
     struct voter_announcement own;    /* last_index 0: this node has no Raft log */
     struct lineage lineage;
     int64_t observed_us;
@@ -201,7 +201,7 @@ static bool follows(const struct voter_table *t, const struct voter_announcement
     return lineage_is_younger(was->lineage, is->lineage) && !is_fresh(t, &t->led);
 }
 
-/* Returns true if it is another leader, or another leadership. */
+/* Returns true if the leader or its leadership has changed. */
 static bool note_leader(struct voter_table *t, uint64_t node, const struct voter_announcement *is) {
     const struct voter_announcement *was = &t->leader;
     bool is_same_lineage = lineage_is_same(was->lineage, is->lineage);

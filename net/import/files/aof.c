@@ -9,8 +9,8 @@
 /* ---------------------------------------------------------------- the manifest */
 
 struct manifest {
-    struct buf base, increments; /* names */
-    int64_t sequence;            /* of the last increment */
+    struct buf base, increments; /* file names */
+    int64_t sequence;            /* the last increment's sequence number */
 };
 
 struct entry {
@@ -69,7 +69,7 @@ bool aof_read_manifest(struct bytes text, struct buf *names, struct buf *error) 
 
 /* -------------------------------------------------------------------- commands */
 
-#define WHOLE AOF_FOUND_COMMAND /* a part of a command is read */
+#define WHOLE AOF_FOUND_COMMAND /* success for one part of a command */
 
 bool aof_begins_with_snapshot(struct bytes file) { return text_starts_with(file, "REDIS") || text_starts_with(file, "VALKEY"); }
 

@@ -5,7 +5,7 @@
 
 #include "net/import/apply.h"
 
-/* False: the disk has failed, which import_last_error says, or the node stops. */
+/* Returns false if the disk has failed (see import_last_error), or the node stops. */
 bool import_await_durable(struct applier *a) MUST_CHECK;
 
 #endif

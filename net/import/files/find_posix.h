@@ -10,18 +10,18 @@ struct redis_file {
     char *path;
     int fd;
     uint64_t size;
-    uint64_t checksum;                  /* its last bytes, which in an RDB file are one */
-    uint64_t commands_at, commands_end; /* of an AOF, once it is checked. A snapshot may come before, and an incomplete write after */
+    uint64_t checksum;                  /* the file's last bytes, which in an RDB file are its checksum */
+    uint64_t commands_at, commands_end; /* where a checked AOF has its commands. A snapshot may precede them, and a torn write may follow */
 };
 
 /* A dump, or all files of an AOF. */
 struct redis_files {
-    char *path; /* of the dump, the manifest, or the only file of an AOF; NULL: there is none */
+    char *path; /* the dump, the manifest, or the only file of an AOF; NULL: no files */
     char *marker_path;
-    struct buf error; /* not empty: why they cannot be loaded */
+    struct buf error; /* why the files cannot be loaded; empty if they can */
     struct redis_file *at;
     size_t count;
-    uint64_t size, checksum; /* of all together; they tell these files from others */
+    uint64_t size, checksum; /* totals that identify this set of files */
     bool is_aof;
 };
 

@@ -1,10 +1,10 @@
 /* Loads the dump or the AOF that a node finds when it starts. Its keys become new writes of this node. So a second load would double lists,
  * replace newer values, and bring deleted keys back. Three rules prevent that:
  *
- * 1. The files are loaded only if no member is known to have written anything, and all members are heard.
+ * 1. The files are loaded only if no member is known to have written anything, and all members are reachable.
  * 2. Members that start together take turns by their ids. The first one's writes make the others pass their files over.
  * 3. A marker, such as dump.rdb.seen, says that the files were loaded or passed over. A node that starts again without data, and before it
- *    hears its peers, knows by that. The marker of the dump also holds for the AOF, and the other way round.
+ *    reaches its peers, relies on it. The marker of the dump also holds for the AOF, and the other way round.
  *
  * The peers wait meanwhile (peers_posix.h).
  * The marker is written when the keys are durable, and before a client is served. Until then a start resumes the load (resume_posix.h). */
@@ -32,7 +32,7 @@ struct load {
     struct reading *reading;
     struct resume resume;
     struct load_peers *peers;
-    struct buf to_adopt; /* the first key that is left for the first leader, behind a byte with its database */
+    struct buf to_adopt; /* a database byte, then the first key that is left for the first leader to adopt */
     bool has_loaded;
 };
 
@@ -48,8 +48,8 @@ static bool is_at_voters(const struct rule *rule, unsigned database, struct byte
     return voters_have_rule(rule) && rule_stored_kind(rule, database, key) == KEYS_DECIDED;
 }
 
-/* Decided keys are written as merged ones until the voters have their rule, since the first leader adopts them. Later they are forwarded,
- * and the voters may have newer ones. */
+/* Until the voters have their rule, decided keys are written as merged keys, which the first leader adopts. Afterwards they are forwarded,
+ * and the voters may have newer values. */
 static bool wants_record(void *load, enum rdb_found found, const struct rdb_reader *reader) {
     struct load *l = load;
     const struct rule *rule = host_rule(l->importer->host);
@@ -92,7 +92,7 @@ static bool fill(struct importer *i, void *load) {
 
 /* --------------------------------------------------------------------- markers */
 
-static const char SEEN[] = "seen", BEGUN[] = "loading"; /* only releases up to 0.2.0 write the second */
+static const char SEEN[] = "seen", BEGUN[] = "loading"; /* only releases up to 0.2.0 write BEGUN */
 
 static struct bytes marker_text(const struct redis_files *files, const char *state, char text[MARKER_BYTES]) {
     snprintf(text, MARKER_BYTES, "%s: %llu bytes, checksum %016llx\n", state, (unsigned long long)files->size,
@@ -129,7 +129,7 @@ static void mark_both_seen(const struct load *l) {
 
 /* ---------------------------------------------------------- in the main thread */
 
-/* Returns true if the work is done. *status is what it has left. */
+/* Returns true if the work has succeeded. *status is its final status. */
 static bool await_work(struct load *l, bool (*work)(struct importer *i, void *arg), struct import_status *status) {
     const char *error = importer_start(l->importer, path_of(l), work, l);
     if (error) snprintf(status->import_last_error, METRIC_TEXT_BYTES, "%s", error);
@@ -146,7 +146,7 @@ static bool await_work(struct load *l, bool (*work)(struct importer *i, void *ar
 
 static bool has_data(const struct load *l) { return load_peers_have_data(l->peers); }
 
-/* ANNEAL DOCTOR reports it. */
+/* Skips the files. ANNEAL DOCTOR reports that. */
 static bool pass_over(const struct load *l, const struct redis_files *files, const char *why) {
     struct importer *i = l->importer;
     log_line(LOG_WARNING, "%s is not loaded: %s", files->path, why);
@@ -159,7 +159,7 @@ static bool pass_over(const struct load *l, const struct redis_files *files, con
 
 static bool resumes(const struct load *l) { return l->resume.found == RESUME_THESE_FILES; }
 
-/* After a load of 0.2.0 that was cut off, a node alone has served no client, so it can load the file again. */
+/* If a load by 0.2.0 was interrupted, a lone node has served no client, so it can load the file again. */
 static bool passes_over(struct load *l) {
     if (options_voter_only(l->importer->host->config))
         return pass_over(l, l->files, "a node with voter only cannot tell whether the cluster has data. Give the file to another node");

@@ -12,7 +12,7 @@
 
 #define TURN_TO_LOAD_US INT64_C(2000000)
 #define ANSWER_US INT64_C(5000000)        /* a peer of 0.2.0 never answers */
-#define ANNOUNCEMENTS_US INT64_C(1500000) /* until the voters' rule and the slot map have arrived */
+#define ANNOUNCEMENTS_US INT64_C(1500000) /* the wait for the voters' rule and the slot map */
 #define WARN_US INT64_C(5000000)
 
 static struct gossip *gossip_of(const struct load_peers *p) { return p->host->node->gossip; }
@@ -52,7 +52,7 @@ bool load_peers_have_data(const struct load_peers *p) {
 
 /* ------------------------------------------------------------ the loading node */
 
-/* The first digest tells of the load, so peers that start at the same time take no write before it. */
+/* The first digest announces the load, so peers that start at the same time accept no write before it. */
 void load_peers_join(struct load_peers *p, bool may_load, bool resumes) {
     do {
         may_load = resumes || (may_load && !load_peers_have_data(p));
@@ -144,7 +144,7 @@ static void log_wait(struct gossip *g) {
     buf_fini(&text);
 }
 
-/* Only a node that knows the loader tells FILE_LOAD_AWAITED, or two new nodes would wait for each other. */
+/* Only a node that knows the loader announces FILE_LOAD_AWAITED, or two new nodes would wait for each other. */
 static void await_loader(struct load_peers *p, const char *path, bool starts) {
     struct gossip *g = gossip_of(p);
     uint64_t loader = read_loader(path);

@@ -1,12 +1,12 @@
 /* The other nodes during a load. A DEL of a key that has not arrived yet would be undone, so the peers answer LOADING too:
  *
  *     the loading node                                   a peer that is empty, or has just started
- *     tells FILE_LOAD_RUNS                               refuses clients, and tells FILE_LOAD_AWAITED
+ *     sends FILE_LOAD_RUNS                               refuses clients, and sends FILE_LOAD_AWAITED
  *     loads, and waits until the peers have the keys
- *     tells FILE_LOAD_NONE                               serves, and tells FILE_LOAD_NONE
+ *     sends FILE_LOAD_NONE                               serves, and sends FILE_LOAD_NONE
  *     serves
  *
- * A load that is cut off will be resumed. So the peers wait on until that node is back or forgotten, and keep its id in the file
+ * An interrupted load will be resumed. So the peers keep waiting until that node is back or forgotten, and keep its id in the file
  * anneal-loader for their own restarts. A new node waits as long as they do.
  *
  * A serving peer with data never waits, so a stray file cannot stop a cluster. In the main thread. */
@@ -17,18 +17,18 @@
 
 struct load_peers {
     struct host *host;
-    bool (*meanwhile)(void *arg); /* runs gossip for a moment; false: the node is to stop */
+    bool (*meanwhile)(void *arg); /* runs gossip for a moment; false: the node must stop */
     void *arg;
     bool is_stopped;
 };
 bool load_peers_gossip(struct load_peers *p); /* false: is_stopped */
 
 struct others {
-    int64_t count, before;           /* before: their turn comes before this node's */
-    bool some_unheard, have_written; /* have_written: they have writes that this node lacks */
+    int64_t count, before;           /* before: those whose turn comes before this node's */
+    bool some_unheard, have_written; /* have_written: peers have writes that this node lacks */
 };
 struct others load_peers_look(const struct load_peers *p);
-bool load_peers_have_data(const struct load_peers *p); /* or this node has */
+bool load_peers_have_data(const struct load_peers *p); /* also true if this node has data */
 
 /* The steps of the loading node. */
 void load_peers_join(struct load_peers *p, bool may_load, bool resumes);

@@ -16,9 +16,9 @@
 struct reading {
     struct importer *importer;
     struct redis_files *files;
-    struct redis_file *file; /* that is being read */
-    uint64_t end;            /* the offset up to which it is read */
-    uint64_t earlier_bytes;  /* of the files before it */
+    struct redis_file *file; /* the file being read */
+    uint64_t end;            /* the offset at which reading stops */
+    uint64_t earlier_bytes;  /* total size of the earlier files */
     int64_t shown_bytes;     /* the progress, which does not fall when a pass begins again */
     uint64_t crc;
     struct rdb_reader snapshot;
@@ -64,8 +64,8 @@ static enum applied read_more(struct reading *r, uint64_t len, struct buf *in) {
     return in->len - before == len ? APPLIED_PART : fail(r, "it has shrunk while it was read");
 }
 
-/* Passes a range of the file to `take`, until that returns something else than APPLIED_PART. What it leaves is passed again with as many
- * bytes more, so a large key takes linear time. */
+/* Passes a range of the file to `take`, while that returns APPLIED_PART. Unconsumed bytes are passed again with as many new ones, so a
+ * large key takes linear time. */
 static enum applied read_range(struct reading *r, uint64_t from, uint64_t to,
                                enum applied (*take)(struct reading *r, struct bytes *bytes)) {
     struct buf in = {0};
@@ -112,7 +112,8 @@ static enum applied check_records(struct reading *r, struct bytes *bytes) {
     }
 }
 
-/* The checksum is quicker. Reading says what is wrong, checks a file that has none, and finds the end of a preamble. */
+/* Verifying the checksum is faster than parsing. Parsing explains an error, checks a file without a checksum, and finds the end of a
+ * preamble. */
 static bool check_snapshot(struct reading *r) {
     struct redis_file *f = r->file;
     r->crc = 0;

@@ -17,7 +17,7 @@
 struct record {
     struct replica_id replica;
     uint64_t key_hash;
-    uint64_t place; /* the shard, above the counter */
+    uint64_t place; /* the shard in the high bits, the counter in the low bits */
 };
 
 void resume_open(struct resume *r, const struct host *host, const struct redis_files *files) {

@@ -29,7 +29,7 @@ struct rewrite {
     struct config *config;
     struct pass *pass;
     uint64_t first, count; /* the partitions of this pass */
-    struct form form;      /* of the present command */
+    struct form form;      /* the current command */
     struct rdb_export export;
     bool has_header, in_transaction, links_all;
     uint8_t linked[LINKED_BITS / 8]; /* by the hash of a name; a collision only makes partition 0 larger */
@@ -83,7 +83,7 @@ static const struct command *describe(struct rewrite *r, const struct bytes *arg
     return c;
 }
 
-/* SORT with BY or GET, and scripts. */
+/* True for SORT with BY or GET, and for scripts. */
 static bool uses_unnamed_keys(const struct command *c, const struct description *d) {
     return d->count > d->keys || c->flags & COMMAND_SCRIPT;
 }
@@ -162,7 +162,7 @@ void rewrite_begin_file(struct rewrite *r) {
 
 enum applied rewrite_snapshot(struct rewrite *r, struct bytes *bytes) { return apply_snapshot(&r->pass->applier, bytes); }
 
-/* DEL or MSET, without the keys of other passes. */
+/* Runs DEL or MSET without the keys of other passes. */
 static enum applied apply_own_keys(struct rewrite *r, const struct bytes *argv, size_t argc, const struct description *d) {
     struct bytes *own = mem_alloc(argc * sizeof *own);
     size_t count = 0, key = 0;

@@ -29,11 +29,11 @@ void rewrite_begin_file(struct rewrite *r);
 enum applied rewrite_snapshot(struct rewrite *r, struct bytes *bytes);
 enum applied rewrite_command(struct rewrite *r, const struct bytes *argv, size_t argc);
 bool rewrite_is_full(struct rewrite *r);                        /* call it often, since it also frees memory */
-const struct applier *rewrite_applier(const struct rewrite *r); /* of this pass, for its counts and its error */
-/* Appends the next records of the snapshot, and frees their keys. False: they are the last ones of this pass. */
+const struct applier *rewrite_applier(const struct rewrite *r); /* this pass's applier, for its counts and its error */
+/* Appends the next records of the snapshot, and frees their keys. Returns false after the last records of this pass. */
 bool rewrite_take(struct rewrite *r, struct buf *out);
 bool rewrite_is_done(const struct rewrite *r);
-/* From 0 to 1, if this share of the AOF is replayed in the present pass. */
+/* Returns the total progress from 0 to 1, given the share of the AOF that this pass has replayed. */
 double rewrite_progress(const struct rewrite *r, double replayed);
 
 #endif

@@ -1,5 +1,6 @@
-/* A client's own cache (CLIENT TRACKING) must not outlast leaf-stale-ms either. The end of a copy invalidates it, but a copy that only
- * grows old has no event. So while the leaf may miss changes, each tick flushes what clients have cached since the last one. */
+/* A client's own cache (CLIENT TRACKING) must not outlast leaf-stale-ms either. Dropping a copy invalidates that cache, but a copy that
+ * only ages causes no event. So while the leaf may miss changes, each tick flushes the keys that clients have cached since the last
+ * tick. */
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/gate.h"

@@ -1,4 +1,4 @@
-/* The service: its state, and the ends and beginnings of connections. */
+/* The service LEAF_COPIES: its state, and its work when a connection begins or ends. */
 #include "core/locks.h"
 #include "lattice/storage/level.h"
 #include "net/leaf/copies/state.h"

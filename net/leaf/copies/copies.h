@@ -42,6 +42,6 @@ bool copies_may_refresh(struct copies *all, const struct call *call);
 
 void copies_invalidate_suspect(struct copies *all, uint64_t id); /* spares the copies whose changes the member reports */
 void copies_purge(struct copies *all, uint64_t tag, uint64_t clock, bool is_soft);
-void copies_note_reply(struct copies *all, struct bytes request, size_t bytes); /* of a forwarded request; locks may be held */
+void copies_note_reply(struct copies *all, struct bytes request, size_t bytes); /* counts a forwarded request's reply; locks may be held */
 
 #endif

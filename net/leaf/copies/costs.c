@@ -8,7 +8,7 @@
 #include "net/leaf/wire/commands.h"
 
 #define TRIP_BYTES (16U << 10) /* the unit of `cost` and `unpaid` */
-#define KEYS_MAX 64U           /* of a forwarded read */
+#define KEYS_MAX 64U           /* keys considered per forwarded read */
 
 void costs_note_value(struct copy *c, size_t bytes) {
     c->was_wasted = c->unpaid && c->has_paid_some;
@@ -30,7 +30,7 @@ void costs_note_read(const struct copies *all, struct copy *c, size_t reply_byte
     if (!c->unpaid && c->content == CONTENT_UNCOPIED && c->was_wasted) c->until_ms = 0; /* the next read fetches it */
 }
 
-/* An argument that is no key finds no copy, or at worst has one fetched early. */
+/* An argument that is not a key finds no copy, or at worst causes an early fetch. */
 void copies_note_reply(struct copies *all, struct bytes request, size_t bytes) {
     if (bytes < TRIP_BYTES || !all->counts.declined_fetches) return;
     struct unpacker u = {.rest = request};

@@ -7,7 +7,7 @@
 
 #define LIMIT_DEFAULT_BYTES (UINT64_C(256) << 20)
 #define SMALL_SHARE 8U
-#define FREE_SHARE 32U      /* for the fetches that clients begin until the next call */
+#define FREE_SHARE 32U      /* 1/32 of the memory stays free for fetches until the next call */
 #define STEPS_AT_ONCE 65536 /* after maxmemory was lowered, invalidations must not wait for long */
 
 uint64_t copies_memory_limit(const struct copies *all) {
@@ -35,7 +35,7 @@ void eviction_dequeue(struct copies *all, struct copy *c) {
 
 static void evict_or_keep(struct copies *all, struct copy *c) {
     eviction_dequeue(all, c);
-    if (copy_is_pinned(c)) return; /* it is queued again afterwards */
+    if (copy_is_pinned(c)) return; /* the copy is queued again when it is unpinned */
     if (c->uses) {
         c->uses = c->state == STATE_INVALID ? 0 : (uint8_t)(c->uses - c->is_in_main);
         c->is_in_main = true;

@@ -6,7 +6,7 @@
 #include "net/leaf/copies/state.h"
 #include "net/options.h"
 
-#define FETCHES_SHARE 8U /* of the memory */
+#define FETCHES_SHARE 8U /* open fetches may take 1/8 of the memory */
 #define VALUE_SHARE 16U
 #define FRAME_BYTES 4000U
 
@@ -16,7 +16,7 @@ bool fetches_have_room(const struct copies *all) {
     return copies_are_online(all) && atomic_load(&all->fetches.bytes) < copies_memory_limit(all) / FETCHES_SHARE;
 }
 
-/* Fetches that only save time must not hold up those of misses. */
+/* Speculative fetches must not delay those for misses. */
 bool fetches_have_spare_room(const struct copies *all) {
     return copies_are_online(all) && all->fetches.count < FETCHES_OPEN_MAX / 2 &&
            all->fetches.bytes < copies_memory_limit(all) / FETCHES_SHARE / 2;

@@ -10,8 +10,8 @@ static bool may_copy(const struct copies *all, uint32_t shard, struct bytes key)
     return key.len <= KEY_BYTES_MAX && fetches_have_room(all) && age_limit_ms(all->tables[shard].stale_rules, key);
 }
 
-/* Only the member grants a lease, so a read that may need one is forwarded beside its fetch. If the member has a fresh value, that
- * travels twice. So this pauses while such reads keep finding one. */
+/* Only the member grants a lease, so a read that may need one is forwarded alongside its fetch. If the member has a fresh value, the value
+ * then travels twice. So the leaf stops doing this while such reads keep finding fresh values. */
 static bool expects_lease(const struct copies *all, const struct copy *c, const struct call *call) {
     bool may_hold = c->content == CONTENT_VALUE && c->state != STATE_INVALID && !c->is_marked_stale && call->now_ms < c->until_ms;
     return !may_hold && all->unleased_bytes < UNLEASED_BYTES_MAX;
@@ -47,7 +47,7 @@ struct read_key {
     uint32_t shard;
 };
 
-/* Returns true if all visits do. */
+/* Returns true if `visit` returns true for every key. */
 static bool visit_keys(struct copies *all, const struct call *call, bool (*visit)(struct read_key *k, struct held_read *held),
                        struct held_read *held) {
     bool is_true = true;
@@ -90,7 +90,7 @@ static bool want_if_invalid(struct read_key *k, struct held_read *held) {
     return k->copy && k->copy->state == STATE_INVALID && want_key(k, held);
 }
 
-/* A forwarded write would have ended the copy. */
+/* A forwarded write would have invalidated the copy. */
 static bool has_valid_value(struct read_key *k, struct held_read *held) {
     (void)held;
     return k->copy && k->copy->content == CONTENT_VALUE && k->copy->state == STATE_VALID;
@@ -107,7 +107,7 @@ static void count_miss(struct copies *all) {
     if (upstream_stage(all->host->upstream) == UPSTREAM_OFFLINE) atomic_fetch_add(&all->counts.refusals, 1);
 }
 
-/* Only the handler can tell whether a call such as mg needs the member. In its turn, that would take a second round trip. */
+/* Only the handler can tell whether a call such as mg needs the member. Finding out in the read's turn would cost a second round trip. */
 static bool passes_dry_run(struct copies *all, const struct call *call, const struct held_read *held) {
     struct buf reply = {0};
     struct call dry = *call;

@@ -2,7 +2,7 @@
 #include "net/leaf/copies/state.h"
 #include "net/leaf/order.h"
 
-#define COPY_SHARE 4U /* of the memory. A collection takes much more than its dump */
+#define COPY_SHARE 4U /* one copy may take 1/4 of the memory. A collection is much larger than its dump */
 
 /* ------------------------------------------------------------ invalidations */
 

@@ -93,10 +93,10 @@ struct snapshot {
     uint32_t first_epoch, last_epoch;
     size_t keys;
     struct copy *last;
-    struct buf *unpaid; /* of a transaction, for costs_note_keys; else NULL */
+    struct buf *unpaid; /* a transaction's keys, for costs_note_keys; else NULL */
 };
 
-/* Several copies must have held at one moment. Valid ones do, since all invalidations of a write precede its values. */
+/* The copies must all have been current at one moment. Valid copies are, since all invalidations of a write precede its values. */
 static bool snapshot_add(struct snapshot *s, const struct call *call, const struct description *d) {
     const struct copies *all = s->all;
     int64_t began_us = s->held ? s->held->began_us : time_of(all, call);
@@ -108,7 +108,7 @@ static bool snapshot_add(struct snapshot *s, const struct call *call, const stru
         if (c->state == STATE_SUSPECT && c->last_epoch < s->last_epoch) s->last_epoch = c->last_epoch;
         s->is_stale |= c->state == STATE_SUSPECT || copy_is_silent(all, c);
         if (!s->held) touch(c, call);
-        if (d->keys > 1) c->unpaid = 0; /* its share of the reply is unknown */
+        if (d->keys > 1) c->unpaid = 0; /* the key's share of the reply is unknown */
         if (c->unpaid && s->unpaid) buf_put(s->unpaid, &(struct paying_key){c->hash, .shard = c->shard}, sizeof(struct paying_key));
     }
     if (!d->keys || d->count > d->keys || (s->keys > 1 && s->first_epoch > s->last_epoch)) return false;
@@ -119,7 +119,7 @@ static void count_stale_hit(const struct snapshot *s) {
     if (s->is_stale && !(s->held && s->held->is_miss)) lanes_add(&s->all->stale_hits, 1);
 }
 
-/* A read that is forwarded for a lease gets it, or finds it taken. So other reads need not ask, until a fetch tells its end. */
+/* A read that is forwarded for a lease gets it, or finds it taken. So other reads need not ask until a fetch reports the lease's end. */
 static void assume_lease(const struct copies *all, struct copy *c, const struct call *call) {
     if (!copied_key.lease_ms || !upstream_revision(all->host->upstream)) return;
     c->leased_until_ms = call->now_ms + min_i64(copied_key.lease_ms, ASSUMED_LEASE_MS);

@@ -11,14 +11,14 @@
 #define PAUSE_US SECOND_US /* between two refreshes of a key, since each invalidates the copies of other leaves */
 #define SENDS_MAX 30U
 
-/* Its copy is not evicted. Only the driver's thread frees it. */
+/* A pending refresh. Its copy is not evicted, and only the driver's thread frees it. */
 struct refresh {
     struct fifo_link link; /* fetches.lock guards this and due_us */
     int64_t due_us;
     struct copy *copy;
     int64_t confirmed_ms, wanted_ms, ttl_ms, next_send_us;
-    unsigned command, sends; /* sends: since the last one that had an effect */
-    bool is_overtaken;       /* by a forwarded write of the key */
+    unsigned command, sends; /* sends: attempts since the last one that had an effect */
+    bool is_overtaken;       /* a write of the key was forwarded meanwhile */
 };
 
 static bool is_pending(const struct refresh *r) { return r && r->wanted_ms > r->confirmed_ms; }
@@ -55,7 +55,7 @@ bool call_is_refresh(const struct call *call) {
     return unit >= REMOVES_AFTER_S && unit <= REMOVES_AT_MS && (call->argc == 3 || (call->argc == 4 && bytes_is(call->argv[3], "xx")));
 }
 
-/* REFRESH_COMMANDS: the upstream user may run none. */
+/* Returns REFRESH_COMMANDS if the upstream user may run none of the commands. */
 static unsigned choose_command(const struct user *user, const struct call *call) {
     struct call as = {.node = call->node, .argv = call->argv, .argc = 3, .session = call->session, .database = call->database};
     for (unsigned i = 0; i < REFRESH_COMMANDS; i++) {

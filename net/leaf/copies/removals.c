@@ -1,4 +1,4 @@
-/* Tells the writes that may be a logout from those that store or extend a value. */
+/* Distinguishes writes that may be a logout from those that store or extend a value. */
 #include "net/leaf/copies/state.h"
 
 #define SOON_MS 1000 /* some libraries end a session by EXPIRE key 1 */

@@ -14,7 +14,7 @@
 
 #define COPY_USES_MAX 7U
 #define COPY_LARGE_BYTES (64U << 10)
-#define UNCOPIED_MS 10000 /* the reason may end without a change of the key, as when it is no longer decided */
+#define UNCOPIED_MS 10000 /* UNCOPIED expires, since its cause may end without a write, as when a key is no longer decided */
 #define SILENT_US SECOND_US
 #define RECENT_PURGES 1024U
 #define RECENT_EVICTIONS 32768U
@@ -23,32 +23,32 @@ enum copy_content { CONTENT_NONE, CONTENT_UNCOPIED, CONTENT_ABSENT, CONTENT_VALU
 enum copy_state { STATE_VALID, STATE_SUSPECT, STATE_INVALID };
 
 struct copy {
-    /* A hit reads only these. */
+    /* A hit reads only the next fields. */
     uint64_t hash;
-    int64_t until_ms;   /* the first expiry of the key or of a field, as the member has told */
-    int64_t vouched_us; /* it was current at this time (age_now_us), heartbeats aside */
+    int64_t until_ms;   /* the earliest expiry of the key or a field, as the member reported it */
+    int64_t vouched_us; /* when the copy was last known to be current (age_now_us), not counting heartbeats */
     uint64_t version;
-    uint32_t stale_ms; /* by leaf-stale-ms */
+    uint32_t stale_ms; /* the age limit from leaf-stale-ms */
     uint16_t slot;
     enum copy_content content : 8;
     enum copy_state state : 8;
     uint8_t uses;
     bool needed_member : 1;    /* the last read that may also write, such as GETLEASE, was forwarded */
     bool is_marked_stale : 1;  /* by STALE, a soft purge or a lease */
-    bool is_only_leased : 1;   /* so clients do not see that mark */
+    bool is_only_leased : 1;   /* only a lease caused that mark, so clients do not see it */
     bool ends_at_greeting : 1; /* a write has waited for a connection */
-    bool is_read : 1;          /* since this leaf last wrote the key */
-    bool is_used : 1;          /* since the last USED */
-    bool was_used : 1;         /* since copies last cooled down */
-    bool refetches : 1;        /* at the next INVALID */
-    bool is_unreachable : 1;   /* by its last answer */
-    bool was_cancelled : 1;    /* its last fetch */
+    bool is_read : 1;          /* read since this leaf last wrote the key */
+    bool is_used : 1;          /* used since the last USED item */
+    bool was_used : 1;         /* used since copies last cooled down */
+    bool refetches : 1;        /* the next INVALID starts a fetch */
+    bool is_unreachable : 1;   /* the last answer was UNREACHABLE */
+    bool was_cancelled : 1;    /* the last fetch was cancelled */
     bool has_id : 1;
     bool is_in_main : 1;
     bool has_paid_some : 1, was_wasted : 1; /* see costs.c for these four */
     uint16_t unpaid, cost;
 
-    uint32_t first_epoch, last_epoch; /* the content held at the ends of these epochs; last_epoch counts only if it is suspect */
+    uint32_t first_epoch, last_epoch; /* the content was current at the end of these epochs; last_epoch counts only for a suspect copy */
     uint64_t id, digest;
     int64_t leased_until_ms;
     struct copy_fetch *fetch; /* at most one, so that answers never go back in time; may be NULL */
@@ -57,12 +57,12 @@ struct copy {
     struct fifo_link queued;
     uint32_t value_bytes, name_len;
     uint16_t shard;
-    uint8_t name[]; /* as it is stored */
+    uint8_t name[]; /* the stored name */
 };
 
 struct copy_table {
     struct table copies;
-    uint64_t *_Atomic slots; /* these two repeat the table's, for a prefetch without the lock */
+    uint64_t *_Atomic slots; /* this and the next field mirror the table's, for prefetching without the lock */
     _Atomic uint32_t homes;
     struct user *user; /* the upstream user; NULL before the first login */
     struct matcher *stale_rules, *expired_rules, *refresh_rules;
@@ -73,14 +73,14 @@ struct copy_table {
 struct copy_fetch {
     struct copy *copy;
     uint64_t number, digest;
-    uint64_t purges; /* tags.heard at its STARTED */
-    uint64_t mark;   /* by its LEASED */
+    uint64_t purges; /* tags.heard when STARTED arrived */
+    uint64_t mark;   /* from the LEASED item */
     int64_t asked_us;
     struct sent_refresh {
         unsigned command;
-        int64_t until_ms; /* 0: the fetch carries none */
+        int64_t until_ms; /* 0: the fetch carries no refresh */
     } refresh;
-    enum copy_state outcome; /* of the copy that it brings. A fetch is **spoiled** unless that is STATE_VALID */
+    enum copy_state outcome; /* the state that the copy will get. A fetch is **spoiled** unless this is STATE_VALID */
     enum fetch_flag kind;
     bool has_started;
     bool is_for_lease;
@@ -101,11 +101,11 @@ struct held_read {
         struct fifo_link link;
         struct held_read *read;
         struct copy_fetch *fetch;
-        bool needs_next; /* it came too late for the open request */
+        bool needs_next; /* the read came too late for the open fetch */
     } waiters[];
 };
 
-/* A member hears of changes in other groups late, so its heartbeats vouch for less there. */
+/* A member learns of changes in other groups late, so its heartbeats count as older for their slots. */
 struct slot_ages {
     _Atomic int64_t heartbeat_us[SLOTS];
     uint32_t next_lag_ms[SLOTS];
@@ -119,7 +119,7 @@ struct copies {
     struct host *host;
     struct node *node;
     struct copy_table *tables;   /* by shard */
-    _Atomic uint64_t connection; /* as upstream_connection. Changed with fetches.lock */
+    _Atomic uint64_t connection; /* mirrors upstream_connection; changed under fetches.lock */
     atomic_bool is_flushing;     /* all copies count as invalid, since it takes long to mark many */
     struct {
         _Atomic int64_t heartbeat_us, slept_us, wall_offset_us, least_stale_ms;
@@ -129,7 +129,7 @@ struct copies {
     struct {
         atomic_bool has_grown;
         bool is_unsure;
-        struct copy_cursor at; /* of the search for expired copies */
+        struct copy_cursor at; /* position of the search for expired copies */
     } client_caches;
     struct lanes hits, stale_hits;
     LINE_GAP(before_counts);
@@ -152,19 +152,19 @@ struct copies {
     } fetches;
     struct {
         struct fifo queue;     /* by due time; fetches.lock guards it */
-        atomic_bool are_known; /* to the last member */
+        atomic_bool are_known; /* the last member supports REFRESH */
     } refreshes;
 
-    /* The driver's thread owns the rest. */
+    /* The driver's thread owns the fields below. */
     struct mem_account account;
     struct buf long_replies; /* struct paying_key, since the last tick */
-    uint32_t epoch;          /* ends whenever copies become suspect */
+    uint32_t epoch;          /* advances whenever copies become suspect */
     struct {
         struct table copies;
         struct buf unused;       /* for the next FORGET: (id shard key-hash)* */
-        struct sorted forgotten; /* by the last one */
-        uint64_t last_crossing;  /* fetches up to this number were sent before it */
-        uint64_t crossing;       /* how many of them have not started */
+        struct sorted forgotten; /* the ids of the last FORGET */
+        uint64_t last_crossing;  /* fetches up to this number were sent before that FORGET */
+        uint64_t crossing;       /* how many of those fetches have not started */
     } ids;
     struct {
         struct table by_hash;
@@ -175,7 +175,7 @@ struct copies {
         } recent[RECENT_PURGES];
     } tags;
     struct {
-        struct fifo queues[2]; /* by is_in_main */
+        struct fifo queues[2]; /* indexed by is_in_main */
         uint64_t bytes[2];
         uint16_t recent[RECENT_EVICTIONS];
     } eviction;
@@ -188,7 +188,7 @@ struct copies {
         struct copy_cursor at;
         int64_t due_us, cooled_us;
         uint64_t sent_bytes; /* in this sweep */
-        bool cools;          /* this sweep does */
+        bool cools;          /* this sweep cools copies down */
     } uses;
 };
 
@@ -212,24 +212,24 @@ static inline uint64_t hash_of_number(uint64_t number) { return rng_mix(&number)
 
 /* ------------------------------------------------------------------ store.c */
 
-typedef void copy_visit(struct copies *all, struct copy *c, const void *arg); /* it may remove the copy */
+typedef void copy_visit(struct copies *all, struct copy *c, const void *arg); /* may remove the copy */
 void copies_lock(struct copies *all, uint32_t shard);
 void copies_unlock(struct copies *all, uint32_t shard);
-size_t copies_visit_some(struct copies *all, struct copy_cursor *at, copy_visit *visit, const void *arg); /* returns how many */
+size_t copies_visit_some(struct copies *all, struct copy_cursor *at, copy_visit *visit, const void *arg); /* returns the count visited */
 void copies_visit_all(struct copies *all, copy_visit *visit, const void *arg);
 void copies_expect(const void *copies, uint32_t shard, uint64_t hash); /* for node.prefetch */
 const void *copies_guess(const void *copies, uint32_t shard, uint64_t hash);
 struct copy *copy_add(struct copies *all, uint32_t shard, struct key_ref ref); /* the shard is locked */
 void copy_set_state(struct copies *all, struct copy *c, enum copy_state state);
 void copy_invalidate(struct copies *all, struct copy *c);
-void copy_drop_value(struct copies *all, struct copy *c, enum copy_content content); /* it is invalid then */
+void copy_drop_value(struct copies *all, struct copy *c, enum copy_content content); /* leaves the copy invalid */
 bool copy_set_value(struct copies *all, struct copy *c, struct key_transfer *t) MUST_CHECK;
 bool copy_set_expiry(struct copies *all, struct copy *c, int64_t until_ms) MUST_CHECK;
 /* The expiry in the shard, which handlers see. Any thread may change it, for a copy with a value. */
 int64_t copy_shown_expiry(const struct copies *all, const struct copy *c);
 void copy_show_expiry(struct copies *all, const struct copy *c, int64_t until_ms);
-bool copy_outlasts_expiry(struct copies *all, const struct copy *c, int64_t now_ms); /* by leaf-serve-expired. Handlers then find it */
-void copy_remove(struct copies *all, struct copy *c);                                /* it has no fetch */
+bool copy_outlasts_expiry(struct copies *all, const struct copy *c, int64_t now_ms); /* by leaf-serve-expired; handlers then find the key */
+void copy_remove(struct copies *all, struct copy *c);                                /* the copy must have no fetch */
 
 /* -------------------------------------------------------------------- age.c */
 
@@ -243,7 +243,7 @@ static inline int64_t age_with_heartbeat(const struct copies *all, const struct 
     const struct slot_ages *slots = all->age.slots;
     return max_i64(vouched_us, slots ? slots->heartbeat_us[c->slot] : all->age.heartbeat_us);
 }
-/* True if the member has not heard the key's group lately. */
+/* True if the member has not reached the key's group lately. */
 static inline bool copy_is_silent(const struct copies *all, const struct copy *c) {
     const struct slot_ages *slots = all->age.slots;
     return slots && all->age.heartbeat_us - slots->heartbeat_us[c->slot] > SILENT_US;
@@ -269,9 +269,9 @@ void client_caches_tick(struct copies *all);
 static inline bool costs_decline_large(const struct copy *c) {
     return c->unpaid && c->was_wasted && c->has_paid_some && c->state == STATE_INVALID;
 }
-void costs_note_value(struct copy *c, size_t bytes); /* before it is set */
+void costs_note_value(struct copy *c, size_t bytes); /* call it before the value is set */
 void costs_note_uncopied(struct copies *all, const struct copy_fetch *f);
-void costs_note_read(const struct copies *all, struct copy *c, size_t reply_bytes); /* if c->unpaid */
+void costs_note_read(const struct copies *all, struct copy *c, size_t reply_bytes); /* call it if c->unpaid */
 struct paying_key {
     uint64_t hash, reply_bytes;
     uint32_t shard;
@@ -280,9 +280,9 @@ void costs_note_keys(struct copies *all, struct buf *keys, size_t more_bytes); /
 
 /* ---------------------------------------------------------------- fetches.c */
 
-bool fetches_have_room(const struct copies *all); /* any locks */
+bool fetches_have_room(const struct copies *all); /* any locks may be held */
 bool fetches_have_spare_room(const struct copies *all);
-/* For a copy without a fetch. It still has none if the connection has just ended. The request waits for fetches_flush. */
+/* Starts a fetch for a copy that has none, unless the connection has just ended. fetches_flush sends the request. */
 void fetches_begin(struct copies *all, struct copy *c, enum fetch_flag kind);
 void fetches_begin_refresh(struct copies *all, struct copy *c, struct sent_refresh refresh); /* sends it at once */
 void fetches_flush(struct copies *all);                                                      /* any shard may be locked */
@@ -299,7 +299,7 @@ void fetches_set_connection(struct copies *all, uint64_t connection);
 bool call_is_refresh(const struct call *call);
 bool refresh_run(struct copies *all, struct copy *c, struct call *call); /* false: the member must answer */
 void refresh_note_write(struct copy *c);
-void refresh_send(struct copies *all, struct copy *c); /* if one is due */
+void refresh_send(struct copies *all, struct copy *c); /* does nothing unless a refresh is due */
 void refresh_take_answer(struct copies *all, const struct copy_fetch *f);
 void refresh_drop(struct copies *all, struct copy *c);
 void refreshes_tick(struct copies *all, int64_t now_us);
@@ -308,7 +308,7 @@ void refreshes_tick(struct copies *all, int64_t now_us);
 
 bool ids_take_start(struct copies *all, struct copy_fetch *f, uint64_t id); /* false: the member has forgotten the id since */
 void ids_remove(struct copies *all, struct copy *c);
-void ids_visit(struct copies *all, uint64_t id, copy_visit *visit); /* which must not remove the copy */
+void ids_visit(struct copies *all, uint64_t id, copy_visit *visit); /* `visit` must not remove the copy */
 void ids_send_unused(struct copies *all);
 void ids_end_connection(struct copies *all);
 
@@ -322,7 +322,7 @@ void tags_apply_recent(struct copies *all, struct copy *c, uint64_t heard); /* t
 
 /* ------------------------------------------------------------------ evict.c */
 
-uint64_t copies_memory_limit(const struct copies *all); /* any locks */
+uint64_t copies_memory_limit(const struct copies *all); /* any locks may be held */
 void eviction_enqueue(struct copies *all, struct copy *c);
 void eviction_dequeue(struct copies *all, struct copy *c);
 void eviction_make_room(struct copies *all);
@@ -334,8 +334,8 @@ void copies_suspect(struct copies *all, const struct slot_set *slots); /* NULL: 
 void sweep_restart_checks(struct copies *all);
 void sweep_checks(struct copies *all, int64_t now_us);
 void sweep_uses(struct copies *all, int64_t now_us);
-int64_t call_expiry_ms(const struct call *call); /* by `removes` of its row. EXPIRY_NEVER: it has none, or a bad one */
-bool call_removes(const struct call *call, const struct key_use *use); /* the key, or a part of it */
+int64_t call_expiry_ms(const struct call *call); /* found by the row's `removes`. EXPIRY_NEVER: no expiry, or an invalid one */
+bool call_removes(const struct call *call, const struct key_use *use); /* true if the call removes the key or a part of it */
 bool copies_user_may(const struct copies *all, const struct call *call);
 void copies_note_forwarded(void *state, struct call *call);
 void copies_note_refused(void *state, struct call *call);

@@ -5,7 +5,7 @@
 
 /* Values are written as if no expiry had passed. An expired copy thus keeps its bytes, in case its key was extended. */
 #define WRITTEN_AT_MS 1
-#define EXPIRED_TTL_MS 1000 /* that clients see for an expired copy */
+#define EXPIRED_TTL_MS 1000 /* the TTL that clients see for an expired copy */
 #define VISITS_AT_ONCE 64U
 
 void copies_lock(struct copies *all, uint32_t shard) { node_lock(all->node, shard); }

@@ -1,12 +1,12 @@
 /* Two walks over all copies in the background: one checks the suspect ones, and one reports their use. */
 #include "net/leaf/copies/state.h"
 
-#define CHECKS_OPEN_MAX 512U /* a client's miss waits behind no more than these */
+#define CHECKS_OPEN_MAX 512U /* a client's miss waits behind at most this many checks */
 #define CHECK_VISITS_AT_ONCE 16384U
-#define CHECKS_AGAIN_US SECOND_US /* for those that have failed */
+#define CHECKS_AGAIN_US SECOND_US /* the retry interval for failed checks */
 #define COOLING_US (30 * SECOND_US)
 #define USES_US_LEAST (SECOND_US / 2)
-#define USED_BYTES_A_SECOND 8192U /* on average. A full member must hear of a use before it has replaced its keys */
+#define USED_BYTES_A_SECOND 8192U /* an average. A full member must learn of a use before it evicts the key */
 #define USE_VISITS_A_TICK 2048U
 #define USED_BYTES_A_TICK 2048U
 
@@ -35,7 +35,7 @@ void sweep_checks(struct copies *all, int64_t now_us) {
     }
 }
 
-/* Unread copies cool down, and invalid ones then go, so that deleted values do not stay in a leaf that has room. */
+/* Unread copies cool down, and invalid ones are then removed, so that deleted values do not stay in a leaf that has room. */
 static void report_use(struct copies *all, struct copy *c, const void *arg) {
     struct buf *frame = *(struct buf *const *)arg;
     if (c->is_used && c->uses && c->content == CONTENT_VALUE && c->state == STATE_VALID) {

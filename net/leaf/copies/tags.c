@@ -64,7 +64,7 @@ bool tags_have_any(const struct copy *c, const struct sorted *hashes) {
     return false;
 }
 
-/* A soft purge ends the lease. The next one invalidates the copy, which is then revalidated at once, in case the leaf goes offline. */
+/* A soft purge ends the lease. The next lease invalidates the copy, which is then revalidated at once, in case the leaf goes offline. */
 static void mark_stale(struct copy *c) {
     if (!c->is_marked_stale) c->digest += DIGEST_OF_STALE;
     c->is_marked_stale = true;

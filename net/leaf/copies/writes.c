@@ -1,6 +1,7 @@
-/* A forwarded write ends the copies that it may change. The member's INVALID precedes the reply, but both may be lost with the link.
+/* A forwarded write invalidates the copies that it may change. The member's INVALID precedes the reply, but both may be lost with the link.
  *
- * A refused write ends them only if it would remove data, as a logout does. An offline leaf cannot replace a copy, so the others leave it. */
+ * A refused write invalidates them only if it would remove data, as a logout does. Other refused writes keep the copies, since an offline
+ * leaf cannot replace them. */
 #include "net/commands/engine/permit.h"
 #include "net/leaf/copies/state.h"
 
@@ -17,7 +18,8 @@ static void end_copy(struct copies *all, struct copy *c) {
     if (c->fetch) c->fetch->outcome = STATE_INVALID;
 }
 
-/* Without a connection, the write may yet be refused. The flag is set between two looks, so that no greeting misses it. */
+/* Without a connection, the write may yet be refused. The flag is set between two checks of the connection, so that no greeting misses
+ * it. */
 static bool waits_for_greeting(struct copies *all) {
     if (all->connection) return false;
     all->has_waiting_writes = true;
@@ -83,7 +85,7 @@ static void end_copies(struct copies *all, const struct call *call, bool is_refu
     const struct command *command = call->command;
     struct description d = {.made = false};
     bool writes = command->flags & COMMAND_WRITE || (command->flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT;
-    if (command->on_leaf == ON_LEAF_COPY) return; /* it changes no value */
+    if (command->on_leaf == ON_LEAF_COPY) return; /* such a command changes no value */
     if (!writes || !copies_user_may(all, call)) return;
     if (command->fan_out == FAN_OUT_DATABASE || command->fan_out == FAN_OUT_DATABASES || (command->fan_out == FAN_OUT_SWAP && !is_refused))
         copies_visit_all(all, end_in_databases, call);

@@ -14,33 +14,33 @@
 #define CHANNEL_QUEUES (LEAF_SERVICES + 1) /* the last one is LANE_LARGE */
 
 struct channel {
-    struct buf urgent;                /* as on the wire */
-    struct fifo bulk[CHANNEL_QUEUES]; /* frames */
-    size_t bulk_bytes;                /* their memory */
-    size_t large_bytes;               /* the part of it in LANE_LARGE */
+    struct buf urgent;                /* urgent frames in wire format */
+    struct fifo bulk[CHANNEL_QUEUES]; /* queued bulk frames */
+    size_t bulk_bytes;                /* memory of the bulk frames */
+    size_t large_bytes;               /* the part of bulk_bytes in LANE_LARGE */
     size_t turn_bytes;                /* sent in this turn */
     unsigned turn;                    /* the queue that has sent the last piece */
-    unsigned revision;                /* of the other end */
+    unsigned revision;                /* the other end's protocol revision */
     bool is_held;                     /* the other end wants no bulk pieces now */
     struct congestion congestion;
-    struct buf probes; /* that are not confirmed */
-    uint64_t probed;   /* congestion.sent at the last one */
+    struct buf probes; /* unconfirmed probes */
+    uint64_t probed;   /* congestion.sent at the last probe */
 };
 
 void channel_init(struct channel *c);
-void channel_clear(struct channel *c); /* drops all that waits, and frees its memory */
+void channel_clear(struct channel *c); /* drops and frees all queued frames */
 void channel_send(struct channel *c, enum leaf_service service, enum leaf_lane lane, struct bytes frame);
-void channel_write(struct channel *c, int64_t now_us, struct buf *out); /* appends what may travel now */
+void channel_write(struct channel *c, int64_t now_us, struct buf *out); /* appends the bytes that the window allows */
 static inline size_t channel_bytes(const struct channel *c) { return c->urgent.len + c->bulk_bytes; }
-/* Sends LINK_CONFIRM, and takes it behind its kind. */
+/* These send a LINK_CONFIRM, and parse one whose kind is already read. */
 void channel_confirm(struct channel *c, uint64_t probes, int64_t now_us);
 void channel_confirmed(struct channel *c, struct unpacker *frame, struct now now);
 
 /* Starts as {0}. */
 struct channel_reader {
-    struct buf parts[LEAF_LANES][LEAF_SERVICES]; /* frames that have begun, by lane */
+    struct buf parts[LEAF_LANES][LEAF_SERVICES]; /* incomplete frames, by lane */
     struct buf whole;
-    size_t bytes;    /* of the parts; the owner limits them */
+    size_t bytes;    /* total size of `parts`, which the owner limits */
     uint64_t probes; /* for channel_confirm */
     bool is_bad;
 };
@@ -50,7 +50,7 @@ struct frame {
     struct unpacker body;
 };
 
-/* Moves *input past whole pieces until a frame is complete. That is valid until the next call. */
+/* Moves *input past whole pieces until a frame is complete. The frame is valid until the next call. */
 bool channel_read(struct channel_reader *r, struct bytes *input, struct frame *out);
 void channel_reader_fini(struct channel_reader *r);
 

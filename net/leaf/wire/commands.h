@@ -68,10 +68,10 @@ void commands_pack_head(struct buf *out, const struct request_head *head);
 struct request_head commands_unpack_head(struct unpacker *u);
 void commands_pack_command(struct buf *out, struct bytes name, const struct bytes *argv, size_t argc);
 bool commands_unpack_command(struct unpacker *u, size_t argc_max, struct packed_command *out);
-size_t commands_cost(struct bytes request); /* about the memory that it takes on the member */
+size_t commands_cost(struct bytes request); /* estimates the request's memory on the member */
 /* Compresses the arguments of the requests that are the last `bytes` of the frame. */
 void commands_compress(struct buf *frame, size_t bytes);
-/* For a read that blocks: true if it may count from the time when it begins, as XREAD with $ does. */
+/* True if a blocking read may depend on when it starts, as XREAD with $ does. */
 bool commands_is_relative(const struct bytes *argv, size_t argc);
 
 #endif

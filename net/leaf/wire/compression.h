@@ -19,12 +19,13 @@ static inline bool compression_suits(size_t bytes) { return bytes >= COMPRESSED_
 struct compression {
     struct buf *frame;
     struct buf out;
-    size_t done; /* bytes of the frame */
+    size_t done; /* bytes of the frame processed */
 };
-void compression_add(struct compression *z, struct bytes value); /* ignores a value that is not in the frame, behind the last one */
+void compression_add(struct compression *z, struct bytes value); /* ignored unless it lies in the frame, after the previous value */
 void compression_end(struct compression *z);                     /* replaces the frame if a value has shrunk */
 
-/* Points a compressed frame to its plain form in the empty buffer `room`. It fails if it is damaged, or would exceed bytes_max. */
+/* Decompresses a frame into the empty buffer `room`, and points `frame` there. The unpacker fails if the frame is damaged, or exceeds
+ * bytes_max. */
 void compression_undo(struct unpacker *frame, size_t bytes_max, struct buf *room);
 
 #endif

@@ -39,8 +39,8 @@
 
 #include "net/leaf/wire/frames.h"
 
-#define FETCHES_OPEN_MAX 4096U /* of one leaf */
-#define DIGEST_OF_STALE 2U     /* is added for a value that is stale or has a lease */
+#define FETCHES_OPEN_MAX 4096U /* per leaf */
+#define DIGEST_OF_STALE 2U     /* added to the digest of a value that is stale or has a lease */
 
 /* A mark has these flags, plus MARK_LEASE times the end of the value's lease in Unix milliseconds, if that is in force. */
 enum copy_mark { MARK_STALE = 1, MARK_ONLY_LEASED = 2, MARK_LEASE = 4 };

@@ -8,7 +8,7 @@
 #include "core/pack.h"
 
 #define LEAF_PROTOCOL 1
-/* Each end tells its revision (link.h), and gets only the items that this knows. 0.3.0 tells none, which counts as 0. */
+/* Each end announces its revision (link.h), and gets only the items of that revision. 0.3.0 announces none, which counts as 0. */
 #define LEAF_REVISION 1U
 
 enum leaf_service {

@@ -25,10 +25,10 @@
 enum link_item { LINK_CONFIRM, LINK_PING, LINK_REPORT, LINK_GREETING, LINK_PONG, LINK_HOLD, LINK_GOODBYE, LINK_ERROR, LINK_REVOKED };
 
 #define LEAF_NAME_MAX 100
-#define LEAF_NAME_OF_PROBE "(probe)"              /* its connection may only ping, and does not count as a leaf */
+#define LEAF_NAME_OF_PROBE "(probe)"              /* a connection with this name may only ping, and does not count as a leaf */
 #define LINK_NUMBER_MAX ((UINT64_C(1) << 52) - 1) /* so sums and differences cannot overflow */
 
-/* A leaf behind NAT cannot be scraped, so it tells its member. stale_ms: the age of its last heartbeat. */
+/* A leaf behind NAT cannot be scraped, so it reports these metrics to its member. stale_ms: the age of its last heartbeat. */
 #define LEAF_REPORT(X) X(round_trip_us) X(stale_ms) X(copies) X(hits) X(misses) X(used_memory)
 struct leaf_report {
 #define X(name) uint64_t name;
@@ -46,6 +46,6 @@ static inline int64_t link_number(struct unpacker *frame) { return (int64_t)unpa
 static inline unsigned link_revision(struct unpacker *frame) {
     return unpack_more(frame) ? (unsigned)unpack_at_most(frame, UINT16_MAX) : 0;
 }
-bool link_is_name(struct bytes name); /* of a leaf */
+bool link_is_name(struct bytes name); /* true for a valid leaf name */
 
 #endif

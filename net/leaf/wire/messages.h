@@ -16,8 +16,8 @@
 
 #include "net/leaf/wire/frames.h"
 
-#define MESSAGE_PREFIXES_MAX 64U      /* a leaf with more tracks all keys */
-#define MESSAGE_PREFIX_BYTES_MAX 256U /* a leaf shortens a longer one */
+#define MESSAGE_PREFIXES_MAX 64U      /* a leaf with more prefixes tracks all keys */
+#define MESSAGE_PREFIX_BYTES_MAX 256U /* a leaf truncates longer prefixes */
 #define MESSAGE_NAME_BYTES_MAX 65536U
 
 enum message_request { MESSAGE_SUBSCRIBERS, MESSAGE_EVENTS, MESSAGE_PREFIXES };

@@ -6,19 +6,19 @@
 #define IDLE_MS 100
 #define WAITS_MS 5
 #define SYNC_MS 1000
-#define SYNC_BYTES (64U << 20) /* about so much goes back to memory at most if a sync fails */
+#define SYNC_BYTES (64U << 20) /* roughly the most that returns to memory if a sync fails */
 #define PROBE_MS 1000
 #define PROBE_MS_MOST 30000
 #define LIMIT_MS 60000
 #define EVICT_PAUSE_MS 1000
 #define LATENCIES_MS 10000
-#define TIGHT_FILES 8U /* room is made when no more than so many would fit */
-#define FILL_FILES 16U /* values that no client wants are fetched only while more would fit */
+#define TIGHT_FILES 8U /* space is freed when at most this many more files would fit */
+#define FILL_FILES 16U /* unrequested values are fetched only while more files than this would fit */
 
-/* A file is copied when so many percent of it are dead. With 40, a byte is written 2.5 times at most. */
+/* A file is compacted when this percentage of it is dead. With 40, a byte is written at most 2.5 times. */
 #define DEAD_ALWAYS 75U
 #define DEAD_IF_TIGHT 40U
-#define DEAD_IF_FULL 10U /* and the policy cannot make room: more writes are better than refusing clients */
+#define DEAD_IF_FULL 10U /* applies if the policy cannot evict: more disk writes are better than refusing clients */
 
 static const struct ssd_file *files_of(const struct tier *t) { return (const struct ssd_file *)(const void *)t->files.data; }
 static size_t count_files(const struct tier *t) { return t->files.len / sizeof(struct ssd_file); }
@@ -106,7 +106,7 @@ static bool is_tight(const struct ssd_status *s, uint64_t going_bytes) {
     return (s->is_full && !going_bytes) || (uint64_t)s->used_bytes - going_bytes + TIGHT_FILES * s->file_bytes > (uint64_t)s->limit_bytes;
 }
 
-/* The ghosts and the index leave too little memory for values. */
+/* True if the ghosts and the index leave too little memory for values. */
 static bool is_crowded(const struct tier *t, unsigned sixteenths) {
     uint64_t most = atomic_load(&t->node->room.most);
     return most && spill_index_bytes(&t->node->memory) > most / 16 * sixteenths;
@@ -117,7 +117,7 @@ bool maintenance_needs_room(struct tier *t) {
     return room_evicts(t->node) && (is_tight(&s, 0) || is_crowded(t, 13));
 }
 
-/* A revival waits for a record that its merge then releases. So ask after the files were listed. */
+/* A revival waits for a record that its merge then releases. So call this after listing the files. */
 static bool awaits_dead_record(const struct tier *t) {
     for (uint32_t i = 0; i < t->node->shard_count; i++)
         if (__atomic_load_n(&cache_of(t->node->shards[i])->revivals.read_bytes, __ATOMIC_RELAXED)) return true;
@@ -144,7 +144,7 @@ static uint64_t remove_dead(struct tier *t, int64_t now_us) {
     return staying;
 }
 
-/* A copy has a header again. */
+/* The header does not count as dead, since the compacted file needs one too. */
 static unsigned dead_percent(const struct ssd_file *f) {
     return f && f->bytes > f->live_bytes + SSD_HEADER_BYTES_MAX
                ? (unsigned)((f->bytes - f->live_bytes - SSD_HEADER_BYTES_MAX) * 100 / f->bytes)
@@ -166,7 +166,7 @@ static struct candidates find_candidates(const struct tier *t, bool tight) {
     return c;
 }
 
-/* The first look at a key that was read only takes note of that. So two rounds in vain mean that the policy finds nothing. */
+/* A key that was read gets a second chance. So only two fruitless rounds show that the policy finds nothing. */
 static bool begin_eviction(struct tier *t, const struct ssd_file *file, int64_t now_us) {
     if (!file || now_us < t->evict_us || !room_evicts(t->node)) return false;
     if (!t->vain_evictions) t->vain_since_us = now_us;
@@ -193,7 +193,7 @@ static bool make_room(struct tier *t, uint64_t going_bytes, int64_t now_us) {
     bool copies = dead >= (tight ? DEAD_IF_TIGHT : DEAD_ALWAYS);
     if (!copies && (tight || is_crowded(t, 14)) && claims == CLAIMS_OVER && begin_eviction(t, c.next_to_evict, now_us)) return true;
     if (!copies && !(tight && dead >= DEAD_IF_FULL)) return false;
-    if (going_bytes && (uint64_t)s.used_bytes + c.deadest->bytes > (uint64_t)s.limit_bytes) return false; /* until those files are gone */
+    if (going_bytes && (uint64_t)s.used_bytes + c.deadest->bytes > (uint64_t)s.limit_bytes) return false; /* dead files must go first */
     task_begin(t, TASK_COPY, c.deadest);
     return true;
 }

@@ -12,7 +12,7 @@
 /* Call it after keeper_recover. False: the data need an SSD, and the node has none, or the directory cannot be written. */
 bool marker_files_check(const struct disk_port *dir, const struct node *node, struct buf *error);
 bool marker_files_set_warm(const struct disk_port *dir);
-/* Call it when the node has loaded all. `persists`: it has a write-ahead log or `save`. */
+/* Call it when the load is complete. `persists`: the node has a write-ahead log or `save`. */
 void marker_files_end_warm(const struct disk_port *dir, struct keeper *keeper, bool persists);
 
 #endif

@@ -4,7 +4,7 @@
 #include "persist/archive/archive.h"
 
 #define CHECKPOINT_PATIENCE_MS 30000
-#define REPEATS 4U /* each makes the checkpoint longer */
+#define REPEATS 4U /* each repeat delays the checkpoint */
 
 void tier_release_persistence(struct tier *t) {
     pthread_rwlock_wrlock(&t->persistence_lock);
@@ -100,7 +100,7 @@ void tier_note_missing(struct tier *t, uint32_t shard) {
         atomic_store(&t->searches[shard], SEARCH_WANTED);
 }
 
-/* The store has all values of a larger member, and reading them would push out the hot ones. That member searches it by itself. */
+/* The store has all values of a larger member, and reading them here would push out the hot ones. That member searches the store itself. */
 static bool leaves_search_to_larger(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF) &&

@@ -11,7 +11,7 @@ struct read_request {
     int64_t since_us;
 };
 
-/* The search for the values that a shard lacks. POSSIBLE: the object store may have them. WANTED: it shall be asked. */
+/* The search for the values that a shard lacks. POSSIBLE: the object store may have them. WANTED: a search of the store is due. */
 enum search { SEARCH_NONE, SEARCH_POSSIBLE, SEARCH_WANTED, SEARCH_RUNS };
 enum claims { CLAIMS_AWAIT_LOAD, CLAIMS_AWAIT_PEERS, CLAIMS_RUN, CLAIMS_OVER };
 
@@ -20,7 +20,7 @@ enum claims { CLAIMS_AWAIT_LOAD, CLAIMS_AWAIT_PEERS, CLAIMS_RUN, CLAIMS_OVER };
 enum task_kind { TASK_NONE, TASK_EVICT, TASK_COPY, TASK_MOVE, TASK_EMPTY, TASK_RESCUE, TASK_CLAIM };
 struct task {
     enum task_kind kind;
-    struct ssd_scan scan; /* has the file */
+    struct ssd_scan scan; /* holds the task's file */
     uint32_t shard, shards_left;
     struct buf moves;
     size_t moved;
@@ -37,34 +37,34 @@ struct tier {
     _Atomic unsigned claims, claimed_percent;
     atomic_bool is_stuck, takes_more;
     _Atomic uint64_t hits, memory_hits, damaged, evicted, found;
-    _Atomic uint64_t refused_at; /* put_bytes, when a thread that loads last found no room */
+    _Atomic uint64_t refused_at; /* put_bytes when a loading thread last found no room */
     _Atomic uint64_t rescues;    /* how often unsafe records went back to memory */
     _Atomic uint64_t sync_to;    /* a checkpoint waits until so many bytes are synced */
-    uint64_t checkpoint_rescues; /* `rescues` when it began */
+    uint64_t checkpoint_rescues; /* `rescues` when the checkpoint began */
     unsigned checkpoint_repeats;
-    int64_t checkpoint_ends_us; /* when it gives up; 0: it has not set sync_to */
-    int64_t written_us;         /* the writer's: when nothing waited last */
+    int64_t checkpoint_ends_us; /* when the checkpoint gives up; 0: it has not set sync_to */
+    int64_t written_us;         /* writer thread only: when its queue was last empty */
     pthread_rwlock_t
         persistence_lock; /* read-locked by the maintenance thread and the readers while they may use the keeper or the archive */
     struct ssd_progress {
         uint64_t bytes;
         int64_t at_us;
-    } progress; /* when tier_lags first saw so many written bytes */
+    } progress; /* when tier_lags first saw this count of written bytes */
 
-    pthread_mutex_t lock; /* guards these: */
+    pthread_mutex_t lock; /* guards the next group of fields */
     struct buf requests, deferred;
     size_t requests_at;
     uint64_t reads, read_us;
-    uint64_t latencies[2][LATENCY_BUCKETS]; /* of now, and of the time before */
+    uint64_t latencies[2][LATENCY_BUCKETS]; /* histograms of the current and the previous period */
 
-    /* The maintenance thread's. */
+    /* Only the maintenance thread uses the fields below. */
     struct task task;
     struct buf files; /* struct ssd_file, as last listed */
     struct ssd_buffers buffers;
     int64_t sync_us, probe_us, probe_pause_us, limit_us, evict_us, turn_us, remove_us, warn_us, save_us, retry_us, list_us;
-    size_t vain_evictions; /* in a row */
+    size_t vain_evictions; /* fruitless evictions in a row */
     int64_t vain_since_us;
-    bool owes_checkpoint; /* the last one may need records that count as dead */
+    bool owes_checkpoint; /* the last checkpoint may need records that count as dead */
     uint64_t awaited_save;
     uint64_t freeing_saves[PLACE_SLOTS]; /* for a dead file, the first checkpoint that does not need it; else 0 */
     bool store_runs;
@@ -77,7 +77,7 @@ void tier_give_back(struct tier *t, uint32_t shard, struct spilled_key key, cons
 void tier_retry_reads(struct tier *t);
 
 /* maintenance.c */
-void maintenance_recover(struct tier *t); /* the unsafe records are in memory */
+void maintenance_recover(struct tier *t); /* call it once the unsynced records are back in memory */
 bool maintenance_needs_room(struct tier *t);
 
 /* tasks.c. A step takes some milliseconds, and returns false if it has to wait. */
@@ -86,7 +86,7 @@ bool task_step(struct tier *t);
 void task_end(struct tier *t);
 
 /* persistence.c */
-void tier_note_missing(struct tier *t, uint32_t shard); /* it has lost values */
+void tier_note_missing(struct tier *t, uint32_t shard); /* the shard has lost values */
 void tier_make_room(void *tier);                        /* waits for the disk if it must */
 bool persistence_allows_removal(struct tier *t);        /* a restart would need no record that is dead now */
 bool persistence_checkpoint_needs(struct tier *t, uint32_t dead_slot);

@@ -3,7 +3,7 @@
 #include "net/node/tier/state.h"
 
 #define FEW_FILES 4U
-#define CLOCK_PART 128U /* of a shard's keys go in one pass */
+#define CLOCK_PART 128U /* one pass evicts 1/128 of a shard's keys */
 
 #define STEP_BYTES (1U << 20)
 #define STEP_MOVES 1024U
@@ -46,7 +46,7 @@ static bool next_shard(struct tier *t) {
     return !--t->task.shards_left;
 }
 
-/* Reads each record while the shard is unlocked. Returns how many keys went. */
+/* Reads each record while the shard is unlocked. Returns how many keys were evicted. */
 static uint64_t read_and_cull(struct tier *t, const struct buf *keys) {
     struct node *node = t->node;
     uint64_t evicted = 0;
@@ -122,7 +122,7 @@ static bool take_back(struct tier *t, bool (*chooses)(void *arg, uint64_t place)
     return is_free;
 }
 
-/* The scan has not found these records. */
+/* Takes back the file's live records that the scan has not found. */
 static bool empty(struct tier *t) {
     if (!take_back(t, is_in_file, &t->task.scan.file)) return false;
     if (next_shard(t)) task_end(t);
@@ -142,7 +142,7 @@ static bool rescue(struct tier *t) {
 
 enum visit { VISIT_GOES_ON, VISIT_WAITS, VISIT_ENDS };
 
-/* Calls `act` with the record's shard locked. It returns true if the record is to be copied. */
+/* Calls `act` with the record's shard locked. `act` returns true to have the record copied. */
 static enum visit visit_records(struct tier *t, bool (*act)(struct tier *t, const struct spill_record *record, uint64_t place)) {
     struct ssd_scan *scan = &t->task.scan;
     struct spill_record record;

@@ -1,16 +1,16 @@
-/* The port of the shards, and the readers. */
+/* The interface by which shards spill values, and the reader threads. */
 #include <stdio.h>
 
 #include "core/locks.h"
 #include "core/log.h"
 #include "net/node/tier/state.h"
 
-#define BACKGROUND_REQUESTS 64U /* no more may wait when one is added that no client needs */
+#define BACKGROUND_REQUESTS 64U /* background reads are queued only up to this queue length */
 #define READ_TRIES 3U
-#define KEPT_BYTES (16U << 10) /* of each buffer of each reader */
+#define KEPT_BYTES (16U << 10) /* each reader keeps this much of each buffer allocated */
 #define HUNG_MS 2000
 #define KEY_BYTES_MAX (RECORD_MESSAGE_BYTES_MAX / 8 * 5) /* the longest string fits */
-#define WRITE_MS 20                                      /* a short piece waits so long for more records */
+#define WRITE_MS 20                                      /* how long a short write waits for more records */
 
 int64_t tier_now_us(const struct tier *t) { return t->node->clock.now(t->node->clock.self).mono_us; }
 

@@ -16,7 +16,7 @@ struct tier_config {
     struct keyring keys; /* without keys, records are not encrypted */
     uint64_t bytes_max;
     /* Any thread calls these, with any locks held. */
-    void (*ring)(void *arg, enum tier_thread thread); /* one such thread has work */
+    void (*ring)(void *arg, enum tier_thread thread); /* wakes one thread of this kind */
     void (*has_read)(void *arg);                      /* clients that wait for values may go on */
     void *arg;
 };
@@ -35,10 +35,10 @@ int64_t tier_maintain(struct tier *t);
 
 /* ----------------------------------------------------------------- starting */
 
-/* The node has read its `dir`. If that had data, the maintenance thread now offers the records of earlier processes to their ghosts. Else it waits until
- * peers have sent ghosts, and may give those files up for new values meanwhile. */
+/* Call it when the node has read its `dir`. If that had data, the maintenance thread now matches the records of earlier processes with
+ * their ghosts. Otherwise it waits for ghosts from peers, and may drop the old files for new values meanwhile. */
 void tier_loaded(struct tier *t, bool has_data);
-/* True when that is over. Else *percent says how far it is. */
+/* True when the old records are matched. Otherwise sets *percent to the progress. */
 bool tier_has_claimed(struct tier *t, unsigned *percent);
 
 /* ------------------------------------------------------- for the rest of a node */
@@ -48,15 +48,15 @@ bool node_fetch(struct node *node, uint32_t shard, uint64_t key_hash, int64_t no
 bool node_fetch_optional(struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us); /* see gossip_fetch_optional */
 void tier_read_now(struct tier *t, uint32_t shard, uint64_t key_hash);                          /* waits for the disk */
 void tier_count_hit(struct tier *t);
-uint64_t tier_memory_hits(struct tier *t, uint64_t all_hits); /* the others; the result never falls until tier_reset_hits */
+uint64_t tier_memory_hits(struct tier *t, uint64_t all_hits); /* hits that needed no SSD; never falls until tier_reset_hits */
 void tier_reset_hits(struct tier *t);
 
-/* True if the node may yet find lacked values of the shard by itself, in old files or in the object store. It then looks for them. */
+/* True if the node may still find the shard's missing values in old files or in the object store. Starts that search. */
 bool tier_seeks(struct tier *t, uint32_t shard);
-bool tier_expects_room(const struct tier *t); /* for a record that was refused */
-bool tier_takes_more(const struct tier *t);   /* values that no client has asked for */
+bool tier_expects_room(const struct tier *t); /* true if a refused record may fit soon */
+bool tier_takes_more(const struct tier *t);   /* true if there is room for values that no client has asked for */
 bool tier_has_backlog(const struct tier *t);  /* the node may evict nothing, and is beyond its limit */
-/* True if there is a backlog since the SSD is slow. False for an SSD that hangs. One thread calls it. */
+/* True if there is a backlog because the SSD is slow. False for an SSD that hangs. One thread calls it. */
 bool tier_lags(struct tier *t);
 uint64_t tier_bytes_max(const struct tier *t);
 void tier_release_persistence(struct tier *t); /* waits until the tier has stopped using a keeper or archive that was removed */

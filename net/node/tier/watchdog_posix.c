@@ -22,10 +22,10 @@ struct watchdog {
     struct bell ended;
     atomic_int job;
     bool has_failed; /* the rest of the expected keys is not read */
-    /* The thread owns the rest while there is a job. */
+    /* During a job, the watchdog's thread owns the fields below. */
     struct spilled_key keys[REPLAY_SLICE_KEYS];
     size_t count, expected, first, done; /* messages are those of keys[first, done) */
-    struct buf messages[JOB_KEYS];       /* empty: it could not be read */
+    struct buf messages[JOB_KEYS];       /* empty: the record could not be read */
     size_t taken;
 };
 

@@ -13,7 +13,7 @@
 #define AWAIT_MS "1000"
 
 struct side {
-    size_t at; /* of the key in argv */
+    size_t at; /* the key's index in argv */
     unsigned database, group;
     bool may_be_reserved;
 };
@@ -25,7 +25,7 @@ struct renaming {
     enum { COPIED_NOTHING, COPIED_TO_NEW_NAME, COPIED_OVER_VALUE } copied;
     bool has_yielded, may_restart;
     unsigned reads, retries; /* reads: in this attempt */
-    int64_t until_us;        /* for retries */
+    int64_t until_us;        /* the retry deadline */
     struct buf reply;
 };
 
@@ -57,7 +57,7 @@ static void send_step(const struct call *call, enum rename_step step, unsigned g
     forward_put_command(call->session, c, argv, (size_t)c->arity);
 }
 
-/* Of RENAME a b and RENAME b a, one waits longer, so that they do not retry in step. */
+/* RENAME a b and RENAME b a get different timeouts, so that they do not retry in lockstep. */
 static unsigned patience_ms(const struct call *call, const struct renaming *r) {
     if (r->reads > 1) return PATIENCE_MS_STAGED;
     return (bytes_compare(call->argv[1], call->argv[2]) < 0 ? 4 : 1) * PATIENCE_MS << min_u64(r->retries, PATIENCE_DOUBLINGS);
@@ -145,7 +145,7 @@ static void take_done(const struct call *call, struct renaming *r, bool has_repl
 static void take_result(const struct call *call, struct renaming *r, int64_t result) {
     if ((result == STEP_DONE || result == STEP_REPLACED) && r->stage != READING) {
         take_done(call, r, result == STEP_REPLACED);
-    } else if (result == STEP_MISSING && r->copied == COPIED_OVER_VALUE) { /* no undo brings that value back, so the delete came later */
+    } else if (result == STEP_MISSING && r->copied == COPIED_OVER_VALUE) { /* the old value is lost, so the delete counts as later */
         succeed(call, r);
     } else if (result == STEP_MISSING) {
         r->from.may_be_reserved = r->retries > 0;

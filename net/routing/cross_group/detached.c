@@ -6,7 +6,7 @@
 #include "net/routing/cross_group/split_exec.h"
 #include "net/server/request.h"
 
-#define DETACHED_MAX 1024U /* of one thread; further commands stop as if this node had failed */
+#define DETACHED_MAX 1024U /* per thread; further commands stop as if this node had failed */
 
 bool routing_detach(struct session *s) {
     if (!routing_has_pending(s) || session_remote(s) || !(cross_rename_has_begun(s) || split_exec_has_begun(s) || fan_out_must_end(s)))
@@ -37,7 +37,7 @@ bool routing_runs_detached(struct session *s) {
     if (!session_is_detached(s)) return false;
     request_retry(s, &unread);
     enum status status = worker_commit(w);
-    (void)status; /* nobody is there to be told */
+    (void)status; /* the client is gone */
     buf_fini(&unread);
     if (!routing_has_pending(s)) free_detached(s);
     worker_flush(w);

@@ -55,15 +55,15 @@ bool fan_out_has_groups(const struct session *s) {
 /* ------------------------------------------------------------------ sending */
 
 struct fan_out_state {
-    const struct rule *rule; /* that gave `kinds`; may be NULL */
+    const struct rule *rule; /* the rule that `kinds` came from; may be NULL */
     enum key_kinds kinds;
     bool has_own_part, is_second_round;
-    bool holds_rule;     /* it counts in router.swaps */
+    bool holds_rule;     /* the command counts in router.swaps */
     bool leaves_decided; /* a flush has not reached decided keys that may exist */
     uint64_t epoch;      /* epoch_of() when the parts were sent to the groups; 0: none were */
     size_t replies;
     struct buf sum;
-    uint64_t writers, ticket; /* of ANNEAL AWAIT, for slot_map_refresh */
+    uint64_t writers, ticket; /* used by ANNEAL AWAIT for slot_map_refresh */
     int64_t began_us;
 };
 
@@ -207,7 +207,8 @@ static bool is_listing(const struct call *call) {
     return how == FAN_OUT_LIST || how == FAN_OUT_CURSORS || how == FAN_OUT_ANY || (how == FAN_OUT_SUM && !has_pattern(call));
 }
 
-/* Locks come and go, so the last count of a database proves little. Its flush is whole only if decided keys are known to be elsewhere. */
+/* Locks come and go, so a database's last key count proves little. A flush is complete only if the decided keys are known to be in other
+ * databases. */
 static bool may_cover_decided(const struct call *call) {
     const struct router *r = call->session->host->router;
     bool has_seen_any = false;
@@ -257,7 +258,7 @@ static void take_in(struct call *call, struct fan_out_state *st, size_t at) {
     call->out->len = at;
 }
 
-/* A move may have ended since the parts were sent, and one group may have all slots by now. */
+/* A slot migration may have ended since the parts were sent, and one group may have all slots by now. */
 static bool has_met_move(const struct session *s, const struct fan_out_state *st) {
     return st->epoch && ((s->routing && s->routing->saw_moves) || st->epoch != epoch_of(s));
 }

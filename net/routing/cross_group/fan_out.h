@@ -16,10 +16,10 @@ bool fan_out_has_groups(const struct session *s);
 
 void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds kinds);
 bool fan_out_has_begun(const struct session *s);
-bool fan_out_must_end(const struct session *s);       /* also without its client: half a SWAPDB would mix two databases */
+bool fan_out_must_end(const struct session *s);       /* even without its client: half a SWAPDB would mix two databases */
 void fan_out_resume(struct call *call);               /* call when all replies have come, or to retry the local part */
 struct bytes fan_out_others(const struct call *call); /* for the local handler: the merged replies of the other destinations */
-/* For the local handler: parks the client until the reply to this request has replaced those replies. */
+/* For the local handler: sends a request to the leader, and parks the client. fan_out_others then returns that reply. */
 void fan_out_ask_leader(struct call *call, const struct bytes *argv, size_t argc);
 
 #endif

@@ -16,7 +16,7 @@
 #define FETCH_US 60000000
 
 struct redo {
-    struct buf intents; /* of processes that have ended */
+    struct buf intents; /* the intents of processes that have ended */
     struct catch_up catch_up;
     int64_t behind_us; /* when this node last lacked writes of a member */
 };
@@ -70,7 +70,7 @@ static void redo(const struct host *h, const struct intent *intent, bool fetches
     struct command_locks locks;
     struct call call = {.node = h->node, .argv = argv, .out = &reply, .now_ms = now.wall_ms, .mono_us = now.mono_us, .names = &names};
     call.database = (uint8_t)database_of(intent->source);
-    call.argc = call.database == database ? 3 : 5; /* DB locks all shards */
+    call.argc = call.database == database ? 3 : 5; /* the option DB locks all shards */
     call.command = command_find(argv, call.argc);
     if (command_lock(&call, 1, &locks)) {
         if (databases_stored(&h->node->databases, selected) == database) redo_locked(h, &call, intent, fetches);

@@ -29,7 +29,7 @@ struct reserved {
     uint64_t hash;
     struct watch watch;
     bool is_thinning;
-    struct key_event *events; /* of the slices so far */
+    struct key_event *events; /* keyspace events of the slices so far */
 };
 
 struct renamed_keys {
@@ -37,9 +37,9 @@ struct renamed_keys {
     struct key_stage stage;
     bool is_cleared, replaces; /* the first record is written; the target had a value */
     struct key_cursor cursor;
-    int64_t until_ms; /* of the source */
+    int64_t until_ms; /* the source key's expiry */
     bool has_field_expiries;
-    struct waiting_write delayed; /* by the last attempt, for the key `delayed_hash`; it may still wait when the next one begins */
+    struct waiting_write delayed; /* a write to `delayed_hash` that the last attempt delayed; it may still wait when the next begins */
     uint64_t delayed_hash;
 };
 
@@ -268,7 +268,7 @@ static bool awaits_write(const struct call *call, const struct place *place, str
     return p.awaited.counter && !is_applied(place->shard, p.awaited) && call->mono_us < p.since_us + YIELD_US_MOST;
 }
 
-/* A peer's write that waits for the reservation may be a logout, which the copy must not outlive. True: parked, or answered. */
+/* A peer's write that waits for the reservation may be a logout, which the copy must not outlive. True: the call is parked or answered. */
 static bool yields(struct call *call, struct reserved *r, const struct place *place) {
     struct progress p = progress_of(call);
     if (!p.awaited.counter) p.awaited = release_for_peer(call, r);
@@ -327,7 +327,7 @@ static bool has_room(struct call *call, const struct key_stage *stage, const str
     return call_fail(call, "OOM the key does not fit into maxmemory of the group of its new name; nothing was changed");
 }
 
-/* True if the key is whole. If not, the call is answered or parked. */
+/* Returns true if all records of the key have arrived. Otherwise the call is answered or parked. */
 static bool stage_records(struct call *call, struct renamed_keys *keys, struct place *place) {
     if (admits_peers(call, &keys->target, place) || (!keys->target.shard && gives_way(call, place))) return false;
     enum step_result result = reserve_target(call, keys, place);

@@ -23,7 +23,7 @@ enum step_flag {
     STEP_YIELDS = 8,   /* DELETE: if a peer has written the key meanwhile, apply that write and reply STEP_AGAIN. WRITE: apply it first */
 };
 /* The integer replies. STEP_AGAIN: the key is busy, has changed, is in another group, or has lost its reservation; or the
- * node waits for its temporary log. */
+ * node waits for its temporary write-ahead log. */
 enum step_result { STEP_DONE, STEP_MISSING, STEP_EXISTS, STEP_REVOKED, STEP_AGAIN, STEP_REPLACED /* done, over an old value */ };
 
 extern const struct command_table rename_step_commands;

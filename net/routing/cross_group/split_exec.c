@@ -10,15 +10,15 @@
 
 #define ABORTED "-EXECABORT Transaction discarded because of: "
 
-/* Where and when a command runs. The first three are in parts. */
+/* Where and when a command runs. The first three roles run within parts. */
 enum role { IN_ONE_PART, IN_ALL_PARTS, BY_KEY, HERE_FIRST, HERE_LAST, HERE_BETWEEN, RENAMES };
 
 struct entry {
     const struct queued *queued;
     enum role role;
-    unsigned destination; /* of IN_ONE_PART */
-    struct buf groups;    /* of BY_KEY: a byte for each key */
-    size_t from, to;      /* its reply in `replies` */
+    unsigned destination; /* for IN_ONE_PART */
+    struct buf groups;    /* for BY_KEY: one byte per key */
+    size_t from, to;      /* the command's reply within `replies` */
 };
 
 struct splitting {
@@ -83,11 +83,11 @@ static bool plan_keys(struct entry *e, const struct call *call, const struct key
     if (multi_key_locate(call, &e->groups))
         e->role = BY_KEY;
     else
-        e->role = HERE_LAST; /* it only gets its error */
+        e->role = HERE_LAST; /* the command only produces its error */
     return true;
 }
 
-/* A command without keys joins the part of the one before it. False: EXEC has its error. */
+/* A command without keys joins the part of the previous command. Returns false after appending EXEC's error. */
 static bool plan(struct splitting *x, struct call *exec, const struct location *where, unsigned destination) {
     unsigned selected = atomic_load(&exec->session->database), last = x->is_by_group ? where->key_groups.group : destination;
     for (const struct queued *q = exec->session->transaction->first; q; q = q->next) {
@@ -164,7 +164,7 @@ static void put_failure(struct buf *out, struct bytes error) {
 struct part {
     unsigned destination;
     struct buf reply;
-    struct bytes rest; /* the replies of its commands; empty if it has not run */
+    struct bytes rest; /* the replies to the part's commands; empty if it has not run */
 };
 
 static void take_entry(struct splitting *x, struct entry *e, struct part *parts, size_t count) {
@@ -299,7 +299,7 @@ void split_exec_begin(struct call *exec, const struct location *where, unsigned 
     struct splitting x = {0};
     unsigned changes;
     bool is_planned;
-    do { /* by two maps, the commands on one key could end up in two parts */
+    do { /* retries if the slot map changes, which could put the commands on one key into two parts */
         end_splitting(s, &x);
         x = (struct splitting){.entries = mem_alloc(s->transaction->count * sizeof *x.entries),
                                .is_by_group = destination == SPLIT_BY_GROUP};

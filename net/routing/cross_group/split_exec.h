@@ -12,9 +12,9 @@
 
 #define SPLIT_BY_GROUP GROUP_NUMBERS /* in place of a destination */
 
-bool split_exec_is_allowed(const struct session *s); /* by group */
+bool split_exec_is_allowed(const struct session *s); /* true if transactions may be split by group */
 void split_exec_begin(struct call *exec, const struct location *where, unsigned destination);
-bool split_exec_takes(const struct command *c); /* in a transaction of several groups */
+bool split_exec_takes(const struct command *c); /* true if `c` is allowed in a transaction across groups */
 bool split_exec_has_begun(const struct session *s);
 void split_exec_resume(struct call *exec);
 

@@ -13,11 +13,11 @@
 #define NUMBER_BITS 16
 #define NUMBER_MAX 0xffffU
 #define ENTRY_BYTES 8U
-#define MEMORY_SHARE 8U     /* the entries take at most this part of maxmemory */
+#define MEMORY_SHARE 8U     /* the entries take at most 1/8 of maxmemory */
 #define FLUSHED_MOST 16384U /* a flush that removes more copies of a holder invalidates all of them, by one message */
 #define FLUSH_TICKS 50U     /* a flush counts as over after so many ticks without a removal */
-#define SWEEP_ENTRIES 4096U /* looked at with the lock held */
-#define SHRINK_ENTRIES 32U  /* displaced with the lock held */
+#define SWEEP_ENTRIES 4096U /* entries examined per hold of the lock */
+#define SHRINK_ENTRIES 32U  /* entries displaced per hold of the lock */
 #define CHANGES_MOST 16384U
 #define TICK_SLICES 64U
 
@@ -36,7 +36,7 @@ struct copy_index {
     atomic_bool follows; /* a shard may have the follower */
     atomic_uint holder_count, leaf_count;
     _Atomic uint64_t asked_keys; /* a hash of ask-peers */
-    struct lanes lock;           /* of the rest. A write to a key without copies locks only its own lane */
+    struct lanes lock;           /* guards the fields below. A write to a key without copies locks only its own lane */
     struct hash_set entries;
     struct fifo holders;
     struct numbered *numbers;
@@ -160,7 +160,7 @@ static bool is_too_large(const struct copy_index *x) {
     return most && x->entries.count > 1 + most / MEMORY_SHARE / ENTRY_BYTES;
 }
 
-/* Invalidates the next entry behind `entry` that has this number, or any if it is 0. There must be one. Returns it. */
+/* Invalidates and returns the next entry after `entry` with this holder number (0: any). The entry must exist. */
 static uint64_t displace(struct copy_index *x, uint64_t entry, uint32_t number) {
     do
         if (!hash_set_find(&x->entries, entry + 1, UINT64_MAX, &entry)) hash_set_find(&x->entries, 0, UINT64_MAX, &entry);
@@ -170,7 +170,7 @@ static uint64_t displace(struct copy_index *x, uint64_t entry, uint32_t number) 
     return entry;
 }
 
-/* In a full index, a holder with more than an equal share pays itself, so that it cannot crowd out the others. */
+/* In a full index, a holder with more than an equal share loses its own entries, so that it cannot crowd out the others. */
 static void make_room(struct copy_index *x, const struct copy_holder *h, uint64_t id, uint64_t most) {
     uint64_t own = x->numbers[h->number].entries, behind = entry_of(id, NUMBER_MAX);
     if (own > most)
@@ -290,7 +290,7 @@ static void sweep(struct copy_index *x) {
     x->swept = last + 1;
 }
 
-/* Returns true if more is to do. The index is too large only after maxmemory was lowered. */
+/* Returns true if work remains. The index is too large only after maxmemory was lowered. */
 static bool shrink(struct copy_index *x) {
     lock(x);
     if (x->dead) sweep(x);

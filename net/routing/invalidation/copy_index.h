@@ -1,4 +1,4 @@
-/* Tracks the copies that leaves (net/leaf) keep, so that a write costs as much as its key has copies.
+/* Tracks the copies that leaves (net/leaf) keep, so that the cost of a write grows only with the copies of its key.
  *
  * A **holder** is a leaf of this node, or a node of another group that has leaves (copy_lines.h). An entry pairs the id of a key with a
  * holder. The key's next change removes the entry, and tells the holder. So add the entry before the key is read.
@@ -18,7 +18,7 @@ struct copy_holder;
 struct copy_holder_kind {
     bool is_leaf;
     void (*invalid)(struct copy_holder *h, uint64_t id);
-    void (*flushed)(struct copy_holder *h);                                                  /* all its copies are invalid */
+    void (*flushed)(struct copy_holder *h);                                                  /* all the holder's copies are invalid */
     void (*suspect)(struct copy_holder *h, const struct slot_set *slots);                    /* changes of these keys may be missed */
     void (*purged)(struct copy_holder *h, uint64_t tag, enum purge_how how, uint64_t clock); /* only for leaves. Tag 0: all */
     void (*has_changes)(struct copy_holder *h); /* only for leaves: copy_index_take_changes is due */
@@ -26,21 +26,21 @@ struct copy_holder_kind {
 
 /* Shared by the leaves of one thread. */
 struct copy_changes {
-    struct buf list; /* of struct copy_change; guarded by the index's lock */
+    struct buf list; /* array of struct copy_change; guarded by the index's lock */
     atomic_bool has_any;
 };
 
-/* Set `kind`, `changes` if the kind has has_changes, and the rest to zero. */
+/* The caller sets `kind`, `changes` if the kind has has_changes, and zeroes the other fields. */
 struct copy_holder {
     const struct copy_holder_kind *kind;
     struct copy_changes *changes;
     struct fifo_link link;
-    uint32_t number;  /* in its entries; 0: it has none */
+    uint32_t number;  /* identifies the holder in its entries; 0: it has none */
     uint32_t flushed; /* entries that flushes have removed lately */
 };
 
 struct copy_index *copy_index_new(struct host *host);
-void copy_index_free(struct copy_index *x); /* all holders have left */
+void copy_index_free(struct copy_index *x); /* all holders must have left */
 void copy_index_tick(struct copy_index *x); /* about every 100 ms, by one thread, with no lock held */
 void copy_index_follow_options(struct copy_index *x);
 static inline struct copy_index *host_copy_index(const struct host *h) { return h->router->copy_index; }
@@ -61,7 +61,8 @@ struct copy_change {
     uint64_t key_hash;
     uint32_t shard;
 };
-/* Returns an array of those since the last call, or of the first 16,384. For the thread in which these leaves leave. */
+/* Returns an array of the changes since the last call, at most 16,384. Call it in the thread that calls copy_index_leave for these
+ * leaves. */
 struct buf copy_index_take_changes(struct copy_index *x, struct copy_changes *from);
 
 void copy_index_invalidate(struct copy_index *x, uint64_t id);

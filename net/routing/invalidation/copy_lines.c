@@ -9,9 +9,9 @@
 
 struct copy_lines {
     struct host *host;
-    int64_t ping_us;                        /* when the next one is due; 0: the node has no leaves */
+    int64_t ping_us;                        /* when the next ping is due; 0: the node has no leaves */
     _Atomic int64_t told_us[GROUP_NUMBERS]; /* the group's changes before this time have come */
-    pthread_mutex_t lock;                   /* of the rest */
+    pthread_mutex_t lock;                   /* guards the fields below */
     unsigned map_changes;                   /* when `slots` was made */
     struct buf slots;                       /* (group text)*, with the packed slots of each group that has some */
 };
@@ -117,7 +117,7 @@ static void list_slots(struct copy_lines *c, const struct slot_map *map) {
     buf_fini(&packed);
 }
 
-/* The own group has an age while its slots may have moved unnoticed. */
+/* This node's own group also has an age while its slots may have moved unnoticed. */
 void copy_lines_each_age(struct copy_lines *c, void (*visit)(void *arg, uint64_t age_ms, struct bytes slots), void *arg) {
     const struct slot_map *map = host_slot_map(c->host);
     pthread_mutex_lock(&c->lock);

@@ -1,4 +1,4 @@
-/* Copies that a node's leaves keep of the keys of other groups. From format level 3 on.
+/* Invalidates the copies that a node's leaves keep of other groups' keys. From format level 3 on.
  *
  *   leaf  <--  its member  <--  line (protocol.h)  <--  the serving node of the key's group
  *
@@ -12,13 +12,13 @@
  *
  *   COPY_INVALID   id
  *   COPIES_SUSPECT slots          they have moved, or the node has dropped all entries of the member
- *   COPIES_PONG    time           all changes before the PING were told */
+ *   COPIES_PONG    time           all changes before the PING were reported */
 #ifndef ANNEAL_NET_ROUTING_INVALIDATION_COPY_LINES_H
 #define ANNEAL_NET_ROUTING_INVALIDATION_COPY_LINES_H
 
 #include "net/routing/serving/downstream.h"
 
-/* ---------------------------------------- --- the serving node, as the owner */
+/* -------------------------------------------- the serving node, as the owner */
 
 bool downstream_copies_add(struct downstream *peer, uint64_t id) MUST_CHECK; /* as copy_index_add. Any thread */
 void downstream_copies_take(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u);
@@ -34,10 +34,10 @@ void copy_lines_free(struct copy_lines *c);
 /* One thread at a time, with no shard locked. No fetch may begin between copy_index_forget and its COPY_FORGET. */
 int64_t copy_lines_step(struct copy_lines *c, int64_t now_us); /* returns when it is due again */
 void copy_lines_forget(struct copy_lines *c, const uint64_t *ids, size_t count);
-/* For a locked route. */
+/* The route must be locked. */
 void copy_lines_take(const struct route_link *link, enum serving_item item, struct unpacker *u);
 void copy_lines_lost(const struct route_link *link);
-/* Visits the packed slots of each group whose changes of the last `age_ms` may not have been told. Any thread. */
+/* Visits the packed slots of each group whose changes of the last `age_ms` may be unreported. Any thread. */
 void copy_lines_each_age(struct copy_lines *c, void (*visit)(void *arg, uint64_t age_ms, struct bytes slots), void *arg);
 
 #endif

@@ -13,7 +13,7 @@ struct downstream_copies {
     struct worker *worker;
     _Atomic uint64_t most;
     uint64_t ping;        /* the time of the unanswered COPIES_PING; 0: none */
-    pthread_mutex_t lock; /* of the rest */
+    pthread_mutex_t lock; /* guards the fields below */
     struct buf invalid;
     struct slot_set suspect;
     bool has_suspect;

@@ -23,7 +23,7 @@ static inline struct bytes event_backlog_records(const struct event_backlog_page
 
 size_t event_backlog_limit(const struct node *node); /* the usual value for `bytes_max` */
 void event_backlog_add(struct event_backlog *b, struct node *node, struct bytes records,
-                       size_t bytes_max);                              /* drops the oldest pages beyond that */
+                       size_t bytes_max);                              /* drops the oldest pages beyond bytes_max */
 void event_backlog_expire(struct event_backlog *b, struct node *node); /* call it from time to time */
 void event_backlog_clear(struct event_backlog *b, struct node *node);
 

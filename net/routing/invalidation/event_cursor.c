@@ -3,7 +3,7 @@
 #include "core/minmax.h"
 #include "net/routing/invalidation/event_backlog.h"
 
-#define SOURCES_MAX (1U << 18) /* the events of further ones may be repeated */
+#define SOURCES_MAX (1U << 18) /* the events of further sources may be repeated */
 
 struct counter {
     uint64_t source, counter;

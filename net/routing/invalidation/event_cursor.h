@@ -1,5 +1,5 @@
-/* Says which writes of a group a node has had the keyspace events of (net/slots/event_stream.h). It is a version vector over all shards:
- * a **source** is the hash of a shard and a replica. Not thread-safe.
+/* Records the writes of a group whose keyspace events a node has received (net/slots/event_stream.h). It is a version vector over all
+ * shards: a **source** is the hash of a shard and a replica. Not thread-safe.
  *
  *   cursor := is-whole since time count (source counter)*      packed as in core/pack.h. Unless it is whole, it has only changes */
 #ifndef ANNEAL_NET_ROUTING_INVALIDATION_EVENT_CURSOR_H

@@ -10,7 +10,7 @@
 
 #define HALF_BYTES_MAX (1U << 20)
 #define HALF_BYTES_LEAST 1024U
-#define HALF_SHARE 128U /* of maxmemory */
+#define HALF_SHARE 128U /* each half of `delivered` takes at most 1/128 of maxmemory */
 #define SKEW_MS 100     /* the node that has left an expired key behind may have a faster clock */
 
 struct expiry {

@@ -20,7 +20,7 @@ struct expiry_events *expiry_events_new(void);
 void expiry_events_free(struct expiry_events *all, struct node *node);
 void expiry_events_note_rule(struct host *h); /* after each change of host_rule */
 
-/* `item` has the fields of EXPIRED (protocol.h). Events of the own group are passed on to the nodes that this one serves. */
+/* `item` has the fields of EXPIRED (protocol.h). Events of this node's group are passed on to the nodes that it serves. */
 void expiry_events_take(struct host *h, struct unpacker *item, bool is_of_own_group);
 /* Returns the expiry time from which a backlog can repeat no event that this node has delivered. */
 int64_t expiry_events_known_ms(struct host *h);

@@ -34,7 +34,7 @@ static void add_use(struct span *span, const struct call *call, const struct key
     add_slot(span, use->flags & USE_PATTERN && slot_is_wild(key) ? MANY_SLOTS : 1 + slot_of(key), key);
 }
 
-/* MGET and its kin need no description, and mostly end at their second key. */
+/* Commands like MGET need no description, and the search usually ends at their second key. */
 static void add_call(struct span *span, const struct call *call, unsigned selected) {
     const struct key_specs *specs = command_specs(call->command);
     struct description d = {.made = false};

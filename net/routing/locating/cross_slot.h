@@ -12,7 +12,7 @@ static inline bool cross_slot_concerns(const struct command *c) {
     return !command_specs(c)->only && (command_specs(c)->any || c->flags & COMMAND_EXECUTES);
 }
 void cross_slot_note(const struct call *request);
-void cross_slot_note_forwarded_watch(const struct call *watch, bool is_first); /* of its transaction */
+void cross_slot_note_forwarded_watch(const struct call *watch, bool is_first); /* is_first: the transaction's first WATCH */
 void cross_slot_note_in_script(const struct call *call);
 
 /* Appends the most frequent commands that would get CROSSSLOT, as "exec=20 sunionstore=3". Appends nothing if there are none. */

@@ -23,7 +23,7 @@ static bool rule_is_new(const struct call *call) {
 
 bool fence_awaits_rule(struct call *call, const struct location *where) {
     struct session *s = call->session;
-    if (s->wait.begun && where->used == KEYS_DECIDED) wait_restart(s, NULL); /* a blocked client waits on at the leader */
+    if (s->wait.begun && where->used == KEYS_DECIDED) wait_restart(s, NULL); /* a blocked client keeps waiting at the leader */
     if (!where->is_changing || !rule_is_new(call) || (s->background && !s->imports)) return false;
     call_park(call, &RULE, call->mono_us + LOOK_US);
     return true;

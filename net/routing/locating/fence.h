@@ -15,7 +15,7 @@ unsigned fence_sends_script(const struct call *command);
 /* Restarts the script in `group`, or appends an error. No shard may be locked. */
 void fence_restart_script(struct call *call, unsigned group);
 
-/* Call it before a located call runs or is forwarded. True: it is parked, since its keys move to or from the voters. */
+/* Call it before a located call runs or is forwarded. Returns true if the call is parked, since its keys move to or from the voters. */
 struct location;
 bool fence_awaits_rule(struct call *call, const struct location *where);
 void fence_restart(struct call *call); /* drops the state of the call, which is then located anew */

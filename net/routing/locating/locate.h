@@ -7,15 +7,15 @@
 #include "net/commands/engine/gate.h"
 #include "net/routing/destination.h"
 
-/* Set `slot_map`, and the rest to zero. A key that is about to arrive counts as one of this group. */
+/* The caller sets `slot_map`, and zeroes the other fields. A key that is about to arrive counts as one of this group. */
 struct key_groups {
     const struct slot_map *slot_map;
     bool has_keys;
-    uint8_t group, owner; /* of the first key */
-    unsigned slot;        /* of the first key */
+    uint8_t group, owner; /* the first key's location */
+    unsigned slot;        /* the first key's slot */
     uint64_t word;        /* the map's entry for `slot`; read once, or a migration could split two keys of one tag */
     bool is_cross_group, has_other_slots;
-    bool is_frozen, is_incoming, is_near; /* true for any of the keys */
+    bool is_frozen, is_incoming, is_near; /* each is true if it holds for any key */
     bool has_wild_pattern;                /* a pattern, as in SORT BY, may name keys in any slot */
     struct bytes first, other;            /* keys in different groups */
 };
@@ -40,12 +40,12 @@ bool locate_is_local_only(const struct command *c);
 void locate_call(const struct call *call, struct location *out);
 /* Like locate_call, but EXEC covers its transaction and the kinds of its watched keys. A command being queued uses no keys. */
 void locate_request(const struct call *call, struct location *out);
-void locate_calls(const struct call *calls, size_t count, struct location *out); /* of one transaction; at least one */
+void locate_calls(const struct call *calls, size_t count, struct location *out); /* the calls of one transaction; count > 0 */
 /* True if a key that is watched on this host has gone to or from the voters, or is about to. `t` may be NULL. */
 bool locate_watch_has_moved(const struct host *h, const struct transaction *t);
 
-/* Between these two, the commands of this thread's scripts go by one rule, so a new one stops no script halfway. A shard must be locked all
- * that time, since a change of the rule waits for each shard. Calling the first again does nothing. */
+/* Between the next two calls, this thread's scripts use one fixed rule, so that a new rule stops no script halfway. A shard must be locked
+ * all that time, since a change of the rule waits for each shard. Repeating locate_keep_rule does nothing. */
 void locate_keep_rule(const struct host *h);
 void locate_release_rule(void);
 

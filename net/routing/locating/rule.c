@@ -14,7 +14,7 @@ struct selector {
 
 struct rule {
     struct selector current, next, own;
-    bool has_next, has_own; /* they differ from `current` */
+    bool has_next, has_own; /* whether `next` and `own` differ from `current` */
     enum rule_phase phase;
     uint64_t hash;
     bool is_assumed;

@@ -19,7 +19,7 @@ enum rule_phase {
     RULE_SETTLED,
     RULE_COPYING,  /* keys are being copied to where `next` wants them, and take no commands */
     RULE_SWEEPING, /* copies that `current` does not want are being deleted, at the voters and among the merged keys */
-    RULE_CLEARING  /* the same, at the voters only */
+    RULE_CLEARING  /* like RULE_SWEEPING, but at the voters only */
 };
 struct rule_state {
     enum rule_phase phase;
@@ -31,10 +31,10 @@ void rule_state_write(const struct rule_state *state, struct buf *out);
 
 /* Returns a rule that decides the keys of the logged text, and those of a node's own options. An empty or invalid text decides none. */
 struct rule *rule_new(struct bytes logged, struct bytes own);
-struct rule *rule_new_assumed(struct bytes own); /* while no leader has told its rule */
+struct rule *rule_new_assumed(struct bytes own); /* used until a leader has announced its rule */
 bool rule_is_assumed(const struct rule *rule);
 void rule_free(struct rule *rule);
-uint64_t rule_hash(const struct rule *rule); /* of the current text */
+uint64_t rule_hash(const struct rule *rule); /* hashes the current text */
 enum rule_phase rule_phase(const struct rule *rule);
 const char *rule_progress(const struct rule *rule); /* for INFO; `rule` may be NULL */
 

@@ -45,8 +45,8 @@ struct slot_map {
     _Atomic int64_t unsettled_until_us; /* until then, a migration is planned, running or just over */
     _Atomic uint64_t words[SLOTS];      /* owner:8 to:8 frozen:3 done:13 end:32; 0 until the first map is published */
     _Atomic int64_t *thawed_ms;         /* by shard: when this group's last migration of it ended; 0: never */
-    struct staleness staleness;         /* of hot copies, by slot */
-    struct copy_index *copies;          /* of leaves; may be NULL */
+    struct staleness staleness;         /* invalidation counters of hot copies, by slot */
+    struct copy_index *copies;          /* the copies that leaves keep; may be NULL */
     _Atomic uint64_t learned;           /* counts changes to the claims, published or not; 0: no claims yet */
     atomic_bool is_mapless;             /* the wait for the first map has timed out */
     atomic_bool is_unconfirmed;         /* the map may be stale, and no node has confirmed it in time */
@@ -82,7 +82,7 @@ struct key_location {
     uint8_t owner;    /* the slot's owner, as cluster clients see it */
     bool is_frozen;   /* `group` is giving the key away */
     bool is_incoming; /* frozen, and moving to this group */
-    bool is_near;     /* its slot moves, from or to this group */
+    bool is_near;     /* the key's slot is migrating from or to this group */
 };
 struct key_location slot_map_locate_moving(const struct slot_map *a, uint64_t word, unsigned stored_database, struct bytes key);
 static inline uint64_t slot_map_word(const struct slot_map *a, unsigned slot) {

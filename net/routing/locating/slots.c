@@ -11,8 +11,8 @@ bool slot_is_wild(struct bytes pattern) {
     return memchr(pattern.data, '*', (size_t)(tag.data + tag.len - pattern.data));
 }
 
-/* The polynomial is x^16 + x^12 + x^5 + 1. So each bit of the quotient also flips those 4, 11 and 16 places below it, and a few shifts
- * divide up to 64 bits at once. Each line has the square of the line before. */
+/* The polynomial is x^16 + x^12 + x^5 + 1. So each bit of the quotient also flips the bits 4, 11 and 16 places below it, and a few shifts
+ * divide up to 64 bits at once. Each statement applies the square of the previous one's polynomial. */
 static uint64_t remainder_of(uint64_t bits) {
     bits ^= bits >> 4 ^ bits >> 11 ^ bits >> 16;
     bits ^= bits >> 8 ^ bits >> 22 ^ bits >> 32;
