@@ -25,7 +25,7 @@ static inline struct blob *blob_copy(struct bytes bytes) {
     return blob_take(&copy);
 }
 
-/* NULL is an empty blob for these three. */
+/* The functions below take NULL as an empty blob. */
 static inline struct bytes blob_bytes(const struct blob *b) { return b ? buf_bytes(&b->bytes) : (struct bytes){0}; }
 
 static inline struct blob *blob_keep(struct blob *b) {

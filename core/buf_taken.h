@@ -1,4 +1,4 @@
-/* Joins two buffers without a second copy of a long one. */
+/* Concatenates two buffers without copying a long one twice. */
 #ifndef ANNEAL_CORE_BUF_TAKEN_H
 #define ANNEAL_CORE_BUF_TAKEN_H
 

@@ -1,4 +1,4 @@
-/* The syntax of one line of a config file. It knows no option.
+/* Parses one line of a config file, without knowing the options.
  *
  *   maxmemory 2gb        maxmemory = 2gb        maxmemory: 2gb        maxmemory "2gb"  # a comment */
 #ifndef ANNEAL_CORE_CONFIG_LINE_H
@@ -11,13 +11,13 @@ struct config_setting {
     struct buf name, value; /* the values are joined with spaces */
     struct buf quoted;      /* the values, quoted where needed */
     size_t values;
-    struct bytes comment; /* behind the values, from its '#' on; points into the line */
+    struct bytes comment; /* the trailing comment, from its '#' on; points into the line */
 };
 
 enum config_line { CONFIG_LINE_EMPTY, CONFIG_LINE_SETTING, CONFIG_LINE_BAD_QUOTES };
 
 enum config_line config_line_read(struct bytes line, struct config_setting *out);
-/* Takes the next word, without its quotes. Returns false at the end, and at a bad quote, where *line stays. */
+/* Takes the next word, without its quotes. Returns false at the end, and at a bad quote, which stays in *line. */
 bool config_line_take_word(struct bytes *line, struct buf *word);
 /* Appends a value so that config_line_read reads it back. `words`: single spaces need no quotes. */
 void config_line_put_value(struct buf *out, struct bytes value, bool words);

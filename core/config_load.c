@@ -7,7 +7,7 @@
 #include "core/glob.h"
 #include "core/text.h"
 
-#define ERRORS_SHOWN 100 /* of a file that is no config file at all */
+#define ERRORS_SHOWN 100 /* limits the output for a file that is not a config file */
 #define INCLUDES_DEEP 8
 #define INCLUDES_MAX 1000
 #define SHOWN(text) (int)((text).len > 64 ? 64 : (text).len), (text).len ? (const char *)(text).data : ""
@@ -86,11 +86,11 @@ static void take_rules_from_comment(const struct config_option *o, struct config
         s->value.len = len;
 }
 
-/* In "user app #5e88... +get", the hash of a password and the rules behind it are no comment. */
+/* In "user app #5e88... +get", the hash of a password and the rules behind it are not a comment. */
 static void take_words_from_comment(struct config_setting *s) {
     struct buf word = {0};
     while (s->comment.len && !(s->comment.data[0] == '#' && (s->comment.len == 1 || isspace(s->comment.data[1])))) {
-        if (!config_line_take_word(&s->comment, &word)) { /* the reader of the lines finds the bad quote, too */
+        if (!config_line_take_word(&s->comment, &word)) { /* keeps the bad quote, so that the option's parser reports it */
             buf_printf(&s->quoted, " %.*s", (int)s->comment.len, (const char *)s->comment.data);
             s->comment.len = 0;
         } else {
@@ -164,7 +164,7 @@ static bool try_value(struct loading *l, size_t option, struct bytes value, stru
     return good;
 }
 
-/* Lines of `bind` do not add up: a later line is how an operator narrows an earlier one. */
+/* Warns of a repeated option. Lines of `bind` do not add up: a later line is how an operator narrows an earlier one. */
 static void doubt_repeated(struct loading *l, size_t option) {
     const struct config_option *o = &l->config->table[option];
     const struct config_value *before = &l->config->values[option];
@@ -349,7 +349,7 @@ static bool load_include(struct loading *l, struct bytes name, struct buf *why) 
     return good;
 }
 
-/* Returns false if the setting is wrong, and says why. Errors in included files are reported where they stand. */
+/* Returns false if the setting is wrong, and says why. Errors in included files are reported with their own location. */
 static bool load_setting(struct loading *l, struct config_setting *s, struct buf *why) {
     struct config_subject subject = config_subject_of(l->config, s);
     if (!s->values && (subject.is != CONFIG_UNKNOWN || !s->name.len)) {
@@ -374,7 +374,7 @@ static bool load_setting(struct loading *l, struct config_setting *s, struct buf
     return false;
 }
 
-/* `where`: a variable of the environment, or empty. */
+/* `where` is the name of an environment variable, or empty. */
 static void report(struct loading *l, struct bytes where, const struct buf *why, const char *hint) {
     if (++l->errors > ERRORS_SHOWN) return;
     if (l->errors > 1) buf_put_byte(l->error, '\n');

@@ -16,7 +16,7 @@ static enum status read_file(const char *path, struct buf *out, struct buf *erro
     return os_read_file(path, FILE_BYTES_MAX, out, error);
 }
 
-/* A folder that is missing has no files. One that cannot be read would hide options. */
+/* A missing folder has no files. An unreadable folder is an error, since it could hide options. */
 static int stops_listing(const char *path, int why) {
     (void)path;
     return why != ENOENT && why != ENOTDIR;

@@ -1,5 +1,5 @@
 /* CONFIG REWRITE. The lines of the file get the current values first. The result is then loaded, with the files that it includes, and
- * each option that does not come out right gets a line at the end. */
+ * each option that still has a wrong value gets a line at the end. */
 #include "core/config_state.h"
 #include "core/mem.h"
 #include "core/text.h"
@@ -8,10 +8,10 @@ struct rewriting {
     const struct config *config;
     struct buf *out;
     unsigned *done;  /* for each option, as config_value.changed */
-    bool has_secret; /* one was written */
+    bool has_secret; /* a secret was written */
 };
 
-/* The environment is read again at the next start. A secret from a file stays in that file. */
+/* True if the option is not written: the environment is read again at the next start, and a secret from a file stays in that file. */
 static bool stays_out(const struct config *c, size_t option) {
     enum config_origin origin = c->values[option].origin;
     return origin == CONFIG_FROM_ENVIRONMENT ||
@@ -82,7 +82,7 @@ static bool has_same_text(const struct config *a, const struct config *b, size_t
     return same;
 }
 
-/* Returns the options that a text sets. A bad line is skipped, since somebody may have edited the file after the start. */
+/* Returns the options that a text sets. A bad line is skipped, since the file may have been edited since startup. */
 static struct config *load_beside(const struct config *c, const char *source, struct bytes text) {
     struct config *other = config_new(c->table, c->count);
     struct buf error = {0};
@@ -99,7 +99,7 @@ static void rewrite_line(struct rewriting *r, const struct config *before, struc
     struct config_setting s = {0};
     struct config_subject subject = {0};
     if (config_line_read(line, &s) == CONFIG_LINE_SETTING) subject = config_subject_of(r->config, &s);
-    /* An included file may set any option, so the next line of each is needed again. */
+    /* An included file may override any option, so later lines of each option must be kept. */
     for (size_t i = 0; subject.is == CONFIG_INCLUDE && i < r->config->count; i++)
         if (!config_is_list(&r->config->table[i])) r->done[i] = 0;
     bool is_ours = subject.is == CONFIG_OWN || subject.is == CONFIG_SECRET_FILE;

@@ -1,4 +1,4 @@
-/* The state that the files of config.h share. */
+/* The state shared by the sources that implement config.h. */
 #ifndef ANNEAL_CORE_CONFIG_STATE_H
 #define ANNEAL_CORE_CONFIG_STATE_H
 
@@ -13,14 +13,14 @@ enum config_origin { CONFIG_FROM_TABLE, CONFIG_FROM_FILE, CONFIG_FROM_ENVIRONMEN
 
 struct config_value {
     _Atomic int64_t number;
-    _Atomic int64_t percent;                   /* the source of `number`; 0: not a percentage */
+    _Atomic int64_t percent;                   /* the percentage from which `number` was computed; 0: none */
     struct buf text;                           /* guarded by `lock` */
     struct matcher *_Atomic matcher;           /* for CONFIG_KEYS; replaced under `lock` */
     _Atomic int64_t limits[CONFIG_CLASSES][3]; /* for CONFIG_BUFFER_LIMIT */
     _Atomic bool is_set;                       /* see config_is_set */
-    /* The rest is guarded by `setting`. */
-    unsigned changed;          /* since the start, so config_rewrite writes it; of CONFIG_BUFFER_LIMIT, a bit for each class */
-    enum config_origin origin; /* of the last change */
+    /* The mutex `setting` guards the fields below. */
+    unsigned changed;          /* changed since startup, so config_rewrite saves it. CONFIG_BUFFER_LIMIT has a bit for each class */
+    enum config_origin origin; /* where the last change came from */
     struct buf file;           /* the path from which a secret was read; empty: it was given as a value */
 };
 
@@ -56,7 +56,8 @@ struct config_subject {
     size_t option;                        /* for CONFIG_OWN and CONFIG_SECRET_FILE */
     const struct config_foreign *foreign; /* for CONFIG_FOREIGN, and for an alias */
 };
-/* Moves the setting's comment to its value if it is a part of that, as "#tag" in "final-deletes sess: 60 #tag 60". */
+/* Looks up the setting's name. A comment that is really part of the value is moved there, such as "#tag" in "final-deletes sess: 60 #tag
+ * 60". */
 struct config_subject config_subject_of(const struct config *c, struct config_setting *s);
 
 #endif

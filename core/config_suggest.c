@@ -15,11 +15,11 @@ struct letters {
 
 struct nearest {
     struct letters typed;
-    uint64_t edits; /* a better name needs fewer */
+    uint64_t edits; /* the least edit distance so far */
     char name[NAME_BYTES];
 };
 
-/* Case, dashes and underscores do not count. */
+/* Normalises a name: case, dashes and underscores are ignored. */
 static struct letters letters_of(struct bytes name) {
     struct letters letters = {0};
     for (size_t i = 0; i < name.len && letters.len < NAME_BYTES; i++)
@@ -29,7 +29,7 @@ static struct letters letters_of(struct bytes name) {
 
 /* An edit inserts, removes or replaces a letter, or swaps two neighbours. */
 static uint64_t edit_distance(const struct letters *a, const struct letters *b) {
-    uint8_t edits[NAME_BYTES + 1][NAME_BYTES + 1] = {{0}}; /* between the first i letters of a, and the first j of b */
+    uint8_t edits[NAME_BYTES + 1][NAME_BYTES + 1] = {{0}}; /* distance between the first i letters of a, and the first j of b */
     for (size_t i = 0; i <= a->len; i++)
         for (size_t j = 0; j <= b->len; j++) {
             uint64_t least = i + j;
@@ -47,7 +47,8 @@ static void consider(struct nearest *n, const char *name, const char *suffix) {
     snprintf(whole, sizeof whole, "%s%s", name, suffix);
     struct letters known = letters_of(bytes_str(whole));
     uint64_t edits = edit_distance(&n->typed, &known);
-    if (!memcmp(n->typed.at, known.at, n->typed.len)) edits = min_u64(edits, EDITS_MAX); /* cluster-key for cluster-key-file */
+    /* A prefix is close enough, as cluster-key is to cluster-key-file. */
+    if (!memcmp(n->typed.at, known.at, n->typed.len)) edits = min_u64(edits, EDITS_MAX);
     if (edits >= n->edits) return;
     n->edits = edits;
     memcpy(n->name, whole, sizeof whole);

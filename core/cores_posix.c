@@ -13,7 +13,7 @@
 
 #define CORES_MAX 8192 /* the limit of Linux */
 
-/* Reads the first two numbers of a file. Those that it lacks are 0, as is "max". */
+/* Reads the first two numbers of a file. Missing numbers and "max" give 0. */
 static void read_numbers(const char *mount, const char *group, const char *name, long long out[2]) {
     char path[PATH_MAX], text[64] = "", *rest = text;
     FILE *file = (size_t)snprintf(path, sizeof path, "%s%s/%s", mount, group, name) < sizeof path ? fopen(path, "re") : NULL;
@@ -45,10 +45,10 @@ static uint64_t memory_of(const char *mount, const char *group, bool is_v2) {
 
 struct controller {
     const char *name;
-    uint64_t (*quota_of)(const char *mount, const char *group, bool is_v2); /* UINT64_MAX: the group has none */
+    uint64_t (*quota_of)(const char *mount, const char *group, bool is_v2); /* UINT64_MAX: the cgroup has no limit */
 };
 
-/* In a container the group's folder is often mounted as the top one, so folders that do not exist are skipped. */
+/* In a container the cgroup's folder is often mounted as the root, so folders that do not exist are skipped. */
 static uint64_t quota_upwards(struct controller c, const char *mount, char *group, bool is_v2) {
     uint64_t quota = c.quota_of(mount, group, is_v2);
     for (char *slash; (slash = strrchr(group, '/'));) {

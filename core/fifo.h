@@ -6,7 +6,7 @@
 
 struct fifo_link {
     struct fifo_link *before, *behind;
-    void *item; /* NULL: it is in no queue */
+    void *item; /* NULL: the link is in no queue */
 };
 struct fifo {
     struct fifo_link *first, *last;

@@ -19,7 +19,7 @@ struct page {
 };
 
 struct hash_set_part {
-    struct page *pages; /* 1 << bits */
+    struct page *pages; /* 1 << bits pages */
     uint64_t count;
     unsigned bits;
 };
@@ -126,7 +126,7 @@ bool hash_set_find(const struct hash_set *s, uint64_t first, uint64_t last, uint
     return false;
 }
 
-/* `first` is in the set. */
+/* `first` must be in the set. */
 static void remove_from_page(struct hash_set *s, uint64_t first, uint64_t last, bool (*goes)(uint64_t number, void *arg), void *arg) {
     struct hash_set_part *part = part_of(s, first);
     struct page *p = page_of(part, first);

@@ -15,7 +15,7 @@ struct hash_set {
     struct mem_account account;
 };
 
-bool hash_set_add(struct hash_set *s, uint64_t number); /* false: it was there */
+bool hash_set_add(struct hash_set *s, uint64_t number); /* false: the number was already in the set */
 /* Finds the least number from `first` to `last`. False: there is none. */
 bool hash_set_find(const struct hash_set *s, uint64_t first, uint64_t last, uint64_t *out);
 /* Removes the numbers from `first` to `last` for which goes() is true. It is called once for each, in order, and must not use the set. */

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Weak, since builds with sanitizers have other allocators. */
+/* A weak symbol, since builds with sanitizers have other allocators. */
 int mallctl(const char *name, void *old, size_t *old_len, void *fresh, size_t fresh_len) __attribute__((weak));
 int mallctlnametomib(const char *name, size_t *mib, size_t *len) __attribute__((weak));
 int mallctlbymib(const size_t *mib, size_t len, void *old, size_t *old_len, void *fresh, size_t fresh_len) __attribute__((weak));
@@ -44,7 +44,7 @@ static bool find_of_bin(const char *prefix, unsigned bin, const char *field, str
     return find(name, out);
 }
 
-/* The arena 4096 stands for all. */
+/* Arena index 4096 selects all arenas. */
 static bool find_bin(unsigned index, struct bin *out) {
     struct control piece, slab;
     if (!find_of_bin("arenas.bin", index, "size", &piece) || !find_of_bin("arenas.bin", index, "slab_size", &slab)) return false;
@@ -72,7 +72,7 @@ struct heap_usage heap_usage(void) {
                            .dirty = value_of(&known.dirty) * known.page_bytes};
     for (const struct bin *bin = known.bins; bin < known.bins + known.bin_count; bin++) {
         size_t all = value_of(&bin->slabs) * bin->slab_bytes, used = value_of(&bin->pieces) * bin->piece_bytes;
-        u.holes += all > used ? all - used : 0; /* another thread may renew the figures in between */
+        u.holes += all > used ? all - used : 0; /* another thread may refresh the statistics in between */
     }
     return u;
 }
@@ -87,7 +87,7 @@ const volatile uint64_t *heap_thread_bytes(void) {
 struct slab {
     uintptr_t filling; /* the slab from which the next piece of this size comes */
     size_t free, pieces, bytes;
-    size_t bin_free, bin_pieces; /* of all slabs for this size */
+    size_t bin_free, bin_pieces; /* totals over all slabs of this size class */
 };
 
 static bool is_worth_leaving(const struct slab *s, const void *piece) {

@@ -1,7 +1,7 @@
 /* Asks jemalloc how much memory it wastes, and moves allocations so that it wastes less.
  *
  * jemalloc cuts a slab of a few pages into pieces of one size, and one piece in use keeps the whole slab. If 19 of 20 values of 500 bytes
- * give way to values of 5,000, the free pieces serve nobody. Moving the rest into few slabs frees the others for any size.
+ * are replaced by values of 5,000, the free pieces stay unused. Moving the rest into few slabs frees the others for any size.
  *
  * Threads: any, after heap_init. */
 #ifndef ANNEAL_CORE_HEAP_H

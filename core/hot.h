@@ -6,13 +6,13 @@
 #define likely(condition) __builtin_expect((_Bool)(condition), 1)
 #define unlikely(condition) __builtin_expect((_Bool)(condition), 0)
 
-/* For the definition of a function that is small or has few callers. Link-time optimisation also inlines it into other files. */
+/* Inlines a function that is small or has few callers. Link-time optimisation also inlines it into other files. */
 #if defined(__clang__) || !defined(__OPTIMIZE__)
 #define INLINED
 #else
 #define INLINED inline __attribute__((always_inline))
 #endif
-/* For rare work, which shall not take room or registers in its caller. */
+/* Keeps rarely used code out of its caller, where it would take space and registers. */
 #define OUTLINED __attribute__((noinline))
 
 #endif

@@ -24,10 +24,10 @@ extern _Thread_local unsigned lane_of_thread; /* a thread that serves clients se
 
 struct lanes {
     _Atomic uint64_t *words;
-    unsigned count, stride; /* lanes; words from one to the next */
+    unsigned count, stride; /* the number of lanes; the words from one lane to the next */
     void *memory;
 };
-void lanes_init(struct lanes *l, size_t words); /* of each lane. They begin as 0 */
+void lanes_init(struct lanes *l, size_t words); /* each lane gets `words` zeroed words */
 void lanes_fini(struct lanes *l);
 static inline _Atomic uint64_t *lanes_at(const struct lanes *l, unsigned lane) { return l->words + (size_t)lane * l->stride; }
 static inline unsigned lanes_own(const struct lanes *l) { return lane_of_thread < l->count ? lane_of_thread : 0; }
@@ -47,8 +47,8 @@ static inline void lanes_mark(struct lanes *l, uint32_t bit) {
     uint64_t mask = UINT64_C(1) << (bit % 64);
     if (!(atomic_load_explicit(word, memory_order_relaxed) & mask)) atomic_fetch_or(word, mask);
 }
-uint64_t lanes_marks(const struct lanes *l, size_t word); /* those of all lanes */
-uint64_t lanes_take_marks(struct lanes *l, size_t word);  /* also clears them */
+uint64_t lanes_marks(const struct lanes *l, size_t word); /* the union over all lanes */
+uint64_t lanes_take_marks(struct lanes *l, size_t word);  /* lanes_marks that also clears the marks */
 bool lanes_has_marks(const struct lanes *l, unsigned lane, size_t words);
 
 /* ---------------------------------------- a lock for data that seldom change */

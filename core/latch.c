@@ -1,4 +1,4 @@
-/* A reader writes its seat and then reads `readers`. latch_close writes `readers` and then reads the seats. So at least one of the two
+/* A reader writes its slot and then reads `readers`. latch_close writes `readers` and then reads the slots. So at least one of the two
  * notices the other. */
 #include "core/latch.h"
 
@@ -25,7 +25,7 @@ void latch_leave(struct latch *l, unsigned reader) {
 
 void latch_open(struct latch *l, unsigned reader) { atomic_fetch_or(&l->readers, bit_of(reader)); }
 
-/* Waits until the seat is empty, and takes its count of visits. */
+/* Waits until the slot's reader has left, and takes its count of reads. */
 static uint64_t vacate(_Atomic uint64_t *seat) {
     for (unsigned spins = 0;; spins++) {
         uint64_t twice = atomic_load(seat);

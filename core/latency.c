@@ -1,7 +1,7 @@
 #include "core/latency.h"
 
 #define EXACT 16U /* buckets for 0, 1, 2 ... microseconds */
-#define PARTS 8U  /* buckets for each power of two from there on */
+#define PARTS 8U  /* buckets for each power of two from EXACT on */
 _Static_assert((LATENCY_BUCKETS - EXACT) % PARTS == 0, "the last power of two has all its buckets");
 
 unsigned latency_bucket_of(uint64_t us) {

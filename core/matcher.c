@@ -6,7 +6,7 @@
 #include "core/mem.h"
 #include "core/text.h"
 
-/* The exceptions of a rule are the terms right behind it. */
+/* A rule or an exception. A rule's exceptions directly follow it. */
 struct term {
     enum term_kind { PREFIX, PATTERN, EXCEPTION } kind;
     struct bytes text;
@@ -16,7 +16,7 @@ struct term {
 
 struct matcher {
     atomic_size_t references;
-    struct buf text; /* the terms point into it */
+    struct buf text; /* the clauses point into this text */
     struct term *terms;
     size_t term_count, rule_count;
     bool has_fallback;
@@ -58,7 +58,7 @@ static bool say_syntax(struct bytes word, struct buf *error) {
     return false;
 }
 
-/* Reads the term that begins with the word `first`, and takes its other words from *rest. */
+/* Reads the clause that begins with the word `first`, and takes its other words from *rest. */
 static bool read_term(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
     struct bytes second = bytes_take_word(rest);
     *out = (struct term){.kind = PREFIX, .text = first};
@@ -69,7 +69,7 @@ static bool read_term(struct bytes first, struct bytes *rest, struct term *out, 
     return check_pattern(second, error);
 }
 
-/* Reads a term of rules without numbers. */
+/* Reads a clause of rules without numbers. */
 static bool read_name(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
     *out = (struct term){.kind = PREFIX, .text = first, .number = 1};
     if (!bytes_is(first, "match") && !bytes_is(first, "except")) return true;
@@ -80,7 +80,7 @@ static bool read_name(struct bytes first, struct bytes *rest, struct term *out, 
 
 static bool starts_like_number(struct bytes word) { return word.len && word.data[0] >= '0' && word.data[0] <= '9'; }
 
-/* Reads a term whose number may be missing or "auto". A prefix that starts with a digit needs one of the two: "sess: 20ms" is a mistake,
+/* Reads a clause whose number may be missing or "auto". A prefix that starts with a digit needs one of the two: "sess: 20ms" is a mistake,
  * and not two prefixes. */
 static bool read_auto_term(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
     struct bytes ahead = *rest;

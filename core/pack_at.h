@@ -5,7 +5,7 @@
 
 #include "core/pack.h"
 
-#define PACK_NUMBER_BYTES 10U /* of a number, or of the length of a text */
+#define PACK_NUMBER_BYTES 10U /* the longest encoding of a number, or of a text's length */
 
 /* Returns the cursor. `text_bytes` is the sum of the lengths of all texts. */
 static inline uint8_t *pack_at_begin(struct buf *out, size_t count, size_t text_bytes) {

@@ -23,7 +23,7 @@ uint64_t queues_free_memory(const struct queues *q) {
     return maxmemory ? sub_or_zero(maxmemory, atomic_load(&q->memory->bytes)) : UINT64_MAX;
 }
 
-/* A voter's snapshots may count for more, since they take up to three times as much as its decided keys. */
+/* The bytes charged to used_memory. Raft has a higher cap, since snapshots take up to three times the size of the decided keys. */
 static uint64_t excess_of(const struct queues *q) {
     uint64_t maxmemory = maxmemory_of(q);
     uint64_t budget = budget_of(maxmemory), raft = sub_or_zero(atomic_load(&q->bytes[QUEUE_RAFT]), budget);

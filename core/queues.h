@@ -33,7 +33,7 @@ enum queue_kind {
 };
 
 struct queues {
-    struct mem_total *memory; /* gets the excess */
+    struct mem_total *memory; /* is charged for the bytes beyond the budget */
     _Atomic uint64_t maxmemory;
     LINE_GAP(before_sums);
     _Atomic uint64_t bytes[QUEUE_KIND_COUNT], sum, peak, excess;
@@ -43,7 +43,7 @@ struct queues {
 void queues_set_maxmemory(struct queues *q, uint64_t maxmemory);
 /* The limit of a queue: its kind's part of the budget, or `usual` if that is less or maxmemory is 0. */
 uint64_t queues_limit(const struct queues *q, enum queue_kind kind, uint64_t usual);
-uint64_t queues_limit_with(uint64_t maxmemory, enum queue_kind kind, uint64_t usual); /* on another node */
+uint64_t queues_limit_with(uint64_t maxmemory, enum queue_kind kind, uint64_t usual); /* queues_limit for another node */
 /* The part of maxmemory that is not in use. UINT64_MAX without a limit. */
 uint64_t queues_free_memory(const struct queues *q);
 

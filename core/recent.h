@@ -1,4 +1,4 @@
-/* Remembers when hashes were last noted, in a fixed size. A hash is forgotten when another one takes its place. Any thread. */
+/* Remembers when hashes were last noted, in fixed memory. A hash is forgotten when another one takes its place. Any thread. */
 #ifndef ANNEAL_CORE_RECENT_H
 #define ANNEAL_CORE_RECENT_H
 
@@ -9,14 +9,14 @@
 #define RECENT_PLACES 4096U
 
 struct recent {
-    _Atomic uint64_t sums[RECENT_PLACES]; /* of a hash and its time. Taking another hash off leaves a time that is ages away */
+    _Atomic uint64_t sums[RECENT_PLACES]; /* hash + time. Subtracting a different hash gives a time far out of range */
 };
 
 static inline void recent_note(struct recent *r, uint64_t hash, int64_t at_ms) {
     atomic_store_explicit(&r->sums[hash % RECENT_PLACES], hash + (uint64_t)at_ms, memory_order_relaxed);
 }
 
-/* The noted time may also lie ahead, if it is of another clock. */
+/* True if the hash was noted within `within_ms` of now. The noted time may be ahead, since it may come from another clock. */
 static inline bool recent_has(const struct recent *r, uint64_t hash, int64_t now_ms, int64_t within_ms) {
     uint64_t at_ms = atomic_load_explicit(&r->sums[hash % RECENT_PLACES], memory_order_relaxed) - hash;
     return (uint64_t)(now_ms + within_ms) - at_ms < 2 * (uint64_t)within_ms;

@@ -12,7 +12,7 @@
 struct relocator {
     void *(*move)(void *arg, void *piece); /* returns the new address */
     void *arg;
-    int64_t left; /* pieces to offer in this slice; a few more may follow */
+    int64_t left; /* allocations still to offer in this slice; may be exceeded slightly */
 };
 
 static inline void *relocate(struct relocator *r, void *piece) {

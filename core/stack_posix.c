@@ -31,7 +31,7 @@ static void *run_program(void *program) {
     exit(p->run(p->argc, p->argv));
 }
 
-/* The first thread then only waits, and takes no signal. Returns only on failure. */
+/* Runs the program in a new thread. The first thread only waits, and takes no signal. Returns only on failure. */
 static int run_in_thread(struct program *p) {
     pthread_t thread;
     sigset_t all;

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_CORE_STACK_POSIX_H
 #define ANNEAL_CORE_STACK_POSIX_H
 
-#define STACK_BYTES (8U << 20) /* of address space; only pages in use take memory */
+#define STACK_BYTES (8U << 20) /* address space; only pages in use take memory */
 
 /* Runs a program's main function with at least this stack, and gives it to all later threads, also those of nng and libcurl.
  * Returns the exit code, or ends the process with it. */

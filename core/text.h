@@ -4,16 +4,16 @@
 
 #include "core/bytes.h"
 
-/* Takes a byte order mark from the front. Returns false for UTF-16, and says in *error what to do. */
+/* Strips a byte order mark. Returns false for UTF-16, and says in *error what to do. */
 bool text_begin(struct bytes *text, struct buf *error);
-/* Takes the next line, and returns it without its end. The text is not empty. */
+/* Takes the next line, and returns it without its line ending. The text must not be empty. */
 struct bytes text_take_line(struct bytes *text);
-/* Without spaces, tabs and line ends on both sides. */
+/* Strips spaces, tabs and line endings from both ends. */
 struct bytes text_trim(struct bytes text);
 bool text_has(struct bytes text, const char *part);
-struct bytes text_take_until(struct bytes *text, char end); /* all of it if it has no `end`; drops that character */
+struct bytes text_take_until(struct bytes *text, char end); /* takes the text before `end`, or all of it, and skips `end` */
 bool text_starts_with(struct bytes text, const char *prefix);
-/* These remove that part. They return false, and change nothing, if the text lacks it. */
+/* These strip a prefix or suffix. They return false, and change nothing, if the text lacks it. */
 bool text_take_prefix(struct bytes *text, struct bytes prefix);
 bool text_take_suffix(struct bytes *text, struct bytes suffix);
 static inline struct bytes text_from(struct bytes text, size_t at) { return bytes_of(text.data + at, text.len - at); }

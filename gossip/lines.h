@@ -1,8 +1,9 @@
-/* Lines and announcements: messages between nodes that are not about the shards. Both need format level 2, and cost nothing while unused.
+/* Peer streams and announcements: messages between nodes that are not about the shards. Both need format level 2, and cost nothing while
+ * unused.
  *
- * A **line** connects two processes, or a process with itself, as TCP would. Its messages have any length, and arrive once and in order,
- * until the line closes. It closes when an end closes it, when the connection to the peer is lost, or after LINE_SILENCE_MS without a
- * frame. The sender does not know then which of the last messages have arrived.
+ * A **stream** (unrelated to the Redis type) connects two processes, or a process with itself, as TCP would. Its messages have any length,
+ * and arrive once and in order, until the stream closes. It closes when an end closes it, when the connection to the peer is lost, or after
+ * LINE_SILENCE_MS without a frame. The sender does not know then which of the last messages have arrived.
  *
  * An **announcement** goes to all members and to this node. It may be lost, and never arrives after a later one of its process and topic.
  *
@@ -29,38 +30,38 @@ enum line_port {
     LINE_PORTS
 };
 
-/* The callbacks may still run for a line that their user has just closed. */
+/* The callbacks may still run for a stream that their user has just closed. */
 struct line_user {
     void (*message)(void *arg, uint64_t line, uint64_t node, struct bytes message);
     void (*closed)(void *arg, uint64_t line);
     void *arg;
-    bool (*is_full)(void *arg); /* true: its lines take no bytes now, and their senders repeat them. May be NULL */
+    bool (*is_full)(void *arg); /* backpressure: while true, incoming bytes are refused and resent later. May be NULL */
 };
 
-/* Takes the lines that others open to a port. NULL refuses them. No shard may be locked. */
+/* Accepts the streams that peers open to a port. NULL refuses them. No shard may be locked. */
 void gossip_listen(struct gossip *g, enum line_port port, const struct line_user *user);
-/* Closes all lines of a user, whose functions are not called any more. No shard may be locked. */
+/* Closes all streams of a user, whose functions are not called any more. No shard may be locked. */
 void gossip_lines_leave(struct gossip *g, const struct line_user *user);
-/* Returns the line's number, which is never 0. `user` must stay until gossip_lines_leave. */
+/* Returns the stream's number, which is never 0. `user` must stay until gossip_lines_leave. */
 uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user);
-/* Copies the message. Nothing happens if the line is closed. The caller bounds what it sends, by gossip_line_backlog or by replies. */
+/* Copies the message. Nothing happens if the stream is closed. The caller bounds what it sends, by gossip_line_backlog or by replies. */
 void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message);
 size_t gossip_line_backlog(struct gossip *g, uint64_t line);  /* bytes that the other end has not confirmed */
 bool gossip_line_has_room(struct gossip *g, uint64_t line);   /* a new message would leave within about a round trip */
-int64_t gossip_line_trip_us(struct gossip *g, uint64_t line); /* its round trip, with queues; 0: unknown */
+int64_t gossip_line_trip_us(struct gossip *g, uint64_t line); /* the round trip, including queueing; 0: unknown */
 struct line_progress {
     uint64_t queued, confirmed, window; /* offsets in the outgoing stream, and the bytes that may be in flight */
     int64_t arriving_us;                /* when a part of an incomplete message last arrived; 0: never */
 };
-struct line_progress gossip_line_progress(struct gossip *g, uint64_t line); /* {0}: the line is closed */
-/* Messages that wait are sent once more at most. */
+struct line_progress gossip_line_progress(struct gossip *g, uint64_t line); /* {0}: the stream is closed */
+/* Closes the stream. Queued messages are sent at most once more. */
 void gossip_line_close(struct gossip *g, uint64_t line);
 
 enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPICS }; /* the numbers are part of the wire format */
 typedef void announcement_hearer(void *arg, uint64_t node, struct bytes announcement);
 /* Sets the receiver of a topic; NULL removes it. No shard may be locked. */
 void gossip_hear_announcements(struct gossip *g, enum announcement_topic topic, announcement_hearer *hear, void *arg);
-void gossip_announce(struct gossip *g, enum announcement_topic topic, struct bytes announcement); /* replaces one that was not sent yet */
+void gossip_announce(struct gossip *g, enum announcement_topic topic, struct bytes announcement); /* replaces an unsent one of the topic */
 
 /* A receiver's copy of the last announcement of each node, decoded, in the order of node ids. Starts as {0}. Not thread-safe. */
 struct announcements {
@@ -77,12 +78,12 @@ void announcements_put(struct announcements *all, uint64_t node, int64_t at_us, 
 void announcements_expire(struct announcements *all, int64_t oldest_us, bool (*keeps)(const void *arg, uint64_t node), const void *arg);
 
 /* Sends queued messages and announcements, or wakes the gossip thread for it. Cheap if there are none. Callbacks need not call it,
- * and others may hold no lock that a callback takes. */
+ * and other callers must hold no lock that a callback takes. */
 void gossip_lines_flush(struct gossip *g);
 
-/* Lets the voters' lines and announcements in a mesh also reach the members of its group that have no mesh yet. Their callbacks then run
+/* Lets the voters' streams and announcements in a mesh also reach the members of its group that have no mesh yet. Their callbacks then run
  * with the lock of either gossip, and must not flush. Call it before any other function here. */
 void gossip_bridge(struct gossip *mesh, struct gossip *group);
-size_t gossip_bridged_nodes(struct gossip *g, uint64_t nodes[GOSSIP_LINKS]); /* counts those members; `nodes` may be NULL */
+size_t gossip_bridged_nodes(struct gossip *g, uint64_t nodes[GOSSIP_LINKS]); /* counts the members without a mesh; `nodes` may be NULL */
 
 #endif

@@ -7,7 +7,7 @@
 
 struct gossip;
 
-/* To the slowest member that is up, and back. A second at most. */
+/* The round trip to the slowest member that is up, capped at a second. */
 int64_t gossip_trip_us(const struct gossip *g);
 /* The time that distance adds to a wait for a value: several members may be asked in turn, and the value takes time on the link. */
 int64_t gossip_distance_us(const struct gossip *g);

@@ -22,7 +22,7 @@
 #define NEWS_BYTES_MAX (1U << 20)
 #define LONG_NEWS_BYTES_MAX (4U << 20)
 #define PACKED_PART_LEAST 8U /* text seldom compresses better, so bundles too long at this ratio skip compression */
-#define FETCH_MS 100         /* until a region asks for a new ghost */
+#define FETCH_MS 100         /* the time until a region asks for a new ghost */
 #define PULLING_BEATS 3
 
 enum { SHORT, LONG, LENGTHS };
@@ -30,7 +30,7 @@ enum { SHORT, LONG, LENGTHS };
 /* Parts that are compressed at most once, however many regions get them. */
 struct packing {
     struct bytes parts;
-    struct compress_budget *budget; /* NULL: a link needs all compression */
+    struct compress_budget *budget; /* NULL: compress without a limit, since a link needs it */
     struct buf compressed;
 };
 
@@ -99,7 +99,7 @@ static void put_tied(struct sifting *s, struct tied_deltas *tied, struct buf lis
     tied->is_long = false;
 }
 
-/* Reads DELTAS behind its kind, and makes up to two lists of it. Both get the question for a receipt. */
+/* Splits DELTAS, read past its kind, into short and long deltas. Both lists get the request for a receipt. */
 static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf lists[LENGTHS]) {
     struct buf delta = {0};
     struct tied_deltas tied = {0};
@@ -224,7 +224,7 @@ static bool must_pull(struct gossip *g, struct member *to) {
 
 void bundles_note_patches(struct gossip *g, size_t delta_len) { g->relay.has_long_patches |= delta_len >= LARGE_VALUE_BYTES; }
 
-/* A patch of a string that is about to be fetched would cross twice. */
+/* True if the bundle can go with all its values. A patch of a string that is about to be fetched would cross the link twice. */
 static bool fits_whole(struct gossip *g, struct member *to, struct packing *whole) {
     size_t len = whole->parts.len;
     bool is_fast = flow_is_fast(g, to, len);

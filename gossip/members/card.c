@@ -67,7 +67,7 @@ static void read_notice(struct wire_reader *r, struct notice *out) {
     card_text(wire_read_bytes(r), out->address, sizeof out->address);
 }
 
-/* A later release may tell more settings than there is room for. */
+/* A later release may send more settings than there is room for. */
 static void read_settings(struct wire_reader *r, struct card *out) {
     for (uint64_t count = wire_read_u64(r); count && !r->bad; count--) {
         struct setting s;
@@ -95,7 +95,7 @@ void card_read(const struct gossip *g, struct wire_reader *r, struct card *out) 
     out->process.told = !r->bad;
 }
 
-/* Reads a record up to its epoch, as far as all releases agree. */
+/* Reads a record up to its epoch, the part that all releases share. */
 static void read_record_head(struct wire_reader *r, struct card *out) {
     (void)wire_read_dot(r);
     struct bytes place = wire_read_bytes(r);
@@ -106,7 +106,7 @@ static void read_record_head(struct wire_reader *r, struct card *out) {
     out->address[strcspn(out->address, "/")] = 0;
 }
 
-/* Goes on from the epoch of the first record. */
+/* Skips the records. The reader is just past the first record's epoch. */
 static void skip_to_sections(struct wire_reader *r, uint64_t records) {
     for (uint64_t i = 0; i < records && !r->bad; i++) {
         if (i) read_record_head(r, NULL);
@@ -132,7 +132,7 @@ bool card_of_table(const struct gossip *g, struct wire_reader r, struct card *ou
     return true;
 }
 
-/* The ids in the message are not kept, since its sender may never become a member. */
+/* The replica ids in the message are not kept, since its sender may never become a member. */
 bool card_of_message(const struct gossip *g, struct bytes message, struct card *out) {
     struct replicas *replicas = replicas_new();
     struct wire_reader r;
@@ -147,7 +147,7 @@ bool card_of_message(const struct gossip *g, struct bytes message, struct card *
 
 /* --------------------------------------------------------------------- calls */
 
-/* Release 0.1.0 reads no notice, but it stops serving when it is refused. A notice has no record, so that it makes nobody a member. */
+/* Release 0.1.0 reads no notice, but it stops serving when it is refused. A notice has no record, so that it adds no member. */
 void card_send(struct gossip *g, int link, const struct notice *notice) {
     struct wire_writer w;
     message_begin(g, &w, MESSAGE_MEMBERS);
@@ -190,7 +190,7 @@ void calls_tick(struct gossip *g) {
         if (!*c->line.address) continue;
         if (c->owed && c->line.up && (!c->line.said_us || g->now.mono_us - c->line.said_us >= g->config.heartbeat_ms * MS / 2)) {
             card_send(g, c->line.link, &c->notice);
-            if (!c->line.said_us) c->hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS; /* others may wait for a call */
+            if (!c->line.said_us) c->hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS; /* other nodes may be waiting for a call */
             c->line.said_us = g->now.mono_us;
             c->owed = false;
         } else if (g->now.mono_us >= c->hangup_us && g->now.mono_us - c->line.said_us >= g->config.heartbeat_ms * MS / 2) {

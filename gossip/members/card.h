@@ -7,32 +7,32 @@
 
 #define CARD_TEXT_MAX 100 /* longer names and values are cut off, and end with "..." */
 
-/* HELD: another process has its node id (twins.c). UNFIT: it does not fit a cluster that it has met. SEEKS: it is empty, and has found
- * no node by `join` (misfits.c). */
+/* Flags of the sender. HELD: another process has its node id (twins.c). UNFIT: it does not fit a cluster that it has met. SEEKS: it is
+ * empty, and has found no node by `join` (misfits.c). */
 enum { CARD_HELD = 1, CARD_UNFIT = 2, CARD_SEEKS = 4 };
 
 /* A notice to one process. RIVAL: another process has your node id. YIELD: it has also run longer. */
 struct notice {
     enum { NOTICE_NONE, NOTICE_RIVAL, NOTICE_YIELD } kind;
     uint64_t to, rival;               /* incarnations */
-    char address[GOSSIP_ADDRESS_MAX]; /* of the rival */
+    char address[GOSSIP_ADDRESS_MAX]; /* the rival's address */
 };
 
 struct setting {
     char name[GOSSIP_SETTING_NAME_MAX], value[CARD_TEXT_MAX];
-    uint64_t hash; /* of the whole value */
+    uint64_t hash; /* hash of the untruncated value */
 };
 
 /* The part of a card that is kept for each member. */
 struct process {
-    bool told;          /* false for older releases */
+    bool told;          /* the member has sent a card; older releases send none */
     int64_t started_us; /* by this node's monotonic clock */
     uint64_t home;      /* see gossip_config.home */
     uint64_t flags;
 };
 
 struct card {
-    uint64_t asks, token, epoch; /* these and the address are in all releases */
+    uint64_t asks, token, epoch; /* all releases send these fields and the address */
     char address[GOSSIP_ADDRESS_MAX];
     struct process process;
     uint64_t rival; /* the last other process that the sender saw with its node id */
@@ -47,7 +47,7 @@ struct card {
 #define CALLS_MAX 4U
 struct calls {
     struct call_back {
-        struct join line; /* without an address while it is not in use */
+        struct join line; /* has no address while unused */
         struct notice notice;
         bool owed;
         int64_t hangup_us;
@@ -55,15 +55,15 @@ struct calls {
 };
 
 void card_write(struct gossip *g, struct wire_writer *w, const struct notice *notice); /* the notice may be NULL */
-void card_read(const struct gossip *g, struct wire_reader *r, struct card *out);       /* the section alone, if it comes next */
-/* Peek at the card of a table whose kind was read, or of any message. False: it is not a member table. */
+void card_read(const struct gossip *g, struct wire_reader *r, struct card *out);       /* reads the card section, if it comes next */
+/* Peek at the card of a table whose kind was read, or of any message. False: the message is not a member table. */
 bool card_of_table(const struct gossip *g, struct wire_reader r, struct card *out) MUST_CHECK;
 bool card_of_message(const struct gossip *g, struct bytes message, struct card *out) MUST_CHECK;
 void card_text(struct bytes text, char *out, size_t size); /* sanitises text for the log file */
 /* True if the first process has run longer than the second. Nodes that compare the same two agree, unless frames are very late. */
 bool process_is_senior(int64_t started_us, uint64_t incarnation, int64_t other_started_us, uint64_t other_incarnation);
 
-void card_send(struct gossip *g, int link, const struct notice *notice);             /* a table with only this node's card */
+void card_send(struct gossip *g, int link, const struct notice *notice);             /* sends a table with only this node's card */
 void calls_make(struct gossip *g, const char *address, const struct notice *notice); /* dials, then card_send; best effort */
 void calls_tick(struct gossip *g);
 void calls_free(struct gossip *g);

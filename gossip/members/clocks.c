@@ -1,5 +1,5 @@
-/* The clocks of the members. One message cannot tell a clock that is 15 s behind from a queue of 15 s. So messages only give bounds, as in
- * NTP (RFC 5905):
+/* Estimates the clocks of the members. One message cannot tell a clock that is 15 s behind from a queue of 15 s. So messages only give
+ * bounds, as in NTP (RFC 5905):
  *
  *   any message   offset >= its clock - when it arrived
  *   an answer     offset <= its clock - when the question left
@@ -16,8 +16,8 @@
  * and a request for a digest, which has the clock.
  *
  * A member's own clock is only taken from a message that is newer than all before, since an attacker may replay old ones. While a member
- * sends nothing to this node, the clock that others tell for it is used, and they are asked by tables. So a node that reaches only one
- * member knows the clocks of all. */
+ * sends nothing to this node, the clock that other members report for it is used, and they are asked by tables. So a node that reaches only
+ * one member knows the clocks of all. */
 #include "core/minmax.h"
 #include "gossip/members/state.h"
 
@@ -32,7 +32,8 @@ static int64_t within(int64_t x, int64_t least, int64_t most) { return x > most 
 
 /* ------------------------------------------------------------------- bounds */
 
-/* For a new or stepped clock. If the local clock is no guide, the lower bound is safest: keys then expire late, not early. */
+/* Guesses the offset of a new or stepped clock. If the local clock is no guide, the lower bound is safest: keys then expire late, not
+ * early. */
 static int64_t guess(const struct gossip *g, int64_t least_ms, int64_t most_ms) {
     return g->time.own_ms > most_ms ? least_ms : max_i64(g->time.own_ms, least_ms);
 }
@@ -48,7 +49,7 @@ static void take_least(const struct gossip *g, struct clock_heard *c, int64_t le
     c->told = told;
 }
 
-/* The message that take_least has just got was written after `asked_us`. */
+/* Applies the upper bound: the message just passed to take_least was written after `asked_us`. */
 static void take_most(const struct gossip *g, struct clock_heard *c, int64_t asked_us) {
     int64_t most_ms = c->least_ms + g->now.mono_us / MS - asked_us / MS, own_ms = g->time.own_ms;
     if (c->offset_ms > most_ms) {
@@ -56,7 +57,7 @@ static void take_most(const struct gossip *g, struct clock_heard *c, int64_t ask
     } else if (own_ms >= c->least_ms && own_ms <= most_ms && most_ms - c->least_ms <= CLOCK_AGREE_MS) {
         c->offset_ms = within(own_ms, c->offset_ms - RETURN_MS, c->offset_ms + RETURN_MS);
     }
-    c->known = true; /* also within wide bounds, or a node behind a lasting queue would never remove expired keys */
+    c->known = true; /* even with wide bounds, or a node behind a lasting queue would never remove expired keys */
 }
 
 /* By how much an answer could move the offset. */
@@ -97,7 +98,7 @@ bool clocks_ask(struct gossip *g, struct member *m) {
     c->asked_us = g->now.mono_us;
     uint64_t token = token_base(g) + (uint64_t)c->asked_us;
     if (by_table) {
-        members_write_join(g, &w, token - 1); /* each token counts once */
+        members_write_join(g, &w, token - 1); /* each token is accepted once */
         transfer_send(g, m, &w);
     }
     if (by_digest) return true;
@@ -199,6 +200,6 @@ void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered) {
         if (m) widest_ms = max_i64(widest_ms, hear_of(g, m, least_ms, asked_us));
     }
     if (from) from->clock.told_gap_ms = widest_ms;
-    if (from && asked_us) from->clock.owes_digest = gossip_level(g) < LEVEL_FAR_LINKS; /* at level 3, a table may overtake one */
+    if (from && asked_us) from->clock.owes_digest = gossip_level(g) < LEVEL_FAR_LINKS; /* at level 3, a table may overtake a digest */
     time_settle(g);
 }

@@ -15,16 +15,16 @@ struct clock_heard {
     int64_t least_ms, heard_us; /* the lower bound that the last message gave, and when */
 
     int64_t told_gap_ms; /* by how much the clocks in the member's last table looked behind */
-    int64_t asked_us;    /* when it was last asked; 0: never */
-    int64_t answered_us; /* when the last question that it has answered was sent */
-    bool owes_digest;    /* it answered by a table; the digest with its clock follows */
+    int64_t asked_us;    /* when the member was last asked for its clock; 0: never */
+    int64_t answered_us; /* the send time of the last answered request */
+    bool owes_digest;    /* the member answered by a table; the digest with its clock follows */
 };
 
 /* True if the last message was late by more than a second, or the clock was set back. An answer will tell which. */
 static inline bool clock_is_doubted(const struct clock_heard *c) { return c->offset_ms - c->least_ms > CLOCK_AGREE_MS; }
 
 void clocks_write_own(struct gossip *g, struct wire_writer *w); /* for digests */
-/* Returns about the cluster's time when the digest was sent. */
+/* Returns the approximate cluster time at which the digest was sent. */
 int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *from, bool is_answer);
 void clocks_write(const struct gossip *g, struct wire_writer *w); /* the clocks of others, for member tables */
 void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered);

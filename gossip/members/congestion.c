@@ -2,7 +2,7 @@
  * trip that the link would have with the target's queue. The window grows to that with each echo, and shrinks once in a round trip.
  *
  * A queue on the way back holds echoes up, and then delivers many at once. So the rate is also measured by the receiver's clock, and that
- * queue counts only while it lasts. Else two regions that both send would lengthen each other's queues.
+ * queue counts only while it lasts. Otherwise two regions that both send would lengthen each other's queues.
  *
  * A longer route looks like a queue, but stays when less is sent. So every 2 s by the wall clock, all senders **drain** the link together:
  * their windows dip below its capacity, and the least delay around that moment becomes the base delay. */
@@ -14,13 +14,13 @@
 #define SHARE_BYTES 1024U    /* additive increase, so senders on one link converge to equal windows */
 #define FIRST_BYTES_A_MS 125 /* 1 Mbit/s */
 #define FIRST_US_MOST 160000
-#define JITTER_US_MOST 20000 /* of a round's least delay, up to so much may be jitter */
-#define BURST_TARGETS 4      /* so long a queue slows the growth */
-#define OVERFULL_US 60000    /* so much more shrinks the window at once */
-#define CAREFUL_ROUNDS 3     /* of slow growth after shrinking, since all senders on a link see the same room */
-#define VAIN_ROUNDS 5        /* above the target, before a sender with cross traffic believes in a longer route */
-#define PERIOD_MS 2000       /* each one ends with a drain */
-#define SLOPE_MS_LEAST 100   /* on each side of a drain's bottom; clocks may differ by a part of it */
+#define JITTER_US_MOST 20000 /* the most of a round's least delay that counts as jitter */
+#define BURST_TARGETS 4      /* a queue of this many targets slows the window's growth */
+#define OVERFULL_US 60000    /* a queue that is this much longer still shrinks the window at once */
+#define CAREFUL_ROUNDS 3     /* rounds of slow growth after shrinking, since all senders on a link see the same room */
+#define VAIN_ROUNDS 5        /* rounds above the target before a sender with cross traffic assumes a longer route */
+#define PERIOD_MS 2000       /* each period ends with a drain */
+#define SLOPE_MS_LEAST 100   /* the ramp on each side of a drain's bottom; it must exceed the clock skew */
 #define SLOPE_MS_MOST 400
 #define DRAINED_SHARE 0.85
 
@@ -33,7 +33,7 @@ static uint64_t fitting_window(const struct congestion *c, uint64_t bytes, int64
     return min_u64(max_u64(min_u64(scaled(c, bytes, queue_us, aim_us), 2 * bytes) + SHARE_BYTES, c->window_least), WINDOW_MOST);
 }
 
-/* From 0 to 1. Each slope takes a round trip, so that no burst follows. */
+/* The depth of the drain, from 0 to 1. Each slope takes a round trip, so that no burst follows. */
 static double drain_depth(const struct congestion *c, int64_t wall_ms) {
     int64_t slope_ms = min_i64(max_i64(c->forth_us / 1000, SLOPE_MS_LEAST), SLOPE_MS_MOST);
     int64_t after_ms = wall_ms % PERIOD_MS - (PERIOD_MS - SLOPE_MS_MOST);
@@ -44,8 +44,8 @@ void congestion_follow_drain(struct congestion *c, int64_t wall_ms) {
     c->drain.withheld = (uint64_t)(drain_depth(c, wall_ms) * (double)sub_or_zero(c->window, c->drain.bottom));
 }
 
-/* A small rise costs no rate, and may be a queue that the drain has left. After a large one, the window has shrunk in vain, and the earlier
- * rate returns. A delay that was much higher meanwhile shows that the link has become narrower, too. */
+/* Raises the base delay. A small rise is ignored: it costs no throughput, and may be a queue that the drain left. After a large rise the
+ * earlier window is restored, unless a much higher delay meanwhile shows that the link has lost bandwidth, too. */
 static void raise_base(struct congestion *c, struct delays least) {
     int64_t rise_us = least.round_trip_us - c->base.round_trip_us;
     if (rise_us <= c->target_us / 2 || (c->has_cross_traffic && c->rise.rounds < VAIN_ROUNDS)) return;
@@ -57,7 +57,7 @@ static void raise_base(struct congestion *c, struct delays least) {
     c->drained_us = 0; /* the new base delay may hide a queue */
 }
 
-/* Each way has its own minimum: when both ends send, every probe may meet one of the two queues. */
+/* Each direction has its own minimum: when both ends send, every probe may meet one of the two queues. */
 static void follow_base(struct congestion *c, uint64_t in_flight, struct delays d, int64_t sent_ms) {
     struct congestion_drain *n = &c->drain;
     int64_t number = sent_ms / PERIOD_MS, back_us = d.round_trip_us - d.one_way_us;
@@ -87,7 +87,7 @@ static int64_t measure_queue(struct congestion *c, uint64_t in_flight, struct de
     return queue_us;
 }
 
-/* In bytes a microsecond. */
+/* Returns the delivery rate in bytes per microsecond. */
 static double measure_rate(struct congestion *c, struct congestion_mark mark, struct delays d, int64_t now_us) {
     struct arrivals last = {mark.sent, now_us - d.round_trip_us + d.one_way_us};
     if (mark.sent - mark.in_flight >= c->confirmed) c->marks[0] = c->marks[1] = last; /* the sender had paused */
@@ -126,7 +126,7 @@ static void end_round(struct congestion *c, bool is_drained, int64_t now_us) {
     const struct congestion_round *r = &c->round;
     int64_t queue_us = r->least_queue_us - min_i64((r->most_queue_us - r->least_queue_us) / 2, JITTER_US_MOST);
     if (!is_drained && !c->drain.withheld) c->drain.bottom = drain_bottom(c);
-    /* With little in flight, the delay is not of this sender's making. */
+    /* With little in flight, this sender did not cause the delay. */
     bool is_cause = r->most_in_flight >= c->window / 2 || (r->most_in_flight > c->window_least && is_overfull(c, queue_us));
     if (queue_us > c->target_us && (is_cause || c->has_cross_traffic)) {
         c->window = fitting_window(c, c->window, queue_us, c->target_us);

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 
 struct gossip;
-/* False if all present peers have said that they have none. Takes the lock of gossip. */
+/* False if all present peers have said that they have no disk. Takes the lock of gossip. */
 bool gossip_peer_may_have_disk(struct gossip *g);
 
 #endif

@@ -15,7 +15,7 @@ enum traffic {
     TRAFFIC_NEWS,     /* bundles */
     /* Bulk, which shares the rest of the link by weights. */
     TRAFFIC_WANTED,    /* values for which a client waits */
-    TRAFFIC_ANSWERS,   /* to pulls */
+    TRAFFIC_ANSWERS,   /* answers to pulls */
     TRAFFIC_LONG_NEWS, /* bundles of deltas that are long even without their large values */
     TRAFFIC_FILL,      /* all other values */
     TRAFFIC_CLASSES
@@ -27,15 +27,16 @@ static inline bool member_has_flow(const struct gossip *g, const struct member *
 
 /* ------------------------------------------------------------------ flow_send.c */
 
-/* Queues a message in the class of its kind. False: it is to be sent as it is. */
+/* Queues a message in the class of its kind. False: the caller must send it directly. */
 bool flow_takes(struct gossip *g, struct member *m, struct parcel *parcel) MUST_CHECK;
 void flow_send(struct gossip *g, struct member *m, enum traffic traffic, struct wire_writer *message);
-uint64_t flow_queued(const struct member *m, enum traffic traffic); /* bytes */
+uint64_t flow_queued(const struct member *m, enum traffic traffic); /* in bytes */
 uint64_t flow_queued_in_all(const struct member *m);
 /* Sequence numbers of a class's last queued and last sent message. */
 uint64_t flow_last_queued(const struct member *m, enum traffic traffic);
 uint64_t flow_last_sent(const struct member *m, enum traffic traffic);
-int64_t flow_sent_us(const struct member *m, enum traffic traffic, uint64_t message); /* 0: not yet, or long ago */
+/* When the message was sent; 0: not yet, or long ago. */
+int64_t flow_sent_us(const struct member *m, enum traffic traffic, uint64_t message);
 /* Sets whether the member's requests wait for this class to drain. MEMBER_HAS_ROOM fires while they do. */
 void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owes);
 /* True if the link has had no queue lately, and would take all that is queued and `bytes` more in a moment. Messages may still wait for a
@@ -54,11 +55,11 @@ void flow_free(struct member *m);
 /* True if the answer to a request is not merely delayed: the member had nothing left to send `patience_us` after it was asked, or has
  * answered a request from after that time, or has fallen silent. */
 bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us);
-/* True if no probe has come back for so long, beyond the round trip. A full link delays echoes, but they keep coming. */
+/* True if no probe has come back within a round trip plus `patience_us`. A full link delays echoes, but they keep coming. */
 bool flow_lacks_echo(const struct gossip *g, const struct member *m, int64_t patience_us);
-bool flow_has_had_echo(const struct member *m); /* on its present connection */
-/* The least time between two messages that only repeat a state, such as digests. It is 0 unless the link's queue is long. Else questions
- * that are repeated because answers are late would keep the link full. */
+bool flow_has_had_echo(const struct member *m); /* an echo has arrived on the current connection */
+/* The least time between two messages that only repeat a state, such as digests. It is 0 unless the link's queue is long. Otherwise
+ * requests that are repeated because answers are late would keep the link full. */
 int64_t flow_backoff_us(const struct member *m);
 /* True if this heartbeat sends the member no ping or table: one in a round trip is enough. Unlike the backoff, this also holds for a flow
  * that has never seen the link without a queue. */
@@ -66,12 +67,12 @@ bool flow_skips_beat(const struct gossip *g, const struct member *m);
 /* True if the member is due a table for the change at `changed_us`. Every node sends one, so repeats back off exponentially. */
 bool flow_repeats_table(const struct gossip *g, struct member *m, int64_t changed_us);
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us);
-int64_t flows_news_delay_us(const struct gossip *g); /* how long bundles for this node wait at their relays, at most */
+int64_t flows_news_delay_us(const struct gossip *g); /* the longest time that bundles for this node wait at their relays */
 message_reader probe_read, echo_read;
 
 /* --------------------------------------------------------------- flow_receive.c */
 
 message_reader chunk_read;
-void flow_give_up(struct gossip *g, struct member *m); /* drops the messages that are arriving */
+void flow_give_up(struct gossip *g, struct member *m); /* drops partly received messages */
 
 #endif

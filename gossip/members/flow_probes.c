@@ -7,12 +7,12 @@
 #include "gossip/members/flow_state.h"
 
 #define PROBE_MS_LEAST 20
-#define IDLE_BEATS 10 /* between probes to a member that stands for no region */
+#define IDLE_BEATS 10 /* heartbeats between probes to a member that does not represent its region */
 #define LONG_QUEUE_MS 250
-#define FULL_QUEUE_MS 20 /* a link is full if it has so much queue for FULL_AFTER_MS */
+#define FULL_QUEUE_MS 20 /* a link is full if it has this queueing delay for FULL_AFTER_MS */
 #define FULL_AFTER_MS 200
-#define UNREAD_BULK_BYTES (2U << 20)  /* news waits behind them */
-#define UNREAD_NEWS_BYTES (12U << 20) /* they fit the receiver's queue */
+#define UNREAD_BULK_BYTES (2U << 20)  /* caps widen() for bulk, since news waits behind it */
+#define UNREAD_NEWS_BYTES (12U << 20) /* caps widen() for news, to fit the receiver's queue */
 #define CREEP_PART 256
 #define NEWS_DELAY_MS_MAX 30000U
 #define TIME_MAX (UINT64_C(1) << 60)
@@ -37,7 +37,7 @@ static int64_t age_us(const struct gossip *g, const struct flow_queue *q) {
     return flow_first(q) ? g->now.mono_us - flow_first(q)->queued_us : 0;
 }
 
-/* g->now is the beginning of a step, which may have taken long. */
+/* Reads the clock, since g->now is from the start of the step, which may have taken long. */
 static int64_t clock_us(const struct gossip *g) { return max_i64(g->now.mono_us, g->config.clock.now(g->config.clock.self).mono_us); }
 
 void probe_write(struct gossip *g, struct member *m, struct wire_writer *w) {
@@ -98,7 +98,7 @@ void probe_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     transfer_send(g, from, &w);
 }
 
-/* Busy nodes have held an echo up for longer than the link. So most bytes in flight had arrived, and the window doubles. */
+/* Doubles the window when busy nodes delayed an echo more than the link did, since most bytes in flight had then arrived. */
 static void widen(struct congestion *c, struct congestion_mark mark, uint64_t most) {
     c->window = max_u64(c->window, 2 * min_u64(mark.in_flight, most / 2));
 }
@@ -138,7 +138,7 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     f->echoed_us = sent_us;
     f->awaits_echo_us = sent_us < f->probed_us ? g->now.mono_us : 0;
     f->round_trip_us = from->ack_us = delays.round_trip_us;
-    if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* it was set during a stall */
+    if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* paced_us was set during a stall */
     measure_link(g, f, &s, delays, (int64_t)waited_us);
     from->last_flow.replica = from->replica;
     from->last_flow.least = f->bulk.base;

@@ -18,8 +18,8 @@
 #define CHUNKS_A_WINDOW 12U
 #define CHUNK_BYTES_LEAST (4U << 10)
 #define CHUNK_BYTES_MOST (128U << 10)
-#define TINY_BYTES 200U       /* compression gains nothing */
-#define COMPRESSED_MS 3600000 /* after a link was full. It may have room only because of compression */
+#define TINY_BYTES 200U       /* shorter messages gain nothing from compression */
+#define COMPRESSED_MS 3600000 /* how long to compress after a link was full, since it may have room only thanks to that */
 #define SHORT_BYTES (8U << 10)
 
 static uint64_t weight_of(enum traffic traffic) { return traffic == TRAFFIC_FILL ? 1 : traffic == TRAFFIC_LINES ? 32 : 8; }
@@ -79,7 +79,7 @@ void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owe
 
 /* ------------------------------------------------------------------- pacing */
 
-/* A little faster than the window allows, so that the window fills and can grow. */
+/* Paces a little faster than the window allows, so that the window fills and can grow. */
 int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes) {
     return (int64_t)((double)(c->forth_us ? c->forth_us : f->round_trip_us) * (double)bytes / (CONGESTION_PACE * (double)c->window));
 }
@@ -88,7 +88,7 @@ static int64_t paced_after(const struct gossip *g, const struct flow *f, size_t 
     return (f->paced_us > g->now.mono_us ? f->paced_us : g->now.mono_us) + flow_time_us(f, &f->bulk, bytes);
 }
 
-/* INT64_MAX: wait for an echo. */
+/* When bulk may be sent next. INT64_MAX: after an echo. */
 static int64_t bulk_due_us(const struct flow *f, enum traffic traffic) {
     uint64_t in_flight = congestion_in_flight(&f->bulk);
     /* Small writes may wait behind long news, which therefore does not wait for echoes as other bulk does. */
@@ -157,7 +157,7 @@ static void count_chunk(struct gossip *g, struct member *m, enum traffic traffic
     if (is_bulk(f, traffic)) flow_charge(g, m, len);
 }
 
-/* Returns its length. */
+/* Returns the chunk's length. */
 static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffic) {
     struct flow *f = m->flow;
     struct flow_queue *q = &f->queues[traffic];
@@ -182,7 +182,7 @@ static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffi
     return len;
 }
 
-/* Returns TRAFFIC_CLASSES if there is none. */
+/* The class that sends next; TRAFFIC_CLASSES if none can. */
 static enum traffic next_class(const struct gossip *g, struct member *m, uint64_t served) {
     struct flow *f = m->flow;
     enum traffic best = TRAFFIC_CLASSES;
@@ -267,7 +267,7 @@ void flow_send(struct gossip *g, struct member *m, enum traffic traffic, struct 
     parcel_release(parcel);
 }
 
-/* TRAFFIC_CLASSES: none. A member table must be readable by a node that does not know this one. */
+/* TRAFFIC_CLASSES: the message bypasses the flow. A member table must be readable by a node that does not know this one. */
 static enum traffic class_of(const struct parcel *parcel) {
     enum message_kind kind = parcel_kind(parcel);
     if (kind == MESSAGE_CHUNK || kind == MESSAGE_MEMBERS) return TRAFFIC_CLASSES;

@@ -30,12 +30,12 @@ struct flow_queue {
     struct fifo messages;
     uint64_t bytes;
     uint64_t last_queued, last_sent;
-    int64_t sent_us[SENT_TIMES]; /* of the last messages, by their numbers */
+    int64_t sent_us[SENT_TIMES]; /* send times of the last messages, by sequence number */
     uint64_t served;             /* bytes, divided by the weight of the class. The class with the least goes next */
-    size_t at;                   /* the first message is cut into blocks up to here */
-    uint64_t chunks;             /* sent of that message */
-    struct buf block;            /* empty: the next one is not made yet */
-    size_t block_len;            /* before it was compressed */
+    size_t at;                   /* the first message is split into blocks up to here */
+    uint64_t chunks;             /* chunks sent of the first message */
+    struct buf block;            /* the block being sent; empty: not built yet */
+    size_t block_len;            /* the block's uncompressed length */
     size_t block_sent;
     bool owes;
 };
@@ -50,18 +50,18 @@ struct flow {
     uint64_t id; /* tells echoes of earlier connections apart */
     struct flow_queue queues[TRAFFIC_CLASSES];
     struct congestion bulk, news;
-    uint64_t served;     /* of the class that went last */
-    bool waits_for_turn; /* it has bulk, and only the window of its region holds that back */
-    uint64_t turn;       /* `served` of that bulk */
-    int64_t paced_us;    /* the bulk that was sent has left by then */
+    uint64_t served;     /* flow_queue.served of the class that sent last */
+    bool waits_for_turn; /* bulk is ready, and waits only for the region's window */
+    uint64_t turn;       /* flow_queue.served of the waiting bulk */
+    int64_t paced_us;    /* pacing: when the bulk sent so far will have left */
     int64_t round_trip_us;
-    int64_t cpu_us;               /* of that round trip: how long probe and echo waited for busy nodes */
+    int64_t cpu_us;               /* the part of round_trip_us that probe and echo waited in busy nodes */
     int64_t queue_since_us;       /* since when all echoes show a queue on the link; 0: the last one did not */
     int64_t full_us;              /* when the link last had a lasting queue; 0: never */
     int64_t least_trip_us;        /* creeps up, in case the route has become longer */
-    int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
-    int64_t awaits_echo_us;       /* since when a probe is out, and no echo has come; 0: none is out */
-    uint64_t probed_news;         /* news.sent at that time */
+    int64_t probed_us, echoed_us; /* send times of the last probe, and of the last echoed probe */
+    int64_t awaits_echo_us;       /* since when a probe is unanswered; 0: none is */
+    uint64_t probed_news;         /* news.sent at the last probe */
     int64_t hears_us;             /* when the member last said that this node reaches it */
     bool wants_probe;
     int64_t answered_us[TRAFFIC_CLASSES]; /* requests up to this time will get no further answer */
@@ -76,7 +76,7 @@ static inline bool flow_was_full(const struct gossip *g, const struct flow *f, i
 }
 
 struct flow *flow_of(struct gossip *g, struct member *m);
-int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes); /* how long the link takes for them */
+int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes); /* the time to send `bytes` on the link */
 void probe_write(struct gossip *g, struct member *m, struct wire_writer *w);
 void probe_send(struct gossip *g, struct member *m);
 int64_t probes_tick(struct gossip *g, struct member *m); /* returns when to call again */

@@ -1,12 +1,12 @@
-/* Incompatible nodes of this cluster: this node cannot read their frame version, or they do not know its format level.
+/* Handles incompatible nodes of this cluster: this node cannot read their frame version, or they do not know its format level.
  *
  * Only frames that the cluster's key decrypts count here. The header of a frame and its cipher are the same in all versions, and so is the
  * beginning of a member table. The log file names each such node and both versions.
  *
  * One of the two must stop serving, or a rolling upgrade would go on and replace the last node that has the data. The newcomer does. This
- * node is **stranded** while it hears a foreign process that started before it, unless it has members that are older still, or knows that
- * its cluster was upgraded. A stranded node is not ready, and its clients get LOADING. An older release that is the newcomer lacks this
- * logic. It is told that the cluster refuses it, which has the same effect. */
+ * node is **stranded** while it receives frames from a foreign process that started before it, unless it has members that are older still,
+ * or knows that its cluster was upgraded. A stranded node is not ready, and its clients get LOADING. An older release that is the newcomer
+ * lacks this logic. It is told that the cluster refuses it, which has the same effect. */
 
 #include "gossip/members/state.h"
 
@@ -38,7 +38,7 @@ static void describe(const struct gossip *g, const struct foreigner *f, struct b
 static bool has_senior_member(const struct gossip *g, const struct foreigner *f) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool older_release = m->levels.highest == LEVEL_FIRST; /* later ones may have founded a cluster with this node */
+        bool older_release = m->levels.highest == LEVEL_FIRST; /* later releases may have founded a cluster with this node */
         if (member_counts(m) && member_is_heard(g, m) && (older_release || m->epoch < f->epoch)) return true;
     }
     return false;
@@ -108,7 +108,7 @@ void foreign_look(struct gossip *g) {
 
 /* ------------------------------------------------------------ turning away */
 
-/* One node is dialled at a time, by a link of its own: it must not become a member, for which the others would wait. */
+/* Tells a node that it is refused, one node at a time, on a separate link. It must not become a member, or the others would wait for it. */
 static void turn_away(struct gossip *g, const struct card *card) {
     struct join *j = &g->foreign.knocker;
     if (j->link >= 0 || !*card->address) return;
@@ -139,9 +139,9 @@ void foreign_tick(struct gossip *g) {
     g->foreign.any = j->link >= 0 || foreign_is_heard(g);
 }
 
-/* ------------------------------------------------------------------ hearing */
+/* ------------------------------------------------------------------ receiving */
 
-/* Returns the entry of the process, or else one that may be used for it; NULL: there is none. */
+/* Returns the entry of the process, or else a reusable entry; NULL: there is none. */
 static struct foreigner *entry_of(struct gossip *g, struct replica_id id) {
     struct foreigner *spare = NULL;
     for (uint32_t i = 0; i < FOREIGNERS_MAX; i++) {
@@ -172,7 +172,7 @@ static void hear(struct gossip *g, struct replica_id id, unsigned version, const
     if (!is_time_to_note(g, &f->noted_us)) return;
     describe(g, f, &text);
     buf_put_byte(&text, 0);
-    bool is_of_other_group = card && *card->label.name && strcmp(card->label.name, g->config.group) != 0; /* only the mesh hears it */
+    bool is_of_other_group = card && *card->label.name && strcmp(card->label.name, g->config.group) != 0; /* only the mesh reaches it */
     if (g->config.note && (!g->config.is_mesh || is_of_other_group)) g->config.note(g->config.arg, (const char *)text.data);
     buf_fini(&text);
 }

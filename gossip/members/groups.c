@@ -3,9 +3,9 @@
  *
  *   label := GROUP name flags      (a node without a group that knows of none writes no label)
  *
- * A node without a group takes the name of its members that have one. So only one name gets into a cluster from before groups.
+ * A node without a group takes the name of its members that have one. So only one name gets into a cluster that predates groups.
  *
- * Nodes of two groups ignore each other here, and meet in the mesh. In three cases one of them was started wrongly. If it is a
+ * Nodes of two groups ignore each other here, and meet in the mesh. In three cases one of them is misconfigured. If it is a
  * newcomer, it is **refused**, and does not serve until it is started again:
  *
  *   it has the group b, and meets a node without a group whose members have the group a
@@ -37,7 +37,7 @@ void groups_start(struct gossip *g) {
 
 static bool is_voter_only(const char *name) { return strcmp(name, GOSSIP_VOTER_ONLY) == 0; }
 
-/* The node `but` does not count: its next process may have another name. */
+/* This node's group name, or else that of a member. The node `but` is ignored, since its next process may have another name. */
 static const char *own_name(const struct gossip *g, uint64_t but) {
     for (uint32_t i = 0; i < g->known_count && !*g->config.group; i++) {
         const struct member *m = g->known[i];

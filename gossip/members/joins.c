@@ -83,7 +83,7 @@ static void free_list(struct gossip *g, struct join *list) {
     }
 }
 
-/* An address that stays keeps its link, and what was found there. */
+/* An address that is still listed keeps its link and its state. */
 static void set_addresses(struct gossip *g, struct join_entry *e, const char *addresses) {
     struct join *old = e->first;
     char address[GOSSIP_ADDRESS_MAX];
@@ -166,7 +166,7 @@ void joins_answered(struct gossip *g, uint64_t token, struct replica_id sender) 
     }
 }
 
-/* The link to the member's address may wait for seconds before it is tried again, so its table counts as an answer. */
+/* A member's table counts as an answer from its address, since the join link may take seconds to retry. */
 void joins_heard(struct gossip *g, const struct member *m) {
     EACH_ENTRY(e, g) {
         if (!e->is_self && address_is_same(e->text, m->address)) e->answered = true;
@@ -232,7 +232,7 @@ static void dial(struct gossip *g, struct join *j) {
     if (j->link >= 0) g->links.join[j->link] = j;
 }
 
-/* Of the addresses that need a link, returns the one with or without a link that was dialled longest ago; NULL: there is none. */
+/* Returns the least recently dialled address that needs a link, among those that match `has_link`; NULL: there is none. */
 static struct join *longest_ago(struct gossip *g, bool has_link) {
     struct join *found = NULL;
     EACH_ENTRY(e, g) {
@@ -348,7 +348,7 @@ static bool is_address_known(const struct gossip *g, const char *address) {
     return false;
 }
 
-/* True if the name's nodes answer only at addresses of the other version of IP. */
+/* True if the name's nodes answer only in the other address family (IPv4 or IPv6). */
 static bool is_of_unused_family(const struct join_entry *e, const struct join *of) {
     bool other = false;
     EACH_JOIN(j, e) {

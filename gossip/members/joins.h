@@ -6,10 +6,10 @@
 
 #define GOSSIP_NAME_ADDRESSES_MAX 256U /* any further addresses of a name are ignored */
 
-/* Says which addresses an entry of `join` has now; they are separated by commas, and may be none. NULL: the entry is a name whose first
- * lookup has not ended. Say that before the first step, since an entry is dialled as it is until this function names it. Any thread. */
+/* Sets the current addresses of an entry of `join`. They are separated by commas, and may be none. NULL: the entry is a name whose first
+ * lookup has not ended. Report that before the first step, since an entry is dialled as it is until this function names it. Any thread. */
 void gossip_join_addresses(struct gossip *g, const char *entry, const char *addresses);
-/* Says that a lookup got no answer, such as by SERVFAIL or a timeout. The entry keeps its addresses. Any thread. */
+/* Reports that a lookup got no answer, such as by SERVFAIL or a timeout. The entry keeps its addresses. Any thread. */
 void gossip_join_failed(struct gossip *g, const char *entry);
 
 /* True if two addresses differ at most in what follows an @, which is the port for broadcasts. */
@@ -20,29 +20,29 @@ void address_show(const char *address, char out[GOSSIP_ADDRESS_MAX]);
 /* An address that is dialled. It has a link of its own until a member is found there. */
 struct join {
     char address[GOSSIP_ADDRESS_MAX];
-    uint64_t token; /* of its join messages */
+    uint64_t token; /* identifies the join messages to this address */
     int link;
     bool up, is_self;
     bool answered;           /* another node has answered there at some time */
     bool is_ungrouped;       /* the node that answered has no group */
     bool is_in_mesh;         /* the mesh has found a member there, so this gossip needs no link */
     int64_t self_us;         /* when this node last found itself there; 0: never */
-    struct replica_id found; /* who answered; {0}: nobody yet */
-    int64_t added_us;        /* when a lookup brought it */
-    int64_t dialled_us;      /* when it last got a link */
+    struct replica_id found; /* the process that answered; {0}: none yet */
+    int64_t added_us;        /* when a lookup added the address */
+    int64_t dialled_us;      /* when the address last got a link */
     int64_t said_us;         /* when the last join message was sent */
     uint32_t unanswered;     /* join messages since the last answer */
-    struct join *next;       /* of its entry */
+    struct join *next;       /* the entry's next address */
 };
 
 struct join_entry {
     char text[GOSSIP_ADDRESS_MAX];
     struct join *first;
-    enum { JOIN_ADDRESS, JOIN_NAME_ASKED, JOIN_NAME, JOIN_HINTS } kind; /* HINTS: no entry of the option, see joins_hint */
-    bool is_self;                                                       /* it is this node's own address */
-    bool answered;                                                      /* it has ever led to another node */
-    bool found_self;                                                    /* it has led to this node */
-    bool has_failed;                                                    /* its last lookup got no answer */
+    enum { JOIN_ADDRESS, JOIN_NAME_ASKED, JOIN_NAME, JOIN_HINTS } kind; /* HINTS: addresses from joins_hint, not from the option */
+    bool is_self;                                                       /* the entry is this node's own address */
+    bool answered;                                                      /* the entry has ever led to another node */
+    bool found_self;                                                    /* the entry has led to this node */
+    bool has_failed;                                                    /* the last lookup got no answer */
 };
 
 struct joins {
@@ -69,8 +69,8 @@ int64_t joins_added_us(const struct gossip *g);       /* when a lookup brought t
 
 /* For the two gossip instances of a node in a group (mesh.c). */
 void joins_hint(struct gossip *g, const char *addresses);        /* more addresses to dial; replaces earlier hints */
-void joins_write_settled(struct gossip *g, struct buf *out);     /* lists where the mesh found members */
-void joins_read_settled(struct gossip *g, struct bytes settled); /* the group reads that list */
+void joins_write_settled(struct gossip *g, struct buf *out);     /* lists the addresses at which the mesh found members */
+void joins_read_settled(struct gossip *g, struct bytes settled); /* passes that list to the group's gossip */
 bool joins_name_others(const struct gossip *g);                  /* see join_state.given */
 bool joins_led_to_ungrouped(const struct gossip *g);
 

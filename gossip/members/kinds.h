@@ -57,14 +57,14 @@ enum message_kind { MESSAGES(X) MESSAGE_KINDS };
 #undef X
 
 struct message {
-    struct wire_reader r; /* behind the kind; the first field, for message_with */
+    struct wire_reader r; /* positioned after the kind. Must be the first field, for message_with */
     struct bytes bytes;
     struct replica_id sender;
     struct member *from; /* NULL: the sender is not a member */
     uint64_t kind;
 };
 
-/* A reader sets r->bad if the message is malformed. message_with(r) has the rest of what is known about it. */
+/* A reader sets r->bad if the message is malformed. message_with(r) returns the message's metadata. */
 typedef void message_reader(struct gossip *g, struct wire_reader *r, struct member *from);
 static inline const struct message *message_with(const struct wire_reader *r) { return (const struct message *)r; }
 

@@ -64,7 +64,7 @@ void levels_start(struct gossip *g) {
     set_level(g, g->config.level ? g->config.level : LEVEL_FIRST);
 }
 
-/* The disk and the store come first: an older release must refuse them before they have anything that it would misread. */
+/* The disk and the store get the level first: an older release must refuse them before they have anything that it would misread. */
 static void raise_level(struct gossip *g, unsigned level, const char *why) {
     if (level <= gossip_level(g)) return;
     if (g->config.applied.level) g->config.applied.level(g->config.applied.self, level);
@@ -135,7 +135,7 @@ static int64_t wait_us(const struct gossip *g) {
     return joins_reach(g) == JOINS_OTHER_NODE || g->levels.starts >= STARTS_UNDIALLED ? 0 : g->config.new_cluster_ms * MS;
 }
 
-/* An address may never answer. A node that is alone and takes no writes loses nothing by waiting on. */
+/* The wait is bounded, since an address may never answer. But a node that is alone and takes no writes loses nothing by waiting on. */
 static bool awaits_silent_address(const struct gossip *g) {
     int64_t waited_us = g->now.mono_us - max_i64(g->own.since_us, joins_added_us(g));
     int64_t most_us = max_i64(g->config.new_cluster_ms, SILENT_MS) * MS;
@@ -148,7 +148,7 @@ static bool may_found(const struct gossip *g) {
     return g->config.founds && (!g->own.recovered || g->levels.is_newborn) && !g->levels.met_older;
 }
 
-/* A node that is started again while it waits goes on waiting. Else it would keep the first level until an operator notices. */
+/* Saves the wait, so that it continues after a restart. Otherwise the node would keep the first level until an operator notices. */
 void levels_save(const struct gossip *g, struct wire_writer *w) {
     if (!is_unfounded(g) || g->levels.origin != ORIGIN_WAITING || g->known_count) return;
     wire_u64(w, SECTION_UNFOUNDED);
@@ -211,7 +211,7 @@ static const char *hindrance(const struct gossip *g, const struct member *m, uns
 
 #define NAMED_MAX 20u
 
-/* Appends to *why, unless it is NULL. */
+/* Appends the reason for a refusal to *why, unless that is NULL. */
 static bool may_upgrade(const struct gossip *g, unsigned level, struct buf *why) {
     const char *silent = g->known_count ? NULL : joins_silent(g);
     uint32_t count = 0;
@@ -327,7 +327,7 @@ void levels_teach_mesh(struct gossip *g, const struct level_outlook *group) {
 
 /* --------------------------------------------------------------------- time */
 
-/* Tables may be lost, so a member is asked until it has told what this node waits for. */
+/* Tables may be lost, so a member is asked until it has reported what this node waits for. */
 static void ask_members(struct gossip *g) {
     bool founding = is_unfounded(g) && g->levels.origin == ORIGIN_NEW;
     bool is_low_mesh = g->config.is_mesh && gossip_level(g) < LEVEL_HIGHEST;

@@ -6,8 +6,8 @@
 
 struct level_outlook {
     unsigned level;
-    bool founded;       /* of a group: see struct levels */
-    bool may_upgrade;   /* of the mesh: all its members are up, and know the highest level */
+    bool founded;       /* set by a group: see struct levels */
+    bool may_upgrade;   /* set by the mesh: all its members are up, and know the highest level */
     enum origin origin; /* UNKNOWN: this group, or any in the mesh, may have to go back to an older release. WAITING: not known yet */
 };
 

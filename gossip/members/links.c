@@ -1,13 +1,13 @@
-/* Judges the direct link to a member, and dials it again.
+/* Checks the direct link to a member, and redials it.
  *
- * A member is up while any node hears it (members.c). It can answer this node only if the connections of both directions work. The
+ * A member is up while any node reaches it (members.c). It can answer this node only if the connections of both directions work. The
  * transport replaces a connection that TCP finds dead. Between regions, echoes find that sooner, and also behind a proxy. */
 #include "core/minmax.h"
 #include "gossip/members/flow.h"
 
 #define REDIAL_BEATS 2
 #define VAIN_DIALS_MAX 4
-#define ECHO_MS_LEAST 4000 /* short heartbeats make no link faster */
+#define ECHO_MS_LEAST 4000 /* a lower bound, since short heartbeats make no link faster */
 
 static bool is_echo_overdue(const struct gossip *g, const struct member *m) {
     return flow_lacks_echo(g, m, max_i64(g->config.suspect_ms, ECHO_MS_LEAST) * MS);
@@ -29,12 +29,12 @@ static bool is_dialled_in_vain(const struct gossip *g, const struct member *m) {
     return !m->up && m->heard_us - m->dialled_us >= (REDIAL_BEATS * g->config.heartbeat_ms * MS) << m->vain_dials;
 }
 
-/* After a partition, TCP may wait as long again before it repeats its segments. A new connection works at once. If that gets no echo
+/* After a partition, TCP may wait as long again before it retransmits. A new connection works at once. If that gets no echo
  * either, the other direction is at fault. */
 static bool is_cut_off(struct gossip *g, const struct member *m) {
     if (m->near || !m->last_message_us || gossip_level(g) < LEVEL_FAR_LINKS) return false;
     if (m->up && member_counts(m) && flow_has_had_echo(m) && is_echo_overdue(g, m)) return true;
-    if (member_is_heard(g, m) || !relay_pings(g, m)) return false; /* others are silent whenever their relay changes */
+    if (member_is_heard(g, m) || !relay_pings(g, m)) return false; /* other members fall silent when their relay changes */
     return m->up ? g->links.up_us[m->link] <= m->transfer.fresh_us
                  : g->now.mono_us - m->dialled_us >= REDIAL_BEATS * g->config.heartbeat_ms * MS;
 }
@@ -44,7 +44,7 @@ static void hang_up_silent(struct gossip *g, struct member *m) {
     member_hangup(g, m);
 }
 
-/* The last heartbeats of a member that has died still spread for a while. */
+/* Logs when a member becomes reachable only through others. It waits suspect_ms, since a dead member's last heartbeats still spread. */
 static void note_link(struct gossip *g, struct member *m) {
     if (answers(g, m))
         m->unlinked_us = 0;

@@ -3,27 +3,27 @@
  * A process is a different replica in each of them, and may resync in one alone. So no record passes between them. Each gets an
  * **outlook** of the other one, which is a copy, so that no thread holds both locks. From it, each learns:
  *
- *   both    the addresses of members of this group that only the other one has or hears; they are dialled as those of `join` are
- *   both    that a member of this group is gone. The mesh declares nobody gone by itself: only a group knows what that costs
+ *   both    the addresses of members of this group that only the other one knows or reaches; they are dialled as those of `join` are
+ *   both    that a member of this group is gone. The mesh declares no member gone by itself: only a group knows what that costs
  *   both    the format level, and what keeps it from rising (levels.c)
  *   group   the addresses of `join` that the mesh has settled, and those of members that now belong to another group
  *   group   whether the mesh has joined, and whether it keeps this node out
  *   mesh    that the group has refused this node. It then leaves the mesh, where it would count as a group */
 #include "gossip/members/levels.h"
 
-#define SAME_START_MS 1000 /* the two epochs of one process differ by less */
+#define SAME_START_MS 1000 /* a process's epochs in group and mesh differ by less than this */
 
 struct sighting {
     uint64_t node, epoch;
     enum member_status status;
-    bool is_ours;  /* of this node's group */
-    bool has_mesh; /* it was started with a group */
+    bool is_ours;  /* the member is in this node's group */
+    bool has_mesh; /* the member was started with a group */
     bool is_expelled;
     char address[GOSSIP_ADDRESS_MAX];
 };
 
 struct outlook {
-    struct sighting *members; /* those of this group, and those of others that are reachable */
+    struct sighting *members; /* this group's members, and the reachable ones of other groups */
     uint32_t count;
     struct buf settled; /* see joins_write_settled */
     bool joined, accepted, answered, several, refused;
@@ -39,7 +39,7 @@ static bool is_of_other_data(const struct gossip *mesh, const struct member *m) 
 
 static void look_at_member(const struct gossip *g, const struct member *m, struct outlook *out) {
     bool is_ours = !g->config.is_mesh || strcmp(m->group, g->config.group) == 0;
-    /* A node that is about to be refused is in the mesh for a moment. */
+    /* Waits down_ms, since a node that is about to be refused is in the mesh for a moment. */
     if (!is_ours && is_of_other_data(g, m) && g->now.mono_us - m->found_us >= g->config.down_ms * MS) out->several = true;
     if (m->unidentified || !(is_ours || (member_is_heard(g, m) && m->owns_address))) return;
     struct sighting *s = &out->members[out->count++];
@@ -73,8 +73,8 @@ static void outlook_fini(struct outlook *o) {
 
 /* ------------------------------------------------------------------ learning */
 
-/* A verdict on an earlier process says nothing of a later one. A member that full nodes have expelled stays in the mesh, so slot migrations
- * wait for it: its writes could not follow their keys to another group. */
+/* Gives up a member that the other gossip has given up, unless it has restarted since. A member that full nodes have expelled stays in the
+ * mesh, so slot migrations wait for it: its writes could not follow their keys to another group. */
 static void follow_verdict(struct gossip *g, const struct sighting *s) {
     struct member *m = member_of_node(g, s->node);
     bool has_ended = (s->status == MEMBER_GONE && !s->is_expelled) || (s->status == MEMBER_LEFT && g->config.is_mesh);
@@ -89,7 +89,7 @@ static bool is_missed(struct gossip *g, const struct sighting *s) {
            (s->status == MEMBER_UP && (member_status_of(g, m) != MEMBER_UP || !address_is_same(m->address, s->address)));
 }
 
-/* Returns true if a member is missed that is up in the other gossip. */
+/* Returns true if a member is missing here, but up in the other gossip. */
 static bool follow_members(struct gossip *g, const struct outlook *other) {
     struct buf addresses = {0};
     bool awaited = false;

@@ -1,11 +1,11 @@
-/* Nodes with another cluster-name, another number of shards, or other keys. Both sides log the option. The newcomer is not ready, or it
- * would serve clients without the data, and a rolling update would go on.
+/* Detects config mismatches: nodes with another cluster-name, another number of shards, or other keys. Both sides log the option. The
+ * newcomer is not ready, or it would serve clients without the data, and a rolling update would go on.
  *
  * **Name and shards.** The key still decrypts such frames. So each side reads the card of the other one and answers with its own. The one
  * that has run longer goes on, unless it is empty and still looks for its cluster. A node that has served for down_ms always goes on.
  *
  * **Keys.** Anybody can send frames that no key decrypts, so they are never answered, and never stop a node that has begun to serve. A
- * newcomer finds the cause by itself: it is connected, nobody answers, and the other side ends the connection after some seconds, as it
+ * newcomer finds the cause by itself: it is connected, gets no answer, and the other side ends the connection after some seconds, as it
  * does with any unauthenticated peer. Until then it waits. */
 
 #include "gossip/members/state.h"
@@ -13,7 +13,7 @@
 #define SHARDS_MOST 4096U
 #define DROPPED_MS_LEAST 4500 /* net/peers closes unauthenticated connections after 5 to 6.3 s */
 #define DROPPED_MS_MOST 8000
-#define UNANSWERED_MS 2000 /* less than a node waits for others when it starts */
+#define UNANSWERED_MS 2000 /* shorter than a starting node's wait for its peers */
 #define AT_ONCE_MS 100
 
 static int64_t since_ms(const struct gossip *g, int64_t at_us) { return (g->now.mono_us - at_us) / MS; }
@@ -86,7 +86,7 @@ static bool has_member_from_before(const struct gossip *g, int64_t at_us) {
     return false;
 }
 
-/* Release 0.1.0 cannot yield, and tells only its epoch. */
+/* Release 0.1.0 cannot yield, and sends only its epoch. */
 static bool must_yield(struct gossip *g, struct replica_id sender, const struct card *card) {
     const struct process *p = &card->process;
     int64_t settled_us = g->now.mono_us - g->config.down_ms * MS;
@@ -105,7 +105,7 @@ void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes fram
     note_misfit(g, sender, frame, &card);
     if (card.process.flags & CARD_UNFIT) {
         if (has_other_options(g) && f->culprit == sender.incarnation && g->config.self.incarnation < sender.incarnation)
-            become(g, UNFIT_NOT); /* both have yielded */
+            become(g, UNFIT_NOT); /* both nodes have yielded */
     } else if (has_other_options(g)) {
         f->culprit_us = g->now.mono_us;
     } else if (must_yield(g, sender, &card)) {
@@ -115,7 +115,7 @@ void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes fram
     } else if (f->unfit == UNFIT_UNANSWERED) {
         become(g, UNFIT_NOT);
     }
-    f->knocked_us = f->turned_away_us = 0; /* this explains the silence */
+    f->knocked_us = f->turned_away_us = 0; /* the mismatch explains the silence */
     if (card.process.told && card.asks & ASKS_ANSWER) calls_make(g, card.address, &(struct notice){0});
 }
 
@@ -179,7 +179,7 @@ static bool has_unanswered_link(const struct gossip *g, int64_t least_ms) {
     return false;
 }
 
-/* Judges this node when it has connections, but no member has accepted it since its start. */
+/* Finds the likely cause when this node has connections, but no member has accepted it since its start. */
 static enum unfit judge_silence(struct gossip *g) {
     struct misfits *f = &g->misfits;
     int64_t waited_ms = since_ms(g, f->knocked_us);

@@ -8,12 +8,12 @@
 struct misfits {
     enum unfit unfit;   /* NAME, SHARDS, KEY, ONE_WAY, UNANSWERED or NOT */
     uint64_t culprit;   /* NAME, SHARDS: the mismatched process */
-    int64_t culprit_us; /* the last frame of a mismatched node that serves */
+    int64_t culprit_us; /* when the last frame of a serving, mismatched node arrived */
     bool accepted;      /* a member has shown that it reads this node's frames */
     bool has_data;
     bool is_one_way;        /* peers cannot dial this node (replication/one_way.c) */
     int64_t knocked_us;     /* when a connection was made while this node was starting; 0: none was */
-    int64_t locked_us;      /* the last frame of this cluster that no key decrypts */
+    int64_t locked_us;      /* when the last undecryptable frame of this cluster arrived */
     int64_t turned_away_us; /* since when this node suspects that its own key is the wrong one; 0: it does not */
     int64_t noted_frames_us, noted_link_us;
     struct misfit {
@@ -25,10 +25,10 @@ struct misfits {
 
 /* Handles a decrypted frame with another cluster-name or shard count. `message` is empty if the frame is a fragment. */
 void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message);
-void misfits_locked(struct gossip *g, struct bytes frame); /* no key decrypts it */
+void misfits_locked(struct gossip *g, struct bytes frame); /* handles a frame that no key decrypts */
 void misfits_link(struct gossip *g, int link, bool up);
 void misfits_tick(struct gossip *g);
-uint64_t misfits_flags(struct gossip *g);             /* of this node's card */
+uint64_t misfits_flags(struct gossip *g);             /* the flags for this node's card */
 bool misfits_explain_silence(const struct gossip *g); /* the log file explains why an address may not answer */
 
 #endif

@@ -1,12 +1,12 @@
-/* Finds diskless members that were killed and replaced. They will not come back, so nobody need wait a day for them. A member that is
- * only partitioned looks the same, and may have acknowledged writes. It is awaited unless a new node has taken its place.
+/* Finds diskless members that were killed and replaced. They will not come back, so the cluster need not wait a day for them. A member that
+ * is only partitioned looks the same, and may have acknowledged writes. It is awaited unless a new node has taken its place.
  *
  * Member tables tell when each node id arrived, and when it was last seen. Both are ages, so no clocks must agree. A member that falls
  * silent or leaves opens a place in its region. A new node takes the open place with its address, or else the one that opened last:
  *
  *   a is partitioned  b is killed    c arrives    d is killed    e arrives         c replaces b, and e replaces d; a is still awaited
  *
- * Of members that fall silent together, nobody can tell which is dead. So they are replaced only when all their places are taken.
+ * If members fall silent together, any of them may be the dead one. So they are replaced only when all their places are taken.
  *
  *   places := PLACES count (replica disk heartbeat silent-ms arrived-ms+1)*     (arrived 0: not known) */
 #include <stdlib.h>
@@ -24,13 +24,13 @@ static int64_t last_heard_us(const struct member *m) {
     return m->transfer.fresh_us && m->transfer.fresh_us > told_us ? m->transfer.fresh_us : told_us;
 }
 
-/* ------------------------------------------------------------------- telling */
+/* ------------------------------------------------------------------- messages */
 
 static void arrived_by(struct coming *a, int64_t at_us) {
     if (!a->known || at_us < a->at_us) *a = (struct coming){true, at_us};
 }
 
-/* Returns true if the node has got a disk. */
+/* Returns true if this node was diskless, and now has a disk. */
 static bool look_at_self(struct gossip *g) {
     struct member_place *own = &g->own.place;
     enum disk_use before = own->disk;
@@ -106,8 +106,8 @@ struct turn {
     const char *region, *address;
     int64_t at_us;
     uint64_t node;
-    struct member *opens; /* NULL: it is an arrival */
-    uint32_t group;       /* of places that opened together */
+    struct member *opens; /* the member whose place opened; NULL: an arrival */
+    uint32_t group;       /* equal for places that opened together */
 };
 
 static int compare_turns(const void *left, const void *right) {
@@ -157,7 +157,7 @@ static void put_leavers_first(const struct gossip *g, struct turn *turns, uint32
     }
 }
 
-/* Takes a place out of those that are open. */
+/* Assigns an open place to the arrival. */
 static void take_place(const struct turn *arrival, struct turn **open, uint32_t count) {
     uint32_t at = count;
     while (at && !address_is_same(open[at - 1]->address, arrival->address)) at--;
@@ -247,7 +247,7 @@ bool member_is_expelled(const struct gossip *g, const struct member *m) {
     return member_silence_us(g, m, m->heard_us) / MS < g->config.gone_ms;
 }
 
-/* An earlier process that is not retired yet would be taken for one of an unknown node, which may be partitioned. */
+/* Without the member's record, an unretired replica would seem to belong to an unknown node, which may be partitioned. */
 static bool has_only_retired_replicas(const struct replicas *replicas, uint64_t node) {
     for (uint32_t i = replicas_count(replicas); i > 1; i--)
         if (replicas_id(replicas, i - 1).node == node && !replica_is_retired(replicas, i - 1)) return false;

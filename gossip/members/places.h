@@ -6,7 +6,7 @@
 
 struct member;
 
-/* Merged by maximum, since a node may write its first checkpoint at any time. */
+/* Whether a member has a disk. Merged by maximum, since a node may write its first checkpoint at any time. */
 enum disk_use { DISK_UNKNOWN, DISK_NONE, DISK_KEPT };
 
 /* Times are by this node's monotonic clock, and may be before its start. */
@@ -16,11 +16,11 @@ struct coming {
 };
 
 struct member_place {
-    struct coming arrival; /* stays when the node starts again */
+    struct coming arrival; /* survives restarts of the node */
     enum disk_use disk;
     bool told;
     uint64_t heartbeat; /* the member's last heartbeat that others saw */
-    int64_t last_us;    /* when they saw it */
+    int64_t last_us;    /* when that heartbeat was seen */
     enum { PLACE_OPEN, PLACE_TAKEN, PLACE_TAKEN_AT_ADDRESS } state;
     int64_t taken_us;
 };
@@ -33,14 +33,14 @@ void places_write(struct gossip *g, struct wire_writer *w, enum named named);
 void places_read(struct gossip *g, struct wire_reader *r);
 void places_met(struct gossip *g);  /* a node has become a member */
 void places_tick(struct gossip *g); /* called at every heartbeat */
-/* The member has no disk, is down, and another node has its place. It does not count for the majority. */
+/* True if the member has no disk, is down, and another node has its place. It then does not count for the majority. */
 bool member_is_replaced(const struct gossip *g, const struct member *m);
 bool member_is_replaced_for_good(const struct gossip *g, const struct member *m);
-/* The member's data are lost: it had no disk, and another node has its address. */
+/* True if the member's data are lost: it had no disk, and another node has its address. */
 bool member_has_ended(const struct member *m);
-/* The member is in its grace period, although it was neither replaced nor silent for gone_ms. */
+/* True if the member is in its grace period, although it was neither replaced nor silent for gone_ms. */
 bool member_is_expelled(const struct gossip *g, const struct member *m);
-/* The member's record is not needed any more. */
+/* True if the member's record can be dropped. */
 bool member_is_history(const struct gossip *g, const struct member *m);
 
 #endif

@@ -5,7 +5,7 @@
 #include "gossip/members/state.h"
 #include "lattice/values/hash.h"
 
-/* Returns true if one has changed. */
+/* Returns true if a setting has changed. */
 static bool read_own(struct gossip *g) {
     struct buf value = {0};
     bool changed = false;

@@ -1,5 +1,5 @@
-/* Two processes with one node id, as when a directory was copied. The one that has run longer stays. The other one is **held**: it is not
- * ready, and no node reads its tables. Running times are compared, not clocks.
+/* Resolves duplicate ids: two processes with one node id, as when a directory was copied. The one that has run longer stays. The other one
+ * is **held**: it is not ready, and no node reads its tables. Running times are compared, not clocks.
  *
  * A restart looks like a copy, and must be quick. So a new process gets the record of a member at once, unless the old one is alive: it is
  * connected and sending. The old one may only be partitioned, though. It is waited for during replaced_ms, and then has a grace period
@@ -8,10 +8,10 @@
  *   original                 third node                  copy
  *      | --- any frame -------> |                          |      The frame may be a late one of a process that has ended.
  *      | <-- RIVAL: copy ------ |                          |
- *      | --- table, rival: copy > | --- YIELD -----------> |      This one is not. The copy has a heartbeat to send its last writes.
+ *      | --- table, rival: copy > | --- YIELD -----------> |      This one is new. The copy has a heartbeat to send its last writes.
  *
  * A held process asks again at each heartbeat. It goes on if it is not told to yield any more, since the other one may have been about to
- * stop. After down_ms it is held for good: else it would take over while the original restarts. */
+ * stop. After down_ms it is held for good: otherwise it would take over while the original restarts. */
 #include <stdio.h>
 
 #include "gossip/members/state.h"
@@ -144,7 +144,8 @@ static bool is_former(const struct member *m, struct replica_id id) {
     return m->twin.former.incarnation && m->twin.former.incarnation == id.incarnation;
 }
 
-/* A delayed frame makes its sender seem younger. A quick restart loses ties, since it need not win them. */
+/* True if `other` has run longer than the member's process. A delayed frame makes its sender seem younger. A quick restart loses ties,
+ * since it need not win them. */
 static bool was_there_first(const struct gossip *g, const struct member *m, struct replica_id other, const struct process *p) {
     const struct process *before = &m->twin.former.process;
     int64_t started_us = is_former(m, other) && before->told && before->started_us < p->started_us && !(before->flags & CARD_HELD)
@@ -192,7 +193,8 @@ bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *
     if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, card);
     if (!m || is_restart || !is_alive(g, m)) return !(p->flags & CARD_HELD);
     tell_member(g, m, false, sender, card->address);
-    if (!shares_address) call(g, m, true, sender, card->address); /* else it could only reach the one process that is really there */
+    /* A call to a shared address would reach only the process that listens there. */
+    if (!shares_address) call(g, m, true, sender, card->address);
     return false;
 }
 
@@ -210,7 +212,7 @@ void twins_heard(struct member *m, const struct card *card) {
     if (!card->process.told) return;
     m->process = card->process;
     if (is_late) m->process.started_us = started_us;
-    if (m->twin.former.process.home == m->process.home) m->twin.former.incarnation = 0; /* the lock of the directory was free */
+    if (m->twin.former.process.home == m->process.home) m->twin.former.incarnation = 0; /* the directory's lock was free */
     if (has_former_yielded(m, card)) m->twin.former.until_us = 0;
 }
 
@@ -245,7 +247,7 @@ static bool may_live(const struct gossip *g, const struct member *m) {
     return member_counts(m) || (m->grace.runs && !m->replaced && !twins_awaited(g, m, former));
 }
 
-/* A process that yields has had its time to send its writes. */
+/* A process that has yielded is not awaited, since it had time to send its writes. */
 struct twin twins_displace(const struct gossip *g, const struct member *m, struct bytes address) {
     struct twin twin = {.former = m->twin.former, .noted_us = m->twin.noted_us};
     if (!g->config.home || m->unidentified || !may_live(g, m) || is_at(m, address)) return twin;

@@ -10,36 +10,37 @@ struct twin {
         uint64_t incarnation;
         struct process process;
         char address[GOSSIP_ADDRESS_MAX];
-        int64_t until_us; /* it may be alive, so resets are remembered for it until then */
+        int64_t until_us; /* the process may be alive, so resets are remembered for it until then */
         uint32_t writers; /* as in struct member_grace */
-    } former;             /* the process before; its incarnation is 0 if it has ended for sure */
-    uint64_t senior;      /* a process that has proved to be older */
-    int64_t senior_us;    /* when `senior` gets the record */
+    } former;             /* the member's previous process; incarnation 0: it has surely ended */
+    uint64_t senior;      /* a rival process that has proved to be older */
+    int64_t senior_us;    /* when `senior` takes over the member's record */
     int64_t noted_us;
 };
 
 /* This node's own state. */
 struct twins {
-    bool held;                   /* it serves no clients */
+    bool held;                   /* this process has yielded, and serves no clients */
     int64_t first_us, last_us;   /* the first and last NOTICE_YIELD */
     int64_t lapsed_us, knock_us; /* when `held` last ended; when to ask again */
     uint64_t rival;
     int64_t noted_us;
     uint64_t plan;       /* the last known plan for retiring replicas */
-    bool saw_retirement; /* of the process that wrote its disk */
+    bool saw_retirement; /* the process that wrote this node's disk was retired */
 };
 
 struct member;
 int64_t twins_started_us(const struct gossip *g);
-bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *card) MUST_CHECK; /* false: drop its table */
+bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *card) MUST_CHECK; /* false: drop the sender's table */
 void twins_heard(struct member *m, const struct card *card);                                      /* the member has sent its table */
 void twins_stranger(struct gossip *g, struct replica_id sender); /* a process that is not a member has sent a frame */
-bool twins_shield(const struct gossip *g, const struct member *m, struct bytes address);     /* true: ignore gossip about this address */
-bool twins_takes_over(const struct gossip *g, const struct member *m, struct replica_id id); /* it gets the record, whatever its epoch */
-bool twins_awaited(const struct gossip *g, const struct member *m, struct replica_id id);    /* resets were remembered for this process */
-struct twin twins_displace(const struct gossip *g, const struct member *m,
-                           struct bytes address); /* for the record of a process at this address */
-bool twins_need_resets(const struct gossip *g);   /* a process that is not a member may be alive, with writes that nobody has */
+bool twins_shield(const struct gossip *g, const struct member *m, struct bytes address); /* true: ignore gossip about this address */
+/* True: the process takes over the record, whatever its epoch. */
+bool twins_takes_over(const struct gossip *g, const struct member *m, struct replica_id id);
+bool twins_awaited(const struct gossip *g, const struct member *m, struct replica_id id); /* resets were remembered for this process */
+/* The state for a new process at this address, which replaces the member's current one. */
+struct twin twins_displace(const struct gossip *g, const struct member *m, struct bytes address);
+bool twins_need_resets(const struct gossip *g);                      /* a displaced process may be alive, with writes that no member has */
 bool twins_in_grace(const struct gossip *g, const struct member *m); /* the member's former process has a grace period */
 void twins_tick(struct gossip *g);
 

@@ -8,9 +8,9 @@
 #include "lattice/replication/resets.h"
 #include "lattice/replication/ties.h"
 
-#define RESET_MS 20      /* a delta waits so long for a reset, before both are pulled */
-#define TIED_GAP_MS 100  /* tied deltas wait so long and a round trip for writes that may be in flight */
-#define CATCH_UP_MS 1000 /* a shard counts as catching up for so long after a tied delta was applied without it */
+#define RESET_MS 20      /* how long a delta waits for a reset before both are pulled */
+#define TIED_GAP_MS 100  /* plus a round trip: how long tied deltas wait for writes in flight */
+#define CATCH_UP_MS 1000 /* how long a shard counts as catching up after a tied delta was applied without it */
 #define MISSED_BYTES_MAX (4U << 20)
 
 /* One message of DELTAS. */
@@ -20,7 +20,7 @@ struct reading {
     struct member *from;
     enum { IS_NEW, WAS_EARLY, WAS_DEFERRED } history;
     int64_t waited_us;
-    bool is_late; /* the sender's replica is retired. It resyncs when it hears that */
+    bool is_late; /* the sender's replica is retired. It resyncs when it learns that */
     bool has_applied, waits;
     struct bytes front;   /* the message up to its first delta */
     struct buf unblocked; /* the numbers of the shards to which an awaited reset has come */
@@ -29,7 +29,7 @@ struct reading {
     const uint8_t *unsifted;
 };
 
-/* Returns the bytes from `begun` up to the reader. */
+/* Leaves the bytes from `begun` up to the reader out of `sifted`, and returns them. */
 static struct bytes leave_out(struct reading *m, const uint8_t *begun) {
     buf_put(&m->sifted, m->unsifted, (size_t)(begun - m->unsifted));
     m->unsifted = m->r->at;
@@ -42,7 +42,7 @@ static void note_patches(struct gossip *g, const struct shard *shard, struct wir
     if (shard_lacks_values(shard)) missed_patches_note(missed, shard, delta);
 }
 
-/* Unless the delta is late, the peer's next digest tells that its writes are missing, and they are pulled. */
+/* Skips a delta. Unless it is late, the peer's next digest shows that its writes are missing, and they are pulled. */
 static void skip_delta(struct reading *m, uint32_t index, const uint8_t *begun) {
     m->g->stats.deltas_received++;
     m->r->bad = shard_skip_delta(m->g->config.shards[index], m->r) != STATUS_OK;
@@ -86,7 +86,7 @@ static bool apply_delta(struct reading *m, uint32_t index, const uint8_t *begun)
     return status == STATUS_OK;
 }
 
-/* Locks the shard if it can, and passes over its delta. True: the delta cannot be applied yet, and is worth waiting for. */
+/* Locks the shard if it can, and skips its delta. True: the delta cannot be applied yet, and is worth waiting for. */
 static bool must_wait(struct reading *m, struct tied *tied, uint32_t index) {
     const struct shard_view *v = &m->g->replication->shards[index];
     struct shard *shard = m->g->config.shards[index];
@@ -98,7 +98,7 @@ static bool must_wait(struct reading *m, struct tied *tied, uint32_t index) {
     return m->waited_us < (status == STATUS_ERR_GAP ? TIED_GAP_MS * MS + round_trip_us(m->from) : TIED_SCRIPT_MS * MS);
 }
 
-/* Passes over a delta and those that are tied to it. True: they must wait. */
+/* Skips a delta and those that are tied to it. True: they must wait. */
 static bool lock_tied(struct reading *m, struct tied *tied) {
     bool waits = false;
     uint32_t index;
@@ -163,7 +163,7 @@ static void read_deltas(struct reading *m, struct bytes message) {
         shard_view_prefetch(g, index);
         read_next(m, index, begun);
     }
-    if (!r->bad) message.len = (size_t)(r->at - message.data); /* a question for a receipt is not kept */
+    if (!r->bad) message.len = (size_t)(r->at - message.data); /* the request for a receipt is not kept */
     if (m->sifted.len) buf_put(&m->sifted, m->unsifted, (size_t)(message.data + message.len - m->unsifted));
     if (m->has_applied && g->config.applied.deltas)
         g->config.applied.deltas(g->config.applied.self, m->sifted.len ? buf_bytes(&m->sifted) : message);
@@ -182,7 +182,7 @@ void publish_read(struct gossip *g, struct wire_reader *r, struct member *from) 
 static bool read_kept(struct reading m, struct bytes message) {
     struct wire_reader r;
     if (wire_open(&r, message, m.g->config.replicas) != STATUS_OK) return true;
-    wire_read_u64(&r); /* its kind */
+    wire_read_u64(&r); /* skips the message's kind */
     m.r = &r;
     read_deltas(&m, message);
     wire_close(&r);

@@ -3,7 +3,7 @@
  * For each far member, this node waits for the writes of one digest at a time. When they are here, it has all that the member had when it
  * sent that digest. points.c works alike, but a member that keeps writing large values seldom sends a point.
  *
- * A region counts by its slowest member that is not down, so one dead node does not look like a slow link. If all are down, as in a
+ * A region's lag is that of its slowest member that is not down, so one dead node does not look like a slow link. If all are down, as in a
  * partition, the one that was last seen counts. */
 #include "gossip/replication/behind.h"
 

@@ -1,11 +1,11 @@
 /* Keeps tied deltas while one of them waits: for a slow script, a reserved key, or a third node's write that it depends on.
  *
  * Each sender has a queue, which also takes its later deltas for these shards. Pulls of the shards wait meanwhile, since an answer has only
- * one shard. When time or memory runs out, each delta goes its own way, and the node catches up as after a lost message. */
+ * one shard. When time or memory runs out, each delta is handled separately, and the node catches up as after a lost message. */
 #include "gossip/replication/replication.h"
 #include "lattice/replication/ties.h"
 
-#define FIRST_RETRY_MS 2 /* the next ones come with pulls_tick */
+#define FIRST_RETRY_MS 2 /* later retries come with pulls_tick */
 
 struct deferred {
     struct fifo_link link;

@@ -1,12 +1,12 @@
 /* Buffers out-of-order deltas until a pull brings the writes that they depend on.
  *
  * Deltas overtake the answer. Without them the node would be behind again after each pull. It would never catch up if that takes longer
- * than the peer's log reaches back, as on full nodes, or if each answer has a long string that clients keep patching.
+ * than the peer's replication log reaches back, as on full nodes, or if each answer has a long string that clients keep patching.
  *
  * A delta may also await a reset by another node (lattice/replication/resets.h). That reset is mostly in flight, so no pull is needed. */
 #include "gossip/replication/replication.h"
 
-#define EARLY_BYTES_MAX ((size_t)16 << 20)   /* for all shards. Beyond it, a shard drops its buffer */
+#define EARLY_BYTES_MAX ((size_t)16 << 20)   /* the limit for all shards. Beyond it, a shard drops its buffer */
 #define RETRIED_BYTES_MAX ((size_t)64 << 10) /* each retry reads the whole buffer, so a larger one waits for an answer */
 #define PASSES_MOST 8U
 

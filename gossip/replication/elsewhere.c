@@ -11,9 +11,10 @@
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
  * with a lower one. A node drops values that a node before it has applied. Only the largest nodes drop what any other has applied,
- * so values that fit nowhere go first where there is most room. Nodes that evict tell their maxmemory every second, and the others answer.
- * maxmemory may change while a node runs. So that the order never reverses, others judge a node by its lowest maxmemory, and the node
- * judges itself by its highest. A raised maxmemory counts for the others once the node has all values again, and so relies on none of them.
+ * so values that fit nowhere go first where there is most room. Nodes that evict report their maxmemory every second, and the others
+ * answer. maxmemory may change while a node runs. So that the order never reverses, others judge a node by its lowest maxmemory, and the
+ * node judges itself by its highest. A raised maxmemory counts for the others once the node has all values again, and so relies on none of
+ * them.
  *
  * A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then keep their values,
  * until it has asked them for all that it lacks (services/fill.c). Its digests have the number of that **pass** while it learns no new
@@ -90,7 +91,8 @@ uint64_t room_of(const struct member *m) { return m->replication->room.known ? m
 
 bool member_may_hold(const struct member *m) { return member_counts(m) && !m->replaced; }
 
-/* The small nodes must not take themselves for the largest: they would delete the keys that this member brings back. */
+/* True if an unlimited member may return. Small nodes must not act as the largest then, or they would delete the keys that it brings
+ * back. */
 static bool may_return_with_all(const struct member *m) {
     return m->grace.runs && !m->replaced && m->replication->room.known && room_of(m) == NO_LIMIT;
 }
@@ -107,7 +109,8 @@ bool all_evict(const struct gossip *g) {
     return room_of_self(g) != NO_LIMIT;
 }
 
-/* A node that has never had a limit relies on nobody. Where all evict, a larger node comes first even if this one had no limit once. */
+/* True if the member ranks before this node. An unlimited member always does, since it relies on no other. Where all nodes evict, a larger
+ * one does even if this node was once unlimited. */
 static bool comes_before(const struct gossip *g, const struct member *m) {
     uint64_t ours = atomic_load(&g->replication->elsewhere.most_bytes);
     if (room_of(m) == NO_LIMIT || (gossip_company_traits(g) & COMPANY_ALL_EVICT && room_of(m) > room_of_self(g))) return true;
@@ -116,15 +119,15 @@ static bool comes_before(const struct gossip *g, const struct member *m) {
 
 static bool has_only_some(const struct gossip *g, const struct member *m) { return ghosts_travel(g) && holdings_are_partial(g, m); }
 
-/* Where all nodes evict, a value is safe nowhere, and a node that waited for another one to have all values would wait for ever. */
+/* True if the member counts as having its values. Where all nodes evict it always does, or they would wait for each other for ever. */
 static bool has_values(const struct gossip *g, const struct member *m) {
     const struct member_replication *r = m->replication;
-    if (has_only_some(g, m)) return true; /* find_held tells which */
+    if (has_only_some(g, m)) return true; /* find_held finds out which values */
     return !r->digests.lacks_values || (r->digests.pass && r->digests.pass == r->room.pass) || gossip_company_traits(g) & COMPANY_ALL_EVICT;
 }
 
-/* True if this node may drop what the member has. When the larger nodes are away, it deletes the keys that are nowhere else. So a member
- * of its own size does not count, or that one alone could delete counters, and might not be full yet. */
+/* True if this node may drop what the member has. When the larger nodes are away, this node deletes the keys that are nowhere else. So a
+ * member of its own size does not count, or that member alone could delete counters, and might not be full yet. */
 static bool is_relied_on(const struct gossip *g, const struct member *m) {
     bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
     if (has_larger && room_of(m) <= room_of_self(g)) return false;
@@ -198,8 +201,8 @@ static void compare_members(struct gossip *g) {
     atomic_store(&e->small_neighbours, neighbours);
 }
 
-/* A member that has not told its maxmemory counts as unlimited. A node that has just started may not know yet who has more room: it deletes
- * nothing for good until it has joined. */
+/* A member that has not reported its maxmemory counts as unlimited. A node that has just started may not know yet which node has more room:
+ * it deletes nothing for good until it has joined. */
 static void find_company(struct gossip *g) {
     uint32_t others = 0, larger = 0, larger_heard = 0, gone = 0;
     unsigned traits = all_evict(g) ? COMPANY_ALL_EVICT : 0;
@@ -240,7 +243,7 @@ uint64_t values_pass(const struct gossip *g) {
     return g->config.memory && atomic_load(&g->config.memory->learned) == e->pass_learned ? e->pass : 0;
 }
 
-#define TOLD_MAX 64u /* unreachable members, in one message */
+#define TOLD_MAX 64u /* the most unreachable members listed in one message */
 
 static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, const struct member *to) {
     message_begin(g, w, MESSAGE_ROOM);
@@ -339,7 +342,7 @@ static void follow_raised_limit(struct gossip *g) {
     if (!is_raised || g->now.mono_us - e->raised_us < RAISED_MS * MS) return;
     atomic_store(&e->has_met_limit, true);
     atomic_compare_exchange_strong(&e->least_bytes, &least, bytes);
-    if (room_of_self(g) < bytes) atomic_store(&e->least_bytes, room_of_self(g)); /* another thread has lowered it meanwhile */
+    if (room_of_self(g) < bytes) atomic_store(&e->least_bytes, room_of_self(g)); /* another thread has lowered maxmemory meanwhile */
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (bytes == NO_LIMIT) m->replication->room.is_current = false;

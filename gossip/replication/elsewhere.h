@@ -1,4 +1,4 @@
-/* How a node that evicts compares with its members (elsewhere.c). Any thread, with any locks held. */
+/* Compares an evicting node's maxmemory with that of its peers (elsewhere.c). Any thread, with any locks held. */
 #ifndef ANNEAL_GOSSIP_REPLICATION_ELSEWHERE_H
 #define ANNEAL_GOSSIP_REPLICATION_ELSEWHERE_H
 
@@ -7,11 +7,11 @@
 
 struct gossip;
 
-bool gossip_reaches_larger(const struct gossip *g);       /* this node evicts, hears a larger member, and has a connection to it */
-uint32_t gossip_small_neighbours(const struct gossip *g); /* the members of this region that are heard, and are no larger */
-/* Writers wait for confirmations. So for a while the largest member is asked to fetch values even if it is full. */
+bool gossip_reaches_larger(const struct gossip *g);       /* this node evicts, and is connected to a reachable larger member */
+uint32_t gossip_small_neighbours(const struct gossip *g); /* counts this region's reachable members that are no larger */
+/* Call it when writers wait for confirmations. For a while, the largest member is asked to fetch values even if it is full. */
 void gossip_needs_holder(struct gossip *g, int64_t now_us);
 void gossip_evicts_only_expiring(struct gossip *g, bool is_volatile);
-bool gossip_has_volatile_peer(const struct gossip *g); /* some member has said so of itself */
+bool gossip_has_volatile_peer(const struct gossip *g); /* some member has reported a volatile- policy */
 
 #endif

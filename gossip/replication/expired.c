@@ -18,7 +18,7 @@
 #include "lattice/cache/held.h"
 
 #define TICK_MS 100
-#define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */
+#define SLOW_BEATS 3 /* a member that holds large values back reports no point until it is asked */
 
 static void await_members(struct gossip *g) {
     struct expired *e = &g->replication->expired;
@@ -114,7 +114,7 @@ static bool all_have_confirmed(struct gossip *g) {
     return all;
 }
 
-/* The next pass over expired keys would tell the shards, too. A client may write such a key before that (revival.h). */
+/* Tells the shards at once that they have peers, since a client may write an expired key before the next expiry pass (revival.h). */
 static void tell_shards_of_members(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (!shard_view_enter(g, s)) continue;

@@ -31,7 +31,7 @@ bool gossip_peer_tells_file_load(struct gossip *g, enum file_load state) {
     return tells;
 }
 
-/* A member that is down, or has just restarted, has told no point. */
+/* A member that is down, or has just restarted, has reported no point. */
 static bool may_still_load(const struct member *m) {
     return m && !m->gone && (!m->replication->told.point || m->replication->told.file_load == FILE_LOAD_RUNS);
 }

@@ -1,7 +1,7 @@
 /* A member that is gone may only be partitioned, with writes that no other node has. During its **grace period** it can come back with its
  * data, which merge as after any partition. It needs no step of its own for that, so it may crash at any moment.
  *
- * The cluster waits for it no longer, and keeps only what that merge needs:
+ * The cluster no longer waits for the member, and keeps only what that merge needs:
  *
  *   its replicas and its stream     no replica is retired (retire.c), and its stream in the object store stays open (stable.c)
  *   resets of its increments        until memory is short (lattice/replication/drops.h)
@@ -15,7 +15,7 @@
 #include "lattice/replication/drops.h"
 
 #define GRACE_MS (INT64_C(7) * 86400000)
-#define STARTS_LEAST 32U /* besides two for each member: rolling restarts */
+#define STARTS_LEAST 32U /* restarts that a grace period tolerates, plus two per member for rolling restarts */
 #define ENDED_BYTES_A_SHARD (UINT64_C(64) << 10)
 
 static bool is_in_grace(const struct gossip *g, const struct member *m) { return m->grace.runs || twins_in_grace(g, m); }
@@ -42,7 +42,7 @@ int64_t grace_since_ms(const struct gossip *g) {
     return latest_ms;
 }
 
-/* ------------------------------------------------------------------- its end */
+/* ------------------------------------------------------------------- ending */
 
 static void end_grace(struct gossip *g, struct member *m, const char *why) {
     m->twin.former.until_us = 0;
@@ -62,7 +62,7 @@ static uint32_t count_writers(const struct gossip *g) {
     return count;
 }
 
-/* Resets are dropped first, which costs the member less. */
+/* True if ended revocations take too much memory. Resets are dropped first, which costs the member less. */
 static bool revocations_press(const struct gossip *g, unsigned press) {
     const struct mem_total *memory = g->config.memory;
     uint64_t ended = memory ? atomic_load(&memory->ended_bytes) : 0, most = memory ? atomic_load(&memory->revoked_bytes_max) : 0;
@@ -76,7 +76,8 @@ bool grace_allows_giving_up(struct gossip *g) {
     return gossip_level(g) >= LEVEL_FAR_LINKS || (memory && atomic_load(&memory->ended_bytes) > atomic_load(&memory->stuck_bytes));
 }
 
-/* NULL: the grace period goes on. Total starts are limited too, since with constant crashes some grace period would always run. */
+/* Returns why the grace period ends, or NULL. Total starts are limited too, since with constant crashes some grace period would always
+ * run. */
 static const char *why_over(const struct gossip *g, struct member *m, uint32_t writers, unsigned press) {
     uint32_t *at_first = m->grace.runs ? &m->grace.writers : &m->twin.former.writers;
     uint32_t starts_max = STARTS_LEAST + 2 * g->member_count;

@@ -1,6 +1,6 @@
-/* Keeps the histories of retired replicas (lattice/values/past.h) equal. Digests tell a checksum of the sender's history. A node that has
- * another one asks for it, and pulls nothing from that member until both have the same. So a node
- * whose data do not fit the history resyncs before any other takes them.
+/* Keeps the histories of retired replicas (lattice/values/past.h) equal. Digests carry a checksum of the sender's history. A node that has
+ * a different checksum asks for the history, and pulls nothing from that member until both have the same. So a node whose data do not fit
+ * the history resyncs before any other takes them.
  *
  *   HISTORY := 0                     send me yours
  *            | 1 checksum history */
@@ -8,7 +8,7 @@
 
 enum { HISTORY_ASK, HISTORY_FOLLOWS };
 
-#define ASK_MS 20 /* besides two round trips; so a node that joins gets the history from one member, not from all */
+#define ASK_MS 20 /* plus two round trips, so that a joining node gets the history from one member, not from all */
 
 uint64_t history_sum(struct gossip *g) {
     struct history *h = &g->replication->history;
@@ -19,7 +19,7 @@ uint64_t history_sum(struct gossip *g) {
     vclock_drop_retired(&g->replication->points.reached, g->config.replicas);
     vclock_drop_retired(&g->replication->stable.finished, g->config.replicas);
     vclock_drop_retired(&g->replication->stable.first_seen, g->config.replicas);
-    g->own.members_changed = true; /* it is saved with the table */
+    g->own.members_changed = true; /* the history is saved with the member table */
     return h->sum;
 }
 
@@ -83,7 +83,7 @@ static void send_history(struct gossip *g, struct member *m) {
     transfer_send(g, m, &w);
 }
 
-/* NULL: the data fit the history. A late write would lose its value, yet still remove what it replaced. */
+/* Returns why the data conflict with the history, or NULL. A late write would lose its value, yet still remove what it replaced. */
 static const char *why_data_misfit(struct gossip *g) {
     struct vclock all = {0};
     const char *why = NULL;
@@ -142,7 +142,7 @@ void history_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     history_sum(g);
     const char *why = why_data_misfit(g);
     if (why) start_over(g, why);
-    members_save(g); /* before any data that need it */
+    members_save(g); /* saves the history before any data that need it */
     g->replication->pulls.next_us = g->now.mono_us;
 }
 

@@ -5,35 +5,35 @@
  *   set   := count (dot, further dots)*
  *
  * A digest says which writes a member has applied. If it also says LACKS_VALUES, some of them came as ghosts, and WAIT, eviction and a node
- * that stops must ask. An answer stays true, so answers are joined, and their order does not matter. Questions leave out what is known.
+ * that stops must ask. An answer stays true, so answers are joined, and their order does not matter. Queries leave out what is known.
  *
- * A node that evicts makes a **survey** after each digest of such a member: it asks for all writes that are here. Its questions are
- * numbered, so that it knows when all are answered. A full member fetches no value by itself, so it is told to while writers wait. */
+ * A node that evicts makes a **survey** after each digest of such a member: it asks for all writes that are here. Its queries are
+ * numbered, so that it knows when all are answered. A full member fetches no value by itself, so it is told to fetch while writers wait. */
 #include "gossip/replication/holdings.h"
 
 #include "core/minmax.h"
 #include "gossip/replication/logged.h"
 #include "lattice/values/past.h"
 
-#define KNOWN_RANGES_MAX (1U << 18) /* for one member. Beyond that, its answers are forgotten */
-#define MESSAGE_RANGES_MAX 8192U    /* the rest is left out, and asked for again */
+#define KNOWN_RANGES_MAX (1U << 18) /* per member. Beyond this, the member's answers are forgotten */
+#define MESSAGE_RANGES_MAX 8192U    /* further ranges are left out, and requested again */
 #define SURVEY_RANGES 1024U
 #define FAR_RANGE_US 500 /* a survey's pause for each range sent: about 16 kB/s */
 #define NEAR_RANGE_US 20
 #define RELAXED_TIMES 16 /* lengthens the pause when nothing is urgent, since each round asks for the same ghosts */
 #define BATCH_MS 5
 #define LATEST_WRITES 64U
-#define FETCHED_KEYS_MAX 128U /* for one question */
+#define FETCHED_KEYS_MAX 128U /* per query */
 
 struct held_shard {
     struct vclock whole; /* the member has had all values up to here */
-    struct dot_set dots; /* and these beyond `whole` */
+    struct dot_set dots; /* further values that it has had, beyond `whole` */
     struct dot_set asked[QUERIES];
-    uint64_t applied, followed; /* counters of this node */
+    uint64_t applied, followed; /* counters of this node's writes */
 };
 
 struct holdings {
-    uint64_t ranges; /* in all `dots` */
+    uint64_t ranges; /* the total over all `dots` */
     bool asks[QUERIES], follows, is_full;
     int64_t batch_us;
     struct survey {
@@ -41,8 +41,8 @@ struct holdings {
         uint32_t shard; /* the cursor */
         struct dot dot;
         uint64_t number, answered;
-        unsigned rounds;  /* that were answered in full; 2 at most */
-        uint64_t changes; /* digests.changes at the last question; 0: its answer had news */
+        unsigned rounds;  /* fully answered rounds; 2 at most */
+        uint64_t changes; /* digests.changes at the last query; 0: its answer had news */
         int64_t asked_us, next_us, late_us;
     } survey;
     struct held_shard shards[];
@@ -128,7 +128,7 @@ static void forget_dots(const struct gossip *g, struct holdings *h) {
     h->survey.has_failed = true;
 }
 
-/* The member's digests so far have lacked nothing. */
+/* Records that the member has had all values up to its latest digest, since none has said LACKS_VALUES. */
 static void keep_whole(const struct member *m, struct holdings *h, uint32_t shard) {
     struct held_shard *s = &h->shards[shard];
     struct dot_set rest = {0};
@@ -258,7 +258,7 @@ static void find_unknown(struct gossip *g, const struct member *m, uint32_t shar
         if (replica_is_retired(g->config.replicas, replica)) add_unknown(s, replica, DOT_COUNTER_MAX, gaps);
 }
 
-/* Returns how many ranges it has written, and moves the survey on. */
+/* Returns how many ranges it has written, and advances the survey. */
 static size_t survey_shard(struct gossip *g, const struct member *m, struct wire_writer *w, size_t most) {
     struct survey *v = &m->replication->holdings->survey;
     struct dot_set gaps = {0};
@@ -294,7 +294,7 @@ static bool is_relaxed(const struct gossip *g, const struct survey *v) {
     return v->rounds > 1 && (has_room || v->changes == g->replication->digests.changes);
 }
 
-/* One question is in progress at a time. Returns when to call it again. */
+/* One query is in progress at a time. Returns when to call it again. */
 static int64_t survey(struct gossip *g, struct member *m, struct survey *v) {
     if (v->answered != v->number && g->now.mono_us < v->late_us) return v->late_us;
     v->has_failed = v->has_failed || v->answered != v->number;

@@ -15,11 +15,11 @@ bool holdings_any_partial(const struct gossip *g);
 bool holdings_cover(const struct gossip *g, const struct member *m, uint32_t shard, struct dot_range range);
 /* Adds the dots of the range that the member may lack. */
 void holdings_find_gaps(const struct gossip *g, const struct member *m, uint32_t shard, struct dot_range range, struct dot_set *gaps);
-/* Adds all that a member with partial holdings has had. */
+/* Adds to `whole` and `dots` all values that a member with partial holdings has had. */
 void holdings_join(const struct member *m, uint32_t shard, const struct vclock *upto /* NULL: all */, struct vclock *whole,
                    struct dot_set *dots);
-uint64_t holdings_applied(const struct member *m, uint32_t shard); /* writes of this node, by the member's answers */
-bool member_is_full(const struct member *m);                       /* by its last answer, it has no room for more values */
+uint64_t holdings_applied(const struct member *m, uint32_t shard); /* the last write of this node that the member reports as applied */
+bool member_is_full(const struct member *m);                       /* the member's last answer reported no room for more values */
 
 enum query { QUERY_ASKS, QUERY_OFFERS, QUERY_FETCHES, QUERIES }; /* OFFERS: the member fetches what it lacks if it has room */
 /* Queues a query for holdings_send or the next tick. It is not retried. */

@@ -7,10 +7,10 @@
 #define FIRST_COPY_TEXT_MAX 96
 
 struct first_copy {
-    const char *word;               /* what it waits for: peers, writes, values; or done */
-    uint64_t values_left;           /* also after the copy; 0 on a node that evicts */
-    int64_t stalled_ms;             /* since the last progress */
-    char text[FIRST_COPY_TEXT_MAX]; /* "12 of 64 shards copied, 3.5 MB received"; empty when it is done */
+    const char *word;               /* what the node waits for: peers, writes, values; or done */
+    uint64_t values_left;           /* values still to fetch, also after the sync; 0 on a node that evicts */
+    int64_t stalled_ms;             /* time since the last progress */
+    char text[FIRST_COPY_TEXT_MAX]; /* "12 of 64 shards copied, 3.5 MB received"; empty after the sync */
 };
 
 struct gossip;

@@ -1,5 +1,5 @@
 /* Some gossip work scans a whole shard and cannot pause. A large shard is marked slow meanwhile, as for a slow script, so its clients are
- * parked. Otherwise their threads would block on the lock and serve nobody else. */
+ * parked. Otherwise their threads would block on the lock and serve no other client. */
 #ifndef ANNEAL_GOSSIP_REPLICATION_LONG_HOLDS_H
 #define ANNEAL_GOSSIP_REPLICATION_LONG_HOLDS_H
 

@@ -9,8 +9,8 @@
 
 #include "gossip/replication/replication.h"
 
-#define GAP_BEATS 2            /* between the link of an address of `join`, and that of the member found there */
-#define VERDICT_MS_LEAST 10000 /* short heartbeats make no peer faster, and no round trip has been measured yet */
+#define GAP_BEATS 2            /* heartbeats allowed between a join link and the link to the member found there */
+#define VERDICT_MS_LEAST 10000 /* a lower bound: short heartbeats make no peer faster, and no round trip has been measured yet */
 #define NOTE_BEATS 5
 #define NOTE_AGAIN_MS 60000
 
@@ -91,7 +91,7 @@ static bool hears_blamed(const struct gossip *g) {
     return false;
 }
 
-/* An unfit node stays so while its peer restarts. */
+/* An unfit node stays unfit while its peer restarts. */
 static void judge_self(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
     w->is_over = w->is_over || g->own.has_writes || joining_is_overdue(g) || hears_joined_member(g);

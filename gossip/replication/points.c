@@ -9,7 +9,7 @@
  * ended before. */
 #include "gossip/replication/replication.h"
 
-#define PATIENCE_MS 5 /* besides four round trips; then the question or the answer was lost */
+#define PATIENCE_MS 5 /* plus four round trips; then the request or its answer counts as lost */
 
 enum { JOINED = 1, HOLDS_EXPIRED = 2 };        /* HOLDS_EXPIRED: from level 3 on; a time follows */
 enum { FILE_LOAD_AT = 2, FILE_LOAD_MASK = 3 }; /* further bits of the state: file_loads.h */
@@ -22,7 +22,7 @@ struct lack {
 /* Marks the views of dirty shards as changed. A shard that holds back its writes (publish.c) is marked only if a member has asked, or the
  * others would pull them. */
 uint64_t points_next(struct gossip *g, bool asked) {
-    uint64_t point = atomic_fetch_add(&g->replication->points.last, 1) + 1; /* first: later writes may be missing */
+    uint64_t point = atomic_fetch_add(&g->replication->points.last, 1) + 1; /* taken first, since later writes may miss the digest */
     uint64_t marks = 0;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (s % 64 == 0) marks = lanes_marks(&g->replication->publish.dirty, s / 64);
@@ -68,7 +68,7 @@ static void reach(struct gossip *g, struct member *m) {
     t->others_at = 0;
 }
 
-/* Returns true if the goal was reached, or one after it. */
+/* Returns true if the goal or a later point was reached. */
 bool points_look(struct gossip *g, struct member *m) {
     struct told *t = &m->replication->told;
     bool any = false;
@@ -134,7 +134,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     struct told *t = &from->replication->told;
     struct vclock others = {0};
     uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
-    uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier versions do not say so */
+    uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier releases send no state */
     int64_t holds_from_ms = state & HOLDS_EXPIRED ? (int64_t)wire_read_u64(r) : 0;
     t->joined = state & JOINED;
     if (!point || point >= t->point) t->file_load = state >> FILE_LOAD_AT & FILE_LOAD_MASK;

@@ -5,11 +5,11 @@
 
 #define KEPT_BYTES_MAX (UINT64_C(32) << 20)
 #define KEPT_BYTES_LEAST (UINT64_C(1) << 20)
-#define KEPT_PART 32U /* of the memory of a node with a limit */
+#define KEPT_PART 32U /* prefixes take at most this fraction of maxmemory */
 #define KEPT_MAX 1024U
 
 struct prefix {
-    struct prefix *next; /* an older one */
+    struct prefix *next; /* the next older prefix */
     uint64_t key_hash, hash;
     struct buf text;
 };

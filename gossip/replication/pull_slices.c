@@ -4,9 +4,9 @@
 
 #include "gossip/members/flow.h"
 
-#define SLOW_MS 10       /* a shard that a slow script has is tried again after so long */
-#define KEEP_LOG_MS 3000 /* and four round trips */
-/* A piece has about so much for each millisecond of a round trip. A larger one would only keep the asker's gossip busy for longer. */
+#define SLOW_MS 10       /* the retry interval for a shard that a slow script holds */
+#define KEEP_LOG_MS 3000 /* plus four round trips */
+/* A piece's size per millisecond of round trip. A larger piece would only keep the asker's gossip busy for longer. */
 #define PIECE_BYTES_MS (256U << 10)
 
 static void go_on_by(struct gossip *g, int64_t at_us) {
@@ -27,7 +27,7 @@ static void count_merge(struct gossip *g, struct shard_view *v) {
     queues_count(g->config.queues, QUEUE_PIECES, &v->slices.counted, v->slices.merge ? merge_bytes(v->slices.merge) : 0);
 }
 
-/* It counts as a pull, which limits the memory of all. */
+/* The merge counts as a running pull, so the limit on pulls also bounds the memory of merges. */
 void pull_slices_merge(struct gossip *g, uint32_t shard, struct merge **merge, bool is_far) {
     struct shard_view *v = &g->replication->shards[shard];
     v->slices.merge = *merge;
@@ -47,7 +47,7 @@ static void end_merge(struct gossip *g, struct shard_view *v) {
     g->replication->pulls.next_us = g->now.mono_us;
 }
 
-/* These unlock the shard. */
+/* The continue_ functions unlock the shard. */
 static void continue_merge(struct gossip *g, uint32_t s) {
     struct shard_view *v = &g->replication->shards[s];
     bool goes_on = shard_merge_slice(g->config.shards[s]) || merge_uses_slice(v->slices.merge);
@@ -116,7 +116,7 @@ static void keep_log(struct gossip *g, uint32_t s, int64_t until_us) {
     if (!until_us || until_us > *keeps_us) *keeps_us = until_us;
 }
 
-/* True if the answer needs no sums, or no more. */
+/* True if the answer needs no further sums. Otherwise it computes one slice of them. */
 static bool has_sums(struct shard *shard, struct pull_request *request) {
     struct sliced_answer *a = request->sliced;
     if (request->rest.len || (!a->sums && !shard_needs_fine_sums(shard, &request->summary))) return true;

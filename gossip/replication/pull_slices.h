@@ -1,4 +1,4 @@
-/* What pulls.c and pull_slices.c call in each other. */
+/* The interface between pulls.c and pull_slices.c. */
 #ifndef ANNEAL_GOSSIP_REPLICATION_PULL_SLICES_H
 #define ANNEAL_GOSSIP_REPLICATION_PULL_SLICES_H
 
@@ -18,9 +18,10 @@ bool answer_end(struct gossip *g, struct wire_writer *w, size_t form_at, const s
 
 /* pull_slices.c */
 void pull_slices_soon(struct gossip *g);
-void pull_slices_merge(struct gossip *g, uint32_t shard, struct merge **merge, bool is_far); /* it has begun; the shard is locked */
+/* Takes over a merge that has begun; the shard is locked. */
+void pull_slices_merge(struct gossip *g, uint32_t shard, struct merge **merge, bool is_far);
 void pull_slices_answer(struct gossip *g, struct pull_request *request);
-void sliced_answer_free(struct sliced_answer *a); /* it may be NULL */
+void sliced_answer_free(struct sliced_answer *a); /* NULL is allowed */
 void pull_slices_forget(struct gossip *g);
 
 #endif

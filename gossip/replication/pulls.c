@@ -17,7 +17,7 @@
 #include "lattice/replication/quiet.h"
 
 #define FAR_PATIENCE_MS 1000       /* how long nodes wait for their region's first node to fetch what all lack */
-#define FAR_PATIENCE_MS_MOST 30000 /* while that node reports catching up */
+#define FAR_PATIENCE_MS_MOST 30000 /* the longest wait, while that node reports catching up */
 #define PULL_TICK_MS 20
 #define PULL_TIMEOUT_MS 1000
 #define PULL_TIMEOUT_MS_MAX 16000
@@ -91,7 +91,7 @@ static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s) {
     v->pull.asked_us = g->now.mono_us;
     wire_u64(w, s + 1);
     wire_u64(w, v->pull.token);
-    /* To get everything, it says that it has nothing. */
+    /* An empty summary requests everything. */
     shard_write_summary(w, v->wants_everything || v->pull.rest.len ? &nothing : &v->pull.asked);
     wire_bytes(w, buf_bytes(&v->pull.rest));
 }
@@ -161,7 +161,8 @@ static bool wants_pull(struct gossip *g, const struct member *m, uint32_t s, int
            g->replication->pulls.running < (member_has_flow(g, m) ? FAR_PULLS_MAX : PULLS_MAX);
 }
 
-/* After an audit, a nearer member may hold what this node holds, and would repair nothing. */
+/* True if the shard should be pulled from this member. After an audit, only the member that differed can repair it, while that one is
+ * up. */
 static bool is_source(struct gossip *g, const struct member *m, uint32_t s) {
     const struct shard_view *v = &g->replication->shards[s];
     if (!v->wants_everything) return is_ahead(g, m, s);
@@ -191,7 +192,7 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         if (!is_source(g, m, s) || deferred_delays_pull(g, s) || stable_delays_pull(g, s, m)) continue;
         if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
         if (!open && !g->own.joined && (room_of_self(g) != UINT64_MAX || gossip_spill_memory(g)))
-            room_send(g, m, true); /* so that the answers fit */
+            room_send(g, m, true); /* so that the answers fit this node's memory */
         g->replication->pulls.turn = s + 1;
         if (!begin_pull(g, s, m)) continue;
         if (!open) message_begin(g, &w, MESSAGE_PULL);
@@ -286,7 +287,7 @@ void pull_request_fini(struct pull_request *request) {
 }
 
 void pulls_begin(struct gossip *g, struct member *m) {
-    uint32_t most = g->config.shard_count < REQUESTS_MAX ? g->config.shard_count : REQUESTS_MAX; /* at most one waits for each shard */
+    uint32_t most = g->config.shard_count < REQUESTS_MAX ? g->config.shard_count : REQUESTS_MAX; /* at most one pull waits for each shard */
     m->replication->pulls.requests = mem_alloc(most * sizeof *m->replication->pulls.requests);
 }
 
@@ -342,7 +343,7 @@ uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) {
 }
 
 #define LARGE_ANSWER_BYTES 256u
-#define USE_BYTES_ABOUT 8u /* for each key, so the counts of a shard take about as much as the answer at most */
+#define USE_BYTES_ABOUT 8u /* per key; keeps a shard's use counts about as small as the answer */
 
 bool answer_end(struct gossip *g, struct wire_writer *w, size_t form_at, const struct pull_request *request, enum status status) {
     g->stats.pulls_answered++;
@@ -370,8 +371,8 @@ static bool goes_in_slices(const struct gossip *g, const struct pull_request *re
            (request->rest.len || (!request->summary.value_bytes && shard_answer_reads_all(shard, &request->summary)));
 }
 
-/* True if it has finished an answer that went beyond the replication log, or is large for its shard. The peer has then missed many uses of
- * keys, too. */
+/* Returns true after finishing an answer that went beyond the replication log, or is large for its shard. The peer has then missed many
+ * uses of keys, too. */
 static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request, uint64_t piece_bytes) {
     struct shard *shard = g->config.shards[request->shard];
     if (g->replication->shards[request->shard].tied_since_us) return false; /* the answer would have a part of a command */
@@ -408,7 +409,7 @@ bool has_room_for_answer(const struct gossip *g, const struct member *m) {
            transfer_has_room(g, m, queued, piece_bytes_for(g, m) * 3 / 2);
 }
 
-/* Requests stay while pull_slices.c answers them, or merges into their shard. */
+/* Requests stay queued while pull_slices.c answers them, or merges into their shard. */
 void requests_serve(struct gossip *g, struct member *m) {
     struct member_pulls *p = &m->replication->pulls;
     uint32_t served = 0, kept = 0;
@@ -449,7 +450,7 @@ static void refuse_outdated(struct gossip *g, struct member *from) {
     if (from->up) members_send(g, from, false);
 }
 
-/* Pieces are parsed without the shard's lock. False: a slow script has it, and the pull has ended. */
+/* Pieces are parsed without the shard's lock. False: a slow script holds the shard, and the pull has ended. */
 static bool prepare_reading(struct gossip *g, uint32_t s, struct glance *out) {
     struct shard_view *v = &g->replication->shards[s];
     struct shard *shard = g->config.shards[s];
@@ -516,7 +517,7 @@ static enum status begin_merge(struct gossip *g, const struct wire_reader *r, ui
     if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
     enum status status = merge_begin(p->received, r, g->now.wall_ms);
     shard_set_prefix_sink(shard, (struct prefix_sink){0});
-    count_pieces(g, p, 0); /* before the shard counts them, or keys would be evicted for both */
+    count_pieces(g, p, 0); /* before the shard counts the pieces, or keys would be evicted for both */
     if (status == STATUS_OK) stable_pulled(g, s, from);
     if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);
     if (shard_is_merging(shard)) pull_slices_merge(g, s, &p->received, member_has_flow(g, from));

@@ -1,9 +1,9 @@
 /* Receipts: a peer's fast acknowledgement that it has applied this node's writes, for clients in WAIT. From format level 2 on.
  *
  *   the end of DELTAS := (shard + 1)* 0                       which of my writes to these shards have you applied? It may be left out
- *   RECEIPT           := node incarnation (shard + 1, counter)* 0      so many writes of that process
+ *   RECEIPT           := node incarnation (shard + 1, counter)* 0      this many writes of that process
  *
- * The question travels behind the deltas that it asks for, so it cannot overtake them. The thread that applies them answers at once. A
+ * The request travels behind the deltas that it asks for, so it cannot overtake them. The thread that applies them answers at once. A
  * digest tells the same, but it looks at all shards, and needs the gossip thread on both nodes.
  *
  * A client that has sent WAIT will probably send it again after its next write. So the next batch asks for a receipt by itself, which is
@@ -12,7 +12,7 @@
  * From level 3 on, a receipt also says that the values have come. A shard that has got ghosts answers by HAD instead (holdings.c).
  *
  * A receipt counts for WAIT, and for a node that stops. Stability needs the peer's own counters from the same moment, and these are in
- * digests. A lost question or receipt is not repeated: the next digest replaces it. */
+ * digests. A lost request or receipt is not repeated: the next digest replaces it. */
 #include "gossip/replication/holdings.h"
 
 /* ------------------------------------------------------------------ asking */
@@ -86,7 +86,7 @@ void receipt_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     struct replica_id of;
     of.node = wire_read_u64(r);
     of.incarnation = wire_read_u64(r);
-    if (r->bad || replica_id_compare(of, g->config.self) != 0) return; /* this node has resynced, or another one had its address */
+    if (r->bad || replica_id_compare(of, g->config.self) != 0) return; /* this node has resynced, or another node had its address */
     uint64_t **counters = &from->replication->receipts;
     if (!*counters) *counters = mem_zero(g->config.shard_count, sizeof **counters);
     for (uint32_t index; message_next_shard(g, r, &index);) {

@@ -11,38 +11,38 @@ struct pull_request {
     uint64_t token;
     struct shard_summary summary;
     struct buf rest;              /* the cursor of a long answer; empty: not begun */
-    struct sliced_answer *sliced; /* pull_slices.c answers it; NULL: pulls.c does */
+    struct sliced_answer *sliced; /* the state of pull_slices.c; NULL: pulls.c answers */
 };
 #define REQUESTS_MAX 64
 
 /* A pull that was sent to a peer, for one shard. */
 struct pull {
-    uint64_t token; /* 0: there is none */
+    uint64_t token; /* 0: no pull is running */
     struct replica_id peer;
     int64_t asked_us;
     struct shard_summary asked;
-    struct vclock wanted;   /* the peer's vector at that time */
-    struct fine_sums *sums; /* not NULL: the pull is sent when these are added up */
+    struct vclock wanted;   /* the peer's vector when the pull began */
+    struct fine_sums *sums; /* not NULL: the pull waits until these sums are computed */
     struct merge *received; /* the pieces of a long answer so far; NULL: none */
-    uint64_t counted;       /* their memory: see queues_count */
-    struct buf rest;        /* what to send to get the next piece */
-    uint32_t repeats;       /* how often that piece was asked for again */
-    uint32_t scan_ms;       /* how long the sums took here */
+    uint64_t counted;       /* the memory of `received`: see queues_count */
+    struct buf rest;        /* the cursor that requests the next piece */
+    uint32_t repeats;       /* retries for the next piece */
+    uint32_t scan_ms;       /* how long this node took to compute the sums */
 };
 
 /* One shard, as gossip sees it. */
 struct shard_view {
     uint64_t published;                 /* own writes up to this counter were sent to peers */
     uint64_t shared;                    /* own writes up to here were stable (resync.c) */
-    uint64_t changed;                   /* number of its last change (digests.changes) */
-    struct vclock applied;              /* what it had applied when shard_view_look was last called */
+    uint64_t changed;                   /* number of the shard's last change (digests.changes) */
+    struct vclock applied;              /* the shard's vector at the last shard_view_look */
     struct vclock changed_at;           /* for each counter of `applied`, the number of the change with which it last grew */
-    uint64_t vector_hash;               /* of `applied` */
+    uint64_t vector_hash;               /* hash of `applied` */
     uint64_t root;                      /* hash of the content */
     bool stale;                         /* the view is out of date */
     int64_t not_before_us;              /* throttles sending after large values */
     bool held;                          /* writes wait for not_before_us */
-    int64_t tied_since_us;              /* since when they wait for a tied shard that a slow script has; 0: they do not */
+    int64_t tied_since_us;              /* since when writes wait for a tied shard that a slow script holds; 0: they do not */
     int64_t catches_up_until_us;        /* until then, tied deltas of peers do not wait for this shard */
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* when to pull writes that a peer has and this shard lacks; 0: none */
@@ -54,110 +54,110 @@ struct shard_view {
     struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
     struct pull pull;
     struct {                  /* pull_slices.c */
-        struct merge *merge;  /* of an answer; NULL: none is under way */
-        uint64_t counted;     /* its memory: see queues_count */
-        bool is_far;          /* it came from another region */
+        struct merge *merge;  /* the answer being merged; NULL: none */
+        uint64_t counted;     /* the merge's memory: see queues_count */
+        bool is_far;          /* the answer came from another region */
         int64_t keeps_log_us; /* until then, peers may ask for further pieces; 0: none does */
-        unsigned failures;    /* of answers in slices, since one has ended */
+        unsigned failures;    /* sliced answers that failed since the last complete one */
     } slices;
     struct buf early; /* deltas that wait for a pull (early.c) */
 };
 
 /* A member's points (points.c), and how far this node has caught up with them. */
 struct told {
-    uint64_t point;     /* the member's field `latest` has all that it had applied at this point; 0: none is known */
-    int64_t point_ms;   /* its time then */
-    uint64_t goal;      /* its last point that this node has reached, or waits to reach; 0: none */
-    struct lack *lacks; /* what is missing until then: room for one of each shard */
+    uint64_t point;     /* the point up to which member_digests.latest is complete; 0: none is known */
+    int64_t point_ms;   /* the member's time at `point` */
+    uint64_t goal;      /* the member's last point that this node has reached, or waits to reach; 0: none */
+    struct lack *lacks; /* the writes still missing for `goal`; at most one entry per shard */
     uint32_t lack_count;
     struct vclock others;  /* points of other processes that the member had reached */
-    uint64_t others_at;    /* its own point at that time; 0: unknown */
-    bool joined;           /* it had the data of the others (joining.c) */
+    uint64_t others_at;    /* the member's own point when it reported `others`; 0: unknown */
+    bool joined;           /* the member had finished its initial sync (joining.c) */
     uint8_t file_load;     /* file_loads.h */
     int64_t holds_from_ms; /* see gossip_hold_expired */
-    int64_t asked_us;      /* when it was asked for a later point that has not come; 0: it was not */
+    int64_t asked_us;      /* when a later point was requested; 0: no request is open */
 };
 
 struct member_replication {
     struct member_digests { /* agree.c */
-        /* The writes that it has applied, for each shard: by its last digest, and by the last digest that counts for stability. */
+        /* The writes that the member has applied, for each shard: by its last digest, and by the last digest that counts for stability. */
         struct vclock *latest, *accepted;
-        uint64_t *stored;      /* for each shard: its own writes up to this counter are in the object store */
-        uint64_t number;       /* its digests are known without a gap up to this one */
+        uint64_t *stored;      /* for each shard: the member's own writes up to this counter are in the object store */
+        uint64_t number;       /* all digests up to this number have arrived */
         uint64_t since, later; /* a further known range of digests, (since, later]; 0: none */
-        uint64_t root_sum;     /* the checksum over the content of all shards in its last digest */
+        uint64_t root_sum;     /* the last digest's checksum over the content of all shards */
         int64_t pinged_us;     /* the last digest request that measured the round trip */
-        int64_t ask_all_us;    /* when it is asked for its whole vectors, if a digest is still missing then; 0: none is */
+        int64_t ask_all_us;    /* when to request whole vectors if a digest is still missing; 0: none is missing */
         int64_t asked_all_us;
-        int64_t asked_us;   /* when it was asked for a digest that has not arrived; 0: it was not */
-        int64_t sent_us;    /* when it last got a digest of its own */
-        uint64_t postponed; /* flags for the next one */
+        int64_t asked_us;   /* when a digest was requested; 0: no request is open */
+        int64_t sent_us;    /* when the member was last sent a digest directly */
+        uint64_t postponed; /* flags for the next digest to the member */
         int64_t audited_us;
-        bool wanted, wants_all; /* it asked for a digest; wants_all: with whole vectors */
-        bool may_wait;          /* it is in another region, and in no hurry for that digest */
-        bool not_durable;       /* it may lose what it has applied, because its disk fails: others must remember resets for it */
-        bool lacks_values;      /* it has applied writes whose values it never got */
-        uint64_t pass;          /* the pass in which it requested them (elsewhere.c); 0: not all */
-        bool stores;            /* it streams to an object store */
-        int64_t away_us;        /* when it was last away (stable.c) */
-        int64_t lags_until_us;  /* until then, resets under memory pressure skip it (stable.c) */
-        uint64_t durable_heartbeat, lacking_heartbeat; /* when it last reported not_durable, lacks_values */
+        bool wanted, wants_all; /* the member asked for a digest; wants_all: with whole vectors */
+        bool may_wait;          /* the member is in another region, and its request is not urgent */
+        bool not_durable;       /* the member's disk fails, so it may lose applied writes, and needs resets kept */
+        bool lacks_values;      /* the member has applied writes whose values it never got */
+        uint64_t pass;          /* the pass in which the member requested all missing values (elsewhere.c); 0: none */
+        bool stores;            /* the member streams to an object store */
+        int64_t away_us;        /* when the member was last away (stable.c) */
+        int64_t lags_until_us;  /* until then, resets under memory pressure skip the member (stable.c) */
+        uint64_t durable_heartbeat, lacking_heartbeat; /* the heartbeats of the last reports of not_durable and lacks_values */
     } digests;
     struct member_pulls {              /* pulls.c */
-        struct pull_request *requests; /* its pulls that wait; room for one for each shard, but REQUESTS_MAX at most */
+        struct pull_request *requests; /* the member's unanswered pulls: one per shard, at most REQUESTS_MAX */
         uint32_t request_count;
-        int64_t timeout_us; /* how long to wait for its answer to a pull; 0: PULL_TIMEOUT_MS */
+        int64_t timeout_us; /* the timeout of pulls from this member; 0: PULL_TIMEOUT_MS */
         int64_t timeout_raised_us;
-        int64_t answered_us, answered_asked_us; /* when its last answer came, and when that was asked for */
+        int64_t answered_us, answered_asked_us; /* when the last answer arrived, and when its pull was sent */
     } pulls;
     struct {                        /* elsewhere.c */
-        bool known;                 /* it has sent its maxmemory */
+        bool known;                 /* the member has sent its maxmemory */
         uint64_t spill_memory;      /* see gossip_spills */
-        uint64_t bytes;             /* the maxmemory that it tells; UINT64_MAX: no limit */
-        int64_t too_small_until_us; /* it has said lately that it is too small for the data */
-        bool is_volatile;           /* it evicts only keys with a TTL */
-        bool relied_on;             /* the shards were last told that they may drop what it has */
-        bool is_current;            /* it has told its maxmemory since this node has one */
-        uint64_t pass;              /* its last pass that has asked this node */
-        uint64_t asked_in;          /* this node's last pass that has asked it */
-        bool being_asked;           /* it has been there since the present pass began */
+        uint64_t bytes;             /* the member's reported maxmemory; UINT64_MAX: no limit */
+        int64_t too_small_until_us; /* until then, the member counts as too small for the data */
+        bool is_volatile;           /* the member evicts only keys with a TTL */
+        bool relied_on;             /* the shards may drop values that the member has */
+        bool is_current;            /* the member has reported its maxmemory since this node got a limit */
+        uint64_t pass;              /* the member's last fill pass that asked this node */
+        uint64_t asked_in;          /* this node's last fill pass that asked the member */
+        bool being_asked;           /* the member has been present since the current pass began */
     } room;
     struct member_uses {      /* uses.c */
-        uint64_t incarnation; /* of the receiver */
+        uint64_t incarnation; /* the process that receives the use counts */
         uint32_t shards;      /* shards whose use counts were sent */
-        bool had_joined;      /* when sending began */
+        bool had_joined;      /* the member had joined when sending began */
     } uses;
     struct fifo deferred;      /* deferred.c */
-    uint64_t *receipts;        /* receipts.c. For each shard: it has had this node's values up to this counter; NULL: it has sent none */
-    struct holdings *holdings; /* holdings.c; NULL: it has never lacked a value */
-    struct logged *logged;     /* logged.c; NULL: it reports no write-ahead log */
+    uint64_t *receipts;        /* receipts.c. Per shard, the counter up to which the member has had this node's values; or NULL */
+    struct holdings *holdings; /* holdings.c; NULL: the member has never lacked a value */
+    struct logged *logged;     /* logged.c; NULL: the member reports no write-ahead log */
     struct told told;
     struct member_behind {      /* behind.c */
-        int64_t complete_us;    /* this node has all that it had then; 0: no such time is known */
-        struct vclock *awaited; /* for each shard, what it had at awaited_us; NULL: that is here */
+        int64_t complete_us;    /* this node has all writes that the member had at this time; 0: unknown */
+        struct vclock *awaited; /* per shard, the member's vector at awaited_us; NULL: all of it has arrived */
         int64_t awaited_us;
         struct byte_sample {
             int64_t at_us;
             uint64_t sent, received;
         } older, newer;
     } behind;
-    int64_t one_way_note_us;   /* when to log that it cannot be dialled; 0: it can */
+    int64_t one_way_note_us;   /* when to log that the member cannot be dialled; 0: it can */
     struct member_history {    /* history.c */
-        uint64_t told, merged; /* checksums of its history: in its last digest, and when it was last merged here */
+        uint64_t told, merged; /* the history's checksum in the member's last digest, and at the last merge */
         int64_t asked_us;
         bool forked;
     } history;
     struct agreement {  /* retire.c */
-        uint64_t sum;   /* checksum of the plan it agreed to */
-        uint64_t point; /* its point then */
-        int64_t at_us;  /* when it last agreed */
+        uint64_t sum;   /* checksum of the plan that the member agreed to */
+        uint64_t point; /* the member's point when it agreed */
+        int64_t at_us;  /* when the member last agreed */
     } agreement;
 };
 
 struct replication {
     struct shard_view *shards;
     struct prefix *prefixes;   /* prefixes.c */
-    struct buf missed_patches; /* of all shards. services/outdated.c uses and frees them */
+    struct buf missed_patches; /* for all shards; services/outdated.c uses and frees them */
     atomic_bool ghosts_travel; /* holdings.c. It stays true, since ghosts outlive the region that sent them */
     struct {                   /* publish.c */
         LINE_GAP(before);
@@ -165,7 +165,7 @@ struct replication {
         LINE_GAP(behind);
         int64_t held_due_us;    /* when the first shard is no longer held; 0: none is */
         int64_t paced_until_us; /* the latest not_before_us */
-        uint32_t turn;          /* the shard before which a full window has stopped the last pass; 0: none has */
+        uint32_t turn;          /* the shard at which a full window stopped the last pass; 0: none */
     } publish;
     struct receipts { /* receipts.c */
         struct receipt_shard {
@@ -182,21 +182,21 @@ struct replication {
         uint64_t change;               /* `changes` at the last broadcast */
         int64_t next_us;
         atomic_bool ask_acks;
-        bool is_awaited; /* a client waits for these acks */
+        bool is_awaited; /* a client waits for the requested digests */
     } digests;
     struct { /* pulls.c */
         uint32_t running;
         uint32_t turn;      /* the shard that may pull first */
-        size_t early_bytes; /* of all shards, with the deferred deltas */
+        size_t early_bytes; /* buffered early and deferred deltas of all shards */
         size_t deferred_count;
         int64_t next_us;
-        int64_t slices_us;                /* when pull_slices.c goes on */
-        uint32_t slice_turn, answer_turn; /* the shard and the member that it looks at first */
+        int64_t slices_us;                /* when pull_slices.c runs next */
+        uint32_t slice_turn, answer_turn; /* round-robin positions: the next shard, and the next member */
     } pulls;
     struct {                      /* stable.c. The two maps cover non-members whose writes are here. */
-        struct vclock finished;   /* 1: no more writes of this replica can turn up */
+        struct vclock finished;   /* 1: no more writes of this replica can arrive */
         struct vclock first_seen; /* when this node learnt that the replica is another process of a member's node, in mono_us */
-        bool needs_resets;        /* writes may turn up from a process that has missed resets, so all resets are remembered */
+        bool needs_resets;        /* writes may arrive from a process that has missed resets, so all resets are remembered */
         _Atomic unsigned press;
         int64_t pull_us;       /* see stable_delays_pull */
         int64_t many_until_us; /* PRESS_ASK applies until then: a shard has many resets */
@@ -211,9 +211,9 @@ struct replication {
         struct vclock reached; /* for each other replica: this node has all that it had at this point */
     } points;
     struct grace {            /* grace.c */
-        struct vclock others; /* 1: resets of the replica may be forgotten. Empty: those of all */
+        struct vclock others; /* 1: the replica's resets may be forgotten. Empty: all resets may */
         _Atomic uint32_t count;
-        unsigned last_press; /* a heartbeat ago */
+        unsigned last_press; /* the PRESS_ flags of the previous heartbeat */
         int64_t next_us;
     } grace;
     struct resync { /* resync.c */
@@ -225,18 +225,18 @@ struct replication {
     struct copying { /* joining.c */
         int64_t progress_us, noted_us;
         int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest, a lookup or a link */
-        int64_t unlinked_until_us;             /* a member with the data, to which there is no link, is awaited so long */
-        uint64_t arrived, lacks, ghosts_least; /* at the last look */
+        int64_t unlinked_until_us;             /* how long to wait for a member that has the data, but no link */
+        uint64_t arrived, lacks, ghosts_least; /* progress counters at the last check */
         uint8_t file_load;                     /* file_loads.h */
         uint64_t loader;                       /* see gossip_follow_loader */
     } copying;
     struct one_way {                     /* one_way.c */
         char blamed[GOSSIP_ADDRESS_MAX]; /* the silent peer that made this node unfit */
-        int64_t since_us, last_us;       /* a connection has brought no digest during this time; since_us 0: there is none */
+        int64_t since_us, last_us;       /* the period in which a connection has brought no digest; since_us 0: none */
         uint32_t heard;                  /* members that have sent a digest */
         int64_t heard_us;                /* when `heard` last grew */
         bool is_over;
-        uint64_t heartbeat; /* at which members were last looked at */
+        uint64_t heartbeat; /* the heartbeat at which members were last checked */
     } one_way;
     struct { /* behind.c */
         int64_t sample_us;
@@ -247,23 +247,23 @@ struct replication {
         _Atomic uint64_t least_bytes, most_bytes; /* extremes of maxmemory; UINT64_MAX: no limit; 0: not known yet */
         _Atomic enum company company;
         _Atomic unsigned traits;
-        uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
+        uint64_t pass, pass_learned; /* the last finished fill pass; the ghosts received from peers before it */
         atomic_bool has_met_spiller; /* see gossip_has_met_spiller */
         atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
         bool has_met_larger;         /* see COMPANY_UNMET */
         atomic_bool too_small;       /* see gossip_too_small */
         atomic_bool is_volatile, has_volatile_peer, reaches_larger; /* see elsewhere.h */
         _Atomic uint32_t small_neighbours;
-        _Atomic int64_t needs_holder_us; /* until when */
-        uint64_t largest_heard;          /* the highest maxmemory among the members that are heard */
+        _Atomic int64_t needs_holder_us; /* until when gossip_needs_holder applies */
+        uint64_t largest_heard;          /* the highest maxmemory among reachable members */
         int64_t raised_us;               /* since when maxmemory is above least_bytes, with all values here; 0: it is not */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
     struct expired {                   /* expired.c */
         _Atomic int64_t holds_from_ms; /* see gossip_hold_expired */
         int64_t ticked_from_ms;        /* holds_from_ms at the last tick, so that a digest covers earlier writes */
-        int64_t noted_ms;              /* no key of this round was held later */
-        bool is_put_off;               /* a member that has confirmed holds these keys */
+        int64_t noted_ms;              /* all keys of this round were held by this time */
+        bool is_put_off;               /* a member has confirmed, but postpones the removal */
         atomic_bool was_put_off;       /* see gossip_expired_are_put_off */
         struct noted_shard {
             uint32_t shard;
@@ -273,7 +273,7 @@ struct replication {
         int64_t began_ms;     /* cluster time */
         int64_t began_us;     /* monotonic clock */
         int64_t asked_us;     /* when slow members were last asked for a digest */
-        struct vclock points; /* for each member: its first point that met conditions 1 and 2 */
+        struct vclock points; /* for each member: its first point that met conditions 1 and 2 of expired.c */
         bool has_missed;      /* some member was unreachable during this round */
         int64_t behind_us;    /* when this node last reached no majority, or was pulling */
         int64_t next_us;
@@ -282,12 +282,12 @@ struct replication {
     struct history {           /* history.c */
         uint64_t changes, sum; /* past_changes, and the checksum at that time */
         int64_t ask_us;        /* the earliest time of the next request */
-        unsigned misses;       /* questions since the last answer */
+        unsigned misses;       /* requests since the last answer */
     } history;
     struct retire {              /* retire.c */
-        struct vclock unretired; /* 1: the replica was not retired when it was last looked at */
-        uint32_t listed;         /* the replicas up to this index were looked at */
-        struct dot step;         /* the plan of this node; {0}: it has none */
+        struct vclock unretired; /* 1: the replica was not retired at the last check */
+        uint32_t listed;         /* the replicas up to this index were checked */
+        struct dot step;         /* the step that this node plans; {0}: none */
         struct vclock ended;     /* 1: the plan retires the replica */
         uint64_t sum;
         bool taking;                  /* all members have agreed */
@@ -304,10 +304,10 @@ static inline uint64_t mix(uint64_t a, uint64_t b) {
 }
 
 /* publish.c: sends own writes. */
-uint64_t publish_dirty(struct gossip *g); /* returns how many writes there were */
-/* Locks a shard. False: a slow script has it, so come back later. */
+uint64_t publish_dirty(struct gossip *g); /* returns the number of writes sent */
+/* Locks a shard. False: a slow script holds it, so retry later. */
 bool shard_view_enter(struct gossip *g, uint32_t index) MUST_CHECK;
-/* shard_view_enter also fails while an answer is being merged (lattice/merging/merging.h). This does not. */
+/* Unlike shard_view_enter, this also succeeds while an answer is being merged (lattice/merging/merging.h). */
 bool shard_view_enter_merging(struct gossip *g, uint32_t index) MUST_CHECK;
 void shard_view_prefetch(const struct gossip *g, uint32_t index);
 void pull_slices_tick(struct gossip *g);
@@ -318,8 +318,8 @@ void call_before_send(struct gossip *g, uint32_t shard); /* calls config.before_
 
 /* apply.c: applies the writes of peers. */
 message_reader publish_read, publish_read_after, publish_read_unsent;
-void publish_read_again(struct gossip *g, struct bytes message, struct member *from); /* DELTAS that early.c has kept */
-/* DELTAS that deferred.c has kept for so long. False: they go on waiting. */
+void publish_read_again(struct gossip *g, struct bytes message, struct member *from); /* applies DELTAS that early.c has kept */
+/* Applies DELTAS that deferred.c has kept for `waited_us`. False: they must wait longer. */
 bool publish_read_deferred(struct gossip *g, struct bytes message, struct member *from, int64_t waited_us);
 
 /* deferred.c: tied deltas that wait together. */
@@ -330,16 +330,16 @@ member_listener deferred_drop;
 
 /* early.c. `front` is the delta's message up to its first delta. */
 void early_keep(struct gossip *g, uint32_t shard, const struct member *from, struct bytes front, struct bytes delta);
-void early_apply(struct gossip *g, uint32_t shard); /* after an answer; deltas that are still early stay */
-void early_retry(struct gossip *g, uint32_t shard); /* after an awaited reset has arrived */
+void early_apply(struct gossip *g, uint32_t shard); /* call it after an answer; deltas that are still early stay */
+void early_retry(struct gossip *g, uint32_t shard); /* call it after an awaited reset has arrived */
 size_t early_bytes_max(const struct gossip *g);
 void early_drop(struct gossip *g, uint32_t shard);
 
-/* receipts.c: peers say at once that they have applied this node's writes. */
-bool receipts_want(struct gossip *g, uint32_t shard, uint64_t counter); /* false: they were asked already */
+/* receipts.c: peers acknowledge this node's writes at once, for WAIT. */
+bool receipts_want(struct gossip *g, uint32_t shard, uint64_t counter); /* false: the receipt was already requested */
 bool receipts_are_due(const struct gossip *g);                          /* receipts_ask has something to write */
-void receipts_ask(struct gossip *g, struct wire_writer *w);             /* the end of DELTAS */
-message_reader receipts_answer, receipt_read;                           /* read the request, and RECEIPT */
+void receipts_ask(struct gossip *g, struct wire_writer *w);             /* appends the request to DELTAS */
+message_reader receipts_answer, receipt_read;                           /* the readers of the request and of RECEIPT */
 /* How many writes of the replica the member has applied, by its digests and receipts. Some may be ghosts there (holdings.h). */
 uint64_t member_confirmed(const struct gossip *g, const struct member *m, uint32_t shard, uint32_t replica);
 member_listener receipts_end;
@@ -371,22 +371,22 @@ node_listener pulls_forget_all;
 /* stable.c */
 void stable_tick(struct gossip *g);
 bool stable_delays_pull(struct gossip *g, uint32_t shard, const struct member *m);
-void stable_note_resets(struct gossip *g, const struct shard *shard);     /* the shard is locked, and has changed */
-bool members_need_resets(struct gossip *g);                               /* finds out whether all resets must be remembered */
-bool applied_is_durable(const struct gossip *g);                          /* applied writes survive a restart, as far as configured */
-bool stable_is_finished(struct gossip *g, uint32_t replica);              /* none of its writes can turn up from the object store */
-bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms); /* the first call for the replica was `ms` ago */
-void stable_forget_now(struct gossip *g);                                 /* for a node without members: forgets all resets */
+void stable_note_resets(struct gossip *g, const struct shard *shard); /* the shard is locked, and has changed */
+bool members_need_resets(struct gossip *g);                           /* finds out whether all resets must be remembered */
+bool applied_is_durable(const struct gossip *g);                      /* applied writes survive a restart, as far as configured */
+bool stable_is_finished(struct gossip *g, uint32_t replica);          /* no more of the replica's writes can arrive from the object store */
+bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms);        /* the first call for the replica was `ms` ago */
+void stable_forget_now(struct gossip *g);                                        /* for a node without members: forgets all resets */
 void stable_pulled(struct gossip *g, uint32_t shard, const struct member *from); /* the shard is locked, and has merged an answer */
 member_listener stable_missed;
 node_listener stable_start_over;
 
 /* points.c. points_next returns the point of a new digest, or 0 if the digest will be incomplete. `asked`: a member requested it. */
 uint64_t points_next(struct gossip *g, bool asked);
-void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all); /* the last part of a digest */
+void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all); /* appends the last part of a digest */
 void points_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms);
 bool points_look(struct gossip *g, struct member *m);
-uint64_t points_reached(struct gossip *g, struct member *m); /* this node has all that the member had at this point */
+uint64_t points_reached(struct gossip *g, struct member *m); /* the member's latest point whose writes have all arrived */
 int64_t points_ask(struct gossip *g, struct member *m);      /* asks for a later point; returns when to ask again */
 member_listener points_end;
 node_listener points_start_over;
@@ -394,12 +394,12 @@ node_listener points_start_over;
 /* elsewhere.c */
 int64_t elsewhere_tick(struct gossip *g);
 void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard); /* the member has applied more */
-uint64_t room_of_self(const struct gossip *g);                            /* UINT64_MAX: it does not evict */
-uint64_t room_of(const struct member *m);                                 /* UINT64_MAX: no limit, or unknown */
-bool member_may_hold(const struct member *m);                             /* false if it will not return with its data */
+uint64_t room_of_self(const struct gossip *g);                            /* maxmemory; UINT64_MAX: this node does not evict */
+uint64_t room_of(const struct member *m);                                 /* maxmemory; UINT64_MAX: no limit, or unknown */
+bool member_may_hold(const struct member *m);                             /* false if the member will not return with its data */
 bool member_is_away(const struct gossip *g, const struct member *m);
 bool all_evict(const struct gossip *g);
-uint64_t values_pass(const struct gossip *g); /* the last pass, if no ghost has come since it began; else 0 */
+uint64_t values_pass(const struct gossip *g); /* the last fill pass; 0 if a ghost has arrived since it began */
 void room_send(struct gossip *g, struct member *m, bool asks);
 member_listener room_linked;
 message_reader room_read;
@@ -415,9 +415,9 @@ void expired_look_at_members(struct gossip *g); /* call it when members were res
 void expired_forget(struct gossip *g);          /* ends the round without a result, and frees it */
 
 /* history.c */
-uint64_t history_sum(struct gossip *g);                                  /* for digests; 0: there is none */
-bool history_is_shared(struct gossip *g, const struct member *m);        /* the member has the same one */
-uint64_t history_count_writes(const struct gossip *g, uint32_t replica); /* in all views of shards that have an entry for it */
+uint64_t history_sum(struct gossip *g);                                  /* the checksum for digests; 0: no history */
+bool history_is_shared(struct gossip *g, const struct member *m);        /* the member has the same history */
+uint64_t history_count_writes(const struct gossip *g, uint32_t replica); /* sums the replica's counters over all shard views */
 int64_t histories_tick(struct gossip *g);
 message_reader history_read;
 node_listener history_start_over;
@@ -425,10 +425,10 @@ node_listener history_start_over;
 /* retire.c */
 int64_t retire_tick(struct gossip *g);
 message_reader plan_read, agreed_read;
-node_listener retire_start_over; /* also frees all */
+node_listener retire_start_over; /* also frees the state */
 
 /* behind.c */
-void behind_digest(struct gossip *g, struct member *m, int64_t sent_ms); /* `latest` has all that the member had then */
+void behind_digest(struct gossip *g, struct member *m, int64_t sent_ms); /* `latest` is complete as of `sent_ms` */
 void behind_tick(struct gossip *g);
 member_listener behind_end;
 
@@ -436,11 +436,11 @@ member_listener behind_end;
 void one_way_tick(struct gossip *g);
 bool one_way_awaits_answer(const struct gossip *g); /* a connected node has sent no digest yet */
 
-/* joining.c: whether this node has the data of the others. */
-void joining_begin(struct gossip *g); /* gossip runs */
+/* joining.c: the initial sync. */
+void joining_begin(struct gossip *g); /* call it when gossip starts */
 bool joining_is_over(struct gossip *g);
 bool joining_is_overdue(const struct gossip *g); /* the configured timeout has passed */
-bool joining_has_writes(const struct gossip *g); /* all awaited writes, perhaps as ghosts */
+bool joining_has_writes(const struct gossip *g); /* all awaited writes have arrived, perhaps as ghosts */
 int64_t founding_tick(struct gossip *g);         /* calls levels_tick */
 
 #endif

@@ -6,12 +6,12 @@
 
 #include "gossip/gossip.h"
 
-/* These three describe the data that the node is about to drop. */
+/* The next three functions describe the data that the node is about to drop. */
 bool resync_was_member(const struct gossip *g);                 /* this process had caught up with a peer, and was accepted */
-bool resync_went_on_alone(const struct gossip *g);              /* it has given up the nodes that it meets again */
+bool resync_went_on_alone(const struct gossip *g);              /* this node had given up the nodes that it now meets again */
 uint64_t resync_shared(const struct gossip *g, uint32_t shard); /* own writes up to this counter were stable */
 
-/* The data are dropped. Once the node has caught up, `then` is called at each tick until it returns true. */
+/* Call it when the data are dropped. Once the node has caught up, `then` is called at each tick until it returns true. */
 void resync_begin(struct gossip *g, bool (*then)(void *arg), void *arg);
 
 void resync_note_stable(struct gossip *g, uint32_t shard, const struct vclock *stable);

@@ -15,12 +15,13 @@
 #include "gossip/replication/replication.h"
 
 #define PILE 6U /* with this many ended replicas, the wait is shortest */
-/* After a step, each node logs and stores its shards anew. So the wait grows with the data, and that costs 100 kB/s on average. */
+/* After a step, each node logs and stores its shards anew. So the wait grows with the data, which keeps that cost at 100 kB/s on
+ * average. */
 #define BYTES_A_MS 100U
 #define SMALL_BYTES (4U << 20)
 #define STEPS_KEPT 4U /* full-sized steps that the history holds */
 
-/* How many replicas the history keeps. A node that joins gets them, and its join grows with the shards. */
+/* How many replicas the history keeps. A joining node receives them all, so the limit scales with the shards, as its initial sync does. */
 static uint32_t history_size(const struct gossip *g) {
     uint32_t size = 2 * g->config.shard_count;
     return size < 64 ? 64 : size > 512 ? 512 : size;
@@ -82,7 +83,7 @@ static uint64_t checksum(struct gossip *g, struct dot step, const struct vclock 
         sum += mix(hash_id(replicas_id(replicas, e->replica)), 1);
     }
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (g->replication->shards[s].stale) return 0; /* a slow script has it */
+        if (g->replication->shards[s].stale) return 0; /* a slow script holds the shard */
         VCLOCK_EACH(e, &g->replication->shards[s].applied) {
             if (vclock_get(ended, e->replica) || replica_is_past(replicas, e->replica) || replica_is_retired(replicas, e->replica))
                 sum += mix(mix(hash_id(replicas_id(replicas, e->replica)), e->counter), s);
@@ -102,7 +103,7 @@ static bool writes_know_plan(struct gossip *g) {
     return true;
 }
 
-/* True if the last leader has not got through all shards, or has left before this node had them. */
+/* True if the last leader did not finish its step in all shards, or left before this node had pulled it. */
 static bool lacks_last_step(const struct gossip *g) {
     struct dot last = past_last(g->config.replicas);
     for (uint32_t s = 0; s < g->config.shard_count && last.v; s++)
@@ -167,7 +168,7 @@ static void drop_plan(struct retire *t) {
     t->taking = false;
 }
 
-/* A starting node may not know all members, unless it has a write-ahead log. */
+/* True if it is time for a step. A starting node waits, since it may not know all members, unless it has a write-ahead log. */
 static bool is_due(struct gossip *g, uint32_t count) {
     struct retire *t = &g->replication->retire;
     uint64_t bytes = g->config.memory ? atomic_load(&g->config.memory->bytes) : 0;
@@ -237,7 +238,7 @@ static void begin_step(struct gossip *g) {
     past_take_step(g->config.replicas, t->step, &retired, history_size(g));
     retired_fini(&retired);
     history_sum(g);
-    members_save(g); /* before any data that need it */
+    members_save(g); /* saves the history before any data that need it */
     g->stats.replicas_retired += t->ended.count;
     if (t->ended.count) gossip_note(g, "freed the metadata of %u old replica ids", t->ended.count);
     t->taking = true;

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 struct retire_config {
-    int64_t after_ms; /* how long replicas that have ended wait; 0: for ever */
+    int64_t after_ms; /* the delay before ended replicas are retired; 0: never retire */
     /* Makes the node's current state durable. It is polled until it returns true; `anew` marks the first call. */
     bool (*secure)(void *self, bool anew);
     bool (*logs)(void *self);                    /* the disk always has the newest member table */

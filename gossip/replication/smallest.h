@@ -7,6 +7,6 @@
 struct gossip;
 struct member;
 void smallest_limits_revocations(struct gossip *g); /* sets mem_total.revoked_bytes_max_of_peers */
-uint64_t member_memory(const struct member *m);     /* its maxmemory, without its SSD; UINT64_MAX: no limit */
+uint64_t member_memory(const struct member *m);     /* the member's maxmemory, without its SSD; UINT64_MAX: no limit */
 
 #endif

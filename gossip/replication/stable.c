@@ -1,9 +1,9 @@
 /* Finds causally **stable** writes: all members have applied them, and they are in the object store. Shards may forget their resets.
  *
- * When counter resets take too much memory, they **press** (gossip_press), and the node escalates:
+ * When counter resets take too much memory, the node is under pressure (gossip_press), and escalates:
  *
  *   1. It asks for digests all the time, so resets are forgotten within some milliseconds.
- *   2. It waits for prompt members only, and forgets only the increments of these (lattice/replication/forget.c). An object store that
+ *   2. It waits for prompt members only, and forgets only their increments (lattice/replication/forget.c). An object store that
  *      is not prompt gets an image of the shard, since it must not get a later write without the reset.
  *   3. It compacts the resets that wait for absent or late members (lattice/replication/floors.h).
  *   4. If too many remain and it has a majority, it declares down members gone. */
@@ -13,12 +13,12 @@
 #include "lattice/replication/floors.h"
 
 #define STABLE_MS 200
-#define PRESSED_MS 3  /* for each member, between two requests for digests */
-#define PROMPT_MS 200 /* besides two round trips */
+#define PRESSED_MS 3  /* the pause between digest requests, per member */
+#define PROMPT_MS 200 /* a prompt member answers within this time plus two round trips */
 #define AT_ONCE_MS 15
 #define STORE_TIMES 10  /* the object store's timeout, as a multiple of a member's */
 #define RETURN_MS 30000 /* time to catch up with a member that was away */
-#define PULL_MS 25      /* between two pulls that only add resets. A shard needs two, so 256 take 13 s */
+#define PULL_MS 25      /* the pause between two pulls that only add resets. A shard needs two, so 256 take 13 s */
 #define PULLS_PRESSED 4U
 #define OVER_BYTES (UINT64_C(2) << 20)
 #define COMPACT_PART 3U /* compact floors take at most a third of the memory */
@@ -42,7 +42,7 @@ static bool is_gone_for_long(struct gossip *g, const struct member *m, uint32_t 
     return !member_may_write(m) && stable_was_seen_for(g, replica, g->config.down_ms);
 }
 
-/* For a replica whose writes are here, but which is not a member: true if no more of its writes can turn up from the object store.
+/* For a replica whose writes are here, but which is not a member: true if no more of its writes can arrive from the object store.
  *
  * Usually a newer process of its node is a member, and takes care of these writes. So its stream in the store is closed only if the
  * node has left or is gone. If the node is unknown, it is added as an unidentified member, and counts as down. */
@@ -68,7 +68,7 @@ static void member_look(struct gossip *g, struct member *m) {
     if (!member_may_write(m))
         m->stream_closed = is_stream_closed(g, m->id, true, true);
     else if (m->unidentified && is_stream_closed(g, m->id, false, true))
-        m->gone = m->stream_closed = g->own.members_changed = true; /* others gave it up */
+        m->gone = m->stream_closed = g->own.members_changed = true; /* other nodes gave the member up */
 }
 
 bool applied_is_durable(const struct gossip *g) { return !g->config.is_durable || g->config.is_durable(g->config.applied.self); }
@@ -140,7 +140,7 @@ static bool remembers(struct gossip *g, uint32_t s) {
     return any;
 }
 
-/* ------------------------------------------------------------ resets that press */
+/* ------------------------------------------------------------ memory pressure */
 
 void gossip_press(struct gossip *g, unsigned press) {
     _Atomic unsigned *now = &g->replication->stable.press;
@@ -178,7 +178,7 @@ static bool store_lets_forget(struct gossip *g, uint32_t s, const struct vclock 
     return lets;
 }
 
-/* The member may have forgotten resets meanwhile that the store lacks. Then this node has never had them. */
+/* A returning member may have forgotten resets that the store lacks, and that this node never had. So the store is told. */
 void stable_pulled(struct gossip *g, uint32_t shard, const struct member *from) {
     const struct member_digests *d = &from->replication->digests;
     bool is_back = g->now.mono_us - (d->away_us > from->found_us ? d->away_us : from->found_us) < RETURN_MS * MS;
@@ -199,7 +199,7 @@ static bool is_among_all(const struct gossip *g, const struct vclock *among) {
     return !g->replication->stable.others_need_resets;
 }
 
-/* NULL stands for all replicas. Resets are kept for a member that may yet bring its writes back (grace.h). */
+/* The replicas whose resets may be forgotten; NULL: all. Resets are kept for a member that may yet bring its writes back (grace.h). */
 static const struct vclock *all_but_graced(const struct gossip *g) {
     return grace_runs(g) && g->replication->grace.others.count ? &g->replication->grace.others : NULL;
 }

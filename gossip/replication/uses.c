@@ -2,7 +2,7 @@
  *
  *   USES := (shard + 1, uses)* 0
  *
- * A peer that is new, or was away, has missed them. It gets the counts of a whole shard behind the answer to its pull.
+ * A peer that is new, or was away, has missed these reports. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its disk has the keys and needs no such answer, so each new process also gets the counts of all shards. */
 #include "gossip/replication/replication.h"
 #include "lattice/merging/merging.h"
@@ -54,7 +54,7 @@ void uses_send_all(struct gossip *g, struct member *m, uint32_t shard) {
     if (tells(g) && room_of(m) != UINT64_MAX) send_counts(g, m, shard, &(size_t){0});
 }
 
-/* True if more is to come. */
+/* True if more shards remain to be sent. */
 static bool tell_new_process(struct gossip *g, struct member *m) {
     struct member_uses *told = &m->replication->uses;
     size_t sent = transfer_queued(m);

@@ -1,4 +1,4 @@
-/* Counts the peers that have the writes of a client, for WAIT. Their receipts and their digests say so. A ghost does not count (written.c). */
+/* Counts the peers that have the writes of a client, for WAIT. Receipts and digests report them. A ghost does not count (written.c). */
 #include "core/minmax.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
@@ -7,7 +7,7 @@
 static bool has_applied(const struct gossip *g, const struct member *m, const struct gossip_mark *mark) {
     const uint64_t *receipts = m->replication->receipts;
     if (mark->incarnation != g->config.self.incarnation) return false;
-    if (!mark->counter || (receipts && receipts[mark->shard] >= mark->counter)) return true; /* spares a look at the vector */
+    if (!mark->counter || (receipts && receipts[mark->shard] >= mark->counter)) return true; /* avoids reading the vector */
     return member_confirmed(g, m, mark->shard, g->config.self_index) >= mark->counter;
 }
 
@@ -65,7 +65,8 @@ void gossip_request_acks(struct gossip *g) {
     wake_sleeper(g);
 }
 
-/* A node that evicts needs digests, since only these say whether a peer has the values too. Its clients may use WAIT to let it make room. */
+/* A node that evicts needs digests, since only these say whether a peer has the values too. Its clients may use WAIT to let it make
+ * room. */
 static bool has_receipts(const struct gossip *g) { return gossip_level(g) >= LEVEL_LIFETIMES && room_of_self(g) == UINT64_MAX; }
 
 void gossip_expect_wait(struct gossip *g) {
@@ -76,11 +77,11 @@ void gossip_flush_expected(struct gossip *g) {
     if (atomic_load_explicit(&g->replication->receipts.expected, memory_order_relaxed)) gossip_flush(g);
 }
 
-/* The writes do not wait for others to join their batch. That also puts them in front of a digest that asks for them. */
+/* The writes are sent without the batching delay. That also puts them ahead of the digest that asks about them. */
 void gossip_request_marks(struct gossip *g, const struct gossip_mark *marks, size_t count) {
     bool by_digest = !has_receipts(g) || !count, asks = false;
     pthread_mutex_lock(&g->lock);
-    /* The digest of a peer with ghosts would need a question after it, and so a second round trip. */
+    /* The digest of a peer with ghosts would need a query after it, and so a second round trip. */
     bool by_receipt = !by_digest || (ghosts_travel(g) && holdings_any_partial(g));
     for (size_t k = 0; k < count && by_receipt; k++)
         if (marks[k].incarnation == g->config.self.incarnation && receipts_want(g, marks[k].shard, marks[k].counter)) asks = true;

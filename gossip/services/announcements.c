@@ -26,7 +26,7 @@ void gossip_announce(struct gossip *g, enum announcement_topic topic, struct byt
     if (group && gossip_bridged_nodes(g, NULL)) queue(group, topic, announcement);
 }
 
-/* Each node gets announcements by one gossip only, so they stay in order. */
+/* Each node gets announcements through only one gossip instance, so they stay in order. */
 static void send_to_members(struct gossip *g, struct wire_writer *w) {
     struct member *to[MEMBERS_MAX];
     uint32_t count = 0;

@@ -1,7 +1,7 @@
 /* Keeps decided keys working while a cluster becomes its first group, one node after the other.
  *
- * The voters' lines and announcements use the mesh, and a node without a group has none. So the mesh reaches such a node through the gossip
- * of its own group, where the two are members. That node sees nothing new, so it may run an earlier release. */
+ * The voters' streams and announcements use the mesh, and a node without a group has none. So the mesh reaches such a node through the
+ * gossip of its own group, where the two are members. That node sees nothing new, so it may run an earlier release. */
 #include "gossip/services/services.h"
 
 static struct bridge *bridge_of(const struct gossip *g) { return &g->services->lines.bridge; }
@@ -11,7 +11,7 @@ void gossip_bridge(struct gossip *mesh, struct gossip *group) {
     bridge_of(group)->mesh = mesh;
 }
 
-/* A member tells its group and its highest level in one table. Messages are written at the level of the mesh. */
+/* A member reports its group and its highest level in one table. Messages are written at the level of the mesh. */
 bool bridge_serves(const struct gossip *group, const struct member *m) {
     return !*m->group && member_counts(m) && m->levels.highest >= gossip_level(bridge_of(group)->mesh);
 }

@@ -1,10 +1,10 @@
-/* Each member must send a digest after the beginning, and this node must reach its point (tokens.c). Older digests may still be on their
- * way, so the time in a digest decides. Where it cannot, as at level 1 or with clocks that disagree, a pause stands in for it. */
+/* Each member must send a digest after the first call, and this node must reach its point (tokens.c). Older digests may still be on their
+ * way, so the time in a digest decides. Where it cannot, as at level 1 or with clocks that disagree, a pause is used instead. */
 #include "gossip/services/catch_up.h"
 
 #include "gossip/replication/holdings.h"
 
-#define SKEW_MS 50 /* between the cluster's time on two nodes */
+#define SKEW_MS 50 /* the assumed skew of the cluster time between two nodes */
 #define PAUSE_MS 3000
 
 static const struct gossip_token *tokens_in(const struct buf *tokens) { return (const struct gossip_token *)(const void *)tokens->data; }

@@ -1,4 +1,4 @@
-/* Waits until this node has all that the other members had at the first call. Any thread; no shard may be locked. */
+/* Waits until this node has all writes that the other members had at the first call. Any thread; no shard may be locked. */
 #ifndef ANNEAL_GOSSIP_CATCH_UP_H
 #define ANNEAL_GOSSIP_CATCH_UP_H
 
@@ -10,8 +10,8 @@ struct gossip;
 /* Starts as {0}. The caller frees `tokens`. */
 struct catch_up {
     struct now began;
-    struct buf tokens; /* of the members that have sent a digest since */
-    bool skips_down;   /* the caller may set it: members that are not up are left out */
+    struct buf tokens; /* tokens of the members that have sent a digest since the first call */
+    bool skips_down;   /* set by the caller: ignore members that are not up */
 };
 
 /* Returns the id of a member whose writes may still be missing, or 0. `now` has the cluster's time. Needs gossip_flush, as writes do. */

@@ -25,13 +25,13 @@
 #define QUEUE_COPIES 16384U
 #define QUEUE_BYTES (1U << 20)
 #define NAME_BYTES_MAX 3072U
-#define MESSAGE_BYTES 4096U      /* with one more copy it is still short, and so overtakes deltas */
-#define WINDOW_BYTES (32U << 10) /* without an acknowledgement, so that copies cannot fill the link's queue */
-#define NUMBERS_BYTES 20U        /* of a copy on the wire, about */
+#define MESSAGE_BYTES 4096U      /* even with one more copy, a message counts as short, and so overtakes deltas */
+#define WINDOW_BYTES (32U << 10) /* the most unacknowledged bytes, so that copies cannot fill the link's queue */
+#define NUMBERS_BYTES 20U        /* the approximate overhead of a copy on the wire */
 #define BATCH_MS 10
-#define REPEAT_MS 200 /* besides two round trips */
+#define REPEAT_MS 200 /* plus two round trips */
 #define REPEATS_DOUBLED 2U
-#define HOLD_MS 20 /* besides the time for which relays batch */
+#define HOLD_MS 20 /* plus the batching delay of relays */
 #define NEIGHBOUR_MS 10
 #define TIDY_MS 100
 
@@ -40,8 +40,8 @@ enum form { FORM_SENT = 1, FORM_PASSED_ON, FORM_TAKEN };
 struct queued_copy {
     struct express_copy copy;
     struct dot original;
-    uint64_t offset; /* put_bytes of its queue, before it */
-    int64_t due_us;  /* of a held one */
+    uint64_t offset; /* the queue's put_bytes before this copy */
+    int64_t due_us;  /* when a held copy is written */
     uint8_t name[];
 };
 
@@ -171,7 +171,7 @@ static int64_t send_to(struct gossip *g, struct member *m) {
         at->sent = at->taken;
         at->repeats += at->repeats < REPEATS_DOUBLED;
     }
-    if (at->taken < at->sent && at->taken < q->overflowed) return repeat_us(m); /* dropped copies still take the window */
+    if (at->taken < at->sent && at->taken < q->overflowed) return repeat_us(m); /* dropped copies still occupy the window */
     if (at->taken < q->first) at->taken = q->first;
     while (at->taken < q->end && !region_lacks(g, m->region, copy_at(q, at->taken))) at->taken++;
     if (at->sent < at->taken) at->sent = at->taken;
@@ -277,7 +277,7 @@ static struct queued_copy *read_copy(const struct gossip *g, struct wire_reader 
     return copy_new(&copy, dot);
 }
 
-/* `onward` is NULL if a neighbour has passed the copies on. */
+/* `onward` is NULL if a neighbour has forwarded the copies. */
 static void hold_copies(struct gossip *g, struct wire_reader *r, struct wire_writer *onward) {
     for (struct queued_copy *c; (c = read_copy(g, r));) {
         c->due_us = g->now.mono_us + g->config.region_batch_us + (HOLD_MS + (onward ? 0 : NEIGHBOUR_MS)) * MS;

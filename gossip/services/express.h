@@ -4,18 +4,18 @@
 
 #include "gossip/members/state.h"
 
-/* Copies by their numbers, from `first` up to `end`. */
+/* A ring of copies, numbered from `first` up to `end`. */
 struct express_queue {
-    struct queued_copy **ring; /* NULL: it was never used */
+    struct queued_copy **ring; /* NULL until first used */
     uint64_t first, end;
-    uint64_t overflowed;               /* the number behind the last copy that was dropped for lack of room */
-    uint64_t put_bytes, dropped_bytes; /* since the start */
+    uint64_t overflowed;               /* 1 + the number of the last copy dropped for lack of room */
+    uint64_t put_bytes, dropped_bytes; /* totals since startup */
 };
 
-/* How far the own copies have gone to one member. */
+/* The progress of sending this node's copies to one member. */
 struct express_cursor {
-    uint64_t sent, taken; /* numbers behind the last such copy */
-    int64_t next_us;      /* no message leaves before */
+    uint64_t sent, taken; /* 1 + the number of the last copy sent, and of the last acknowledged */
+    int64_t next_us;      /* the earliest time of the next message */
     int64_t awaited_us;   /* since when an acknowledgement is awaited */
     unsigned repeats;
 };
@@ -23,9 +23,9 @@ struct express_cursor {
 struct express {
     atomic_bool is_on; /* there are other members, and the format level allows copies */
     atomic_bool has_own;
-    pthread_mutex_t lock; /* of `own` */
+    pthread_mutex_t lock; /* guards `own` */
     struct express_queue own, held;
-    struct express_cursor near; /* of all neighbours, which acknowledge nothing */
+    struct express_cursor near; /* one cursor for all neighbours, which send no acknowledgements */
     int64_t tidy_us;
 };
 

@@ -5,12 +5,12 @@
 #include "gossip/services/far_values.h"
 #include "lattice/replication/lean.h"
 
-#define WANTS_MAX 8192U /* in a queue. Further ones are asked for again */
+#define WANTS_MAX 8192U /* per queue. Further keys are dropped, and requested again */
 #define ANSWER_BYTES (64U << 10)
-#define FEW_DOTS 4U    /* a key that lacks more is answered in pieces */
+#define FEW_DOTS 4U    /* a key that lacks more values is answered in pieces */
 #define READ_AHEAD 16U /* keys that are read from the SSD at a time */
 #define READ_MS 2000
-#define SENT_DOTS_MAX 16U /* of one key */
+#define SENT_DOTS_MAX 16U /* per key */
 #define SENT_KEPT 512U
 
 struct wanted_key {
@@ -19,16 +19,16 @@ struct wanted_key {
     uint32_t shard, dot_count;
     bool is_part;
     int64_t asked_us;
-    int64_t pinned_us; /* 0: it is not pinned */
+    int64_t pinned_us; /* 0: the key is not pinned */
     struct prefix_name prefix;
     struct dot dots[];
 };
 
-/* The last values that were sent. Their receiver passes them on, so its neighbours need no answer. */
+/* The last values that were sent. Their receiver forwards them, so its neighbours need no answer. */
 struct sent_values {
     struct sent_value {
         uint64_t key_hash, node, message;
-        int64_t at_us; /* when it was last seen in its queue */
+        int64_t at_us; /* when the message was last seen in the send queue */
         enum traffic traffic;
         struct dot dot;
         uint64_t upto; /* a whole key has the later writes of the dot's replica, too: up to this counter */
@@ -70,14 +70,14 @@ void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
 
 /* ----------------------------------------------------------------- answering */
 
-/* One common value is enough. The second node asks again for any others. */
+/* True if the sent value is among the wanted ones. One is enough, since the second node asks again for any others. */
 static bool overlaps(const struct sent_value *v, const struct wanted_key *want) {
     if (v->key_hash != want->key_hash) return false;
     if (dot_replica(*want->dots) == dot_replica(v->dot) && dot_counter(*want->dots) <= v->upto) return true;
     return bsearch(&v->dot, want->dots, want->dot_count, sizeof *want->dots, dot_compare);
 }
 
-/* A request that comes more than a round trip after the value has left shows that it was not passed on. */
+/* A request that comes more than a round trip after the value has left shows that it was not forwarded. */
 static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us) {
     const struct member *to = member_of_node(g, v->node);
     if (to && flow_last_sent(to, v->traffic) + 1 == v->message && flow_queued(to, v->traffic)) v->at_us = g->now.mono_us;
@@ -137,8 +137,8 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
 
 static bool has_pieces(const struct wanted_key *want) { return want->is_part && want->dot_count > FEW_DOTS; }
 
-/* The oldest elements go first, so that workers can take them from a queue while the rest travels. A piece has the number 0, since it does not
- * end the request. False: the rest fits one answer. */
+/* The oldest elements go first, so that workers can take them from a queue while the rest travels. A piece has the number 0, since it does
+ * not end the request. False: the rest fits one answer. */
 static bool send_piece(struct gossip *g, struct member *m, int for_client) {
     struct wanted_key *want = first_of(&m->services->wants[for_client]);
     struct shard *shard = g->config.shards[want->shard];
@@ -209,7 +209,8 @@ static struct wanted_key *read_want(struct wire_reader *r, const struct wanted_k
     return want;
 }
 
-/* A request replaces an earlier one for its key. WANT_SOONER and WANT_NO_MORE do nothing else, since the value may be on its way. */
+/* A request replaces an earlier one for its key. WANT_SOONER and WANT_NO_MORE never add a new request, since the value may be on its
+ * way. */
 void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct want_queue *queues = from->services->wants;
     struct wanted_key head = {.number = wire_read_u64(r), .asked_us = g->now.mono_us};

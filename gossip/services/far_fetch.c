@@ -4,11 +4,11 @@
 #include "lattice/cache/lacked.h"
 #include "lattice/replication/lean.h"
 
-#define PATIENCE_MS 20              /* besides a round trip */
+#define PATIENCE_MS 20              /* plus a round trip */
 #define PASSED_BYTES_MAX (4U << 20) /* the neighbours fetch a longer value from this node */
 #define FLOODED_BACKOFF_MS 2000     /* a queue of one second */
-#define FAILED_DETOURS_MAX 32       /* in a burst */
-#define FAILED_DETOUR_MS 250        /* then one in this time */
+#define FAILED_DETOURS_MAX 32       /* the burst limit */
+#define FAILED_DETOUR_MS 250        /* after a burst, one failure is allowed per interval */
 
 /* Nodes number the replicas differently, so counters give an order that neighbours share. */
 static int by_counter(const void *a, const void *b) {
@@ -29,7 +29,7 @@ struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
 
 static const struct dot *dots_of(const struct lacked *lacked) { return (const struct dot *)(const void *)lacked->dots.data; }
 
-/* Of a whole key, one dot is enough to tell whether two nodes want the same value. */
+/* For a whole key, one dot is enough to tell whether two nodes want the same value. */
 void lacked_write(struct wire_writer *w, const struct lacked *lacked) {
     size_t count = lacked->is_known ? lacked->dots.len / sizeof(struct dot) : 0;
     bool is_part = count && lacked->is_part;
@@ -45,7 +45,7 @@ static bool is_beside_writer(const struct gossip *g, const struct member *m, str
     return false;
 }
 
-/* That the member has the values, from 0 to 3; more is likelier. */
+/* Rates how likely the member is to have the values, from 0 to 3 (most likely). */
 static int likelihood(const struct gossip *g, const struct member *m, uint32_t shard, const struct lacked *lacked) {
     const struct member_digests *d = &m->replication->digests;
     int keeps = room_of(m) == UINT64_MAX;
@@ -83,8 +83,9 @@ static int rank_of(const struct gossip *g, const struct member *m, uint32_t shar
     return likelihood(g, m, shard, lacked) * (comes_last ? 1 : 4);
 }
 
-/* Of one region, the first node is asked, which is also its relay. Several senders would each fill the link's queue.
- * If no client waits, a value takes the link from its writer's region. Else the shortest link would have to carry the writes of all regions. */
+/* Within a region, the first node is asked, which is also its relay. Several senders would each fill the link's queue.
+ * If no client waits, a value takes the link from its writer's region. Otherwise the shortest link would have to carry the writes of all
+ * regions. */
 bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked,
                    bool fills) {
     int by = rank_of(g, a, shard, lacked, fills) - rank_of(g, b, shard, lacked, fills);
@@ -106,7 +107,7 @@ struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
     struct member *m = wait->node ? member_of_node(g, wait->node) : NULL;
     if (m && m->present && m->up && member_counts(m) && !(wait->client_us && member_is_away(g, m))) {
         int64_t patience_us = PATIENCE_MS * MS + round_trip_us(m);
-        /* After a short partition, the member that is heard first would become a second sender. */
+        /* Keeps waiting during a short partition, or the first member to come back would become a second sender. */
         if (!wait->client_us && !member_is_heard(g, m) && g->now.mono_us - m->transfer.fresh_us < 2 * g->config.suspect_ms * MS) return m;
         if (wait->fill_us && !flow_is_overdue(g, m, TRAFFIC_FILL, wait->fill_us, patience_us)) return m;
         if (wait->client_us && !flow_is_overdue(g, m, TRAFFIC_WANTED, wait->client_us, patience_us)) return m;
@@ -115,7 +116,8 @@ struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
     return NULL;
 }
 
-/* An answer to an earlier request for the key says nothing of the requests in between (Karn's rule). Nor does one that may be of either class. */
+/* An answer to an earlier request for the key says nothing of the requests in between (Karn's rule). Nor does one that may be of either
+ * class. */
 void far_wait_answered(const struct far_wait *wait, struct member *from, uint64_t number) {
     if (wait->node != from->id.node || wait->number != number || (wait->fill_us && wait->client_us)) return;
     flow_answered(from, wait->fill_us ? TRAFFIC_FILL : TRAFFIC_WANTED, wait->fill_us ? wait->fill_us : wait->client_us);

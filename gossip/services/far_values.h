@@ -3,7 +3,7 @@
  *   WANT := number reason (shard + 1, key hash, prefix, is-part, count dot*)* 0       HELD answers
  *
  * The dots are those of the missing values. With `is-part`, the sender has the rest of the key, and gets only these. replication/prefixes.h
- * tells of the prefix. */
+ * describes the prefix. */
 #ifndef ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
 #define ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
 
@@ -20,31 +20,33 @@ enum want_reason { WANT_TO_FILL, WANT_FOR_CLIENT, WANT_SOONER, WANT_NO_MORE, WAN
 
 struct lacked {
     bool is_known, is_part;
-    bool was_here; /* this node has evicted all of it */
+    bool was_here; /* this node evicted all the missing values itself */
     uint64_t sum;  /* shard_evicted_sum */
     struct buf dots;
 };
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);
 void lacked_write(struct wire_writer *w, const struct lacked *lacked);
-bool far_is_avoided(const struct gossip *g, const struct member *m); /* its link has a long queue, so a third region is asked first */
-void far_detour_failed(struct gossip *g);                            /* that region lacked a value */
+/* True if the member's link has a long queue, so that a third region is asked first. */
+bool far_is_avoided(const struct gossip *g, const struct member *m);
+void far_detour_failed(struct gossip *g); /* the third region lacked a value */
+/* True if `a` is a better source than `b`. Both must be present members. */
 bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked,
-                   bool fills); /* both must be present */
+                   bool fills);
 
 static inline uint64_t ghosts_learned(const struct gossip *g) { return g->config.memory ? atomic_load(&g->config.memory->learned) : 0; }
 
 struct far_wait {
-    uint64_t node;              /* whose answer is awaited; 0: nobody's */
-    uint64_t number;            /* of the message that asked last */
-    uint64_t sum, learned;      /* of the key's ghosts then, or 0, and ghosts_learned */
-    int64_t fill_us, client_us; /* when it was asked for these reasons; 0: it was not */
-    bool is_outdated;           /* it has answered with another value than the missing one */
+    uint64_t node;              /* the node whose answer is awaited; 0: none */
+    uint64_t number;            /* the number of the last request */
+    uint64_t sum, learned;      /* shard_evicted_sum (or 0) and ghosts_learned at that request */
+    int64_t fill_us, client_us; /* when the key was requested to fill, and for a client; 0: it was not */
+    bool is_outdated;           /* the answer had another value than the missing one */
 };
 struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, const struct lacked *lacked, bool for_client);
 struct member *far_wait_member(struct gossip *g, struct far_wait *wait); /* NULL: no answer is coming, and the wait has ended */
 void far_wait_answered(const struct far_wait *wait, struct member *from, uint64_t number);
 
-/* Sends HELD on to the neighbours, with the number 0. `keys` is where the old number ends. */
+/* Forwards HELD to the neighbours, with the number 0. `keys` is where the old number ends. */
 void far_pass_on(struct gossip *g, const struct wire_reader *r, const uint8_t *keys);
 
 /* Appends bytes of a message to one that has no dot yet. */
@@ -52,9 +54,9 @@ void far_copy(struct wire_writer *w, const struct wire_reader *r, const uint8_t 
 
 /* ------------------------------ outdated.c: values that were written while they travelled */
 
-void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const struct wire_reader *r,
-                   const uint8_t *begun); /* up to r->at */
-int64_t outdated_tick(struct gossip *g);  /* returns when to call again */
+/* Keeps the bytes from `begun` up to r->at. */
+void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const struct wire_reader *r, const uint8_t *begun);
+int64_t outdated_tick(struct gossip *g); /* returns when to call again */
 uint64_t outdated_bytes(const struct gossip *g);
 node_listener outdated_free;
 

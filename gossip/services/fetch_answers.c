@@ -1,5 +1,5 @@
-/* Answers FETCH and SEEK (fetch.c). If some of the values are in files (lattice/cache/spill.h), the answer is **owed** until they are read back.
- * The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
+/* Answers FETCH and SEEK (fetch.c). If some of the values are on the SSD (lattice/cache/spill.h), the answer is **owed** until they are
+ * read back. The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
 #include "gossip/services/far_values.h"
 #include "lattice/replication/lean.h"
 
@@ -7,7 +7,7 @@
 #define OWED_KEYS_MAX 16384U     /* a further message is dropped, and its sender asks again */
 #define OWED_MS 2000
 #define LOOK_US 250
-#define ROOM_US 2000 /* mostly an event of the link comes sooner */
+#define ROOM_US 2000 /* the retry interval for a full outbox; a link event usually comes sooner */
 
 struct asked_key {
     uint64_t hash;
@@ -17,12 +17,12 @@ struct asked_key {
 struct owed_answer {
     struct fifo_link link;
     struct replica_id to;
-    bool tells_held; /* it answers SEEK */
+    bool tells_held; /* the request was SEEK */
     uint64_t number;
     int64_t since_us;
     struct buf keys;
-    size_t read; /* so many of the keys are in memory */
-    size_t sent; /* and so many were answered */
+    size_t read; /* keys that are in memory */
+    size_t sent; /* keys that were answered */
 };
 
 /* A twin is told of no ghosts while the process that it has displaced may live. It does not know of that process, and would take the values
@@ -59,7 +59,7 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
     while (a->sent < count_of(a) && (is_open || has_room(g, to))) {
         struct asked_key key = keys_of(a)[a->sent++];
         struct shard *shard = g->config.shards[key.shard];
-        if (!shard_view_enter(g, key.shard)) continue; /* a slow script has it; the sender asks again */
+        if (!shard_view_enter(g, key.shard)) continue; /* a slow script holds the shard; the sender asks again */
         if (fetch_can_tell(g, key.shard, key.hash)) {
             if (!is_open) message_begin(g, &w, a->tells_held ? MESSAGE_HELD : MESSAGE_FETCHED);
             if (!is_open && a->tells_held) wire_u64(&w, a->number);

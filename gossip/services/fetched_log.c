@@ -1,4 +1,4 @@
-/* Gives fetched values to the disk log, which has only their ghosts so far. persist/replay.h has the format. */
+/* Appends fetched values to the write-ahead log, which has only their ghosts so far. persist/replay.h has the format. */
 #include "gossip/services/services.h"
 #include "lattice/replication/lean.h"
 
@@ -8,7 +8,7 @@ static void log_values(struct gossip *g, struct bytes message) {
     if (wire_open(&r, message, g->config.replicas) != STATUS_OK) return;
     buf_put(&record, message.data, (size_t)(r.at - message.data));
     bool is_held = wire_read_u64(&r) == MESSAGE_HELD;
-    (void)wire_read_u64(&r); /* the number of the question */
+    (void)wire_read_u64(&r); /* skips the request's number */
     buf_put(&record, (uint8_t[]){0, 0}, 2);
     buf_put(&record, r.at, (size_t)(r.end - r.at));
     if (is_held) g->config.applied.deltas(g->config.applied.self, buf_bytes(&record));

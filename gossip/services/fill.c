@@ -1,11 +1,12 @@
 /* Fetches evicted values without a client, while there is room for them.
  *
  * A **pass** goes through all ghosts, in the order of shards and hashes, and has some fetches under way at a time. When it has ended, this
- * node has every value that a member had which was there all the time. The members may then rely on it (elsewhere.c), and a node that has just
- * started is ready (joining.c). Another pass follows while ghosts are left: at once if new ghosts or members have come, else ever more seldom.
+ * node has all values of the members that were present throughout. The members may then rely on it (elsewhere.c), and a node that has just
+ * started is ready (joining.c). Another pass follows while ghosts are left: at once if new ghosts or members have come, else with a growing
+ * backoff.
  *
- * Only one node of a region asks other regions, and it passes the values on to its neighbours. A node that was full lately does not ask them either,
- * since it would soon drop what has crossed the link.
+ * Only one node of a region asks other regions, and it forwards the values to its neighbours. A node that was full lately does not ask them
+ * either, since it would soon drop what has crossed the link.
  *
  * A full node makes no pass. With a volatile- policy it still **scans** its ghosts for persistent keys, those without a TTL, and fetches
  * these. Where all nodes are full, such a value would otherwise never leave its writer's region. */
@@ -17,14 +18,14 @@
 
 #define UNDER_WAY_BYTES (2U << 20)
 #define UNDER_WAY_MAX 512U
-#define SMALL_PART 64U /* a node with a limit has at most this part of it under way */
+#define SMALL_PART 64U /* at most this fraction of maxmemory is in flight */
 #define FIRST_ANSWER_BYTES (256U << 10)
-#define FAR_UNDER_WAY_MAX 1024U /* these wait at their sender, as names */
-#define SWEEP_KEYS 256U         /* at each look, and under way from one member */
+#define FAR_UNDER_WAY_MAX 1024U /* fetches from other regions; their sender queues only names */
+#define SWEEP_KEYS 256U         /* keys per sweep step, and the most in flight from one member */
 #define FAR_BYTES_A_US 50       /* as fast as a node with a limit can make room */
-#define FREE_PART 6U            /* a node that evicts fills until this part is left (net/node/room.c) */
+#define FREE_PART 6U            /* a node that evicts fills until this fraction of its memory is free (net/node/room.c) */
 #define FAR_LOOK_MS 10
-#define SCAN_KEYS 1024U /* at each look */
+#define SCAN_KEYS 1024U /* keys per scan step */
 #define WAS_FULL_MS 60000
 #define HEALED_BEATS 3
 #define LONG_QUEUE_MS 2000
@@ -54,7 +55,8 @@ void fill_answered(struct gossip *g, uint64_t bytes_a_key) {
     f->answer_bytes = bytes_a_key > before ? bytes_a_key : (3 * before + bytes_a_key) / 4 + 1;
 }
 
-/* After a partition, a neighbour takes some heartbeats to say that it reaches the other side again. That is no reason to fill in its place. */
+/* After a partition, a neighbour takes some heartbeats to say that it reaches the other side again. That is no reason to fill in its
+ * place. */
 static void note_unreached(struct gossip *g) {
     struct fill *f = &g->services->fill;
     size_t len = 0;
@@ -65,7 +67,7 @@ static void note_unreached(struct gossip *g) {
     f->unreached_us = g->now.mono_us;
 }
 
-/* Values that wait in a long queue are no sign that the neighbour cannot get them. */
+/* A long queue does not mean that the neighbour cannot get them. */
 static bool has_long_queue(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (!g->members[i]->near && g->members[i]->ack_us > LONG_QUEUE_MS * MS && member_answers(g, g->members[i])) return true;
@@ -129,7 +131,7 @@ static void begin_pass(struct gossip *g) {
     }
 }
 
-/* The node has become full. Its pass would go on whenever a write makes some room. */
+/* Limits the pass to this region once the node is full. It would otherwise resume whenever a write frees some room. */
 static void keep_pass_near(struct gossip *g) {
     g->services->fill.stays_near = true;
     for (uint32_t i = 0; i < g->member_count; i++)
@@ -155,7 +157,8 @@ static void end_pass(struct gossip *g) {
 
 static uint64_t memory_limit(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g); }
 
-/* Lists lacked keys of a locked shard from *next on, which becomes 0 at the end. Skips oversized keys that would be dropped again at once. */
+/* Lists lacked keys of a locked shard from *next on, which becomes 0 at the end. Skips oversized keys that would be dropped again at
+ * once. */
 static size_t list_keys(const struct gossip *g, const struct shard *shard, uint64_t *next, uint64_t *hashes, size_t most) {
     uint64_t fitting = gossip_company(g) == COMPANY_HEARD ? memory_limit(g) - memory_limit(g) / FREE_PART : UINT64_MAX;
     size_t count = shard_lacked_keys(shard, *next, hashes, most), kept = 0;
@@ -173,7 +176,7 @@ static uint32_t under_way_max(const struct gossip *g) {
     return most < UNDER_WAY_MAX ? (uint32_t)most : UNDER_WAY_MAX;
 }
 
-/* So many fetches more may wait for other regions. It takes a round trip's worth of them to fill a link. */
+/* How many additional fetches may wait for other regions. It takes a round trip's worth of them to fill a link. */
 static uint32_t far_under_way_max(const struct gossip *g) {
     uint64_t bytes = 0, each = g->services->fill.answer_bytes;
     if (room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) return FAR_UNDER_WAY_MAX;

@@ -12,13 +12,13 @@
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
-#define PATIENCE_MS 1000 /* besides four round trips */
+#define PATIENCE_MS 1000 /* plus four round trips */
 #define MISSES_MAX 6U
 #define URGED_MAX 128U
 #define BATCH 256U
 
 struct lacked_key {
-    uint64_t hash; /* the first field, for order_u64 */
+    uint64_t hash; /* must be first, for order_u64 */
     uint64_t shard;
 };
 
@@ -54,7 +54,7 @@ void lacking_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     wire_u64(&w, number);
     wire_u64(&w, fill_has_room(g) || fill_lacks_persistent(g));
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_view_enter(g, s)) { /* a slow script has it, so this node cannot say */
+        if (!shard_view_enter(g, s)) { /* a slow script holds the shard, so its ghosts are unknown */
             wire_fini(&w);
             return;
         }
@@ -89,7 +89,7 @@ static struct member *next_member(struct gossip *g) {
     return best;
 }
 
-/* A key that others write again and again may be a ghost on each of them when it is asked, and is safe all the same. */
+/* True if the writer is reachable and never evicts. Its values are safe, even if a frequently written key has ghosts on every member. */
 static bool keeps_its_writes(const void *gossip, uint32_t replica, bool is_learned) {
     const struct gossip *g = gossip;
     (void)is_learned;
@@ -171,14 +171,14 @@ void lacked_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     ask_next(g);
 }
 
-/* A long answer takes its time on a slow link. So a far member that is heard is asked again, with more patience. */
+/* A long answer takes time on a slow link. So a reachable far member is asked again, with a longer timeout. */
 static void give_up(struct gossip *g) {
     struct handover *h = &g->services->handover;
     const struct member *m = member_of_node(g, h->asked[h->asked_count - 1]);
     if (m && !m->near && member_answers(g, m) && h->misses < MISSES_MAX) {
         h->misses++;
         h->asked_count--;
-        if (!h->found.sure) h->found.keys = count_keys(g); /* for the log, if time runs out */
+        if (!h->found.sure) h->found.keys = count_keys(g); /* for the log file, if time runs out */
     }
     ask_next(g);
 }

@@ -1,11 +1,11 @@
-/* Looks at the members from time to time, and keeps the results where threads of clients can read them without the lock of gossip. */
+/* Checks the members periodically, and keeps the results where client threads can read them without the lock of gossip. */
 #include "gossip/services/holders.h"
 
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
 #define LOOK_MS 20
-#define UNLIMITED (UINT32_C(1) << 31) /* beside the index of a replica */
+#define UNLIMITED (UINT32_C(1) << 31) /* a flag beside the replica's index */
 
 enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, CUT = 8, FILLS = 16 };
 
@@ -33,7 +33,7 @@ static bool has_trait(const struct gossip *g, unsigned trait) {
     return atomic_load_explicit(&g->services->holders.traits, memory_order_relaxed) & trait;
 }
 
-/* Where all evict, the writer may have dropped the value too. A node with room finds that out by itself, when it fills. */
+/* Where all nodes evict, the writer may have dropped the value too. A node with room finds that out by itself, when it fills. */
 static bool is_holder(const void *gossip, uint32_t replica, bool is_learned) {
     const struct gossip *g = gossip;
     const struct holders *h = &g->services->holders;

@@ -10,21 +10,22 @@
 struct gossip;
 struct shard;
 
-/* True if the missing values of a key are with members that are heard, so the key exists. Hold the shard's lock. */
+/* True if reachable members have the key's missing values, so the key exists. Hold the shard's lock. */
 bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
-/* True if they are not, and a member of another region is not heard. */
+/* True if no reachable member has them, and a member of another region is unreachable. */
 bool gossip_is_cut_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
 bool gossip_gets_ghosts(const struct gossip *g);     /* the cluster has several regions, and format level 3 */
 bool gossip_gets_all_values(const struct gossip *g); /* this node has room, and fetches the values of all ghosts */
 /* fetch.c: true while a member of another region is sending its first answer for the key. */
 bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash);
-/* fetch.c: true if an optional fetch has just found that only members which are not waited for may have the value. */
+/* fetch.c: true if an optional fetch has just found that only absent members, which it does not wait for, may have the value. */
 bool gossip_value_is_away(struct gossip *g, uint64_t key_hash);
-/* True if no peer of this region is heard, so a write that was sent may have arrived only as a ghost. */
+/* True if no peer of this region is reachable, so a write that was sent may have arrived only as a ghost. */
 bool gossip_peers_are_far(const struct gossip *g);
-/* For a node that evicts: true if it has a larger member, or hears none in its region. Its peers may then lack a value that it deletes. */
+/* For a node that evicts: true if it has a larger member, or reaches none in its region. Its peers may then lack a value that it
+ * deletes. */
 bool gossip_may_evict_unsent(const struct gossip *g);
-/* fill.c: says whether the node wants the values of keys without a TTL even when it is full. */
+/* fill.c: sets whether the node wants the values of keys without a TTL even when it is full. */
 void gossip_keeps_persistent(struct gossip *g, bool is_wanted);
 
 #endif

@@ -1,7 +1,7 @@
 /*   NAME  := number (shard + 1, index, key hash)* 0
  *   NAMED := number (index + 1, type, name)* 0           the keys that the member has. The type is KEY_NONE if it cannot name one
  *
- * Other regions are asked only for the keys that the own one has not named. */
+ * Other regions are asked only for the keys that this region has not named. */
 #include "gossip/services/key_names.h"
 
 #include "gossip/services/services.h"

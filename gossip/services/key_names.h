@@ -6,18 +6,18 @@
 
 struct gossip;
 
-/* The caller sets the first two, and frees `name`. The rest starts as 0. */
+/* The caller sets `hash` and `shard`, zeroes the other fields, and frees `name`. */
 struct key_name {
     uint64_t hash;
     uint32_t shard;
-    enum key_type type; /* KEY_NONE: no member has named it */
-    bool needs_value;   /* a member may have it, but could not name it, as when it is on an SSD */
-    struct buf name;    /* the stored one */
+    enum key_type type; /* KEY_NONE: no member has named the key */
+    bool needs_value;   /* a member may have the key but not its name, as when it is on an SSD */
+    struct buf name;    /* the stored name */
 };
 
 /* The caller must not touch the keys until key_names_end. */
 struct key_names_poll *key_names_ask(struct gossip *g, struct key_name *keys, size_t count);
-bool key_names_have_come(const struct key_names_poll *p);    /* all have a name, or all members that are heard have answered */
+bool key_names_have_come(const struct key_names_poll *p);    /* all keys have a name, or all reachable members have answered */
 bool key_names_are_complete(const struct key_names_poll *p); /* every member has answered */
 void key_names_end(struct gossip *g, struct key_names_poll *p);
 

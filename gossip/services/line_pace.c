@@ -3,8 +3,8 @@
 #include "core/minmax.h"
 
 #define FAR_US 10000
-#define QUEUE_US 60000      /* with the 20 ms that a confirmation may wait */
-#define OUTDATED_US 5000000 /* after so long without a measurement, the queue of that time says nothing */
+#define QUEUE_US 60000      /* the target queueing delay, including the 20 ms that an ack may wait */
+#define OUTDATED_US 5000000 /* an older measurement says nothing about the current queue */
 #define WINDOW_BYTES_MIN (128U << 10)
 #define BULK_WINDOW_BYTES_MIN (32U << 10)
 #define SEGMENT_BYTES (128U << 10)
@@ -39,7 +39,7 @@ void line_pace_hint(struct line_pace *p, int64_t trip_us) {
 
 void line_pace_sent(struct line_pace *p, uint64_t sent, uint64_t confirmed, int64_t now_us) {
     p->congestion.sent = max_u64(p->congestion.sent, sent);
-    if (p->timed.since_us && p->timed.since_us != now_us) return; /* of a burst, the last byte is timed: it meets the longest queue */
+    if (p->timed.since_us && p->timed.since_us != now_us) return; /* in a burst, the last byte is timed: it meets the longest queue */
     p->timed.since_us = now_us;
     p->timed.mark = (struct congestion_mark){sent, sent - confirmed};
 }

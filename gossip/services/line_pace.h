@@ -1,7 +1,7 @@
-/* The round trip of a line, and how many of its bytes may be unconfirmed.
+/* The round trip of a stream, and how many of its bytes may be unconfirmed.
  *
- * All lines to a peer share one link, so a snapshot that filled the link's queue would delay Raft's heartbeats by seconds. A far line times
- * one byte in each round trip. Those delays set its window (congestion.h). */
+ * All streams to a peer share one link, so a snapshot that filled the link's queue would delay Raft's heartbeats by seconds. A far stream
+ * times one byte in each round trip. Those delays set its window (congestion.h). */
 #ifndef ANNEAL_GOSSIP_SERVICES_LINE_PACE_H
 #define ANNEAL_GOSSIP_SERVICES_LINE_PACE_H
 
@@ -10,8 +10,8 @@
 #define LINE_WINDOW_BYTES_MAX (2U << 20)
 
 struct line_pace {
-    bool is_bulk;         /* no client waits for its bytes */
-    bool crosses_regions; /* else only its round trip can make it far */
+    bool is_bulk;         /* no client waits for the stream's bytes */
+    bool crosses_regions; /* if false, only a long round trip makes the stream far */
     struct congestion congestion;
     int64_t least_us, last_us, trip_us, measured_us;
     struct {
@@ -22,7 +22,7 @@ struct line_pace {
 
 struct line_pace line_pace_new(bool is_bulk);
 void line_pace_hint(struct line_pace *p, int64_t trip_us); /* a round trip that was measured elsewhere; 0: none */
-/* These take offsets in the line's stream. */
+/* `sent` and `confirmed` are byte offsets. */
 void line_pace_sent(struct line_pace *p, uint64_t sent, uint64_t confirmed, int64_t now_us);
 void line_pace_confirmed(struct line_pace *p, uint64_t confirmed, struct now now);
 void line_pace_lost(struct line_pace *p);

@@ -1,16 +1,16 @@
-/* Lines (gossip/lines.h): a stream of bytes in each direction, cut into segments of one frame.
+/* Peer streams (gossip/lines.h): the bytes of each direction are split into segments of one frame.
  *
  *   LINE   := receiver's number, sender's number, flags, port, confirmed, offset, bytes
- *   stream := (length message)*
+ *   data   := (length message)*
  *
- * Each end draws its own number for the line. The opener sends the receiver's number 0 until it is answered, and no bytes before that. So a
- * frame that is repeated after its line has closed finds no line, and no message is delivered twice.
+ * Each end draws its own number for the stream. The opener sends the receiver's number 0 until it is answered, and no bytes before that. So
+ * a frame that is repeated after its stream has closed finds no stream, and no message is delivered twice.
  *
- * Frames travel over TCP, and are lost only when a queue overflows. So recovery is simple: a receiver drops what comes too early and says so,
- * and the sender goes back to the last confirmed byte. Bytes that stay unconfirmed may only be late. So the sender repeats just
- * the last few, which the receiver confirms or finds too early.
+ * Frames travel over TCP, and are lost only when a queue overflows. So recovery is simple: a receiver drops what comes too early and says
+ * so, and the sender goes back to the last confirmed byte. Bytes that stay unconfirmed may only be late. So the sender repeats just the
+ * last few, which the receiver confirms or finds too early.
  *
- * `lines.lock` guards the head of the list, and `out`, `closing` and `shown` of each line. The lock of gossip guards the rest. */
+ * `lines.lock` guards the head of the list, and `out`, `closing` and `shown` of each stream. The lock of gossip guards all other fields. */
 #include "gossip/services/lines.h"
 
 #include "core/locks.h"
@@ -20,9 +20,9 @@
 
 #define PROBE_BYTES 512U
 #define OPENING_MS_MAX 60000
-#define KEPT_BYTES (256U << 10) /* of a buffer that is empty */
-#define CONFIRM_MS 20           /* a confirmation waits so long for bytes to travel with */
-#define RESEND_MS 60            /* and two round trips; it doubles up to RESENDS_DOUBLED times */
+#define KEPT_BYTES (256U << 10) /* the capacity that an empty buffer may keep */
+#define CONFIRM_MS 20           /* delayed ack: how long a confirmation waits for data to travel with */
+#define RESEND_MS 60            /* plus two round trips; it doubles up to RESENDS_DOUBLED times */
 #define RESENDS_DOUBLED 3U
 #define KEEPALIVE_MS 1000
 
@@ -30,23 +30,23 @@ enum { CLOSES = 1, LACKS = 2 };
 
 struct line {
     struct line *next;
-    uint64_t number, peer_number; /* the latter is 0 until the other end has answered */
+    uint64_t number, peer_number; /* peer_number is 0 until the other end has answered */
     struct replica_id peer;       /* the incarnation is 0 until the first frame is sent */
     enum line_port port;
-    const struct line_user *user; /* NULL: it has left */
-    bool closing, lost;           /* by its user; by the other end or the network */
-    struct buf out;               /* the stream from `out_offset` on */
+    const struct line_user *user; /* NULL: the user has left */
+    bool closing, lost;           /* closing: by its user. lost: closed by the other end or the network */
+    struct buf out;               /* the outgoing bytes from `out_offset` on */
     uint64_t out_offset, sent, confirmed, rewound;
-    struct buf in; /* the beginning of a message */
+    struct buf in; /* an incomplete incoming message */
     uint64_t received, received_told;
     bool lacks;
     unsigned resends;
-    int64_t heard_us, sent_us, resend_us, confirm_us; /* the last two are 0 if nothing is due */
+    int64_t heard_us, sent_us, resend_us, confirm_us; /* resend_us and confirm_us are 0 if nothing is due */
     struct line_pace pace;
     struct {
         uint64_t window;
         int64_t trip_us;
-    } shown; /* of the pace, for other threads */
+    } shown; /* a copy of the pace, for other threads */
     _Atomic int64_t arriving_us;
 };
 
@@ -72,13 +72,13 @@ static struct line *find(struct line *l, uint64_t number) {
 
 /* -------------------------------------------------------------- any thread */
 
-/* Returns the lines of the gossip that carries this one (bridge.c). */
+/* Returns the state of the gossip instance that carries this stream (bridge.c). */
 static struct lines *lines_with(const struct gossip *g, uint64_t line) {
     struct lines *own = lines_of(g);
     return own->bridge.group && line % 2 ? lines_of(own->bridge.group) : own;
 }
 
-/* Raft needs a newer line to have a greater number. So a mesh and its group count together, and the group's numbers are odd. */
+/* Raft needs a newer stream to have a greater number. So a mesh and its group count together, and the group's numbers are odd. */
 static uint64_t next_number(struct lines *all) {
     if (all->bridge.mesh) return 2 * ++lines_of(all->bridge.mesh)->numbers + 1;
     return all->bridge.group ? 2 * ++all->numbers : ++all->numbers;
@@ -247,7 +247,7 @@ static void take_bytes(struct gossip *g, struct line *l, const struct segment *s
     if (l->in.len > 2 * g->config.message_bytes_max) l->lost = true;
 }
 
-/* Returns the line that a frame without the receiver's number opens, or has opened before. NULL: nobody listens. */
+/* Returns the stream that a frame without the receiver's number opens, or has opened before. NULL: the port has no listener. */
 static struct line *accept_line(struct gossip *g, struct replica_id peer, const struct segment *s) {
     struct lines *all = lines_of(g);
     struct line *l = first_line(all);
@@ -261,7 +261,7 @@ static struct line *accept_line(struct gossip *g, struct replica_id peer, const 
     return l;
 }
 
-/* Returns false if there is no such line. */
+/* Returns false if there is no such stream. */
 static bool take_segment(struct gossip *g, struct replica_id peer, const struct segment *s) {
     struct line *l = s->to ? find(first_line(lines_of(g)), s->to) : accept_line(g, peer, s);
     if (!l || replica_id_compare(l->peer, peer) != 0 || (l->peer_number && l->peer_number != s->from)) return false;
@@ -324,7 +324,7 @@ static struct bytes next_bytes(struct lines *all, const struct line *l, bool *cl
     return buf_bytes(&all->segment);
 }
 
-/* Repeats the last bytes. They are not timed, since the confirmation may be that of their first copy. */
+/* Retransmits the last bytes. They are not timed, since the confirmation may be that of their first copy. */
 static void probe(struct gossip *g, struct line *l, struct member *to) {
     struct lines *all = lines_of(g);
     size_t len = l->sent - l->confirmed < PROBE_BYTES ? l->sent - l->confirmed : PROBE_BYTES;
@@ -341,13 +341,14 @@ static void probe(struct gossip *g, struct line *l, struct member *to) {
     if (!was_timing) line_pace_lost(&l->pace);
 }
 
-/* An open line gets a frame each second, however late. The first one takes a round trip. */
+/* The silence after which a stream closes. An open stream gets a frame each second, however late, but the first frame takes a round
+ * trip. */
 static int64_t silence_us(const struct gossip *g, const struct line *l, const struct member *m) {
     int64_t us = LINE_SILENCE_MS * MS + (!l->peer_number && member_is_heard(g, m) ? 2 * m->ack_us : 0);
     return us < OPENING_MS_MAX * MS ? us : OPENING_MS_MAX * MS;
 }
 
-/* Finds the other end. *to stays NULL for a line to this process. False: it cannot be reached. */
+/* Finds the other end. *to stays NULL for a stream to this process. False: it cannot be reached. */
 static bool reach(struct gossip *g, struct line *l, struct member **to) {
     if (!l->heard_us) l->heard_us = g->now.mono_us;
     if (is_loop(g, l)) return true;
@@ -361,7 +362,7 @@ static bool reach(struct gossip *g, struct line *l, struct member **to) {
 
 static bool is_due(const struct gossip *g, int64_t at_us) { return at_us && at_us <= g->now.mono_us; }
 
-/* Returns false if the line has ended. */
+/* Returns false if the stream has ended. */
 static bool serve(struct gossip *g, struct line *l) {
     struct member *to = NULL;
     if (l->lost || !reach(g, l, &to)) return false;
@@ -390,7 +391,7 @@ static void end(struct lines *all, struct line *l) {
 
 static int64_t sooner(int64_t next_us, int64_t at_us) { return at_us && at_us < next_us ? at_us : next_us; }
 
-#define ROUNDS_MOST 16 /* a line to this process is answered at once, and other threads may keep sending */
+#define ROUNDS_MOST 16 /* bounds the loop: a stream to this process is answered at once, and other threads may keep sending */
 
 int64_t lines_tick(struct gossip *g) {
     struct lines *all = lines_of(g);
@@ -425,7 +426,7 @@ void lines_init(struct gossip *g) {
     struct lines *all = lines_of(g);
     lock_init(&all->lock, LOCK_LINES);
     all->own_node = g->config.self.node;
-    all->numbers = (g->config.self.incarnation >> 2) + 1; /* no other process of this node has these */
+    all->numbers = (g->config.self.incarnation >> 2) + 1; /* no other process of this node uses these numbers */
     all->next_us = INT64_MAX;
 }
 

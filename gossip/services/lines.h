@@ -1,11 +1,11 @@
-/* The state of lines and announcements (gossip/lines.h), for the files of gossip. */
+/* The state of streams and announcements (gossip/lines.h), for the files of gossip. */
 #ifndef ANNEAL_GOSSIP_SERVICES_LINES_H
 #define ANNEAL_GOSSIP_SERVICES_LINES_H
 
 #include "gossip/lines.h"
 #include "gossip/members/state.h"
 
-/* See bridge.c. The mesh has `group`, and the group's gossip has the rest. */
+/* See bridge.c. The mesh sets `group`, and the group's gossip the other fields. */
 struct bridge {
     struct gossip *group, *mesh;
     uint64_t nodes[GOSSIP_LINKS]; /* the members without a group */
@@ -16,10 +16,10 @@ struct lines {
     atomic_bool waiting; /* something may have to be sent */
     pthread_mutex_t lock;
     struct line *first;
-    _Atomic uint64_t numbers; /* counts the lines, from a random start */
+    _Atomic uint64_t numbers; /* counts the streams, from a random start */
     struct bridge bridge;
-    struct buf announcements[TOPICS]; /* that wait to be sent */
-    /* The lock of gossip guards the rest. */
+    struct buf announcements[TOPICS]; /* not sent yet */
+    /* The lock of gossip guards the fields below. */
     uint64_t own_node, announcements_sent;
     int64_t next_us;
     struct buf segment;
@@ -32,7 +32,7 @@ struct lines {
 
 void lines_init(struct gossip *g);
 int64_t lines_tick(struct gossip *g);   /* sends what waits or is due; returns when to call again */
-uint64_t lines_bytes(struct gossip *g); /* in the buffers of all lines */
+uint64_t lines_bytes(struct gossip *g); /* the bytes buffered by all streams */
 message_reader lines_read;
 void lines_free(struct gossip *g);
 
@@ -44,6 +44,6 @@ bool bridge_serves(const struct gossip *group, const struct member *m);
 /* These return the group's gossip if `g` is a mesh and voters use the topic or port, else NULL. */
 struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic);
 struct gossip *bridge_for_port(struct gossip *g, enum line_port port);
-struct gossip *bridge_choose(struct gossip *g, enum line_port port, uint64_t node); /* the gossip that carries a new line */
+struct gossip *bridge_choose(struct gossip *g, enum line_port port, uint64_t node); /* the gossip that carries a new stream */
 
 #endif

@@ -10,8 +10,8 @@
 #define CHECK_MS 100
 
 struct silence {
-    struct replica_id process; /* the latest one of its node */
-    int64_t us, earlier_us;    /* of that process, and of the node's earlier ones */
+    struct replica_id process; /* the node's latest process */
+    int64_t us, earlier_us;    /* the silence of that process, and of the node's earlier ones */
 };
 
 struct lost_writes {
@@ -19,7 +19,7 @@ struct lost_writes {
     struct asked {
         struct replica_id process;
         bool has_all;
-    } * asked; /* a ring; NULL until the first question */
+    } * asked; /* a ring; NULL until the first query */
     size_t count;
     struct unknown {
         bool has_all;
@@ -49,14 +49,14 @@ static bool is_peer(const struct gossip *g, const struct member *m) {
     return member_counts(m) && !m->unidentified && !member_is_replaced(g, m);
 }
 
-/* A digest has only news, so none may be missing. */
+/* Digests are incremental, so none may be missing. */
 static bool has_digest_of(const struct gossip *g, const struct member *m) {
     if (!member_counts(m)) return true;
     if (!m->present || !member_is_reached(g, m)) return false;
     return m->replication->told.joined && m->replication->digests.later <= m->replication->digests.number;
 }
 
-/* A majority does not wait long for a third member, which seldom has what both the writer and the others lack. */
+/* A node in a majority waits only replaced_ms for an absent member, which seldom has writes that all others lack. */
 static bool has_enough_digests(const struct gossip *g) {
     bool may_skip = g->config.replaced_ms && members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
@@ -73,7 +73,8 @@ static bool awaits_join(const struct gossip *g) {
     return joins_silent(g) && (g->now.mono_us - g->own.since_us) / MS < wait_ms;
 }
 
-/* An unknown node is mostly of an earlier cluster, or was removed long ago. But a node that has just started may not have met it yet. */
+/* An unknown node usually belongs to an earlier cluster, or was removed long ago. But a node that has just started may not have met it
+ * yet. */
 static bool knows_all_nodes(const struct gossip *g) {
     if (!g->own.joined || awaits_join(g)) return false;
     return members_have_majority(g) && g->now.mono_us - g->own.since_us >= 2 * g->config.heartbeat_ms * MS;
@@ -89,7 +90,7 @@ static bool has_all_of(struct gossip *g, struct replica_id process) {
     return process.node == g->config.self.node || member_of_node(g, process.node) ? has_enough_digests(g) : knows_all_nodes(g);
 }
 
-/* A node that is out of reach may have a new process. */
+/* An unreachable node may have a new process, so it is listed in `except`. */
 static void check_unknown(struct gossip *g) {
     struct lost_writes *l = g->services->lost_writes;
     struct unknown unknown = {knows_all_nodes(g), {.width = sizeof(uint64_t)}};

@@ -6,14 +6,14 @@
 
 struct gossip;
 
-/* True if the process has ended or was given up, and no member has more of its writes. The answer is that of the last check, so the first
- * one is false. Any thread, with any locks held. */
+/* True if the process has ended or was given up, and no member has more of its writes. The result is cached from the last check, so the
+ * first call returns false. Any thread, with any locks held. */
 bool gossip_has_all_of(struct gossip *g, struct replica_id process);
-/* Call it after gossip_has_all_of. The time since this node has heard of the process, as of the same check. */
+/* How long the process had been silent at that check. Call it after gossip_has_all_of. */
 int64_t gossip_silence_us(struct gossip *g, struct replica_id process);
 
-/* The rest needs no lock held. */
-void gossip_check_ended(struct gossip *g); /* checks the processes that were asked about now, instead of at the next tick */
+/* Hold no lock for the functions below. */
+void gossip_check_ended(struct gossip *g); /* runs the check now, instead of at the next tick */
 
 struct gossip_reach {
     unsigned reached, members; /* both count this node */

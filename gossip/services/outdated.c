@@ -1,5 +1,6 @@
-/* A fetched value does not fit its ghost if its key was written meanwhile. It need not cross the link again for that. An older value gets the
- * patches that it has missed (lattice/replication/missed_patches.h). A newer one waits a moment for its news, which a relay may be collecting. */
+/* A fetched value does not fit its ghost if its key was written meanwhile. It need not cross the link again for that. An older value gets
+ * the patches that it has missed (lattice/replication/missed_patches.h). A newer one waits a moment for its delta, which a relay may be
+ * batching. */
 #include "gossip/services/far_values.h"
 #include "lattice/replication/missed_patches.h"
 
@@ -12,7 +13,7 @@ struct outdated {
     uint32_t shard;
     uint64_t key_hash;
     int64_t since_us, due_us;
-    struct buf key; /* a message with nothing else */
+    struct buf key; /* a message with only this key */
 };
 
 uint64_t outdated_bytes(const struct gossip *g) {
@@ -34,7 +35,7 @@ void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const st
     g->services->outdated = o;
 }
 
-/* Makes HELD of the key as it is now. */
+/* Builds a HELD message from the key's current state. */
 static void write_for_log(struct gossip *g, const struct outdated *o, struct buf *message) {
     struct wire_writer w;
     message_begin(g, &w, MESSAGE_HELD);
@@ -47,7 +48,7 @@ static void write_for_log(struct gossip *g, const struct outdated *o, struct buf
     wire_fini(&w);
 }
 
-/* True if it is to be tried again. */
+/* True if the refill should be retried. */
 static bool refill_from(struct gossip *g, const struct outdated *o) {
     struct shard *shard = g->config.shards[o->shard];
     struct wire_reader r;

@@ -1,28 +1,28 @@
-/* A node that is about to go may have the only copies of writes: its own, and those of a process that has ended. The digests of the members say
- * what they have. A write is confirmed when one member has it that has not left and is not gone. A member that is down counts with what it had
- * when it fell silent, since it is expected back.
+/* A node that is about to stop may have the only copies of writes: its own, and those of a process that has ended. The digests of the
+ * members say what they have. A write is confirmed when one member has it that has not left and is not gone. A member that is down counts
+ * with what it had when it fell silent, since it is expected back.
  *
- * Between regions, a member may have only the ghost of a write. That confirms nothing while some member has room for the value. In each region,
- * the member with most room is asked to fetch such values: first those that are nowhere else, then the other ones of this node. If no member
- * has room, they count as evicted (handover.c).
+ * Between regions, a member may have only the ghost of a write. That confirms nothing while some member has room for the value. In each
+ * region, the member with most room is asked to fetch such values: first those that are nowhere else, then the other ones of this node. If
+ * no member has room, they count as evicted (handover.c).
  *
- * Peers hang up on a node that has said that it leaves, and confirm nothing more. So it must ask first, and leave afterwards. */
+ * Peers disconnect from a node that has announced its leave, and confirm nothing more. So it must ask first, and leave afterwards. */
 #include "gossip/services/parting.h"
 
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
 #define SILENT_BEATS 2
-#define ROUND_MS 200 /* between two rounds of handing over */
+#define ROUND_MS 200 /* the pause between handover rounds */
 #define OFFER_MS 100
-#define OFFERED_RANGES_MAX 1024U /* to one member at a time */
+#define OFFERED_RANGES_MAX 1024U /* per member and request */
 #define OFFERED_RANGE_US 250
 
 struct parting {
     struct gossip *g;
-    struct vclock *held;  /* for each shard: what members had that have fallen silent */
-    struct vclock *whole; /* of `held`: up to where they had all values, */
-    struct dot_set *had;  /* and which later ones */
+    struct vclock *held;  /* for each shard: the writes of members that have fallen silent */
+    struct vclock *whole; /* the part of `held` up to which these members had all values */
+    struct dot_set *had;  /* the later values that they had */
     int64_t offer_us;     /* when members are next asked to fetch */
     uint64_t *marks;      /* for each shard: the last write of this node that counts; NULL: all do */
     struct vclock *due;   /* for each shard: the writes that were here when handing over began */
@@ -64,7 +64,7 @@ static struct gossip *enter(struct parting *p) {
     return p->g;
 }
 
-/* Unlike the shard's view, this has the writes that were not sent yet. The view must do while a slow script has the shard. */
+/* Copies the shard's vector, which unlike its view has unsent writes. Falls back to the view while a slow script holds the shard. */
 static void copy_applied(struct gossip *g, uint32_t s, struct vclock *out) {
     bool entered = shard_view_enter_merging(g, s);
     vclock_fini(out);
@@ -103,7 +103,7 @@ static void add_values_of(const struct gossip *g, const struct member *m, uint32
     if (m->replication->receipts) dot_set_add(had, dots_after(g->config.self_index, 0, m->replication->receipts[s]));
 }
 
-/* While some member speaks, that one must get all writes. It may be the silent one, back without its data. */
+/* Remembered confirmations are dropped once any member is reachable, since it may be the silent one, back without its data. */
 void parting_remember(struct parting *p) {
     struct gossip *g = enter(p);
     bool any = false;
@@ -119,8 +119,8 @@ void parting_remember(struct parting *p) {
     pthread_mutex_unlock(&g->lock);
 }
 
-/* True if the replica's writes need a confirmation. A member has its own, also those that came after its last digest. A node that has left
- * answers only for its own. */
+/* True if the replica's writes need a confirmation. A member has its own writes, even those that came after its last digest. A node that
+ * has left is responsible only for its own. */
 static bool is_owed(struct gossip *g, uint32_t replica) {
     if (replica == g->config.self_index) return true;
     const struct member *m = member_find(g, replicas_id(g->config.replicas, replica));
@@ -278,7 +278,7 @@ static void look_at_values(struct parting *p, struct parting_news *news) {
 
 struct parting_news parting_look(struct parting *p) {
     struct gossip *g = enter(p);
-    bool lacks[MEMBERS_MAX] = {false}, has_company = joins_failed(g) && !g->own.leaving; /* its successor may be waiting for DNS */
+    bool lacks[MEMBERS_MAX] = {false}, has_company = joins_failed(g) && !g->own.leaving; /* this node's successor may be waiting for DNS */
     struct parting_news news = {.may_come = has_company};
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
@@ -309,7 +309,7 @@ static bool is_behind(const struct parting *p, const struct member *m, uint32_t 
     return false;
 }
 
-/* A member cannot tell that it lacks the value of a write that it has not heard of. It may yet get only a ghost of it, from a full node. */
+/* A member cannot tell that it lacks the value of a write that it has not received. It may yet get only a ghost of it, from a full node. */
 static bool any_is_behind(const struct parting *p) {
     struct gossip *g = p->g;
     struct vclock applied = {0};
@@ -325,7 +325,7 @@ static bool any_is_behind(const struct parting *p) {
 
 static void begin_to_hand_over(struct parting *p) {
     struct gossip *g = p->g;
-    handover_drop_round(g); /* its client may have hung up long ago */
+    handover_drop_round(g); /* the client of an earlier round may have disconnected long ago */
     for (uint32_t s = 0; s < g->config.shard_count; s++) copy_applied(g, s, &p->due[s]);
     p->round_us = g->now.mono_us;
 }

@@ -1,4 +1,5 @@
-/* For a node that stops or leaves: finds out which writes and values only it has (parting.c). Any thread, but one at a time for each struct parting. */
+/* For a node that stops or leaves: finds out which writes and values only it has (parting.c). Any thread, but one at a time for each struct
+ * parting. */
 #ifndef ANNEAL_GOSSIP_SERVICES_PARTING_H
 #define ANNEAL_GOSSIP_SERVICES_PARTING_H
 
@@ -11,11 +12,11 @@ struct parting;
 struct parting *parting_new(struct gossip *g);
 void parting_free(struct parting *p);
 
-/* The writes that are applied now came from a disk or an object store, so they do not count until a peer is heard. */
+/* The writes that are applied now came from a disk or an object store, so they do not count until a peer is reached. */
 void parting_loaded(struct parting *p);
 /* Call this about every second. It keeps what members have confirmed before they fell silent, which gossip forgets when they are down. */
 void parting_remember(struct parting *p);
-/* Later writes of this node do not count. */
+/* Excludes this node's later writes from the check. */
 void parting_mark(struct parting *p);
 
 struct parting_news {
@@ -24,13 +25,13 @@ struct parting_news {
     bool fetching;        /* a region with room has only ghosts of some writes of this node */
     bool may_come;        /* a member that is not down may still confirm something, if only on a new connection */
     bool unlimited;       /* a member is not known to evict, or to get ghosts */
-    bool sending;         /* messages wait for a member that is heard */
+    bool sending;         /* messages are queued for a reachable member */
 };
-/* Also sends the writes that wait for their turn, and lets members fetch the values of their ghosts.
- * gossip_request_acks makes members say sooner what they have. */
+/* Reports the progress. It also sends delayed writes, and lets members fetch the values of their ghosts.
+ * gossip_request_acks makes members confirm sooner. */
 struct parting_news parting_look(struct parting *p);
 
-/* Lets members with room fetch the values that only this node has. Call it again and again, until it returns false. */
+/* Lets members with room fetch the values that only this node has. Call it repeatedly until it returns false. */
 bool parting_hand_over(struct parting *p);
 const struct gossip_handover *parting_values(const struct parting *p); /* the result of the last round */
 

@@ -79,7 +79,7 @@ static bool has_applied(struct gossip *g, uint32_t shard, uint32_t replica, uint
     return has;
 }
 
-/* Drops the marks that are reached from the item's text. */
+/* True if the item must still wait. Drops the marks that are reached from the item's text. */
 static bool must_wait(struct gossip *g, const struct member *from, struct posted_item *item) {
     if (item->kind < POSTED_MARKS) return false;
     for (struct unpacker u = {item->text, false}; unpack_more(&u); item->text = u.rest) {

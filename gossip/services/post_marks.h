@@ -1,8 +1,8 @@
-/* Keeps a message of PUBLISH behind its client's writes, also if these are paced, pulled or lost on the way. From format level 3 on.
+/* Delivers a PUBLISH message only after its client's writes, even if these are paced, pulled or lost on the way. From format level 3 on.
  *
  * Two kinds of items travel between the messages (posts.c). Their texts are packed as in core/pack.h:
  *
- *   MARKS      := (shard counter)*   later items wait until the receiver has applied so many writes of the sender
+ *   MARKS      := (shard counter)*   later items wait until the receiver has applied `counter` writes of the sender
  *   LAST_MARKS := batch point        begins a batch, and names the last one that had MARKS. A receiver that has missed that batch
  *                                    waits for the token of this point instead (tokens.c)
  *

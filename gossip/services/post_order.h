@@ -4,27 +4,27 @@
 
 #include "core/bytes.h"
 
-#define POST_WAIT_US_MAX 30000000 /* for writes that are still on their way */
+#define POST_WAIT_US_MAX 30000000 /* the longest wait for writes in flight */
 
 struct gossip;
 struct gossip_token;
 struct post;
 
-/* Both are called with the lock of gossip held. `node` has published. */
+/* Both callbacks run with the lock of gossip held. `node` is the publisher. */
 struct post_filter {
     void (*take_tokens)(void *arg, uint64_t node, struct bytes tokens);
     bool (*holds)(void *arg, uint64_t node, const struct post *post); /* true: the filter delivers the message itself */
     void *arg;
 };
-void gossip_filter_posts(struct gossip *g, const struct post_filter *filter); /* NULL removes it. No shard may be locked */
+void gossip_filter_posts(struct gossip *g, const struct post_filter *filter); /* NULL removes the filter. No shard may be locked */
 
 /* False if no more writes of the token can arrive: its process is unreachable, and no peer has more of them. No shard may be locked. */
 bool gossip_may_reach(struct gossip *g, const struct gossip_token *token);
 
-/* The rest: any thread, with any locks held. */
+/* Any thread may call the functions below, with any locks held. */
 /* Peers hold later messages until they have this node's writes to these shards, which are packed numbers. False: the queue is full. */
 bool gossip_post_marks(struct gossip *g, struct bytes shards);
-void gossip_post_tokens(struct gossip *g, struct bytes tokens); /* they travel in order with the messages, from format level 3 on */
+void gossip_post_tokens(struct gossip *g, struct bytes tokens); /* tokens travel in order with the messages, from format level 3 on */
 uint64_t gossip_point(const struct gossip *g);                  /* the point that gossip_token would give */
 
 #endif

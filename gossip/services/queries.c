@@ -1,9 +1,9 @@
-/* Answers QUERY (replication/holdings.c), and fetches the values for which its sender waits, as for a client. Nothing is remembered: the sender
- * asks again for as long as it waits. */
+/* Answers QUERY (replication/holdings.c), and fetches the values for which its sender waits, as for a client. Nothing is remembered: the
+ * sender asks again for as long as it waits. */
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
-/* False: a slow script has the shard. */
+/* False: a slow script holds the shard. */
 static bool answer(struct gossip *g, struct had *had, struct member *from, uint32_t shard, const struct dot_set *asked, struct buf *keys) {
     size_t at = keys ? keys->len : 0;
     if (!shard_view_enter(g, shard)) return false;

@@ -23,7 +23,7 @@ static void count_all(struct gossip *g) {
     count(g, QUEUE_STREAMS, lines_bytes(g));
 }
 
-/* Beyond the budget it counts after each step, so that no key is evicted for bytes that have left. */
+/* Over budget, the queues are counted after each step, so that no key is evicted for bytes that were already sent. */
 void queued_tick(struct gossip *g) {
     struct queue_counts *q = &g->services->queued;
     if (!g->config.queues || (g->now.mono_us < q->next_us && !atomic_load(&g->config.queues->excess))) return;

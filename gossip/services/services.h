@@ -9,44 +9,44 @@
 #include "gossip/services/requests.h"
 
 struct member_services {
-    struct heard_posts { /* the last batch of published messages that came from it (posts.c) */
+    struct heard_posts { /* the member's last batch of published messages (posts.c) */
         uint64_t incarnation, number;
     } posts, announcements[TOPICS];
     struct express_cursor express;
     struct wanted {       /* tokens.c */
-        uint64_t point;   /* clients wait until a later point than this one is reached, */
-        int64_t until_us; /* but no longer than this */
+        uint64_t point;   /* clients wait for a point after this one */
+        int64_t until_us; /* the deadline of that wait */
     } wanted;
     struct {             /* views.c */
-        struct buf seen; /* its last answer; empty: none */
+        struct buf seen; /* the member's last answer; empty: none */
         int64_t at_us;
     } view;
-    struct want_queue { /* far_answers.c; the second is for waiting clients */
+    struct want_queue { /* far_answers.c; wants[1] is for waiting clients */
         struct fifo keys;
         uint32_t count;
-        struct sent_value *shared; /* it waits for this value, which goes to a neighbour; NULL: it does not */
+        struct sent_value *shared; /* the queue waits for this value, which goes to a neighbour; or NULL */
     } wants[2];
-    uint32_t far_fills; /* fetches for no client that waited for it at the last look (fetch.c) */
+    uint32_t far_fills; /* background fetches that waited for the member at the last check (fetch.c) */
 };
 
-/* Keys for whose items clients wait (awaited.c). */
+/* Keys on which clients block, as in BLPOP (awaited.c). */
 struct awaited {
     pthread_mutex_t lock;
-    atomic_bool active; /* there are keys, or the others do not know yet that there are none */
+    atomic_bool active; /* keys are listed, or peers have yet to learn that none are */
     bool changed;       /* the keys have changed since they were last sent */
     int64_t sent_us, forgot_us;
     struct awaited_key {
         uint64_t hash;
         bool waits;        /* clients wait now; otherwise the last one was served a moment ago */
-        int64_t served_us; /* when the last one began or ended to wait */
-    } * keys;              /* of this node, in the order of their hashes */
+        int64_t served_us; /* when a client last blocked or was unblocked */
+    } * keys;              /* this node's keys, sorted by hash */
     uint32_t key_count;
     struct awaited_there {
         uint64_t node;
-        int64_t heard_us, trip_us; /* when it said so, and how long a round trip takes */
+        int64_t heard_us, trip_us; /* when the node reported its keys; its round trip */
         uint64_t *keys;
         uint32_t key_count;
-    } * there; /* other nodes */
+    } * there; /* the keys of other nodes */
     uint32_t there_count;
 };
 
@@ -55,13 +55,13 @@ struct posts {
     atomic_bool unheard; /* there is no other member, so messages need not wait here */
     pthread_mutex_t lock;
     struct waiting_post *first, **end;
-    uint64_t bytes;                   /* their memory */
+    uint64_t bytes;                   /* the memory of the queued messages */
     uint64_t counted;                 /* see queues_count */
-    uint64_t due_bytes;               /* the first so many came before the last pass over the shards; guarded by the lock of gossip */
-    atomic_bool waiting;              /* there are any */
+    uint64_t due_bytes;               /* the bytes queued before the last pass over the shards; guarded by the lock of gossip */
+    atomic_bool waiting;              /* the queue is not empty */
     uint64_t number;                  /* batches sent so far; guarded by the lock of gossip */
     const struct post_filter *filter; /* may be NULL; guarded by the lock of gossip */
-    atomic_bool has_skipped_marks;    /* while this node was alone, or below format level 3 */
+    atomic_bool has_skipped_marks;    /* marks were skipped while this node was alone, or below format level 3 */
     /* post_marks.c; guarded by the lock of gossip. */
     uint64_t marked_batch, marked_point; /* for LAST_MARKS */
     struct held_posts *held;
@@ -71,14 +71,14 @@ struct posts {
 /* Evicted values that clients want back (fetch.c). */
 struct fetches {
     struct requests open;
-    uint64_t wanted; /* how many of them wait for a member to ask */
+    uint64_t wanted; /* fetches that wait for a member to ask */
     atomic_bool any_wanted;
-    uint32_t filling;     /* how many of them fill.c waits for */
-    uint32_t filling_far; /* of these, how many waited for another region at the last look */
-    uint32_t persistent;  /* of `filling`, how many fetch_persistent has asked for */
-    uint64_t number;      /* of the last message that asked */
+    uint32_t filling;     /* fetches that fill.c waits for */
+    uint32_t filling_far; /* the part of `filling` that waited for another region at the last check */
+    uint32_t persistent;  /* the part of `filling` that fetch_persistent started */
+    uint64_t number;      /* the number of the last request */
     int64_t next_us;      /* guarded by the lock of gossip */
-    int64_t refilled_us;  /* when the budget of far_detour_failed is whole again; guarded by the lock of gossip */
+    int64_t refilled_us;  /* when the budget of far_detour_failed is full again; guarded by the lock of gossip */
 };
 
 /* A pass over all ghosts, which asks for their values (fill.c). */
@@ -86,13 +86,13 @@ struct fill {
     atomic_bool has_room; /* see gossip_fills */
     bool runs;
     bool stays_near;                    /* this pass asks no member of another region */
-    bool hands_over;                    /* the next one does in any case, since a member is about to stop */
-    int64_t full_until_us;              /* this node was full lately, */
-    uint64_t full_bytes;                /* with this limit */
-    uint64_t seen_ghosts, seen_learned; /* the counts of ghosts, */
-    size_t unreached_len;               /* of the names of the regions that this node did not reach lately, */
-    int64_t unreached_us;               /* and when that was */
-    int64_t changed_us;                 /* and when they last changed */
+    bool hands_over;                    /* the next pass asks other regions, since a member is about to stop */
+    int64_t full_until_us;              /* until then, this node counts as recently full */
+    uint64_t full_bytes;                /* the limit at which it was full */
+    uint64_t seen_ghosts, seen_learned; /* the counts of ghosts at the last check */
+    size_t unreached_len;               /* the total length of the names of recently unreachable regions */
+    int64_t unreached_us;               /* when unreached_len was set */
+    int64_t changed_us;                 /* when the counts of ghosts last changed, or a region came back */
     struct fill_sweep {
         uint32_t shard;
         uint64_t hash, learned;
@@ -105,23 +105,23 @@ struct fill {
         uint64_t hash, learned;
         int64_t stepped_us;
     } persistent;
-    uint32_t shard; /* where it goes on, */
+    uint32_t shard; /* with `hash`, the cursor of the pass */
     uint64_t hash;
-    uint64_t learned;           /* the ghosts that had come from peers when it began */
-    uint64_t answer_bytes;      /* about, for each key */
-    int64_t ended_us, pause_us; /* the last pass; 0: there was none */
+    uint64_t learned;           /* the ghosts received from peers before the pass began */
+    uint64_t answer_bytes;      /* estimated bytes per key */
+    int64_t ended_us, pause_us; /* the end of the last pass (0: none), and the pause after it */
 };
 
 /* This node is about to stop, and asks which keys the others lack (handover.c). */
 struct handover {
-    uint64_t number; /* of the last question */
-    uint64_t *asked; /* nodes, in this round. The last one has not answered yet, unless the round has ended */
+    uint64_t number; /* the number of the last request */
+    uint64_t *asked; /* the nodes asked in this round. While it runs, the last one has yet to answer */
     uint32_t asked_count, answers;
-    struct buf lacked; /* struct lacked_key: those that all who have answered lack */
+    struct buf lacked; /* struct lacked_key: the keys that all answers so far lack */
     bool runs, fills, has_news;
-    int64_t late_us;  /* when the answer is given up */
-    unsigned misses;  /* far members that were given up; each doubles the patience */
-    struct buf urged; /* struct lacked_key: some that only this node had in the last round */
+    int64_t late_us;  /* when the request times out */
+    unsigned misses;  /* timeouts of far members; each doubles the next timeout */
+    struct buf urged; /* struct lacked_key: some keys that only this node had in the last round */
     struct gossip_handover found;
 };
 
@@ -140,7 +140,7 @@ struct services {
     struct listing { /* written.c */
         atomic_bool lists;
         uint64_t *unlisted;              /* for each shard: own writes up to this counter may be in no list */
-        uint32_t shards;                 /* for which that is known */
+        uint32_t shards;                 /* how many entries of `unlisted` are set */
         pthread_mutex_t lock;            /* guards the sets below */
         struct dot_set *_Atomic evicted; /* for each shard: own writes that were evicted unconfirmed; NULL: none so far */
     } written;
@@ -149,10 +149,10 @@ struct services {
         int64_t next_us;
     } holders;
     struct {                  /* asks.c */
-        struct requests sent; /* its lock also guards the rest */
+        struct requests sent; /* its lock also guards the fields below */
         struct question *unsent;
-        uint64_t number;     /* of the last question */
-        atomic_bool waiting; /* some were not sent yet */
+        uint64_t number;     /* the number of the last request */
+        atomic_bool waiting; /* some requests are unsent */
     } asks;
     struct { /* trips.c */
         _Atomic int64_t slowest_us;
@@ -168,45 +168,46 @@ struct services {
     } key_names;
     struct requests censuses;    /* census.c; the lock of gossip guards them instead of their own */
     struct {                     /* tokens.c */
-        int64_t started_over_us; /* when this node last started over; 0: never */
+        int64_t started_over_us; /* when this node last resynced; 0: never */
         int64_t wanted_until_us; /* clients wait for points until then */
         int64_t next_us;         /* when a member is asked again */
     } tokens;
     struct {                      /* views.c */
-        _Atomic int64_t until_us; /* somebody looks at the cluster; 0: nobody has yet */
+        _Atomic int64_t until_us; /* the dashboard is open until then; 0: it never was */
         int64_t next_us;          /* when the others are asked next */
     } views;
 };
 
-/* awaited.c: keys for whose items clients wait. */
+/* awaited.c: keys on which clients block. */
 int64_t awaited_tick(struct gossip *g); /* returns when to call again */
 message_reader awaited_read;
 void awaited_free(struct gossip *g);
 
 /* posts.c: messages that clients publish. */
-/* False in the mesh for members of this node's group. Its own gossip brings them posts and censuses, as it does for members without a mesh. */
+/* False in the mesh for members of this node's group. The group's gossip brings them posts and censuses, as it does for members without a
+ * mesh. */
 static inline bool posts_concern(const struct gossip *g, const struct member *m) {
     return !g->config.is_mesh || strcmp(m->group, g->config.group) != 0;
 }
 void posts_follow_members(struct gossip *g);
 void posts_init(struct gossip *g);
 void posts_before_writes(struct gossip *g); /* call before publish_dirty, and posts_send after it */
-uint64_t posts_send(struct gossip *g);      /* returns how many there were */
+uint64_t posts_send(struct gossip *g);      /* returns the number of messages */
 message_reader posts_read;
 void posts_free(struct gossip *g);
 
 /* fetch.c: gets evicted values back. */
 void fetches_init(struct gossip *g);
-void fetches_send(struct gossip *g);    /* asks for what clients want */
+void fetches_send(struct gossip *g);    /* sends the pending requests */
 int64_t fetches_tick(struct gossip *g); /* returns when to call again */
 message_reader fetch_read, fetched_read;
 int64_t fetch_answers_tick(struct gossip *g);
 bool fetch_can_tell(const struct gossip *g, uint32_t shard, uint64_t key_hash); /* the shard is locked */
 bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash);     /* true: the key is being read from the SSD */
 void fetch_answers_free(struct gossip *g);
-void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash); /* for no client */
-uint32_t fetches_filling(struct gossip *g);                              /* how many of those have not ended */
-/* Like these two, for a key without a TTL. Other regions are always asked. */
+void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash); /* starts a background fetch */
+uint32_t fetches_filling(struct gossip *g);                              /* counts unfinished background fetches */
+/* Like fetch_to_fill and fetches_filling, for keys without a TTL. Other regions are always asked. */
 void fetch_persistent(struct gossip *g, uint32_t shard, uint64_t key_hash);
 uint32_t fetches_persistent(struct gossip *g);
 void fetches_free(struct gossip *g);
@@ -217,19 +218,19 @@ void fill_answered(struct gossip *g, uint64_t bytes_a_key);
 static inline bool member_answers(const struct gossip *g, const struct member *m) {
     return member_has_link(g, m) && member_counts(m) && !member_is_away(g, m);
 }
-void fill_soon(struct gossip *g); /* a pass begins without the pause after the last one */
+void fill_soon(struct gossip *g); /* starts the next pass without a pause */
 bool fill_has_room(const struct gossip *g);
 bool fill_lacks_persistent(struct gossip *g); /* keys without a TTL are yet to be fetched. It visits all ghosts */
 
-/* fetched_log.c. Call it after a HELD or FETCHED may have given back any value, and before the next delta is read. `is_mail`: a script is yet
- * to read the message. No shard may be locked. */
+/* fetched_log.c. Call it after a HELD or FETCHED may have given back any value, and before the next delta is read. `is_mail`: a script is
+ * yet to read the message. No shard may be locked. */
 void fetched_log(struct gossip *g, struct bytes message, bool is_mail);
 
 /* written.c, queries.c, holders.c: ghosts do not count as copies. */
 struct awaited_writes;
 void written_init(struct gossip *g);
-bool written_is_held(const struct gossip *g, const struct member *m,
-                     const struct awaited_writes *writes); /* of writes that it has applied */
+/* True if the member has had the values of these writes, which it has applied. */
+bool written_is_held(const struct gossip *g, const struct member *m, const struct awaited_writes *writes);
 node_listener written_tick, written_free, holders_tick;
 message_reader query_read;
 
@@ -243,7 +244,7 @@ void asks_send(struct gossip *g);
 message_reader ask_read, told_read;
 member_listener asks_unlinked;
 
-/* trips.c: the round trip that waits follow. */
+/* trips.c: the round trip by which timeouts scale. */
 void trips_tick(struct gossip *g);
 
 /* touched.c: keys that backups must read again. */

@@ -1,4 +1,4 @@
-/*   TOUCHED := backup, round, 0, pause in ms        the question, which may be repeated
+/*   TOUCHED := backup, round, 0, pause in ms        the request, which may be repeated
  *            | backup, round, 1, key ranges         the answer
  *
  * A member that has missed the round before, as after a restart, answers with all keys. */
@@ -9,11 +9,11 @@
 
 #define BACKUPS_MOST 4U
 #define PAUSE_MS_MOST 60000
-#define ROUND_MS_MOST (INT64_C(24) * 3600 * 1000) /* a tool that was killed does not end its backup */
+#define ROUND_MS_MOST (INT64_C(24) * 3600 * 1000) /* a timeout, since a killed tool never ends its backup */
 #define REPEAT_MS 200
 
 struct touched {
-    pthread_mutex_t lock; /* of `backups` */
+    pthread_mutex_t lock; /* guards `backups` */
     struct backup_notes {
         uint64_t backup, round;
         int64_t ends_us, paused_until_us;

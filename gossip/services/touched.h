@@ -9,14 +9,15 @@
 
 struct gossip;
 
-void touched_set_flag(struct gossip *g, atomic_bool *is_noting); /* it is kept true while a backup runs */
+void touched_set_flag(struct gossip *g, atomic_bool *is_noting); /* *is_noting is kept true while a backup runs */
 void touched_note(struct gossip *g, const uint32_t *ranges, size_t count, int64_t mono_us);
 bool touched_must_wait(struct gossip *g, int64_t mono_us); /* a backup has paused writes of several keys */
 
-/* Begins a round on all members, and gathers the keys of the round before. The caller sets the first four. The rest starts as 0. */
+/* Begins a round on all members, and gathers the keys of the round before. The caller sets the fields above `ranges`, and zeroes the
+ * others. */
 struct touched_poll {
     uint64_t backup, round; /* rounds count from 1; UINT64_MAX ends the backup */
-    uint64_t pause_ms;      /* writes of several keys wait so long, or until the next round */
+    uint64_t pause_ms;      /* multi-key writes pause for this time, or until the next round */
     bool skips_down;        /* members that are not up are left out */
     struct buf ranges;
     uint64_t members; /* a checksum of the processes that have answered */
@@ -25,7 +26,7 @@ struct touched_poll {
     struct touched_poll *next;
 };
 
-/* Returns the id of a member whose answer is missing, or 0. Call it again and again. Below format level 3, only this node answers. */
+/* Returns the id of a member whose answer is missing, or 0. Poll it until then. Below format level 3, only this node answers. */
 uint64_t touched_poll(struct gossip *g, struct touched_poll *p, int64_t mono_us);
 void touched_poll_stop(struct gossip *g, struct touched_poll *p); /* the caller may then read the results, and frees `ranges` */
 

@@ -3,9 +3,9 @@
 #include "gossip/services/services.h"
 
 #define LOOK_MS 10
-#define UNMEASURED_MS 250 /* for a member of another region that has not answered yet */
+#define UNMEASURED_MS 250 /* the assumed round trip to a far member that has not answered yet */
 #define ASKING_TRIPS 4    /* near members, two far ones, and one trip to spare */
-/* A longer link is taken to be a slower one. The limit is enough for 300 kB at 5 Mbit/s. */
+/* A link with more latency is assumed to have less bandwidth. The limit is enough for 300 kB at 5 Mbit/s. */
 #define SENDING_TRIPS 10
 #define SENDING_MS_MOST 500
 

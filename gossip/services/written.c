@@ -1,12 +1,13 @@
 /* Lists the writes of a client, so that its WAIT needs its own values and not those of other clients (replication/holdings.c).
  *
- * A node begins with that when it first meets a member that may have ghosts. Of earlier writes it knows only the shards, so all values of
+ * A node begins listing when it first meets a member that may have ghosts. For earlier writes it knows only the shards, so all values of
  * that time count.
  *
  * A list that is full drops the writes that all members have had. If too many are left, it joins the closest ones of each shard. WAIT then
  * also needs the values in between.
  *
- * A small node that is full could keep only the last values of a client that has written more than its maxmemory. WAIT needs just these there.
+ * A small node that is full could keep only the last values of a client that has written more than its maxmemory. WAIT needs just these
+ * there.
  *
  * A peer confirms a write once it has applied the delete of its key, although it never got the value. So the node remembers which writes
  * eviction has given up, and a node that may do so lists writes too. */
@@ -19,22 +20,22 @@
 #include "gossip/services/services.h"
 
 #define LISTED_LEAST 32U
-#define LISTED_MOST 2048U       /* besides one for each shard */
-#define EVICTED_RANGES_MOST 32U /* for each shard. Beyond that, the oldest two are joined */
+#define LISTED_MOST 2048U       /* plus one for each shard */
+#define EVICTED_RANGES_MOST 32U /* per shard. Beyond this, the oldest two ranges are merged */
 #define ASK_MS 40
 #define ASK_RANGE_US 250
 
 struct written {
     uint32_t count, cap, taken;
     bool has_earlier, has_dropped;
-    bool has_evicted;               /* among the dropped writes */
-    bool is_answered, was_answered; /* written_answered came after the last write; before it */
-    uint64_t bytes, taken_bytes;    /* of all large values so far */
+    bool has_evicted;               /* a write that was dropped from the list had been evicted */
+    bool is_answered, was_answered; /* written_answered was called after the last write; or before it */
+    uint64_t bytes, taken_bytes;    /* the size of all large values so far */
     struct listed {
         struct dot_range dots;
         uint32_t shard;
-        bool is_answered; /* these come first in the list */
-        uint64_t bytes;   /* of the list after the last of these writes */
+        bool is_answered; /* answered entries come first in the list */
+        uint64_t bytes;   /* written.bytes after the last of these writes */
     } at[];
 };
 
@@ -85,7 +86,7 @@ static bool may_evict_writes(const struct gossip *g) {
     return gossip_company(g) != COMPANY_LARGEST || (g->config.memory && atomic_load(&g->config.memory->bytes) > room_of_self(g) / 2);
 }
 
-/* A shard's lock orders the flag and the counter: a write that has not seen the one is covered by the other. */
+/* A shard's lock orders `lists` and `unlisted`: a write that missed the flag is covered by the counter. */
 void written_tick(struct gossip *g) {
     struct listing *l = &g->services->written;
     if (!l->unlisted && !holdings_any_partial(g) && !ghosts_travel(g) && !may_evict_writes(g)) return;
@@ -123,12 +124,12 @@ struct written *written_new(bool has_earlier) {
 
 /* Joins writes to a shard that have at most `gap` others in between. With a gap of 0, no large value may lie in between either. */
 static void join_close(const struct gossip *g, struct written *w, uint64_t gap) {
-    uint32_t *latest = mem_zero(g->config.shard_count, sizeof *latest), kept = 0; /* 1 more than a place */
+    uint32_t *latest = mem_zero(g->config.shard_count, sizeof *latest), kept = 0; /* per shard: the index of its last entry + 1 */
     for (uint32_t i = 0; i < w->count; i++) {
         struct listed next = w->at[i];
         struct listed *last = latest[next.shard] ? &w->at[latest[next.shard] - 1] : NULL;
         struct dot_range *before = last && last->is_answered == next.is_answered && (gap || last->bytes == next.bytes) ? &last->dots : NULL;
-        if (before && dot_replica(before->first) != dot_replica(next.dots.first)) { /* this node has started over */
+        if (before && dot_replica(before->first) != dot_replica(next.dots.first)) { /* this node has resynced */
             if (next.dots.first.v > before->first.v) *last = next;
         } else if (before && next.dots.first.v <= before->last.v + 1 + gap && before->first.v <= next.dots.last.v + 1 + gap) {
             if (next.dots.first.v < before->first.v) before->first = next.dots.first;
@@ -211,7 +212,7 @@ void written_take(struct gossip *g, struct written **list, struct written *from)
 
 /* ------------------------------------------------------------------ waiting */
 
-/* Goes through the writes whose values count. *at begins with 0. */
+/* Iterates over the writes whose values WAIT needs. Start with *at = 0. */
 static bool next_awaited(const struct gossip *g, const struct awaited_writes *a, size_t *at, struct listed *out) {
     const struct listing *l = &g->services->written;
     size_t listed = a->list ? a->list->count : 0;
@@ -237,7 +238,7 @@ bool gossip_has_evicted(struct gossip *g, const struct awaited_writes *writes) {
     return has_evicted;
 }
 
-/* A member that came after writes were dropped from the list gets these with its first copy. */
+/* A member that joined after writes were dropped from the list gets them with its initial sync. */
 bool written_is_held(const struct gossip *g, const struct member *m, const struct awaited_writes *writes) {
     struct listed l;
     if (!m->replication->holdings && !holdings_are_partial(g, m)) return true;

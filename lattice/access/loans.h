@@ -20,14 +20,14 @@ enum loan shard_borrow(struct shard *shard); /* never returns LOAN_ASKED */
 void shard_give_back(struct shard *shard);
 uint64_t shard_own_before_script(const struct shard *shard); /* shard_own, when the lender locked it */
 
-bool loans_are_asked(void); /* for any shard */
-/* Call it with the lock. It returns at once unless a thread has asked for the shard. */
+bool loans_are_asked(void); /* a thread waits to borrow some shard */
+/* Lends the shard if a thread has asked for it, and otherwise returns at once. Hold the shard's lock. */
 void shard_lend(struct shard *shard, bool has_written);
 
 /* False: a slow script has the shard, which is then not locked. */
 bool shard_wait_unless_slow(struct shard *shard) MUST_CHECK;
 static inline bool shard_lock_unless_slow(struct shard *shard) { return shard_try_lock_first(shard) || shard_wait_unless_slow(shard); }
-/* For work that is tried again. False: the holder is slow, and has kept the shard for 2 ms more. */
+/* Locks the shard for work that can be retried. False: the holder is slow, and has kept the shard for 2 ms more. */
 bool shard_lock_or_give_up(struct shard *shard) MUST_CHECK;
 
 #endif

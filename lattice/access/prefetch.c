@@ -33,14 +33,14 @@ const void *shard_guess(struct shard *shard, struct key_ref ref, bool writes) {
     return key_guess(shard, ref);
 }
 
-/* A key's length is unknown until it has arrived, so this goes by the mean. Larger keys are often collections in many pieces. */
+/* A key's length is unknown until it is loaded, so this uses the mean. Larger keys are often collections in many pieces. */
 void prefetch_keys(const struct shard *typical, const void *const *keys, size_t count) {
     uint64_t mean = __atomic_load_n(&typical->told_bytes, __ATOMIC_RELAXED) / (shard_key_count(typical) + 1);
     for (size_t i = 0; i < count; i++) table_fetch(keys[i]);
     for (size_t i = 0; i < count; i++) {
         const char *key = keys[i];
         table_fetch(key + CACHE_LINE);
-        table_fetch(key + 96); /* a key may begin late in its line */
+        table_fetch(key + 96); /* a key may begin late in its cache line */
         for (size_t at = 96 + CACHE_LINE; at < mean && mean <= KEY_BYTES_MOST; at += CACHE_LINE) table_fetch(key + at);
     }
 }

@@ -1,4 +1,4 @@
-/* Threads that read one hot key at the same time (core/latch.h).
+/* Lets threads read one hot key at the same time (core/latch.h).
  *
  * A shard opens to readers when two threads have read the same key, one after the other. It closes when a thread locks it. So a lone
  * thread, and keys that are seldom read, use the lock.
@@ -14,12 +14,12 @@
  * other threads start. */
 void shard_seat_readers(struct shard *shard, const struct lanes *seats);
 
-/* These need no lock. */
-bool shard_enter(struct shard *shard, unsigned reader) MUST_CHECK; /* false: it is closed */
+/* The functions down to shard_contention need no lock. */
+bool shard_enter(struct shard *shard, unsigned reader) MUST_CHECK; /* false: the shard is closed */
 void shard_leave(struct shard *shard, unsigned reader);
 /* Notes a read of a closed shard. True if the one before was of the same key, by another reader. */
 bool shard_is_hot(struct shard *shard, unsigned reader, uint64_t key_hash);
-/* False: the lock was still taken at `until_us` (monotonic clock). */
+/* Opens the shard to readers. False: the lock was still taken at `until_us` (monotonic clock). */
 bool shard_open(struct shard *shard, unsigned reader, int64_t until_us) MUST_CHECK;
 /* shard_try_lock for work that may be left undone, such as a prefetch: it also fails if the shard is open. */
 bool shard_try_lock_closed(struct shard *shard) MUST_CHECK;

@@ -4,7 +4,7 @@
 
 #include "lattice/storage/keys.h"
 
-/* Gives the key the count that it had there, since writing it was no use by a client. Hold the shard's lock. */
+/* Gives the key its use count from the old keyspace, since the write that moved it is not a use. Hold the shard's lock. */
 void shard_key_arrived(struct shard *shard, struct key_ref ref, unsigned uses);
 
 #endif

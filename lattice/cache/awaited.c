@@ -1,6 +1,6 @@
 #include "lattice/cache/awaited.h"
 
-#define SLOT_BYTES 12U /* in the table, with its share of the free ones */
+#define SLOT_BYTES 12U /* a table slot, with its share of the free slots */
 
 static size_t size_of(size_t name_len) { return sizeof(struct awaited_key) + name_len; }
 

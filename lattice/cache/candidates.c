@@ -5,7 +5,7 @@
 #include "core/minmax.h"
 #include "lattice/storage/ghosts.h"
 
-#define SLOTS_MOST 1024U /* that are read for one sample */
+#define SLOTS_MOST 1024U /* slots that are read for one sample */
 
 int64_t key_full_expiry(const struct shard *shard, const struct key *key) {
     bool may_lack = !key_has_expiry(key) && evicted_expiries(shard);
@@ -43,7 +43,7 @@ static size_t list_slots(const struct table *t, size_t from, size_t to, struct c
     for (size_t at = from; at < to; at++) {
         uint64_t slot = slots[at];
         *next = (struct candidate){table_slot_item(slot), 0, notes ? notes[at] : 0};
-        next += slot != 0; /* without a branch, which the processor could not predict */
+        next += slot != 0; /* branchless, since the CPU could not predict the branch */
     }
     return (size_t)(next - found);
 }
@@ -70,7 +70,7 @@ static size_t sample(const struct shard *shard, const struct table *t, const str
     return count;
 }
 
-/* Where few keys expire, a sample may have none. The hints name some. */
+/* Samples the expiry heap, since a table sample may find no key with a TTL where these are rare. */
 static size_t sample_hints(struct shard *shard, struct rng *rng, struct candidate *found) {
     const struct due_heap *hints = &cache_of(shard)->due;
     size_t count = 0, from = hints->count ? (size_t)rng_below(rng, hints->count) : 0;
@@ -82,7 +82,7 @@ static size_t sample_hints(struct shard *shard, struct rng *rng, struct candidat
     return count;
 }
 
-/* Each database has its share of the sample. The node's own settings always stay. */
+/* Each database has its share of the sample. The node's own settings are never evicted. */
 size_t candidates_sample(struct shard *shard, const struct eviction *how, struct rng *rng, size_t samples, struct candidate *found) {
     uint64_t all = shard->keys.count;
     if (how->expiring && !shard->timed && !evicted_expiries(shard)) return 0;
@@ -114,7 +114,8 @@ bool candidate_is_spared(const struct shard *shard, const struct eviction *how, 
     return idleness_of(c) < how->idleness_min || (how->spares && heat_is_warm(&cache_of(shard)->heat, c->note, how->spares));
 }
 
-/* Counters and tiny keys get no ghosts, and deleted counters wait for their resets. They grow very old, and would make each shard look cold. */
+/* True if the key is evictable. Counters and tiny keys get no ghosts, and deleted counters wait for their resets. They grow very old, and
+ * would make each shard look cold. */
 static bool may_go(const struct eviction *how, const struct key *key) {
     if (!key_live(key)) return false;
     if (how->how == EVICT_KEYS || how->how == EVICT_SHARED || how->how == EVICT_OLDEST) return true;

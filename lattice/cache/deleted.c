@@ -11,7 +11,7 @@ static int compare(const void *left, const void *right) {
     return (a > b) - (a < b);
 }
 
-/* Returns the hashes of all keys, also of evicted and expired ones. Some may be there twice. */
+/* Returns the hashes of all keys, also of evicted and expired ones. Some may repeat. */
 static struct buf list_keys(const struct shard *shard) {
     struct buf hashes = {0};
     const struct key *key;

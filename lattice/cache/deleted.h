@@ -1,7 +1,7 @@
 /* Carries deletes across shard_reset.
  *
- * A shard has no tombstones. But it has deleted a key if it had applied all writes of that key, and lacks it. So its vector and the hashes
- * of its keys are enough to find these keys again in the data of other nodes. A key with any other write stays whole.
+ * Deletes leave no tombstones. But it has deleted a key if it had applied all writes of that key, and lacks it. So its vector and the
+ * hashes of its keys are enough to find these keys again in the data of other nodes. A key with any other write stays whole.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_DELETED_H
@@ -18,6 +18,6 @@ struct deleted {
 void deleted_note(struct deleted *d, const struct shard *shard);
 void deleted_repeat(const struct deleted *d, struct shard *shard, int64_t now_ms);
 void deleted_fini(struct deleted *d);
-bool key_dots_exceed(struct shard *shard, uint64_t key_hash, const struct vclock *vector); /* of live writes, also evicted ones */
+bool key_dots_exceed(struct shard *shard, uint64_t key_hash, const struct vclock *vector); /* checks live writes, including evicted ones */
 
 #endif

@@ -76,7 +76,7 @@ void dot_set_fini(struct dot_set *set) {
     *set = (struct dot_set){0};
 }
 
-/* Frees the list. */
+/* Converts the list to a set, and frees the list. */
 static struct dot_set set_of(struct buf *list) {
     struct dot_set set = {0};
     struct dot *dots = (struct dot *)(void *)list->data;
@@ -89,7 +89,7 @@ static struct dot_set set_of(struct buf *list) {
 
 /* ------------------------------------------------------------------- ghosts */
 
-/* Ghosts of one key are neighbours. */
+/* Ghosts of one key are adjacent, so only the last hash can be a duplicate. */
 static void note_key(struct buf *keys, size_t most, uint64_t hash) {
     if (!keys || keys->len >= most * sizeof hash) return;
     if (!keys->len || memcmp(keys->data + keys->len - sizeof hash, &hash, sizeof hash) != 0) buf_put(keys, &hash, sizeof hash);

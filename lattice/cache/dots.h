@@ -20,7 +20,7 @@ static inline struct dot_range dots_after(uint32_t replica, uint64_t after, uint
 
 /* Initialise it with {0}. */
 struct dot_set {
-    struct dot_range *at; /* sorted; no two touch */
+    struct dot_range *at; /* sorted, disjoint and not adjacent */
     uint32_t count, cap;
 };
 #define DOT_SET_EACH(range, set) for (const struct dot_range *(range) = (set)->at; (range) && (range) < (set)->at + (set)->count; (range)++)
@@ -38,22 +38,23 @@ struct shard;
 void shard_find_had(const struct shard *shard, const struct dot_set *asked, struct dot_set *had, struct buf *keys, size_t keys_max);
 /* Removes the dots whose values this node cannot send to a peer. */
 void shard_drop_lacked(const struct shard *shard, struct dot_set *set);
-/* The own writes since shard_mark_own. */
+/* This node's writes since shard_mark_own. */
 struct dot_range shard_dots_since_mark(const struct shard *shard);
-uint64_t shard_bytes_since_mark(const struct shard *shard); /* of their values. Short ones may be left out */
+uint64_t shard_bytes_since_mark(const struct shard *shard); /* the size of those writes' values; short ones may be left out */
 
 /* Values that other members have, besides those of shard_set_elsewhere. The caller may change the set. */
 struct dot_set *shard_dots_elsewhere(struct shard *shard);
-bool dot_is_elsewhere(const struct shard *shard, struct dot dot);             /* by the vector or the set */
-bool shard_has_unconfirmed(const struct shard *shard, struct dot_range dots); /* they are this process's, and not all are elsewhere */
-/* Adds this process's writes to the key that are not elsewhere. For a large key, it also adds the shard's earlier ones. */
+bool dot_is_elsewhere(const struct shard *shard, struct dot dot); /* another member has the value */
+/* True if the dots are this process's, and no other member has some of them. */
+bool shard_has_unconfirmed(const struct shard *shard, struct dot_range dots);
+/* Adds this process's writes to the key that no other member has. For a large key, it also adds the shard's earlier ones. */
 void shard_find_unconfirmed(struct shard *shard, uint64_t key_hash, struct dot_set *out);
 
 /* True if test() holds for the writer of each ghost of the key, or of each value that is here. */
 typedef bool writer_test(const void *arg, uint32_t replica, bool is_learned);
 bool shard_ghosts_are_by(const struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg);
 bool shard_values_are_by(struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg);
-/* About how much memory the key takes; 0: it is not in memory. */
+/* The key's approximate memory; 0: it is not in memory. */
 uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash);
 
 #endif

@@ -34,13 +34,13 @@ void shard_ask_tickets(struct shard *shard);
 void shard_confirm_tickets(struct shard *shard);
 
 /* ---------------------------------------------------------------- eviction
- * A shard that takes too much memory drops the bytes of values that other nodes have, and keeps ghosts of them (ghosts.h). To reads such a
- * key is absent. A write that does not depend on the old value replaces it, as it would replace the value. */
+ * A shard that takes too much memory drops the bytes of values that other nodes have, and keeps ghosts of them (ghosts.h). Reads see an
+ * evicted key as absent. A write that does not depend on the old value replaces it, as it would replace the value. */
 
 enum evict_by {
     EVICT_UNUSED, /* LRU or LFU (heat.h) */
     EVICT_RANDOM,
-    EVICT_TTL, /* those that expire first */
+    EVICT_TTL, /* the keys that expire first */
 };
 enum evict_how {
     EVICT_VALUES,   /* values that other nodes have; ghosts stay */
@@ -61,7 +61,7 @@ enum evict_trust {
 /* Why keys could not be spilled. */
 struct spill_news {
     bool is_full;  /* the port refused a key */
-    bool is_short; /* too few were spilled */
+    bool is_short; /* too few keys were spilled */
     bool waits;    /* a key can go once its writes are sent and logged, or its record is read */
 };
 struct eviction {
@@ -70,7 +70,7 @@ struct eviction {
     enum evict_trust trust;
     bool expiring;               /* only keys that expire */
     bool all_sizes;              /* also keys that take less memory than their ghosts, for tests */
-    unsigned spares;             /* keys this warm stay (heat_is_warm), since another shard may have colder ones; 0: none do */
+    unsigned spares;             /* keys at least this warm stay (heat_is_warm), since another shard may have colder ones; 0: none do */
     uint32_t idleness_min;       /* keys that are less idle stay */
     bool own_only;               /* for EVICT_UNSHARED: only writes of this node count */
     bool takes_watched;          /* also keys under WATCH, whose transactions then fail */
@@ -84,7 +84,8 @@ struct eviction {
     bool culls_first;            /* with `culls`: before all in-memory keys, since the index of spilled keys fills the node */
     struct spill_news *news;     /* for EVICT_SPILL */
     bool keeps_names;            /* for EVICT_SPILL: an observer's keys keep their names in memory, as evicted keys do */
-    /* For EVICT_GHOSTS: asks for the value of a key that is in use, and keeps it. False, or NULL: it may go. */
+    /* For EVICT_GHOSTS: asks for the value of a key that is in use, and keeps it. If it returns false or is NULL, the key may be
+     * deleted. */
     bool (*fetches)(void *arg, uint64_t key_hash);
     bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */
     void *arg;
@@ -92,20 +93,22 @@ struct eviction {
     void (*gives_up)(void *owner, struct shard *shard, uint64_t key_hash);
     void *owner;
 };
-/* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if it finds nothing that may go. The resets that a deleted
+/* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if it finds nothing to evict. The resets that a deleted
  * counter leaves count as free. */
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms);
 #define EVICT_SAMPLES 32U /* keys that are compared to evict one */
-/* For EVICT_UNUSED: the greatest idleness (heat.h) in a sample of keys, whose size is added to *seen. 0: none of them may go. */
+/* For EVICT_UNUSED: the greatest idleness (heat.h) in a sample of keys, whose size is added to *seen. 0: none is evictable. */
 uint32_t shard_idleness(struct shard *shard, const struct eviction *how, struct rng *rng, size_t *seen);
 /* Evicts the values of some expired keys that are held, if other nodes have them. Returns how many. */
 size_t shard_evict_held(struct shard *shard, struct rng *rng, int64_t now_ms);
 /* For DEBUG EVICT: evicts all values that other nodes have. Returns how many keys stay because no other node has them yet. */
 size_t shard_evict_all(struct shard *shard);
-void shard_spill_unused(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms); /* if it was only read back */
-/* shard_evict_all for a shard that spills. Returns how many keys can go in a moment. Only the pins of `spares` count. */
+/* Spills a key that was read back but not used. */
+void shard_spill_unused(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms);
+/* shard_evict_all for a shard that spills. Returns how many keys will soon be spillable. Only the pins of `spares` count. */
 size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64_t now_ms);
-void shard_evict_key(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms); /* if `how` lets it go */
+/* Evicts the key if `how` allows it. */
+void shard_evict_key(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms);
 bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* the key is visible, and nothing of it is evicted */
 /* Deletes a key whose values no node has in full, if shard_evicted_sum is still `sum`. 0: unconditionally. */
 bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
@@ -116,12 +119,13 @@ struct sharing {
     bool tells;    /* report to peers each use that doubles a key's count */
     bool repeats;  /* also report an epoch's first use */
     bool hears;    /* count the uses of peers for small keys */
-    bool of_large; /* also for large keys, if the shard deletes those */
+    bool of_large; /* count them for large keys too, if the shard deletes large keys */
 };
 void shard_share_uses(struct shard *shard, struct sharing sharing);
 bool shard_has_uses(const struct shard *shard); /* needs no lock */
 void shard_write_uses(struct shard *shard, struct wire_writer *writer);
-size_t shard_write_all_uses(struct shard *shard, struct wire_writer *writer); /* of all keys used recently or often; returns the bytes */
+/* Writes the counts of all keys used recently or often; returns the bytes. */
+size_t shard_write_all_uses(struct shard *shard, struct wire_writer *writer);
 void shard_read_uses(struct shard *shard, struct bytes uses);
 /* `held` covers the writes that another member has; values with later dots are not evicted. `set` replaces the vector, `add` joins it. */
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held);
@@ -195,12 +199,12 @@ struct shard_change {
         CHANGE_EXPIRED,        /* the key has expired, and is about to be held or removed */
         CHANGE_EVICTED,        /* if the key ends next, it is for lack of memory */
         CHANGE_FIELD_EXPIRY,   /* a field of the hash got another expiry, or none */
-        CHANGE_FIELDS_EXPIRED, /* fields of the hash have expired. Their removal is not told */
+        CHANGE_FIELDS_EXPIRED, /* fields of the hash have expired. Their removal is not reported */
         CHANGE_BEGINS,         /* the key exists now */
         CHANGE_ENDS            /* the key exists no longer */
     } kind;
     enum key_type type;
-    bool hidden;     /* the observer was told before that the key has expired */
+    bool hidden;     /* the observer already knows that the key has expired */
     bool lives;      /* the element, or an expiry, is there now */
     int64_t was_due; /* for CHANGE_EXPIRY and CHANGE_EXPIRED: when the key would have expired */
     uint64_t by;     /* sums to 0 if a merge removed something and put it back */
@@ -210,7 +214,7 @@ struct shard_observer {
     void (*changed)(void *arg, const struct shard_change *change);
     void (*unlocks)(void *arg); /* after changes, right before the lock is released */
     void *arg;
-    bool (*wants_evictions)(void *arg); /* they may cost a read from the SSD. NULL: it does not */
+    bool (*wants_evictions)(void *arg); /* eviction events may cost a read from the SSD. NULL counts as false */
 };
 /* NULL unregisters the observer, which must live until then. FLUSHALL and shard_reset are not reported. */
 void shard_observe_changes(struct shard *shard, const struct shard_observer *observer);

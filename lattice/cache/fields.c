@@ -2,7 +2,7 @@
 
 #include "lattice/cache/writes.h"
 
-#define HELD_BYTES 112U /* of a field besides its name and value: its term, its place in the agenda, and its ticket */
+#define HELD_BYTES 112U /* a held field's overhead: its TTL, its entry in the agenda, and its ticket */
 
 static struct expiring_fields *fields_of(const struct shard *shard) { return &cache_of(shard)->fields; }
 
@@ -29,7 +29,7 @@ void field_drop_terms(struct shard *shard, struct key_ref ref, struct bytes name
     for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) drop_term(shard, ref, name, sort, now_ms);
 }
 
-/* The value goes first, so that an expired field does not show for a moment. */
+/* The value is removed first, so that an expired field does not show for a moment. */
 void field_drop(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms) {
     struct handle handle;
     if (find_live(shard, ref, KIND_FIELD, name, &handle)) {
@@ -62,7 +62,7 @@ void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name
     buf_fini(&term);
 }
 
-/* ----------------------------------------------------------------- lost ends */
+/* ----------------------------------------------------------------- lost expiries */
 
 struct lost_end {
     uint64_t key_hash, field_hash;
@@ -73,7 +73,7 @@ struct lost_end {
 static struct lost_end *lost_ends(const struct shard *shard) { return (struct lost_end *)(void *)fields_of(shard)->lost.data; }
 static size_t lost_count(const struct shard *shard) { return fields_of(shard)->lost.len / sizeof(struct lost_end); }
 
-/* Most ends are replaced by the next change. */
+/* Notes a field that has lost its expiry. Usually the next change brings a new one, and cancels the note. */
 static void note_lost_end(struct shard *shard, uint64_t key_hash, const struct field_life *life) {
     const struct field_life *was = &shard->was_life;
     const struct lost_end *last = lost_count(shard) ? &lost_ends(shard)[lost_count(shard) - 1] : NULL;
@@ -240,7 +240,7 @@ static void finish(struct shard *shard, struct held_field one, const struct foun
     release(shard, one.id);
 }
 
-/* When this node may remove a field whose ticket is confirmed. The node that wrote the term goes first. A node that lacks evicted values
+/* When this node may remove a field whose ticket is confirmed. The node that wrote the TTL goes first. A node that lacks evicted values
  * of the key leaves it to the others. */
 static int64_t turn_ms(const struct shard *shard, const struct held_field *one, const struct field_life *life, int64_t now_ms,
                        int64_t grace_ms) {

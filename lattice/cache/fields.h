@@ -1,8 +1,8 @@
-/* Writes the expiries of fields (storage/terms.h), and removes fields that have expired.
+/* Writes field TTLs (storage/terms.h), and removes fields that have expired.
  *
  * An expired field is hidden at once, and **held** as an expired key is (held.h): it gets a ticket, and is removed when gossip has
- * confirmed that no member can have extended its TTL. Terms that count for no value are held and removed in the same way, since their value
- * may be in flight. The **schedule** has one entry for each hash, no later than the end of its next field. So no keys are scanned.
+ * confirmed that no member can have extended its TTL. Field TTLs that apply to no value are held and removed in the same way, since their
+ * value may be in flight. The **schedule** has one entry for each hash, no later than its next field's expiry. So no keys are scanned.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_FIELDS_H
@@ -16,7 +16,7 @@ struct held_field {
     uint64_t id; /* derived from the key hash and the field hash */
     uint64_t key_hash, term_hash;
     int64_t ticket;
-    int64_t from_ms; /* when this node may remove it; 0: the ticket was not found confirmed yet */
+    int64_t from_ms; /* when this node may remove the field; 0: its ticket is not confirmed yet */
     uint64_t bytes;
 };
 
@@ -27,10 +27,10 @@ struct expiring_fields {
     struct {
         bool runs;
         uint64_t id;       /* the cursor */
-        int64_t confirmed; /* tickets up to this one were confirmed when it began */
+        int64_t confirmed; /* tickets up to this one were confirmed when the round began */
         int64_t again_ms;  /* when a skipped field may be removed; 0: none */
-    } round;               /* through the held fields */
-    struct buf lost;       /* ends that values may have lost: see fields_restore_ends */
+    } round;               /* a pass over the held fields */
+    struct buf lost;       /* expiry times that values may have lost: see fields_restore_ends */
 };
 #define FIELDS_EMPTY ((struct expiring_fields){.held.width = sizeof(struct held_field)})
 
@@ -41,15 +41,16 @@ void fields_hold(struct shard *shard, const struct key *key, uint64_t key_hash, 
 int64_t fields_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max);
 /* Removes about `bytes` of held fields, and returns how many. Adds the unconfirmed ones to *unconfirmed. */
 size_t fields_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed);
-/* A DEL or a flush may have seen an HEXPIRE but not the value. Restores that value's expiry as a carried term. */
+/* A DEL or a flush may have seen an HEXPIRE but not the value. Restores that value's expiry as a carried TTL. */
 void fields_restore_ends(struct shard *shard, int64_t now_ms);
 void fields_merge_ends(struct shard *shard);
 void fields_fini(struct shard *shard);
 
-/* These two change a key that may move or be freed, and that need not exist. */
+/* Both field_drop functions may move or free the key, which need not exist. */
 void field_drop_terms(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms);
-void field_drop(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms); /* with its terms, also if it has expired */
-/* Writes a term of a live field. The key may move. `alone`: it also replaces other replicas' terms of this sort. */
+/* Removes the field and its TTLs, even if it has expired. */
+void field_drop(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms);
+/* Writes a TTL of a live field. The key may move. `alone`: it also replaces other replicas' TTLs of this sort. */
 void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name, enum term_sort sort, struct bytes text, bool alone,
                       int64_t now_ms);
 

@@ -21,7 +21,7 @@ static bool expiry_is_of_filling(const struct sibling *expiry) {
     return has_last_clock(expiry->clock) && at_ms % GRID_MS == ON_GRID_MS && at_ms < clock_ms(expiry->clock) + AHEAD_MS_MOST;
 }
 
-/* 0: the key is not being filled. */
+/* The time of the filling expiry; 0: the key is not being filled. */
 static int64_t filled_until(const struct element *expiry) {
     int64_t until_ms = 0;
     for (const struct sibling *one = expiry->siblings; one && one < expiry->siblings + expiry->sibling_count; one++)
@@ -62,7 +62,7 @@ bool shard_has_unfinished(const struct shard *shard) {
     return false;
 }
 
-/* Its clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */
+/* The expiry's clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */
 static void renew(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
     uint64_t n = next_dot(shard, now_ms), clock = clock_of(lifetime_expiry_clock(shard, key)) | UINT16_MAX;
     struct view view;
@@ -85,7 +85,7 @@ bool shard_is_filling(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     return true;
 }
 
-/* Forgets the keys that are whole, and `except`. */
+/* Drops complete keys, and `except`, from the list. */
 static void forget_filled(struct shard *shard, uint64_t except) {
     size_t kept = 0;
     for (size_t i = 0; i < noted_count(shard); i++) {

@@ -1,10 +1,10 @@
 /* A large copy, as by RENAME, is written in slices, and other nodes get it in slices. Meanwhile the key is **being filled**: it has an
  * expiry a few seconds ahead, which the writer renews, and replaces with the last slice.
  *
- *   Clients of the key wait while it has that expiry, on every node. So nobody reads a part of the copy.
+ *   Clients of the key wait while it has that expiry, on every node. So no client reads a part of the copy.
  *   If the writer stops, the key expires as any other. If the writer was only partitioned, the key comes back whole (held.h).
  *
- * DEL and flushes on other nodes would remove only the first slices. So they leave such a key alone, as if they had come before the copy.
+ * DEL and flushes on other nodes would remove only the first slices. So they leave the key alone, as if they had come before the copy.
  *
  * A key that is deleted in slices has the same expiry from level 3 on, so that no part of it is read or left.
  *
@@ -15,17 +15,17 @@
 
 #include "lattice/storage/keys.h"
 
-#define FILLING_MS 5000 /* at most */
+#define FILLING_MS 5000 /* how far ahead the expiry is, at most */
 
 /* Call it before the first slice. From level 3 on, peers apply the copy only after all writes that this shard has (replication/resets.h).
  * One of these may have removed the key's old elements, which would otherwise show among the new ones. */
 void shard_begin_filling(struct shard *shard);
-/* Call it after each slice. The key must be visible. shard_expire ends it. */
+/* Call it after each slice. The key must be visible. shard_expire ends the filling. */
 void shard_keep_filling(struct shard *shard, struct key_ref ref, int64_t now_ms);
 bool key_is_being_filled(const struct key *key, int64_t now_ms);          /* `key` may be NULL */
 bool key_is_unfinished(const struct shard *shard, const struct key *key); /* has a filling expiry, even a past one, and is not reserved */
 bool shard_has_unfinished(const struct shard *shard);
-/* These two shorten an expiry that a wrong clock has set far ahead, since clients wait for it. */
+/* The next two functions shorten an expiry that a wrong clock has set far ahead, since clients wait for it. */
 bool shard_is_filling(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 bool shard_is_filling_any(struct shard *shard, int64_t now_ms);
 uint64_t filling_avoid(uint64_t clock); /* keeps other expiries off the filling clock */

@@ -22,11 +22,11 @@ struct held_key {
     uint64_t key_hash;
     int64_t ticket;
     int64_t since_ms;
-    uint32_t bytes; /* of the key and of this entry */
+    uint32_t bytes; /* the memory of the key and of this entry */
     uint8_t database;
     uint8_t parts; /* elements changed since the expiry last did; saturates */
-    bool hidden;   /* it has a value that clients would see if it had not expired. Else only an expiry or a ghost is left */
-    bool timed;    /* it is hidden or has no value here, and is counted among the keys that expire */
+    bool hidden;   /* the key has a value that its expiry hides. Otherwise only an expiry or a ghost is left */
+    bool timed;    /* the key is hidden or has no value here, and is counted among the keys that expire */
 };
 
 /* Part of a shard. Starts as HELD_EMPTY. */
@@ -35,7 +35,7 @@ struct held_keys {
     int64_t latest_ms;        /* no key was held at a later time */
     struct due_heap waiting;  /* (ticket, key) */
     struct due_heap ripe;     /* (time, key): confirmed keys that another node is to remove first */
-    int64_t ticket;           /* the last one issued */
+    int64_t ticket;           /* the last ticket issued */
     int64_t asked, confirmed; /* the highest tickets asked for, and confirmed */
     int64_t doubt_ms;         /* see shard_set_company */
     int64_t spared_ms;        /* see shard_spare_expired */
@@ -44,33 +44,34 @@ struct held_keys {
 };
 #define HELD_EMPTY ((struct held_keys){.keys.width = sizeof(struct held_key)})
 
-#define LOOK_AGAIN_MS 30000     /* for keys and fields that cannot be removed yet; there may be many */
-#define CONFIRMED_GRACE_MS 3000 /* for the node that wrote the expiry, whose confirmation comes at about the same time */
+#define LOOK_AGAIN_MS 30000     /* retry interval for keys and fields that cannot be removed yet; there may be many */
+#define CONFIRMED_GRACE_MS 3000 /* head start for the expiry's writer, whose confirmation comes at about the same time */
 
 static inline bool held_may_hide(const struct held_keys *h, int64_t now_ms) {
     return now_ms < h->latest_ms && now_ms >= h->latest_ms - STEP_BACK_MS;
 }
 bool held_goes_first(const struct shard *shard, uint32_t origin); /* true: do not wait for the expiry's writer to remove the key */
-int64_t held_ticket(struct shard *shard);                         /* a new one */
-/* `key` is NULL if all of it is evicted. Does nothing if the key is held already. */
+int64_t held_ticket(struct shard *shard);                         /* issues a new ticket */
+/* Holds the key, unless it is held already. `key` is NULL if it is fully evicted. */
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms);
 /* Call it after a key has changed, if any key is held. A key that is no longer due is released. */
 void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash);
 /* held_changed for the per-element hooks, where searching the ghosts for the expiry each time would be quadratic. */
 void held_part_changed(struct shard *shard, const struct key *key, uint64_t key_hash);
 void held_expiry_changes(struct shard *shard, uint64_t key_hash);
-/* Call it when the time is known, since it may have been set back. */
+/* Call it with the current time, since the clock may have been set back. */
 void held_check_time(struct shard *shard, int64_t now_ms);
 static inline bool held_is_confirmed(const struct held_keys *h, int64_t ticket) { return !h->has_members || ticket <= h->confirmed; }
 /* Dequeues the key with the oldest ticket; it stays held. False: there is none, it is unconfirmed, or *tries is 0. Each queue entry, even a
  * stale one, uses a try. */
 bool held_next(struct shard *shard, bool confirmed_only, size_t *tries, uint64_t *key_hash);
-void held_put_last(struct shard *shard, uint64_t key_hash); /* back into the queue, with a new ticket */
+void held_put_last(struct shard *shard, uint64_t key_hash); /* requeues the key with a new ticket */
 /* Keys with a write from before this time stay held when their tickets are confirmed, since a member that is gone may have refreshed them.
  * They go when memory is short. 0: none stay. */
 void shard_spare_expired(struct shard *shard, int64_t written_before_ms);
 bool held_is_spared(struct shard *shard, uint64_t key_hash);
-int64_t shard_first_end_ms(const struct shard *shard, uint64_t key_hash); /* of the key or a field of it, also if that has passed */
+/* The earliest expiry of the key or its fields, even a past one. */
+int64_t shard_first_end_ms(const struct shard *shard, uint64_t key_hash);
 uint64_t held_queue_bytes(const struct held_keys *h);
 void held_fini(struct shard *shard);
 

@@ -8,12 +8,12 @@
 #include "core/minmax.h"
 #include "lattice/cache/state.h"
 
-#define HINTS_SPARE 64u /* a heap this small is not rebuilt */
+#define HINTS_SPARE 64u /* a heap this small is never rebuilt */
 #define KEYS_A_HINT 16u /* keys per heap entry, and so keys scanned per expiry */
 #define AT_ONCE 2048u   /* keys or entries read in one hold of the lock */
 
 /* When to check the key. A PERSIST or a note that outlived its key is due at once, since nothing else would remove it. So
- * are expiries that do not count, since a node that has evicted the key would apply them. */
+ * are expiries that do not apply, since a node that has evicted the key would apply them. */
 static int64_t key_due(const struct key *key) {
     if (key_verdict(key) == VERDICT_NEVER) return 0;
     int64_t at = key_expiry(key);
@@ -81,7 +81,8 @@ static uint32_t end_of_slice(const struct shard *shard, uint32_t from) {
     return to;
 }
 
-/* Cuts the empty heap just before the time by which a sixteenth of the sample expires. So a million keys with one time get no entries. */
+/* Sets the empty heap's cutoff just before the time by which a sixteenth of the sample expires. So a million keys with one time get no
+ * entries. */
 static void cut_by_sample(struct slice sample, struct due_heap *heap, int64_t now_ms) {
     struct due_heap sorted = {0};
     struct due due = {0};

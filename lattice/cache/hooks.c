@@ -9,7 +9,7 @@
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
 
-/* Clients wait for entries and items. Parts of consumer groups, notes and terms wake none of them. */
+/* Clients wait for entries and items. Parts of consumer groups, notes and field TTLs wake none of them. */
 static void tell_listener(const struct shard *shard, const struct handle *handle) {
     if (kind_of(handle->field_hash) == KIND_GROUP || kind_is_remark(kind_of(handle->field_hash))) return;
     const struct sibling *newest = element_newest(handle->element, shard->config.replicas);
@@ -87,7 +87,7 @@ static void arrived(struct shard *shard, const struct arrival *a) {
 }
 
 static void learned(struct shard *shard, const struct bare_write *write) {
-    static const enum key_type awaited[] = {KEY_LIST, KEY_ZSET, KEY_STREAM}; /* it may be an item for which a client waits */
+    static const enum key_type awaited[] = {KEY_LIST, KEY_ZSET, KEY_STREAM}; /* the ghost may be an item for which a client waits */
     const struct shard_listener *listener = cache_of(shard)->listener;
     uint64_t hash = write->key.hash;
     bool is_named = write->key.name.data;
@@ -131,7 +131,7 @@ static void refills(struct shard *shard, uint64_t hash, bool begins) {
     else
         evicted_end_change(shard, hash);
     if (shard->spill) spill_refills(shard, hash, begins);
-    if (key && cache_of(shard)->watches_use) uses_refilled(shard, key, hash); /* so that it stays until a client has read it */
+    if (key && cache_of(shard)->watches_use) uses_refilled(shard, key, hash); /* so that the key stays until a client has read it */
     if (key) mend_may_be_whole(shard, hash);
     if (key) mend_lacks_less(shard, hash);
 }

@@ -55,7 +55,7 @@ bool lacked_are_timed(const struct shard *shard, uint64_t key_hash) {
     return true;
 }
 
-/* For peers, a write removes this node's earlier writes to its element. So none of these may be missing. */
+/* On peers, a write removes this node's earlier writes to its element. So no write of this node may be missing. */
 enum key_type lacked_type(const struct shard *shard, uint64_t key_hash) {
     enum key_type type = KEY_NONE;
     struct ghost ghost;
@@ -121,7 +121,7 @@ bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_m
     return may_last;
 }
 
-/* A string or a field may have replaced an older value, and the other fields may make no sense without it. */
+/* True if the key can do without this value. A string or hash field may have replaced an older value, and other fields may depend on it. */
 static bool is_item(const struct ghost *ghost) {
     enum kind kind = kind_of(ghost->field_hash);
     return ghost->learned && (kind == KIND_ITEM || kind == KIND_ENTRY || kind == KIND_MEMBER || kind == KIND_SCORED);
@@ -131,7 +131,7 @@ void lacked_drop(struct shard *shard, uint64_t key_hash, uint64_t field_hash) {
     ghosts_drop_if(shard, key_hash, field_hash, see_and_remove, (const void *)&shard);
 }
 
-/* For peers, the write also removes this node's earlier writes to the element. So it removes all of the element here. */
+/* On peers, the write also removes this node's earlier writes to the element. So it removes all of the element here. */
 void lacked_remove(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes name, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, key_hash);
     struct handle handle;

@@ -33,8 +33,8 @@ void lacked_drop(struct shard *shard, uint64_t key_hash, uint64_t field_hash);
 /* One write that removes an element with its ghosts. The name may be empty if it is not known. */
 void lacked_remove(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes name, int64_t now_ms);
 
-/* shard_end_lost for a node that evicts nothing. If only items, entries or members are lost that never came, it removes these and keeps
- * the rest, as if their writes had been lost. False: it has done nothing. */
+/* shard_end_lost for a node that evicts nothing. If all lost values are items, entries or members that never arrived, it removes them and
+ * keeps the rest, as if their writes had been lost. False: nothing was changed. */
 bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
 
 /* Lowers a copy of shard_applied until it covers no write whose value is missing. False, and no change: the shard has evicted values
@@ -48,7 +48,7 @@ bool shard_lacks_within(const struct shard *shard, uint64_t key_hash, const stru
 struct lacked_write {
     uint64_t field_hash;
     struct dot dot;
-    int64_t at_ms; /* of an expiry */
+    int64_t at_ms; /* set if the write is an expiry */
 };
 void lacked_each(const struct shard *shard, uint64_t key_hash, void (*visit)(const struct lacked_write *write, void *arg), void *arg);
 

@@ -31,10 +31,10 @@ static bool is_timed_or_from(struct write w, void *ms) { return w.clock & MARK_T
 
 static bool is_later(struct write w, void *clock) { return clock_of(w.clock) > *(const uint64_t *)clock; }
 
-/* During a merge, the context has the writes from before it. */
+/* During a merge, the shard's context still has only the writes from before it. */
 struct known {
     const struct context *context;
-    uint64_t clock; /* of the latest write that is not timed */
+    uint64_t clock; /* the clock of the latest write that is not timed */
 };
 
 static bool is_timed_or_known(struct write w, void *arg) {
@@ -44,7 +44,7 @@ static bool is_timed_or_known(struct write w, void *arg) {
     return context_has(known->context, w.dot);
 }
 
-/* ------------------------------------------------------ what is left of before */
+/* ------------------------------------------------------ leftovers of an expired key */
 
 /* True if no expiry of the key can have seen any of its writes. The walk nearly always ends at the first write. */
 static bool expiries_are_left_over(const struct key *key) {
@@ -70,8 +70,8 @@ static bool any_has_passed_at(const struct key *key, int64_t ms) {
     return false;
 }
 
-/* Returns when the key had expired before it was recreated, or NO_TIME. An expiry that a merge has removed only tells that if all
- * that is left from before is timed: otherwise it was refreshed, not removed with its key. */
+/* Returns when the key had expired before it was recreated, or NO_TIME. An expiry that a merge removed counts only if all remaining older
+ * writes are timed. Otherwise it was refreshed, not removed with its key. */
 static int64_t end_of_old_life(const struct key *key, int64_t lost_ms, int64_t now_ms) {
     struct view view;
     const struct element *expiry = key_expiry_element(key, &view);
@@ -118,18 +118,19 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
     struct view view;
     bool has_string = key && key_string_element(key, &view)->sibling_count;
-    if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* it did not count */
-    if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return;                       /* it was a loser's */
+    if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* the expiry did not apply */
+    if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* the expiry was a losing value's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(shard, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
-    if (is_weak && one->lost_dot.v && key && !lifetime_would_count(shard, key, expiry)) return; /* the one before it may cover more */
+    /* The expiry noted earlier may cover more. */
+    if (is_weak && one->lost_dot.v && key && !lifetime_would_count(shard, key, expiry)) return;
     one->lost_dot = expiry->dot;
     one->lost_clock = expiry->clock;
     one->covered = written_at(expiry->clock);
 }
 
-/* True if the lost expiry counted for all that is left. Example: a makes a key and gives it an expiry, b refreshes it, and c, which has
+/* True if the lost expiry applied to all remaining writes. Example: a makes a key and gives it an expiry, b refreshes it, and c, which has
  * only b's write, runs FLUSHALL. */
 static bool was_covered(const struct shard *shard, const struct key *key, const struct doubt *one) {
     uint64_t clock = one->covered;
@@ -147,7 +148,8 @@ static bool may_lives_meet(const struct shard *shard, const struct handle *handl
     return began_ms != NO_TIME && (any_has_passed_at(handle->key, began_ms) || expiries_are_left_over(handle->key));
 }
 
-/* An EXPIRE removes an expiry and then brings another, and a SET brings its expiry after the value. So most doubts end at once. */
+/* An EXPIRE removes an expiry and then brings another, and a SET brings its expiry after the value. So most queued repairs are cancelled at
+ * once. */
 void mend_joined(struct shard *shard, const struct handle *handle) {
     struct doubts *d = &cache_of(shard)->doubts;
     if (!handle->key) return;
@@ -251,7 +253,7 @@ void mend_list_waiting(struct shard *shard, struct buf *key_hashes) {
 }
 
 struct untimed {
-    uint64_t sum, first, last; /* of their dots; clocks */
+    uint64_t sum, first, last; /* the sum of the writes' dots; their first and last clock */
 };
 
 static bool add_untimed(struct write w, void *arg) {
@@ -326,9 +328,9 @@ void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms) {
 
 struct expired_part {
     int64_t end_ms, now_ms;
-    int64_t counts_ms; /* increments from before this time go. Beside a copy all stay, since a revival could count them twice */
-    struct buf mixed;  /* elements with writes from before the end and after it: hash, length and name of each */
-    bool spares_string, spares_own_string; /* an old value stays, since the expiry was another one's */
+    int64_t counts_ms; /* older increments are removed. If the key has a copy all stay, since a revival could count them twice */
+    struct buf mixed;  /* elements with writes from before the expiry and after it: hash, length and name of each */
+    bool spares_string, spares_own_string; /* an old value stays, since the expiry was another value's */
 };
 
 struct span {
@@ -377,15 +379,15 @@ static void clear_if_expired(struct shard *shard, struct handle *handle, void *a
     if (before && !after) {
         remove_element(shard, handle, name, part->now_ms);
     } else if (before && (handle->field_hash != KIND_EXPIRY || part->counts_ms == NO_TIME)) {
-        /* Old increments that stay get new ones added. The old expiry would end them all once the copy has gone. */
+        /* New increments will add to the old ones that stay. The old expiry would remove them all once the copy is gone. */
         buf_put(&part->mixed, &handle->field_hash, sizeof handle->field_hash);
         buf_put(&part->mixed, &name.len, sizeof name.len);
         buf_put_bytes(&part->mixed, name);
     }
 }
 
-/* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the nodes of the old ones. Old
- * siblings of others stay, and are no reason to write: the others would answer that write with one of their own. */
+/* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the writers of the old siblings.
+ * Old siblings of others stay, and are no reason to write: the others would answer that write with one of their own. */
 static bool may_clear_mixed(const struct shard *shard, const struct element *e, const struct expired_part *part) {
     for (uint32_t i = 0; i < e->sibling_count; i++)
         if (dot_is_own(e->siblings[i].dot, shard)) return clock_ms(e->siblings[i].clock) < part->end_ms;
@@ -482,7 +484,7 @@ static bool is_of_old_life(const struct key *key, int64_t lost_ms) {
 
 /* False if the key does not need the lost expiry. */
 static bool restore_lost(struct shard *shard, struct key *key, const struct doubt *one, int64_t now_ms) {
-    uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
+    uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when the write-ahead log is replayed */
     if (each_write(key, is_later, &survivor)) return false;
     if (is_of_old_life(key, one->lost_ms)) return false;
     bool covers = !lifetime_lacks_expiry(shard, key);
@@ -493,7 +495,7 @@ static bool restore_lost(struct shard *shard, struct key *key, const struct doub
     return true;
 }
 
-/* Each region may lack a large value of another one, so there may be no node with the whole key. */
+/* Repairs a partial key. Each region may lack a large value of another, so there may be no node with the whole key. */
 static void mend_partial(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, one->key_hash);
     if (key && key_live(key) && one->lost_ms > now_ms && lacked_are_timed(shard, one->key_hash)) restore_lost(shard, key, one, now_ms);
@@ -518,7 +520,7 @@ static void mend(struct shard *shard, struct doubt *one, int64_t now_ms) {
     if (end_ms != NO_TIME) key_clear_expired_part(shard, key, one, end_ms, now_ms);
     key = whole_key(shard, one->key_hash);
     if (!key) return;
-    bool restored = one->lost_ms > end_ms && restore_lost(shard, key, one, now_ms); /* unless it was the old life's */
+    bool restored = one->lost_ms > end_ms && restore_lost(shard, key, one, now_ms); /* unless it predates the recreation */
     if (!restored && expiries_are_left_over(key) && !begins_in_future(key, now_ms) && !revival_state_of(shard, one->key_hash))
         key_clear_expiry(shard, key, now_ms);
     key = whole_key(shard, one->key_hash);

@@ -22,36 +22,35 @@ struct shard;
 struct key;
 struct handle;
 
-/* Part of a shard. Starts as {0}. */
+/* Part of a shard: the keys whose TTL may need repair. Starts as {0}. */
 struct doubts {
     struct doubt {
         uint64_t key_hash;
         int64_t lost_ms;     /* the time of an expiry that a merge has removed; INT64_MIN: none was */
-        struct dot lost_dot; /* its dot and clock; {0} if it can only count for timed writes */
-        uint64_t lost_clock; /* 0 also if it was evicted */
-        uint64_t untimed;    /* if evicted: evicted_untimed_sum of the writes it covered */
-        uint64_t covered;    /* it counted for the writes up to this clock */
-        uint64_t survivor;   /* the clock of the latest write that was left then */
+        struct dot lost_dot; /* that expiry's dot; {0} if it can only apply to timed writes */
+        uint64_t lost_clock; /* that expiry's clock; also 0 if it was evicted */
+        uint64_t untimed;    /* for an evicted expiry: evicted_untimed_sum of the writes that it covered */
+        uint64_t covered;    /* the lost expiry applied to the writes up to this clock */
+        uint64_t survivor;   /* the clock of the latest write that survived the merge */
         bool lives_meet;     /* the key may have writes or expiries from before it was recreated */
     } * items;
     size_t count, cap;
     size_t sifted;         /* the items before this one are from merges that have ended */
-    struct sorted waiting; /* doubts about evicted keys, one for each */
+    struct sorted waiting; /* one entry for each evicted key that awaits repair */
 };
 
-/* A merge calls these: when it has removed an expiry; when it has changed an element or removed something of a key, before that is
- * settled; and when it ends. */
+/* Hooks for merges: an expiry was removed; an element was changed, or a part of a key removed (before key_settle); the merge ends. */
 void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
 /* A peer sent the key with this expiry, which is missing here. */
 void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
 void mend_joined(struct shard *shard, const struct handle *handle);
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
-void mend_lacks_less(struct shard *shard, uint64_t key_hash);   /* values have come for its ghosts, or these were removed */
+void mend_lacks_less(struct shard *shard, uint64_t key_hash);   /* some of the key's ghosts were refilled or removed */
 void mend_may_be_whole(struct shard *shard, uint64_t key_hash); /* mend_lacks_less for ghosts of any kind */
 void mend_merge_ends(struct shard *shard);
 
 int64_t key_begun_ms(const struct key *key); /* when the key was last created. INT64_MIN: that write is gone */
-void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* by a write. The key may be freed */
+void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* removes the expiry by a write. The key may be freed */
 void mend_lifetimes(struct shard *shard, int64_t now_ms);
 void mend_list_waiting(struct shard *shard, struct buf *key_hashes); /* appends the keys whose repair needs their evicted values */
 void mend_fini(struct shard *shard);

@@ -6,7 +6,7 @@
 #include "lattice/storage/ghosts.h"
 
 #define ELEMENTS_MOST 64U /* a larger key counts as young unless it is read */
-#define USES_BYTES 4U     /* of each key, about (heat.h) */
+#define USES_BYTES 4U     /* the approximate bytes of use statistics per key (heat.h) */
 #define CAP_BYTES 512U    /* a sampled key counts at most this, plus twice the mean */
 
 static void note_write(const struct shard *shard, uint32_t replica, uint64_t counter, uint64_t *age) {
@@ -39,7 +39,7 @@ static uint64_t age_of(struct shard *shard, struct key *key, uint64_t hash) {
     return age;
 }
 
-/* Reading many elements pays if many will be deleted. Beside small keys, it is done only now and then. */
+/* Reading a large key pays if many elements will be deleted. Among small keys, it is read only occasionally. */
 static bool is_worth_reading(const struct oldest *oldest, const struct shard *shard, const struct key *key, uint64_t hash) {
     if (!key || !is_many(key) || tally_next(key, NULL) || !oldest->is_found || (oldest->key && is_many(oldest->key))) return true;
     return oldest->age < key_live_elements(key) || (hash + shard_own(shard)) % (key_live_elements(key) / ELEMENTS_MOST) == 0;

@@ -1,7 +1,7 @@
-/* For a node that is filled by ghosts and counters: how much these take, and which key was written longest ago.
+/* Estimates the memory of ghosts and counters, and finds the least recently written key, for a node that they have filled.
  *
- * A node without a limit does not tell which keys its clients use, and ghosts have no clocks. But a dot tells an age: the number of writes
- * that its replica has made in the shard since. A key is as young as its youngest write, so a session that is refreshed stays young.
+ * A node without a limit does not report which keys its clients use, and ghosts have no clocks. But a dot tells an age: the number of
+ * writes that its replica has made in the shard since. A key is as young as its youngest write, so a session that is refreshed stays young.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_OLDEST_H
@@ -12,7 +12,7 @@
 /* The oldest of the keys that were offered. Starts as {0}. */
 struct oldest {
     bool is_found;
-    struct key *key; /* NULL: it has only ghosts */
+    struct key *key; /* NULL: the key has only ghosts */
     uint64_t hash, age;
 };
 void oldest_offer(struct oldest *oldest, struct shard *shard, struct key *key, uint64_t hash);

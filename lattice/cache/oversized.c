@@ -38,7 +38,7 @@ static void evict_one(struct shard *shard, const struct eviction *how, uint64_t 
         sum->evicted++;
 }
 
-/* Samples of a collection could miss its one large element, or take all elements for as large. */
+/* Reads all elements, since a sample could miss a collection's one large element, or overestimate the others. */
 void shard_evict_oversized(struct shard *shard, const struct eviction *how, uint64_t bytes, int64_t now_ms, struct oversized_keys *sum) {
     shard_assert_held(shard);
     if (shard->spill) bytes = max_u64(bytes, shard->spill->port->key_bytes_max);

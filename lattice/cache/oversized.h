@@ -14,13 +14,13 @@ struct oversized_ghosts {
 
 struct oversized_keys {
     uint64_t evicted;
-    uint64_t staying_bytes; /* of those that cannot go yet */
-    bool is_exempt;         /* one of those has no TTL, and the policy is volatile */
+    uint64_t staying_bytes; /* the size of the keys that cannot be evicted yet */
+    bool is_exempt;         /* one of those keys has no TTL, and the policy is volatile */
 };
 
 /* Evicts the keys that take more than `bytes` and cannot spill, and adds to *sum. It reads all elements of the shard. */
 void shard_evict_oversized(struct shard *shard, const struct eviction *how, uint64_t bytes, int64_t now_ms, struct oversized_keys *sum);
-/* The size of a key that was evicted so, and has not changed since. 0: it is unknown. */
+/* The size of a key that was evicted as oversized, and has not changed since. 0: it is unknown. */
 uint64_t shard_oversized_bytes(const struct shard *shard, uint64_t key_hash);
 void oversized_end_slices(struct shard *shard, uint64_t key_hash); /* a collection that is evicted in slices has all its ghosts now */
 

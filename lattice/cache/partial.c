@@ -69,6 +69,6 @@ bool partial_remove(struct shard *shard, struct key_ref ref, enum key_type type,
     if (!partial_is_open(shard, ref.hash, NULL) || !partial_lacks(shard, ref.hash, type, name)) return false;
     lacked_remove(shard, ref.hash, shard_field_hash(shard, type_kind(type), name), name, now_ms);
     struct key *key = shard_key_by_ref(shard, ref);
-    if (key && !key_live(key) && key_is_whole(shard, ref.hash)) key_clear(shard, key, now_ms); /* its expiry */
+    if (key && !key_live(key) && key_is_whole(shard, ref.hash)) key_clear(shard, key, now_ms); /* removes the leftover expiry */
     return true;
 }

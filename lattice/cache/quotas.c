@@ -3,7 +3,7 @@
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 
-/* With 256 shards these are 4 million keys, and 500,000 made-up names. */
+/* With 256 shards, the quotas allow 4 million known keys, and 500,000 unknown ones. */
 #define QUOTA_COUNT 16384U
 #define QUOTA_UNKNOWN 2048U
 #define QUOTAS_OF_ALL 4U

@@ -12,23 +12,23 @@
 #include "core/mem.h"
 
 #define OWNER_UNKNOWN 0U     /* an earlier release has made the revocation */
-#define OWNER_IMPORT 0xbfffU /* an import has made it. It counts as a rule, and no rule has this hash */
+#define OWNER_IMPORT 0xbfffU /* the revocation was imported. This owner counts as a rule, and no rule has its hash */
 
 /* An owner is a short hash, which the low bits of a revocation's clock carry. */
 unsigned owner_of_user(struct bytes name);
-unsigned owner_of_rule(struct bytes text);                /* of final-deletes, for the default user */
+unsigned owner_of_rule(struct bytes text);                /* the owner for a rule of final-deletes, if the default user revokes */
 unsigned owner_second(unsigned owner, struct bytes name); /* another hash, for two names with the same owner */
 bool owner_is_rule(unsigned owner);
 unsigned owner_of_clock(uint64_t clock);
 
 struct quota_use {
-    int64_t count, unknown, bytes; /* unknown: of `count`, those of keys that this node did not know */
+    int64_t count, unknown, bytes; /* unknown: the part of `count` for keys that this node did not know */
 };
 
 /* Part of a shard. It is {0} while it counts nothing. */
 struct quotas {
     struct owner_use {
-        unsigned owner, slot; /* in mem_total.revoked_by */
+        unsigned owner, slot; /* slot: the index in mem_total.revoked_by */
         struct quota_use use;
     } * owners;
     size_t count;
@@ -38,7 +38,7 @@ struct quotas {
 void quotas_add(struct quotas *q, struct mem_total *total, unsigned owner, struct quota_use more);
 bool quotas_allow_count(const struct quotas *q, unsigned owner);
 bool quotas_allow_unknown(const struct quotas *q, unsigned owner);
-/* Any thread may call these two. */
+/* Any thread may call the next two functions. */
 bool quotas_allow_bytes(const struct mem_total *total, unsigned owner, uint64_t pending_bytes);
 uint64_t quotas_bytes_of(const _Atomic uint64_t revoked_by[MEM_OWNERS], unsigned owner);
 

@@ -1,15 +1,17 @@
-/* The formats of receipts.h. A receipt and a seal are messages of wire.h. A field's name is a ballot and a number, both big-endian.
+/* The formats of migration tombstones (receipts.h). A tombstone and a seal are messages of wire.h. A field's name is a ballot and a number,
+ * both big-endian.
  *
- *   receipt := participants applied key*                  a large key goes on in the next receipt
- *   key     := key-hash slot end count dot* element* 0    the dots are those of its expiry
- *   element := field-hash [name] check age [end] count write*     name: in lists and streams; end: in hashes
- *   write   := dot 0 | dot gen total floor-n [floor]
- *   seal    := slots applied
+ *   tombstone := participants applied key*                  a large key goes on in the next tombstone
+ *   key       := key-hash slot end count dot* element* 0    the dots are those of its expiry
+ *   element   := field-hash [name] check age [end] count write*     name: in lists and streams; end: in hashes
+ *   write     := dot 0 | dot gen total floor-n [floor]
+ *   seal      := slots applied
  *
  *   removals := key-hash flags old-end new-end removal*   packed as core/pack.h says
  *   removal  := field-hash name check old-end new-end kept
  *
- * An end of 0 is none. A removal with two different ends changes only a field's TTL. `kept` is the part of a counter that stays. */
+ * An end is an expiry time, or 0 for none. A removal with two different ends changes only a field's TTL. `kept` is the part of a counter
+ * that stays. */
 #ifndef ANNEAL_LATTICE_CACHE_RECEIPT_FORMAT_H
 #define ANNEAL_LATTICE_CACHE_RECEIPT_FORMAT_H
 
@@ -17,7 +19,7 @@
 #include "lattice/cache/receipts.h"
 
 enum receipt_hash { HASH_RECEIPTS = 'r', HASH_SEALS = 's', HASH_DELETES = 'd', HASH_REMOVALS = 'x', HASH_APPLIED = 'a' };
-enum { REMOVALS_END_KEY = 1, REMOVALS_KEEP_HEAD = 2 /* of a list */ };
+enum { REMOVALS_END_KEY = 1, REMOVALS_KEEP_HEAD = 2 /* lists only */ };
 
 struct receipt_hash_name {
     uint8_t text[DATABASE_HEAD_BYTES + 8];
@@ -25,7 +27,7 @@ struct receipt_hash_name {
 struct key_ref receipt_hash_ref(const struct shard *shard, enum receipt_hash which, struct receipt_hash_name *name);
 struct receipt_name receipt_name_of(uint64_t ballot, uint64_t number);
 void receipt_hash_put(struct shard *shard, enum receipt_hash which, struct receipt_name name, struct bytes value, int64_t now_ms);
-struct bytes receipt_hash_get(struct shard *shard, enum receipt_hash which, struct receipt_name name); /* empty if it is absent */
+struct bytes receipt_hash_get(struct shard *shard, enum receipt_hash which, struct receipt_name name); /* empty if the field is absent */
 /* A cursor over the fields. Starts as {0}. */
 struct receipt_field {
     size_t at;
@@ -55,10 +57,10 @@ struct listed_element {
     const struct receipt *receipt;
 };
 bool receipt_open(struct receipt *r, const struct shard *shard, uint64_t ballot, struct bytes text);
-/* A seal begins as a receipt does, with its slots in place of the participants. */
+/* A seal begins as a tombstone does, with its slots in place of the participants. */
 bool receipt_open_seal(struct receipt *seal, struct shard *shard, uint64_t ballot);
 void receipt_close(struct receipt *r);
-/* `at` is a copy of the receipt's reader. */
+/* `at` is a copy of the tombstone's reader. */
 bool receipt_next_key(struct wire_reader *at, struct listed_key *out);
 bool receipt_next_element(const struct receipt *r, struct wire_reader *at, struct listed_element *out);
 bool receipt_next_write(struct listed_element *e, struct increment *out); /* `gen` is 0 for a value */

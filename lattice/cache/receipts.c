@@ -1,4 +1,4 @@
-/* Writes, reads and drops receipts and their seals. */
+/* Writes, reads and drops migration tombstones and their seals. */
 #include "core/big_endian.h"
 #include "core/minmax.h"
 #include "lattice/cache/deleted.h"
@@ -9,7 +9,7 @@
 #include "lattice/storage/tally.h"
 
 #define RECEIPT_BYTES (32U << 10)
-#define SLICE_LEAST 1024U /* elements */
+#define SLICE_LEAST 1024U /* in elements */
 
 /* ------------------------------------------------------------- hidden hashes */
 
@@ -116,8 +116,8 @@ struct listing {
     struct key *key;
     enum kind kind;
     unsigned slot;
-    uint64_t left;   /* elements in this slice */
-    struct buf full; /* receipts, as texts. They are stored after the walk */
+    uint64_t left;   /* elements left in this slice */
+    struct buf full; /* finished tombstones, as texts. They are stored after the walk */
 };
 
 static void begin_key(struct shard *shard, const struct listing *l) {
@@ -212,7 +212,7 @@ void receipts_begin(struct receipt_writer *w, const struct shard *shard) {
     vclock_copy(&w->began, &shard->context.applied);
 }
 
-/* A slice here is longer than one of the copy, and has the same order. So each copied element is listed. */
+/* These slices are longer than the copy's slices, and have the same order. So each copied element is listed. */
 static void list_slice(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
     struct receipt_cursor *c = &w->cursor;
     uint64_t most = is_last ? UINT64_MAX : max_u64(SLICE_LEAST, UINT64_C(2) * shard_large(shard));
@@ -422,7 +422,7 @@ uint64_t receipts_bytes(struct shard *shard) {
 
 bool receipts_have_removals(struct shard *shard) { return receipt_hash_next(shard, HASH_REMOVALS, &(struct receipt_field){0}); }
 
-/* A later attempt has receipts of its own. */
+/* Skips the slots that a later attempt has sealed, since that attempt has its own tombstones. */
 bool receipts_next_removals(struct shard *shard, struct receipt_name *name, struct buf *chunk) {
     struct receipt_field f = {0};
     if (!receipt_hash_next(shard, HASH_REMOVALS, &f)) return false;

@@ -1,13 +1,13 @@
 /* A slot migration deletes the keys that it has copied. A member that was away may have deleted or changed them too, and a merge would
- * leave no trace of that. So the migration first writes **receipts**: the dots that it has copied, without names and values.
+ * leave no trace of that. So the migration first writes **migration tombstones**: the dots that it has copied, without names and values.
  *
- *   a receipt arrives       before the deletes behind it. A node that took no part compares it with its keys, and stores the
- *                           difference as **removals**: elements that it has removed, and TTLs that it has changed
- *   a write has no receipt  it is **late**: no migration has copied it
+ *   a tombstone arrives       before the deletes behind it. A node that took no part compares it with its keys, and stores the
+ *                             difference as **removals**: elements that it has removed, and TTLs that it has changed
+ *   a write has no tombstone  it is **late**: no migration has copied it
  *
- * lattice/transfer/late_changes.h brings both to the key's new group. Each attempt to migrate a shard has a ballot, which is a timestamp. Its **seal**
- * says that its receipts are complete, and for which slots. All of this is stored in hidden hashes of the shard, so it is replicated and
- * persisted with the keys. It needs format level 3.
+ * lattice/transfer/late_changes.h brings both to the key's new group. Each attempt to migrate a shard has a ballot, which is a timestamp.
+ * Its **seal** says that its tombstones are complete, and for which slots. All of this is stored in hidden hashes of the shard, so it is
+ * replicated and persisted with the keys. It needs format level 3.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_RECEIPTS_H
@@ -16,16 +16,16 @@
 #include "lattice/storage/keys.h"
 #include "lattice/values/wire.h"
 
-/* The caller sets the first two fields. The others start as 0. */
+/* The caller sets `ballot` and `participants`, and zeroes the other fields. */
 struct receipt_writer {
     uint64_t ballot;
     struct buf participants; /* node ids, packed as core/pack.h says */
     struct vclock began;
     struct wire_writer wire;
-    uint64_t count, bytes; /* stored so far; the bytes only in this shard */
+    uint64_t count, bytes; /* tombstones stored so far; `bytes` covers only the current shard */
     struct receipt_cursor {
-        enum key_type type;   /* of the key that is copied in slices; KEY_NONE: there is none */
-        struct vclock newest; /* of its values, at the first slice */
+        enum key_type type;   /* the type of the key being copied in slices; KEY_NONE: none */
+        struct vclock newest; /* the key's newest dots at the first slice */
         uint64_t length;
         struct element_name next;
         struct buf next_name;
@@ -33,23 +33,23 @@ struct receipt_writer {
     } cursor;
 };
 void receipts_begin(struct receipt_writer *w, const struct shard *shard);
-/* Call it with each slice of the key's copy. `key` is NULL if it has ended in between. False: it has changed, so the copy and the receipts
- * may differ, and the attempt must fail. */
+/* Call it with each slice of the key's copy. `key` is NULL if it has ended in between. False: it has changed, so the copy and the
+ * tombstones may differ, and the attempt must fail. */
 bool receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) MUST_CHECK;
-void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms); /* before the shard is unlocked */
+void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms); /* call it before the shard is unlocked */
 /* `slots` has packed pairs: the first and last slot of each range. */
 void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms);
 void receipt_writer_fini(struct receipt_writer *w);
 
-uint64_t receipts_ballot(struct shard *shard, unsigned slot); /* of the newest seal for the slot; 0: it has none */
+uint64_t receipts_ballot(struct shard *shard, unsigned slot); /* the ballot of the slot's newest seal; 0: none */
 /* True if the key, which may be evicted, has a write that arrived after this attempt began. */
 bool receipts_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash);
-/* Call it before deleting migrated keys. A node that gets these deletes first then ignores the receipts up to this ballot. */
+/* Call it before deleting migrated keys. A node that gets these deletes first then ignores the tombstones up to this ballot. */
 void receipts_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms);
-uint64_t receipts_bytes(struct shard *shard); /* about */
+uint64_t receipts_bytes(struct shard *shard); /* an estimate */
 /* Removes the attempts that have one of these slots, and those without a seal. */
 void receipts_drop_slots(struct shard *shard, struct bytes slots, int64_t now_ms);
-void receipts_drop_all(struct shard *shard, int64_t now_ms); /* but not the removals */
+void receipts_drop_all(struct shard *shard, int64_t now_ms); /* keeps the removals */
 
 /* Removals are stored in chunks.
  *
@@ -61,7 +61,7 @@ bool receipts_have_removals(struct shard *shard);
 bool receipts_next_removals(struct shard *shard, struct receipt_name *name, struct buf *chunk); /* false: there are none */
 void receipts_drop_removals(struct shard *shard, const struct receipt_name *name, int64_t now_ms);
 
-/* For the shard itself. */
+/* Internal to lattice/. */
 struct arrival;
 void receipts_come(struct shard *shard, const struct arrival *a);
 void receipts_write_removals(struct shard *shard, int64_t now_ms);

@@ -1,5 +1,5 @@
-/* Compares an arriving receipt with the keys, before the migration's deletes are merged. A listed write that is in the causal context, but
- * not in its key, was removed on this side of the partition. */
+/* Compares an arriving migration tombstone with the keys, before the migration's deletes are merged. A listed write that is in the causal
+ * context, but not in its key, was removed on this side of the partition. */
 #include "core/big_endian.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/receipt_format.h"

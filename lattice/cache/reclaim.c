@@ -26,7 +26,7 @@ static void remove_one(struct shard *shard, struct handle *handle, void *now_ms)
     remove_element(shard, handle, handle->field ? field_name(handle->field) : (struct bytes){0}, *(const int64_t *)now_ms);
 }
 
-/* Peers get the slices one by one, and perhaps not all. An expired key is hidden already. */
+/* Hides the key, since peers get the slices one by one, and perhaps not all. An expired key is hidden already. */
 static void hide(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_peek_hash(shard, key_hash, now_ms);
     struct buf name = {0};
@@ -43,7 +43,7 @@ bool shard_thin(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     hide(shard, key_hash, now_ms);
     struct key *key = shard_key_by_hash(shard, key_hash);
     shard_assert_held(shard);
-    /* The last slice removes the expiry, by which observers know that the end of the key was told. */
+    /* The last slice removes the expiry, by which observers know that the key's removal was already reported. */
     if (cache_of(shard)->watched && reclaim_evicts(shard, key_hash)) watched_expired(shard, key, key_hash);
     size_t most = (shard_slice(shard) + 1) / 2; /* floors make a delta twice as long */
     shard->paths.slices++;
@@ -70,7 +70,7 @@ void shard_set_taken(struct shard *shard, uint64_t counter) {
         __atomic_store_n(&cache_of(shard)->not_taken, ~counter, __ATOMIC_RELAXED);
 }
 
-/* ------------------------------------------------------------ what is left to do */
+/* ------------------------------------------------------------ pending jobs */
 
 struct leaver {
     uint64_t key_hash;
@@ -107,7 +107,7 @@ void reclaim_fini(struct shard *shard) {
     while (leaver_count(shard)) drop_last(shard);
 }
 
-/* A write may have recreated the key meanwhile. Its expiry goes last, so a key that still has one in the past is the old one. */
+/* A write may have recreated the key meanwhile. Its expiry is removed last, so a key that still has one in the past is the old one. */
 static bool thin_expired(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
     if (key && key_expiry(key) <= now_ms) return shard_thin(shard, key_hash, now_ms);
@@ -115,7 +115,7 @@ static bool thin_expired(struct shard *shard, uint64_t key_hash, int64_t now_ms)
     return false;
 }
 
-/* Another node may refresh the key while it shrinks. Then the rest goes at once, unless it was recreated. */
+/* Another node may refresh the key while it shrinks. Then the rest is removed at once, unless it was recreated. */
 static bool thin_evicted(struct shard *shard, const struct leaver *one, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, one->key_hash);
     if (key && key_expiry(key) <= now_ms && key_live_elements(key) > shard_slice(shard)) return shard_thin(shard, one->key_hash, now_ms);

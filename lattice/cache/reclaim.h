@@ -1,8 +1,8 @@
-/* Large keys that leave memory in slices, so that no client of another key waits for them. Hold the shard's lock for every call.
+/* Frees large keys in slices, so that no client of another key waits for them. Hold the shard's lock for every call.
  *
- *   buried     it is gone, and only its memory is left (storage/graves.h)
- *   thinned    a **thick** key cannot be buried, since it has counters or terms. Each of its elements is removed by a write of its own
- *   evicted    its elements become ghosts, and the key is partial meanwhile */
+ *   buried     the key is gone, and only its memory is left (storage/graves.h)
+ *   thinned    a **thick** key cannot be buried, since it has counters or field TTLs. Each of its elements is removed by a write of its own
+ *   evicted    the key's elements become ghosts, and the key is partial meanwhile */
 #ifndef ANNEAL_LATTICE_CACHE_RECLAIM_H
 #define ANNEAL_LATTICE_CACHE_RECLAIM_H
 
@@ -14,8 +14,8 @@ bool key_is_thick(const struct shard *shard, const struct key *key);
 const struct key *shard_any_thick(const struct shard *shard, bool (*is_meant)(const struct key *key, const void *arg), const void *arg);
 /* Removes a slice of a thick key, whether clients see it or not. False: that was the last one. */
 bool shard_thin(struct shard *shard, uint64_t key_hash, int64_t now_ms);
-/* True if own writes are sent, and peers have applied all but a few slices. The next slice waits for that: else the replication log would
- * lose writes that a peer lacks, and the peer would have to compare cells. */
+/* True if own writes are sent, and peers have applied all but a few slices. The next slice waits for that: otherwise the replication log
+ * would lose writes that a peer lacks, and the peer would have to compare cells. */
 bool shard_peers_keep_up(const struct shard *shard);
 void shard_set_taken(struct shard *shard, uint64_t counter); /* all reachable peers have own writes up to `counter`; needs no lock */
 
@@ -28,6 +28,6 @@ enum leaving { LEAVES_EXPIRED, LEAVES_EVICTED, LEAVES_GHOSTS };
 void reclaim_later(struct shard *shard, uint64_t key_hash, enum leaving how);
 bool reclaim_evicts(const struct shard *shard, uint64_t key_hash); /* an eviction has hidden the key, and removes it in slices */
 void reclaim_fini(struct shard *shard);
-bool evict_slice(struct shard *shard, uint64_t key_hash); /* evict.c. False: no more of the key can go */
+bool evict_slice(struct shard *shard, uint64_t key_hash); /* evict.c. False: no more of the key can be evicted */
 
 #endif

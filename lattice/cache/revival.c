@@ -11,20 +11,20 @@
 #include "lattice/values/score.h"
 
 #define PLANS_SEARCHED 1024U
-#define READ_BYTES_MOST (64U << 10) /* no further plan waits beyond this, since an SSD may hang */
+#define READ_BYTES_MOST (64U << 10) /* limits the plans that wait for the SSD, which may hang */
 #define READ_MS 2000
 #define CLOCKS_DIFFER_MS 2000
 
 struct revival {
-    uint64_t id; /* of a copy: the clock at which it was made */
+    uint64_t id; /* the copy's id: the clock at which it was made */
     struct copy_source of;
     struct buf copy;
     struct buf asked; /* the question of another node */
     struct comparison found;
-    bool has_waited; /* for the SSD */
+    bool has_waited; /* the revival has waited for the SSD */
 };
 
-/* Counted in the shard's memory, since the wait may be long. */
+/* A revival that waits for the SSD. Counted in the shard's memory, since the wait may be long. */
 struct waiting_revival {
     struct waiting_revival *next;
     uint64_t id;
@@ -49,7 +49,7 @@ static bool awaits_record(const struct revivals *all, struct copy_source of) {
     return false;
 }
 
-/* Looks only at the latest ones, so that a merge of many copies takes linear time. */
+/* Checks only the latest revivals, so that a merge of many copies takes linear time. */
 static bool is_planned(const struct revivals *all, struct copy_source of) {
     for (size_t i = all->item_count; i-- && all->item_count - i <= PLANS_SEARCHED;)
         if (all->items[i].found.plan.len && all->items[i].of.key_hash == of.key_hash && all->items[i].of.field_hash == of.field_hash)
@@ -74,7 +74,7 @@ static void leave_for_later(struct shard *shard, struct revival one) {
 
 static size_t waiting_bytes(const struct waiting_revival *w) { return sizeof *w + w->copy_len + w->plan_len; }
 
-/* Takes the plan and the copy. The merge goes on meanwhile, since gossip must not wait for a disk. */
+/* Takes ownership of the plan and the copy. The merge goes on meanwhile, since gossip must not wait for a disk. */
 static void wait_for_record(struct shard *shard, struct revival *one) {
     struct revivals *all = &cache_of(shard)->revivals;
     if (all->read_bytes < READ_BYTES_MOST && (awaits_record(all, one->of) || shard_want(shard, one->of.key_hash, true))) {
@@ -124,7 +124,7 @@ static bool compare(struct shard *shard, struct revival *one, struct bytes copy)
     bool hides_revived = f.newest_revived == f.newest && shard_has_ghosts(shard, one->of.key_hash); /* ghosts have no marks */
     struct earlier_copies earlier = {clock_ms(f.newest), f.newest && (hides_revived || is_planned(all, one->of))};
     copy_compare(shard, one->of, copy, earlier, &one->found);
-    if (f.newest) buf_fini(&one->found.removed); /* they may have gone with another copy */
+    if (f.newest) buf_fini(&one->found.removed); /* the elements may have been removed with another copy */
     if (!one->found.plan.len) return one->found.removed.len || one->found.question.len;
     buf_put_bytes(&one->copy, copy);
     if (one->found.needs_record || awaits_record(all, one->of)) wait_for_record(shard, one);
@@ -161,7 +161,7 @@ static bool unites(const struct shard *shard, const struct element *e, const str
     return c->field_hash == KIND_STRING && hll_is(c->value);
 }
 
-/* `is_alone`: only this field had expired. It comes back also after its end, since the new field may have got a later one. */
+/* `is_alone`: only this field had expired. It is revived even past its expiry, since the new field may have a later one. */
 static void revive_element(struct shard *shard, struct key_ref ref, struct copied c, bool is_alone, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);
     struct scratch scratch;
@@ -176,13 +176,13 @@ static void revive_element(struct shard *shard, struct key_ref ref, struct copie
     if (kind_of(c.field_hash) != KIND_NOTE) c.clock = revived_clock(c.field_hash, c.clock);
     copied_write(shard, ref, &c, now_ms);
     if (c.end_ms == EXPIRY_NEVER || kind_of(c.field_hash) != KIND_FIELD) return;
-    enum term_sort sort = is_alone ? TERM_CARRIED : TERM_GIVEN; /* a given one would replace the TTL refresh */
+    enum term_sort sort = is_alone ? TERM_CARRIED : TERM_GIVEN; /* a given TTL would replace the TTL refresh */
     term_text(shard, shard_key_by_ref(shard, ref), c.name, sort, c.end_ms, &term);
     field_write_term(shard, ref, c.name, sort, buf_bytes(&term), false, now_ms);
     buf_fini(&term);
 }
 
-/* False if the merge has also brought the key's end, or another type. */
+/* False if the merge has also brought the key's removal, or another type. */
 static bool goes_on(const struct shard *shard, struct key_ref ref, const struct copy_head *head, bool is_field) {
     const struct key *key = shard_key_by_ref(shard, ref);
     if (revoked_find(shard, ref.hash) || (key && key_live(key) && key_type(shard, key) != head->type)) return false;

@@ -10,8 +10,8 @@
  *   c id      a copy              revival_copy.h
  *   r id      the copy again      a node has revived it, so no other one needs to. This may arrive first
  *   x id      hashes of fields    a client has removed these, on a node that had not got them back
- *   q id      a question          a node still had the field, but cannot read its evicted terms. A node that can revives it
- *   d         a time              the key was deleted or evicted. That goes for all copies up to then
+ *   q id      a question          a node still had the field, but cannot read its evicted field TTLs. A node that can revives it
+ *   d         a time              the key was deleted or evicted. That applies to all copies up to then
  *   f         a time              a field of the key was copied, so a DEL must write d
  *
  * x and d also remove what other nodes have revived meanwhile, so no logout is undone.
@@ -29,10 +29,10 @@
 /* Part of a shard: the work that merges have queued for revival_write. Starts as {0}. */
 struct revivals {
     struct revival *items;
-    struct waiting_revival *reads; /* these wait for the SSD */
+    struct waiting_revival *reads; /* revivals that wait for the SSD */
     size_t item_count, item_cap;
     size_t read_bytes;
-    bool any; /* may be read without the lock */
+    bool any; /* work is queued; may be read without the lock */
 };
 
 /* A client's write of this type is about to remove the key. `key` is NULL if it is evicted. */
@@ -40,7 +40,7 @@ void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key
 struct field_life;
 /* An increment is about to remove this expired field. */
 void revival_field_begins(struct shard *shard, struct key_ref ref, struct key *key, const struct field_life *life, int64_t now_ms);
-bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* true: fetch them before a write */
+bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* true: fetch the values before a write */
 /* This node is about to remove expired values that the maker of a copy had not seen. False: the key has no copy. */
 bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms);
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);
@@ -48,8 +48,8 @@ void revival_field_deleted(struct shard *shard, uint64_t key_hash, enum key_type
 void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
 /* Call it before the next merge from a peer, which may remove the copy as one that all members have. */
 void revival_write(struct shard *shard, int64_t now_ms);
-void revival_record_read(struct shard *shard, uint64_t key_hash, const struct bytes *record); /* NULL: it is unreadable */
-void revival_make_due(struct shard *shard);     /* the node then locks the shard soon, to write what a merge has left */
+void revival_record_read(struct shard *shard, uint64_t key_hash, const struct bytes *record); /* NULL: the record is unreadable */
+void revival_make_due(struct shard *shard);     /* makes the node lock the shard soon, to write the queued revivals */
 bool revival_is_due(const struct shard *shard); /* any thread */
 
 enum revival_state { REVIVAL_NONE, REVIVAL_POSSIBLE, REVIVAL_DONE };

@@ -4,7 +4,7 @@
 #include "lattice/cache/writes.h"
 
 #define FIELDS_MOST 8U     /* a key that is recreated each second would otherwise keep all its copies */
-#define REMOVALS_MOST 256U /* each one writes the whole list again */
+#define REMOVALS_MOST 256U /* each removal rewrites the whole list */
 
 struct dropping {
     uint64_t id;
@@ -45,7 +45,7 @@ static void write_copy(struct shard *shard, struct key *key, struct copy_source 
     make_room(shard, of, now_ms);
     int64_t at_ms = clock_ms(shard->clock) > now_ms ? clock_ms(shard->clock) : now_ms;
     int64_t newest_ms = clock_ms(facts_of(shard, of, 0, NULL).newest);
-    if (at_ms <= newest_ms) at_ms = newest_ms + 1;               /* a clock that is ahead stands still */
+    if (at_ms <= newest_ms) at_ms = newest_ms + 1;               /* ids must rise, even if a clock that is ahead stands still */
     struct position_writer writer = next_position_writer(shard); /* so that copies of one millisecond differ */
     if (of.field_hash) facts_write_time(shard, copy_of_key(of.key_hash), FACT_FIELDS, at_ms, now_ms);
     facts_write(shard, of, FACT_COPY, (uint64_t)at_ms << 16 | (writer.id & UINT16_MAX), buf_bytes(&copy), now_ms);
@@ -119,7 +119,8 @@ void revival_field_deleted(struct shard *shard, uint64_t key_hash, enum key_type
     if (!shard->bases) return;
     struct holding_copies h = {.field_hash = shard_field_hash(shard, type_kind(type), name)};
     if (type == KEY_HASH) note_deleted(shard, (struct copy_source){key_hash, h.field_hash}, now_ms);
-    if ((type != KEY_HASH && type != KEY_SET && type != KEY_ZSET) || !revival_state_of(shard, key_hash)) return; /* others reuse no names */
+    /* Other types reuse no names. */
+    if ((type != KEY_HASH && type != KEY_SET && type != KEY_ZSET) || !revival_state_of(shard, key_hash)) return;
     key_each_live(shard, facts_key(shard, copy_of_key(key_hash)), add_if_holding, &h);
     for (size_t at = 0; at < h.ids.len; at += sizeof(uint64_t))
         note_removed(shard, key_hash, (struct removed_field){h.field_hash, facts_word_at(h.ids.data + at)}, now_ms);

@@ -54,7 +54,7 @@ static const struct element *given_term(const struct comparing *c, struct bytes 
     return found ? handle->element : &nothing;
 }
 
-/* Only HEXPIRE and HPERSIST refresh a field: other writes keep its end, or replace it. */
+/* Only HEXPIRE and HPERSIST refresh a field: other writes keep its expiry, or replace it. */
 static void find_field_prolongation(struct comparing *c, uint64_t field_hash) {
     struct handle field, given;
     if (!c->key || !key_agenda(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
@@ -156,7 +156,8 @@ static void ask_if_unseen(const struct lacked_write *write, void *arg) {
     a->any = true;
 }
 
-/* Ghosts show that no client has removed the field here, but not when it ends. After an earlier copy, a term may be of the new field. */
+/* Ghosts show that no client has removed the field here, but not when it expires. After an earlier copy, a field TTL may belong to the new
+ * field. */
 static void ask_about_terms(const struct comparing *c, struct bytes copy, struct buf *question) {
     if (!c->kept_field.data || c->earlier.begun_ms) return;
     struct asking a = {.seen = &c->seen, .term_hash = term_hash(c->shard, c->kept_field, TERM_GIVEN)};
@@ -174,7 +175,7 @@ void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy,
     struct comparing c = {shard, shard_key_by_hash(shard, of.key_hash), of.key_hash, of.field_hash, .earlier = earlier};
     if (!plan_open(shard, copy, &c.copy, &c.head)) return;
     struct dot made = wire_read_dot(&c.copy);
-    c.copy.bad = c.copy.bad || context_has(&shard->context, made); /* it has come before, and the removal with it */
+    c.copy.bad = c.copy.bad || context_has(&shard->context, made); /* the copy has arrived before, with its removal */
     c.copy.bad = c.copy.bad || !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != of.key_hash;
     wire_init(&c.plan, shard->config.replicas);
     copy_write_head(&c.plan, &c.head);

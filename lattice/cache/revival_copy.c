@@ -69,7 +69,7 @@ struct copied copied_from(const struct shard *shard, const struct handle *handle
     return c;
 }
 
-/* ---------------------------------------------------------------- making one */
+/* ---------------------------------------------------------------- making a copy */
 
 struct making {
     struct wire_writer wire;
@@ -78,7 +78,7 @@ struct making {
     uint64_t values;
 };
 
-/* Terms name the writer of their value, so they are rewritten from the field's end. */
+/* Field TTLs name the writer of their value, so they are rewritten from the field's expiry time. */
 bool copy_takes_kind(enum kind kind, enum key_type type) {
     if (type == KEY_STRING) return kind == KIND_STRING;
     return kind == KIND_NOTE || (kind_has_field(kind) && !kind_adds(kind) && type != KEY_UNKNOWN && type_shown(kind) == type);

@@ -82,7 +82,7 @@ static void read_fact(struct shard *shard, struct handle *handle, void *arg) {
     uint64_t id = facts_id_of(name);
     (void)shard;
     if (!name.len || !e->sibling_count) return;
-    if (name.data[0] == FACT_QUESTION) return; /* it may arrive before its copy, and must not count as an earlier one */
+    if (name.data[0] == FACT_QUESTION) return; /* a question may arrive before its copy, and must not count as an earlier one */
     f->has_it |= name.data[0] == FACT_COPY && id == f->id;
     f->is_revived |= name.data[0] == FACT_REVIVED && id == f->id;
     if (name.data[0] == FACT_REVIVED && id > f->newest_revived) f->newest_revived = id;

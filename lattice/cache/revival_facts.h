@@ -15,7 +15,7 @@ struct facts {
     bool has_it, is_revived;
     uint64_t oldest, second, newest, newest_revived; /* ids of copies */
     int64_t deleted_ms, fields_ms;
-    struct buf *removed; /* gets a struct removed_field for each; may be NULL */
+    struct buf *removed; /* gets a struct removed_field for each removal; may be NULL */
 };
 
 struct removed_field {

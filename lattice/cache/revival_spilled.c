@@ -12,7 +12,7 @@ struct spilled_values {
     size_t item_count, item_cap;
 };
 
-/* A hash with terms never spills, so no field has an end. */
+/* A hash with field TTLs never spills, so no field expires. */
 static struct spilled_values values_by_dot(const struct parsed *p) {
     struct spilled_values all = {0};
     for (const struct unit *u = p->units; u && u < p->units + p->unit_count; u++)

@@ -32,7 +32,7 @@ static bool remove_if_listed(struct dot dot, const void *arg) {
     return bsearch(&dot.v, p->dots.data, p->dots.len / sizeof dot, sizeof dot, order_u64) && see_and_remove(dot, (const void *)&p->shard);
 }
 
-/* A write removes the earlier value of its replica. So a node whose own value is to stay leaves the element to the one that revived it. */
+/* A write removes the earlier value of its replica. So a node whose own value is to stay leaves the element to the node that revived it. */
 static void remove_if_void(struct shard *shard, struct handle *handle, void *arg) {
     const struct undoing *u = arg;
     const struct element *e = handle->element;

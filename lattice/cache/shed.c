@@ -21,7 +21,7 @@ size_t shard_shed(struct shard *shard, uint32_t kept, bool is_last, int64_t now_
     for (uint64_t from = 0; shard_evicted_keys(shard, from, &hash, 1) && (from = hash + 1);)
         if (shed_has(shard, hash) && !shard_key_by_hash(shard, hash)) buf_put(&hashes, &hash, sizeof hash);
     size_t count = hashes.len / sizeof hash;
-    for (size_t i = count; i--;) { /* backwards, since they are sorted: see core/table.h */
+    for (size_t i = count; i--;) { /* backwards, since the keys are sorted: see core/table.h */
         memcpy(&hash, hashes.data + i * sizeof hash, sizeof hash);
         key_end(shard, shard_key_by_hash(shard, hash), hash, now_ms);
     }

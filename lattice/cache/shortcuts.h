@@ -1,9 +1,9 @@
 /* Fast paths for common writes. A write of writes.h handles every form and feature, and changes one element at a time.
  * Most writes need none of that: no client watches the shard, and the key is one allocation.
  *
- * A shortcut takes the same dots, clocks and marks as the slow path, and logs the same records. So other nodes cannot tell which way a
- * write went, and test/unit/lattice_shortcuts.c compares the two. If a shortcut does not apply, it returns false or 0, and has written
- * nothing.
+ * A fast path (shortcut) takes the same dots, clocks and marks as the slow path, and logs the same records. So other nodes cannot tell
+ * which way a write went, and test/unit/lattice_shortcuts.c compares the two. If a shortcut does not apply, it returns false or 0, and has
+ * written nothing.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_SHORTCUTS_H

@@ -1,10 +1,10 @@
-/* The index of a shard's records, and the keys that are counted by it. */
+/* The index of a shard's SSD records, and the counts of spilled keys. */
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/ghost_search.h"
 
-#define PROBATION_PART 16U /* of the keys in memory */
+#define PROBATION_PART 16U /* the fraction of in-memory keys on probation */
 
 struct known_sum {
     uint64_t key_hash, sum;
@@ -186,7 +186,7 @@ uint64_t spill_take_from_probation(struct spill *s) {
     return key_hash;
 }
 
-/* ---------------------------------------------------------------- questions */
+/* ---------------------------------------------------------------- queries */
 
 bool shard_is_spilled(const struct shard *shard, uint64_t key_hash) { return shard->spill && ghosts_summarise(shard, key_hash).spilled; }
 

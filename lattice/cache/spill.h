@@ -1,12 +1,12 @@
-/* Values in files. A full shard **spills** a cold key: it gives the key's bytes to a port, as one **record**, and keeps ghosts (ghosts.h)
- * and the record's **place**.
+/* Moves values to the SSD. A full shard **spills** a cold key: it gives the key's bytes to a port, as one **record**, and keeps ghosts
+ * (ghosts.h) and the record's **place**.
  *
  * In a shard that spills, each ghost that is not `learned` is in its key's record. The others are **lacked**: only another node, or the
  * object store, can have them. A value comes back only in place of the ghost of the same write. So an outdated record does no harm, and a
  * delete writes nothing.
  *
- * A key that was read back is **resident**, and keeps its record while a write of it lives. If unchanged, it spills again without a write.
- * And the last checkpoint may have its ghosts only.
+ * A key that was read back is **resident**, and keeps its record while a write in the record is live. If unchanged, it spills again without
+ * a write. The record is also needed because the last checkpoint may have only the key's ghosts.
  *
  * Threads: hold the shard's lock for every call. The port is called with that lock, so only read_now may wait for a disk. */
 #ifndef ANNEAL_LATTICE_CACHE_SPILL_H
@@ -20,8 +20,8 @@
 struct spill_record {
     uint32_t shard;
     uint64_t key_hash;
-    uint64_t sum;         /* of the hashes of the ghosts that the key has left */
-    struct bytes message; /* shard_write_key */
+    uint64_t sum;         /* the sum of the hashes of the key's ghosts */
+    struct bytes message; /* the output of shard_write_key */
 };
 
 struct spilled_key {
@@ -30,7 +30,7 @@ struct spilled_key {
 
 struct spill_port {
     bool (*put)(void *self, const struct spill_record *record, uint64_t *place); /* false: there is no room now */
-    void (*release)(void *self, uint64_t place);                                 /* the record is needed no more */
+    void (*release)(void *self, uint64_t place);                                 /* the record is no longer needed */
     /* Requests an asynchronous read that ends in shard_unspill. False: the queue is full, and no client needs the key. */
     bool (*want)(void *self, uint32_t shard, struct spilled_key key, bool is_for_client);
     void (*read_now)(void *self, uint32_t shard, uint64_t key_hash); /* a blocking `want` */
@@ -43,17 +43,20 @@ void shard_spill_to(struct shard *shard, const struct spill_port *port);
 bool shard_is_spilled(const struct shard *shard, uint64_t key_hash); /* some value of the key is in its record, and not in memory */
 bool shard_lacks_key(const struct shard *shard, uint64_t key_hash);  /* some value of the key is neither here nor in its record */
 uint64_t shard_lacked_count(const struct shard *shard);              /* values that are missing */
-size_t shard_lacked_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most); /* as shard_evicted_keys */
-bool shard_spilled_key(const struct shard *shard, uint64_t key_hash, struct spilled_key *out);  /* false: it is not spilled */
+/* Like shard_evicted_keys, for missing values. */
+size_t shard_lacked_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most);
+bool shard_spilled_key(const struct shard *shard, uint64_t key_hash, struct spilled_key *out); /* false: the key is not spilled */
 
-uint64_t spill_index_bytes(const struct mem_total *total); /* about the memory of all entries, and of the ghosts that they stand for */
+/* The approximate memory of all entries, and of the ghosts that they stand for. */
+uint64_t spill_index_bytes(const struct mem_total *total);
 
 /* ----------------------------------------------------------------- reading back */
 
 /* Asks the port for a key, unless that has been done. False: the key is not spilled. */
 bool shard_want(struct shard *shard, uint64_t key_hash, bool is_for_client);
 bool shard_wants(const struct shard *shard, uint64_t key_hash); /* the port has been asked, and has not answered yet */
-/* Gives the values back. `record` is NULL if it could not be read: the values are lacked from now on. MOVED: it was asked for again. */
+/* Restores the key's values. `record` is NULL if it could not be read: the values then count as missing. MOVED: the record has moved, and
+ * was requested again. */
 enum unspill { UNSPILL_DONE, UNSPILL_NEEDLESS, UNSPILL_MOVED, UNSPILL_LOST };
 enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record);
 void shard_end_purged(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* deletes a key that has come back, if it is purged */
@@ -63,7 +66,7 @@ uint64_t shard_spilled_count(const struct shard *shard, unsigned database); /* s
 
 /* ------------------------------------------------------------ keeping the files */
 
-/* Appends a struct spilled_key for each record whose place is chosen. NULL: all are. */
+/* Appends a struct spilled_key for each record whose place is chosen. A NULL `chooses` selects all. */
 void shard_list_records(const struct shard *shard, bool (*chooses)(void *arg, uint64_t place), void *arg, struct buf *out);
 /* True if the record at this place is still needed. If not, it is released. */
 bool shard_needs_record(struct shard *shard, const struct spill_record *record, uint64_t place);
@@ -71,11 +74,12 @@ bool shard_needs_record(struct shard *shard, const struct spill_record *record, 
 bool shard_move_record(struct shard *shard, struct spilled_key key, uint64_t to);
 /* Releases a record that cannot be relied on. Read it back first. */
 void shard_drop_record(struct shard *shard, struct spilled_key key);
-/* For when the files are full: deletes the key, or drops its values if `how` allows that and another node has them. A key that was read
+/* Frees space on a full SSD: deletes the key, or drops its values if `how` allows that and another node has them. A key that was read
  * since the last call stays. Returns true if the record is released. If `record` is NULL and is needed, the call waits for the disk. */
 bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct spill_record *record, const struct eviction *how,
                        int64_t now_ms);
-bool shard_cull_needs_record(const struct shard *shard, const struct eviction *how); /* for the key's name in the event `evicted` */
+/* True if the event `evicted` needs the key's name from the record. */
+bool shard_cull_needs_record(const struct shard *shard, const struct eviction *how);
 
 /* Offers a record of an earlier process. KEPT: it is the key's record now. READ: it has filled ghosts, but the key has another record. */
 enum claim_news { CLAIM_NEEDLESS, CLAIM_KEPT, CLAIM_READ };

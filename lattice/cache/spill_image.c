@@ -8,7 +8,7 @@
 
 struct owed_key {
     struct spilled_key key;
-    size_t first, count; /* of its ghosts */
+    size_t first, count; /* the range of the key's ghosts */
 };
 
 static struct owed_key *keys_of(const struct spilled_rest *rest) { return (struct owed_key *)(void *)rest->keys.data; }

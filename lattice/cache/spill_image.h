@@ -11,12 +11,12 @@
 struct spilled_rest {
     struct buf keys; /* struct spilled_key, in the order of their places */
     struct buf ghosts;
-    size_t done; /* keys */
+    size_t done; /* keys added so far */
 };
 
 /* Call it in the critical section that ended the image. */
 void spilled_rest_begin(struct spilled_rest *rest, const struct shard *shard);
-void spilled_rest_sort(struct spilled_rest *rest); /* call it next; it needs no lock */
+void spilled_rest_sort(struct spilled_rest *rest); /* call it after spilled_rest_begin; needs no lock */
 /* Peeks `by` keys past the next one. NULL: there are fewer. */
 const struct spilled_key *spilled_rest_ahead(const struct spilled_rest *rest, size_t by);
 /* Adds the next key to the image, with the shard locked. False: its record is NULL or lacks values, so the image gets their ghosts. */

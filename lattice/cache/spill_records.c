@@ -1,4 +1,4 @@
-/* A shard's records on the SSD are read back, moved, given up, and found again after a restart. */
+/* Reads back, moves and drops a shard's SSD records, and finds them again after a restart. */
 #include "lattice/cache/oldest.h"
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
@@ -7,7 +7,7 @@
 
 #define CULL_LOOKS 64U
 #define CULL_CHOICE 4U
-#define SWEEP_LOOKS 64U /* entries in one call, of which one is read back at most */
+#define SWEEP_LOOKS 64U /* entries checked per call; at most one is read back */
 
 static struct spill_entry *entry_at(const struct shard *shard, struct spilled_key key) {
     struct spill_entry *e = spill_find(shard, key.key_hash);
@@ -46,7 +46,7 @@ static void read_back(struct shard *shard, const struct spill_record *record) {
     if (wire_open_from(&r, record->message, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return;
     if (cache_of(shard)->watched) watched_pause(shard, true);
     enum status status = shard_read_key(shard, &r);
-    (void)status; /* the ghosts tell what it has brought */
+    (void)status; /* the remaining ghosts show what is still missing */
     if (cache_of(shard)->watched) watched_pause(shard, false);
     wire_close(&r);
 }
@@ -162,7 +162,7 @@ static void delete_spilled(struct shard *shard, struct spilled_key key, const st
     key_evict(shard, shard_key_by_hash(shard, key.key_hash), key.key_hash, now_ms);
 }
 
-/* True if the key may go. A key that was read is spared once. */
+/* True if the key may be dropped. A key that was read is spared once. */
 static bool takes_turn(struct shard *shard, struct spill_entry *e, const struct eviction *how) {
     uint32_t origin;
     if (e->is_resident || e->is_wanted || eviction_spares(shard, how, e->key_hash)) return false;
@@ -187,7 +187,7 @@ bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct
     return !spill_find(shard, key.key_hash);
 }
 
-/* A CLOCK hand spares the keys that were read since it last came by. Of the next few others, the least recently written one goes. */
+/* A CLOCK hand spares the keys that were read since it last came by. Of the next few others, the least recently written one is dropped. */
 bool spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now_ms) {
     const struct sorted *entries = &shard->spill->entries;
     uint64_t *hand = &cache_of(shard)->uses.hand;

@@ -8,7 +8,7 @@
 struct spill {
     const struct spill_port *port;
     struct sorted entries;
-    struct sorted sums; /* of resident keys: hash, spill_record.sum */
+    struct sorted sums; /* for each resident key: its hash, and spill_record.sum */
     /* Hashes of keys that were read back once, the oldest first. They spill before others, so that a scan pushes no hot key out. */
     struct buf probation;
     size_t probation_at;
@@ -19,14 +19,15 @@ struct spill {
     } sweep;
 };
 
-/* COUNTED: shard_key_count counts the key by its entry, and TIMED as one that expires. READ: since the last shard_cull_record. */
+/* COUNTED: shard_key_count counts the key by this entry. TIMED: it counts as expiring. READ: it was read since the last
+ * shard_cull_record. */
 struct spill_entry {
     uint64_t key_hash;
     uint64_t place : SPILL_PLACE_BITS, database : 7, is_counted : 1, is_timed : 1, is_resident : 1, is_wanted : 1, was_read : 1;
 };
 _Static_assert(sizeof(struct spill_entry) == 16, "each key has one");
 
-/* Valid until another entry is added or removed. */
+/* The result is valid until another entry is added or removed. */
 struct spill_entry *spill_find(const struct shard *shard, uint64_t key_hash);
 void spill_enter(struct shard *shard, struct spilled_key key, unsigned database); /* replaces the key's entry */
 void spill_drop(struct shard *shard, uint64_t key_hash);
@@ -43,8 +44,8 @@ bool spill_begin(struct shard *shard, const struct key *key, uint64_t key_hash, 
 bool spill_has_copy(const struct shard *shard, uint64_t key_hash); /* the key was read back, and may not have changed */
 void spill_end(struct shard *shard, bool is_warm);                 /* a warm key counts as read */
 uint64_t spill_take_from_probation(struct spill *s);
-bool spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now_ms); /* false: none of the next keys could go */
-struct key *spill_next_on_probation(struct shard *shard);                             /* NULL: few are on it */
+bool spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now_ms); /* false: none of the next keys could be dropped */
+struct key *spill_next_on_probation(struct shard *shard);                             /* NULL: too few keys are on probation */
 
 /* True if an expired key must be read back first: notifications need its name, or its expiry depends on its values. */
 bool spill_delays_expiry(struct shard *shard, const struct key *key, uint64_t key_hash);

@@ -26,18 +26,18 @@ struct shard_cache {
     struct shares { /* memory last reported to config.total */
         uint64_t log, resets, stuck, ended;
     } shares;
-    uint64_t not_taken;    /* atomic: ~ of shard_set_taken, so that a new shard waits for nobody */
+    uint64_t not_taken;    /* atomic: the complement of shard_set_taken's counter, so that a new shard waits for no peer */
     struct unread *unread; /* unread entries of consumer groups; NULL: none are noted */
     struct shed shed;
     const struct shard_listener *listener; /* NULL: there is none */
     struct watched *watched;               /* keys that clients watch, the tracker and the observer; NULL: none of them */
     uint64_t told;                         /* hash of the key last reported to the tracker; 0: none since the shard was locked */
     struct due_heap due;                   /* when keys expire. shard_reset clears this and all that follows */
-    uint64_t marks;                        /* of the current write: marks.h */
+    uint64_t marks;                        /* the marks of the current write (marks.h) */
     struct {
         uint64_t key_hash, clock;
     } begun;          /* the key that a client created last. All writes of that command get MARK_FIRST */
-    bool watches_use; /* the table of keys has notes for it */
+    bool watches_use; /* uses are counted, in the notes of the key table */
     struct heat heat;
     struct sweep sweep;
     struct held_keys held;
@@ -48,17 +48,17 @@ struct shard_cache {
     bool has_tickets; /* atomic: see shard_has_tickets */
     struct doubts doubts;
     struct revivals revivals;
-    struct buf removals; /* that a merge has found, and that are not written yet (receipts.h) */
+    struct buf removals; /* removals that a merge has found, and that are not written yet (receipts.h) */
     struct buf strays;   /* hashes of keys for strays_remove */
     struct revoked revoked;
     struct uses uses;
-    int64_t large_ms;              /* keys with many elements are not looked at for eviction before this time */
-    struct buf leaving;            /* large keys that go in slices: reclaim.c */
+    int64_t large_ms;              /* eviction skips keys with many elements until this time */
+    struct buf leaving;            /* large keys that are being freed in slices (reclaim.c) */
     struct buf filled;             /* hashes of keys that may be being filled: filling.c */
     struct vclock elsewhere;       /* for each replica, up to which counter another member has its writes */
     struct dot_set dots_elsewhere; /* single dots beyond `elsewhere` */
     struct sorted opened;          /* partial keys that a command is using (partial.h) */
-    struct buf position;           /* of the item of a list that is being written */
+    struct buf position;           /* the position of the list item being written */
     uint64_t writer;               /* position_writer_id of this node; 0: not computed yet */
     struct oversized_ghosts oversized;
 };
@@ -73,7 +73,7 @@ static inline bool mend_is_due(const struct shard *shard) {
            cache_of(shard)->strays.len;
 }
 
-/* Valid until another key is held or released. */
+/* The result is valid until another key is held or released. */
 static inline struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {
     return sorted_get(&cache_of(shard)->held.keys, key_hash);
 }
@@ -105,14 +105,14 @@ size_t expiry_renew_hints(struct shard *shard); /* continues the rebuild; return
 int64_t notes_due(const struct key *key);
 /* For a key with only notes: false if a value that they belong to may still arrive. *origin is the replica that removes them first. */
 bool notes_may_go(const struct shard *shard, const struct key *key, uint32_t *origin);
-void note_arrives(struct shard *shard, struct bytes text); /* from another node, a disk or a store */
+void note_arrives(struct shard *shard, struct bytes text); /* a note has arrived from a peer, a disk or a store */
 /* Writes the tags of a visible key again, if it has some. */
 void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms);
 
 /* --------------------------------------------------- watch.c: keys that clients watch */
 
-/* Call these only if `watched` is not NULL. `by`: how the sum of the hashes of the key's elements has changed, or 1 for a write of
- * this node. */
+/* `watched` must not be NULL below, unless a comment allows it. `by`: how the sum of the hashes of the key's elements has changed, or 1 for
+ * a write of this node. */
 void watched_changed(struct shard *shard, const struct handle *handle, uint64_t by);
 void watched_expired(struct shard *shard, const struct key *key, uint64_t key_hash); /* the key is about to be removed */
 void watched_hidden(struct shard *shard, const struct key *key, uint64_t key_hash);  /* the key is about to be held */
@@ -130,7 +130,7 @@ bool watched_wants_evictions(const struct shard *shard);              /* `watche
 void watched_evicts(struct shard *shard, uint64_t key_hash);          /* an eviction is about to delete the key; `watched` may be NULL */
 void watched_ends(struct shard *shard, struct key_ref ref);           /* an evicted key is about to be deleted */
 void watched_unnamed(struct shard *shard, uint64_t key_hash);         /* a write has come without its name and value */
-uint64_t watched_state(const struct shard *shard, uint64_t key_hash); /* of a key that is watched */
+uint64_t watched_state(const struct shard *shard, uint64_t key_hash); /* the key must be watched */
 void watched_outdates_copies(const struct shard *shard, uint64_t key_hash); /* tells the follower (copied.h) */
 void watched_unlocks(struct shard *shard);
 void watched_reset(struct shard *shard); /* all keys have changed */

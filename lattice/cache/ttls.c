@@ -18,7 +18,7 @@ static void add(struct sample *s, int64_t at_ms, int64_t now_ms) {
     s->count++;
 }
 
-/* The hints find the few keys that expire among many others, and those that are not in memory. */
+/* The expiry heap finds the few keys that expire among many others, and those that are not in memory. */
 static struct sample sample_hints(const struct shard *shard, unsigned database, size_t looks, int64_t now_ms) {
     const struct due_heap *hints = &cache_of(shard)->due;
     struct sample s = {0};

@@ -8,7 +8,7 @@
 
 /* The mean TTL of up to `samples` keys, in milliseconds. 0: none was found. */
 double shard_mean_ttl(const struct shard *shard, unsigned database, size_t samples, int64_t now_ms);
-/* The hashes in which a field has a TTL. Exact for a few of them, and in a shard with only database 0. */
+/* Counts the hashes in which a field has a TTL. Exact for a few of them, and in a shard with only database 0. */
 uint64_t shard_timed_hashes(const struct shard *shard, unsigned database);
 
 #endif

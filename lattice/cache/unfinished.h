@@ -1,4 +1,5 @@
-/* The part that an interrupted copy has left (filling.h). It shows that no client has written the key since. Hold the shard's lock. */
+/* Keeps the partial key that an interrupted copy has left (filling.h). Its presence shows that no client has written the key since. Hold
+ * the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_UNFINISHED_H
 #define ANNEAL_LATTICE_CACHE_UNFINISHED_H
 
@@ -10,6 +11,6 @@ void unfinished_keep(struct shard *shard, uint64_t key_hash, int64_t awaited_ms,
 bool unfinished_is_kept(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
 /* For a DEL, which must leave the part: unfinished_is_of becomes false on all nodes. */
 void unfinished_disown(struct shard *shard, struct key_ref ref, int64_t now_ms);
-void unfinished_remove(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* before the copy is redone */
+void unfinished_remove(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* call it before the copy is redone */
 
 #endif

@@ -9,7 +9,7 @@
 #include "lattice/storage/inline_terms.h"
 
 #define EPOCH_TICKS 16U
-#define ARRIVAL_TICKS 2U    /* the least age at which eviction does not take a key for just used */
+#define ARRIVAL_TICKS 2U    /* the least age that eviction does not treat as just used */
 #define REPEATS_A_COUNT 16U /* for LRU: one request may use its key several times, which does not make the key popular */
 #define UNTOLD_MAX 1024U
 #define OFTEN 8U        /* use count remembered for a key that has yet to arrive */
@@ -28,7 +28,7 @@ void shard_share_uses(struct shard *shard, struct sharing sharing) {
     shard_assert_held(shard);
     struct heat *heat = &cache_of(shard)->heat;
     bool begins = cache_of(shard)->watches_use && sharing.repeats && !cache_of(shard)->uses.sharing.repeats;
-    if (begins) heat_advance(heat, shard, EPOCH_TICKS - heat->tick % EPOCH_TICKS); /* each next use is told */
+    if (begins) heat_advance(heat, shard, EPOCH_TICKS - heat->tick % EPOCH_TICKS); /* so each key's next use is reported */
     /* The CLOCK hand was idle while a larger node existed, so all evicted keys would look used. */
     if (cache_of(shard)->watches_use && sharing.hears && !cache_of(shard)->uses.sharing.hears && !shard->spill)
         ghosts_set_all_unwanted(shard);
@@ -53,7 +53,7 @@ void uses_ended(struct shard *shard, const struct key *key, uint64_t hash) {
     if (table->notes) heat_key_ends(&cache_of(shard)->heat, *table_note(table, hash, key));
 }
 
-/* ------------------------------------------------------------------ telling */
+/* ------------------------------------------------------------------ reporting */
 
 static void put_use(struct buf *out, uint64_t hash, unsigned count) {
     uint64_t bytes = htole64(hash);
@@ -97,7 +97,7 @@ void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
     if (cache_of(shard)->uses.sharing.tells) tell(&cache_of(shard)->uses, hash, heat_count(*note));
 }
 
-/* Peers hear the first use of a new key as its write. */
+/* Peers learn of a new key's first use from its write. */
 void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
     const struct key *key = shard_key_by_ref(shard, ref);
     if (!key) return;
@@ -168,9 +168,9 @@ size_t shard_write_all_uses(struct shard *shard, struct wire_writer *writer) {
     return bytes;
 }
 
-/* ------------------------------------------------------------------ hearing */
+/* ------------------------------------------------------------------ receiving */
 
-/* The key was used `age` ticks ago, and at least `count` times lately. All nodes hear that, so this one need not tell of it again. */
+/* The key was used `age` ticks ago, and at least `count` times lately. All nodes get this report, so this node need not repeat it. */
 static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsigned count, uint64_t age) {
     const struct heat *heat = &cache_of(shard)->heat;
     if (!cache_of(shard)->uses.sharing.of_large && key_is_large(key)) return;
@@ -179,7 +179,7 @@ static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsi
     *note = heat_note(heat, (unsigned)age, (unsigned)max_u64(heat_count(*note), min_u64(count, HEAT_COUNT_MAX)));
 }
 
-/* The writer tells of its further uses, since most commands find a key before they change it. */
+/* The writer reports its further uses, since most commands find a key before they change it. */
 void uses_written(struct shard *shard, const struct key *key, uint64_t hash) {
     struct heat *heat = &cache_of(shard)->heat;
     bool is_expected = heat_gone(heat, hash) == GONE_EXPECTED;
@@ -205,7 +205,7 @@ struct use {
     unsigned count;
 };
 
-/* {0} beyond the end. */
+/* Returns {0} past the end. */
 static struct use use_at(struct bytes uses, size_t at) {
     uint64_t number;
     if (at + USE_BYTES > uses.len) return (struct use){0};
@@ -226,7 +226,7 @@ void shard_read_uses(struct shard *shard, struct bytes uses) {
     }
 }
 
-/* ----------------------------------------------------------------- the hand */
+/* ----------------------------------------------------------------- the CLOCK hand */
 
 /* New keys alone would make too few ticks where large values replace each other among many small keys, or where few keys have a TTL. */
 void uses_pass(struct shard *shard, uint64_t bytes, bool expiring) {
@@ -245,7 +245,7 @@ bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash) {
         if (!hurries && (!step || step > uses->way)) break;
         uses->way -= hurries ? 0 : step;
         uses->hand += step;
-        /* Among few ghosts, the hand comes round before a peer can tell its uses again. */
+        /* Among few ghosts, the hand comes round before a peer can report its uses again. */
         if (hurries && ghosts_count(&shard->ghosts) <= HURRIED_MAX && heat_gone(&cache_of(shard)->heat, *key_hash) == GONE_EXPECTED) {
             if (spared >= HURRIED_MAX) break;
             continue;

@@ -63,7 +63,7 @@ void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t 
 
 static bool is_string(enum kind kind, struct dot dot, const void *arg) { return (void)dot, (void)arg, kind == KIND_STRING; }
 
-/* Writes to a string replace all of it, unless it is a number. */
+/* False for a string, whose writes replace all of it, unless it is a counter. */
 static bool may_have_parts(const struct shard *shard, const struct key *key, uint64_t hash) {
     struct view view;
     if (!key || !key_live(key)) return !lacked_all(shard, hash, is_string, NULL);
@@ -75,7 +75,7 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
 static void evict(struct shard *shard, struct key *key, uint64_t hash, enum record_cause if_untimed, int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
     if (shard_level(shard) >= LEVEL_FAR_LINKS &&
-        (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers name their event by it */
+        (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers choose their keyspace event by the cause */
         cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? if_untimed : CAUSE_EVICTED_TIMED;
     watched_evicts(shard, hash);
     revival_key_deleted(shard, hash, now_ms);
@@ -98,7 +98,7 @@ static bool awaits_expiry(const struct shard *shard, const struct key *key, int6
     return key_verdict(key) == VERDICT_ORPHAN && (!held || now_ms - held->since_ms < ORPHAN_MS);
 }
 
-/* A hash loses its expiry when its last field ends. The fields are still held, since another node may have refreshed them. */
+/* A hash loses its expiry when its last field expires. The fields are still held, since another node may have refreshed them. */
 static bool end_expiry_with_fields(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
     if (!key_has_expiry(key) || key_has_notes(key) || !cache_of(shard)->held.has_members) return false;
     if (!key_fields_ended(key, now_ms) || !key_is_whole(shard, ref.hash) || held_find(shard, ref.hash)) return false;
@@ -121,7 +121,7 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
             choose_marks(shard, INT64_MIN, now_ms);
             return shard_key_by_ref(shard, ref);
         }
-        /* A write to one field must not end the others: another node may have refreshed them. */
+        /* A write to one field must not remove the others: another node may have refreshed them. */
         keeps_terms = type == KEY_HASH && !key_has_expiry(key) && !key_has_notes(key) && !key_verdict(key);
         if (key_fields_ended(key, now_ms) && !keeps_terms) at_ms = INT64_MIN;
     }
@@ -131,7 +131,7 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
     if (stays) return key;
     if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms))
-        watched_ends(shard, ref); /* so the key is not told as new */
+        watched_ends(shard, ref); /* so the key is not reported as new */
     revival_key_begins(shard, ref, key, type, now_ms);
     key_end(shard, key, ref.hash, now_ms);
     return shard_key_by_ref(shard, ref);
@@ -144,15 +144,15 @@ static double shown(const struct shard *shard, const struct handle *handle) {
 }
 
 /* A write that adds a member again, or does not change its score, takes a new dot, so that a concurrent removal does not win. Clients that
- * watch the key need not know. So changes of members are not noted between these two calls, but at the end, if there is a difference. All
- * other writes are noted, whatever they write. Call both only if clients watch keys of the shard. */
+ * watch the key need not know. So changes of members are not noted during the write, but at the end, if there is a difference. All
+ * other writes are noted, whatever they write. This is needed only if clients watch keys of the shard. */
 static bool may_repeat(const struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
     return kind == KIND_MEMBER || kind == KIND_SCORED;
 }
 struct seen {
     double score;
-    enum key_type type; /* of a key with two types, the one that was written last is shown */
+    enum key_type type; /* a key with two types shows the one written last */
 };
 static struct seen what_is_seen(const struct shard *shard, const struct handle *handle) {
     return (struct seen){shown(shard, handle), handle->key ? key_type(shard, handle->key) : KEY_NONE};

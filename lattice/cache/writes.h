@@ -1,7 +1,7 @@
-/* Finds and writes elements as the features demand, for clients and for the features themselves.
+/* The general write path, which applies the rules of all cache features.
  *
  * An invisible key may still have leftovers: an expiry that a concurrent DEL did not remove, or a value that has expired.
- * The next write to the key removes them first. At level 2, each write of a value gets marks (marks.h) by what it finds. */
+ * The next write to the key removes them first. At level 2, each write of a value gets marks (marks.h) that depend on the key's state. */
 #ifndef ANNEAL_LATTICE_CACHE_WRITES_H
 #define ANNEAL_LATTICE_CACHE_WRITES_H
 
@@ -10,7 +10,7 @@
 
 static inline bool has_marks(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_ACQUIRE) >= LEVEL_LIFETIMES; }
 
-/* Chooses the marks for a write to a key that ends at `at_ms`. */
+/* Chooses the marks for a write to a key that expires at `at_ms`. */
 static inline void choose_marks(struct shard *shard, int64_t at_ms, int64_t now_ms) {
     cache_of(shard)->marks = !has_marks(shard) || at_ms == EXPIRY_NEVER ? 0 : at_ms > now_ms ? MARK_TIMED : MARK_FIRST;
 }
@@ -52,7 +52,8 @@ static inline void key_clear(struct shard *shard, struct key *key, int64_t now_m
     key_clear_all(shard, key, key_hash(shard, key), now_ms);
 }
 
-struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type type, int64_t now_ms); /* for one element of this type */
+/* Prepares a write to one element of this type. */
+struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type type, int64_t now_ms);
 static inline struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     return key_for_part(shard, ref, KEY_NONE, now_ms);
 }
@@ -63,8 +64,8 @@ void settle_removal(struct shard *shard, struct key_ref ref, struct handle *hand
 struct patch {
     size_t at;
     struct bytes bytes;
-    bool is_patchable;          /* the value is patchable (patchable.h), and the write takes over the caller's hold. Else it is packed */
-    struct record_patch record; /* its base is 0 if deltas are to have the whole value */
+    bool is_patchable; /* the value is patchable (patchable.h), and the write takes the caller's reference. Otherwise it is packed */
+    struct record_patch record; /* base 0: deltas carry the whole value */
 };
 void write_patched(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
                    const struct patch *patch, int64_t now_ms);
@@ -76,7 +77,7 @@ void write_increase(struct shard *shard, struct key_ref ref, struct key *key, en
                     int64_t now_ms);
 void write_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock);
 void give_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, int64_t now_ms);
-void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms); /* also if the key does not exist */
+void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms); /* works even if the key does not exist */
 /* Writes a note with the clock of the value that it belongs to: see note.c. `key` is NULL if clients do not see it. */
 void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes text, uint64_t clock,
                 int64_t now_ms);

@@ -91,7 +91,7 @@ struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool 
         if (has_news && told.unit_count && !shard_has_ghosts(shard, told.units->key_hash))
             show_own(shown, shard, &told, &seen, reader->replicas);
         context_fini(&shown->context);
-        context_copy(&shown->context, &shard->context); /* what is in it, and not here, was removed */
+        context_copy(&shown->context, &shard->context); /* a dot in the context without a value here was removed */
         add_parsed(shown, &told);
         mend_merge_ends(shown);
     }

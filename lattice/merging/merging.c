@@ -5,7 +5,7 @@
 #include "core/minmax.h"
 #include "lattice/merging/merging_state.h"
 
-#define EXPECT_SLICES 16U /* room is made again after so many, since removals may shrink a table */
+#define EXPECT_SLICES 16U /* slices between table reservations, since removals may shrink a table */
 
 static struct merge *merge_of(const struct shard *shard) {
     shard_assert_held(shard);
@@ -133,7 +133,7 @@ void shard_merge_key(struct shard *shard, uint64_t key_hash) { merge_for_command
 
 /* --------------------------------------------------------------------- slices */
 
-/* Gives the next keys their turn, until one is large. */
+/* Merges the next keys in order, up to a large one. */
 static void sweep(struct merge *m) {
     struct unmerged *u = &m->unmerged;
     struct hash_range range = range_from(u->first, shard_slice(m->shard) + 1, m->keys);
@@ -198,7 +198,7 @@ void shard_finish_merge(struct shard *shard) {
     while (merge_of(shard)) slice(merge_of(shard));
 }
 
-/* There is room for about two counts a key, with their ages. */
+/* Keeps about two counts per key, with their ages, and drops further ones. */
 void merge_keep_uses(struct merge *m, struct bytes uses) {
     if (uses.len >= USE_BYTES && m->uses.len <= 4 * m->keys * USE_BYTES) buf_put(&m->uses, uses.data, uses.len / USE_BYTES * USE_BYTES);
 }
@@ -219,7 +219,7 @@ static void list_internal(const struct shard *shard, struct buf *hashes) {
             buf_put(hashes, &(uint64_t){key_hash(shard, key)}, sizeof(uint64_t));
 }
 
-/* Earlier merges have left these keys to be repaired, which the next command does. */
+/* Lists the keys that earlier merges left for the next command to repair. */
 static void list_due_repairs(const struct shard *shard, struct buf *hashes) {
     const struct shard_cache *cache = cache_of(shard);
     const uint64_t *hash;
@@ -229,7 +229,7 @@ static void list_due_repairs(const struct shard *shard, struct buf *hashes) {
     if (cache->strays.len) buf_put_bytes(hashes, buf_bytes(&cache->strays));
 }
 
-/* Internal keys, such as revocations, bear on commands that do not name them. So they go first, with the keys that they make this node
+/* Internal keys, such as revocations, affect commands that do not name them. So they go first, with the keys that they make this node
  * repair. */
 static void merge_internal(struct merge *m) {
     struct shard *shard = m->shard, *gathered = m->answer.gathered;
@@ -264,7 +264,7 @@ static void begin_slices(struct merge *m, int64_t now_ms) {
     batch_end(m);
 }
 
-/* A command that has reserved a key is past its shard_merge_key. */
+/* No slices while a key is reserved, since its command has already called shard_merge_key. */
 bool merge_is_sliced(const struct merge *m) { return m->is_large && !shard_has_reserved(m->shard, NULL); }
 
 enum status merge_begin(struct merge *m, const struct wire_reader *reader, int64_t now_ms) {

@@ -23,34 +23,36 @@ struct merge_listener {
     void *arg;
 };
 
-/* Parsing needs no lock, but a recent **glance** at the shard. */
+/* A snapshot of the shard's state that parsing reads, so that parsing needs no lock. It must be recent. */
 struct glance {
     uint64_t own, elements;
     bool is_unused; /* the caller sets it if no client waits for the shard. An empty one then takes an answer of one piece at once */
 };
 struct glance shard_glance(const struct shard *shard);
 
-/* These need no lock. The first two return false if the message is malformed: then free the merge. *asked must outlive merge_begin. */
+/* merge_new and the merge_read functions need no lock. The latter return false if the message is malformed: then free the merge. *asked
+ * must outlive merge_begin. */
 struct merge *merge_new(struct shard *shard, struct merge_listener listener);
 bool merge_read_piece(struct merge *m, struct glance glance, struct wire_reader *reader) MUST_CHECK;
 bool merge_read_last_piece(struct merge *m, struct glance glance, struct wire_reader *reader, const struct shard_summary *asked) MUST_CHECK;
-/* If the merge has begun and not ended, the shard can only be freed afterwards. */
+/* After freeing a merge that has begun and not ended, the shard is unusable and must be freed. */
 void merge_free(struct merge *m);
 
 /* Fails as shard_read_answer does. A small answer is merged at once. `reader` is that of the last piece, and may be closed afterwards. */
 enum status merge_begin(struct merge *m, const struct wire_reader *reader, int64_t now_ms) MUST_CHECK;
-bool merge_is_sliced(const struct merge *m); /* what merge_begin will do */
-uint64_t merge_bytes(const struct merge *m); /* of the elements that wait. Needs no lock before merge_begin */
+bool merge_is_sliced(const struct merge *m); /* true if merge_begin will merge in slices */
+uint64_t merge_bytes(const struct merge *m); /* the memory of unmerged elements. Needs no lock before merge_begin */
 
-/* Use counts of peers (shard_read_uses) wait until their keys are merged. Only for the merge's owner; the first needs no lock. */
+/* Use counts of peers (shard_read_uses) wait until their keys are merged. Only the merge's owner may call these; merge_keep_uses needs no
+ * lock. */
 void merge_keep_uses(struct merge *m, struct bytes uses);
 bool merge_uses_slice(struct merge *m); /* false: there was nothing to do */
 
 bool shard_is_merging(const struct shard *shard);
 bool shard_merge_slice(struct shard *shard); /* false: there was nothing to do */
-void shard_lock_merged(struct shard *shard); /* shard_lock, and all slices that are left */
+void shard_lock_merged(struct shard *shard); /* shard_lock, then merges all remaining slices */
 
-/* These do not call the listener, so commands may use them. Call shard_remove_void afterwards. */
+/* The functions below do not call the listener, so commands may use them. Call shard_remove_void afterwards. */
 void shard_merge_key(struct shard *shard, uint64_t key_hash);
 /* False if the key is large. It is then merged by the next slices. */
 bool shard_try_merge_key(struct shard *shard, uint64_t key_hash) MUST_CHECK;

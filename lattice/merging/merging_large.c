@@ -1,7 +1,7 @@
 /* Merges one large collection in slices, while its clients wait. As in any merge, all removals come before the additions.
  *
  * The string and the expiry are removed last and added first, in one slice. And no slice leaves the key empty if more is to come. So SCAN
- * does not miss the key, and subscribers hear of no deletion. */
+ * does not miss the key, and subscribers see no deletion. */
 #include "core/pack.h"
 #include "lattice/merging/merging_state.h"
 
@@ -11,10 +11,10 @@ struct large_merge {
     struct shard *shard;
     struct answer part;
     enum { BEGINS, FINDS_BASES, REMOVES, ADDS, DONE } stage;
-    struct element_name next; /* where the stage goes on */
+    struct element_name next; /* the stage's cursor */
     struct buf next_name;
-    uint64_t work;     /* of this walk */
-    struct buf chosen; /* its elements: hash and name */
+    uint64_t work;     /* work done in this walk */
+    struct buf chosen; /* the walk's elements: hash and name */
     /* Repairs that hooks have queued. They are kept here between slices, or the half merged key would be repaired. */
     struct buf doubts, findings[FINDINGS];
 };

@@ -10,7 +10,7 @@ struct glance shard_glance(const struct shard *shard) {
     return (struct glance){.own = shard_own(shard), .elements = elements_and_ghosts(shard)};
 }
 
-/* The parser sees a stand-in with all that it reads of a shard. `piece` is NULL for the last one. */
+/* The parser gets a stand-in shard with just the fields that it reads. `piece` is NULL for the last piece. */
 static bool parse(struct merge *m, struct glance glance, struct wire_reader *reader, struct parsed *piece) {
     struct vclock_entry own = {self_of(m->shard), glance.own};
     struct shard stand_in = {.config = m->shard->config, .context.applied = {.at = &own, .count = glance.own != 0}};
@@ -42,7 +42,7 @@ static int by_name(const void *a, const void *b) {
     return element_name_compare(&(struct element_name){x->key_hash, x->field_hash}, &(struct element_name){y->key_hash, y->field_hash});
 }
 
-/* The order of the sender, but each key's bases follow its other records. */
+/* Sorts in the sender's order, but each key's bases follow its other records. */
 static int by_key(const void *a, const void *b) {
     const struct record *x = a, *y = b;
     int order = x->key_hash == y->key_hash ? (x->cause == CAUSE_BASE) - (y->cause == CAUSE_BASE) : 0;
@@ -61,7 +61,7 @@ static void keep_text(struct buf *texts, struct bytes *text) {
     text->data = texts->data + texts->len - text->len;
 }
 
-/* Afterwards the answer needs neither its message nor the pull. */
+/* Copies what the answer points to, so that it outlives its message and the pull. */
 static void detach(struct merge *m) {
     struct answer *a = &m->answer;
     struct parsed kept = {.ghosts = a->parsed.ghosts, .ghost_count = a->parsed.ghost_count, .resets = a->parsed.resets};
@@ -79,7 +79,7 @@ static void detach(struct merge *m) {
     a->asked = &m->asked;
 }
 
-/* About the elements that the merge reads or writes. */
+/* Estimates the elements that the merge reads or writes. */
 static uint64_t work_of(const struct merge *m, struct glance glance) {
     const struct answer *a = &m->answer;
     uint64_t sent = a->parsed.unit_count + a->parsed.ghost_count;

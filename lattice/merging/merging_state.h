@@ -8,7 +8,7 @@
 #include "lattice/storage/ranges.h"
 
 struct merge {
-    struct unmerged unmerged; /* first, since the shard points to it */
+    struct unmerged unmerged; /* must be first, since the shard points to it */
     struct shard *shard;
     struct merge_listener listener;
     struct answer answer;
@@ -16,14 +16,14 @@ struct merge {
     bool has_counters, is_large, is_under_way;
     /* Only for a large answer: */
     struct shard_summary asked;
-    struct buf texts;       /* what `answer` needs of its message */
-    struct context context; /* the shard's, from before the merge. The two change places while keys are merged */
+    struct buf texts;       /* the parts of the message that `answer` points into */
+    struct context context; /* the shard's context before the merge; swapped in while keys are merged */
     int64_t now_ms;
-    uint64_t keys, slices; /* about how many keys get a turn; slices so far */
+    uint64_t keys, slices; /* the estimated keys to merge; the slices so far */
     struct buf logged;     /* the records of the keys that are being merged */
     struct buf uses;
     struct large_merge *large;
-    bool has_wanted; /* a client waits for this large key: */
+    bool has_wanted; /* a client waits for the large key `wanted` */
     uint64_t wanted;
 };
 
@@ -31,14 +31,14 @@ struct merge {
 struct shard *shard_new_staging(const struct shard *shard);
 
 /* merging_read.c */
-struct answer merge_part(const struct merge *m, uint64_t key_hash);                        /* free `sent`, `entries` and `names` */
-void merge_list_named(const struct merge *m, struct hash_range range, struct buf *hashes); /* the keys of records and ghosts */
+struct answer merge_part(const struct merge *m, uint64_t key_hash); /* the caller frees `sent`, `entries` and `names` */
+void merge_list_named(const struct merge *m, struct hash_range range, struct buf *hashes); /* lists the keys that records and ghosts name */
 static inline bool part_names_key(const struct answer *part) { return part->record_count && part->records->field_hash == KIND_KEY; }
 bool part_names_element(const struct answer *part, uint64_t field_hash);
 
 /* merging_large.c: answer_key_comes and answer_merge_key in slices. */
 struct large_merge *large_merge_new(struct shard *shard, struct answer part);
-bool large_merge_slice(struct large_merge *l);         /* true after the last one */
+bool large_merge_slice(struct large_merge *l);         /* true after the last slice */
 struct answer large_merge_free(struct large_merge *l); /* returns the part */
 
 #endif

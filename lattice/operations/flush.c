@@ -12,7 +12,7 @@ static void flush_context(struct shard *shard, int64_t now_ms) {
     revoked_copy(shard, &revocations);
     if (cache_of(shard)->watched) watched_flush(shard, true);
     for (size_t i = 0; i < count; i++)
-        if (key_has_increments(keys[i])) { /* also dead ones: a member may not know of their reset yet */
+        if (key_has_increments(keys[i])) { /* including dead increments: a member may not know of their reset yet */
             key_end(shard, keys[i], key_hash(shard, keys[i]), now_ms);
             keys[i] = NULL;
             shard->paths.flush_resets++;

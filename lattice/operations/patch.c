@@ -1,5 +1,5 @@
 /* Writes that change a part of a string. Each is a write of the whole string, with a new dot, so it merges as SET does. But a long string
- * keeps its bytes where they are (values/patchable.h), and the log notes which of them have changed (replication/patches.h). */
+ * keeps its bytes where they are (values/patchable.h), and the replication log notes which of them have changed (replication/patches.h). */
 #include "lattice/operations/patch.h"
 
 #include "lattice/replication/patches.h"

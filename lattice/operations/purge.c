@@ -29,7 +29,7 @@ static void write_floor(struct shard *shard, uint64_t clock, int64_t now_ms) {
 }
 
 struct stored {
-    uint64_t clock; /* first, for order_u64 */
+    uint64_t clock; /* must be first, for order_u64 */
     uint8_t name[PURGE_NAME_BYTES];
 };
 
@@ -78,7 +78,7 @@ bool shard_join_purge(struct shard *shard, struct bytes field, uint64_t clock, i
     return true;
 }
 
-/* The table has these purges already, so it does not change meanwhile. */
+/* The table has these purges already, so it does not change during the loop. */
 static void write_again(struct shard *shard, const struct purges *p, int64_t now_ms) {
     const struct purge *one;
     if (p->floor.clock[PURGE_HARD]) write_floor(shard, 0, now_ms);

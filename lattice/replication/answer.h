@@ -8,14 +8,14 @@
 
 struct answer {
     uint64_t scope, clock;
-    enum record_cause cause; /* of the evictions that it brings without records */
+    enum record_cause cause; /* the cause of evictions that come without records */
     struct context context;
     struct bytes mask;
-    struct wire_reader floors; /* `at` is NULL if it has none */
+    struct wire_reader floors; /* `at` is NULL if the answer has no floors */
     struct vclock compacted;   /* the replicas of which the sender has compact floors */
     struct record *records;
     size_t record_count, record_cap;
-    void *names; /* of elements that the records name by hashes */
+    void *names; /* names of elements that the records name by hashes */
     struct parsed parsed;
     struct shard *gathered; /* the content of the earlier pieces, and then of this one; NULL: there were none */
     struct dot *sent;       /* the dots of all siblings in the answer, sorted */
@@ -25,7 +25,7 @@ struct answer {
     } * entries; /* the increments in the answer, sorted */
     size_t sent_count, sent_cap, entry_count, entry_cap;
     const struct shard_summary *asked;
-    bool is_joined;      /* the shard has its units already, and no others */
+    bool is_joined;      /* the shard already has exactly the answer's units */
     bool lacks_counters; /* `gathered` is known to have no increments */
     /* Only in the part of an answer that is about one key: */
     uint64_t key_hash;
@@ -40,14 +40,14 @@ void answer_fini(struct answer *a);
 enum status answer_admit(struct shard *shard, const struct wire_reader *reader, struct answer *a, int64_t now_ms) MUST_CHECK;
 void answer_merge_all(struct shard *shard, struct answer *a, int64_t now_ms);
 
-/* In place of answer_merge_all, for one key at a time. The shard must have its context from before the merge. */
+/* Replaces answer_merge_all, for one key at a time. The shard must have its context from before the merge. */
 void answer_key_comes(struct shard *shard, const struct answer *part);
 void gathered_comes(struct shard *gathered, struct handle *handle, void *to);
 void answer_merge_key(struct shard *shard, struct answer *part); /* takes the key out of `gathered` */
 void answer_keys_end(struct shard *shard, const struct answer *a);
 void log_answer(struct shard *shard, const struct answer *a);
 
-/* In place of answer_merge_key, for one element at a time. Neither side may have ghosts of the key. */
+/* The functions below replace answer_merge_key, for one element at a time. Neither side may have ghosts of the key. */
 /* Sets *out to what the sender has removed of the shard's element. It is valid until the next call. False: nothing. */
 bool answer_removes(struct answer *part, const struct handle *here, bool is_named, struct removal *out);
 void add_gathered(struct shard *gathered, struct handle *handle, void *to);

@@ -6,10 +6,10 @@
 
 #include "lattice/replication/exchange.h"
 
-/* Changes that the replication log does not record make slices useless. After so many tries the work is done without them. */
+/* Changes that the replication log does not record make slices useless. After this many tries, the work is done at once. */
 #define SLICED_TRIES 3U
 
-bool shard_is_large(const struct shard *shard); /* reading all of it at once would stall clients */
+bool shard_is_large(const struct shard *shard); /* reading the whole shard at once would stall clients */
 bool shard_answer_reads_all(const struct shard *shard, const struct shard_summary *asker);
 /* While pieces are under way, the replication log must keep its records. Calls nest, and need no lock. */
 void shard_keep_log(struct shard *shard, bool keeps);
@@ -17,7 +17,7 @@ void shard_keep_log(struct shard *shard, bool keeps);
 /* The sums of finer cells (fine_sums.c). */
 struct fine_sums;
 struct fine_sums *fine_sums_begin(struct shard *shard, const struct shard_refinement *refinement);
-bool fine_sums_slice(struct fine_sums *f); /* true after the last one */
+bool fine_sums_slice(struct fine_sums *f); /* true after the last slice */
 /* For the asker: adds the sums to a summary with cells, taken under the same hold of the lock as fine_sums_begin. */
 void fine_sums_ask(struct fine_sums *f, struct shard_summary *summary);
 /* For the sender: compares the sums with the asker's, and sets *rest for the first piece. */
@@ -29,6 +29,6 @@ void fine_sums_free(struct fine_sums *f); /* needs no lock; `f` may be NULL */
  * piece_reopen, the next call adds to the same piece. */
 enum status shard_write_slice(struct shard *shard, struct wire_writer *writer, const struct shard_summary *asker, struct buf *rest,
                               size_t bytes_max, bool *may_grow) MUST_CHECK;
-static inline void piece_reopen(struct wire_writer *writer) { writer->body.len--; /* the 0 behind the units */ }
+static inline void piece_reopen(struct wire_writer *writer) { writer->body.len--; /* the 0 that ends the units */ }
 
 #endif

@@ -13,19 +13,19 @@
 struct arrived_increment {
     struct bytes key, field;
     enum kind kind;
-    const struct increment *entry; /* as it has arrived */
+    const struct increment *entry; /* the entry as received */
 };
 
 struct drop_listener {
-    void (*dropped)(void *arg, uint32_t shard, const struct arrived_increment *one); /* in the middle of a merge */
+    void (*dropped)(void *arg, uint32_t shard, const struct arrived_increment *one); /* called in the middle of a merge */
     void *arg;
 };
-void shard_report_drops(struct shard *shard, struct drop_listener listener); /* before other threads use the shard */
+void shard_report_drops(struct shard *shard, struct drop_listener listener); /* call it before other threads use the shard */
 
 /* As shard_stable, but revocations stay. So do the resets of replicas that have no entry in `among`, unless that is NULL. */
 bool shard_stable_among(struct shard *shard, const struct vclock *stable, const struct vclock *among);
 
-/* Call these around the merge of an answer. */
+/* Call drops_begin and drops_end around the merge of an answer. */
 void drops_begin(struct shard *shard, bool is_pulled);
 void drops_end(struct shard *shard, int64_t now_ms);
 /* Returns the entry to merge in place of the one that has arrived. */

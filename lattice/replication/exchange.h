@@ -74,9 +74,9 @@ struct shard_refinement {
     uint8_t cells[SHARD_CELLS_BYTES];
 };
 
-/* The writes that a node has of a shard. It sends this with a pull, so that the other node can tell what is missing. If replication logs do
- * not reach back far enough, cells say which parts of the hash space differ. Only `context.applied` and the cells are sent. The asker keeps
- * the whole summary until the answer is here. */
+/* Summarises the writes that a node has of a shard. The node sends this with a pull, so that the other node can tell what is missing. If
+ * replication logs do not reach back far enough, cells say which parts of the hash space differ. Only `context.applied` and the cells are
+ * sent. The asker keeps the whole summary until the answer is here. */
 struct shard_summary {
     struct context context;
     bool has_cells;
@@ -84,20 +84,19 @@ struct shard_summary {
     struct shard_refinement refinement; /* the cells that `fine` has; 0 bits: none */
     uint32_t *fine;                     /* owned: the low 32 bits of each part's sum, cell by cell */
     uint64_t value_bytes;               /* not sent. For a small asker: past this size, the answer has ghosts for large values. 0: never */
-    uint64_t
-        large_bytes;    /* not sent. The link is slow: the answer has ghosts for all values of this length or more (lean.h). 0: for none */
-    bool omits_spilled; /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
+    uint64_t large_bytes;               /* not sent. For a slow link: values of at least this length become ghosts (lean.h). 0: none do */
+    bool omits_spilled;                 /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
 };
 void shard_summarise(struct shard *shard, bool cells, struct shard_summary *out);
 /* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */
 void shard_summarise_finely(struct shard *shard, const struct shard_refinement *refinement, struct shard_summary *out);
 void shard_summary_fini(struct shard_summary *summary);
 void shard_write_summary(struct wire_writer *writer, const struct shard_summary *summary);
-/* False if it is malformed. Then the reader is `bad`, and `out` needs no fini. */
+/* False if the summary is malformed. Then the reader is `bad`, and `out` needs no fini. */
 bool shard_read_summary(struct wire_reader *reader, struct shard_summary *out);
 
 /* True if the asker should pull again with the finer cells in `out`: its answer would be much shorter. The sender may also
- * answer as it is. Do not release the lock between this call and the answer. */
+ * answer without them. Do not release the lock between this call and the answer. */
 bool shard_wants_finer(struct shard *shard, const struct shard_summary *asker, struct shard_refinement *out);
 void shard_write_refinement(struct wire_writer *writer, const struct shard_refinement *refinement);
 bool shard_read_refinement(struct wire_reader *reader, struct shard_refinement *out);
@@ -113,9 +112,9 @@ enum status shard_write_answer(struct shard *shard, struct wire_writer *writer, 
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
                               int64_t now_ms) MUST_CHECK;
 
-/* Gives `out`, which is empty, the writes that the image at `reader` has applied: none if it is malformed. */
+/* Sets the empty `out` to the vector of the image at `reader`. It stays empty if the image is malformed. */
 void shard_peek_image(const struct shard *shard, struct wire_reader reader, struct vclock *out);
-/* The same for a delta, but only if the shard has applied all of it. */
+/* shard_peek_image for a delta, but only if the shard has applied all of it. */
 void shard_peek_delta(const struct shard *shard, struct wire_reader reader, struct vclock *out);
 /* These read a delta or an image only for the values of ghosts. The delta may be this node's own. */
 enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases) MUST_CHECK;

@@ -1,4 +1,4 @@
-/* Adds up the finer cells of a shard that changes meanwhile.
+/* Computes the finer checksums in slices, while the shard changes.
  *
  * A part is left out of an answer if its sums are equal. The asker then drops the writes that it got after its summary. So a write that
  * came after the beginning must not count as equal: it spoils the sum of its part. The sender names all elements that were written after
@@ -12,12 +12,12 @@ struct fine_sums {
     struct shard *shard;
     struct shard_refinement refinement;
     uint32_t *sums;
-    struct context context; /* at the beginning */
+    struct context context; /* the shard's context when the scan began */
     uint32_t spoiler;       /* differs between nodes, and is not 0 */
     struct element_name next;
     struct buf next_name;
-    uint64_t work; /* of this slice */
-    bool may_stop; /* within this key */
+    uint64_t work; /* work done in this slice */
+    bool may_stop; /* the slice may end within the current key */
 };
 
 struct fine_sums *fine_sums_begin(struct shard *shard, const struct shard_refinement *refinement) {
@@ -59,7 +59,7 @@ static bool add_element(struct shard *shard, struct handle *handle, void *arg) {
     return true;
 }
 
-/* False if the slice has ended within the key. That must not be one with ghosts: a value that came back between two slices would be
+/* False if the slice has ended within the key. It never ends within a key with ghosts: a value that came back between two slices would be
  * missed. A value that is evicted in between counts twice, and is merely sent again. */
 static bool add_key(struct fine_sums *f, uint64_t hash) {
     struct key *key = shard_key_by_hash(f->shard, hash);

@@ -4,7 +4,7 @@
 
 #define SMALL_BITS (64 - DOT_COUNTER_BITS)
 #define TABLES_MOST 8U   /* tables for each replica */
-#define RECORD_BYTES 20U /* about, with its share of a page */
+#define RECORD_BYTES 20U /* a floor's approximate memory, with its share of a page */
 
 /* Most totals are small whole numbers. */
 struct short_floor {
@@ -22,8 +22,8 @@ struct floors {
     struct floors *next;
     uint32_t replica;
     bool is_open;
-    uint64_t late_bytes;   /* its share of `late_floor_bytes` */
-    struct vclock dead_at; /* covers their resets */
+    uint64_t late_bytes;   /* the table's share of `late_floor_bytes` */
+    struct vclock dead_at; /* covers the resets of these floors */
     struct sorted small, others;
 };
 

@@ -22,19 +22,19 @@ struct shard;
 
 /* Makes compact floors of the stuck resets (forget.c), unless the shard has `bytes_max` of them. */
 void shard_compact_resets(struct shard *shard, uint64_t bytes_max);
-void shard_compact_late_resets(struct shard *shard); /* those that wait for a reachable member */
+void shard_compact_late_resets(struct shard *shard); /* compacts the resets that wait for a reachable member */
 
-/* Keeps the floor of a dead entry. A late one will go by itself, so eviction makes no room for it. */
+/* Keeps the floor of a dead entry. A late floor will soon be forgotten, so eviction makes no room for it. */
 void floors_keep(struct shard *shard, const struct handle *handle, const struct increment *dead, bool is_late);
-/* Raises the floor of an entry of this element. False: there is no later one. */
+/* Raises the floor of an entry of this element. False: no later floor is stored. */
 bool floors_apply(const struct shard *shard, const struct handle *handle, struct increment *entry);
 bool floors_have(const struct shard *shard, uint32_t replica, uint64_t key_hash, uint64_t field_hash);
-/* The replicas `among` have applied the writes `confirmed`. NULL stands for all, in both. */
+/* Drops the floors that are confirmed: the replicas `among` have applied the writes `confirmed`. NULL means all, for either. */
 void floors_forget(struct shard *shard, const struct vclock *among, const struct vclock *confirmed);
 uint64_t floors_bytes(const struct shard *shard);
 
 void floors_write(const struct shard *shard, struct wire_writer *w, const struct vclock *asker);
-/* Sets `bad` if they are malformed. `replicas` gets an entry for each one that has a table. */
+/* Skips encoded floors, and sets `bad` if they are malformed. `replicas` gets an entry for each replica with a table. */
 void floors_skip(struct wire_reader *r, struct vclock *replicas);
 /* Merges floors that floors_skip has checked. Their sender had applied `theirs`. */
 void floors_merge(struct shard *shard, struct wire_reader r, const struct vclock *theirs);

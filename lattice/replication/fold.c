@@ -101,7 +101,7 @@ static bool is_folded(const struct shard *shard, const struct folding *f, const 
            began_before(i, f->step);
 }
 
-/* A single entry is left as it is: folding would not make it smaller. */
+/* A single entry is left unchanged: folding would not make it smaller. */
 static void look_for_folds(struct shard *shard, struct handle *handle, void *arg) {
     struct folding *f = arg;
     const struct element *e = handle->element;
@@ -155,7 +155,8 @@ void shard_take_step(struct shard *shard, struct dot step) {
         if (find_named(shard, name, &handle, &named)) fold(shard, &f, handle.element, &named.unit);
     }
     shard->hooks->folds(shard, false);
-    vclock_raise(&replication_of(shard)->forgotten, dot_replica(step), dot_counter(step)); /* the log has no record of it */
+    /* The replication log has no record of the step. */
+    vclock_raise(&replication_of(shard)->forgotten, dot_replica(step), dot_counter(step));
     vclock_inherit(&replication_of(shard)->forgotten, shard->config.replicas);
     shard_join_context(shard, &f.after);
     if (f.elements.len)

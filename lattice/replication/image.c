@@ -1,4 +1,4 @@
-/* The slices are the pieces of an answer (answer_write.c): a first pass over all elements, and further ignores those that were written
+/* The slices are the pieces of an answer (answer_write.c): a first pass over all elements, and further passes over those that were written
  * meanwhile. A peer would merge such pieces. Here they are put together as bytes instead, by a list of where each unit begins:
  *
  *     slices   a b c d | b' (c is gone) | head d'
@@ -24,7 +24,7 @@ struct latest {
 struct image {
     struct shard *shard;
     struct wire_writer *to;
-    size_t begin; /* in the body of `to` */
+    size_t begin; /* the image's offset in the body of `to` */
     struct buf rest;
     struct unit_marks marks;
     struct shard_summary nothing;

@@ -12,7 +12,7 @@
 struct image;
 /* The image is appended to `to`, which nothing else may use until image_end. A slice has up to `elements`. Needs no lock. */
 struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t elements, bool omits_spilled);
-/* Takes the memory for the next slice. Call it without the lock, since that may copy all slices so far. */
+/* Allocates the memory for the next slice. Call it without the lock, since that may copy all slices so far. */
 void image_prepare(struct image *image);
 /* Writes the next slice, with the shard locked. Returns true after the last one. If the shard was changed in ways that its replication log
  * does not record, as by FLUSHALL, the image begins again. After a few tries all of it is written at once. */
@@ -20,11 +20,11 @@ bool image_go_on(struct image *image) MUST_CHECK;
 /* Joins the slices and frees the image. Before the last slice it aborts, leaving the writer unusable. Needs no lock. */
 void image_end(struct image *image);
 
-/* In place of image_go_on, for a caller that stores the slices outside memory. Appends the next slice to *out, with the shard locked.
- * DONE: it was the last one, and the writer has the image's head. OUTDATED: the shard was flushed, so begin a new image. */
+/* Replaces image_go_on, for a caller that stores the slices outside memory. Appends the next slice to *out, with the shard locked.
+ * DONE: that was the last slice, and the writer has the image's head. OUTDATED: the shard was flushed, so begin a new image. */
 enum image_progress { IMAGE_GOES_ON, IMAGE_DONE, IMAGE_OUTDATED };
 enum image_progress image_take_slice(struct image *image, struct buf *out) MUST_CHECK;
-/* After the last slice, pass all of them in their order. Appends the bytes that follow the head. Needs no lock. */
+/* After IMAGE_DONE, call it for each slice in order. Appends the bytes that follow the head. Needs no lock. */
 void image_filter_slice(struct image *image, struct bytes slice, struct buf *out);
 
 #endif

@@ -10,17 +10,17 @@
 /* Starts as {0}. */
 struct image_reader {
     struct wire_reader wire; /* has the dictionary */
-    struct buf head;         /* empty until all of it has come */
+    struct buf head;         /* empty until the whole head has arrived */
 };
 
-/* `bytes` are the next ones of the message (shard + 1, answer). Returns how many were used: pass the others again, with more after them.
+/* `bytes` continue the message (shard + 1, answer). Returns how many were used: pass the unused bytes again, followed by new ones.
  * The last byte is never used, and neither are malformed ones. */
 size_t image_read_more(struct image_reader *r, struct shard *shard, struct bytes bytes);
 /* `rest`: the bytes that were not used. False: the image is malformed. */
 bool image_read_end(struct image_reader *r, struct shard *shard, struct bytes rest, int64_t now_ms) MUST_CHECK;
 void image_reader_fini(struct image_reader *r);
 
-/* answer_read.c, for image_read.c. The first two return false if the bytes are malformed or end early. */
+/* answer_read.c, for image_read.c. The parsing functions return false if the bytes are malformed or end early. */
 struct parsed;
 bool answer_skip_head(const struct shard *shard, struct wire_reader *r);
 bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces);

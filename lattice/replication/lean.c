@@ -17,7 +17,7 @@ static size_t spare_name(const struct unit *u) {
     return lean_needs_name(kind_of(u->field_hash), u->flags & FLAG_INCREMENTS) ? 0 : u->field.len;
 }
 
-/* The bytes of the message that a ghost would replace. They are empty if there can be none. */
+/* The bytes of the message that a ghost would replace. They are empty if the unit cannot become a ghost. */
 static struct bytes value_of(const struct parsed *p, const struct unit *u) {
     if (!(u->flags & FLAG_LIVE) || !lean_may_omit(u->key, kind_of(u->field_hash), p->payloads[u->dots_at].dot)) return (struct bytes){0};
     return !(u->flags & FLAG_PATCH) || u->flags & FLAG_HASHED ? p->last_value : (struct bytes){0};

@@ -17,7 +17,7 @@ void shard_write_held_of(struct shard *shard, struct wire_writer *writer, uint64
 /* How many leading dots have values that total about `bytes`. At least one. */
 size_t shard_dots_that_fit(struct shard *shard, uint64_t key_hash, const struct dot *dots, size_t count, size_t bytes);
 
-/* Says which values fetches have brought since shard_forget_fetched. NEW: one that was never here. Both need no lock. */
+/* Flags for the values fetches have brought since shard_forget_fetched. NEW: a value that was never here. Both functions need no lock. */
 enum { FETCHED_AGAIN = 1, FETCHED_NEW = 2 };
 unsigned shard_fetched(const struct shard *shard);
 void shard_forget_fetched(struct shard *shard);

@@ -2,7 +2,7 @@
 
 #include "lattice/replication/state.h"
 
-/* The write-ahead log has the merge before the delta, so it needs no copy. */
+/* True if the peers or the store still need this write. The write-ahead log never does, since it has the merge before the delta. */
 static bool is_unread(const struct shard *shard, uint64_t counter) {
     const struct shard_replication *r = replication_of(shard);
     const struct feed_place *store = &r->feed.readers[FEED_STORE];

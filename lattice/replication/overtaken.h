@@ -1,4 +1,4 @@
-/* Own values that a merge has removed before all readers of the feed had them.
+/* Keeps this node's values that a merge has removed before all readers of the feed had them.
  *
  * Example: a sets k, b receives that and sets k again, and only then a makes its delta for the object store. Without a's value, the delta
  * would remove the one before, and k would be absent on a reader until b's write arrives. So the shard keeps a copy, one for each
@@ -21,7 +21,7 @@ struct tally;
 struct overtaken_value {
     uint64_t element; /* hash of key and field */
     struct sibling value;
-    struct bytes key, field; /* behind the value's bytes */
+    struct bytes key, field; /* stored after the value's bytes */
 };
 
 /* Part of a shard. Starts as {0}. */
@@ -34,7 +34,7 @@ struct overtaken {
 void overtaken_keep(struct shard *shard, const struct handle *handle, const struct sibling *own);                           /* a hook */
 void overtaken_keep_buried(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal); /* a hook */
 const struct overtaken_value *overtaken_find(const struct shard *shard, const struct record *record);
-void overtaken_tidy(struct shard *shard); /* frees them once no reader needs any */
-void overtaken_drop(struct shard *shard); /* readers that need one get no delta: they pull, or take an image */
+void overtaken_tidy(struct shard *shard); /* frees the copies once no reader needs any */
+void overtaken_drop(struct shard *shard); /* frees the copies. Readers that need one get no delta: they pull, or take an image */
 
 #endif

@@ -103,7 +103,7 @@ void remove_element(struct shard *shard, struct handle *handle, struct bytes nam
 
 #define LOG_SHARE 128u /* the replication log may always take 1/128 of a shard, since it must span the long transfer of a large one */
 
-#define IMAGE_LOG_SHARE 8U /* while an image is in progress, which would have to be written at once otherwise */
+#define IMAGE_LOG_SHARE 8U /* the share while an image is in progress, which could not be sliced otherwise */
 
 static bool log_is_long(const struct shard *shard) {
     return replication_of(shard)->log.bytes > shard->config.log_bytes_max &&

@@ -123,7 +123,7 @@ struct bytes patch_base_hold(const struct sibling *value) {
     return text;
 }
 
-/* A peer's patch goes into the write-ahead log as it is, so its base must be there, too. One with a hash can do without. */
+/* A peer's patch goes into the write-ahead log as it is, so its base must be there, too. A patch with a hash is exempt. */
 static bool take_from_shard(struct shard *shard, struct parsed *p, struct unit *u, enum wire_source source) {
     struct key *key = shard_key_by_ref(shard, (struct key_ref){u->key, u->key_hash});
     struct handle handle;
@@ -158,7 +158,7 @@ void patch_bases_fini(struct patch_bases *bases) {
     table_fini(&bases->table, &bases->account);
 }
 
-/* The series has bytes of its own, since it is freed without the shard's lock. */
+/* The series copies the bytes, since it is freed without the shard's lock. */
 static void keep_whole(struct patch_bases *bases, uint64_t key_hash, const struct payload *value) {
     struct kept_base *kept = table_find(&bases->table, key_hash, has_hash, &key_hash);
     if (kept)

@@ -19,7 +19,7 @@ struct patch_trail {
         struct record_patch patch;
     } * steps;
     size_t step_count, step_cap;
-    struct record_patch *ranges; /* what patch_trail_follow has found */
+    struct record_patch *ranges; /* the result of patch_trail_follow */
     size_t range_count, range_cap;
     uint64_t base;
 };
@@ -31,14 +31,15 @@ void patch_trail_fini(struct patch_trail *trail);
 
 /* Reads the clock and the patch of a unit. The unit has no value until patches_find_bases has given it one. False: it is malformed. */
 bool patch_read(struct wire_reader *r, struct parsed *p, struct unit *u, struct dot dot);
-/* Finds each patch's base before the delta is applied. False: one is missing. `is_due`: no earlier write is. `bases` may be NULL. */
+/* Finds each patch's base before the delta is applied. False: one is missing. `is_due`: all earlier writes are applied. `bases` may be
+ * NULL. */
 bool patches_find_bases(struct shard *shard, struct parsed *p, enum wire_source source, struct patch_bases *bases, bool is_due);
 /* Call it after the element has released the base. The unit then has a whole value. */
 void patch_apply(struct parsed *p, const struct unit *u);
 
 /* True if the write-ahead log has the value's bytes, so that it may be a base. */
 bool patch_base_is_logged(const struct shard *shard, const struct sibling *value);
-/* The value's bytes as patchable ones, which the caller holds. */
+/* Returns the value as patchable bytes, with a reference for the caller. */
 struct bytes patch_base_hold(const struct sibling *value);
 
 #endif

@@ -1,7 +1,7 @@
-/* Gives evicted values back to their ghosts (lattice/storage/ghosts.h).
+/* Replaces ghosts by their values (lattice/storage/ghosts.h).
  *
- * Any message may bring them: the answer to a fetch, a delta, an answer to a pull, an image. So the result does not depend on whether an
- * image with ghosts is read before or after one with the values. */
+ * Any message may bring the values: the answer to a fetch, a delta, an answer to a pull, an image. So the result does not depend on whether
+ * an image with ghosts is read before or after one with the values. */
 #include <stdlib.h>
 
 #include "lattice/replication/lean.h"
@@ -41,7 +41,7 @@ static bool is_offered(const struct ghost *ghost, void *of_one_key) {
     return offer->taken;
 }
 
-/* A value that the write-ahead log may lack is no base for a patch. */
+/* A value that the write-ahead log may lack cannot be the base for a patch. */
 static void note_source(struct shard *shard, const struct parsed *message, const struct offer *offer) {
     if (message->is_fetched && (offer->was_learned || !shard->spill))
         __atomic_fetch_or(&replication_of(shard)->fetched, offer->was_learned ? FETCHED_NEW : FETCHED_AGAIN, __ATOMIC_RELAXED);
@@ -150,7 +150,7 @@ static bool lacks_all(const struct shard *shard, uint64_t key_hash, const struct
     return all;
 }
 
-/* `lacked` is NULL if the sender does not tell what it lacks. */
+/* `lacked` is NULL if the sender does not list what it lacks. */
 enum status shard_read_held(struct shard *shard, struct wire_reader *reader, uint64_t key_hash, uint64_t *lacked) {
     shard_assert_held(shard);
     struct parsed p = {.is_fetched = true, .is_logged = lacked != NULL};

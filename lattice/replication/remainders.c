@@ -12,12 +12,12 @@
 struct suspect {
     uint64_t key_hash;
     enum { BY_UNKNOWN, BY_CLIENT, BY_EVICTION } removed;
-    bool by_answer; /* it is a remainder only if the sender has none of its writes */
+    bool by_answer; /* the key is a remainder only if the sender has none of its writes */
 };
 
 static struct remainders *remainders_of(const struct shard *shard) { return &replication_of(shard)->remainders; }
 
-/* each_write, and then the ghosts of values. */
+/* Like each_write, but also visits the ghosts of values. */
 static bool each_value(const struct shard *shard, const struct key *key, uint64_t key_hash, write_visit *visit, void *arg) {
     struct ghost ghost;
     if (key && !each_write(key, visit, arg)) return false;
@@ -51,7 +51,7 @@ bool key_has_values(const struct shard *shard, uint64_t key_hash) {
 /* -------------------------------------------------------------------- senders */
 
 struct search {
-    const struct vclock *applied; /* NULL: any write but those of the replica of `after` beyond it */
+    const struct vclock *applied; /* NULL: any write will do, except later ones of the replica of `after` */
     struct dot after, found;
     unsigned looks;
 };
@@ -210,7 +210,7 @@ static void key_may_be_evicted(struct shard *shard, const struct key *key, const
 }
 
 static void ghosts_may_be_evicted(struct shard *shard, struct ghost_walk w, const struct context *theirs, enum record_cause cause) {
-    uint64_t looked_at = 0; /* each look reads all ghosts of the key */
+    uint64_t looked_at = 0; /* each check reads all ghosts of the key */
     for (struct ghost ghost; ghosts_next(shard, &w, &ghost);) {
         if (ghost.key_hash == looked_at || !kind_has_field(kind_of(ghost.field_hash))) continue;
         if ((cause == CAUSE_EVICTED || ghost.timed) && !context_has(theirs, ghost.dot))
@@ -231,7 +231,7 @@ void remainders_evictions_come(struct shard *shard, const struct context *theirs
     ghosts_may_be_evicted(shard, ghosts_all(), theirs, cause);
 }
 
-/* The suspects are sorted and unique. */
+/* Looks the suspects up in the replication log. They must be sorted and unique. */
 static void ask_log(const struct shard *shard, struct suspect *all, size_t count) {
     struct record record;
     for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);) {

@@ -16,7 +16,7 @@ struct reservation {
 
 /* The content of `reserved`, unless that is empty. */
 struct reservations {
-    int64_t asked_since_us, asked_until_us; /* for a quiet shard */
+    int64_t asked_since_us, asked_until_us; /* the period in which a quiet shard is requested */
     struct reservation all[];
 };
 

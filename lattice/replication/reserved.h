@@ -7,7 +7,7 @@
 
 #include "lattice/replication/exchange.h"
 
-/* `owner` stands for the command. The key must not be reserved already. config.total counts them in `reserved`. */
+/* `owner` identifies the command. The key must not be reserved already. config.total counts reservations in `reserved`. */
 void shard_reserve(struct shard *shard, uint64_t key_hash, const void *owner);
 void shard_release(struct shard *shard, uint64_t key_hash);
 const void *shard_reserver(const struct shard *shard, uint64_t key_hash); /* NULL: the key is not reserved */
@@ -24,7 +24,7 @@ bool reserved_delays(struct shard *shard, uint64_t key_hash, struct waiting_writ
 
 /* shard_read_delta, but STATUS_ERR_GAP if the delta touches a reserved key. */
 enum status shard_offer_delta(struct shard *shard, struct wire_reader *reader, int64_t now_ms) MUST_CHECK;
-/* Passes over a delta, and tells whether it would have to wait: STATUS_ERR_BUSY for a reserved key, STATUS_ERR_GAP for other writes. */
+/* Skips a delta, and tells whether it would have to wait: STATUS_ERR_BUSY for a reserved key, STATUS_ERR_GAP for other writes. */
 enum status shard_check_delta(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
 
 #endif

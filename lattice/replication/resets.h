@@ -25,9 +25,9 @@ struct resets {
 void resets_fini(struct resets *resets);
 
 void resets_note_own(struct shard *shard);                          /* the current write resets an increment */
-void resets_join(struct shard *shard, const struct vclock *theirs); /* after their message was applied */
+void resets_join(struct shard *shard, const struct vclock *theirs); /* call it after applying the message that carried `theirs` */
 void resets_drop_retired(struct shard *shard);
-/* The vector for a delta of the own writes after this one, or with 0 for an answer. NULL: the message needs none. */
+/* The vector to send with a delta of this node's writes after `after`, or with an answer if that is 0. NULL: none is needed. */
 const struct vclock *resets_to_tell(const struct shard *shard, uint64_t after);
 /* True if a delta with this vector must wait. The shard then awaits the missing reset. */
 bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t origin);

@@ -22,23 +22,23 @@ struct dots {
 struct element_names {
     struct element_name *names;
     size_t count, cap;
-    uint64_t bytes; /* about the memory that forgetting their dead increments will free */
+    uint64_t bytes; /* the approximate memory that forgetting their dead increments will free */
 };
 
 /* Keys at which evicted values have come back, for answers in pieces (refill.c). */
 struct refills {
-    uint64_t count; /* so far */
+    uint64_t count; /* refills so far */
     bool noted;     /* `hashes` lists the latest refills */
     bool unlogged;  /* the write-ahead log may lack one of these values */
     struct buf hashes;
 };
 
-/* Which bases the patches of a delta may have, and what it has sent. */
+/* Which bases the patches of a delta may use, and what the delta contains. */
 struct delta_series {
     bool is_closed; /* the reader has only patchable values that it was given after the write `after` */
     uint64_t after;
-    bool has_patchables;  /* the delta has some, whole or as patches */
-    uint64_t whole_bytes; /* of patchable values that were sent whole */
+    bool has_patchables;  /* the delta has patchable values, whole or as patches */
+    uint64_t whole_bytes; /* the size of patchable values that were sent whole */
 };
 
 /* The readers of this node's own writes: see feed.h. */
@@ -64,10 +64,10 @@ struct planned_reset {
 
 /* The keys into which an answer is still to be merged (lattice/merging/merging.h). */
 struct unmerged {
-    uint64_t first;      /* those with this hash or a greater one, */
-    bool is_swept;       /* unless there are none, */
-    struct sorted early; /* and without these */
-    bool has_large;      /* and also the collection that is half merged: */
+    uint64_t first;      /* keys from this hash on are unmerged */
+    bool is_swept;       /* the sweep has ended, so `first` no longer applies */
+    struct sorted early; /* keys that were merged before their turn */
+    bool has_large;      /* the collection `large` is half merged */
     uint64_t large;
 };
 static inline bool unmerged_has(const struct unmerged *u, uint64_t key_hash) {
@@ -92,9 +92,9 @@ struct shard_replication {
     bool clock_held;           /* all writes get the shard's clock until the lock is released: see shard_write_at */
     uint32_t removed_cap;
     struct dots *removed;      /* used by the current write */
-    struct buf planned_resets; /* of the thread that has the lock */
+    struct buf planned_resets; /* resets of the thread that has the lock */
     struct overtaken overtaken;
-    struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
+    struct vclock forgotten; /* for each replica, up to which counter records may be missing in `log` */
     /* Elements with dead increments, which are forgotten once all members have applied their resets. `dead_waiting`: they
      * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. The others died earlier, and were
      * left over by forgetting early (forget.c). `late_waiting` and `dead_stuck` were dead at `late_waiting_at`, and `late_recent` perhaps
@@ -122,14 +122,15 @@ static inline bool image_is_under_way(const struct shard *shard) {
 /* ------------------------------------------------ own.c: writes of this node */
 
 uint64_t next_dot(struct shard *shard, int64_t now_ms); /* begins a write */
-bool see_and_remove(struct dot dot, const void *arg);   /* true; notes the dot for the log. arg points to a pointer to the shard */
+/* Notes the dot for the log record, and returns true. `arg` points to a pointer to the shard. */
+bool see_and_remove(struct dot dot, const void *arg);
 bool dot_is_own(struct dot dot, const void *shard);
 bool may_bury_own(struct shard *shard, const struct tally *tally); /* for key_bury_large, after next_dot */
 void clear_element(struct shard *shard, struct handle *handle, void *arg);
-void remove_element(struct shard *shard, struct handle *handle, struct bytes name,
-                    int64_t now_ms); /* a whole write; settle the key afterwards */
+/* A complete write; settle the key afterwards. */
+void remove_element(struct shard *shard, struct handle *handle, struct bytes name, int64_t now_ms);
 void shard_log_add(struct shard *shard, const struct record *record);
-void shard_log_drop(struct shard *shard); /* the oldest record */
+void shard_log_drop(struct shard *shard); /* drops the oldest record */
 
 static inline void log_own(struct shard *shard, struct record *record) {
     if (replication_of(shard)->removed) {
@@ -162,17 +163,18 @@ void conflict_met(const struct shard *shard, const struct handle *handle);
 /* A merge has brought a peer's DEL of the key, and no later value of that peer. Some clients save a hash by DEL and HSET. */
 void conflict_delete_met(struct shard *shard, uint64_t key_hash);
 static inline bool kind_ends_delete(enum kind kind) { return kind >= KIND_STRING && kind != KIND_EXPIRY && !kind_is_remark(kind); }
-uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader needs the log's own records */
+uint64_t feed_read_by_all(const struct shard *shard); /* all readers have this node's writes up to this counter */
 static inline uint64_t feed_sent(const struct shard *shard) { return replication_of(shard)->feed.readers[FEED_PEERS].position; }
 void feed_reset(struct shard *shard);                                   /* rewinds all readers; their holds on the replication log stay */
-void fold_note_reset(struct shard *shard, const struct handle *handle); /* before the element's increments are reset */
-void fold_add_floors(struct shard *shard);                              /* before the lock is released: keys may move in memory */
+void fold_note_reset(struct shard *shard, const struct handle *handle); /* call it before the element's increments are reset */
+void fold_add_floors(struct shard *shard);                              /* call it before unlocking; keys may move in memory */
 bool fold_is_among(const struct shard *shard, const struct increment *entries, uint32_t count); /* the shard lacks an entry's step */
 void shard_join_context(struct shard *shard, const struct context *other);                      /* all writes of `other` are applied now */
 /* STATUS_ERR_GAP: the context has a step that the history lacks. STATUS_ERR_STALE: it is from before a forgotten step. */
 enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) MUST_CHECK;
-void fold_join_entry(struct shard *shard, struct element_name name, const struct increment *entry); /* if the element exists */
-void forget_later(struct shard *shard, const struct handle *handle);                                /* the element has dead increments */
+/* Does nothing unless the element exists. */
+void fold_join_entry(struct shard *shard, struct element_name name, const struct increment *entry);
+void forget_later(struct shard *shard, const struct handle *handle); /* the element has dead increments */
 void forget_fini(struct shard *shard);
 static inline uint64_t dead_bytes(const struct shard *shard) {
     const struct shard_replication *r = replication_of(shard);

@@ -1,5 +1,5 @@
-/* Ties are the edges of a graph of shards, with a bit at either end. A command links its shards to the first of them. A reader clears a shard's
- * own bits when it reads that shard, so a bit without its counterpart marks a command that is half read. */
+/* Ties are the edges of a graph of shards, with a bit at either end. A command links its shards to the first of them. A reader clears a
+ * shard's own bits when it reads that shard, so a bit without its counterpart marks a command that is half read. */
 #include "lattice/replication/ties.h"
 
 #include "lattice/replication/state.h"
@@ -7,7 +7,7 @@
 struct ties {
     struct shard *const *shards;
     struct ties_locks locks;
-    size_t words;            /* of a set of shards */
+    size_t words;            /* words per set of shards */
     _Atomic uint64_t *edges; /* for each shard, a set for the peers and one for the store */
 };
 

@@ -1,5 +1,5 @@
-/* A command, transaction or script **ties** the shards that it has used: a reader of the feed must pass on their next deltas together, in one
- * message to peers or one segment of the object store. The write-ahead log has a reader on each thread, and keeps its ties by thread
+/* A command, transaction or script **ties** the shards that it has used: a reader of the feed must pass on their next deltas together, in
+ * one message to peers or one segment of the object store. The write-ahead log has a reader on each thread, and keeps its ties by thread
  * (persist/disk/batches.c).
  *
  * A delta has all unread writes of its shard, so ties are transitive: after MSET a b and MSET b c, all three shards go together.
@@ -11,7 +11,7 @@
 #include "lattice/replication/feed.h"
 
 #define TIED_SHARDS_MAX 4096U
-#define TIED_SCRIPT_MS 5000 /* tied deltas wait so long for a slow script. Redis answers BUSY from then on */
+#define TIED_SCRIPT_MS 5000 /* how long tied deltas wait for a slow script. Redis answers BUSY from then on */
 
 /* The node's way to lock shards in any order. No function waits for a slow script. */
 struct ties_locks {
@@ -23,12 +23,13 @@ struct ties_locks {
 
 struct ties *ties_new(struct shard *const *shards, uint32_t count, struct ties_locks locks);
 void ties_free(struct ties *ties);
-struct ties *shard_ties(const struct shard *shard); /* of its node; may be NULL */
+struct ties *shard_ties(const struct shard *shard); /* the ties of the shard's node; may be NULL */
 
 /* Call before a command unlocks the first of its shards. It does nothing unless the command has written. */
 void ties_add(struct ties *ties, const uint32_t *shards, size_t count);
-bool shard_is_tied(const struct shard *shard, enum feed_reader reader); /* without the lock, a tie may follow at once */
-/* The reader has read the locked shard. `unread` is a set of shards or NULL, and gets those that have the rest of these commands. */
+bool shard_is_tied(const struct shard *shard, enum feed_reader reader); /* without the shard's lock, the result may be stale */
+/* Call it when the reader has read the locked shard. `unread` is a set of shards or NULL, and gets the shards with the other writes of the
+ * tied commands. */
 void shard_untie(struct shard *shard, enum feed_reader reader, uint64_t *unread);
 
 /* Shards that a thread holds at once. It may unlock each one as soon as it has read or written it. */

@@ -1,4 +1,4 @@
-/* The forms of keys and fields. Only this folder may name them (test/layers.sh). */
+/* The encodings (forms) of keys and fields. Only this folder may name them (test/layers.sh). */
 #ifndef ANNEAL_LATTICE_STORAGE_FORMS_H
 #define ANNEAL_LATTICE_STORAGE_FORMS_H
 
@@ -17,7 +17,7 @@
  *   small    one allocation for a hash, set or sorted set with few short elements (small.h)
  *   loose    the structs below, with separate allocations. Holds anything, including concurrent writes
  *
- * Most elements of lists and streams are stored in runs (runs.h). Most terms are stored in their fields (inline_terms.h).
+ * Most elements of lists and streams are stored in runs (runs.h). Most field TTLs are stored in their fields (inline_terms.h).
  *
  * So a `struct key *` or `struct field *` may point to packed bytes: check form_of before you read members. */
 struct field {
@@ -31,12 +31,12 @@ struct field {
 struct key {
     uint8_t form;
     bool lighter;     /* an element shrank or was removed since the last check, so the small form may fit again */
-    uint16_t verdict; /* which expiry counts: lifetime.h */
+    uint16_t verdict; /* which expiry applies: lifetime.h */
     uint32_t name_len;
     uint64_t hash;
     struct element string;
     struct element expiry; /* siblings with EXPIRY_BYTES each */
-    struct part *parts;    /* Match functions for table_find: `arg` is a struct bytes or a struct hash_ref. */
+    struct part *parts;
     uint8_t name[];
 };
 
@@ -47,17 +47,17 @@ struct part {
     uint32_t live;         /* elements that clients see */
     uint32_t timed;        /* live elements written under an expiry: element_is_timed */
     struct tally *tally;   /* NULL: the part is not large */
-    struct table elements; /* without those in runs, and inline terms */
-    struct ranked order[]; /* the sorted live elements, for ordered types only. Terms store their struct loose_agenda here */
+    struct table elements; /* excludes elements in runs, and inline field TTLs */
+    struct ranked order[]; /* the sorted live elements, for ordered types only. Field TTLs store their struct loose_agenda here */
 };
 
-/* Room in which an inline term is shown as a packed field. */
+/* A buffer in which an inline field TTL is shown as a packed field. */
 struct shown_term {
     struct field *host;
     uint8_t bytes[SMALL_NAME_MAX + TERM_ENTRY_BYTES + 28];
 };
 
-/* To find fields with table_find: arg is a struct bytes, or a struct hash_ref. */
+/* Match functions for table_find: `arg` is a struct bytes, or a struct hash_ref. */
 struct hash_ref {
     const struct shard *shard;
     uint64_t hash;
@@ -66,7 +66,7 @@ bool field_is_named(void *item, const void *arg);
 bool field_has_hash(void *item, const void *arg);
 
 size_t part_size(enum kind kind);
-/* True if clients see something of the part. A key with only notes and terms does not exist. */
+/* True if clients see something of the part. A key with only notes and field TTLs does not exist. */
 static inline bool part_live(const struct part *part) { return part->live && !kind_is_remark(part->kind); }
 bool part_is_empty(const struct part *part);
 /* The key's elements of this kind; NULL if there are none. */
@@ -87,7 +87,7 @@ static inline struct loose_agenda *key_loose_agenda(const struct key *key) { ret
 struct part *part_make(struct shard *shard, struct key *key, enum kind kind);
 void part_free(struct shard *shard, struct key *key, struct part *part);
 void part_fini(struct shard *shard, struct part *part); /* part_free for a detached part */
-void parts_free(struct shard *shard, struct key *key);  /* with their fields */
+void parts_free(struct shard *shard, struct key *key);  /* also frees their fields */
 
 /* The sort key of a kind's elements. Without `by`, they sort by name. */
 struct order_key {
@@ -153,7 +153,7 @@ static inline bool key_has_leftovers(const struct key *key) {
 }
 static inline bool key_has_fields(const struct key *key) {
     return form_of(key) == FORM_LOOSE ? key->parts != NULL : is_small(key) || packed_is_noted(key);
-} /* notes count */
+} /* notes count as fields */
 /* True if the key has only a string and an expiry, and neither has concurrent writes. False: it may have more. */
 static inline bool key_is_plain(const struct key *key) { return form_of(key) & FORM_PACKED && !packed_is_noted(key); }
 /* True if key_string returns the stored bytes themselves, and a patch can change them where they are. */
@@ -169,7 +169,7 @@ static inline bool key_is_read_in_place(const struct key *key, bool any_size) {
 }
 /* True if handle_find is slow without the name, so the replication log should keep it. */
 static inline bool is_found_by_name(enum kind kind, struct bytes name) { return run_takes(name, 0) && kind_has_runs(kind); }
-static inline struct agenda *key_agenda(const struct key *key) { /* NULL: the key has no terms */
+static inline struct agenda *key_agenda(const struct key *key) { /* NULL: the key has no field TTLs */
     if (form_of(key) != FORM_LOOSE) return small_has_agenda(key) ? small_agenda(key) : NULL;
     struct part *part = key_part(key, KIND_TERM);
     return part ? &part_agenda(part)->agenda : NULL;
@@ -180,6 +180,6 @@ static inline bool key_has_usual_note(const struct key *key) { return packed_is_
 static inline struct bytes key_usual_note(const struct key *key, uint8_t room[NOTED_TEXT_BYTES_MAX]) { return noted_text(key, room); }
 static inline struct part_walk key_notes(const struct key *key) {
     return (struct part_walk){.part = key_part(key, KIND_NOTE)};
-} /* needs notes */
+} /* the key must have notes */
 
 #endif

@@ -13,7 +13,7 @@ void shard_count_reclaims(struct shard *shard, int by) {
     if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->reclaims, (uint64_t)by, memory_order_relaxed);
 }
 
-/* Returns the sum of the hashes that have gone. */
+/* Returns the sum of the hashes that were removed. */
 static uint64_t leave_key(struct shard *shard, struct key *key, struct part *part) {
     uint64_t sum = 0;
     struct part **at = &key->parts;
@@ -60,7 +60,7 @@ void key_bury(struct shard *shard, struct key *key, const struct tally *tally, c
     all.element = &nothing;
     if (shard->tells_all) shard->hooks->element_changed(shard, &all, hash_by);
 
-    struct part **at = shard->graves.first ? &shard->graves.first->next : &shard->graves.first; /* the first may be half swept */
+    struct part **at = shard->graves.first ? &shard->graves.first->next : &shard->graves.first; /* the first grave may be half swept */
     part->next = *at;
     *at = part;
     shard->paths.buried++;

@@ -55,7 +55,7 @@ static void add_agenda(struct shard *shard, void **small, struct agenda agenda) 
     small_set_agenda(small, memcpy(mem_take(&shard->account, sizeof agenda), &agenda, sizeof agenda), &shard->account);
 }
 
-/* -------------------------------------------------------------------- terms */
+/* -------------------------------------------------------------------- TTLs */
 
 uint64_t key_term_count(const struct key *key) {
     const struct part *part = key_part(key, KIND_TERM);
@@ -91,7 +91,7 @@ static struct field *show(struct field *host, enum term_sort sort, const struct 
 
 /* ---------------------------------------------------------------- the index */
 
-/* An entry is (high bits of the term's hash, tag of the host | sort), about 5 bytes. Entries may be equal, so a search checks each host. */
+/* An entry is (high bits of the TTL's hash, tag of the host | sort), about 5 bytes. Entries may be equal, so a search checks each host. */
 #define INDEX_BITS 22
 
 static struct pairs *index_of(const struct key *key) { return &key_loose_agenda(key)->index; }
@@ -103,7 +103,7 @@ static struct pair index_entry(uint64_t term_hash, uint64_t field_hash, enum ter
 
 struct search {
     const struct shard *shard;
-    const uint64_t *hash; /* NULL: any */
+    const uint64_t *hash; /* NULL: any hash */
     inline_visit *visit;
     void *arg;
     struct pair entry;
@@ -175,7 +175,7 @@ void inline_each(struct shard *shard, struct key *key, uint64_t key_hash, void (
 
 /* --------------------------------------------------- fields of loose hashes */
 
-/* Makes a separate item of a term, which `field` has hosted. */
+/* Makes a separate item of a TTL, which `field` has hosted. */
 static struct field *separate(struct shard *shard, struct key *key, struct field *field, enum term_sort sort, const struct inline_term *t) {
     struct shown_term shown;
     size_t size = packed_size(show(field, sort, t, &shown));
@@ -210,7 +210,7 @@ struct field *inline_trim(struct shard *shard, struct key *key, struct field *ho
     return inline_restore(shard, key, host, field_hash, &trailer);
 }
 
-/* Returns the host's new address, or NULL if the term does not fit. */
+/* Returns the host's new address, or NULL if the TTL does not fit. */
 static struct field *put_in_loose(struct shard *shard, struct key *key, struct bytes name, uint64_t hash, const struct inline_term *term) {
     uint64_t field_hash = host_hash(shard, name);
     struct field *host = inline_host(key, term_field(name), field_hash);
@@ -223,7 +223,7 @@ static struct field *put_in_loose(struct shard *shard, struct key *key, struct b
     return store_packed(shard, key, host, field_hash, &trailer);
 }
 
-/* Returns the host's new address, or NULL if the term stays separate. */
+/* Returns the host's new address, or NULL if the TTL stays separate. */
 static struct field *adopt_term(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
     struct table *table = &key_part(key, KIND_TERM)->elements;
     struct view view;
@@ -266,7 +266,7 @@ static struct field *put_in_small(struct shard *shard, struct handle *handle, co
         host = small_find_host(small, name);
     }
     host = small_set_trailer(&small, host, bytes, &shard->account);
-    if (handle->field) small_agenda(small)->has_slack = false; /* the removed term was this one */
+    if (handle->field) small_agenda(small)->has_slack = false; /* the removed TTL was this one */
     handle->key = small_moved(shard, handle->key_hash, handle->key, small);
     return host;
 }
@@ -328,7 +328,7 @@ void inline_pack(struct shard *shard, const struct key *loose, void **small) {
         small_set_trailer(small, small_find(*small, packed_name(field)), packed_trailer(field), &shard->account);
 }
 
-/* --------------------------------------------------------- handles of terms */
+/* --------------------------------------------------------- handles of TTLs */
 
 void inline_show(const struct shard *shard, struct handle *handle, struct field *host, enum term_sort sort) {
     struct trailer trailer;
@@ -376,7 +376,7 @@ bool inline_put(struct shard *shard, struct handle *handle, const struct element
     return true;
 }
 
-/* The new part counts the term as it was before the change, which handle_end_change expects. */
+/* The new part counts the TTL as it was before the change, which handle_end_change expects. */
 static void loosen_in_change(struct shard *shard, struct handle *handle) {
     handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
     struct part *part = part_make(shard, handle->key, KIND_TERM);

@@ -24,22 +24,22 @@ struct field; /* a member of a set, a field of a hash, ... */
 #define FIELD_EXPIRY_MAX ((INT64_C(1) << 46) - 1) /* as in Redis */
 #define SHARD_CELLS 256u                          /* hash ranges by which anti-entropy compares two copies of a shard */
 #define SHARD_CELLS_BYTES (SHARD_CELLS / 8)       /* one bit for each cell */
-#define SHARD_LARGE 2048u                         /* elements; removing them one by one takes about 2 ms */
+#define SHARD_LARGE 2048u                         /* elements of a large collection; removing them one by one takes about 2 ms */
 #define SHARD_FINE_BITS_MOST 12u                  /* a cell can be divided further, into up to 1 << 12 = 4,096 parts */
 
 struct shard_config {
     struct replicas *replicas;   /* shared by all shards of the node; free it after them */
     struct hash_seed seed;       /* the same on every node of the cluster */
     uint32_t self;               /* this process's replica index */
-    uint64_t log_bytes_max;      /* limit of the replication log; its oldest records go */
+    uint64_t log_bytes_max;      /* limit of the replication log; its oldest records are dropped */
     bool shared;                 /* several threads use the shard; builds that check locks check this one */
     struct conflicts *conflicts; /* recent concurrent writes (conflicts.h), or NULL; free it after the shards */
     struct mem_total *total;     /* counts the memory of all shards of a node; may be NULL */
     struct purges *purges;       /* the purged tags of the node (purges.h); free it after the shards. NULL: no tag is ever purged */
     uint32_t large;              /* elements from which a collection has a tally (tally.h); 0: SHARD_LARGE */
     struct recent *new_keys;     /* gets the keys that writes of peers have created, with the times of these writes; or NULL */
-    struct heat_policy *heat;    /* of all shards of a node (heat.h); free it after them. NULL: the shard has its own */
-    struct ties *ties;           /* of all shards of a node (ties.h), or NULL */
+    struct heat_policy *heat;    /* shared by a node's shards (heat.h); free it after them. NULL: the shard has its own */
+    struct ties *ties;           /* shared by a node's shards (ties.h), or NULL */
 };
 
 /* ------------------------------------------------------------------- reading */
@@ -59,14 +59,14 @@ void shard_hint(const struct shard *shard, uint64_t key_hash, enum shard_hint st
 enum key_type key_type(const struct shard *shard, const struct key *key);
 const char *key_encoding(const struct key *key, enum key_type type); /* for OBJECT ENCODING; NULL for a string, whose value decides */
 struct bytes key_name(const struct key *key);
-int64_t key_expiry(const struct key *key); /* EXPIRY_NEVER if it has none */
+int64_t key_expiry(const struct key *key); /* EXPIRY_NEVER if the key has none */
 
 /* The string as clients see it: the value that was written last, plus the increments if it is a number. */
 struct bytes key_string(const struct shard *shard, const struct key *key, struct scratch *scratch);
-bool key_integer(const struct shard *shard, const struct key *key, int64_t *out); /* reads that string as bytes_to_i64 does */
+bool key_integer(const struct shard *shard, const struct key *key, int64_t *out); /* parses key_string as bytes_to_i64 does */
 bool key_is_counter(const struct key *key);                                       /* the string has increments */
 
-uint64_t key_field_count(const struct key *key, enum key_type type); /* without removed ones */
+uint64_t key_field_count(const struct key *key, enum key_type type); /* live fields only */
 struct field *key_field(const struct shard *shard, const struct key *key, enum key_type type, struct bytes name);
 /* The dot of the newest write to a live field; {0} if it only has increments. */
 struct dot key_field_dot(const struct shard *shard, const struct key *key, const struct field *field);
@@ -92,17 +92,17 @@ struct field *order_prev(struct order_walk *walk);
 
 /* Returns how many fields have names below this one, for a type whose order is that of names. */
 uint64_t key_fields_below(const struct key *key, enum key_type type, struct bytes name);
-/* Goes through the live fields. Start with *at = 0; NULL is the end. */
+/* Iterates over the live fields. Start with *at = 0; NULL is the end. */
 struct field *key_field_next(const struct key *key, enum key_type type, size_t *at);
 struct bytes field_name(const struct field *field);
 /* The field's value; empty for members of sets. */
 struct bytes field_value(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch);
-/* as clients see it */
+/* The field's value as clients see it. */
 struct bytes field_text(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch);
 /* All field functions skip hash fields that had expired when the key was looked up. EXPIRY_NEVER: the field has no expiry. */
 int64_t field_expiry(const struct shard *shard, const struct key *key, const struct field *field);
 bool key_has_field_expiries(const struct key *key);                       /* ignores expired fields */
-double field_score(const struct shard *shard, const struct field *field); /* of a member of a sorted set */
+double field_score(const struct shard *shard, const struct field *field); /* for a member of a sorted set */
 
 uint64_t shard_key_count(const struct shard *shard);      /* in memory or on the SSD, of all databases; needs no lock */
 uint64_t shard_resident_count(const struct shard *shard); /* without keys on the SSD; needs no lock */
@@ -146,7 +146,7 @@ uint64_t shard_write_count(const struct shard *shard); /* applied writes of all 
 uint32_t shard_self(const struct shard *shard);
 /* The counter of this node's last write. */
 uint64_t shard_own(const struct shard *shard);
-/* Between these two calls, has this node written to the shard? */
+/* Marks the current position, to find out later whether this node has written to the shard since. */
 void shard_mark_own(struct shard *shard);
 bool shard_wrote_since_mark(const struct shard *shard);
 /* Remembers that the write-ahead log has all own writes up to the mark, so that reads need not ask it. */
@@ -157,7 +157,8 @@ uint64_t shard_digest(const struct shard *shard);
 /* Estimates the key's memory from `samples` of its fields; 0: from all. */
 uint64_t key_mem_bytes(const struct key *key, uint64_t samples);
 
-/* The element count of a large collection. A slice of a long job handles half as many, and a single step at most four times as many. */
+/* The element count from which a collection is large. A slice of a long job handles half as many, and a single step at most four times as
+ * many. */
 uint32_t shard_large(const struct shard *shard);
 static inline size_t shard_slice(const struct shard *shard) { return shard_large(shard) / 2; }
 static inline uint64_t shard_step_most(const struct shard *shard) { return UINT64_C(4) * shard_large(shard); }

@@ -6,7 +6,7 @@
 enum {
     LEVEL_FIRST = 1,
     LEVEL_LIFETIMES = 2, /* writes say under which expiry they were made */
-    LEVEL_FAR_LINKS = 3, /* between regions, messages go in lanes, and deltas may have ghosts */
+    LEVEL_FAR_LINKS = 3, /* between regions, messages have traffic classes, and deltas may have ghosts */
     LEVEL_HIGHEST = LEVEL_FAR_LINKS,
 };
 

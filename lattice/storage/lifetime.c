@@ -3,7 +3,7 @@
 #include "core/rng.h"
 #include "lattice/storage/state.h"
 
-#define WEAK_COVERS 1U /* in the clock of a weak expiry: it also counts for writes that are not timed */
+#define WEAK_COVERS 1U /* a flag in a weak expiry's clock: it also applies to writes that are not timed */
 
 /* ---------------------------------------------------------- expiries and values */
 
@@ -38,8 +38,8 @@ static bool take_clock(struct write w, void *clock) {
     return false;
 }
 
-/* An expiry that is older than all writes of its key counts as left over from another one. The shard's clock can be behind those writes, if
- * they came while this node's time was wrong. */
+/* An expiry that is older than all writes of its key counts as left over from an earlier key of that name. The shard's clock can be behind
+ * those writes, if they came while this node's time was wrong. */
 static uint64_t clock_after_writes(const struct shard *shard, const struct key *key, const struct element *string) {
     uint64_t seen = 0;
     if (each_write_of(string, take_clock, &seen)) each_write(key, take_clock, &seen);
@@ -89,17 +89,17 @@ uint32_t expiry_origin(const struct key *key) {
     return 0;
 }
 
-/* ------------------------------------------------------------ which one counts */
+/* ------------------------------------------------------------ which expiry applies */
 
 enum weight {
-    SPARE,    /* counts only if no other does, and the value is timed */
-    PROLONGS, /* counts only beside one that decides */
-    COVERS,   /* decides only if no other does */
+    SPARE,    /* applies only if no other expiry does, and the value is timed */
+    PROLONGS, /* applies only beside an expiry that decides */
+    COVERS,   /* decides only if no other expiry does */
     DECIDES,
     WEIGHTS
 };
 
-/* An EXPIRE that did not know the winner counts if it came later, but never ends a value that was set without an expiry. */
+/* An EXPIRE that did not know the winner counts if it came later, but never expires a value that was set without an expiry. */
 static enum weight weigh_for_set(const struct shard *shard, const struct sibling *expiry, const struct sibling *winner) {
     if (belongs_to(shard, expiry, winner)) return DECIDES;
     if (marks_of(expiry->clock) == MARK_OWN || clock_ms(expiry->clock) < clock_ms(winner->clock)) return SPARE;
@@ -133,7 +133,7 @@ static const struct sibling *later(const struct sibling *a, const struct sibling
     return !a || (b && expiry_time(b->data) > expiry_time(a->data)) ? b : a;
 }
 
-/* Returns the expiry that counts, or NULL if none decides. Then *spare is the latest weak one, or else the latest of all. */
+/* Returns the expiry that applies, or NULL if none decides. Then *spare is the latest weak one, or else the latest of all. */
 static const struct sibling *deciding(const struct shard *shard, const struct key *key, const struct element *expiry,
                                       const struct sibling **spare) {
     const struct sibling *latest[WEIGHTS] = {NULL}, *weak = NULL;
@@ -166,7 +166,7 @@ static bool all_are_timed(const struct key *key) {
     return !element_live(string) || element_is_timed(string);
 }
 
-/* True if a spare expiry counts: the value that clients see was written under an expiry. */
+/* True if a spare expiry applies: the value that clients see was written under an expiry. */
 static bool takes_spare(const struct shard *shard, const struct key *key) {
     struct view view;
     const struct sibling *winner = winner_of(shard, key, key_string_element(key, &view));

@@ -1,12 +1,12 @@
 /* Decides when a key expires, from its expiries and the marks of its writes (marks.h). The result depends on the content alone, so nodes
  * with equal writes agree.
  *
- * A write is **timed** if made under a TTL. Most keys end at their latest expiry, if any. Concurrent writes make three exceptions:
+ * A write is **timed** if made under a TTL. Most keys expire at their latest expiry, if any. Concurrent writes make three exceptions:
  *
  *   SET k x EX 9  and a later  SET k y      An expiry belongs to its value. The loser's expiry does not count.
  *   INCR k        and          DEL k        If the key had an expiry, DEL has removed that, too. A key with only timed writes and no
  *                                           expiry is an **orphan**, and absent. mend.c then writes the old expiry again, as a weak one.
- *   a weak expiry and          SADD k a     A weak expiry counts only while all writes are timed; of a string, the winner.
+ *   a weak expiry and          SADD k a     A weak expiry counts only while all writes are timed; in a string, only the winner must be.
  *
  * A **verdict** says which expiry counts in these cases. Only loose keys store one, so reads of other keys never look at marks.
  *
@@ -21,10 +21,10 @@ struct shard;
 struct key;
 
 enum expiry_verdict {
-    VERDICT_LATEST, /* the latest expiry counts, if there is one */
-    VERDICT_NEVER,  /* none of the expiries counts */
+    VERDICT_LATEST, /* the latest expiry applies, if there is one */
+    VERDICT_NEVER,  /* no expiry applies */
     VERDICT_ORPHAN,
-    VERDICT_SIBLING, /* plus n: the sibling n of the expiry counts */
+    VERDICT_SIBLING, /* VERDICT_SIBLING + n: the expiry's sibling n applies */
 };
 #define EXPIRY_OF_ORPHAN 0
 /* Cluster time often steps back a little. A step up to this size does not bring back what clients saw expire. */

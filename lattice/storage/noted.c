@@ -21,7 +21,7 @@ uint32_t note_writer_bits(struct replica_id writer) {
     return (uint32_t)rng_mix(&state);
 }
 
-/* ------------------------------------------------------------- as it is sent */
+/* ------------------------------------------------------------- wire format */
 
 /* Takes the next field if it has this number, and is not empty. */
 static struct bytes take_field(struct bytes *text, enum note_field number) {
@@ -69,7 +69,7 @@ static struct bytes put_name(const struct shard *shard, const struct sibling *st
     return bytes_of(out, NOTED_NAME_BYTES_MAX);
 }
 
-/* ----------------------------------------------------------- as it is stored */
+/* ----------------------------------------------------------- packed format */
 
 static uint8_t *head_of(const void *noted, struct sibling *string) { return (uint8_t *)(uintptr_t)packed_write(noted, string); }
 
@@ -85,7 +85,7 @@ static size_t pack(const struct sibling *string, const struct sibling *note, con
     return (size_t)(at - out);
 }
 
-/* Returns where it ends. */
+/* Returns the end of the packed note. */
 static const uint8_t *unpack(const uint8_t *head, uint64_t clock, struct usual *out) {
     const uint8_t *at = head + 1;
     out->has_flags = *head & HEAD_FLAGS;

@@ -20,14 +20,14 @@
 enum note_field { NOTE_FIELD_FLAGS = 1, NOTE_FIELD_STALE, NOTE_FIELD_TAGS, NOTE_FIELD_LEASE, NOTE_FIELD_CAS };
 #define NOTE_HEAD_BYTES 3U
 #define NOTE_TAG_BYTES 16U
-uint32_t note_writer_bits(struct replica_id writer); /* they differ between replicas */
+uint32_t note_writer_bits(struct replica_id writer); /* bits that differ between replicas */
 
 #define NOTED_TAGS_MAX 4U
 #define NOTED_VALUE_BYTES_MAX 4096U /* a longer value takes long to copy, and gains little */
 #define NOTED_NAME_BYTES_MAX 20U
 #define NOTED_TEXT_BYTES_MAX (2 * NOTE_HEAD_BYTES + 4 + NOTED_TAGS_MAX * NOTE_TAG_BYTES)
 
-/* Room in which the note is shown as a packed field. */
+/* A buffer in which the note is shown as a packed field. */
 struct noted_field {
     uint8_t bytes[NOTED_NAME_BYTES_MAX + NOTED_TEXT_BYTES_MAX + 32];
 };

@@ -9,7 +9,7 @@ static void add_to_cell(struct shard *shard, uint64_t key_hash, uint64_t field_h
     shard->touched = true;
 }
 
-/* For an element without increments. `was` and `is` may be NULL. Returns by how much the sum has changed. */
+/* Updates the checksum for an element without increments. `was` and `is` may be NULL. Returns by how much the sum has changed. */
 static inline uint64_t count_change(struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct sibling *was,
                                     const struct sibling *is) {
     uint64_t by = is ? sibling_hash(is, shard->config.replicas, key_hash, field_hash) : 0;
@@ -32,7 +32,7 @@ static void count_expiry(struct shard *shard, const struct plain *plain, const s
 }
 
 static void create(struct shard *shard, const struct plain *plain, const struct element *string, struct sibling *expiry) {
-    struct table *table = table_make(shard, database_of(plain->ref.name)); /* before its database counts */
+    struct table *table = table_make(shard, database_of(plain->ref.name)); /* creates the database before its counts change */
     if (expiry) count_expiry(shard, plain, expiry);
     void *key = packed_new(plain->ref.name, string, &ELEMENT_OF(expiry), &shard->account);
     table_insert(table, plain->ref.hash, key, &shard->account);

@@ -11,13 +11,13 @@
 /* A key that is absent, or packed and live. It must not be copied: see struct view. */
 struct plain {
     struct key_ref ref;
-    struct key *key; /* NULL: it is absent */
+    struct key *key; /* NULL: the key is absent */
     struct view string, expiry;
 };
 #define PLAIN_BYTES_MAX 1023U /* handles hash longer strings lazily */
 
 enum plain_views { PLAIN_STRING = 1, PLAIN_EXPIRY = 2, PLAIN_BOTH = 3 };
-/* `key` is what a lookup of `ref` returned. False: it has another form. Views that are not asked for stay empty. */
+/* `key` is what a lookup of `ref` returned. False: the key has another form. Views that are not asked for stay empty. */
 static inline bool plain_open(const struct shard *shard, struct key_ref ref, struct key *key, enum plain_views views, struct plain *out) {
     out->ref = ref;
     out->key = key;
@@ -28,11 +28,12 @@ static inline bool plain_open(const struct shard *shard, struct key_ref ref, str
     if (views & PLAIN_EXPIRY && key_has_expiry(key)) packed_view_expiry(key, &out->expiry);
     return true;
 }
-/* Each of the next three needs the views of what it changes, and settles the key. */
-void plain_set(struct shard *shard, struct plain *plain, struct sibling *write,
-               struct sibling *expiry);                                              /* no counter; `expiry` may be NULL */
-void plain_expire(struct shard *shard, struct plain *plain, struct sibling *expiry); /* the key exists */
-void plain_increase(struct shard *shard, struct plain *plain, uint64_t n, uint64_t clock, __int128 by); /* one more count fits */
+/* Each of the next three functions needs the views of what it changes, and settles the key. */
+/* The key must not be a counter; `expiry` may be NULL. */
+void plain_set(struct shard *shard, struct plain *plain, struct sibling *write, struct sibling *expiry);
+void plain_expire(struct shard *shard, struct plain *plain, struct sibling *expiry); /* the key must exist */
+/* The key must have room for one more count. */
+void plain_increase(struct shard *shard, struct plain *plain, uint64_t n, uint64_t clock, __int128 by);
 /* key_integer for a string's element. */
 bool string_integer(const struct shard *shard, const struct element *e, int64_t *out);
 

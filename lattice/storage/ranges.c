@@ -57,7 +57,7 @@ static bool has_item(const struct shard *shard, const struct table *t, enum kind
     return table_find(t, ref.hash, field_has_hash, &ref);
 }
 
-/* The items that come last are a fair sample, since their order is that of hashes. */
+/* Reserves room in `to` for the items of `from` that it lacks. The last items are a fair sample, since tables are in hash order. */
 static void expect(struct shard *shard, struct table *to, const struct table *from, enum kind kind) {
     uint64_t seen = 0, lacked = 0;
     if (from->count < SAMPLES) return;

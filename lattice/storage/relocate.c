@@ -1,5 +1,5 @@
 /* Each allocation has one pointer to it, with two exceptions. A live field of an ordered type is in its part's table and in the order, so
- * it moves when the order is walked. The bytes of a patchable string may have other holders, and stay then. */
+ * it moves when the order is walked. The bytes of a patchable string may have other holders, and are not moved then. */
 #include "lattice/storage/relocate.h"
 
 #include "lattice/storage/state.h"

@@ -21,6 +21,7 @@ struct key_cursor {
 struct key *key_relocate(struct shard *shard, struct key *key, struct relocator *r, struct key_cursor *rest);
 void key_relocate_rest(struct shard *shard, struct relocator *r, struct key_cursor *rest); /* the key may be gone by now */
 
-struct sorted *evicted_list(struct shard *shard, unsigned index); /* those of ghosts.h, for relocate_sorted. NULL is the end */
+/* Iterates over the lists of ghosts.h, for relocate_sorted; NULL at the end. */
+struct sorted *evicted_list(struct shard *shard, unsigned index);
 
 #endif

@@ -110,7 +110,7 @@ void key_bury_large(struct shard *shard, struct key *key, bool (*may)(struct sha
     }
 }
 
-/* Restoring an element costs more than removing one. So a collection is buried only if most of it goes. */
+/* Restoring an element costs more than removing one. So a collection is buried only if most of it is removed. */
 static void bury_removed(struct shard *shard, struct key *key, const struct removal *removal) {
     for (const struct tally *tally = tally_next(key, NULL), *next; tally; tally = next) {
         struct survivors some = {0};
@@ -124,7 +124,7 @@ static void bury_removed(struct shard *shard, struct key *key, const struct remo
     }
 }
 
-/* The hooks see the expiry go while the elements are still there, whether these are buried or not. */
+/* The hooks see the expiry's removal while the elements are still there, whether these are buried or not. */
 static void remove_from_all_of(struct shard *shard, struct key *key, uint64_t key_hash, struct removal *removal) {
     struct handle handle;
     if (removal->survivors && shard->tallies && tally_next(key, NULL)) {

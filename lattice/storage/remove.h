@@ -12,7 +12,8 @@ struct survivors {
 struct removal {
     bool (*gone)(struct dot dot, const void *arg);
     const void *arg;
-    bool (*increment_gone)(const struct increment *i, const void *place); /* place: a struct removal_place; NULL: no increments go */
+    /* `place` is a struct removal_place. NULL: no increments are removed. */
+    bool (*increment_gone)(const struct increment *i, const void *place);
     /* Lists at least the elements of a large collection that survive `gone`. False, or NULL: a full scan is needed. */
     bool (*survivors)(const struct shard *shard, const struct tally *tally, const void *arg, struct survivors *out);
 };
@@ -22,8 +23,8 @@ struct removal_place {
     const void *arg;
 };
 
-/* Remove dots and increments: from an element or a whole key (KIND_KEY); from all elements for which in_scope() is true.
- * The first returns true if a part of the key has survived the removal of the whole. `only` is the hash of a key, or NULL for all. */
+/* remove_from_key removes dots and increments from an element or a whole key (KIND_KEY). It returns true if a part of the key survived the
+ * removal of the whole. remove_from_keys covers all elements for which in_scope() is true; `only` is a key's hash, or NULL for all. */
 bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal);
 void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal *removal,
                       bool (*in_scope)(const struct handle *, const void *), const void *scope);
@@ -35,7 +36,7 @@ bool remove_before_write(struct shard *shard, struct key_ref ref, enum kind kind
 void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
 void remove_with_notes(struct shard *shard);
 bool dot_is_seen(struct dot dot, const void *context);
-bool dot_is_any(struct dot dot, const void *arg); /* true */
+bool dot_is_any(struct dot dot, const void *arg); /* always true */
 
 /* For writes of this node. `clear` is called for each live element, and `gone` for each evicted write. `key` may be NULL; settle it
  * afterwards. */
@@ -43,6 +44,6 @@ void key_drop_all(struct shard *shard, struct key *key, uint64_t key_hash, void 
                   bool (*gone)(struct dot dot, const void *arg), const void *arg);
 /* Call it before key_drop_all. It buries the large collections for which `may` is true, or all if that is NULL. */
 void key_bury_large(struct shard *shard, struct key *key, bool (*may)(struct shard *shard, const struct tally *tally));
-void shard_drop_evicted(struct shard *shard); /* all evicted writes */
+void shard_drop_evicted(struct shard *shard); /* drops all evicted writes */
 
 #endif

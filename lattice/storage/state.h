@@ -35,7 +35,7 @@ struct hidden {
     uint64_t keys, timed;
 };
 
-/* The keys of a database other than 0. It stays until the shard is freed, since other threads read the counts without the lock. */
+/* The keys of a database other than 0. The struct stays until the shard is freed, since other threads read the counts without the lock. */
 struct base {
     struct base *next;
     unsigned database;
@@ -78,7 +78,7 @@ struct shard {
     bool slow;            /* atomic: see shard_set_slow */
     _Atomic uint8_t loan; /* loans.h */
     bool tells_all;       /* the hooks want every change, with its hash */
-    bool may_mend;        /* false: no merge has left writes to be made (shard_has_void) */
+    bool may_mend;        /* false: no merge has queued repairs (shard_has_void) */
     uint64_t told_quick;  /* the quick estimate of the memory when `told_bytes` was reported */
     struct base *bases;   /* one for each other database that has had keys here */
     struct homes {        /* atomic: the table that key_guess read last; may be stale */
@@ -100,7 +100,7 @@ struct shard {
     uint64_t told_bytes; /* the memory last reported to config.total */
     struct spill *spill; /* cache/spill.h; NULL: no value goes to a file */
     uint64_t clock;
-    struct table keys; /* of database 0. shard_reset clears this and all that follows */
+    struct table keys; /* the keys of database 0. shard_reset clears this and all that follows */
     uint64_t elements; /* live elements */
     bool tells_keys;   /* the hooks want every change of a key */
     bool touched;      /* an element has changed since the hooks cleared this */
@@ -112,8 +112,8 @@ struct shard {
     uint64_t live;           /* keys that clients see, of all databases; read without the lock, so atomic */
     uint64_t counted_bytes;  /* the sum of field_counted_bytes */
     uint64_t expiring;       /* keys with an expiry */
-    uint64_t timed;          /* of `expiring`, those without PERSIST */
-    struct hidden hidden;    /* of `live` and `timed`, the keys that are held */
+    uint64_t timed;          /* the part of `expiring` without PERSIST */
+    struct hidden hidden;    /* the held keys among `live` and `timed` */
     struct hidden spilled;   /* visible keys that are entirely on the SSD */
     struct hidden evicted;   /* keys and expiries that only ghosts stand for, including `spilled` */
     uint64_t retired_writes; /* writes that the vector no longer lists */
@@ -121,7 +121,7 @@ struct shard {
     uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */
     struct tally *tallies;
     struct graves graves;
-    struct field_life was_life; /* of the field that is being changed, if its key has terms */
+    struct field_life was_life; /* the previous state of the field being changed, if its key has field TTLs */
     struct buf doubted_notes;   /* used by the current merge: see note_may_be_removed */
 };
 
@@ -138,13 +138,13 @@ struct handle {
     struct view view;
     struct in_run in;        /* `field` points here if the element is in a run */
     struct noted_field note; /* `field` points here for the note of a packed key */
-    struct shown_term term;  /* `field` points here for an inline term */
-    uint64_t rank;           /* of a new list item, or RANK_UNKNOWN */
+    struct shown_term term;  /* `field` points here for an inline field TTL */
+    uint64_t rank;           /* the rank of a new list item, or RANK_UNKNOWN */
     uint64_t was_hash;       /* `was_` fields: the state before the change */
     bool was_live, was_expiring, was_timed;
     bool is_same;    /* the change surely had no effect, as when a pull repeats a write */
     bool is_unseen;  /* clients cannot see the change: the field has expired, or its expiry is the same (terms.h) */
-    bool field_ends; /* after the change of a term */
+    bool field_ends; /* after a field TTL has changed: the field expires */
     int64_t was_due; /* for an expiry: its time; else EXPIRY_NEVER */
 };
 
@@ -153,7 +153,7 @@ struct handle {
 void shard_assert_held(const struct shard *shard);
 void note_holder(struct shard *shard, bool held);
 void note_borrower(struct shard *shard);     /* this thread takes over from the holder (loans.h) */
-void note_reader(const struct shard *shard); /* this thread has entered it (readers.h); NULL: it has left */
+void note_reader(const struct shard *shard); /* this thread has entered the shard (readers.h); NULL: it has left */
 #else
 static inline void shard_assert_held(const struct shard *shard) { (void)shard; }
 static inline void note_holder(const struct shard *shard, bool held) { (void)shard, (void)held; }
@@ -172,7 +172,7 @@ static inline uint32_t self_of(const struct shard *shard) { return shard->config
 
 /* ----------------------------------------------- items.c: keys and fields in memory */
 
-struct base *base_find(const struct shard *shard, unsigned database); /* NULL: it has never had keys here */
+struct base *base_find(const struct shard *shard, unsigned database); /* NULL: the database has never had keys here */
 static inline const struct table *base_keys(const struct shard *shard, unsigned database) {
     static const struct table none;
     const struct base *base = database ? base_find(shard, database) : NULL;
@@ -184,7 +184,7 @@ static inline struct table *shard_table(const struct shard *shard, struct bytes 
     return shard->bases ? table_among_bases(shard, name) : (struct table *)(uintptr_t)&shard->keys;
 }
 struct table *table_make(struct shard *shard, unsigned database);     /* the table for new keys of the database */
-uint64_t shard_key_total(const struct shard *shard);                  /* of all databases, with hidden keys */
+uint64_t shard_key_total(const struct shard *shard);                  /* counts the keys of all databases, including hidden ones */
 struct key *keys_next(const struct shard *shard, struct keys_at *at); /* as shard_key_next, but also hidden keys */
 /* Returns all keys in an array that the caller frees. Loops that remove keys go backwards, since removing the last item moves no others. */
 struct key **keys_list(const struct shard *shard, size_t *count);
@@ -198,13 +198,14 @@ struct key *shard_key_by_hash(const struct shard *shard, uint64_t key_hash);
 struct key *shard_key_of(const struct shard *shard, uint64_t key_hash, struct dot dot); /* quicker if the key still has this write */
 bool key_live(const struct key *key);                                                   /* `key` must not be NULL */
 bool key_is_only_note(const struct key *key);      /* the note has outlived the value, or has come before it */
-uint64_t key_live_elements(const struct key *key); /* of the value: without expiry and notes */
+uint64_t key_live_elements(const struct key *key); /* excludes the expiry and notes */
 bool key_has_increments(const struct key *key);    /* live or dead */
 bool key_may_count(const struct key *key);         /* false: the key has no increments, not even dead ones */
 
 /* Call it after the last change of several elements. It frees what is empty, perhaps the key, and compacts the rest. */
 void key_settle(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
-void key_settle_small(struct shard *shard, struct key *key, uint64_t hash, bool was_live); /* no part with a tally has changed */
+/* key_settle, if no part with a tally has changed. */
+void key_settle_small(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
 /* A merge may leave a key that needs a verdict and has no room for one. key_renew_verdict makes room if so, and may move the key. */
 static inline bool key_lacks_verdict(const struct shard *shard, const struct key *key) {
     return !key_keeps_verdict(key) && lifetime_verdict(shard, key) != VERDICT_LATEST;
@@ -229,7 +230,7 @@ const void *key_guess(struct shard *shard, struct key_ref ref);
 
 /* --------------------------------------------------- handle.c: one element at a time */
 
-/* False if the element does not exist. `name` is that of the field. If it is not known, it is {0}: then the search may take long in a
+/* False if the element does not exist. `name` is the field's name, or {0} if unknown: then the search may take long in a
  * list or stream (runs.h). */
 #define IN_NO_RUN bytes_of("", 0) /* in place of the name, for elements that have increments */
 bool handle_find(struct shard *shard, struct key *key, uint64_t key_hash, uint64_t field_hash, struct bytes name, struct handle *out);
@@ -252,20 +253,21 @@ void handle_begin_change(struct shard *shard, struct handle *handle);
 void handle_end_change(struct shard *shard, struct handle *handle);
 /* The expiry of a key has changed from one time to another: updates `timed` of the shard and the database. */
 void count_timed(struct shard *shard, struct bytes key_name, int64_t was_ms, int64_t is_ms);
-/* The changes. The last three may move the item in memory, so they need a handle from handle_make. */
+/* Changes of an element. handle_add, handle_join_increment and handle_increase may move the item in memory, so they need a handle from
+ * handle_make. */
 void handle_drop_if(struct shard *shard, struct handle *handle, bool (*gone)(struct dot dot, const void *arg), const void *arg);
 void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg),
                                const void *arg);
 /* Drops dead increments. They are in no checksum, so handle_begin_change is not needed. */
 void handle_forget_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg),
                       const void *arg);
-uint64_t field_counted_bytes(const struct handle *handle); /* about the memory of a field or member with live increments; else 0 */
+uint64_t field_counted_bytes(const struct handle *handle); /* the approximate memory of a field or member with live increments; else 0 */
 void handle_reset_increments(struct handle *handle);
 /* Pads a dropped string with zeros, and returns its bytes for handle_add with `dot`. Requires key_changes_in_place. */
 struct bytes handle_lengthen(struct shard *shard, struct handle *handle, size_t len, struct dot dot);
-void handle_mark_timed(struct handle *handle, struct dot dot); /* of a string; no other node may have seen that write yet */
+void handle_mark_timed(struct handle *handle, struct dot dot); /* strings only; no other node may have seen the write yet */
 void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value);
-/* merges the entry of another node: see increment_heard */
+/* Merges the entry of another node: see increment_heard. */
 void handle_join_increment(struct shard *shard, struct handle *handle, const struct increment *from);
 void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, uint64_t clock, __int128 by);
 void handle_settle(struct shard *shard, struct handle *handle, bool key_was_live); /* call it after the last change */
@@ -291,9 +293,9 @@ static inline unsigned cell_index(uint64_t key_hash, uint64_t field_hash) { retu
 
 /* ------------------------------------------ walk.c: elements in the order of their names */
 
-/* Visits all elements from `from` on, in the order of element_name_compare. {0} is before all others. If `visit` returns false, they stop
- * and return false. `name` is that of the element `from`. The elements of a list or stream are then visited in their own order, which is
- * faster, also for the node that reads them. If it is NULL, they are visited in the order of their hashes, too. */
+/* Visits all elements from `from` on, in the order of element_name_compare. {0} is before all others. If `visit` returns false, the walk
+ * stops and returns false. `name` is the name of the element `from`. The elements of a list or stream are then visited in their own order,
+ * which is faster, also for the node that reads them. If `name` is NULL, they are visited in the order of their hashes, too. */
 typedef bool element_visit(struct shard *shard, struct handle *handle, void *arg);
 bool shard_each_from(struct shard *shard, const struct element_name *from, const struct buf *name, element_visit *visit, void *arg);
 bool key_each_from(struct shard *shard, struct key *key, uint64_t hash, const struct element_name *from, const struct buf *name,
@@ -324,7 +326,7 @@ void ages_end_change(struct shard *shard, const struct handle *handle);
 
 /* ------------------------------ ghosts.c: keys with evicted values */
 
-#define EVICTED_KEY_BYTES 63U /* of a string with an expiry */
+#define EVICTED_KEY_BYTES 63U /* the memory of an evicted string with an expiry */
 static inline bool shard_is_whole(const struct shard *shard) { return !ghosts_count(&shard->ghosts); }
 static inline bool key_is_whole(const struct shard *shard, uint64_t key_hash) { return !shard_has_ghosts(shard, key_hash); }
 /* True if only part of the key is in memory, so clients must not see it. */
@@ -332,7 +334,7 @@ static inline bool key_is_partial(const struct shard *shard, uint64_t key_hash) 
     const struct ghosts *g = &shard->ghosts;
     return sorted_get(&g->partial, key_hash);
 }
-void key_note_partial(struct shard *shard, uint64_t key_hash); /* something of the key is here now */
+void key_note_partial(struct shard *shard, uint64_t key_hash); /* part of the key is in memory now */
 /* !key_is_whole, but quicker for a key that was looked up. `key` may be NULL. */
 static inline bool key_lacks_values(const struct shard *shard, const struct key *key, uint64_t hash) {
     if (!ghosts_count(&shard->ghosts) || (key && key_live(key) && !key_is_partial(shard, hash))) return false;
@@ -344,7 +346,7 @@ bool evicted_are_all_of(const struct shard *shard, unsigned database);
 bool key_lacks_notes(const struct shard *shard, uint64_t key_hash);
 bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, const struct key *key); /* see shard_expiry_is_unsure */
 bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
-/* When a key that is not whole expires. `key` is NULL if nothing of it is here. *origin wrote the expiry that applies. */
+/* The expiry time of a key with evicted parts. `key` is NULL if nothing of it is here. *origin wrote the expiry that applies. */
 int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint32_t *origin);
 static inline uint64_t evicted_expiries(const struct shard *shard) { return shard->ghosts.timed; }
 /* Visits the evicted expiries of keys with hash tags (core/table.h) from `from` up to `to`. */

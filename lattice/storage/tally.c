@@ -62,7 +62,7 @@ static struct tally *count_part(struct shard *shard, struct key *key, uint64_t k
     struct tally *tally = mem_take(account, sizeof *tally);
     struct part_walk walk = {.part = part};
     *tally = (struct tally){.key_hash = key_hash, .kind = part->kind};
-    if (part->kind == KIND_TERM) { /* part_next would miss the inline ones */
+    if (part->kind == KIND_TERM) { /* part_next would miss the inline TTLs */
         key_each_from(shard, key, key_hash, &(struct element_name){key_hash, KIND_TERM}, NULL, count_term,
                       &(struct counting){tally, account});
         return tally;
@@ -97,7 +97,7 @@ void tally_end(struct shard *shard, struct part *part) {
     part->tally = NULL;
 }
 
-/* Each new element of a large collection frees two of a grave. So graves cannot grow faster than they are swept. */
+/* Each new element of a large collection frees two buried ones. So graves cannot grow faster than they are swept. */
 void tally_join(struct shard *shard, struct part *part, const struct handle *handle, uint64_t hash) {
     if (!part->tally) {
         tally_begin(shard, handle->key, handle->key_hash, part);
@@ -142,7 +142,7 @@ struct chosen {
 
 static void note_name(void *field, void *arg) {
     struct chosen *c = arg;
-    c->seen += packed_is_host(field) ? 2 : 1; /* its terms are visited, too */
+    c->seen += packed_is_host(field) ? 2 : 1; /* a host's TTLs are visited, too */
     if (!field_live(field)) return;
     struct bytes name = field_name(field);
     buf_put(&c->names, &name.len, sizeof name.len);
@@ -167,7 +167,7 @@ static void choose_scattered(const struct table *table, uint32_t *cursor, size_t
     }
 }
 
-/* Lists and streams are taken from their end, so the state of a stream goes last. */
+/* Lists and streams are taken from their end, so the state of a stream is removed last. */
 static void choose_some(const struct part *part, size_t most, struct chosen *c) {
     if (!kind_has_runs(part->kind)) {
         choose_scattered(&part->elements, part->tally ? &part->tally->cursor : &(uint32_t){0}, part->tally ? most : SIZE_MAX, c);
@@ -177,7 +177,7 @@ static void choose_some(const struct part *part, size_t most, struct chosen *c) 
     for (struct field *field; most-- && (field = order_prev(&walk));) note_name(field, c);
 }
 
-/* Fields go before their terms, also when only the terms are still many: else they would stay without an expiry. */
+/* Fields are removed before their TTLs, even if only the TTLs' part is still large. Otherwise fields would stay without an expiry. */
 static const struct part *first_of_large(const struct key *key) {
     const struct part *first = NULL;
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next) {
@@ -194,7 +194,7 @@ struct slice {
     void *arg;
 };
 
-/* True if that has removed a field from a hash with terms. */
+/* True if the visit has removed a field from a hash with field TTLs. */
 static bool visit_named(const struct slice *s, enum kind kind, struct bytes name) {
     struct key *key = shard_key_by_hash(s->shard, s->key_hash);
     struct handle handle;
@@ -207,7 +207,7 @@ static bool visit_named(const struct slice *s, enum kind kind, struct bytes name
     return may_leave_terms;
 }
 
-/* Terms without their fields are separate, so the key would grow if they stayed until the end. */
+/* Field TTLs without their fields are separate, so the key would grow if they stayed until the end. */
 static void visit_terms(const struct slice *s, struct bytes field) {
     struct buf name = {0};
     for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) {

@@ -17,12 +17,12 @@ struct tally {
     uint64_t key_hash;
     enum kind kind;
     uint32_t counting; /* elements that have increments, live or dead */
-    uint32_t cursor;   /* where key_each_some goes on */
+    uint32_t cursor;   /* the cursor of key_each_some */
     uint32_t writer_count;
     struct writer {
         uint32_t replica;
         uint64_t writes;         /* siblings and live increments */
-        uint64_t oldest, newest; /* bounds of their counters */
+        uint64_t oldest, newest; /* bounds of these writes' counters */
     } * writers;
     uint64_t cells[SHARD_CELLS];
 };
@@ -34,9 +34,9 @@ void tally_end(struct shard *shard, struct part *part); /* the part need not hav
 /* For checks. True if the tally matches a recount; its counter bounds may be wider. */
 bool tally_is_right(struct shard *shard, struct key *key, const struct part *part);
 
-/* Goes through the tallies of a key. Start with NULL. */
+/* Iterates over the tallies of a key. Start with NULL. */
 const struct tally *tally_next(const struct key *key, const struct tally *after);
-const struct writer *tally_writer(const struct tally *tally, uint32_t replica); /* NULL: it has no write there */
+const struct writer *tally_writer(const struct tally *tally, uint32_t replica); /* NULL: the replica has no write in the collection */
 
 /* Visits about `most` live elements of a key with a large collection, and settles them. The next call takes others. `visit` must leave
  * nothing live of an element without increments. The key may be freed. False: nothing of a large collection is live. */

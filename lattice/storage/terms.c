@@ -48,9 +48,9 @@ static bool next_entry(struct entry_walk *w, struct entry *out) {
     return false;
 }
 
-/* ------------------------------------------------------------ which one counts */
+/* ------------------------------------------------------------ which TTL applies */
 
-/* A field and its terms. Must not be copied, since the elements may point into the views. */
+/* A field and its TTLs. Must not be copied, since the elements may point into the views. */
 struct elements {
     const struct replicas *replicas;
     const struct element *value, *terms[TERM_SORTS];
@@ -117,7 +117,7 @@ static uint64_t find_elements(const struct shard *shard, const struct key *key, 
     return hash;
 }
 
-/* Odd, since 0 stands for a field with only increments. */
+/* The result is odd, since 0 stands for a field with only increments. */
 uint32_t term_tie(const struct replicas *replicas, const struct sibling *value) {
     struct replica_id id = replicas_id(replicas, dot_replica(value->dot));
     uint64_t state = clock_of(value->clock) ^ id.incarnation;
@@ -125,7 +125,7 @@ uint32_t term_tie(const struct replicas *replicas, const struct sibling *value) 
     return (uint32_t)rng_mix(&state) | 1U;
 }
 
-/* The time is NO_END if no term is meant for this value. A revived value stands for the old field and the new one, so it takes any given
+/* The time is NO_END if no TTL is meant for this value. A revived value stands for the old field and the new one, so it takes any given
  * time. */
 static struct entry end_of_value(const struct elements *e, const struct sibling *value) {
     uint32_t tie = term_tie(e->replicas, value);
@@ -139,7 +139,7 @@ static struct entry end_of_value(const struct elements *e, const struct sibling 
     return end;
 }
 
-/* Only the first entry of each write counts, since the others are those of losers. */
+/* Only the first entry of each write counts, since the others belong to losing values. */
 static struct entry latest_in(const struct element *term) {
     struct entry latest = {.at_ms = NO_END}, one;
     for (struct entry_walk w = {.term = term}; next_entry(&w, &one); w.sibling++, w.at = 0)
@@ -174,7 +174,7 @@ static bool is_outlived(const struct elements *e, const struct sibling *value) {
     return false;
 }
 
-/* Increments may arrive before the value that they were added to. So they keep the root and the tie of their term. */
+/* Increments may arrive before the value that they were added to. So they keep the root and the tie of their TTL. */
 static struct entry end_of_field(const struct elements *e) {
     const struct sibling *value = e->value->sibling_count ? element_newest(e->value, e->replicas) : NULL;
     struct entry end = value ? end_of_value(e, value) : (struct entry){.at_ms = NO_END};
@@ -226,7 +226,7 @@ void term_text(const struct shard *shard, const struct key *key, struct bytes na
     put_entry(out, own);
     for (uint32_t i = 0; e.value->sibling_count > 1 && i < e.value->sibling_count; i++) {
         struct entry other = end_of_value(&e, &e.value->siblings[i]);
-        /* An own value that never ends is named, or it would look outlived. */
+        /* A value of this node without an expiry gets an entry too, or is_outlived would be true for it. */
         if (other.at_ms == NO_END && sort == TERM_CARRIED && dot_replica(e.value->siblings[i].dot) == self_of(shard))
             other.at_ms = EXPIRY_NEVER;
         if (other.at_ms != NO_END && (sort == TERM_GIVEN ? other.root != own.root : other.tie != own.tie)) put_entry(out, other);
@@ -244,7 +244,7 @@ void term_text_of_new(const struct shard *shard, const struct key *key, struct b
 
 /* ------------------------------------------------------------------- changes */
 
-/* False if the element is neither a field of a hash nor a term of one. */
+/* False if the element is neither a field of a hash nor a TTL of one. */
 static bool life_at(const struct shard *shard, const struct handle *handle, struct field_life *out) {
     enum kind kind = kind_of(handle->field_hash);
     if (kind != KIND_FIELD && kind != KIND_TERM) return false;
@@ -256,7 +256,7 @@ static bool life_at(const struct shard *shard, const struct handle *handle, stru
 
 void terms_begin_change(struct shard *shard, struct handle *handle) { (void)life_at(shard, handle, &shard->was_life); }
 
-/* The new agenda has the field's present end, but terms_end_change expects the one before the change. */
+/* The new agenda has the field's current expiry, but terms_end_change expects the one before the change. */
 void terms_loosened(struct shard *shard, const struct handle *handle) {
     struct field_life is;
     if (life_at(shard, handle, &is)) agenda_move(shard, handle->key, is.field_hash, is.end_ms, shard->was_life.end_ms);

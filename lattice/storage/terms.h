@@ -1,19 +1,19 @@
 /* Decides when a hash field expires. The result depends on the content alone, so nodes with equal writes agree.
  *
- * A **term** is a field's TTL, an element of its own (KIND_TERM). Its name is the field's, plus one byte for the sort:
+ * A **field TTL** is an element of its own (KIND_TERM). Its name is the field's, plus one byte for the sort:
  *
  *   TERM_GIVEN     HEXPIRE and HPERSIST write it. They leave the value alone, so they cannot bring a removed value back.
- *   TERM_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this term, too.
+ *   TERM_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this TTL, too.
  *                  HEXPIRE adds one for the increments of its node that have none.
  *
- *   term := (time (6) | root (4) | tie (4))*        big-endian; one entry for each concurrent value
+ *   ttl := (time (6) | root (4) | tie (4))*        big-endian; one entry for each concurrent value
  *
  * A **tie** identifies a value. The **root** of a value is the tie of the first value in a chain of writes that kept the expiry (KEEPTTL).
- * The field ends at the latest given time with the winner's root, else at the latest carried time with the winner's tie, else never.
+ * The field expires at the latest given time with the winner's root, else at the latest carried time with the winner's tie, else never.
  * A field with only increments takes any given time. It takes a carried one only if each incrementing replica has carried one.
- * So does a field whose value has no term, if the value's writer has carried a later one: that replica has seen the value's removal.
+ * So does a field whose value has no TTL, if the value's writer has carried a later one: that replica has seen the value's removal.
  *
- * inline_terms.h says how terms are stored, and agenda.h how a hash finds the fields that have ended.
+ * inline_terms.h says how TTLs are stored, and agenda.h how a hash finds the fields that have expired.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_TERMS_H
@@ -27,38 +27,38 @@ enum term_sort { TERM_GIVEN, TERM_CARRIED, TERM_SORTS };
 #define TERM_TIE_BYTES 4U
 #define TERM_ENTRY_BYTES (TERM_TIME_BYTES + 2 * TERM_TIE_BYTES)
 
-/* The lifetime of one field, by its terms. */
+/* The lifetime of one field, by its TTLs. */
 struct field_life {
     uint64_t field_hash;
-    uint64_t term_hash; /* of one of its terms; 0: it has none */
-    uint32_t origin;    /* a replica that has written that term */
+    uint64_t term_hash; /* the hash of one of the field's TTLs; 0: it has none */
+    uint32_t origin;    /* a replica that has written that TTL */
     uint32_t root;
     bool is_live;
-    bool has_end;   /* a term counts, perhaps one of HPERSIST */
-    int64_t end_ms; /* EXPIRY_NEVER unless a term counts */
+    bool has_end;   /* a TTL applies, perhaps one from HPERSIST */
+    int64_t end_ms; /* EXPIRY_NEVER unless a TTL applies */
 };
 
 struct field_life field_life(const struct shard *shard, const struct key *key, struct bytes name);
-int64_t field_end(const struct shard *shard, const struct key *key, const struct field *field); /* end_ms alone, which is quicker */
-uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name);        /* of the winner; 0: there is none */
+int64_t field_end(const struct shard *shard, const struct key *key, const struct field *field); /* computes only end_ms, which is quicker */
+uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name);        /* the tie of the winning value; 0: none */
 static inline bool life_is_timed(const struct field_life *life) { return life->end_ms != EXPIRY_NEVER; }
 
 void term_name(struct buf *out, struct bytes field, enum term_sort sort);          /* replaces what `out` holds */
 struct bytes term_name_in(uint8_t *room, struct bytes field, enum term_sort sort); /* `room` has one byte more than `field` */
 uint64_t term_hash(const struct shard *shard, struct bytes field, enum term_sort sort);
-/* NULL if the term is inline, or absent. */
+/* NULL if the TTL is inline, or absent. */
 struct field *term_separate(const struct shard *shard, const struct key *key, struct bytes field, enum term_sort sort);
 uint32_t term_tie(const struct replicas *replicas, const struct sibling *value);
 static inline struct bytes term_field(struct bytes name) { return bytes_of(name.data, name.len - 1); }
-int64_t term_time(struct sibling term); /* for the value that won on its writer */
-/* Appends the text of a term that makes a live field expire at `at_ms`. A write replaces the older term of its replica, so the text also
- * has the ends of concurrent values: one of them shows again if only the winner is removed. */
+int64_t term_time(struct sibling term); /* the expiry time of the value that won on the TTL's writer */
+/* Appends the text of a TTL that makes a live field expire at `at_ms`. A write replaces the older TTL of its replica, so the text also
+ * has the expiry times of concurrent values: one of them shows again if only the winner is removed. */
 void term_text(const struct shard *shard, const struct key *key, struct bytes name, enum term_sort sort, int64_t at_ms, struct buf *out);
-/* The text of a carried term for the value that was just written. `root` is NULL unless the write has kept the expiry. */
+/* The text of a carried TTL for the value that was just written. `root` is NULL unless the write has kept the expiry. */
 void term_text_of_new(const struct shard *shard, const struct key *key, struct bytes name, const uint32_t *root, int64_t at_ms,
                       struct buf *out);
 
-/* For handle_begin_change and handle_end_change, if the key has terms or is about to get one. */
+/* For handle_begin_change and handle_end_change, if the key has field TTLs or is about to get one. */
 struct handle;
 void terms_begin_change(struct shard *shard, struct handle *handle);
 void terms_loosened(struct shard *shard, const struct handle *handle); /* the key has become loose during the change */

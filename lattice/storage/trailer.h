@@ -1,11 +1,11 @@
-/* The encoding of inline terms (inline_terms.h). A field's **trailer** has up to one term of each sort, as differences from the field's
- * write. The term's name is not stored, since it follows from the field's.
+/* The encoding of inline field TTLs (inline_terms.h). A field's **trailer** has up to one TTL of each sort, as differences from the field's
+ * write. The TTL's name is not stored, since it follows from the field's.
  *
- *   trailer := term*
- *   term    := flags | a byte of its hash | counter | time | [replica] | [milliseconds | clock_rest] | [root (4)] | [tie (4)]
+ *   trailer := ttl*
+ *   ttl     := flags | a byte of its hash | counter | time | [replica] | [milliseconds | clock_rest] | [root (4)] | [tie (4)]
  *
- * The parts in brackets are there only if they differ from the field's write. The time counts from the term's clock. Numbers are varints.
- * Example: the term of HSETEX with an hour takes 7 bytes, and that of a later HEXPIRE about 12. */
+ * The parts in brackets are there only if they differ from the field's write. The time counts from the TTL's clock. Numbers are varints.
+ * Example: the TTL of HSETEX with an hour takes 7 bytes, and that of a later HEXPIRE about 12. */
 #ifndef ANNEAL_LATTICE_STORAGE_TRAILER_H
 #define ANNEAL_LATTICE_STORAGE_TRAILER_H
 
@@ -13,10 +13,10 @@
 
 #define TRAILER_BYTES_MAX 80U
 
-/* A decoded trailer. Each term has one write, with one entry. */
+/* A decoded trailer. Each TTL has one write, with one entry. */
 struct trailer {
     struct inline_term {
-        struct dot dot; /* {0}: there is no term of this sort */
+        struct dot dot; /* {0}: there is no TTL of this sort */
         uint64_t clock;
         uint8_t hash_byte, text[TERM_ENTRY_BYTES];
     } terms[TERM_SORTS];
@@ -32,8 +32,8 @@ struct bytes trailer_encode(const struct trailer *trailer, const struct replicas
                             uint8_t room[TRAILER_BYTES_MAX]);
 
 #define NO_TERM (-1)
-int trailer_hash_byte(struct bytes bytes, enum term_sort sort); /* or NO_TERM */
-/* Removes a term in place. It keeps its bytes until the trailer is encoded again. */
+int trailer_hash_byte(struct bytes bytes, enum term_sort sort); /* NO_TERM if the trailer has none of this sort */
+/* Removes a TTL in place. It keeps its bytes until the trailer is encoded again. */
 void trailer_drop(struct bytes bytes, enum term_sort sort);
 bool trailer_has_slack(struct bytes bytes);
 

@@ -17,16 +17,16 @@ struct intent {
     struct replica_id writer;
     bool moves;
     struct bytes source, target; /* stored names */
-    uint64_t clock;              /* when it was written; only intent_unpack sets it */
+    uint64_t clock;              /* when the intent was written; only intent_unpack sets it */
 };
 
 void intent_write(struct shard *shard, const struct intent *intent, int64_t now_ms);
-bool intent_remove(struct shard *shard, const struct intent *intent, int64_t now_ms); /* false: it was not there */
-void intents_list(struct shard *shard, int64_t now_ms, struct buf *out);              /* appends them, for intent_unpack */
+bool intent_remove(struct shard *shard, const struct intent *intent, int64_t now_ms); /* false: the intent was not there */
+void intents_list(struct shard *shard, int64_t now_ms, struct buf *out);              /* appends the shard's intents, for intent_unpack */
 bool intent_unpack(struct unpacker *u, struct intent *out) MUST_CHECK;
 
-/* The source may have changed since its intent was written. `source` may be NULL. It takes O(N). */
-enum source_fate { SOURCE_UNWRITTEN, SOURCE_WRITTEN, SOURCE_GONE /* or replaced */ };
+/* Tells whether the source has changed since its intent was written. `source` may be NULL. It takes O(N). */
+enum source_fate { SOURCE_UNWRITTEN, SOURCE_WRITTEN, SOURCE_GONE /* deleted or replaced */ };
 enum source_fate intent_source_fate(const struct intent *intent, const struct key *source);
 
 #endif

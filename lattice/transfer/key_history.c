@@ -5,7 +5,7 @@
 #include "lattice/replication/state.h"
 #include "lattice/shard.h"
 
-/* These bound the time for one key. */
+/* These limits bound the time spent on one key. */
 #define WRITES_MAX 256U
 #define RECORDS_MAX 1024U
 
@@ -49,7 +49,7 @@ struct dividing {
     const void *arg;
     struct key_ages ages;
     enum key_type type;
-    struct buf names; /* of the old fields of this type */
+    struct buf names; /* the names of the old fields of this type */
 };
 
 static void add_value(struct dividing *d, const struct shard *shard, const struct element *e) {

@@ -7,7 +7,7 @@
 #include "lattice/values/score.h"
 #include "lattice/values/stream.h"
 
-#define COPY_MASK UINT64_C(0xfff) /* of a clock's counter */
+#define COPY_MASK UINT64_C(0xfff) /* bits of a clock's counter */
 #define COPY_BITS UINT64_C(0xe07)
 #define APPLIED_MS (INT64_C(3600) * 1000)
 
@@ -76,7 +76,7 @@ static void note(struct target *t, uint64_t id, struct bytes value) {
     t->has_noted = true;
 }
 
-/* True only the first time. */
+/* Records that the item is applied. False if it already was. */
 static bool take_item(struct target *t, uint64_t field_hash) {
     if (noted(t, field_hash).len) return false;
     note(t, field_hash, bytes_str("1"));
@@ -171,7 +171,7 @@ static bool add_element(struct target *t, const struct addition *a, bool may_cou
     return has_written;
 }
 
-/* The copy has other positions. So an item goes to the head or the tail, unless it replaces a listed one. */
+/* Positions differ in the copied list. So an item goes to the head or the tail, unless it replaces a listed one. */
 static void add_item(struct target *t, const struct addition *a, uint64_t *at_head) {
     if (!(a->flags & ADDITION_BEATS_COPY) || !take_item(t, a->field_hash)) return;
     uint64_t length = length_of(t), rank = a->flags & ADDITION_IS_LISTED ? 0 : length;
@@ -182,7 +182,7 @@ static void add_item(struct target *t, const struct addition *a, uint64_t *at_he
         shard_insert_item(t->shard, t->ref, a->flags & ADDITION_IS_AT_HEAD ? (*at_head)++ : length, a->value, t->now_ms);
 }
 
-/* Of two types, the one that was written last stays. */
+/* Resolves a conflict of types: the last writer wins. */
 static bool make_way(const struct target *t, int64_t written_ms, int64_t listed_ms) {
     const struct key *key = key_of(t);
     uint64_t latest = 0;
@@ -190,7 +190,7 @@ static bool make_way(const struct target *t, int64_t written_ms, int64_t listed_
     if (!key_is_purged(t->shard, key)) {
         if (key_type(t->shard, key) == t->type) return true;
         each_write(key, take_latest_clock, &latest);
-        bool is_copy = listed_ms && each_write(key, is_copied, NULL); /* which loses if a wrong clock has dated it in the future */
+        bool is_copy = listed_ms && each_write(key, is_copied, NULL); /* a copy loses if a wrong clock has dated it in the future */
         if (is_copy ? written_ms < listed_ms && listed_ms <= t->now_ms : written_ms < clock_ms(latest)) return false;
     }
     shard_delete(t->shard, t->ref, t->now_ms);
@@ -236,7 +236,7 @@ struct late_removal {
     __int128 kept;
 };
 
-/* Skips those of another type. */
+/* Reads the next removal, skipping those for another type. */
 static bool next_removal(const struct target *t, struct unpacker *u, struct late_removal *r) {
     while (unpack_more(u)) {
         r->field_hash = unpack_number(u);
@@ -314,7 +314,7 @@ static void remove_items(struct target *t, struct unpacker *u, uint64_t flags) {
     sorted_fini(&wanted, &account);
 }
 
-/* The TTL was not meant for a string that has replaced the copy, nor for writes after its end. */
+/* The TTL was not meant for a string that has replaced the copy, nor for writes after it has passed. */
 static void change_end(const struct target *t, int64_t old_ms, int64_t new_ms) {
     const struct key *key = key_of(t);
     int64_t end_ms = merged_end(key_expiry(key), old_ms, new_ms);

@@ -1,7 +1,8 @@
 /* Carries late writes and removals (cache/receipts.h) from a key's old group to its new one.
  *
- * Dots of one group mean nothing in another. So a migration gives its **copies** a recognisable clock, and a receipt has a checksum of each
- * value. An element with both stands for the listed writes, also after further migrations. Any other write there is concurrent:
+ * Dots of one group mean nothing in another. So a migration gives its **copies** a recognisable clock, and a migration tombstone has a
+ * checksum of each value. An element with both stands for the listed writes, also after further migrations. Any other write there is
+ * concurrent:
  *
  *   change         on the copy                              on another value
  *   a value        it wins if it is later than the listed   last writer wins
@@ -22,20 +23,20 @@
 #include "lattice/storage/keys.h"
 
 enum {
-    ADDITIONS_ARE_SURE = 1 /* a seal shows that no migration has copied them */,
-    ADDITIONS_ARE_PART = 2 /* of a collection that began earlier */
+    ADDITIONS_ARE_SURE = 1 /* a seal shows that no migration has copied the additions */,
+    ADDITIONS_ARE_PART = 2 /* part of a collection that began earlier */
 };
 enum { ADDITION_HAS_VALUE = 1, ADDITION_IS_LISTED = 2, ADDITION_BEATS_COPY = 4, ADDITION_IS_AT_HEAD = 8 };
 
-/* Says whether the writes until shard_unlock are a migration's copies. */
+/* Sets whether the writes until shard_unlock are a migration's copies. */
 void late_changes_set_clock(struct shard *shard, bool are_copies, int64_t now_ms);
 
-/* Finds keys in the receipts. Starts as {0}, and is valid until the shard changes. */
+/* Finds keys in the tombstones. Starts as {0}, and is valid until the shard changes. */
 struct receipt_index {
     struct buf receipts, keys;
 };
 void receipt_index_fini(struct receipt_index *index);
-/* Appends the writes that the receipts of this ballot lack, or all if it is 0. False: there are none. */
+/* Appends the writes that the tombstones of this ballot lack, or all if it is 0. False: there are none. */
 bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, int64_t now_ms, struct buf *out);
 
 enum late_result {

@@ -1,4 +1,4 @@
-/* Subtracts the receipts from a key of the old group. */
+/* Subtracts the tombstones from a key of the old group. */
 #include <stdlib.h>
 
 #include "core/order.h"
@@ -72,7 +72,7 @@ static bool lists_value(struct listed_element listed, struct dot dot) {
     return false;
 }
 
-/* A loser counts only in a HyperLogLog, which is read as the union of its values. */
+/* A losing sibling counts only in a HyperLogLog, which is read as the union of its values. */
 static bool has_late_value(const struct shard *shard, const struct element *e, const struct listed_element *listed) {
     const struct sibling *newest = element_newest(e, shard->config.replicas);
     bool unites = newest && listed->field_hash == KIND_STRING && hll_is(bytes_of(newest->data, newest->len));
@@ -102,7 +102,8 @@ static bool pack_increments(const struct shard *shard, struct increment i, struc
     return true;
 }
 
-/* The migration had this value and left it out, so it had expired. A delete in the new group has then found nothing to remove. */
+/* True if the migration saw this value and left it out, since it had expired. A delete in the new group has then found nothing to
+ * remove. */
 static bool had_expired(const struct shard *shard, struct packing *p, const struct element *e) {
     const struct sibling *newest = element_newest(e, shard->config.replicas);
     if (!newest || dot_counter(newest->dot) > vclock_get(&p->seal.applied, dot_replica(newest->dot))) return false;
@@ -127,7 +128,8 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
     if (!has_value && !count) return true;
     struct copied c = copied_from(shard, handle, has_value ? &values : e, &scratch);
     unsigned flags = (has_value ? ADDITION_HAS_VALUE : 0U) | (found ? ADDITION_IS_LISTED : 0U);
-    /* A timestamp in the future is from a wrong clock. If the copy won by it, the removal that the late value implies would lose the key. */
+    /* A timestamp in the future is from a wrong clock. If the copy won by it, the removal that the late value implies would lose the
+     * key. */
     if (clock_ms(c.clock) >= listed.written_ms || listed.written_ms > p->now_ms) flags |= ADDITION_BEATS_COPY;
     if (p->head.len && bytes_compare(c.name, p->head) < 0) flags |= ADDITION_IS_AT_HEAD;
     pack_text(p->out, c.name);

@@ -1,4 +1,4 @@
-/* The terms that element_hash sums. A write that replaces one of them need not hash the others. */
+/* The summands of element_hash. A write that replaces one of them need not hash the others. */
 #ifndef ANNEAL_LATTICE_ELEMENT_HASH_H
 #define ANNEAL_LATTICE_ELEMENT_HASH_H
 

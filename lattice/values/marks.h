@@ -17,8 +17,9 @@
 
 /* An expiry has one of these marks, or none. */
 #define MARK_WEAK (UINT64_C(1) << MARKS_SHIFT) /* restored by a node for writes that survived the expiry's removal */
-#define MARK_OWN (UINT64_C(2) << MARKS_SHIFT)  /* it came with a write of the string, and has the clock of that value */
-#define MARK_TIED (UINT64_C(3) << MARKS_SHIFT) /* it was given to the value of a SET later; the clock's 16 low bits identify that value */
+#define MARK_OWN (UINT64_C(2) << MARKS_SHIFT)  /* the expiry came with a write of the string, and has the clock of that value */
+/* The expiry was given to the value of a SET later; the clock's 16 low bits identify that value. */
+#define MARK_TIED (UINT64_C(3) << MARKS_SHIFT)
 
 /* A third bit, for strings: the value is hashed block by block (patchable.h). It does not concern lifetimes, so marks_of omits it. */
 #define MARK_PATCHABLE (UINT64_C(1) << (MARKS_SHIFT - 1))

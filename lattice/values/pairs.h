@@ -25,7 +25,7 @@ uint64_t pairs_until(const struct pairs *p, int64_t key); /* how many pairs have
 /* Reads the pair at *rank, and advances *rank past all copies of it. False at the end. */
 bool pairs_next(const struct pairs *p, uint64_t *rank, struct pair *out);
 void pairs_add(struct pairs *p, struct pair pair, struct mem_account *account);
-void pairs_remove(struct pairs *p, struct pair pair, struct mem_account *account); /* one copy, if there is any */
+void pairs_remove(struct pairs *p, struct pair pair, struct mem_account *account); /* removes one copy, if there is any */
 void pairs_fini(struct pairs *p, struct mem_account *account);
 uint64_t pairs_bytes(const struct pairs *p);
 

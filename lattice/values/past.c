@@ -7,8 +7,8 @@
 #include "core/mem.h"
 #include "core/rng.h"
 
-#define STEPS_MAX 4096U   /* of one past, in a message */
-#define RETIRED_MAX 4096U /* by one step */
+#define STEPS_MAX 4096U   /* per past, in a message */
+#define RETIRED_MAX 4096U /* per step */
 
 struct step {
     uint64_t number;
@@ -36,7 +36,7 @@ struct past {
     _Atomic uint64_t plan, changes;
 };
 
-/* -------------------------------------------------------------------- lines */
+/* -------------------------------------------------------------------- timelines */
 
 void retired_fini(struct retired *retired) {
     vclock_fini(&retired->points);
@@ -80,7 +80,7 @@ static bool knows(const struct line *line, uint64_t number) {
     return number <= line->forgotten || (at < line->count && line->steps[at].number == number);
 }
 
-/* True if the line has changed. A step that was learned from a stored vector has no replicas yet. */
+/* True if the timeline has changed. A step that was learned from a stored vector has no replicas yet. */
 static bool add_step(struct line *line, uint64_t number, const struct retired *retired) {
     uint32_t at = place_of(line, number);
     bool known = at < line->count && line->steps[at].number == number;
@@ -144,7 +144,7 @@ static void raise_plan(const struct replicas *replicas, struct dot step) {
     atomic_fetch_add(&p->changes, 1);
 }
 
-/* The heirs come first: a thread that finds the step known relies on them. */
+/* The heirs are set first: a thread that finds the step known relies on them. */
 static void learn_step(struct replicas *replicas, struct dot step, const struct retired *retired) {
     struct past *p = replicas_past(replicas);
     VCLOCK_EACH(e, &retired->points) give_heir(replicas, e->replica, step);
@@ -209,7 +209,7 @@ void past_trust(struct replicas *replicas, const struct vclock *stored) {
     unlock(p);
 }
 
-/* ----------------------------------------------------------------- questions */
+/* ----------------------------------------------------------------- queries */
 
 uint64_t past_changes(const struct replicas *replicas) { return atomic_load(&replicas_past(replicas)->changes); }
 

@@ -35,6 +35,6 @@ void patchable_release(struct bytes text, struct mem_account *account);
 /* Writes `part` at an offset. A string that is too short gets zeros first. The caller holds `text` without an account, and holds the result
  * in its place. */
 struct bytes patchable_write(struct bytes text, size_t at, struct bytes part);
-uint64_t patchable_sum(struct bytes text); /* of any bytes; not cached */
+uint64_t patchable_sum(struct bytes text); /* hashes any bytes; not cached */
 
 #endif

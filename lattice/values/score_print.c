@@ -7,7 +7,7 @@
 #include "lattice/values/score.h"
 
 #define INTEGER_MAX 0x1p62   /* Redis prints whole numbers with all their digits up to here */
-#define FRACTION_MIN 0x1p-64 /* smaller ones would overflow in shortest_fraction */
+#define FRACTION_MIN 0x1p-64 /* smaller numbers would overflow in shortest_fraction */
 
 struct decimal { /* digits * 10^exponent */
     uint64_t digits;

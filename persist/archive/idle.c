@@ -11,10 +11,10 @@
 #include "lattice/values/hash.h"
 #include "persist/archive/state.h"
 
-#define WHOLE_EVERY 5U             /* every 5th unchanged listing leads to a full check, which sees manifests too */
+#define WHOLE_EVERY 5U             /* every fifth unchanged listing leads to a full check, which sees manifests too */
 #define UNHEARD_LISTS 30           /* an open stream stops causing checks after this many idle_us without change */
 #define PAUSE_US INT64_C(10000000) /* a process is idle after this long without a new segment */
-#define STEADY_SEGMENTS 60U        /* segments without a pause that make it busy, so marks add few PUTs */
+#define STEADY_SEGMENTS 60U        /* segments without a pause that make a process busy, so marks add few PUTs */
 #define UNMARK_US INT64_C(1000000) /* how long shutdown waits to delete the mark */
 
 /* ------------------------------------------------------------------- checks */

@@ -114,7 +114,7 @@ static bool lacks_values(const struct archive *a) {
     return false;
 }
 
-/* Objects vanish when a newer checkpoint replaces them, so that one is read next. */
+/* Objects vanish when a newer checkpoint replaces them, so the newer checkpoint is read next. */
 static void end(struct archive *a) {
     struct refill *r = &a->refill;
     patch_bases_fini(&r->bases);

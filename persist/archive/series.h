@@ -1,12 +1,12 @@
-/* A **series** is a part of a stream whose patches of long strings (lattice/replication/patches.h) have their bases in it. A checkpoint
- * cannot provide these: its maker may have deleted the string, while the writer went on with it.
+/* A **series** is a run of segments that contains the bases of all its patches (lattice/replication/patches.h). A checkpoint
+ * cannot provide the bases: its maker may have deleted the string, while the writer kept patching it.
  *
  *   segment   7           8       9       10          11
  *             k, whole    patch   patch   k, whole    patch
  *             `------- series --------'   `---- series ...
  *
  * A series is read from its first segment on, and is deleted as a whole. It begins with the first patchable string that is stored, and ends
- * after a time or a size, so that garbage can go. Each string is stored whole once in each series in which it changes. */
+ * after a time or a size, so that old segments can be deleted. Each string is stored whole once in each series in which it changes. */
 #ifndef ANNEAL_PERSIST_ARCHIVE_SERIES_H
 #define ANNEAL_PERSIST_ARCHIVE_SERIES_H
 
@@ -14,9 +14,9 @@
 #include <stdint.h>
 
 struct series {
-    uint64_t first; /* number + 1 of its first segment; 0: it has none yet */
+    uint64_t first; /* the first segment's number + 1; 0: none yet */
     int64_t began_us;
-    uint64_t bytes, base_bytes; /* all deltas; base_bytes: only the whole strings */
+    uint64_t bytes, base_bytes; /* the size of all deltas; base_bytes: only the whole strings */
     uint64_t *after;            /* by shard: own writes up to here cannot be bases */
 };
 

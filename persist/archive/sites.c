@@ -8,7 +8,7 @@
 #include "persist/archive/object.h"
 #include "persist/store/cursor.h"
 
-#define HEAD_BYTES (64U << 10) /* read of a segment, to see its cluster */
+#define HEAD_BYTES (64U << 10) /* bytes read from a segment to identify its cluster */
 #define KEY_TEXT_BYTES (STORE_KEY_BYTES_MAX + 1)
 
 bool site_name_is_valid(struct bytes name) {
@@ -54,7 +54,7 @@ bool sites_read_root(const struct asker *a, struct sites *out) {
 
 /* -------------------------------------------------------------------- lists */
 
-/* Finds the first key behind `after` that begins with `prefix`, or "". */
+/* Finds the first key after `after` that begins with `prefix`, or "". */
 static bool first_key(const struct asker *a, const char *prefix, const char *after, char key[KEY_TEXT_BYTES]) {
     struct store_cursor cursor = {0};
     bool is_good = true;
@@ -105,7 +105,7 @@ bool sites_read_below(const struct asker *a, struct sites *out) {
         if (slash) {
             struct bytes group = bytes_of(name, (size_t)(slash - name));
             if (site_name_is_valid(group) && is_of_archive(slash + 1)) add_below(out, group);
-            slash[0] = '/' + 1; /* sorts behind all keys of the folder */
+            slash[0] = '/' + 1; /* sorts after all keys of the folder */
             slash[1] = 0;
         }
         memcpy(after, key, strlen(key) + 1);

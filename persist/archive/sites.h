@@ -52,7 +52,7 @@ struct site_seeker {
     uint64_t node;
     const struct keyring *keys; /* only the tag is used */
     enum site remembered;
-    bool has_data;      /* on its disk */
+    bool has_data;      /* the node has data on its disk */
     bool has_siblings;  /* other groups start at about the same time */
     bool unconditional; /* as in struct archive_config */
 };

@@ -17,14 +17,14 @@ void unread_fini(struct unread *u) {
     *u = (struct unread){0};
 }
 
-/* The maker of a checkpoint has had the writes of earlier segments, or has given them up, unless it was partitioned from their writer. */
+/* The node that made a checkpoint had the writes of earlier segments, or has given them up, unless it was partitioned from their writer. */
 static bool predates_checkpoint(const struct manifest *m, struct replica_id writer, uint64_t number) {
     for (uint32_t i = 0; i < m->mark_count; i++)
         if (replica_id_compare(m->marks[i].writer, writer) == 0) return number <= m->marks[i].number;
     return false;
 }
 
-/* An older manifest can replace a newer one, since the segments after it are kept. */
+/* True if the restore needs this object. An older manifest can stand in for a newer one, since the segments after it are kept. */
 static bool is_needed(const struct reader *r, struct bytes key, const struct vclock *applied) {
     const struct manifest *m = &r->unread.manifest;
     struct replica_id writer;

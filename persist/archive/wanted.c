@@ -2,7 +2,8 @@
  *
  * A full node cannot keep its writes for an unreachable store. It evicts their values, which a larger node has. So the image that it stores
  * afterwards has ghosts, and the segment's head names it with an empty vector. Each node that reads such a head **wants** the writer's
- * writes to that shard in a checkpoint. One that has the values makes it (compact.c), and all stop wanting when they read its manifest.
+ * writes to that shard in a checkpoint. A node that has the values makes that checkpoint (compact.c), and all stop wanting when they read
+ * its manifest.
  *
  * Nodes read heads when they start, and those of dead processes. A living writer says in its digests that it is not durable, and then its
  * peers read its heads too (tail.c). */
@@ -10,7 +11,7 @@
 #include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
-#define AGAIN_US INT64_C(5000000) /* after a checkpoint that has not brought all */
+#define AGAIN_US INT64_C(5000000) /* the retry delay after a checkpoint that still lacked values */
 #define AGAIN_DOUBLINGS 4U
 
 static bool is_covered(const struct wanted *w, uint32_t shard, uint32_t writer, uint64_t counter) {
@@ -87,7 +88,7 @@ bool wanted_is_due(struct archive *a) {
     return false;
 }
 
-/* A store that stays too slow would get one checkpoint after the other. */
+/* Backs off, or a store that stays too slow would get one checkpoint after another. */
 void wanted_attempt(struct archive *a) {
     struct wanted *w = &a->wanted;
     if (!atomic_load(&w->shards)) return;

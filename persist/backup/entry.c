@@ -22,7 +22,8 @@ bool backup_entry_unpack(struct unpacker *u, struct backup_entry *out) {
     out->kind = (enum backup_kind)unpack_at_most(u, BACKUP_SCRIPT);
     out->database = (unsigned)unpack_at_most(u, DATABASES_MAX - 1);
     out->name = unpack_text(u);
-    out->until_ms = (int64_t)unpack_at_most(u, out->kind == BACKUP_REVOCATION ? INT64_MAX >> 18 : INT64_MAX); /* it must fit a clock */
+    /* The time must fit a clock. */
+    out->until_ms = (int64_t)unpack_at_most(u, out->kind == BACKUP_REVOCATION ? INT64_MAX >> 18 : INT64_MAX);
     out->number = (uint32_t)unpack_at_most(u, UINT32_MAX);
     out->is_stale = unpack_at_most(u, 1);
     out->tags = unpack_text(u);

@@ -1,4 +1,4 @@
-/* One thing in a backup: a key, a revocation, a library or a script. README.md has the format. Any thread. */
+/* An entry of a backup: a key, a revocation, a library or a script. README.md has the format. Any thread. */
 #ifndef ANNEAL_PERSIST_BACKUP_ENTRY_H
 #define ANNEAL_PERSIST_BACKUP_ENTRY_H
 
@@ -17,20 +17,20 @@ struct backup_entry {
     int64_t until_ms; /* 0: for ever */
     uint32_t number;  /* memcached's flags, or the owner of a revocation */
     bool is_stale;
-    struct bytes tags; /* their hashes, which depend on the cluster's name */
+    struct bytes tags; /* the tags' hashes, which depend on the cluster's name */
     struct bytes value;
-    uint32_t range; /* of a key (lattice/values/key_ranges.h) */
+    uint32_t range; /* the key's hash range (lattice/values/key_ranges.h) */
 };
 
 void backup_entry_pack(const struct backup_entry *e, struct buf *out);
-/* *out points into the bytes. False: they have ended, or are malformed, as u->bad tells. */
+/* *out points into the bytes. False: the bytes have ended, or are malformed, as u->bad tells. */
 bool backup_entry_unpack(struct unpacker *u, struct backup_entry *out) MUST_CHECK;
 
 struct backup_counts {
     uint64_t keys, tagged, revocations, libraries, scripts;
-    unsigned databases; /* 1 more than the highest one in use */
+    unsigned databases; /* the highest database in use + 1 */
 };
-bool backup_count(struct bytes entries, struct backup_counts *sum) MUST_CHECK; /* false: they are malformed */
+bool backup_count(struct bytes entries, struct backup_counts *sum) MUST_CHECK; /* false: the entries are malformed */
 void backup_counts_text(const struct backup_counts *counts, struct buf *out);
 
 #endif

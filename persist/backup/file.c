@@ -104,7 +104,7 @@ static bool peek(struct backup_reader *r, uint64_t at, size_t len) {
     return (r->read(r->arg, at, len, &r->block) && r->block.len == len) || fail(r, "it cannot be read");
 }
 
-/* Skips from block to block. Damage shows later, when these are read with their checksums. */
+/* Skips from block to block. Damage shows later, when the blocks are read with their checksums. */
 static bool find_passes(struct backup_reader *r) {
     uint8_t pass = 0;
     for (uint64_t at = r->at.bytes, len = 0; len < r->size && peek(r, at, FRAME_BYTES); at += FRAME_BYTES + len + CRC_BYTES + CRC_BYTES) {

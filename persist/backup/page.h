@@ -1,4 +1,4 @@
-/* The questions and replies of ANNEAL BACKUP. Each is one bulk string, with the fields of its struct packed in order (core/pack.h).
+/* The requests and replies of ANNEAL BACKUP. Each is one bulk string, with the fields of its struct packed in order (core/pack.h).
  *
  *   ANNEAL BACKUP @outline           the places that have keys
  *   ANNEAL BACKUP @code              the entries of all libraries and scripts
@@ -25,9 +25,9 @@ struct backup_outline {
 
 struct backup_question {
     uint64_t shard, cursor; /* 0 begins a shard */
-    uint64_t window;        /* of the place's last page */
-    uint64_t process;       /* of the place's last page. Any other process first catches up with its peers */
-    uint64_t is_partial;    /* 1: it goes on if it cannot catch up */
+    uint64_t window;        /* copied from the place's last page */
+    uint64_t process;       /* copied from the place's last page. Any other process first catches up with its peers */
+    uint64_t is_partial;    /* 1: continue even if the node cannot catch up */
     uint64_t backup, round, pause_ms;
     struct bytes ranges; /* a set of key ranges, from this shard on; empty: all keys and revocations */
 };
@@ -41,20 +41,20 @@ struct backup_page {
     uint64_t cursor; /* 0: the shard has ended */
     uint64_t window; /* how many evicted values to fetch for the next page */
     uint64_t process, order;
-    uint64_t is_behind;               /* 1: it could not catch up */
+    uint64_t is_behind;               /* 1: the node could not catch up */
     uint64_t lost_before, lost_after; /* evicted_keys_lost, unless all nodes may evict keys anyway */
     struct bytes slots;               /* a bit for each slot whose keys of this shard the place has */
     struct bytes entries;
 };
 
-/* The unpacked structs point into the bytes. False: these are malformed. */
+/* The unpacked structs point into the bytes. False: the bytes are malformed. */
 void backup_outline_pack(const struct backup_outline *o, struct buf *out);
 bool backup_outline_unpack(struct bytes packed, struct backup_outline *out) MUST_CHECK;
 void backup_question_pack(const struct backup_question *q, struct buf *out);
 bool backup_question_unpack(struct bytes packed, struct backup_question *out) MUST_CHECK;
 void backup_touched_pack(const struct backup_touched *t, struct buf *out);
 bool backup_touched_unpack(struct bytes packed, struct backup_touched *out) MUST_CHECK;
-void backup_page_pack(const struct backup_page *p, struct buf *out); /* the entries are the rest, and the caller appends them */
+void backup_page_pack(const struct backup_page *p, struct buf *out); /* the caller appends the entries */
 bool backup_page_unpack(struct bytes packed, struct backup_page *out) MUST_CHECK;
 
 #endif

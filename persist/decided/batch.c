@@ -43,7 +43,7 @@ static bool apply_part(const struct batch_reader *r, enum batch_part kind, struc
 }
 
 /* ---------------------------------------------------------------- streaming
- * These return how many bytes they have used. Malformed bytes look like incomplete ones: they are left over at the end. */
+ * These functions return how many bytes they have used. Malformed bytes look like incomplete ones: they are left over at the end. */
 
 static size_t use_time(struct batch_stream *s, const struct batch_reader *r, struct bytes bytes) {
     struct unpacker u;

@@ -3,7 +3,7 @@
  *   batch := time (kind length bytes)*   packed as core/pack.h says; time: the leader's, in milliseconds
  *
  *   DELTA     the writes since the batch before (lattice/replication/exchange.h)
- *   IMAGE     all keys (persist/replay.h), which replace those that there were
+ *   IMAGE     all keys (persist/replay.h), which replace the existing ones
  *   RULE      number rule                which keys are decided from now on (net/routing/locating/rule.h). The numbers count from 1
  *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/routing/forwarding/protocol.h)
  *   OUTCOME   0 classes item*            keyspace events (net/consensus/logged_events.h), from format level 3 on */
@@ -37,10 +37,10 @@ static inline bool batch_next(struct unpacker *u, enum batch_part *kind, struct 
 }
 
 struct batch_reader {
-    const struct replay *to;      /* one shard */
-    struct replica_id self;       /* of that shard after an image. Not the writer of the batches, or it would refuse their deltas */
-    int64_t *time_ms;             /* rises to that of each batch */
-    struct snapshot_writer **own; /* a snapshot under way, which an image ends; may be NULL */
+    const struct replay *to; /* one shard */
+    struct replica_id self;  /* the shard's replica after an image. It must differ from the batches' writer, or their deltas are refused */
+    int64_t *time_ms;        /* is raised to each batch's time */
+    struct snapshot_writer **own; /* a snapshot in progress, which an image aborts; may be NULL */
     struct buf *rule;             /* NULL: rules are skipped */
     uint64_t *rule_number;
     struct buf *events; /* gets the batch's `classes item*`, if it has them; may be NULL */
@@ -49,16 +49,16 @@ struct batch_reader {
 bool batch_apply(const struct batch_reader *r, struct bytes batch);
 void batch_clear(const struct batch_reader *r); /* removes all keys */
 
-/* Applies a batch that arrives in pieces, which may be cut anywhere. Its image is never in memory as a whole. Starts as {0}. */
+/* Applies a batch that arrives in pieces, which may be split anywhere. Its image is never in memory as a whole. Starts as {0}. */
 struct batch_stream {
     struct buf pending; /* bytes that cannot be applied yet */
     bool has_time, is_invalid;
-    uint64_t image_bytes; /* left of the image that is being read */
+    uint64_t image_bytes; /* bytes left of the image that is being read */
     struct image_reader image;
 };
 void batch_stream_feed(struct batch_stream *s, const struct batch_reader *r, struct bytes piece);
 bool batch_stream_end(struct batch_stream *s); /* returns as batch_apply does; *s is {0} again */
-/* As batch_apply. False also if the spool cannot be read. An empty one is valid. */
+/* batch_apply for a spool. Also false if the spool cannot be read. An empty spool is valid. */
 bool batch_apply_spool(const struct batch_reader *r, struct spool *batch);
 
 #endif

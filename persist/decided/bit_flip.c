@@ -3,7 +3,7 @@
 #include "persist/crc32c.h"
 #include "persist/disk/journal.h"
 
-#define POLYNOMIAL 0x82f63b78U /* of CRC-32C, reflected */
+#define POLYNOMIAL 0x82f63b78U /* CRC-32C, reflected */
 #define LENGTH_AT 4U
 #define CRC_AT 12U
 

@@ -4,7 +4,8 @@
 
 #include "core/bytes.h"
 
-/* True if `tail` begins with such a record. Its payload is then corrected in place. A torn record of n bits passes with a chance of n / 2^32. */
+/* True if `tail` begins with a record with one flipped bit. Its payload is then corrected in place. A torn record of n bits passes with a
+ * chance of n / 2^32. */
 bool bit_flip_undo(struct buf *tail, struct bytes *payload);
 
 #endif

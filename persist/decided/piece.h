@@ -8,9 +8,9 @@
 
 enum { PIECE_COMPRESSED = 4 }; /* a flag beside PROPOSAL_FIRST and PROPOSAL_LAST */
 
-void piece_compress(struct buf *piece); /* unless that saves nothing */
+void piece_compress(struct buf *piece); /* leaves the piece as it is if compression saves nothing */
 /* Returns the proposal's bytes, which may be in *scratch. A malformed piece has none, so its image is too short to apply. */
 struct bytes piece_content(struct bytes piece, struct buf *scratch);
-size_t piece_plain_bytes(struct bytes piece); /* its length before piece_compress */
+size_t piece_plain_bytes(struct bytes piece); /* the length before piece_compress */
 
 #endif

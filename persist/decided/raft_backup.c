@@ -66,7 +66,7 @@ static bool is_polled(struct raft_backup *v) {
     if (v->stage == RAFT_BACKUP_DUE && now_us(v) >= v->again_us) {
         store_request_fini(r);
         if (r->op == STORE_LIST) store_cursor_ask(&v->cursor, r);
-        if (r->op == STORE_LIST && v->has_complained) r->token = (struct bytes){0}; /* it may have expired */
+        if (r->op == STORE_LIST && v->has_complained) r->token = (struct bytes){0}; /* the token may have expired */
         enum status status = store_submit(&v->store, r);
         if (status != STATUS_OK) return fail(v, status_text(status));
         v->stage = RAFT_BACKUP_ASKED;

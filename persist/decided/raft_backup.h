@@ -1,6 +1,6 @@
 /* The decided keys in the object store. Each leader writes generations of its own, so no write needs a condition.
  *
- *   decided/BORN-LINEAGE-INDEX-TIME/NUMBER       object 0 of a generation has all keys as of the log's entry INDEX, and the others follow it
+ *   decided/BORN-LINEAGE-INDEX-TIME/NUMBER       object 0 of a generation has all keys as of Raft log entry INDEX, and the others follow it
  *   body := (length batch)*                      committed batches (batch.h), packed as core/pack.h says
  *         | 0 BEGIN count                        removes all keys. In object 0: the generation is whole only with the next `count` objects
  *         | 0 PART bytes | 0 LAST_PART bytes     the next bytes of a snapshot
@@ -26,15 +26,15 @@
 enum raft_backup_body { BODY_BEGIN, BODY_PART, BODY_LAST_PART };
 static inline bool raft_backup_has_batches(struct bytes body) { return !body.len || body.data[0]; }
 void raft_backup_pack_begin(struct buf *body, uint32_t count);
-/* Packs about `bytes` of a snapshot, and moves *chunk on. False: it cannot be read. */
+/* Packs about `bytes` of a snapshot, and advances *chunk. False: the snapshot cannot be read. */
 bool raft_backup_pack_part(struct buf *body, struct spool *snapshot, size_t *chunk, size_t bytes) MUST_CHECK;
-/* Applies the next body of a generation. False: it is invalid. End the stream after the last one. */
+/* Applies the next body of a generation. False: the body is invalid. End the stream after the last one. */
 bool raft_backup_apply(struct batch_stream *stream, const struct batch_reader *to, struct bytes body) MUST_CHECK;
 
 struct raft_backup_generation {
-    struct lineage lineage; /* {0}: restore-from has copied it from another store */
+    struct lineage lineage; /* {0}: restore-from has copied the generation from another store */
     uint64_t index;
-    int64_t time_ms; /* of its first object's last batch */
+    int64_t time_ms; /* the time of the last batch in the first object */
 };
 
 void raft_backup_key(char out[LAYOUT_KEY_BYTES], const struct raft_backup_generation *gen, uint32_t number);
@@ -45,13 +45,13 @@ struct raft_backup_object {
     uint32_t number;
 };
 
-/* Set the first three, and the rest to zero. */
+/* Set `store`, `clock` and `keys`, and zero the other fields. */
 struct raft_backup {
     struct store store;
     struct clock_port clock;
     struct keyring keys;
     uint64_t failures;
-    char why[LAYOUT_KEY_BYTES + STORE_WHY_BYTES + 2]; /* of the last failure */
+    char why[LAYOUT_KEY_BYTES + STORE_WHY_BYTES + 2]; /* the reason for the last failure */
     /* raft_backup.c */
     struct store_request request;
     enum { RAFT_BACKUP_IDLE, RAFT_BACKUP_DUE, RAFT_BACKUP_ASKED } stage;
@@ -60,40 +60,40 @@ struct raft_backup {
     char key[LAYOUT_KEY_BYTES];
     struct buf body;
     struct store_cursor cursor;
-    struct raft_backup_object *listed; /* in the order of their keys */
+    struct raft_backup_object *listed; /* sorted by key */
     size_t listed_count, listed_cap;
     bool lists;
-    size_t got_bytes; /* of the last object that was read; the next one is often as large */
+    size_t got_bytes; /* the size of the last object that was read; the next one is often as large */
 };
 
-bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation *generation, uint32_t number,
-                     struct buf *batches); /* at most OBJECT_PLAIN_BYTES_MAX; the first call frees them */
+/* `batches` has at most OBJECT_PLAIN_BYTES_MAX; the first call frees it. */
+bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation *generation, uint32_t number, struct buf *batches);
 /* Deletes the last object of `listed`, and removes it from there. A refusal empties `listed`, since uploads must go on. */
 bool raft_backup_delete(struct raft_backup *v);
 bool raft_backup_list(struct raft_backup *v); /* fills `listed` */
-/* Leaves in `listed` only the objects that can be deleted. The newest `generations` generations up to `own` stay, and those that a restore to a time from
- * since_ms on needs. */
+/* Leaves in `listed` only the objects that can be deleted. The newest `generations` generations up to `own` stay, and those that a restore
+ * to a time from since_ms on needs. */
 void raft_backup_keep(struct raft_backup *v, const struct raft_backup_generation *own, uint32_t generations, int64_t since_ms);
-/* Appends the body of an object to *plain. *status is OK, ERR_NOT_FOUND, or ERR_MALFORMED if it is damaged. An object that needs another key or
- * release counts as a failure of the store. */
+/* Appends the body of an object to *plain. *status is OK, ERR_NOT_FOUND, or ERR_MALFORMED if it is damaged. An object that needs another
+ * key or release counts as a failure of the store. */
 bool raft_backup_get(struct raft_backup *v, const char *key, struct buf *plain, enum status *status);
 /* Counts and logs a failure, and delays the next request. */
 void raft_backup_complain(struct raft_backup *v, const char *key, const char *why);
 void raft_backup_fini(struct raft_backup *v); /* close the store first */
 
-/* raft_backup_read.c. Set the first two as in struct archive_source, and the rest to zero. */
+/* raft_backup_read.c. Set `manifest` and `until_ms` as in struct archive_source, and zero the other fields. */
 struct raft_backup_reading {
     uint64_t manifest;
     int64_t until_ms;
-    bool allows_loss;   /* goes on without missing or damaged objects; may change between calls */
-    bool lacks_object;  /* it has had to wait for one */
+    bool allows_loss;   /* skips missing or damaged objects; may change between calls */
+    bool lacks_object;  /* reading has had to wait for an object */
     struct buf batches; /* the body of the last object, for the caller to free */
     bool is_listed, is_checked;
     char lacked[LAYOUT_KEY_BYTES];            /* the object at which reading has stopped, or "" */
-    struct raft_backup_generation generation; /* of the last object that was read */
+    struct raft_backup_generation generation; /* the generation of the last object read */
     size_t passed;                            /* listed objects after the first one of the generation that is read */
-    uint32_t number;                          /* of the next object; 0 at the end: the store has no decided keys */
-    uint32_t needed;                          /* the generation is not whole without the objects up to this one */
+    uint32_t number;                          /* the next object's number; 0 at the end: the store has no decided keys */
+    uint32_t needed;                          /* the generation is incomplete without the objects up to this number */
     bool is_done;
 };
 /* Reads the newest generation, and waits while it lacks an object. With allows_loss, it reads the newest one whose snapshot is whole.
@@ -102,10 +102,11 @@ bool raft_backup_read(struct raft_backup *v, struct raft_backup_reading *r);
 
 /* For a reader that has listed the objects, and fetches them itself. */
 struct raft_backup_source {
-    const struct raft_backup_object *listed; /* in the order of their keys */
+    const struct raft_backup_object *listed; /* sorted by key */
     size_t count;
     bool (*get)(void *arg, const char *key, struct buf *plain, enum status *status); /* as raft_backup_get */
-    /* Takes the batches of the last object that `get` gave, in place of raft_backup_reading.batches. False: they are invalid. May be NULL. */
+    /* Takes the batches of the last object that `get` gave, in place of raft_backup_reading.batches. False: they are invalid. May be
+     * NULL. */
     bool (*take)(void *arg, struct bytes batches);
     void *arg;
 };

@@ -32,7 +32,7 @@ static bool learn_time(struct raft_backup *v, struct raft_backup_reading *r) {
     return true;
 }
 
-/* Drops the batches that are too late. Returns true if there were none. */
+/* Drops the batches after until_ms. Returns true if there were none. */
 static bool cut_off(struct raft_backup_reading *r) {
     if (!raft_backup_has_batches(buf_bytes(&r->batches))) return true;
     for (struct unpacker u = {buf_bytes(&r->batches), false}, batch; unpack_more(&u);) {
@@ -74,7 +74,7 @@ static uint32_t needed_by(struct bytes first) {
     return !unpack_number(&u) && unpack_number(&u) == BODY_BEGIN ? (uint32_t)unpack_at_most(&u, UINT32_MAX) : 0;
 }
 
-/* Turns to the generation before. The reader must drop the keys that it has got of this one. */
+/* Falls back to the previous generation. The reader must drop the keys that it got from the current one. */
 static void pass_over(const struct raft_backup_source *s, struct raft_backup_reading *r) {
     if (r->number) {
         r->batches.len = 0;

@@ -85,7 +85,7 @@ uint64_t raft_log_term_at(const struct raft_log *l, uint64_t index) {
     return entry ? entry->term : index == l->snapshot.index ? l->snapshot.term : 0;
 }
 
-/* A compressed entry counts with its plain size, which readers of the log need room for. */
+/* A compressed entry counts with its plain size, which readers of the Raft log need room for. */
 static size_t bytes_of_entry(const struct entry *entry) {
     return entry->type == ENTRY_PROPOSAL ? piece_plain_bytes(blob_bytes(entry->data)) : blob_bytes(entry->data).len;
 }
@@ -138,7 +138,7 @@ static unsigned ends_of(const struct entry *entry) {
     return entry->type == ENTRY_PROPOSAL && blob_bytes(entry->data).len ? blob_bytes(entry->data).data[0] : PROPOSAL_FIRST;
 }
 
-/* A leader may have left a proposal unfinished: *index moves over that. */
+/* A leader may have left a proposal unfinished: *index skips it. */
 uint64_t raft_log_find_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index) {
     bool has_begun = false;
     for (uint64_t at = *index + 1; at <= upto; at++) {
@@ -164,7 +164,7 @@ bool raft_log_read_proposal(const struct raft_log *l, uint64_t upto, uint64_t *i
     if (last > *index + 1) snapshot_reserve(proposal, 2 * bytes_between(l, *index, last)); /* the reader may add to it */
     while (*index < last) {
         struct bytes piece = blob_bytes(raft_log_at(l, ++*index)->data);
-        assert(piece.len); /* raft_log_find_proposal moves over an empty entry */
+        assert(piece.len); /* raft_log_find_proposal skips an empty entry */
         buf_put_bytes(proposal, piece_content(piece, &scratch));
     }
     buf_fini(&scratch);

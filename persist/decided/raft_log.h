@@ -24,7 +24,7 @@ struct membership {
     size_t count;
     struct raft_member {
         uint64_t id, node;
-        bool votes; /* false while it catches up */
+        bool votes; /* false while the member catches up */
     } at[RAFT_MEMBERS_MAX];
 };
 const struct raft_member *membership_find(const struct membership *membership, uint64_t id); /* NULL: there is none */
@@ -41,17 +41,18 @@ void entry_pack(struct buf *out, const struct entry *entry);
 
 /* The state after the entries up to `index`. */
 struct raft_log_snapshot {
-    uint64_t index, term;      /* 0: there is none */
+    uint64_t index, term;      /* 0: no snapshot */
     uint64_t membership_index; /* the entry that set this membership */
     struct membership membership;
     struct spool *data;
 };
-void raft_log_snapshot_pack(struct buf *out, const struct raft_log_snapshot *image); /* without its data */
+void raft_log_snapshot_pack(struct buf *out, const struct raft_log_snapshot *image); /* omits the snapshot's data */
 void raft_log_snapshot_unpack(struct unpacker *u, struct raft_log_snapshot *out);
 /* Makes room for `bytes` in all. Unlike buf_reserve it touches no unused page, so these take no memory. */
 void snapshot_reserve(struct buf *data, size_t bytes);
 
-/* SPARE: the node is no member, but may know of a lineage. FOUNDING: it has promised to begin `lineage` with the membership of its snapshot. */
+/* SPARE: the node is not a member, but may know of a lineage. FOUNDING: it has promised to begin `lineage` with the membership of its
+ * snapshot. */
 enum raft_log_stage { RAFT_LOG_SPARE, RAFT_LOG_FOUNDING, RAFT_LOG_MEMBER };
 
 /* Starts as {0}. */
@@ -61,26 +62,27 @@ struct raft_log {
     struct lineage lineage;
     uint64_t term, vote;
     struct raft_log_snapshot snapshot;
-    struct entry *entries; /* some that the snapshot covers, and all after it */
+    struct entry *entries; /* some entries that the snapshot covers, and all later ones */
     uint64_t before;       /* the index before entries[0] */
     size_t count, cap;
-    uint64_t bytes; /* of the entries after the snapshot */
+    uint64_t bytes; /* the size of the entries after the snapshot */
 };
 
 static inline uint64_t raft_log_last(const struct raft_log *l) { return l->before + l->count; }
-const struct entry *raft_log_at(const struct raft_log *l, uint64_t index); /* NULL: it is not here */
+const struct entry *raft_log_at(const struct raft_log *l, uint64_t index); /* NULL: the log lacks the entry */
 uint64_t raft_log_term_at(const struct raft_log *l, uint64_t index);       /* 0: unknown */
 /* Replaces the entries from `index` on, which is after the snapshot, and at most raft_log_last + 1. Takes the reference to the data. */
 void raft_log_put(struct raft_log *l, uint64_t index, struct entry entry);
-/* These take the reference to the snapshot's data. The first keeps `trailing` entries that it covers and all later ones, the second none. */
+/* Both take the reference to the snapshot's data. raft_log_compact keeps `trailing` covered entries and all later ones; raft_log_restart
+ * keeps none. */
 void raft_log_compact(struct raft_log *l, const struct raft_log_snapshot *snapshot, uint64_t trailing);
 void raft_log_restart(struct raft_log *l, const struct raft_log_snapshot *snapshot);
-void raft_log_fini(struct raft_log *l); /* it is {0} again */
+void raft_log_fini(struct raft_log *l); /* leaves *l as {0} */
 
 /* A proposal takes one or more entries of this type. Each begins with a byte of PROPOSAL_FIRST and PROPOSAL_LAST. */
 enum { ENTRY_PROPOSAL = 1, PROPOSAL_FIRST = 1, PROPOSAL_LAST = 2 };
-/* Replaces *proposal by the next proposal after *index that ends by `upto`, and moves *index to its end. False: there is none. *index may have moved
- * over entries without a proposal. */
+/* Replaces *proposal by the next proposal after *index that ends by `upto`, and moves *index to its end. False: there is none. *index may
+ * have moved over entries without a proposal. */
 bool raft_log_read_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index, struct buf *proposal);
 /* Moves *index to the entry before that proposal, and returns the index of its last entry. 0: there is none. */
 uint64_t raft_log_find_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index);

@@ -6,7 +6,7 @@
 #define VERSION 1
 #define NEXT_FILE RAFT_LOG_FILE ".new"
 #define PART_BYTES (2U << 20) /* a part takes only some milliseconds to write, so new entries wait little */
-#define PACE 8U /* bytes of parts for each byte of batches meanwhile, since the log grows in memory until the file is replaced */
+#define PACE 8U /* bytes of parts written per byte of new batches, since the Raft log grows in memory until the file is replaced */
 
 enum { HEAD = 1, PART, BATCH };
 
@@ -120,7 +120,7 @@ enum status raft_log_file_read(struct raft_log_file *f, struct raft_log *out) {
     if (status == STATUS_OK && r.status == STATUS_OK && r.last == BATCH && report.torn_bytes) status = read_tail(&r, &report);
     if (status == STATUS_OK && r.last == BATCH) status = read_from_file(f, r.data, r.head_bytes);
     spool_drop(r.data);
-    if (r.last != BATCH) { /* the snapshot is not whole */
+    if (r.last != BATCH) { /* the snapshot is incomplete */
         struct lineage lineage = out->lineage;
         raft_log_fini(out);
         out->lineage = lineage;
@@ -160,7 +160,7 @@ static void forget_next(struct raft_log_file *f) {
 static enum status give_up(struct raft_log_file *f, enum status status) {
     if (status == STATUS_ERR_FULL) spool_free_disk(f->next.data);
     forget_next(f);
-    (void)f->disk.remove(f->disk.self, NEXT_FILE); /* it takes room; the next try removes it in any case */
+    (void)f->disk.remove(f->disk.self, NEXT_FILE); /* frees space; a failure is harmless, since the next try removes the file */
     return status;
 }
 

@@ -10,7 +10,7 @@ struct snapshot_writer {
     struct wire_writer wire;
     struct image *image;
     struct spool *slices, *result; /* `result` is NULL during the first pass */
-    size_t copied;                 /* slices */
+    size_t copied;                 /* slices copied so far */
     struct buf front, slice, kept;
 };
 

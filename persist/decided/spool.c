@@ -10,7 +10,7 @@
 #include "persist/crc32c.h"
 
 struct chunk {
-    uint8_t *data; /* NULL: it is in the file */
+    uint8_t *data; /* NULL: the chunk is in the file */
     uint64_t at;
     size_t len;
     uint32_t crc;
@@ -24,7 +24,7 @@ struct spool {
     uint64_t bytes, file_bytes;
     size_t count, cap;
 
-    pthread_mutex_t lock; /* guards these: */
+    pthread_mutex_t lock; /* guards the fields below */
     struct chunk *chunks;
     enum { NO_FILE, TEMPORARY_FILE, OTHER_FILE } place;
     int file;

@@ -16,10 +16,10 @@
 
 struct backlog {
     uint64_t *patches; /* by shard: the last own patch for which a message has waited */
-    bool must_wait;    /* for the current message */
+    bool must_wait;    /* the current message must wait */
     pthread_mutex_t lock;
     struct buf messages; /* length-prefixed */
-    atomic_size_t bytes; /* their size, without the lock */
+    atomic_size_t bytes; /* the size of `messages`; readable without the lock */
     struct queues *queues;
     uint64_t counted;
 };
@@ -27,7 +27,7 @@ struct backlog {
 void backlog_init(struct backlog *b, uint32_t shard_count, struct queues *queues);
 void backlog_fini(struct backlog *b);
 void backlog_clear(struct backlog *b, uint32_t shard_count); /* the node resyncs; not during backlog_write */
-/* The current message has changed this shard, whose last own patch is `patch`. True if it has to wait for that one. */
+/* The current message has changed this shard, whose last own patch is `patch`. True if the message must wait for that patch. */
 bool backlog_note(struct backlog *b, uint32_t shard, uint64_t patch);
 static inline void backlog_hold(struct backlog *b) { b->must_wait = true; } /* the current message waits for an image */
 /* False: the message need not wait, and the caller logs it. */

@@ -1,8 +1,8 @@
 /* Each thread logs its own batch of writes.
  *
- * In a **pass**, a thread reads the deltas of its dirty shards into one record, and appends it. A delta has all unlogged writes of its shard,
- * whichever thread made them. The pass **claims** each shard that it has read, until it ends. Other passes skip a claimed shard, so the
- * deltas of a shard reach the file in order:
+ * In a **pass**, a thread reads the deltas of its dirty shards into one record, and appends it. A delta has all unlogged writes of its
+ * shard, whichever thread made them. The pass **claims** each shard that it has read, until it ends. Other passes skip a claimed shard, so
+ * the deltas of a shard reach the file in order:
  *
  *     thread A   reads shards 1 and 2 ........ appends
  *     thread B       skips 2, reads 3, appends, waits for A, reads what is left in 2, appends
@@ -102,7 +102,8 @@ void batches_mark_seen(struct batches *b) {
 }
 
 /* A shard that was only read counts if it has unlogged writes: an acknowledged COPY must not outlast the write that it has copied.
- * Nor may any write outlast an earlier command that held all shards: SWAPDB writes one shard, but changes which keys all later writes mean. */
+ * Nor may any write outlast an earlier command that held all shards: SWAPDB writes one shard, but changes which keys all later writes
+ * mean. */
 void keeper_dirty_together(struct keeper *k, const uint32_t *shards, size_t count) {
     struct batches *b = &k->batches;
     if (!wal_is_on(k)) return;
@@ -233,7 +234,7 @@ struct pass {
     struct keeper *k;
     struct section own;
     struct replay_deltas deltas;
-    struct buf claims; /* of other passes, on shards that this one has skipped */
+    struct buf claims; /* claims of other passes, on shards that this one has skipped */
     bool is_second, needs_gather;
 };
 

@@ -1,4 +1,4 @@
-/* Writes checkpoints.
+/* Writes checkpoints, which replace the write-ahead log.
  *
  *   the log has grown, or has failed --> new log N --> images of all shards --> anneal-checkpoint.N --> delete logs below N
  *
@@ -10,9 +10,10 @@
 #include "persist/disk/keeper_state.h"
 
 #define SECURE_US 2000
-#define REWRITE_AGAIN_US 60000000 /* after a checkpoint has failed, while the log works */
-#define LOGS_MAX 64U              /* each start begins a log; so many are replaced by a checkpoint, however short they are */
-#define SYNC_BYTES (4U << 20)     /* a checkpoint is synced in steps of this size, since one long sync would delay syncs of the log */
+#define REWRITE_AGAIN_US 60000000 /* the retry delay after a failed checkpoint, while the write-ahead log works */
+#define LOGS_MAX 64U              /* each start begins a write-ahead log; this many trigger a checkpoint, however short they are */
+/* A checkpoint is synced in steps of this size, since one long sync would delay syncs of the write-ahead log. */
+#define SYNC_BYTES (4U << 20)
 
 static bool spills(const struct keeper *k) { return k->config.values && k->config.values->begin; }
 
@@ -53,12 +54,12 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
     if (status != STATUS_OK) {
         keeper_note(k, "the checkpoint failed: %s", status_text(status));
         if (k->config.disk.remove(k->config.disk.self, KEEPER_CHECKPOINT_TMP) != STATUS_OK) {
-        } /* the next checkpoint replaces it */
+        } /* harmless: the next checkpoint replaces the file */
         if (k->was_needed) k->needs_checkpoint = true;
     }
     if (k->wal == WAL_STARTING) temporary_log_stop(k);
     if (!k->config.logs && k->config.disk.remove(k->config.disk.self, KEEPER_LOG_TMP) != STATUS_OK) {
-    } /* a crash may have left it, too */
+    } /* harmless: a crash may leave the file, too */
     pthread_mutex_lock(&k->lock);
     k->status.saving = false;
     k->status.saves++;
@@ -90,7 +91,7 @@ static void begin_files(struct keeper *k, struct now now) {
     k->image_shard = 0;
     k->image_synced = k->log_end = 0;
     k->large.is_awaited = false;
-    large_images_drop(k); /* its pieces are in the old log */
+    large_images_drop(k); /* the image's pieces are in the old log */
     if (!k->config.logs && now.mono_us >= k->log_until_us && wal_is_on(k)) temporary_log_stop(k);
     if (spills(k)) k->config.values->begin(k->config.values->replay.self);
     enum status status = begin_log(k);
@@ -118,21 +119,22 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
     begin_files(k, now);
 }
 
-/* A log without a name becomes the end of the checkpoint, so that one rename makes both count. */
+/* Appends the temporary log to the checkpoint, so that one rename commits both. */
 static enum status continue_log_copy(struct keeper *k) {
     uint64_t at = k->log_copied;
     k->log_copied = min_u64(k->log_end, at + min_u64(COPY_BYTES, wal_unwritten_bytes_max(k)));
     return journal_add_copy(k->image, k->log, at, k->log_copied - at);
 }
 
-/* wal_catch_up would log these images without a pause. It waits for one pass only, since shards may keep changing. */
+/* True while large images are being logged in slices; wal_catch_up would log them without a pause. Only one pass is awaited, since shards
+ * may keep changing. */
 static bool awaits_large_images(struct keeper *k) {
     if (!k->large.is_awaited && wal_log_changed(k, false)) large_images_begin(k);
     k->large.is_awaited = k->large.left != 0;
     return k->large.is_awaited;
 }
 
-/* A checkpoint that does not fit gives up before it takes the last room from a log that works. */
+/* A checkpoint that does not fit gives up before it takes the last space from a working write-ahead log. */
 static bool crowds_log(struct keeper *k) {
     struct disk_port *disk = &k->config.disk;
     uint64_t bytes = journal_unwritten_bytes(k->image);
@@ -212,7 +214,7 @@ uint64_t keeper_save(struct keeper *k, bool after) {
     return number;
 }
 
-/* A temporary log would grow for as long as a script keeps the next shard. */
+/* A temporary log would grow for as long as a script holds the next shard. */
 static bool has_waited_too_long(struct keeper *k) {
     uint32_t shard = k->image_shard < k->config.shard_count ? k->image_shard : k->large.shard;
     if (k->wal != WAL_STARTING || k->log_end || !shard_is_slow(k->config.shards[shard])) return false;

@@ -44,7 +44,7 @@ bool wal_is_paused(struct keeper *k) { return keeper_failure(k) != STATUS_OK && 
 static enum status write_paused(struct keeper *k) {
     if (!journal_is_whole(k->log) || journal_status(k->log) == STATUS_OK || journal_resume_empty(k->log)) return journal_sync(k->log);
     uint64_t number = k->log_number, bytes = journal_written_bytes(k->log);
-    large_images_drop(k); /* its pieces are in the old log */
+    large_images_drop(k); /* the image's pieces are in the old log */
     enum status status = wal_start(k, false);
     if (k->log_number != number) k->found_bytes += bytes;
     return status;
@@ -96,10 +96,10 @@ void wal_note_checkpoint(struct keeper *k, enum status status) {
         return;
     }
     k->closed_bytes = k->status.checkpoint_bytes;
-    k->lacks_files &= k->needs_checkpoint; /* a file went while this checkpoint was written */
+    k->lacks_files &= k->needs_checkpoint; /* a file was removed while this checkpoint was written */
     if (!k->healing || journal_status(k->log) != STATUS_OK) return;
     if (k->config.disk.remove(k->config.disk.self, KEEPER_DOUBT) != STATUS_OK) {
-    } /* the next start writes one more checkpoint than it needs */
+    } /* harmless: the next start writes one more checkpoint than it needs */
     k->healing_log = 0;
     k->is_lost = false;
     accept_writes(k);

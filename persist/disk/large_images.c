@@ -1,4 +1,4 @@
-/* Logs the images of large shards that have changed, one piece a step, so that clients use the shard and the log in between.
+/* Logs the images of large shards that have changed, one piece a step, so that clients use the shard and the write-ahead log in between.
  *
  * The pieces are those of an answer to a pull, and take effect with the last one. That is logged while the shard is locked, so it comes
  * before all later deltas. The shard counts as changed until then: a commit that cannot wait logs a whole image itself. */

@@ -1,4 +1,4 @@
-/* Reads checkpoints and logs into the shards when a node starts, and sets damaged bytes aside. */
+/* Reads checkpoints and write-ahead logs into the shards when a node starts, and sets damaged bytes aside. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -18,12 +18,12 @@ struct recovering {
     struct replay_gaps gaps;
     struct replay_batch batch;
     struct buf waiting;                     /* the images of the batch; copied, because a payload is valid only while it is visited */
-    struct replay_pieces pieces;            /* of the current image */
+    struct replay_pieces pieces;            /* the pieces of the current image */
     uint64_t *logs, *checkpoints, *damages; /* numbers of the files; a damage file becomes 0 when this start has written it again */
     size_t log_count, checkpoint_count, damage_count;
-    char name[KEEPER_NAME_BYTES]; /* of the current file */
-    uint64_t number;              /* of the current file */
-    struct journal_report read;   /* of the current file */
+    char name[KEEPER_NAME_BYTES]; /* the current file's name */
+    uint64_t number;              /* the current file's number */
+    struct journal_report read;   /* the result of reading the current file */
     uint64_t covering;            /* number of the last checkpoint that has any data */
     bool covered;                 /* the current file is older than that checkpoint */
     struct buf empty;             /* names of files without data, each followed by a zero byte; deleted once there is a new log */
@@ -107,7 +107,7 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
             r->k->config.values->members_read(r->k->config.values->replay.self, payload);
         past_read_appended(r->k->config.replicas, payload);
         break;
-    case RECORD_END: /* or, with a payload, the marker of a group */
+    case RECORD_END: /* with a payload, this record marks a group instead */
         r->ended |= !payload.len;
         break;
     default:
@@ -236,7 +236,7 @@ static void read_files(struct recovering *r, const char *what, const uint64_t *n
 
 static bool apply_again(void *arg, uint16_t kind, struct bytes payload) { return apply_record(arg, kind, payload); }
 
-/* A small node may have dropped a string that a later patch changes, and all that follows in its shard is then left out. */
+/* Replays again if a small node dropped a string that a later patch changes, since the rest of that shard was then skipped. */
 static void read_again_for_bases(struct recovering *r) {
     bool lacks = false;
     for (uint32_t s = 0; s < r->k->config.shard_count; s++) {
@@ -264,7 +264,7 @@ static void read_directory(struct recovering *r) {
 }
 
 /* Syncs the logs of earlier processes. From here on the node relies on them, but a killed process may have written
- * some of it without a sync. */
+ * parts of them without a sync. */
 static enum status sync_logs(struct recovering *r) {
     struct disk_port *disk = &r->k->config.disk;
     enum status status = STATUS_OK;
@@ -284,7 +284,7 @@ static enum status sync_logs(struct recovering *r) {
     return status;
 }
 
-/* A node on a full disk serves reads. */
+/* A full disk does not stop the start, so that the node can serve reads. */
 static void begin_log(struct recovering *r) {
     struct keeper *k = r->k;
     wal_hold_feeds(k);

@@ -11,7 +11,7 @@ struct sections {
     struct lanes locks, numbers; /* a lane's number is odd during a section */
 };
 
-/* One stay of a thread. {0} has ended. */
+/* Identifies one critical section of a thread. {0} counts as ended. */
 struct section {
     uint64_t number;
     unsigned lane;
@@ -29,7 +29,7 @@ static inline bool sections_has_ended(const struct sections *s, struct section o
     return one.number % 2 == 0 || sections_current(s, one.lane).number != one.number;
 }
 
-/* Call these outside a section. */
+/* Call the functions below outside a section. */
 void sections_await(struct sections *s, struct section one);
 void sections_await_all(struct sections *s);
 

@@ -20,7 +20,7 @@ enum status keeper_sync_any_log(struct keeper *k) {
 
 void keeper_save_soon(struct keeper *k) { k->needs_checkpoint = true; }
 
-/* On the old checkpoint, a start could apply the deltas of some shards and not those of others. So the log has no number yet. */
+/* The log gets no number yet: on top of the old checkpoint, recovery could apply the deltas of only some shards. */
 enum status temporary_log_start(struct keeper *k) {
     enum status status = k->config.disk.remove(k->config.disk.self, KEEPER_LOG_TMP);
     batches_stop(&k->batches); /* the header comes first */

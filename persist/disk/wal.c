@@ -7,7 +7,8 @@
  * A **gather** stops the batches of all threads and logs their writes as one record. It serves whatever needs an order among threads:
  * checkpoints, WAITAOF, images, the backlog, and transactions that overlap.
  *
- * An image may have half of a RENAME, this node's or a peer's. So it forms a group (journal.h) with a gather, and with the peer's message. */
+ * An image may have half of a RENAME, this node's or a peer's. So it forms a group (journal.h) with a gather, and with the peer's
+ * message. */
 #include <sched.h>
 
 #include "lattice/access/loans.h"
@@ -33,7 +34,7 @@ static bool take_bit(_Atomic uint64_t *bits, uint32_t at) {
     return has_bit(bits, at) && atomic_fetch_and(&bits[at / 64], ~bit) & bit;
 }
 
-/* A reset in a delta counts too: after unlogged changes, a start may find a gap before that delta. */
+/* A reset in a delta counts too: after unlogged changes, recovery may find a gap before that delta. */
 static void note_resets(struct keeper *k, uint32_t shard) {
     struct unlogged *u = &k->unlogged[shard];
     uint64_t heard = shard_resets_heard(k->config.shards[shard]);
@@ -106,7 +107,7 @@ static void log_if_changed(struct keeper *k, uint32_t index) {
     atomic_store(&k->imaging, 0);
 }
 
-/* Waits until the peer's message that is being applied is in the log or the backlog. */
+/* Waits until the peer's message that is being applied is in the write-ahead log or the backlog. */
 static void await_message(struct keeper *k) {
     uint64_t number = atomic_load(&k->messages);
     while (number % 2 && !applies_message && atomic_load(&k->messages) == number) sched_yield();
@@ -131,7 +132,7 @@ static bool borrow_to_read(struct keeper *k, uint32_t index) {
  * If each commit is synced, it also logs an image of shards that have changes from peers which are not logged yet.
  * Example: a peer replaced x by y, which is not logged, and a client deletes the key. The deletion names only y, so
  * after a restart x would be back. The other policies may lose the last second anyway, and log the image at once only if it has
- * a reset: a counter would else come back with a value that it has never had. */
+ * a reset: a counter would otherwise come back with a value that it has never had. */
 static bool read_dirty_shards(struct keeper *k, bool waits) {
     bool always = atomic_load(&k->sync) == SYNC_ALWAYS, has_all = true;
     for (uint32_t at = 0; at < k->config.shard_count; at += 64)
@@ -161,7 +162,8 @@ static bool read_dirty_shards(struct keeper *k, bool waits) {
 /* Logs the writes of clients as one record. Call under batches_stop.
  *
  * A pass locks one shard at a time, so it may read half of another thread's RENAME. The next pass reads the other half. With `is_snapshot`,
- * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits in its commit. */
+ * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits in its
+ * commit. */
 static void log_dirty_shards(struct keeper *k, bool is_snapshot) {
     atomic_store(&k->gathering, true);
     if (atomic_exchange(&k->backlogged, false) || batches_has_marks(&k->batches)) {
@@ -183,7 +185,7 @@ void wal_gather_locked(struct keeper *k, bool is_snapshot) {
     if (k->group.is_open) close_group(k);
 }
 
-/* A thread that comes while another one gathers waits for it. Otherwise it could believe that its write is in the log before it is. */
+/* A thread that comes while another one gathers waits for it. Otherwise it could believe that its write is logged before it is. */
 void wal_gather(struct keeper *k) {
     if (!atomic_load(&k->backlogged) && batches_are_logged(&k->batches)) return;
     batches_stop(&k->batches);
@@ -212,7 +214,7 @@ enum status wal_commit(struct keeper *k, bool sync) {
     return make_durable(k, sync);
 }
 
-/* A client may have replaced what a message in the backlog has brought. */
+/* With a backlog, all threads are committed, since a client may have overwritten a value from a waiting message. */
 static enum status commit_own(struct keeper *k, bool sync) {
     if (k->is_lazy || backlog_bytes(&k->backlog)) return wal_commit(k, sync);
     batches_commit(k);
@@ -232,7 +234,7 @@ void keeper_flush(struct keeper *k) {
     bool of_peers = atomic_load(&k->unwritten) && atomic_exchange(&k->unwritten, false);
     if (!of_peers && !batches_has_own_marks(&k->batches)) return;
     enum status status = commit_own(k, false);
-    (void)status; /* keeper_failure reports it */
+    (void)status; /* keeper_failure reports the error */
 }
 
 enum status keeper_sync(struct keeper *k) { return k->config.logs ? wal_commit(k, true) : STATUS_ERR_NOT_FOUND; }
@@ -388,11 +390,12 @@ enum status wal_start(struct keeper *k, bool lose) {
         status = journal_sync(k->log);
     }
     if (status != STATUS_OK && lose && disk->remove(disk->self, name) != STATUS_OK) {
-    } /* the next checkpoint deletes it */
+    } /* harmless: the next checkpoint deletes the file */
     return status;
 }
 
-/* The images are of different moments: a key that was renamed between two of them is in neither. The log brings them all to this moment. */
+/* The images are from different moments: a key that was renamed between two of them is in neither. The write-ahead log brings them all to
+ * this moment. */
 enum status wal_catch_up(struct keeper *k) {
     wal_log_changed(k, true);
     batches_stop(&k->batches);
@@ -408,7 +411,7 @@ enum status wal_catch_up(struct keeper *k) {
 uint64_t wal_bytes(struct keeper *k) { return atomic_load(&k->found_bytes) + journal_bytes(k->log); }
 
 bool wal_secure(struct keeper *k) {
-    batches_stop(&k->batches); /* an image may be on its way into the log */
+    batches_stop(&k->batches); /* an image may be on its way into the write-ahead log */
     bool waits = false;
     for (uint32_t s = 0; s < k->config.shard_count; s++) waits = waits || has_bit(k->changed, s);
     batches_resume(&k->batches);
@@ -421,7 +424,7 @@ void wal_step(struct keeper *k, struct now now) {
         wal_resume(k);
         k->retry_at_us = now.mono_us + RETRY_US;
     }
-    if (wal_is_paused(k)) return; /* images would soon fill the memory of the pause */
+    if (wal_is_paused(k)) return; /* images would soon fill the buffer of the paused log */
     if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
         k->hurry_at_us = now.mono_us + STEP_US;
         log_changed_soon(k);

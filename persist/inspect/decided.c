@@ -1,4 +1,4 @@
-/* The decided keys of a voter's directory or of a store, as a state with one shard beside that of the merged keys. */
+/* Loads the decided keys of a voter's directory or of a store, as a state with one shard beside that of the merged keys. */
 #include "core/mem.h"
 #include "lattice/values/hash.h"
 #include "persist/decided/raft_backup.h"

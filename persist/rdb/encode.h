@@ -17,7 +17,7 @@ void rdb_put_little_endian(struct buf *out, uint64_t number, unsigned size);
 /* Ends the dump that begins at the front of `out`, with its version and checksum. */
 void rdb_end(struct buf *out, unsigned version);
 
-/* A part of a listpack is followed by its length, with seven bits in each byte. Redis 7.0 takes a byte more than it needs for 16383,
+/* An entry of a listpack is followed by its length, with seven bits in each byte. Redis 7.0 takes a byte more than it needs for 16383,
  * 2097151 and 268435455. */
 static inline unsigned rdb_back_length_bytes(size_t len) {
     return len <= 127 ? 1 : len < 16383 ? 2 : len < 2097151 ? 3 : len < 268435455 ? 4 : 5;

@@ -5,7 +5,7 @@
 #define NODE_ENTRIES_MAX 100U
 #define NODE_BYTES_MAX 4096U
 
-/* Each part of a listpack is followed by its length, in groups of seven bits, to be read backwards. */
+/* Each entry of a listpack is followed by its length, in groups of seven bits, to be read backwards. */
 static void put_back_length(struct buf *out, size_t begin) {
     size_t len = out->len - begin;
     unsigned groups = rdb_back_length_bytes(len);
@@ -56,13 +56,13 @@ static uint64_t put_node(struct buf *out, const struct shard *shard, const struc
         put_entry(&body, first, stream_read_id(field_name(entry)), value);
     }
     put_number(&head, done);
-    for (int i = 0; i < 3; i++) put_number(&head, 0); /* none are removed, and there are no common fields */
+    for (int i = 0; i < 3; i++) put_number(&head, 0); /* no deleted entries, and no master fields */
     size_t len = 6 + head.len + body.len + 1;
     rdb_put_length(out, sizeof id);
     buf_put_bytes(out, stream_write_id(first, id));
     rdb_put_length(out, len);
     rdb_put_little_endian(out, len, 4);
-    rdb_put_little_endian(out, 0xffff, 2); /* the number of parts is not given */
+    rdb_put_little_endian(out, 0xffff, 2); /* the number of entries is unknown */
     buf_put_bytes(out, buf_bytes(&head));
     buf_put_bytes(out, buf_bytes(&body));
     buf_put_byte(out, 0xff);

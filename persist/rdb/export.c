@@ -113,7 +113,7 @@ static void take_key(struct key *key, void *arg) {
     struct rdb_export *e = v->export;
     struct rdb_key k = {v->shard, key, e->replicas, e->now_ms};
     struct rdb_form form;
-    if (e->passed && shard_has_ghosts(v->shard, shard_ref(v->shard, key_name(key)).hash)) return; /* only a part of it is here */
+    if (e->passed && shard_has_ghosts(v->shard, shard_ref(v->shard, key_name(key)).hash)) return; /* only part of the key is in memory */
     if (e->skips && e->skips(e->arg, database_selected(&e->order, database_of(key_name(key))), database_shown(key_name(key)))) return;
     if (e->takes) {
         v->unknown |= !e->takes(e->taker, &k);
@@ -138,7 +138,7 @@ size_t rdb_export_evicted(const struct rdb_export *e, const struct shard *shard,
 enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, struct buf *out) {
     struct visit v = {e, shard, out, false};
     uint32_t next[DATABASES_MAX];
-    unsigned databases = DATABASES_MAX; /* higher ones have no more keys */
+    unsigned databases = DATABASES_MAX; /* higher databases have no more keys */
     uint64_t evicted;
     uint32_t end = rdb_export_evicted(e, shard, &evicted, 1) ? table_tag(evicted) : TABLE_TAGS;
     if (e->until && e->until < end) end = e->until;
@@ -175,7 +175,7 @@ enum rdb_progress rdb_export_keys_in(struct rdb_export *e, struct shard *shard, 
     return RDB_SHARD_DONE;
 }
 
-/* A later pass wants few keys, which lie far apart. They still fill `out`, or each would cost a round trip. */
+/* A later pass wants few keys, which lie far apart. The search goes on to fill `out`, or each key would cost a round trip. */
 size_t rdb_export_evicted_in(const struct rdb_export *e, const struct shard *shard, struct bytes ranges, uint32_t shards, uint64_t *out,
                              size_t most) {
     size_t count = rdb_export_evicted(e, shard, out, 1);

@@ -37,8 +37,8 @@ static bool span_next(const struct rdb_key *k, struct span *span, struct bytes *
     return false;
 }
 
-/* Redis has one id up to which all entries were delivered. If an entry arrived late and was not, the id stays in front of it: entries
- * behind it are then delivered twice, and none is left out. */
+/* Redis has one id up to which all entries were delivered. If an entry arrived late and is undelivered, the id stays in front of it:
+ * entries behind it are then delivered twice, and none is left out. */
 static struct stream_id delivered_up_to(const struct rdb_key *k, uint64_t group, const struct group_position *position) {
     const struct ranked *order = key_order(k->key, KEY_STREAM);
     struct stream_id last = group_last(position);
@@ -79,7 +79,7 @@ struct mention {
     struct bytes consumer;
     bool is_entry;
     struct stream_id id;
-    struct group_times times; /* of an entry, both are its last delivery */
+    struct group_times times; /* for an entry, both times are its last delivery */
     uint64_t deliveries;
 };
 
@@ -134,7 +134,7 @@ static void put_content(struct buf *out, const struct rdb_key *k, uint64_t group
 }
 
 struct named {
-    struct bytes name; /* first, for by_name */
+    struct bytes name; /* must be first, for by_name */
     uint64_t group;
 };
 

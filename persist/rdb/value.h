@@ -18,14 +18,14 @@ struct rdb_key {
 
 struct rdb_form {
     uint8_t type;    /* the byte in front of the value */
-    uint8_t version; /* the oldest one that has this type */
+    uint8_t version; /* the oldest RDB version with this type */
 };
 
 /* False: this release does not know the key's type. */
 bool rdb_form_of(const struct rdb_key *k, struct rdb_form *out) MUST_CHECK;
 /* Valkey has a type of its own for hashes whose fields expire, and does not read that of Redis. */
 void rdb_form_for_valkey(struct rdb_form *form);
-void rdb_form_with_active_times(struct rdb_form *form); /* of a stream's consumers, as Redis 7.2 has them */
+void rdb_form_with_active_times(struct rdb_form *form); /* adds the active times of a stream's consumers, as in Redis 7.2 */
 void rdb_put_value(struct buf *out, const struct rdb_key *k, const struct rdb_form *form);
 
 /* The two parts of a stream's value. net/commands/rdb, which reads them, has their grammar. */

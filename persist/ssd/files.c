@@ -87,7 +87,7 @@ bool ssd_remove(struct ssd *s, uint32_t slot) {
 /* ------------------------------------------------------------------ finding */
 
 struct found_file {
-    uint64_t number, bytes; /* the first field is for order_u64 */
+    uint64_t number, bytes; /* `number` must be first, for order_u64 */
 };
 
 static void collect(void *found, const char *name, uint64_t size) {

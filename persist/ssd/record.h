@@ -5,7 +5,7 @@
 #include "core/keyring.h"
 #include "lattice/cache/spill.h"
 
-#define RECORD_UNIT 16U /* a record begins at a multiple of it */
+#define RECORD_UNIT 16U /* the alignment of records */
 #define RECORD_HEAD_BYTES 12U
 #define RECORD_NONCE_BYTES 24U
 #define RECORD_MESSAGE_BYTES_MAX (1U << 30)
@@ -20,9 +20,9 @@ uint64_t place_bytes(uint64_t place);
 
 /* Appends the record, with its padding. It is encrypted if the ring has a key: no nonce may then be used twice. */
 void record_write(const struct spill_record *record, const struct keyring *keys, const uint8_t nonce[RECORD_NONCE_BYTES], struct buf *out);
-/* The length of the record that begins with these RECORD_HEAD_BYTES, with its padding. 0: they are no head. */
+/* The length of the record that begins with these RECORD_HEAD_BYTES, with its padding. 0: the head is invalid. */
 uint64_t record_length(const uint8_t *head);
-/* *out points into `bytes` or `plain`. ERR_MALFORMED: it is damaged. ERR_KEY: it is whole, and no key decrypts it. */
+/* *out points into `bytes` or `plain`. ERR_MALFORMED: the record is damaged. ERR_KEY: it is intact, but no key decrypts it. */
 enum status record_read(struct bytes bytes, const struct keyring *keys, struct buf *plain, struct spill_record *out) MUST_CHECK;
 
 #endif

@@ -1,4 +1,4 @@
-/* Puts records, writes them, and reads them back. */
+/* Buffers records, writes them to the SSD, and reads them back. */
 #include "core/big_endian.h"
 #include "core/locks.h"
 #include "persist/disk/keeper_files.h"
@@ -7,7 +7,7 @@
 #define FILE_BYTES_LEAST 256U
 #define WAITING_BYTES_MOST (16U << 20)
 #define WAITING_BYTES_LEAST 4096U
-#define PIECES 16U /* the write buffer is divided into this many */
+#define PIECES 16U /* pieces in the write buffer */
 #define PROBE_BYTES 4096U
 
 static uint64_t within(uint64_t number, uint64_t least, uint64_t most) { return number < least ? least : number > most ? most : number; }

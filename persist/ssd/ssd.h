@@ -1,5 +1,5 @@
-/* The files of a node's spilled values (lattice/cache/spill.h). Records are appended, and a file is removed as a whole. It knows nothing of
- * keys: its owner (net/node/tier) says which records are dead, and which files to copy.
+/* The files of a node's spilled values (lattice/cache/spill.h). Records are appended, and a file is removed as a whole. This module knows
+ * nothing of keys: its owner (net/node/tier) says which records are dead, and which files to copy.
  *
  * A record has its place at once, and waits in memory until ssd_write. After a write or a sync has failed, nothing more is written. The
  * owner reads back the records that are **unsafe**, and calls ssd_recover.
@@ -14,7 +14,7 @@
 #include "persist/ssd/record.h"
 
 #define SSD_HEADER_BYTES_MAX 96U
-#define SSD_FILES 128U /* of full size, within bytes_max */
+#define SSD_FILES 128U /* full-sized files that fit into bytes_max */
 
 struct ssd_config {
     struct disk_port disk;
@@ -29,7 +29,7 @@ struct ssd_config {
 
 struct ssd *ssd_new(const struct ssd_config *config);
 void ssd_free(struct ssd *s);
-/* Opens the files of earlier processes. It fails for those of another cluster or a later release, and for those that no key decrypts. */
+/* Opens the files of earlier processes. Fails for files of another cluster or a later release, and for files that no key decrypts. */
 enum status ssd_find_files(struct ssd *s, struct buf *error) MUST_CHECK;
 
 /* ------------------------------------------------------------------ records */
@@ -46,7 +46,7 @@ struct ssd_buffers {
 void ssd_buffers_fini(struct ssd_buffers *b);
 /* *out points into the buffers. ERR_MALFORMED: the record is damaged, or its file is gone. ERR_IO: the disk has failed. */
 enum status ssd_read(struct ssd *s, uint64_t place, struct ssd_buffers *b, struct spill_record *out) MUST_CHECK;
-void ssd_expect(struct ssd *s, uint64_t place); /* it will be read soon */
+void ssd_expect(struct ssd *s, uint64_t place); /* hints that the record will be read soon */
 
 /* ------------------------------------------------------------------ writing */
 
@@ -58,16 +58,16 @@ bool ssd_is_unsafe(void *ssd, uint64_t place);
 void ssd_recover(struct ssd *s);
 bool ssd_probe(struct ssd *s);
 bool ssd_is_congested(struct ssd *s);          /* fresh records are refused until waiting ones are written */
-void ssd_limit(struct ssd *s, uint64_t bytes); /* at most bytes_max */
+void ssd_limit(struct ssd *s, uint64_t bytes); /* sets the size limit, at most bytes_max */
 
 /* -------------------------------------------------------------------- files */
 
-/* FOUND: an earlier process has written it, and its records were not offered to the shards yet. */
+/* FOUND: an earlier process has written the file, and its records were not offered to the shards yet. */
 enum ssd_file_state { SSD_FILE_OPEN, SSD_FILE_CLOSED, SSD_FILE_FOUND };
 struct ssd_file {
     uint32_t slot;
     enum ssd_file_state state;
-    bool is_foreign; /* another node has written it */
+    bool is_foreign; /* another node has written the file */
     uint64_t number, bytes, live_bytes;
     uint64_t turn; /* initially `number`; ssd_end_turn makes it the highest */
 };
@@ -75,12 +75,12 @@ struct ssd_file {
 size_t ssd_list(struct ssd *s, struct buf *out);
 uint64_t ssd_live_bytes(struct ssd *s, uint32_t slot);
 void ssd_end_turn(struct ssd *s, uint32_t slot);
-void ssd_close_file(struct ssd *s, uint32_t slot); /* nothing more is appended to it, and it counts as offered */
-/* False: it has live records, is held, or the disk refuses. One thread removes files. */
+void ssd_close_file(struct ssd *s, uint32_t slot); /* ends appends to the file, which then counts as offered */
+/* False: the file has live records, is held, or the disk refuses. One thread removes files. */
 bool ssd_remove(struct ssd *s, uint32_t slot);
 void ssd_hold(struct ssd *s, bool holds); /* no file is removed meanwhile */
 
-/* Reads a file from its beginning, for the thread that removes files. Set `file` and the rest to zero. Damaged places are skipped. */
+/* Reads a file from its beginning, for the thread that removes files. Set `file` and zero the other fields. Damaged records are skipped. */
 struct ssd_scan {
     struct ssd_file file;
     uint64_t at, window_at;
@@ -102,7 +102,7 @@ void ssd_scan_back(struct ssd_scan *scan, uint64_t place);                      
 struct ssd_status {
     SSD_COUNTS(METRIC_FIELD)
     uint64_t file_bytes;              /* the size at which a file is closed */
-    uint64_t put_bytes, synced_bytes; /* all that was ever put; how much of that is safe */
+    uint64_t put_bytes, synced_bytes; /* all bytes ever put; the synced part of them */
     enum status failure;              /* OK, or why there are unsafe records */
     bool is_closed, has_waiting,
         is_full; /* closed: until ssd_probe; waiting: for ssd_write; full: from a refusal at the limit until a file is removed */

@@ -11,11 +11,11 @@
 #define SSD_FILE_NAME "anneal-ssd"
 #define SSD_PROBE_NAME "anneal-ssd.probe"
 #define SSD_FORMAT "anneal ssd 1"
-#define SSD_HEADER_SHARD UINT16_MAX /* of the first record of a file */
+#define SSD_HEADER_SHARD UINT16_MAX /* the shard number in a file's first record */
 
 struct file {
     struct ssd_file shown;
-    int handle; /* -1: it is not created yet */
+    int handle; /* -1: the file is not created yet */
     uint64_t written, synced;
     uint32_t users; /* threads that use the handle */
     bool is_removed;
@@ -33,21 +33,21 @@ struct ssd {
     struct ssd_config config;
     _Atomic uint64_t nonces, read_bytes;
     pthread_mutex_t writing; /* held while the disk is written */
-    pthread_mutex_t lock;    /* guards what follows, and the files */
+    pthread_mutex_t lock;    /* guards the fields below, and the files */
     struct file *files[PLACE_SLOTS];
     uint32_t slot_end, next_slot, holds;
     uint64_t next_number;
     struct {
-        struct file *file;   /* NULL: the next record begins a new one */
-        struct piece *piece; /* NULL: the next record begins a new one */
+        struct file *file;   /* NULL: the next record begins a new file */
+        struct piece *piece; /* NULL: the next record begins a new piece */
     } streams[SSD_STREAMS];
     struct fifo pieces;
     uint64_t waiting_bytes, counted_bytes;
     struct ssd_status status;
 };
 
-/* Call these with `lock`. */
-struct file *file_add(struct ssd *s, uint64_t number, enum ssd_file_state state); /* NULL: there are too many */
+/* Hold `lock` for the functions below. */
+struct file *file_add(struct ssd *s, uint64_t number, enum ssd_file_state state); /* NULL: too many files */
 void file_let_go(struct ssd *s, struct file *f);                                  /* drops a reference */
 
 #endif

@@ -5,7 +5,7 @@
 
 #include "persist/store/role.h"
 
-/* Writes NUL-terminated values for the settings that are not given. An endpoint of "" means AWS, and *variant says which one there. */
+/* Writes NUL-terminated values for the settings that are not given. An endpoint of "" means AWS, and *variant selects the AWS endpoint. */
 enum status aws_find_place(const struct store_settings *settings, struct buf *region, struct buf *endpoint, struct aws_variant *variant,
                            struct buf *error) MUST_CHECK;
 

@@ -42,7 +42,7 @@ void aws_sts_host(struct bytes region, struct aws_variant variant, struct buf *o
                variant.dual_stack ? p->dual_stack_domain : p->domain);
 }
 
-/* Such as eu-west-1. In "s3-fips.s3-eu-west-1" the first label is a bucket, and the second is no region. */
+/* True for a label such as eu-west-1. In "s3-fips.s3-eu-west-1" the first label is a bucket, and the second is not a region. */
 static bool is_region(struct bytes label) {
     size_t dashes = 0;
     for (size_t i = 0; i < label.len; i++) dashes += label.data[i] == '-';

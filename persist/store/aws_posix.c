@@ -49,7 +49,7 @@ enum status aws_read_secret_file(const char *path, size_t max, struct buf *out, 
 
 struct shared_file {
     struct buf path, text;
-    struct buf absent; /* why it was not read */
+    struct buf absent; /* why the file was not read */
     struct profile_section section;
 };
 
@@ -132,7 +132,7 @@ static struct aws_variant variant_of(const struct profile *p, const char *servic
                                 .dual_stack = bytes_is(either(variable("AWS_USE_DUALSTACK_ENDPOINT"), in_profile), "true")};
 }
 
-/* The SDKs refuse both cases. Nodes of 0.2.0 started with them, so they only get a warning. */
+/* Warns if the FIPS setting has no effect. The SDKs refuse that, but nodes of 0.2.0 accepted it. */
 static void warn_unless_fips(const char *service, struct bytes endpoint, struct bytes region) {
     if (endpoint.len ? text_has(endpoint, "-fips") : aws_partition_has_fips(region)) return;
     log_line(LOG_WARNING, "object store: AWS_USE_FIPS_ENDPOINT or use_fips_endpoint has no effect on %s, since %s", service,
@@ -210,7 +210,7 @@ static enum status from_web_identity(const struct store_settings *settings, cons
     set_text(&source->session_name, either(variable_or_setting(p, "AWS_ROLE_SESSION_NAME", "role_session_name"), bytes_str("anneal")));
     set_text(&source->token_file, variable_or_setting(p, "AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file"));
     struct aws_variant variant = variant_of(p, "sts");
-    variant.fips |= settings->variant.fips; /* the region's name may have asked for it */
+    variant.fips |= settings->variant.fips; /* the region's name may have asked for FIPS */
     if (variant.fips) warn_unless_fips("STS", endpoint, region_of(settings, p));
     role_sts_url(endpoint, region_of(settings, p), variant, &source->url);
     return STATUS_OK;

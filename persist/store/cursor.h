@@ -10,7 +10,7 @@
 
 #include "persist/store/store.h"
 
-#define STORE_EMPTY_PAGES_MAX 100000 /* in a row; at AWS these are 100 million delete markers */
+#define STORE_EMPTY_PAGES_MAX 100000 /* consecutive empty pages; at AWS these are 100 million delete markers */
 
 /* Starts as {0}. */
 struct store_cursor {
@@ -21,9 +21,9 @@ struct store_cursor {
 
 /* Sets `after` and `token` of the request. They point into the cursor. */
 void store_cursor_ask(const struct store_cursor *cursor, struct store_request *request);
-/* Moves behind the page that the request got. If the list makes no progress, the request's result becomes MALFORMED. The cursor does
+/* Advances past the page that the request got. If the list makes no progress, the request's result becomes MALFORMED. The cursor does
  * not move after a failure. The request may then be repeated, also without its token. */
 void store_cursor_advance(struct store_cursor *cursor, struct store_request *request);
-void store_cursor_fini(struct store_cursor *cursor); /* leaves it {0} */
+void store_cursor_fini(struct store_cursor *cursor); /* leaves the cursor {0} */
 
 #endif

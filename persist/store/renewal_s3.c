@@ -6,8 +6,8 @@
 #include "persist/store/aws.h"
 #include "persist/store/call_s3.h"
 
-#define APART_US INT64_C(1000000)  /* between fetches: a missing permission fails every request, and services throttle */
-#define AGAIN_US INT64_C(10000000) /* after a fetch that failed */
+#define APART_US INT64_C(1000000)  /* the least pause between fetches: a missing permission fails every request, and services throttle */
+#define AGAIN_US INT64_C(10000000) /* the retry delay after a failed fetch */
 #define TRIES_AT_START 3
 
 static struct now now_of(const struct s3_client *s) { return s->settings.clock.now(s->settings.clock.self); }

@@ -9,9 +9,9 @@
 struct renewal {
     struct credentials_source source;
     struct role_fetch fetch; /* only for a role */
-    bool running, failed;    /* failed: the last fetch; fetch.why says how */
+    bool running, failed;    /* failed: the last fetch failed, and fetch.why says why */
     int64_t due_us;          /* when the next fetch begins */
-    int64_t earliest_us;     /* refusals cannot make it begin before this */
+    int64_t earliest_us;     /* refusals cannot make a fetch begin before this */
     uint64_t ended;          /* completed fetches */
 };
 
@@ -21,7 +21,7 @@ struct s3_client;
 enum status renewal_open(struct s3_client *client, struct buf *error) MUST_CHECK;
 /* Begins a fetch if one is due. Returns when to call again; INT64_MAX: not before something else has happened. */
 int64_t renewal_step(struct s3_client *client);
-/* The request of fetch.http has ended. */
+/* Call it when the request of fetch.http has ended. */
 void renewal_receive(struct s3_client *client, CURLcode code);
 /* Asks the role's service as soon as that is allowed. */
 void renewal_hurry(struct s3_client *client);

@@ -62,7 +62,7 @@ bool role_container_url(struct bytes relative, struct bytes full, struct buf *ou
 
 /* ------------------------------------------------------------------ answers */
 
-/* Reads 2026-11-21T11:12:13Z, also with parts of a second, or with an offset such as +02:00. 0: it is no such time. */
+/* Reads 2026-11-21T11:12:13Z, also with parts of a second, or with an offset such as +02:00. 0: the text is invalid. */
 static int64_t time_ms(struct bytes text) {
     char copy[64] = "";
     struct tm tm = {0}, zone = {0};

@@ -27,7 +27,7 @@ struct credentials_source {
 static inline bool credentials_are_of_role(const struct credentials_source *source) { return source->kind >= SOURCE_WEB_IDENTITY; }
 void credentials_source_fini(struct credentials_source *source);
 
-/* Append a NUL-terminated URL. An empty endpoint means the default. */
+/* These append a NUL-terminated URL. An empty endpoint means the default. */
 void role_sts_url(struct bytes endpoint, struct bytes region, struct aws_variant variant, struct buf *out);
 void role_instance_url(struct bytes endpoint, struct bytes mode, struct buf *out);
 /* False if the URL would send a token unencrypted to a machine that is not the container's own. */

@@ -7,8 +7,8 @@
 #include "persist/store/s3_answer.h"
 #include "persist/store/sign.h"
 
-#define TOKEN_BYTES_MAX 32768 /* STS takes 20,000 */
-#define NEAR_MS 2000          /* for a service on this machine; it also bounds the wait where there is none */
+#define TOKEN_BYTES_MAX 32768 /* STS accepts up to 20,000 */
+#define NEAR_MS 2000          /* the timeout for a service on this machine; it also bounds the wait where there is none */
 #define STS_MS 10000
 #define ROLES_PATH "/latest/meta-data/iam/security-credentials/"
 

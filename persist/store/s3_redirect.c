@@ -17,7 +17,7 @@ static struct bytes without_bucket(const struct s3_location *home, struct bytes 
     return text_take_prefix(&rest, buf_bytes(&home->bucket)) && text_take_prefix(&rest, bytes_str(".")) ? rest : host;
 }
 
-/* *region gets the one that the host names, if it does. */
+/* *region gets the region that the host names, if any. */
 static bool is_same_store(const struct s3_location *home, struct bytes host, struct bytes *region) {
     struct bytes own = s3_host_name(buf_bytes(&home->endpoint_host)), near = bytes_str(home->region), own_region;
     struct bytes service = without_bucket(home, host);
@@ -59,7 +59,7 @@ static const char *read_query(struct bytes query, struct s3_location *to) {
     for (; query.len > 1; to->query_count++) {
         if (to->query_count == S3_REDIRECT_PAIRS_MAX) return INVALID;
         struct s3_parameter *p = &to->query[to->query_count];
-        query = text_from(query, 1); /* ? or & */
+        query = text_from(query, 1); /* skips ? or & */
         buf_put_bytes(&p->name, take_until(&query, "=&"));
         if (text_take_prefix(&query, bytes_str("="))) buf_put_bytes(&p->value, take_until(&query, "&"));
         if (!s3_decode_url(&p->name) || !s3_decode_url(&p->value)) return INVALID;

@@ -8,9 +8,9 @@
 #include "persist/store/s3_request.h"
 
 struct s3_redirect {
-    struct bytes url;    /* the header Location */
-    struct bytes region; /* of the bucket, if the answer names it */
-    struct bytes key;    /* of the request; empty for a list */
+    struct bytes url;    /* the Location header */
+    struct bytes region; /* the bucket's region, if the response names it */
+    struct bytes key;    /* the request's key; empty for a listing */
 };
 
 /* `home` is the configured location. *target is the one that has answered, or zero for `home`, and is replaced by the new one.
