@@ -25,8 +25,8 @@ struct owed_answer {
     size_t sent; /* keys that were answered */
 };
 
-/* A twin is told of no ghosts while the process that it has displaced may live. It does not know of that process, and would take the values
- * for lost. */
+/* If `to` has displaced a process with the same node id, it gets no ghosts while that process may live. It does not know of the process,
+ * and would consider the values lost. */
 void fetch_write_held(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash,
                       const struct dot *dots, size_t dot_count) {
     if (to->twin.former.incarnation && g->now.mono_us < to->twin.former.until_us && shard_lacks_key(shard, key_hash)) {
