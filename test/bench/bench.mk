@@ -96,6 +96,9 @@ bench-groups: $(if $(BINARY),,$(BUILD)/anneal-server) ## what groups save, and w
 bench-maelstrom: $(BUILD)/anneal-maelstrom ## messages for each request of Maelstrom's broadcast, with 25 nodes that are 100 ms apart
 	@$(PYTHON) -B test/maelstrom/cost.py --binary $<
 
+bench-store-costs: $(BUILD)/test/unit/persist_archive_idle ## requests of three nodes to an object store in 30 days, and their price
+	@$< costs
+
 bench-deps: deps ## install the servers and tools that benchmarks need
 	@sh test/deps/packages.sh $(BENCH_PACKAGES)
 	@[ -x build/conda/valkey/bin/valkey-server ] || sh test/deps/conda.sh build/conda/valkey valkey-server || \
@@ -117,6 +120,6 @@ $(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/resp/parser.
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(LDLIBS)
 
-.PHONY: bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
+.PHONY: bench-store-costs bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
     bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-deployed bench-wan bench-gossip bench-across \
     bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis

@@ -1,4 +1,4 @@
-"""make run in bare systems. Times are printed for net/docs/figures.md, and not judged."""
+"""make run and make test in bare systems. Times are printed for net/docs/figures.md, and not judged."""
 import os
 import random
 import socket
@@ -59,6 +59,9 @@ def test_make_run_serves_and_installs_little(suite, user):
         assert not (system.root / "src/build/test").exists()
         system.run("cd /src; make program-deps; make install DESTDIR=/tmp/to -j$(nproc); /tmp/to/usr/local/bin/anneal-inspect --help")
         assert not (system.root / "src/build/test").exists()
+        began = time.monotonic()
+        last_line = system.run("cd /src; make test").splitlines()[-1]
+        print(f"make test after that: {time.monotonic() - began:.0f} s, {last_line}")
 
 
 @pytest.mark.parametrize("suite", ["bookworm", "trixie"])
