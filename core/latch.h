@@ -19,7 +19,7 @@
 struct latch {
     _Atomic uint64_t readers; /* bit `reader % 64` for each reader that has entered; 0: the latch is closed */
     /* Entering and leaving each add 1 to a slot, so the slot is odd during a read. Reader n has seats[n * stride]. */
-    _Atomic uint64_t *seats;
+    _Atomic uint64_t *slots;
     uint32_t stride, count;
 };
 

@@ -54,7 +54,7 @@ RANK(LOCK_VOTER_TABLE)   /* net/consensus/raft/voter_table.c */
 RANK(LOCK_ROUTE)         /* net/routing/forwarding/route.c */
 RANK(LOCK_ROSTER)        /* net/slots/roster.c */
 RANK(LOCK_REMOTE_COPIES) /* net/routing/serving/downstream.c */
-RANK(LOCK_COPY_LINES)    /* net/routing/invalidation/copy_lines.c */
+RANK(LOCK_COPY_STREAMS)  /* net/routing/invalidation/copy_streams.c */
 RANK(LOCK_HELD_MESSAGES) /* net/slots/held_messages.c */
 RANK(LOCK_MESSAGE_QUEUE) /* net/routing/forwarding/message_queue.c */
 RANK(LOCK_SENT_MESSAGES) /* net/slots/sent_messages.c */
@@ -97,19 +97,19 @@ RANK(LOCK_PURGES)             /* lattice/cache/purges.c */
 RANK(LOCK_COPY_INDEX)         /* net/routing/invalidation/copy_index.c */
 
 /* Queues of messages for other nodes. */
-RANK(LOCK_COPY_LINES_SERVING) /* net/routing/invalidation/copy_lines_serving.c */
-RANK(LOCK_MEMBER_LEAF)        /* net/leaf/member/connection.c */
-RANK(LOCK_LEAF_UPSTREAM)      /* net/leaf/upstream.c */
-RANK(LOCK_ASKS)               /* gossip/gossip.c */
-RANK(LOCK_FETCHES)            /* gossip/services/fetch.c */
-RANK(LOCK_KEY_NAMES)          /* gossip/gossip.c */
-RANK(LOCK_EXPRESS)            /* gossip/services/express.c */
-RANK(LOCK_POSTS)              /* gossip/services/posts.c */
-RANK(LOCK_LINES)              /* gossip/services/lines.c */
-RANK(LOCK_AWAITED)            /* gossip/gossip.c */
-RANK(LOCK_WRITTEN)            /* gossip/services/written.c */
-RANK(LOCK_TOUCHED)            /* gossip/services/touched.c */
-RANK(LOCK_LOST_WRITES)        /* gossip/services/lost_writes.c */
+RANK(LOCK_COPY_STREAMS_SERVING) /* net/routing/invalidation/copy_streams_serving.c */
+RANK(LOCK_MEMBER_LEAF)          /* net/leaf/member/connection.c */
+RANK(LOCK_LEAF_UPSTREAM)        /* net/leaf/upstream.c */
+RANK(LOCK_ASKS)                 /* gossip/gossip.c */
+RANK(LOCK_FETCHES)              /* gossip/services/fetch.c */
+RANK(LOCK_KEY_NAMES)            /* gossip/gossip.c */
+RANK(LOCK_EXPRESS)              /* gossip/services/express.c */
+RANK(LOCK_POSTS)                /* gossip/services/posts.c */
+RANK(LOCK_STREAMS)              /* gossip/services/streams.c */
+RANK(LOCK_AWAITED)              /* gossip/gossip.c */
+RANK(LOCK_WRITTEN)              /* gossip/services/written.c */
+RANK(LOCK_TOUCHED)              /* gossip/services/touched.c */
+RANK(LOCK_LOST_WRITES)          /* gossip/services/lost_writes.c */
 
 /* Tables and statistics. */
 RANK(LOCK_CONFLICTS)         /* lattice/replication/conflicts.c */

@@ -7,8 +7,8 @@
 #include "core/text.h"
 
 /* A rule or an exception. A rule's exceptions directly follow it. */
-struct term {
-    enum term_kind { PREFIX, PATTERN, EXCEPTION } kind;
+struct clause {
+    enum clause_kind { PREFIX, PATTERN, EXCEPTION } kind;
     struct bytes text;
     int64_t number;
     bool is_auto;
@@ -17,8 +17,8 @@ struct term {
 struct matcher {
     atomic_size_t references;
     struct buf text; /* the clauses point into this text */
-    struct term *terms;
-    size_t term_count, rule_count;
+    struct clause *clauses;
+    size_t clause_count, rule_count;
     bool has_fallback;
     int64_t fallback;
 };
@@ -59,21 +59,21 @@ static bool say_syntax(struct bytes word, struct buf *error) {
 }
 
 /* Reads the clause that begins with the word `first`, and takes its other words from *rest. */
-static bool read_term(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
+static bool read_clause(struct bytes first, struct bytes *rest, struct clause *out, struct buf *error) {
     struct bytes second = bytes_take_word(rest);
-    *out = (struct term){.kind = PREFIX, .text = first};
+    *out = (struct clause){.kind = PREFIX, .text = first};
     if (bytes_to_i64(second, &out->number)) return true;
     if (!second.len || !(bytes_is(first, "match") || bytes_is(first, "except"))) return say_syntax(first, error);
-    *out = (struct term){.kind = bytes_is(first, "match") ? PATTERN : EXCEPTION, .text = second};
+    *out = (struct clause){.kind = bytes_is(first, "match") ? PATTERN : EXCEPTION, .text = second};
     if (out->kind == PATTERN && !bytes_to_i64(bytes_take_word(rest), &out->number)) return say_syntax(second, error);
     return check_pattern(second, error);
 }
 
 /* Reads a clause of rules without numbers. */
-static bool read_name(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
-    *out = (struct term){.kind = PREFIX, .text = first, .number = 1};
+static bool read_name(struct bytes first, struct bytes *rest, struct clause *out, struct buf *error) {
+    *out = (struct clause){.kind = PREFIX, .text = first, .number = 1};
     if (!bytes_is(first, "match") && !bytes_is(first, "except")) return true;
-    *out = (struct term){.kind = bytes_is(first, "match") ? PATTERN : EXCEPTION, .text = bytes_take_word(rest), .number = 1};
+    *out = (struct clause){.kind = bytes_is(first, "match") ? PATTERN : EXCEPTION, .text = bytes_take_word(rest), .number = 1};
     if (!out->text.len) buf_printf(error, "a pattern is missing behind '%.*s'", SHOWN(first));
     return out->text.len && check_pattern(out->text, error);
 }
@@ -82,10 +82,10 @@ static bool starts_like_number(struct bytes word) { return word.len && word.data
 
 /* Reads a clause whose number may be missing or "auto". A prefix that starts with a digit needs one of the two: "sess: 20ms" is a mistake,
  * and not two prefixes. */
-static bool read_auto_term(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
+static bool read_auto_clause(struct bytes first, struct bytes *rest, struct clause *out, struct buf *error) {
     struct bytes ahead = *rest;
     size_t error_len = error->len;
-    if (read_term(first, rest, out, error)) return true;
+    if (read_clause(first, rest, out, error)) return true;
     error->len = error_len;
     *rest = ahead;
     if (!read_name(first, rest, out, error)) return false;
@@ -102,20 +102,20 @@ static bool is_within(int64_t number, int64_t least, int64_t most, struct buf *e
     return false;
 }
 
-typedef bool term_reader(struct bytes first, struct bytes *rest, struct term *out, struct buf *error);
+typedef bool clause_reader(struct bytes first, struct bytes *rest, struct clause *out, struct buf *error);
 
-static bool read_terms(struct matcher *m, term_reader *read, int64_t least, int64_t most, struct buf *error) {
+static bool read_clauses(struct matcher *m, clause_reader *read, int64_t least, int64_t most, struct buf *error) {
     struct bytes rest = buf_bytes(&m->text);
-    for (struct bytes word; (word = bytes_take_word(&rest)).len; m->term_count++) {
-        struct term *term = &m->terms[m->term_count];
-        if (!read(word, &rest, term, error)) return false;
-        if (term->kind == EXCEPTION && !m->rule_count) {
+    for (struct bytes word; (word = bytes_take_word(&rest)).len; m->clause_count++) {
+        struct clause *clause = &m->clauses[m->clause_count];
+        if (!read(word, &rest, clause, error)) return false;
+        if (clause->kind == EXCEPTION && !m->rule_count) {
             buf_put_str(error, "'except' must follow the rule that it takes keys out of, as in ");
             buf_put_str(error, most ? "sess: 86400 except *_LOCK" : "lock: except lock:local:*");
             return false;
         }
-        if (most && term->kind != EXCEPTION && !term->is_auto && !is_within(term->number, least, most, error)) return false;
-        m->rule_count += term->kind != EXCEPTION;
+        if (most && clause->kind != EXCEPTION && !clause->is_auto && !is_within(clause->number, least, most, error)) return false;
+        m->rule_count += clause->kind != EXCEPTION;
     }
     return true;
 }
@@ -126,22 +126,22 @@ static size_t count_words(struct bytes text) {
     return count;
 }
 
-static struct matcher *build(struct bytes text, term_reader *read, int64_t least, int64_t most, struct buf *error) {
+static struct matcher *build(struct bytes text, clause_reader *read, int64_t least, int64_t most, struct buf *error) {
     struct matcher *m = mem_zero(1, sizeof *m);
     atomic_init(&m->references, 1);
     buf_put_bytes(&m->text, text);
-    m->terms = mem_zero(count_words(text) + 1, sizeof *m->terms);
-    if (read_terms(m, read, least, most, error)) return m;
+    m->clauses = mem_zero(count_words(text) + 1, sizeof *m->clauses);
+    if (read_clauses(m, read, least, most, error)) return m;
     matcher_drop(m);
     return NULL;
 }
 
 struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error) {
-    return build(text, most ? read_term : read_name, least, most, error);
+    return build(text, most ? read_clause : read_name, least, most, error);
 }
 
 struct matcher *matcher_new_auto(struct bytes text, int64_t least, int64_t most, struct buf *error) {
-    return build(text, read_auto_term, least, most, error);
+    return build(text, read_auto_clause, least, most, error);
 }
 
 struct matcher *matcher_new_fallback(struct bytes text, int64_t least, int64_t most, struct buf *error) {
@@ -163,7 +163,7 @@ struct matcher *matcher_keep(struct matcher *m) {
 void matcher_drop(struct matcher *m) {
     if (!m || atomic_fetch_sub(&m->references, 1) > 1) return;
     buf_fini(&m->text);
-    mem_free(m->terms);
+    mem_free(m->clauses);
     mem_free(m);
 }
 
@@ -171,54 +171,54 @@ void matcher_drop(struct matcher *m) {
 
 size_t matcher_rule_count(const struct matcher *m) { return m->rule_count; }
 
-static bool fits(const struct term *term, struct bytes key) {
-    if (term->kind != PREFIX) return glob_match(term->text, key, false);
-    return term->text.len <= key.len && term->text.data[0] == key.data[0] && memcmp(term->text.data, key.data, term->text.len) == 0;
+static bool fits(const struct clause *clause, struct bytes key) {
+    if (clause->kind != PREFIX) return glob_match(clause->text, key, false);
+    return clause->text.len <= key.len && clause->text.data[0] == key.data[0] && memcmp(clause->text.data, key.data, clause->text.len) == 0;
 }
 
 static bool is_excepted(const struct matcher *m, size_t rule, struct bytes key) {
-    for (size_t i = rule + 1; i < m->term_count && m->terms[i].kind == EXCEPTION; i++)
-        if (fits(&m->terms[i], key)) return true;
+    for (size_t i = rule + 1; i < m->clause_count && m->clauses[i].kind == EXCEPTION; i++)
+        if (fits(&m->clauses[i], key)) return true;
     return false;
 }
 
-static const struct term *rule_for(const struct matcher *m, struct bytes key) {
-    const struct term *found = NULL;
+static const struct clause *rule_for(const struct matcher *m, struct bytes key) {
+    const struct clause *found = NULL;
     size_t longest = 0;
-    for (size_t i = 0; i < m->term_count; i++) {
-        const struct term *term = &m->terms[i];
-        if (term->kind == EXCEPTION || term->text.len <= longest || !fits(term, key) || is_excepted(m, i, key)) continue;
-        longest = term->text.len;
-        found = term;
+    for (size_t i = 0; i < m->clause_count; i++) {
+        const struct clause *clause = &m->clauses[i];
+        if (clause->kind == EXCEPTION || clause->text.len <= longest || !fits(clause, key) || is_excepted(m, i, key)) continue;
+        longest = clause->text.len;
+        found = clause;
     }
     return found;
 }
 
 int64_t matcher_number(const struct matcher *m, struct bytes key) {
-    const struct term *term = rule_for(m, key);
-    return !term ? 0 : term->is_auto ? MATCHER_AUTO : term->number;
+    const struct clause *clause = rule_for(m, key);
+    return !clause ? 0 : clause->is_auto ? MATCHER_AUTO : clause->number;
 }
 
 int64_t matcher_number_or(const struct matcher *m, struct bytes key, int64_t fallback) {
-    const struct term *term = rule_for(m, key);
-    return term ? term->number : m->has_fallback ? m->fallback : fallback;
+    const struct clause *clause = rule_for(m, key);
+    return clause ? clause->number : m->has_fallback ? m->fallback : fallback;
 }
 
 int64_t matcher_least_positive(const struct matcher *m, int64_t fallback) {
     int64_t least = m->fallback > 0 ? m->fallback : fallback;
-    for (size_t i = 0; i < m->term_count; i++)
-        if (m->terms[i].number > 0 && m->terms[i].number < least) least = m->terms[i].number;
+    for (size_t i = 0; i < m->clause_count; i++)
+        if (m->clauses[i].number > 0 && m->clauses[i].number < least) least = m->clauses[i].number;
     return least;
 }
 
 struct bytes matcher_rule(const struct matcher *m, struct bytes key) {
-    const struct term *term = rule_for(m, key);
-    return term ? term->text : bytes_str("");
+    const struct clause *clause = rule_for(m, key);
+    return clause ? clause->text : bytes_str("");
 }
 
 struct bytes matcher_next_rule(const struct matcher *m, size_t *at) {
-    while (*at < m->term_count && m->terms[*at].kind == EXCEPTION) ++*at;
-    return *at < m->term_count ? m->terms[(*at)++].text : bytes_str("");
+    while (*at < m->clause_count && m->clauses[*at].kind == EXCEPTION) ++*at;
+    return *at < m->clause_count ? m->clauses[(*at)++].text : bytes_str("");
 }
 
 static bool is_wild(uint8_t c) { return c == '*' || c == '?' || c == '[' || c == '\\'; }
@@ -234,13 +234,13 @@ enum matcher_share matcher_share(const struct matcher *m, struct bytes pattern) 
     struct bytes head = head_of(pattern);
     enum matcher_share share = MATCHES_NONE;
     if (head.len == pattern.len) return matcher_number(m, pattern) ? MATCHES_ALL : MATCHES_NONE;
-    for (size_t i = 0; i < m->term_count; i++) {
-        const struct term *term = &m->terms[i];
-        struct bytes own = term->kind == PREFIX ? term->text : head_of(term->text);
+    for (size_t i = 0; i < m->clause_count; i++) {
+        const struct clause *clause = &m->clauses[i];
+        struct bytes own = clause->kind == PREFIX ? clause->text : head_of(clause->text);
         size_t len = own.len < head.len ? own.len : head.len;
-        if (term->kind == EXCEPTION || (len && memcmp(own.data, head.data, len) != 0)) continue;
-        bool has_exception = i + 1 < m->term_count && term[1].kind == EXCEPTION;
-        if (term->kind == PREFIX && own.len <= head.len && !has_exception) return MATCHES_ALL;
+        if (clause->kind == EXCEPTION || (len && memcmp(own.data, head.data, len) != 0)) continue;
+        bool has_exception = i + 1 < m->clause_count && clause[1].kind == EXCEPTION;
+        if (clause->kind == PREFIX && own.len <= head.len && !has_exception) return MATCHES_ALL;
         share = MATCHES_SOME;
     }
     return share;
@@ -252,9 +252,11 @@ static bool looks_like_pattern(struct bytes prefix) {
     return prefix.data[0] == '!';
 }
 
-static bool is_exception(const struct matcher *m, const struct term *t) { return t < m->terms + m->term_count && t->kind == EXCEPTION; }
+static bool is_exception(const struct matcher *m, const struct clause *t) {
+    return t < m->clauses + m->clause_count && t->kind == EXCEPTION;
+}
 
-static bool rule_covers(const struct matcher *m, const struct term *wide, const struct matcher *other, const struct term *narrow) {
+static bool rule_covers(const struct matcher *m, const struct clause *wide, const struct matcher *other, const struct clause *narrow) {
     struct bytes text = narrow->text;
     if (narrow->kind == PREFIX && text.len > wide->text.len) text.len = wide->text.len;
     if (wide->kind != narrow->kind || !bytes_equal(wide->text, text)) return false;
@@ -264,22 +266,22 @@ static bool rule_covers(const struct matcher *m, const struct term *wide, const 
 }
 
 bool matcher_covers(const struct matcher *matcher, const struct matcher *other) {
-    for (const struct term *t = other->terms; t < other->terms + other->term_count; t++) {
+    for (const struct clause *t = other->clauses; t < other->clauses + other->clause_count; t++) {
         bool is_covered = t->kind == EXCEPTION;
-        for (size_t i = 0; i < matcher->term_count && !is_covered; i++) is_covered = rule_covers(matcher, &matcher->terms[i], other, t);
+        for (size_t i = 0; i < matcher->clause_count && !is_covered; i++) is_covered = rule_covers(matcher, &matcher->clauses[i], other, t);
         if (!is_covered) return false;
     }
     return true;
 }
 
 struct bytes matcher_doubtful_prefix(const struct matcher *m) {
-    for (size_t i = 0; i < m->term_count; i++)
-        if (m->terms[i].kind == PREFIX && looks_like_pattern(m->terms[i].text)) return m->terms[i].text;
+    for (size_t i = 0; i < m->clause_count; i++)
+        if (m->clauses[i].kind == PREFIX && looks_like_pattern(m->clauses[i].text)) return m->clauses[i].text;
     return (struct bytes){0};
 }
 
-struct bytes matcher_term_with_separator(const struct matcher *m) {
-    for (size_t i = 0; i < m->term_count; i++)
-        if (text_has(m->terms[i].text, ",") || text_has(m->terms[i].text, ";")) return m->terms[i].text;
+struct bytes matcher_clause_with_separator(const struct matcher *m) {
+    for (size_t i = 0; i < m->clause_count; i++)
+        if (text_has(m->clauses[i].text, ",") || text_has(m->clauses[i].text, ";")) return m->clauses[i].text;
     return (struct bytes){0};
 }

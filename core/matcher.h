@@ -53,6 +53,6 @@ bool matcher_covers(const struct matcher *matcher, const struct matcher *other);
 /* The first prefix that looks as if it was meant as a pattern or an exception, such as sess:*; empty if there is none. */
 struct bytes matcher_doubtful_prefix(const struct matcher *matcher);
 /* The first prefix or pattern with a comma or semicolon, such as "lock:,"; empty if there is none. */
-struct bytes matcher_term_with_separator(const struct matcher *matcher);
+struct bytes matcher_clause_with_separator(const struct matcher *matcher);
 
 #endif

@@ -44,7 +44,7 @@ static const struct listeners listeners = {
                [MEMBER_CUT_OFF] = {pulls_forget, wants_drop, asks_unlinked},
                [MEMBER_GOES] = {views_end, tokens_end, points_end, behind_end, pulls_end, receipts_end, holdings_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
-    .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, receipts_start_over, holdings_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
+    .starts_over = {stable_on_resync, expired_forget, pulls_forget_all, digests_on_resync, receipts_on_resync, holdings_on_resync, points_on_resync, tokens_on_resync, history_on_resync, retire_on_resync}};
 
 struct gossip *gossip_new(const struct gossip_config *config) {
     assert(config->shard_count > 0);
@@ -63,7 +63,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     lock_init(&g->keys_lock, LOCK_GOSSIP_KEYS);
     lock_init(&g->services->awaited.lock, LOCK_AWAITED);
     posts_init(g);
-    lines_init(g);
+    streams_init(g);
     fetches_init(g);
     lock_init(&g->services->asks.sent.lock, LOCK_ASKS);
     express_init(g);
@@ -97,7 +97,7 @@ void gossip_free(struct gossip *g) {
     relay_free(g);
     awaited_free(g);
     posts_free(g);
-    lines_free(g);
+    streams_free(g);
     fetches_free(g);
     wants_free(g);
     outdated_free(g);
@@ -111,7 +111,7 @@ void gossip_free(struct gossip *g) {
     touched_free(g);
     lost_writes_free(g);
     pthread_mutex_destroy(&g->services->key_names.polls.lock);
-    retire_start_over(g);
+    retire_on_resync(g);
     vclock_fini(&g->replication->grace.others);
     vclock_fini(&g->replication->stable.finished);
     vclock_fini(&g->replication->stable.first_seen);
@@ -291,7 +291,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     pull_slices_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g, event->kind);
     next = earlier(next, g->replication->pulls.slices_us);
-    next = earlier(next, lines_tick(g));
+    next = earlier(next, streams_tick(g));
     queued_tick(g);
     if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
     g->pace.planned_us = next;
@@ -368,7 +368,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
     sooner = sooner || (taken && g->replication->pulls.slices_us < g->pace.planned_us);
     sooner = sooner || (taken && fetch_answers_tick(g) < g->pace.planned_us);
-    sooner = sooner || (taken && lines_tick(g) < g->pace.planned_us) || g->transfer.interrupted;
+    sooner = sooner || (taken && streams_tick(g) < g->pace.planned_us) || g->transfer.interrupted;
     pthread_mutex_unlock(&g->lock);
     if (sooner) wake_sleeper(g);
     return taken;
@@ -436,13 +436,13 @@ void gossip_flush(struct gossip *g) {
     wake_sleeper(g);
 }
 
-void gossip_lines_flush(struct gossip *g) {
-    struct gossip *group = g->services->lines.bridge.group;
-    if (group && atomic_load_explicit(&group->services->lines.waiting, memory_order_relaxed)) wake_sleeper(group);
-    if (!atomic_load_explicit(&g->services->lines.waiting, memory_order_relaxed)) return;
+void gossip_streams_flush(struct gossip *g) {
+    struct gossip *group = g->services->streams.bridge.group;
+    if (group && atomic_load_explicit(&group->services->streams.waiting, memory_order_relaxed)) wake_sleeper(group);
+    if (!atomic_load_explicit(&g->services->streams.waiting, memory_order_relaxed)) return;
     if (pthread_mutex_trylock(&g->lock) == 0) {
         g->now = look_at_clock(g);
-        bool sooner = lines_tick(g) < g->pace.planned_us || g->transfer.interrupted;
+        bool sooner = streams_tick(g) < g->pace.planned_us || g->transfer.interrupted;
         pthread_mutex_unlock(&g->lock);
         if (!sooner) return;
     }
@@ -451,7 +451,7 @@ void gossip_lines_flush(struct gossip *g) {
 
 bool gossip_may_sleep(struct gossip *g) {
     atomic_store(&g->pace.sleeping, true);
-    return !atomic_load(&g->pace.any_dirty) && !atomic_load(&g->services->lines.waiting) && !atomic_load(&g->replication->digests.ask_acks);
+    return !atomic_load(&g->pace.any_dirty) && !atomic_load(&g->services->streams.waiting) && !atomic_load(&g->replication->digests.ask_acks);
 }
 
 void gossip_awake(struct gossip *g) { atomic_store(&g->pace.sleeping, false); }

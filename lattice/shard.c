@@ -36,7 +36,7 @@ static void shard_clear(struct shard *shard) {
     if (shard->spill) spill_clear(shard);
     held_fini(shard);
     fields_fini(shard);
-    mend_fini(shard);
+    repair_fini(shard);
     revival_fini(shard);
     buf_fini(&cache_of(shard)->removals);
     remainders_fini(shard);

@@ -108,7 +108,7 @@ static struct field_life life_for_write(struct shard *shard, struct key_ref ref,
     const struct agenda *agenda = *key ? key_agenda(*key) : NULL;
     if (agenda) {
         struct field_life life = field_life(shard, *key, name);
-        if (!life.term_hash || (life.is_live && life.end_ms > agenda->now_ms)) return life;
+        if (!life.field_ttl_hash || (life.is_live && life.end_ms > agenda->now_ms)) return life;
         if (adds) revival_field_begins(shard, ref, *key, &life, now_ms);
         field_drop(shard, ref, name, now_ms);
         *key = shard_key_by_ref(shard, ref);
@@ -119,7 +119,7 @@ static struct field_life life_for_write(struct shard *shard, struct key_ref ref,
 /* Clients that watch the key hear of the write that carries the expiry, and not of an expiry that it has only kept. */
 static void write_kept_term(struct shard *shard, struct key_ref ref, struct bytes name, struct buf *text, bool alone, int64_t now_ms) {
     if (cache_of(shard)->watched) watched_pause(shard, true);
-    field_write_term(shard, ref, name, TERM_CARRIED, buf_bytes(text), alone, now_ms);
+    field_write_ttl(shard, ref, name, FIELD_TTL_CARRIED, buf_bytes(text), alone, now_ms);
     if (cache_of(shard)->watched) watched_pause(shard, false);
 }
 
@@ -135,7 +135,7 @@ static bool has_own_write(struct shard *shard, struct key_ref ref, struct key *k
  * there. So an empty write removes the value, too. */
 static void remove_former_value(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t now_ms) {
     struct buf term = {0};
-    term_name(&term, name, TERM_CARRIED);
+    field_ttl_name(&term, name, FIELD_TTL_CARRIED);
     if (!has_own_write(shard, ref, key, KIND_TERM, buf_bytes(&term)) && !has_own_write(shard, ref, key, KIND_FIELD, name))
         log_mutation(shard, next_dot(shard, now_ms), ref.hash, shard_field_hash(shard, KIND_FIELD, name), name);
     buf_fini(&term);
@@ -144,7 +144,7 @@ static void remove_former_value(struct shard *shard, struct key_ref ref, struct 
 static void carry_term(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t at_ms, int64_t now_ms) {
     struct buf text = {0};
     if (cache_of(shard)->held.has_members) remove_former_value(shard, ref, key, name, now_ms);
-    term_text(shard, key, name, TERM_CARRIED, at_ms, &text);
+    field_ttl_text(shard, key, name, FIELD_TTL_CARRIED, at_ms, &text);
     write_kept_term(shard, ref, name, &text, false, now_ms);
     buf_fini(&text);
 }
@@ -167,11 +167,11 @@ static void write_timed_field(struct shard *shard, struct key_ref ref, struct ke
     struct buf text = {0};
     if (at_ms == FIELD_KEEPS_EXPIRY) at_ms = was.end_ms;
     write_element(shard, ref, key, shard_field_hash(shard, KIND_FIELD, name), name, value, now_ms);
-    if (was.term_hash && !keeps) field_drop_terms(shard, ref, name, now_ms);
+    if (was.field_ttl_hash && !keeps) field_drop_ttls(shard, ref, name, now_ms);
     if (at_ms == EXPIRY_NEVER) return;
-    term_text_of_new(shard, shard_key_by_ref(shard, ref), name, keeps ? &was.root : NULL, at_ms, &text);
+    field_ttl_text_of_new(shard, shard_key_by_ref(shard, ref), name, keeps ? &was.root : NULL, at_ms, &text);
     if (keeps) write_kept_term(shard, ref, name, &text, true, now_ms);
-    else field_write_term(shard, ref, name, TERM_CARRIED, buf_bytes(&text), true, now_ms);
+    else field_write_ttl(shard, ref, name, FIELD_TTL_CARRIED, buf_bytes(&text), true, now_ms);
     buf_fini(&text);
 }
 
@@ -206,7 +206,7 @@ static bool counts_without_term(struct shard *shard, struct key_ref ref, struct 
     if (!handle_find(shard, key, ref.hash, shard_field_hash(shard, KIND_FIELD, name), name, &handle)) return false;
     const struct increment *own = element_increment(handle.element, self_of(shard));
     if (handle.element->sibling_count || !own || !increment_live(own)) return false;
-    term_name(&term, name, TERM_CARRIED);
+    field_ttl_name(&term, name, FIELD_TTL_CARRIED);
     bool has_carried = has_own_write(shard, ref, key, KIND_TERM, buf_bytes(&term));
     buf_fini(&term);
     return !has_carried;
@@ -217,8 +217,8 @@ void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes na
     struct buf text = {0};
     if (!key || !key_field(shard, key, KEY_HASH, name)) return;
     fields_hold(shard, key, ref.hash, now_ms);
-    term_text(shard, key, name, TERM_GIVEN, at_ms, &text);
-    field_write_term(shard, ref, name, TERM_GIVEN, buf_bytes(&text), true, now_ms);
+    field_ttl_text(shard, key, name, FIELD_TTL_GIVEN, at_ms, &text);
+    field_write_ttl(shard, ref, name, FIELD_TTL_GIVEN, buf_bytes(&text), true, now_ms);
     buf_fini(&text);
     if (at_ms != EXPIRY_NEVER && cache_of(shard)->held.has_members && counts_without_term(shard, ref, name))
         carry_term(shard, ref, shard_key_by_ref(shard, ref), name, at_ms, now_ms);

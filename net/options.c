@@ -207,7 +207,7 @@ static void warn_of_little_memory(const struct config *config) {
 static void warn_of_rules(const struct config *config, int option) {
     const struct config_option *o = &option_table[option];
     struct matcher *held = NULL;
-    struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, option, &held)), listed = matcher_term_with_separator(held);
+    struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, option, &held)), listed = matcher_clause_with_separator(held);
     if (prefix.len)
         log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it matches only keys that begin with exactly these characters; for a pattern write "
                  "'match PATTERN%s', and for an exception 'except PATTERN'", o->name, (int)prefix.len, (const char *)prefix.data,

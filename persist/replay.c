@@ -70,7 +70,7 @@ static void note_rest(struct shard *shard, struct replay_slices *s, struct vcloc
     vclock_fini(applied);
     vclock_copy(applied, shard_applied(shard));
     bool has_spilled = s->holds || shard_lacked_count(shard) == shard_evicted_count(shard);
-    if (s->has_ghosts && has_spilled && shard_cut_to_values(shard, applied)) s->has_ghosts = false;
+    if (s->has_ghosts && has_spilled && shard_limit_to_values(shard, applied)) s->has_ghosts = false;
 }
 
 /* A merge ends first. Waiting for it would not do, since gossip may have stopped. */

@@ -37,13 +37,13 @@ static void write_notice(struct wire_writer *w, const struct notice *notice) {
 }
 
 void card_write(struct gossip *g, struct wire_writer *w, const struct notice *notice) {
-    int64_t running_us = g->now.mono_us - twins_started_us(g);
+    int64_t running_us = g->now.mono_us - duplicate_started_us(g);
     if (!g->config.home) return;
     wire_u64(w, SECTION_CARD);
     wire_u64(w, running_us > 0 ? (uint64_t)running_us / MS : 0);
     wire_u64(w, g->config.home);
-    wire_u64(w, (g->twins.held ? CARD_HELD : 0U) | misfits_flags(g));
-    wire_u64(w, g->twins.rival);
+    wire_u64(w, (g->duplicate.held ? CARD_HELD : 0U) | mismatch_flags(g));
+    wire_u64(w, g->duplicate.rival);
     wire_u64(w, g->config.shard_count);
     wire_bytes(w, bytes_str(g->config.cluster_name));
     wire_u64(w, g->settings.count);
@@ -163,17 +163,17 @@ void card_send(struct gossip *g, int link, const struct notice *notice) {
 
 static struct call_back *call_to(struct gossip *g, const char *address) {
     for (uint32_t i = 0; i < CALLS_MAX; i++)
-        if (strcmp(g->calls.at[i].line.address, address) == 0) return &g->calls.at[i];
+        if (strcmp(g->calls.at[i].dial.address, address) == 0) return &g->calls.at[i];
     return NULL;
 }
 
 void calls_make(struct gossip *g, const char *address, const struct notice *notice) {
     struct call_back *c = *address ? call_to(g, address) : NULL;
     if (!c && *address && (c = call_to(g, ""))) {
-        *c = (struct call_back){.line.link = members_dial(g, address, false),
+        *c = (struct call_back){.dial.link = members_dial(g, address, false),
                                 .hangup_us = g->now.mono_us + CALL_BEATS * g->config.heartbeat_ms * MS};
-        snprintf(c->line.address, sizeof c->line.address, "%s", address);
-        if (c->line.link >= 0) g->links.join[c->line.link] = &c->line;
+        snprintf(c->dial.address, sizeof c->dial.address, "%s", address);
+        if (c->dial.link >= 0) g->links.join[c->dial.link] = &c->dial;
     }
     if (!c) return;
     c->notice = *notice;
@@ -181,19 +181,19 @@ void calls_make(struct gossip *g, const char *address, const struct notice *noti
 }
 
 static void hang_up(struct gossip *g, struct call_back *c) {
-    if (*c->line.address) members_hangup_join(g, &c->line);
-    *c->line.address = 0;
+    if (*c->dial.address) members_hangup_join(g, &c->dial);
+    *c->dial.address = 0;
 }
 
 void calls_tick(struct gossip *g) {
     for (struct call_back *c = g->calls.at; c < g->calls.at + CALLS_MAX; c++) {
-        if (!*c->line.address) continue;
-        if (c->owed && c->line.up && (!c->line.said_us || g->now.mono_us - c->line.said_us >= g->config.heartbeat_ms * MS / 2)) {
-            card_send(g, c->line.link, &c->notice);
-            if (!c->line.said_us) c->hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS; /* other nodes may be waiting for a call */
-            c->line.said_us = g->now.mono_us;
+        if (!*c->dial.address) continue;
+        if (c->owed && c->dial.up && (!c->dial.said_us || g->now.mono_us - c->dial.said_us >= g->config.heartbeat_ms * MS / 2)) {
+            card_send(g, c->dial.link, &c->notice);
+            if (!c->dial.said_us) c->hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS; /* other nodes may be waiting for a call */
+            c->dial.said_us = g->now.mono_us;
             c->owed = false;
-        } else if (g->now.mono_us >= c->hangup_us && g->now.mono_us - c->line.said_us >= g->config.heartbeat_ms * MS / 2) {
+        } else if (g->now.mono_us >= c->hangup_us && g->now.mono_us - c->dial.said_us >= g->config.heartbeat_ms * MS / 2) {
             hang_up(g, c);
         }
     }

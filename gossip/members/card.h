@@ -7,8 +7,8 @@
 
 #define CARD_TEXT_MAX 100 /* longer names and values are cut off, and end with "..." */
 
-/* Flags of the sender. HELD: another process has its node id (twins.c). UNFIT: it does not fit a cluster that it has met. SEEKS: it is
- * empty, and has found no node by `join` (misfits.c). */
+/* Flags of the sender. HELD: another process has its node id (duplicate_ids.c). UNFIT: it does not fit a cluster that it has met. SEEKS: it
+ * is empty, and has found no node by `join` (mismatch.c). */
 enum { CARD_HELD = 1, CARD_UNFIT = 2, CARD_SEEKS = 4 };
 
 /* A notice to one process. RIVAL: another process has your node id. YIELD: it has also run longer. */
@@ -47,7 +47,7 @@ struct card {
 #define CALLS_MAX 4U
 struct calls {
     struct call_back {
-        struct join line; /* has no address while unused */
+        struct join dial; /* has no address while unused */
         struct notice notice;
         bool owed;
         int64_t hangup_us;

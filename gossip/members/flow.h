@@ -8,9 +8,9 @@
 #include "gossip/members/state.h"
 
 enum traffic {
-    /* Sent at once, except that long LINES and REQUESTS are paced like bulk. */
+    /* Sent at once, except that long STREAMS and REQUESTS are paced like bulk. */
     TRAFFIC_CONTROL,  /* short messages, such as heartbeats and receipts */
-    TRAFFIC_LINES,    /* Raft, and forwarded commands */
+    TRAFFIC_STREAMS,  /* Raft, and forwarded commands */
     TRAFFIC_REQUESTS, /* pulls, requests for TRAFFIC_FILL, and messages that are too long for TRAFFIC_CONTROL */
     TRAFFIC_NEWS,     /* bundles */
     /* Bulk, which shares the rest of the link by weights. */

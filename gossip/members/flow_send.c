@@ -22,7 +22,7 @@
 #define COMPRESSED_MS 3600000 /* how long to compress after a link was full, since it may have room only thanks to that */
 #define SHORT_BYTES (8U << 10)
 
-static uint64_t weight_of(enum traffic traffic) { return traffic == TRAFFIC_FILL ? 1 : traffic == TRAFFIC_LINES ? 32 : 8; }
+static uint64_t weight_of(enum traffic traffic) { return traffic == TRAFFIC_FILL ? 1 : traffic == TRAFFIC_STREAMS ? 32 : 8; }
 
 struct flow *flow_of(struct gossip *g, struct member *m) {
     if (m->flow) return m->flow;
@@ -271,7 +271,7 @@ void flow_send(struct gossip *g, struct member *m, enum traffic traffic, struct 
 static enum traffic class_of(const struct parcel *parcel) {
     enum message_kind kind = parcel_kind(parcel);
     if (kind == MESSAGE_CHUNK || kind == MESSAGE_MEMBERS) return TRAFFIC_CLASSES;
-    if (kind == MESSAGE_LINE) return TRAFFIC_LINES;
+    if (kind == MESSAGE_STREAM) return TRAFFIC_STREAMS;
     if (kind == MESSAGE_PULL) return TRAFFIC_REQUESTS;
     if (kind == MESSAGE_ANSWER || kind == MESSAGE_USES) return TRAFFIC_ANSWERS;
     if (parcel_len(parcel) > SHORT_BYTES) return kind == MESSAGE_TOLD || kind == MESSAGE_HELD ? TRAFFIC_WANTED : TRAFFIC_REQUESTS;

@@ -88,10 +88,10 @@ bool foreign_is_heard(const struct gossip *g) {
 
 void foreign_look(struct gossip *g) {
     enum unfit before = g->foreign.unfit, unfit = foreign_strands(g, NULL) ? UNFIT_VERSION
-                                                  : g->twins.held          ? UNFIT_NODE_ID
+                                                  : g->duplicate.held      ? UNFIT_NODE_ID
                                                   : g->groups.refused      ? UNFIT_GROUP
                                                   : g->groups.mesh.unfit   ? g->groups.mesh.unfit
-                                                                           : g->misfits.unfit;
+                                                                           : g->mismatch.unfit;
     if (unfit == before) return;
     g->foreign.unfit = unfit;
     g->foreign.stranded = unfit != UNFIT_NOT;
@@ -208,7 +208,7 @@ void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level)
 #define UNANSWERED_MAX 10U
 
 void foreign_unanswered(struct gossip *g, const char *address, uint32_t times) {
-    if (times == UNANSWERED_MAX && !foreign_is_heard(g) && !misfits_explain_silence(g))
+    if (times == UNANSWERED_MAX && !foreign_is_heard(g) && !mismatch_explains_silence(g))
         gossip_note(g,
                     "%s accepts connections but does not answer. It may be loading its data or frozen, or it cannot reach this node "
                     "at %s (gossip-advertise)",

@@ -36,7 +36,7 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(25, PLAN, plan_read, 0)                                                                                                              \
     X(26, AGREED, agreed_read, 0)                                                                                                          \
     X(27, RECEIPT, receipt_read, KIND_URGENT)                                                                                              \
-    X(28, LINE, lines_read, KIND_URGENT)                                                                                                   \
+    X(28, STREAM, streams_read, KIND_URGENT)                                                                                               \
     X(29, ANNOUNCEMENT, announcement_read, 0)                                                                                              \
     X(30, CHUNK, chunk_read, 0)                                                                                                            \
     X(31, PROBE, probe_read, 0)                                                                                                            \

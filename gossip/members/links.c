@@ -31,7 +31,7 @@ static bool is_dialled_in_vain(const struct gossip *g, const struct member *m) {
 
 /* After a partition, TCP may wait as long again before it retransmits. A new connection works at once. If that gets no echo
  * either, the other direction is at fault. */
-static bool is_cut_off(struct gossip *g, const struct member *m) {
+static bool is_partitioned(struct gossip *g, const struct member *m) {
     if (m->near || !m->last_message_us || gossip_level(g) < LEVEL_FAR_LINKS) return false;
     if (m->up && member_counts(m) && flow_has_had_echo(m) && is_echo_overdue(g, m)) return true;
     if (member_is_heard(g, m) || !relay_pings(g, m)) return false; /* other members fall silent when their relay changes */
@@ -62,7 +62,7 @@ void link_judge(struct gossip *g, struct member *m) {
     bool is_vain = m->link >= 0 && is_dialled_in_vain(g, m);
     m->vain_dials = m->up || m->near ? 0 : (m->vain_dials + is_vain) % VAIN_DIALS_MAX;
     if (m->link >= 0 && (m->left || is_vain)) member_hangup(g, m);
-    if (m->link >= 0 && is_cut_off(g, m)) hang_up_silent(g, m);
+    if (m->link >= 0 && is_partitioned(g, m)) hang_up_silent(g, m);
     if (!m->left) member_dial(g, m);
     note_link(g, m);
 }

@@ -216,12 +216,12 @@ static void member_add(struct gossip *g, const struct record *r) {
 static void member_replace(struct gossip *g, struct member *m, const struct record *r, bool gone) {
     struct clock_heard clock = m->clock; /* its machine has the same clock as before, which counts until it is heard again */
     struct coming arrival = m->place.arrival;
-    struct twin twin = twins_displace(g, m, r->address);
+    struct member_duplicate duplicate = duplicate_displace(g, m, r->address);
     member_make_absent(g, m);
     member_cut_off(g, m);
     member_fill(g, m, r);
     m->place.arrival = arrival;
-    m->twin = twin;
+    m->duplicate = duplicate;
     m->clock = clock;
     if (gone) mark_gone(g, m, false);
 }
@@ -310,7 +310,7 @@ static void come_back(struct gossip *g, const struct record *r, struct replica_i
 /* Reads a record of this node. */
 static void read_own(struct gossip *g, const struct record *r, struct replica_id sender) {
     if (id_equal(r->id, g->config.self)) {
-        if (sender.node != r->id.node) g->misfits.accepted = true;
+        if (sender.node != r->id.node) g->mismatch.accepted = true;
         if (r->epoch > g->own.epoch) g->own.epoch = r->epoch;
         if (says_grace(r)) come_back(g, r, sender);
         else if (r->flags & FLAG_GONE) members_start_over(g);
@@ -319,7 +319,7 @@ static void read_own(struct gossip *g, const struct record *r, struct replica_id
     if (id_equal(r->id, sender) && g->stats.twins++ % 100 == 0)
         gossip_note(g, "another process claims the node id %016llx, from %.*s: give one of them another node-id",
                     (unsigned long long)r->id.node, (int)r->address.len, (const char *)r->address.data);
-    if (is_later(r, g->own.epoch, g->config.self) && !g->twins.held) g->own.epoch = r->epoch + 1;
+    if (is_later(r, g->own.epoch, g->config.self) && !g->duplicate.held) g->own.epoch = r->epoch + 1;
 }
 
 /* Hearsay must not bring back a record that was dropped (member_is_history). One that has left or is gone does no harm, and is needed if the
@@ -329,7 +329,7 @@ static bool is_outdated(const struct gossip *g, const struct record *r, struct r
 }
 
 static bool has_old_data(const struct gossip *g, const struct member *m, const struct record *r) {
-    return lacks_resets(m) && r->flags & FLAG_RECOVERED && !twins_awaited(g, m, r->id);
+    return lacks_resets(m) && r->flags & FLAG_RECOVERED && !duplicate_awaited(g, m, r->id);
 }
 
 static void read_record(struct gossip *g, const struct record *r, struct replica_id sender) {
@@ -342,12 +342,12 @@ static void read_record(struct gossip *g, const struct record *r, struct replica
         if (!is_outdated(g, r, sender)) member_add(g, r);
     } else if (id_equal(m->id, r->id)) {
         member_merge(g, m, r);
-    } else if (!id_equal(r->id, sender) && twins_shield(g, m, r->address)) {
+    } else if (!id_equal(r->id, sender) && duplicate_shield(g, m, r->address)) {
         return;
     } else if (m->unidentified || is_later(r, m->epoch, m->id)) {
         /* Resets were forgotten for a member that was declared gone, or has left. If its new process has the old data, it is gone as well. */
         member_replace(g, m, r, has_old_data(g, m, r));
-    } else if ((m->left || !m->present || twins_takes_over(g, m, r->id)) && id_equal(r->id, sender) && !(r->flags & FLAG_LEFT)) {
+    } else if ((m->left || !m->present || duplicate_takes_over(g, m, r->id)) && id_equal(r->id, sender) && !(r->flags & FLAG_LEFT)) {
         /* The node started again with a clock that is behind, so its epoch looks older. Usually it would be told to take a later one.
          * But members that left or are gone are not dialled, so it is accepted, with a later epoch. */
         struct record later = *r;
@@ -578,7 +578,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         return;
     }
     atomic_store(&g->groups.has_news, true);
-    if (has_card && (!groups_admit(g, sender, &card) || !twins_admit(g, sender, &card))) return;
+    if (has_card && (!groups_admit(g, sender, &card) || !duplicate_admit(g, sender, &card))) return;
     if (count > KNOWN_MAX + 1) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         struct record record;
@@ -603,7 +603,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     levels_read(g, from, asks);
     bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
     if (speaks || !from->process.told) {
-        twins_heard(from, &card);
+        duplicate_heard(from, &card);
         settings_compare(g, from, &card);
     }
     if (!from->present && !from->left && speaks) refuse(g, from);
@@ -694,7 +694,7 @@ void members_link(struct gossip *g, int link, bool up) {
     assert(link < GOSSIP_LINKS);
     struct member *m = g->links.member[link];
     struct join *j = g->links.join[link];
-    misfits_link(g, link, up);
+    mismatch_link(g, link, up);
     if (up) g->links.up_us[link] = g->now.mono_us;
     if (m) {
         if (m->up) window_end(g, m);
@@ -807,8 +807,8 @@ static void send_tables(struct gossip *g) {
 
 void members_tick(struct gossip *g) {
     settings_tick(g);
-    twins_tick(g);
-    misfits_tick(g);
+    duplicate_tick(g);
+    mismatch_tick(g);
     groups_tick(g);
     calls_tick(g);
     joins_tick(g);

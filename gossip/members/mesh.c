@@ -55,7 +55,7 @@ static struct outlook look(struct gossip *g) {
     gossip_enter(g);
     struct outlook out = {.members = mem_alloc((g->known_count + 1) * sizeof *out.members),
                           .joined = g->own.joined,
-                          .accepted = g->misfits.accepted,
+                          .accepted = g->mismatch.accepted,
                           .answered = has_answer(g),
                           .refused = g->groups.refused,
                           .levels = levels_look(g),
@@ -119,7 +119,7 @@ static void teach_group(struct gossip *g, const struct outlook *mesh) {
     gossip_enter(g);
     bool awaited = follow_members(g, mesh);
     g->groups.mesh = (struct mesh_news){mesh->joined, awaited, mesh->several, mesh->unfit};
-    g->misfits.accepted = g->misfits.accepted || mesh->accepted;
+    g->mismatch.accepted = g->mismatch.accepted || mesh->accepted;
     levels_teach_group(g, &mesh->levels);
     joins_read_settled(g, buf_bytes(&mesh->settled));
     give_up_addresses(g, mesh);

@@ -18,11 +18,11 @@
 #include "gossip/members/groups.h"
 #include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
-#include "gossip/members/misfits.h"
+#include "gossip/members/mismatch.h"
 #include "gossip/members/node_name.h"
 #include "gossip/members/places.h"
 #include "gossip/members/settings.h"
-#include "gossip/members/twins.h"
+#include "gossip/members/duplicate_ids.h"
 
 #define MEMBERS_MAX 200 /* present members */
 #define KNOWN_MAX 2000u /* present and absent members */
@@ -151,8 +151,8 @@ struct member {
     bool refused;       /* it was heard, and there is no place for it */
 
     struct member_place place;     /* places.c */
-    struct process process; /* twins.c */
-    struct twin twin;
+    struct process process; /* duplicate_ids.c */
+    struct member_duplicate duplicate;
     uint32_t differs; /* a bit for each option of g->settings that it has with another value */
     struct absence {
         uint32_t dials;  /* how often it was dialled without an answer, */
@@ -333,8 +333,8 @@ struct gossip {
     struct levels levels;
     struct foreign foreign;
     struct calls calls;
-    struct twins twins;
-    struct misfits misfits;
+    struct own_duplicate duplicate;
+    struct mismatch mismatch;
     struct groups groups;
     struct settings settings;
     struct cluster_time time;

@@ -390,7 +390,7 @@ static void hear(struct gossip *g, struct member *from, const struct part *part)
 static void take_part(struct gossip *g, struct replica_id sender, const struct part *part) {
     struct member *from = member_known(g, sender);
     if (from) hear(g, from, part);
-    else twins_stranger(g, sender);
+    else duplicate_stranger(g, sender);
     if (from && !from->present) from = NULL; /* the frame is a repeated one, or the member has left, or there is no place for it */
     if (part->count == 1) {
         transfer_take(g, part->bytes, sender);
@@ -455,7 +455,7 @@ static bool is_of_group(struct gossip *g, struct replica_id sender, const struct
     struct card card;
     if (!groups_suspect(g, sender)) return true;
     if (card_of_message(g, whole_message(part), &card)) return groups_admit(g, sender, &card);
-    twins_stranger(g, sender);
+    duplicate_stranger(g, sender);
     g->stats.frames_stranger++;
     return false;
 }
@@ -474,8 +474,8 @@ static bool take_foreign(struct gossip *g, struct bytes frame) {
 static void take_misfit(struct gossip *g, struct bytes frame, enum status status) {
     struct replica_id sender;
     struct part part;
-    if (status == STATUS_ERR_KEY || frame_decrypt(&g->config.keys, frame, &g->transfer.opened) != STATUS_OK) misfits_locked(g, frame);
-    else if (parse_part(buf_bytes(&g->transfer.opened), &sender, &part) == STATUS_OK) misfits_frame(g, sender, frame, whole_message(&part));
+    if (status == STATUS_ERR_KEY || frame_decrypt(&g->config.keys, frame, &g->transfer.opened) != STATUS_OK) mismatch_undecryptable(g, frame);
+    else if (parse_part(buf_bytes(&g->transfer.opened), &sender, &part) == STATUS_OK) mismatch_frame(g, sender, frame, whole_message(&part));
 }
 
 void transfer_frame(struct gossip *g, struct bytes frame) {

@@ -446,7 +446,7 @@ void digests_end(struct gossip *g, struct member *m) {
     d->asked_us = 0;
 }
 
-void digests_start_over(struct gossip *g) {
+void digests_on_resync(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         g->replication->shards[s].published = 0;
         shard_view_changed(g, s);

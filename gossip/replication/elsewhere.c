@@ -141,7 +141,7 @@ bool elsewhere_counts(const struct gossip *g, const struct member *m) { return r
 
 bool elsewhere_awaits(const struct gossip *g, const struct member *m) {
     const struct elsewhere *e = &g->replication->elsewhere;
-    return g->now.mono_us < atomic_load(&e->needs_holder_us) && room_of(m) >= e->largest_heard;
+    return g->now.mono_us < atomic_load(&e->needs_holder_us) && room_of(m) >= e->largest_reached;
 }
 
 /* A node that reaches no larger one deletes what it cannot evict. So it does not wait for write-ahead logs. */
@@ -186,7 +186,7 @@ static void compare_members(struct gossip *g) {
     struct elsewhere *e = &g->replication->elsewhere;
     bool reaches_larger = false, has_volatile = false;
     uint32_t neighbours = 0;
-    e->largest_heard = 0;
+    e->largest_reached = 0;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         if (!member_may_hold(m)) continue;
@@ -194,7 +194,7 @@ static void compare_members(struct gossip *g) {
         if (member_is_away(g, m) || !m->up) continue;
         reaches_larger |= room_of(m) > room_of_self(g);
         neighbours += m->near && room_of(m) <= room_of_self(g);
-        if (room_of(m) > e->largest_heard) e->largest_heard = room_of(m);
+        if (room_of(m) > e->largest_reached) e->largest_reached = room_of(m);
     }
     atomic_store(&e->reaches_larger, reaches_larger);
     atomic_store(&e->has_volatile_peer, has_volatile);

@@ -18,10 +18,10 @@
 #define STARTS_LEAST 32U /* restarts that a grace period tolerates, plus two per member for rolling restarts */
 #define ENDED_BYTES_A_SHARD (UINT64_C(64) << 10)
 
-static bool is_in_grace(const struct gossip *g, const struct member *m) { return m->grace.runs || twins_in_grace(g, m); }
+static bool is_in_grace(const struct gossip *g, const struct member *m) { return m->grace.runs || duplicate_in_grace(g, m); }
 
 static int64_t lasted_ms(const struct gossip *g, const struct member *m) {
-    return (g->now.mono_us - (m->grace.runs ? m->grace.since_us : m->twin.former.until_us)) / MS;
+    return (g->now.mono_us - (m->grace.runs ? m->grace.since_us : m->duplicate.former.until_us)) / MS;
 }
 
 static uint32_t count_in_grace(const struct gossip *g) {
@@ -45,7 +45,7 @@ int64_t grace_since_ms(const struct gossip *g) {
 /* ------------------------------------------------------------------- ending */
 
 static void end_grace(struct gossip *g, struct member *m, const char *why) {
-    m->twin.former.until_us = 0;
+    m->duplicate.former.until_us = 0;
     if (!m->grace.runs) {
         gossip_note(g, "the earlier process of member %s is not waited for any more: %s", member_name(m).text, why);
         return;
@@ -79,7 +79,7 @@ bool grace_allows_giving_up(struct gossip *g) {
 /* Returns why the grace period ends, or NULL. Total starts are limited too, since with constant crashes some grace period would always
  * run. */
 static const char *why_over(const struct gossip *g, struct member *m, uint32_t writers, unsigned press) {
-    uint32_t *at_first = m->grace.runs ? &m->grace.writers : &m->twin.former.writers;
+    uint32_t *at_first = m->grace.runs ? &m->grace.writers : &m->duplicate.former.writers;
     uint32_t starts_max = STARTS_LEAST + 2 * g->member_count;
     if (!*at_first) *at_first = writers;
     if (m->grace.runs && member_has_ended(m)) return "it had no disk, and another node has its address";
@@ -166,7 +166,7 @@ static void list_others(struct gossip *g, struct vclock *out) {
     for (uint32_t i = 1, count = replicas_count(g->config.replicas); i < count; i++) {
         struct replica_id id = replicas_id(g->config.replicas, i);
         const struct member *m = member_of_node(g, id.node);
-        if (!m || !(m->grace.runs || twins_awaited(g, m, id)) || replica_is_retired(g->config.replicas, i)) vclock_raise(out, i, 1);
+        if (!m || !(m->grace.runs || duplicate_awaited(g, m, id)) || replica_is_retired(g->config.replicas, i)) vclock_raise(out, i, 1);
     }
 }
 

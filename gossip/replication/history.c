@@ -84,7 +84,7 @@ static void send_history(struct gossip *g, struct member *m) {
 }
 
 /* Returns why the data conflict with the history, or NULL. A late write would lose its value, yet still remove what it replaced. */
-static const char *why_data_misfit(struct gossip *g) {
+static const char *why_data_conflict(struct gossip *g) {
     struct vclock all = {0};
     const char *why = NULL;
     uint64_t point, writes;
@@ -115,7 +115,7 @@ static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
                     member_name(from).text, gives_way ? "this side resyncs" : "that side must resync");
     from->replication->history.forked = true;
     if (!gives_way) return;
-    past_start_over(g->config.replicas, g->config.self_index);
+    past_on_resync(g->config.replicas, g->config.self_index);
     doubt_all(g);
     members_start_over(g);
 }
@@ -140,13 +140,13 @@ void history_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     from->replication->history = (struct member_history){.told = sum, .merged = sum, .asked_us = g->now.mono_us};
     g->replication->history.ask_us = 0;
     history_sum(g);
-    const char *why = why_data_misfit(g);
+    const char *why = why_data_conflict(g);
     if (why) start_over(g, why);
     members_save(g); /* saves the history before any data that need it */
     g->replication->pulls.next_us = g->now.mono_us;
 }
 
-void history_start_over(struct gossip *g) {
+void history_on_resync(struct gossip *g) {
     past_set_self(g->config.replicas, g->config.self_index);
     for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->history.merged = 0;
 }

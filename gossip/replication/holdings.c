@@ -418,6 +418,6 @@ void holdings_end(struct gossip *g, struct member *m) {
     m->replication->holdings = NULL;
 }
 
-void holdings_start_over(struct gossip *g) {
+void holdings_on_resync(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) holdings_end(g, g->members[i]);
 }

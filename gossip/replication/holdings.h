@@ -46,7 +46,7 @@ void had_send(struct gossip *g, struct had *had, struct member *to, uint64_t num
 
 message_reader had_read;
 member_listener holdings_end;
-node_listener holdings_start_over;
+node_listener holdings_on_resync;
 
 /* elsewhere.c: true if this node evicts, and may drop the values that the member has. */
 bool elsewhere_counts(const struct gossip *g, const struct member *m);

@@ -29,7 +29,7 @@ static bool is_down_for_all(const struct gossip *g, const struct member *m) {
 
 /* With groups, the node at an address of `join` may answer in only one of the two gossip instances. */
 static const char *silent_address(const struct gossip *g) {
-    bool joins_count = !g->config.is_mesh && !(*g->config.group && g->misfits.accepted);
+    bool joins_count = !g->config.is_mesh && !(*g->config.group && g->mismatch.accepted);
     for (int link = 0; link < GOSSIP_LINKS; link++) {
         const struct member *m = g->links.member[link];
         const struct join *j = g->links.join[link];
@@ -40,20 +40,21 @@ static const char *silent_address(const struct gossip *g) {
 }
 
 /* Members that have just started prove nothing: a whole new region may be behind one firewall. */
-static bool hears_joined_member(const struct gossip *g) {
+static bool reaches_joined_member(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (g->members[i]->beat_us && g->members[i]->replication->told.joined) return true;
     return false;
 }
 
-static bool hears_all(struct gossip *g) {
+static bool reaches_all(struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++)
         if (member_counts(g->known[i]) && !g->known[i]->beat_us) return false;
     return !members_are_joining(g);
 }
 
 static bool has_other_cause(const struct gossip *g) {
-    return misfits_explain_silence(g) || foreign_is_heard(g) || g->own.refused || g->groups.refused || g->groups.noted_us || g->twins.rival;
+    return mismatch_explains_silence(g) || foreign_is_heard(g) || g->own.refused || g->groups.refused || g->groups.noted_us ||
+           g->duplicate.rival;
 }
 
 static bool is_new(const struct gossip *g) { return !g->own.recovered || !g->known_count; }
@@ -76,7 +77,7 @@ static void note_self(struct gossip *g, const char *silent) {
 }
 
 /* While more members keep answering, the silent one may just be slow. */
-static bool hears_more(struct gossip *g) {
+static bool reaches_more(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
     uint32_t heard = count_heard(g);
     if (heard > w->heard) w->heard_us = g->now.mono_us;
@@ -84,9 +85,9 @@ static bool hears_more(struct gossip *g) {
     return w->heard_us && g->now.mono_us - w->heard_us < VERDICT_MS_LEAST * MS;
 }
 
-/* True if the blamed peer answers: it was only loading. Dead members would keep hears_all false. */
-static bool hears_blamed(const struct gossip *g) {
-    for (uint32_t i = 0; g->misfits.is_one_way && i < g->member_count; i++)
+/* True if the blamed peer answers: it was only loading. Dead members would keep reaches_all false. */
+static bool reaches_blamed(const struct gossip *g) {
+    for (uint32_t i = 0; g->mismatch.is_one_way && i < g->member_count; i++)
         if (g->members[i]->beat_us && address_is_same(g->members[i]->address, g->replication->one_way.blamed)) return true;
     return false;
 }
@@ -94,10 +95,10 @@ static bool hears_blamed(const struct gossip *g) {
 /* An unfit node stays unfit while its peer restarts. */
 static void judge_self(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
-    w->is_over = w->is_over || g->own.has_writes || joining_is_overdue(g) || hears_joined_member(g);
-    bool is_cleared = w->is_over || has_other_cause(g) || hears_all(g) || hears_blamed(g);
+    w->is_over = w->is_over || g->own.has_writes || joining_is_overdue(g) || reaches_joined_member(g);
+    bool is_cleared = w->is_over || has_other_cause(g) || reaches_all(g) || reaches_blamed(g);
     const char *silent = is_cleared ? NULL : silent_address(g);
-    int64_t gap_ms = g->misfits.is_one_way ? g->config.join_patience_ms : GAP_BEATS * g->config.heartbeat_ms;
+    int64_t gap_ms = g->mismatch.is_one_way ? g->config.join_patience_ms : GAP_BEATS * g->config.heartbeat_ms;
     if (silent) {
         w->last_us = g->now.mono_us;
         if (!w->since_us) w->since_us = g->now.mono_us;
@@ -106,11 +107,11 @@ static void judge_self(struct gossip *g) {
     }
     int64_t silent_ms = (w->last_us - w->since_us) / MS;
     bool is_one_way = w->since_us && is_new(g) && silent_ms >= g->config.down_ms && silent_ms >= VERDICT_MS_LEAST;
-    if (w->since_us && !g->misfits.is_one_way && hears_more(g)) return;
-    if (is_one_way == g->misfits.is_one_way) return;
+    if (w->since_us && !g->mismatch.is_one_way && reaches_more(g)) return;
+    if (is_one_way == g->mismatch.is_one_way) return;
     if (is_one_way && silent) note_self(g, silent);
-    g->misfits.is_one_way = is_one_way;
-    misfits_tick(g);
+    g->mismatch.is_one_way = is_one_way;
+    mismatch_tick(g);
 }
 
 /* ------------------------------------------------------------------ members */

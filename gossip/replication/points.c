@@ -106,7 +106,7 @@ void points_end(struct gossip *g, struct member *m) {
     *t = (struct told){0};
 }
 
-void points_start_over(struct gossip *g) {
+void points_on_resync(struct gossip *g) {
     vclock_fini(&g->replication->points.reached);
     for (uint32_t i = 0; i < g->member_count; i++) forget_goal(&g->members[i]->replication->told);
 }

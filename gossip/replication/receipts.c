@@ -118,7 +118,7 @@ void receipts_end(struct gossip *g, struct member *m) {
     m->replication->receipts = NULL;
 }
 
-void receipts_start_over(struct gossip *g) {
+void receipts_on_resync(struct gossip *g) {
     struct receipts *r = &g->replication->receipts;
     memset(r->shards, 0, g->config.shard_count * sizeof *r->shards);
     r->open_count = 0;

@@ -255,7 +255,7 @@ struct replication {
         atomic_bool is_volatile, has_volatile_peer, reaches_larger; /* see elsewhere.h */
         _Atomic uint32_t small_neighbours;
         _Atomic int64_t needs_holder_us; /* until when gossip_needs_holder applies */
-        uint64_t largest_heard;          /* the highest maxmemory among reachable members */
+        uint64_t largest_reached;        /* the highest maxmemory among reachable members */
         int64_t raised_us;               /* since when maxmemory is above least_bytes, with all values here; 0: it is not */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
@@ -343,7 +343,7 @@ message_reader receipts_answer, receipt_read;                           /* the r
 /* How many writes of the replica the member has applied, by its digests and receipts. Some may be ghosts there (holdings.h). */
 uint64_t member_confirmed(const struct gossip *g, const struct member *m, uint32_t shard, uint32_t replica);
 member_listener receipts_end;
-node_listener receipts_init, receipts_start_over, receipts_free;
+node_listener receipts_init, receipts_on_resync, receipts_free;
 
 /* agree.c: digests and audits. Ticks return when they must be called again. */
 void shard_view_changed(struct gossip *g, uint32_t shard);
@@ -358,7 +358,7 @@ void digests_soon(struct gossip *g);                 /* the next heartbeat comes
 void digests_owe_all(struct member *m);              /* the member gets a digest with whole vectors */
 message_reader digest_read, audit_read;
 member_listener digests_begin, digests_linked, digests_end;
-node_listener digests_start_over;
+node_listener digests_on_resync;
 
 /* pulls.c */
 void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us); /* a peer has more: pull after this time */
@@ -379,7 +379,7 @@ bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms);       
 void stable_forget_now(struct gossip *g);                                        /* for a node without members: forgets all resets */
 void stable_pulled(struct gossip *g, uint32_t shard, const struct member *from); /* the shard is locked, and has merged an answer */
 member_listener stable_missed;
-node_listener stable_start_over;
+node_listener stable_on_resync;
 
 /* points.c. points_next returns the point of a new digest, or 0 if the digest will be incomplete. `asked`: a member requested it. */
 uint64_t points_next(struct gossip *g, bool asked);
@@ -389,7 +389,7 @@ bool points_look(struct gossip *g, struct member *m);
 uint64_t points_reached(struct gossip *g, struct member *m); /* the member's latest point whose writes have all arrived */
 int64_t points_ask(struct gossip *g, struct member *m);      /* asks for a later point; returns when to ask again */
 member_listener points_end;
-node_listener points_start_over;
+node_listener points_on_resync;
 
 /* elsewhere.c */
 int64_t elsewhere_tick(struct gossip *g);
@@ -420,12 +420,12 @@ bool history_is_shared(struct gossip *g, const struct member *m);        /* the 
 uint64_t history_count_writes(const struct gossip *g, uint32_t replica); /* sums the replica's counters over all shard views */
 int64_t histories_tick(struct gossip *g);
 message_reader history_read;
-node_listener history_start_over;
+node_listener history_on_resync;
 
 /* retire.c */
 int64_t retire_tick(struct gossip *g);
 message_reader plan_read, agreed_read;
-node_listener retire_start_over; /* also frees the state */
+node_listener retire_on_resync; /* also frees the state */
 
 /* behind.c */
 void behind_digest(struct gossip *g, struct member *m, int64_t sent_ms); /* `latest` is complete as of `sent_ms` */

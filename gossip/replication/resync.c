@@ -28,14 +28,14 @@ void resync_note_stable(struct gossip *g, uint32_t shard, const struct vclock *s
 
 /* One peer is not enough, since it may have resynced too. */
 static bool has_caught_up(struct gossip *g) {
-    bool hears_any = false;
+    bool reaches_any = false;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (!member_counts(m) || !member_is_heard(g, m)) continue;
         if (!vclock_get(&g->replication->points.reached, m->replica)) return false;
-        hears_any = true;
+        reaches_any = true;
     }
-    return hears_any || g->now.mono_us - g->replication->resync.since_us >= g->config.down_ms * MS;
+    return reaches_any || g->now.mono_us - g->replication->resync.since_us >= g->config.down_ms * MS;
 }
 
 bool resync_is_running(struct gossip *g) {
@@ -48,5 +48,5 @@ bool resync_is_running(struct gossip *g) {
 void resync_tick(struct gossip *g) {
     struct resync *r = &g->replication->resync;
     if (r->then && has_caught_up(g) && r->then(r->arg)) r->then = NULL;
-    if (!r->then && g->misfits.accepted && g->replication->points.reached.count) r->was_member = true;
+    if (!r->then && g->mismatch.accepted && g->replication->points.reached.count) r->was_member = true;
 }

@@ -279,7 +279,7 @@ int64_t retire_tick(struct gossip *g) {
     return t->taking && !go_on_with_step(g) ? g->now.mono_us + MS : INT64_MAX;
 }
 
-void retire_start_over(struct gossip *g) {
+void retire_on_resync(struct gossip *g) {
     struct retire *t = &g->replication->retire;
     drop_plan(t);
     vclock_fini(&t->unretired);

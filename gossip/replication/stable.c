@@ -77,7 +77,7 @@ bool applied_is_durable(const struct gossip *g) { return !g->config.is_durable |
  * its writes may be read from the object store later, with increments that were reset meanwhile. */
 bool members_need_resets(struct gossip *g) {
     struct vclock known = {0};
-    g->replication->stable.needs_resets = twins_need_resets(g);
+    g->replication->stable.needs_resets = duplicate_needs_resets(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         member_look(g, g->known[i]);
         if (!g->known[i]->present && member_needs_resets(g->known[i])) g->replication->stable.needs_resets = true;
@@ -95,7 +95,7 @@ bool members_need_resets(struct gossip *g) {
 }
 
 /* This node resyncs, so it must read the streams of all processes again. */
-void stable_start_over(struct gossip *g) {
+void stable_on_resync(struct gossip *g) {
     vclock_fini(&g->replication->stable.finished);
     for (uint32_t i = 0; i < g->known_count; i++) g->known[i]->stream_closed = false;
 }

@@ -1,4 +1,4 @@
-/* Announcements (gossip/lines.h). They go to each member directly, also in other regions, so they show that the sender can be reached.
+/* Announcements (gossip/streams.h). They go to each member directly, also in other regions, so they show that the sender can be reached.
  *
  *   ANNOUNCEMENT := topic number bytes */
 #include "gossip/services/services.h"
@@ -6,13 +6,13 @@
 void gossip_hear_announcements(struct gossip *g, enum announcement_topic topic, announcement_hearer *hear, void *arg) {
     for (; g; g = bridge_for_topic(g, topic)) {
         pthread_mutex_lock(&g->lock);
-        g->services->lines.hearers[topic] = (struct hearer){hear, arg};
+        g->services->streams.hearers[topic] = (struct hearer){hear, arg};
         pthread_mutex_unlock(&g->lock);
     }
 }
 
 static void queue(struct gossip *g, enum announcement_topic topic, struct bytes announcement) {
-    struct lines *all = &g->services->lines;
+    struct peer_streams *all = &g->services->streams;
     pthread_mutex_lock(&all->lock);
     all->announcements[topic].len = 0;
     buf_put_bytes(&all->announcements[topic], announcement);
@@ -31,7 +31,7 @@ static void send_to_members(struct gossip *g, struct wire_writer *w) {
     struct member *to[MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (!g->services->lines.bridge.mesh || bridge_serves(g, g->members[i])) to[count++] = g->members[i];
+        if (!g->services->streams.bridge.mesh || bridge_serves(g, g->members[i])) to[count++] = g->members[i];
     transfer_send_some(g, to, count, w);
 }
 
@@ -40,7 +40,7 @@ static void tell(const struct hearer *h, uint64_t node, struct bytes announcemen
 }
 
 static void send_topic(struct gossip *g, enum announcement_topic topic) {
-    struct lines *all = &g->services->lines;
+    struct peer_streams *all = &g->services->streams;
     pthread_mutex_lock(&all->lock);
     struct buf announcement = all->announcements[topic];
     all->announcements[topic] = (struct buf){0};
@@ -68,7 +68,7 @@ void announcement_read(struct gossip *g, struct wire_reader *r, struct member *f
     struct heard_posts *last = &from->services->announcements[topic];
     if (last->incarnation == from->id.incarnation && number <= last->number) return;
     *last = (struct heard_posts){from->id.incarnation, number};
-    tell(&g->services->lines.hearers[topic], from->id.node, announcement);
+    tell(&g->services->streams.hearers[topic], from->id.node, announcement);
 }
 
 struct announced *announcements_find(const struct announcements *all, uint64_t node) {

@@ -4,7 +4,7 @@
  * gossip of its own group, where the two are members. That node sees nothing new, so it may run an earlier release. */
 #include "gossip/services/services.h"
 
-static struct bridge *bridge_of(const struct gossip *g) { return &g->services->lines.bridge; }
+static struct bridge *bridge_of(const struct gossip *g) { return &g->services->streams.bridge; }
 
 void gossip_bridge(struct gossip *mesh, struct gossip *group) {
     bridge_of(mesh)->group = group;
@@ -19,20 +19,20 @@ bool bridge_serves(const struct gossip *group, const struct member *m) {
 void bridge_tick(struct gossip *g) {
     struct bridge *b = bridge_of(g);
     if (!b->mesh) return;
-    pthread_mutex_lock(&g->services->lines.lock);
+    pthread_mutex_lock(&g->services->streams.lock);
     b->count = 0;
     for (uint32_t i = 0; i < g->known_count && b->count < GOSSIP_LINKS; i++)
         if (bridge_serves(g, g->known[i])) b->nodes[b->count++] = g->known[i]->id.node;
-    pthread_mutex_unlock(&g->services->lines.lock);
+    pthread_mutex_unlock(&g->services->streams.lock);
 }
 
 size_t gossip_bridged_nodes(struct gossip *g, uint64_t nodes[GOSSIP_LINKS]) {
     struct gossip *group = bridge_of(g)->group;
     if (!group) return 0;
-    pthread_mutex_lock(&group->services->lines.lock);
+    pthread_mutex_lock(&group->services->streams.lock);
     size_t count = bridge_of(group)->count;
     if (nodes) memcpy(nodes, bridge_of(group)->nodes, count * sizeof *nodes);
-    pthread_mutex_unlock(&group->services->lines.lock);
+    pthread_mutex_unlock(&group->services->streams.lock);
     return count;
 }
 
@@ -40,13 +40,13 @@ struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic)
     return topic == TOPIC_VOTERS ? bridge_of(g)->group : NULL;
 }
 
-struct gossip *bridge_for_port(struct gossip *g, enum line_port port) {
-    static const bool is_bridged[LINE_PORTS] = {
-        [LINE_RAFT] = true, [LINE_SNAPSHOT] = true, [LINE_DECIDER] = true, [LINE_RULE] = true, [LINE_SCRIPT_KILL] = true};
+struct gossip *bridge_for_port(struct gossip *g, enum stream_port port) {
+    static const bool is_bridged[STREAM_PORTS] = {
+        [STREAM_RAFT] = true, [STREAM_SNAPSHOT] = true, [STREAM_DECIDER] = true, [STREAM_RULE] = true, [STREAM_SCRIPT_KILL] = true};
     return is_bridged[port] ? bridge_of(g)->group : NULL;
 }
 
-struct gossip *bridge_choose(struct gossip *g, enum line_port port, uint64_t node) {
+struct gossip *bridge_choose(struct gossip *g, enum stream_port port, uint64_t node) {
     uint64_t nodes[GOSSIP_LINKS];
     for (size_t left = bridge_for_port(g, port) ? gossip_bridged_nodes(g, nodes) : 0; left--;)
         if (nodes[left] == node) return bridge_of(g)->group;

@@ -315,7 +315,7 @@ static bool has_unknown_writer(struct gossip *g, uint32_t shard) {
 /* A process without a record may have the value: a writer that is not known yet, or one that a twin has displaced. It counts as away. */
 static void count_unlisted(const struct asking *a, const struct fetch *fetch, struct replies *r) {
     struct gossip *g = a->g;
-    if (!twins_need_resets(g) && !(fetch->count && has_unknown_writer(g, fetch->shard))) return;
+    if (!duplicate_needs_resets(g) && !(fetch->count && has_unknown_writer(g, fetch->shard))) return;
     r->may_return = true;
     r->all_lack = a->spared_bytes && (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS || fetch->lacked.was_here);
 }
@@ -327,7 +327,7 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
         const struct asked *asked = asked_of(fetch, m->id.node);
         enum reply reply = asked ? asked->reply : REPLY_NONE;
         r.may_return |= reply == REPLY_NONE && (member_may_hold(m) || (m->grace.runs && !m->replaced));
-        r.may_return |= twins_in_grace(a->g, m);
+        r.may_return |= duplicate_in_grace(a->g, m);
         if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, fetch, m))) continue;
         r.all_lack = false;
         r.silent += reply == REPLY_NONE && may_ask(a->g, m) && (m->near || !stays_near(a->g, fetch));

@@ -29,7 +29,7 @@ struct owed_answer {
  * and would consider the values lost. */
 void fetch_write_held(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash,
                       const struct dot *dots, size_t dot_count) {
-    if (to->twin.former.incarnation && g->now.mono_us < to->twin.former.until_us && shard_lacks_key(shard, key_hash)) {
+    if (to->duplicate.former.incarnation && g->now.mono_us < to->duplicate.former.until_us && shard_lacks_key(shard, key_hash)) {
         shard_write_key(shard, w, key_hash);
         wire_vclock(w, shard_applied(shard));
     } else if (dots) {

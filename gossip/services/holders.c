@@ -7,7 +7,7 @@
 #define LOOK_MS 20
 #define UNLIMITED (UINT32_C(1) << 31) /* a flag beside the replica's index */
 
-enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, CUT = 8, FILLS = 16 };
+enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, PARTITIONED = 8, FILLS = 16 };
 
 void holders_tick(struct gossip *g) {
     struct holders *h = &g->services->holders;
@@ -22,7 +22,7 @@ void holders_tick(struct gossip *g) {
         if (is_unlimited && m->replication->told.joined && !m->replication->digests.lacks_values) traits |= BACKED;
     }
     for (uint32_t i = 0; i < g->known_count; i++)
-        if (!g->known[i]->near && member_may_hold(g->known[i]) && !member_answers(g, g->known[i])) traits |= CUT;
+        if (!g->known[i]->near && member_may_hold(g->known[i]) && !member_answers(g, g->known[i])) traits |= PARTITIONED;
     if (g->own.stance.fills && g->own.joined) traits |= FILLS;
     atomic_store(&h->count, g->member_count);
     atomic_store(&h->traits, traits);
@@ -44,12 +44,12 @@ static bool is_holder(const void *gossip, uint32_t replica, bool is_learned) {
     return false;
 }
 
-bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash) {
+bool gossip_reaches_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash) {
     return ghosts_travel(g) && (has_trait(g, BACKED) || shard_ghosts_are_by(shard, key_hash, is_holder, g));
 }
 
-bool gossip_is_cut_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash) {
-    return has_trait(g, CUT) && !shard_ghosts_are_by(shard, key_hash, is_holder, g);
+bool gossip_is_partitioned_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash) {
+    return has_trait(g, PARTITIONED) && !shard_ghosts_are_by(shard, key_hash, is_holder, g);
 }
 
 bool gossip_gets_ghosts(const struct gossip *g) { return ghosts_travel(g); }

@@ -11,9 +11,9 @@ struct gossip;
 struct shard;
 
 /* True if reachable members have the key's missing values, so the key exists. Hold the shard's lock. */
-bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
+bool gossip_reaches_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
 /* True if no reachable member has them, and a member of another region is unreachable. */
-bool gossip_is_cut_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
+bool gossip_is_partitioned_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
 bool gossip_gets_ghosts(const struct gossip *g);     /* the cluster has several regions, and format level 3 */
 bool gossip_gets_all_values(const struct gossip *g); /* this node has room, and fetches the values of all ghosts */
 /* fetch.c: true while a member of another region is sending its first answer for the key. */

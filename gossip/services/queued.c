@@ -20,7 +20,7 @@ static void count_all(struct gossip *g) {
     count(g, QUEUE_OUTBOXES, transfer_queued_for_all(g) + g->relay.bundle.len + copies);
     count(g, QUEUE_PIECES, g->transfer.inbox_bytes);
     count(g, QUEUE_EARLY, r->pulls.early_bytes + r->missed_patches.len + prefixes_bytes(g) + outdated_bytes(g));
-    count(g, QUEUE_STREAMS, lines_bytes(g));
+    count(g, QUEUE_STREAMS, streams_bytes(g));
 }
 
 /* Over budget, the queues are counted after each step, so that no key is evicted for bytes that were already sent. */

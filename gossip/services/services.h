@@ -4,7 +4,7 @@
 
 #include "gossip/replication/replication.h"
 #include "gossip/services/express.h"
-#include "gossip/services/lines.h"
+#include "gossip/services/streams.h"
 #include "gossip/services/queued.h"
 #include "gossip/services/requests.h"
 
@@ -128,7 +128,7 @@ struct handover {
 struct services {
     struct awaited awaited;
     struct posts posts;
-    struct lines lines;
+    struct peer_streams streams;
     struct queue_counts queued;
     struct fetches fetches;
     struct fifo owed; /* fetch_answers.c */
@@ -168,7 +168,7 @@ struct services {
     } key_names;
     struct requests censuses;    /* census.c; the lock of gossip guards them instead of their own */
     struct {                     /* tokens.c */
-        int64_t started_over_us; /* when this node last resynced; 0: never */
+        int64_t resynced_us;     /* when this node last resynced; 0: never */
         int64_t wanted_until_us; /* clients wait for points until then */
         int64_t next_us;         /* when a member is asked again */
     } tokens;
@@ -264,7 +264,7 @@ bool tokens_reach(struct gossip *g, const struct gossip_token *token, int64_t un
 bool tokens_may_arrive(struct gossip *g, struct replica_id of); /* the process is up, or a member that is up has more of its writes */
 int64_t tokens_tick(struct gossip *g);                          /* returns when to call again; also called when writes have arrived */
 member_listener tokens_end;
-node_listener tokens_start_over;
+node_listener tokens_on_resync;
 
 /* views.c: what other nodes see. */
 int64_t views_tick(struct gossip *g); /* returns when to call again */

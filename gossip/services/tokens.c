@@ -43,7 +43,7 @@ int64_t tokens_tick(struct gossip *g) {
 
 enum status gossip_token(struct gossip *g, int64_t since_us, struct gossip_token *out) {
     pthread_mutex_lock(&g->lock);
-    bool lost = g->services->tokens.started_over_us && since_us <= g->services->tokens.started_over_us;
+    bool lost = g->services->tokens.resynced_us && since_us <= g->services->tokens.resynced_us;
     *out = (struct gossip_token){g->config.self, atomic_load(&g->replication->points.last)};
     pthread_mutex_unlock(&g->lock);
     return lost ? STATUS_ERR_STALE : STATUS_OK;
@@ -131,4 +131,4 @@ void tokens_end(struct gossip *g, struct member *m) {
     m->services->wanted = (struct wanted){0};
 }
 
-void tokens_start_over(struct gossip *g) { g->services->tokens.started_over_us = g->config.clock.now(g->config.clock.self).mono_us; }
+void tokens_on_resync(struct gossip *g) { g->services->tokens.resynced_us = g->config.clock.now(g->config.clock.self).mono_us; }

@@ -7,9 +7,9 @@
 
 #define READER_MASK UINT64_C(0xff)
 
-void shard_seat_readers(struct shard *shard, const struct lanes *seats) {
-    assert(seats->count <= READER_MASK + 1);
-    shard->latch = (struct latch){.seats = seats->words + shard->index, .stride = seats->stride, .count = seats->count};
+void shard_set_reader_slots(struct shard *shard, const struct lanes *slots) {
+    assert(slots->count <= READER_MASK + 1);
+    shard->latch = (struct latch){.slots = slots->words + shard->index, .stride = slots->stride, .count = slots->count};
 }
 
 bool shard_enter(struct shard *shard, unsigned reader) {

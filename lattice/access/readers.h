@@ -12,7 +12,7 @@
 
 /* Uses word number `index` of each lane as the shard's reader slot. A `reader` is the number of a thread's private lane. Call it before
  * other threads start. */
-void shard_seat_readers(struct shard *shard, const struct lanes *seats);
+void shard_set_reader_slots(struct shard *shard, const struct lanes *slots);
 
 /* The functions down to shard_contention need no lock. */
 bool shard_enter(struct shard *shard, unsigned reader) MUST_CHECK; /* false: the shard is closed */

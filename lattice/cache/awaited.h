@@ -36,7 +36,7 @@ void watched_ghost_comes(struct shard *shard, const struct bare_write *write); /
 void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind, int64_t was_due);
 void watched_keep_name(struct shard *shard, struct key_ref ref);
 void watched_ghosts_expire(struct shard *shard, uint64_t key_hash);
-void watched_ghosts_prolonged(struct shard *shard, uint64_t key_hash);
+void watched_ghosts_extended(struct shard *shard, uint64_t key_hash);
 void watched_refilled(struct shard *shard, uint64_t key_hash);
 /* The functions below allow `watched` to be NULL. */
 /* True while the values of an expired key are evicted or come back. The key stays held meanwhile, or it would expire twice. */

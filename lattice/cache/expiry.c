@@ -118,7 +118,7 @@ size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, s
     struct pass p = {shard, now_ms, grace_ms, 0, 0, false};
     uint64_t hash;
     cache_of(shard)->expired_ms = now_ms;
-    if (shard->may_mend) shard->may_mend = mend_is_due(shard);
+    if (shard->may_repair) shard->may_repair = repair_is_due(shard);
     if (now_ms < cache_of(shard)->held.latest_ms) held_check_time(shard, now_ms);
     size_t read = 0, most = max < SIZE_MAX / TRIES_A_STEP ? max * TRIES_A_STEP : SIZE_MAX, hints = most, held = most;
     if (expiry_lacks_hints(shard, now_ms) && !has_backlog(shard, now_ms)) read = expiry_renew_hints(shard);

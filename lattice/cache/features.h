@@ -145,9 +145,9 @@ int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
  * *pending_bytes sums the keys of one command, and starts as 0. */
 enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN, REVOKED_TOO_LARGE };
 enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, unsigned owner, uint64_t *pending_bytes, int64_t now_ms);
-/* True if writes have arrived that may be revoked, or whose expiry needs repair (mend.h). Then call shard_remove_void before a client uses
- * the shard. `sure`: the time is right, so all writes that arrive during a revocation are void. Otherwise, as after its end, the writes'
- * clocks decide. */
+/* True if writes have arrived that may be revoked, or whose expiry needs repair (repair.h). Then call shard_remove_void before a client
+ * uses the shard. `sure`: the time is right, so all writes that arrive during a revocation are void. Otherwise, as after its end, the
+ * writes' clocks decide. */
 bool shard_has_void(const struct shard *shard);
 void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure);
 

@@ -13,20 +13,20 @@ static bool find_live(struct shard *shard, struct key_ref ref, enum kind kind, s
     return key && handle_find(shard, key, ref.hash, shard_field_hash(shard, kind, name), name, out) && element_live(out->element);
 }
 
-static void drop_term(struct shard *shard, struct key_ref ref, struct bytes name, enum term_sort sort, int64_t now_ms) {
-    struct buf term = {0};
+static void drop_ttl(struct shard *shard, struct key_ref ref, struct bytes name, enum field_ttl_sort sort, int64_t now_ms) {
+    struct buf ttl = {0};
     struct handle handle;
-    term_name(&term, name, sort);
-    if (find_live(shard, ref, KIND_TERM, buf_bytes(&term), &handle)) {
+    field_ttl_name(&ttl, name, sort);
+    if (find_live(shard, ref, KIND_TERM, buf_bytes(&ttl), &handle)) {
         bool was_live = key_live(handle.key);
-        remove_element(shard, &handle, buf_bytes(&term), now_ms);
+        remove_element(shard, &handle, buf_bytes(&ttl), now_ms);
         handle_settle(shard, &handle, was_live);
     }
-    buf_fini(&term);
+    buf_fini(&ttl);
 }
 
-void field_drop_terms(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms) {
-    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) drop_term(shard, ref, name, sort, now_ms);
+void field_drop_ttls(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms) {
+    for (enum field_ttl_sort sort = 0; sort < FIELD_TTL_SORTS; sort++) drop_ttl(shard, ref, name, sort, now_ms);
 }
 
 /* The value is removed first, so that an expired field does not show for a moment. */
@@ -36,16 +36,16 @@ void field_drop(struct shard *shard, struct key_ref ref, struct bytes name, int6
         remove_element(shard, &handle, name, now_ms);
         settle_removal(shard, ref, &handle, now_ms);
     }
-    field_drop_terms(shard, ref, name, now_ms);
+    field_drop_ttls(shard, ref, name, now_ms);
 }
 
-void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name, enum term_sort sort, struct bytes text, bool alone,
-                      int64_t now_ms) {
-    struct buf term = {0};
+void field_write_ttl(struct shard *shard, struct key_ref ref, struct bytes name, enum field_ttl_sort sort, struct bytes text, bool alone,
+                     int64_t now_ms) {
+    struct buf ttl = {0};
     struct handle handle;
-    term_name(&term, name, sort);
-    uint64_t hash = shard_field_hash(shard, KIND_TERM, buf_bytes(&term)), n = next_dot(shard, now_ms);
-    handle_make(shard, ref, shard_key_by_ref(shard, ref), hash, buf_bytes(&term), &handle);
+    field_ttl_name(&ttl, name, sort);
+    uint64_t hash = shard_field_hash(shard, KIND_TERM, buf_bytes(&ttl)), n = next_dot(shard, now_ms);
+    handle_make(shard, ref, shard_key_by_ref(shard, ref), hash, buf_bytes(&ttl), &handle);
     handle_begin_change(shard, &handle);
     if (alone)
         handle_drop_if(shard, &handle, see_and_remove, &shard);
@@ -53,13 +53,13 @@ void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name
         handle_drop_if(shard, &handle, dot_is_own, shard);
     handle_add(shard, &handle, dot_make(self_of(shard), n), shard->clock, text);
     handle_end_change(shard, &handle);
-    log_mutation(shard, n, ref.hash, hash, buf_bytes(&term));
-    if (cache_of(shard)->watched && sort == TERM_GIVEN && handle.is_unseen) { /* the time is the same, but a client has asked for it */
+    log_mutation(shard, n, ref.hash, hash, buf_bytes(&ttl));
+    if (cache_of(shard)->watched && sort == FIELD_TTL_GIVEN && handle.is_unseen) { /* the time is the same, but a client has asked for it */
         handle.is_unseen = false;
         watched_changed(shard, &handle, 1);
     }
     handle_settle(shard, &handle, true);
-    buf_fini(&term);
+    buf_fini(&ttl);
 }
 
 /* ----------------------------------------------------------------- lost expiries */
@@ -81,7 +81,7 @@ static void note_lost_end(struct shard *shard, uint64_t key_hash, const struct f
         fields_of(shard)->lost.len -= sizeof *last;
     if (life->is_live && !life->has_end && life_is_timed(was) && was->root && cache_of(shard)->held.has_members)
         buf_put(&fields_of(shard)->lost, &(struct lost_end){key_hash, life->field_hash, was->end_ms, was->root}, sizeof *last);
-    if (lost_count(shard)) shard->may_mend = true;
+    if (lost_count(shard)) shard->may_repair = true;
 }
 
 static bool find_endless(struct shard *shard, const struct lost_end *lost, struct handle *out) {
@@ -106,9 +106,9 @@ void fields_restore_ends(struct shard *shard, int64_t now_ms) {
         if (!find_endless(shard, &lost, &handle)) continue;
         buf_put_bytes(&key, key_name(handle.key));
         buf_put_bytes(&name, field_name(handle.field));
-        term_text(shard, handle.key, buf_bytes(&name), TERM_CARRIED, lost.at_ms, &text);
-        field_write_term(shard, (struct key_ref){buf_bytes(&key), lost.key_hash}, buf_bytes(&name), TERM_CARRIED, buf_bytes(&text), false,
-                         now_ms);
+        field_ttl_text(shard, handle.key, buf_bytes(&name), FIELD_TTL_CARRIED, lost.at_ms, &text);
+        field_write_ttl(shard, (struct key_ref){buf_bytes(&key), lost.key_hash}, buf_bytes(&name), FIELD_TTL_CARRIED, buf_bytes(&text),
+                        false, now_ms);
         buf_fini(&key);
         buf_fini(&name);
         buf_fini(&text);
@@ -138,7 +138,7 @@ static void release(struct shard *shard, uint64_t id) {
 }
 
 static void hold(struct shard *shard, uint64_t key_hash, const struct field_life *life, uint64_t bytes) {
-    struct held_field one = {id_of(key_hash, life->field_hash), key_hash, life->term_hash, held_ticket(shard), 0, HELD_BYTES + bytes};
+    struct held_field one = {id_of(key_hash, life->field_hash), key_hash, life->field_ttl_hash, held_ticket(shard), 0, HELD_BYTES + bytes};
     release(shard, one.id);
     sorted_add(&fields_of(shard)->held, &one, &shard->aside);
     count_bytes(shard, one.bytes);
@@ -155,7 +155,9 @@ static void schedule(struct shard *shard, const struct key *key, uint64_t key_ha
     agenda->next_ms = next_ms;
 }
 
-static bool is_due(const struct field_life *life, int64_t now_ms) { return life->term_hash && (!life->has_end || life->end_ms <= now_ms); }
+static bool is_due(const struct field_life *life, int64_t now_ms) {
+    return life->field_ttl_hash && (!life->has_end || life->end_ms <= now_ms);
+}
 
 void fields_life_changed(struct shard *shard, const struct key *key, uint64_t key_hash, const struct field_life *life) {
     note_lost_end(shard, key_hash, life);
@@ -218,11 +220,11 @@ struct found {
 static bool find_held(struct shard *shard, struct held_field one, int64_t now_ms, struct found *out) {
     struct key *key = shard_key_by_hash(shard, one.key_hash);
     struct handle handle;
-    bool found = key && handle_find(shard, key, one.key_hash, one.term_hash, IN_NO_RUN, &handle);
+    bool found = key && handle_find(shard, key, one.key_hash, one.field_ttl_hash, IN_NO_RUN, &handle);
     if (found) {
         out->key.len = out->name.len = 0;
         buf_put_bytes(&out->key, key_name(key));
-        buf_put_bytes(&out->name, term_field(field_name(handle.field)));
+        buf_put_bytes(&out->name, field_ttl_field(field_name(handle.field)));
         out->life = field_life(shard, key, buf_bytes(&out->name));
         if (is_due(&out->life, now_ms + STEP_BACK_MS)) return true;
         fields_hold(shard, key, one.key_hash, now_ms); /* the time was set back */
@@ -236,7 +238,7 @@ static void finish(struct shard *shard, struct held_field one, const struct foun
     if (found->life.has_end)
         field_drop(shard, ref, buf_bytes(&found->name), now_ms);
     else
-        field_drop_terms(shard, ref, buf_bytes(&found->name), now_ms);
+        field_drop_ttls(shard, ref, buf_bytes(&found->name), now_ms);
     release(shard, one.id);
 }
 

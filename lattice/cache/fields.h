@@ -1,4 +1,4 @@
-/* Writes field TTLs (storage/terms.h), and removes fields that have expired.
+/* Writes field TTLs (storage/field_ttl.h), and removes fields that have expired.
  *
  * An expired field is hidden at once, and **held** as an expired key is (held.h): it gets a ticket, and is removed when gossip has
  * confirmed that no member can have extended its TTL. Field TTLs that apply to no value are held and removed in the same way, since their
@@ -9,12 +9,12 @@
 #define ANNEAL_LATTICE_CACHE_FIELDS_H
 
 #include "core/sorted.h"
-#include "lattice/storage/terms.h"
+#include "lattice/storage/field_ttl.h"
 #include "lattice/values/pairs.h"
 
 struct held_field {
     uint64_t id; /* derived from the key hash and the field hash */
-    uint64_t key_hash, term_hash;
+    uint64_t key_hash, field_ttl_hash;
     int64_t ticket;
     int64_t from_ms; /* when this node may remove the field; 0: its ticket is not confirmed yet */
     uint64_t bytes;
@@ -47,11 +47,11 @@ void fields_merge_ends(struct shard *shard);
 void fields_fini(struct shard *shard);
 
 /* Both field_drop functions may move or free the key, which need not exist. */
-void field_drop_terms(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms);
+void field_drop_ttls(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms);
 /* Removes the field and its TTLs, even if it has expired. */
 void field_drop(struct shard *shard, struct key_ref ref, struct bytes name, int64_t now_ms);
 /* Writes a TTL of a live field. The key may move. `alone`: it also replaces other replicas' TTLs of this sort. */
-void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name, enum term_sort sort, struct bytes text, bool alone,
-                      int64_t now_ms);
+void field_write_ttl(struct shard *shard, struct key_ref ref, struct bytes name, enum field_ttl_sort sort, struct bytes text, bool alone,
+                     int64_t now_ms);
 
 #endif

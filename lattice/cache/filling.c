@@ -62,7 +62,7 @@ bool shard_has_unfinished(const struct shard *shard) {
     return false;
 }
 
-/* The expiry's clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */
+/* The expiry's clock must not be before those of the elements, or peers would take it for a leftover (repair.h). */
 static void renew(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
     uint64_t n = next_dot(shard, now_ms), clock = clock_of(lifetime_expiry_clock(shard, key)) | UINT16_MAX;
     struct view view;
@@ -116,9 +116,9 @@ static int64_t replaced_ms(const struct shard *shard, uint64_t key_hash) {
 
 void filling_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
     if (!expiry_is_of_filling(expiry))
-        mend_expiry_lost(shard, key, key_hash, expiry);
+        repair_expiry_lost(shard, key, key_hash, expiry);
     else if (replaced_ms(shard, key_hash) != INT64_MIN)
-        mend_expiry_missed(shard, key_hash, replaced_ms(shard, key_hash));
+        repair_expiry_missed(shard, key_hash, replaced_ms(shard, key_hash));
 }
 
 static void raise_filled_until(const struct shard *shard, int64_t until_ms) {

@@ -31,7 +31,7 @@ bool shard_is_filling_any(struct shard *shard, int64_t now_ms);
 uint64_t filling_avoid(uint64_t clock); /* keeps other expiries off the filling clock */
 /* For the hooks. It raises `filled_until_ms` of config.total. */
 void filling_noted(struct shard *shard, uint64_t key_hash, const struct element *expiry);
-/* mend_expiry_lost for a filling expiry: surviving writes get back the expiry that it replaced. */
+/* repair_expiry_lost for a filling expiry: surviving writes get back the expiry that it replaced. */
 void filling_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
 
 #endif

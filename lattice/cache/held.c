@@ -92,12 +92,12 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     shard->touched = false;
     if (!one) return;
     if (touched && one->ticket <= cache_of(shard)->held.asked) give_ticket(shard, one);
-    if (key && key_lacks_verdict(shard, key)) return; /* mend_merge_ends will change it again */
+    if (key && key_lacks_verdict(shard, key)) return; /* repair_merge_ends will change it again */
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
     int64_t now_ms = cache_of(shard)->expired_ms > one->since_ms ? cache_of(shard)->expired_ms : one->since_ms;
     const struct awaited_key *awaited = watched_awaited(shard, key_hash);
     bool was_told = awaited && awaited->has_expired; /* so that a value which arrives now is not reported as expired again */
-    if (was_told && due_ms > now_ms) watched_ghosts_prolonged(shard, key_hash);
+    if (was_told && due_ms > now_ms) watched_ghosts_extended(shard, key_hash);
     if (due_ms > now_ms || (one->hidden != is_hidden(key, now_ms) && !was_told) || needs_spilled(shard, key, key_hash)) {
         release(shard, one, key);
         expiry_hint(shard, due_ms, key_hash);

@@ -3,7 +3,7 @@
 #include "lattice/cache/evicted_keys.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "lattice/cache/shortcuts.h"
 #include "lattice/cache/strays.h"
 #include "lattice/cache/unread.h"
@@ -60,22 +60,22 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
 }
 
 static void removed(struct shard *shard, const struct key *key, uint64_t hash, bool by_delete) {
-    mend_removed(shard, key, hash);
+    repair_removed(shard, key, hash);
     if (key_has_fields(key)) strays_note(shard, key, hash);
     if (by_delete) shard_tell_gone(shard, hash);
     if (by_delete) uses_deleted(shard, hash);
 }
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
-    mend_joined(shard, handle);
+    repair_joined(shard, handle);
     if (kind_of(handle->field_hash) == KIND_GROUP && handle->key) strays_note(shard, handle->key, handle->key_hash);
     if (cache_of(shard)->uses.sharing.hears && handle->key && handle->field_hash != KIND_EXPIRY && element_live(handle->element))
         uses_written(shard, handle->key, handle->key_hash);
-    if (until_ms && handle->key && !key_has_expiry(handle->key)) mend_expiry_missed(shard, handle->key_hash, *until_ms);
+    if (until_ms && handle->key && !key_has_expiry(handle->key)) repair_expiry_missed(shard, handle->key_hash, *until_ms);
 }
 
 static void copy_comes(struct shard *shard, const struct arrival *a) {
-    (database_of(a->key.name) == DATABASE_EXPIRED ? revival_comes : receipts_come)(shard, a);
+    (database_of(a->key.name) == DATABASE_EXPIRED ? revival_comes : tombstones_come)(shard, a);
 }
 
 static void arrived(struct shard *shard, const struct arrival *a) {
@@ -109,8 +109,8 @@ static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind, 
     if ((shard->spill || shard->tells_all) && cache_of(shard)->watched && kind != KIND_KEY) watched_ghosts_go(shard, hash, kind, was_due);
     if (cache_of(shard)->watched) watched_refilled(shard, hash);
     if (shard->spill) spill_review(shard, hash);
-    mend_may_be_whole(shard, hash);
-    if (kind != KIND_KEY) mend_lacks_less(shard, hash);
+    repair_may_be_whole(shard, hash);
+    if (kind != KIND_KEY) repair_lacks_less(shard, hash);
 }
 
 static void arrived_evicted(struct shard *shard, const struct bare_write *write, bool is_new) {
@@ -132,8 +132,8 @@ static void refills(struct shard *shard, uint64_t hash, bool begins) {
         evicted_end_change(shard, hash);
     if (shard->spill) spill_refills(shard, hash, begins);
     if (key && cache_of(shard)->watches_use) uses_refilled(shard, key, hash); /* so that the key stays until a client has read it */
-    if (key) mend_may_be_whole(shard, hash);
-    if (key) mend_lacks_less(shard, hash);
+    if (key) repair_may_be_whole(shard, hash);
+    if (key) repair_lacks_less(shard, hash);
 }
 
 static void folds(struct shard *shard, bool begins) {
@@ -161,5 +161,5 @@ const struct hooks cache_hooks = {
     .ghosts_removed = evicted_removed,
     .folds = folds,
     .merges_timed = shortcut_merge,
-    .merge_ends = mend_merge_ends,
+    .merge_ends = repair_merge_ends,
 };

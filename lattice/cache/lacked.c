@@ -157,7 +157,7 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
     return true;
 }
 
-bool shard_cut_to_values(const struct shard *shard, struct vclock *applied) {
+bool shard_limit_to_values(const struct shard *shard, struct vclock *applied) {
     struct ghost ghost;
     if (shard_level(shard) < LEVEL_FAR_LINKS || shard_lacked_count(shard) != shard->ghosts.learned) return false;
     for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)

@@ -23,7 +23,7 @@ enum key_type lacked_type(const struct shard *shard, uint64_t key_hash);
 enum purged { PURGED_NOT, PURGED_PERHAPS, PURGED_SURELY };
 enum purged shard_lacked_purged(const struct shard *shard, uint64_t key_hash);
 
-/* True if the key's expiry has passed, but the key may have been recreated. mend.c needs all values to decide. */
+/* True if the key's expiry has passed, but the key may have been recreated. repair.c needs all values to decide. */
 bool lacked_may_be_new(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
 /* For an expired key: true if a missing value may last longer. Only a node that has the values removes the key. */
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
@@ -39,7 +39,7 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
 
 /* Lowers a copy of shard_applied until it covers no write whose value is missing. False, and no change: the shard has evicted values
  * itself, or lacks one of a retired replica, which a vector cannot leave out. `applied` may be NULL. */
-bool shard_cut_to_values(const struct shard *shard, struct vclock *applied);
+bool shard_limit_to_values(const struct shard *shard, struct vclock *applied);
 /* True if an own write after `counter` has its value neither in memory nor on the SSD. */
 bool shard_lacks_own_beyond(const struct shard *shard, uint64_t counter);
 /* True if the vector covers all values of the key that were never here. */

@@ -68,7 +68,7 @@ void revival_make_due(struct shard *shard) {
 
 static void leave_for_later(struct shard *shard, struct revival one) {
     *MORE(&cache_of(shard)->revivals, item) = one;
-    shard->may_mend = true;
+    shard->may_repair = true;
     revival_make_due(shard);
 }
 
@@ -166,7 +166,7 @@ static void revive_element(struct shard *shard, struct key_ref ref, struct copie
     struct key *key = shard_key_by_ref(shard, ref);
     struct scratch scratch;
     struct handle handle;
-    struct buf term = {0};
+    struct buf ttl = {0};
     bool found = key && handle_find(shard, key, ref.hash, c.field_hash, c.name, &handle);
     const struct sibling *newest = found ? element_newest(handle.element, shard->config.replicas) : NULL;
     if (lacked_element(shard, ref.hash, c.field_hash) || (c.end_ms <= now_ms && !is_alone)) return;
@@ -176,10 +176,10 @@ static void revive_element(struct shard *shard, struct key_ref ref, struct copie
     if (kind_of(c.field_hash) != KIND_NOTE) c.clock = revived_clock(c.field_hash, c.clock);
     copied_write(shard, ref, &c, now_ms);
     if (c.end_ms == EXPIRY_NEVER || kind_of(c.field_hash) != KIND_FIELD) return;
-    enum term_sort sort = is_alone ? TERM_CARRIED : TERM_GIVEN; /* a given TTL would replace the TTL refresh */
-    term_text(shard, shard_key_by_ref(shard, ref), c.name, sort, c.end_ms, &term);
-    field_write_term(shard, ref, c.name, sort, buf_bytes(&term), false, now_ms);
-    buf_fini(&term);
+    enum field_ttl_sort sort = is_alone ? FIELD_TTL_CARRIED : FIELD_TTL_GIVEN; /* a given TTL would replace the TTL refresh */
+    field_ttl_text(shard, shard_key_by_ref(shard, ref), c.name, sort, c.end_ms, &ttl);
+    field_write_ttl(shard, ref, c.name, sort, buf_bytes(&ttl), false, now_ms);
+    buf_fini(&ttl);
 }
 
 /* False if the merge has also brought the key's removal, or another type. */

@@ -27,7 +27,7 @@ static void make_room(struct shard *shard, struct copy_source of, int64_t now_ms
 
 static bool makes_copies(const struct shard *shard) { return cache_of(shard)->held.has_members && shard_level(shard) >= LEVEL_FAR_LINKS; }
 
-static bool may_be_prolonged(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
+static bool may_be_extended(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     const struct held_keys *held = &cache_of(shard)->held;
     if (!makes_copies(shard)) return false;
     const struct held_key *one = held_find(shard, key_hash);
@@ -36,7 +36,7 @@ static bool may_be_prolonged(struct shard *shard, const struct key *key, uint64_
 }
 
 bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
-    return shard_has_ghosts(shard, key_hash) && may_be_prolonged(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
+    return shard_has_ghosts(shard, key_hash) && may_be_extended(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
 }
 
 static void write_copy(struct shard *shard, struct key *key, struct copy_source of, const struct copy_head *head, int64_t now_ms) {
@@ -53,7 +53,7 @@ static void write_copy(struct shard *shard, struct key *key, struct copy_source 
 }
 
 void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms) {
-    if (type == KEY_NONE || !may_be_prolonged(shard, key, ref.hash, now_ms) || copy_loses_tags(shard, key, ref.hash, type)) return;
+    if (type == KEY_NONE || !may_be_extended(shard, key, ref.hash, now_ms) || copy_loses_tags(shard, key, ref.hash, type)) return;
     struct copy_head head = {ref.name, type_shown(type_kind(type)), expiry_due(shard, key, ref.hash, NULL), now_ms, false};
     write_copy(shard, key, copy_of_key(ref.hash), &head, now_ms);
 }

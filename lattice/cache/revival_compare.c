@@ -17,12 +17,12 @@ struct comparing {
     struct wire_writer plan;
     struct earlier_copies earlier;
     struct bytes kept_field; /* the name of a copied element that this node has not removed */
-    bool is_prolonged, lacks_value, needs_record;
+    bool is_extended, lacks_value, needs_record;
 };
 
 static void look_at_expiry(const struct lacked_write *write, void *arg) {
     struct comparing *c = arg;
-    c->is_prolonged |= write->field_hash == KIND_EXPIRY && write->at_ms > c->head.begun_ms && !context_has(&c->seen, write->dot);
+    c->is_extended |= write->field_hash == KIND_EXPIRY && write->at_ms > c->head.begun_ms && !context_has(&c->seen, write->dot);
 }
 
 /* The expiry of a key created after the old one expired is not a TTL refresh, unless the key was revived. */
@@ -36,7 +36,7 @@ static bool is_after_end(struct write w, void *arg) {
 
 static bool is_no_new_begin(struct write w, void *c) { return !(w.clock & MARK_FIRST) || !is_after_end(w, c); }
 
-static void find_prolongation(struct comparing *c) {
+static void find_extension(struct comparing *c) {
     struct view view;
     const struct element *e = c->key ? key_expiry_element(c->key, &view) : &(struct element){0};
     bool is_new = !c->earlier.is_planned &&
@@ -48,22 +48,22 @@ static void find_prolongation(struct comparing *c) {
     if (!is_new) lacked_each(c->shard, c->key_hash, look_at_expiry, c);
 }
 
-static const struct element *given_term(const struct comparing *c, struct bytes field, struct handle *handle) {
+static const struct element *given_ttl(const struct comparing *c, struct bytes field, struct handle *handle) {
     bool found = c->key && key_agenda(c->key) &&
-                 handle_find(c->shard, c->key, c->key_hash, term_hash(c->shard, field, TERM_GIVEN), IN_NO_RUN, handle);
+                 handle_find(c->shard, c->key, c->key_hash, field_ttl_hash(c->shard, field, FIELD_TTL_GIVEN), IN_NO_RUN, handle);
     return found ? handle->element : &nothing;
 }
 
 /* Only HEXPIRE and HPERSIST refresh a field: other writes keep its expiry, or replace it. */
-static void find_field_prolongation(struct comparing *c, uint64_t field_hash) {
+static void find_field_extension(struct comparing *c, uint64_t field_hash) {
     struct handle field, given;
     if (!c->key || !key_agenda(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
     if (each_write_of(field.element, is_after_end, c) || field_expiry(c->shard, c->key, field.field) <= c->head.begun_ms) return;
     bool is_new =
         !c->earlier.is_planned && c->earlier.begun_ms >= c->head.end_ms && each_write_of(field.element, is_not_revived, &c->head.type);
-    const struct element *term = given_term(c, field_name(field.field), &given);
-    for (const struct sibling *s = term->siblings; s && s < term->siblings + term->sibling_count; s++)
-        c->is_prolonged |= !context_has(&c->seen, s->dot) && (!is_new || clock_ms(s->clock) < c->head.end_ms);
+    const struct element *ttl = given_ttl(c, field_name(field.field), &given);
+    for (const struct sibling *s = ttl->siblings; s && s < ttl->siblings + ttl->sibling_count; s++)
+        c->is_extended |= !context_has(&c->seen, s->dot) && (!is_new || clock_ms(s->clock) < c->head.end_ms);
 }
 
 /* The writes of one copied element: whether they are new, present or removed on this node. */
@@ -126,7 +126,7 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
         return;
     }
     if (!p.value && !has_value) {
-        c->lacks_value = c->lacks_value || !c->is_prolonged || !plan_evicted(c, dots_again, field_hash);
+        c->lacks_value = c->lacks_value || !c->is_extended || !plan_evicted(c, dots_again, field_hash);
         return;
     }
     if (has_value && p.any_is_here) c->kept_field = one.name;
@@ -144,29 +144,29 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
 
 struct asking {
     const struct context *seen;
-    uint64_t term_hash;
+    uint64_t field_ttl_hash;
     struct wire_writer wire;
     bool any;
 };
 
 static void ask_if_unseen(const struct lacked_write *write, void *arg) {
     struct asking *a = arg;
-    if (write->field_hash != a->term_hash || context_has(a->seen, write->dot)) return;
+    if (write->field_hash != a->field_ttl_hash || context_has(a->seen, write->dot)) return;
     wire_dot(&a->wire, write->dot);
     a->any = true;
 }
 
 /* Ghosts show that no client has removed the field here, but not when it expires. After an earlier copy, a field TTL may belong to the new
  * field. */
-static void ask_about_terms(const struct comparing *c, struct bytes copy, struct buf *question) {
+static void ask_about_ttls(const struct comparing *c, struct bytes copy, struct buf *question) {
     if (!c->kept_field.data || c->earlier.begun_ms) return;
-    struct asking a = {.seen = &c->seen, .term_hash = term_hash(c->shard, c->kept_field, TERM_GIVEN)};
+    struct asking a = {.seen = &c->seen, .field_ttl_hash = field_ttl_hash(c->shard, c->kept_field, FIELD_TTL_GIVEN)};
     struct handle handle;
-    const struct element *term = lacked_element(c->shard, c->key_hash, c->field_hash) ? given_term(c, c->kept_field, &handle) : &nothing;
+    const struct element *ttl = lacked_element(c->shard, c->key_hash, c->field_hash) ? given_ttl(c, c->kept_field, &handle) : &nothing;
     wire_init(&a.wire, c->shard->config.replicas);
     wire_bytes(&a.wire, copy);
     lacked_each(c->shard, c->key_hash, ask_if_unseen, &a);
-    for (uint32_t i = 0; i < term->sibling_count; i++) ask_if_unseen(&(struct lacked_write){a.term_hash, term->siblings[i].dot, 0}, &a);
+    for (uint32_t i = 0; i < ttl->sibling_count; i++) ask_if_unseen(&(struct lacked_write){a.field_ttl_hash, ttl->siblings[i].dot, 0}, &a);
     if (a.any) wire_finish(&a.wire, question);
     wire_fini(&a.wire);
 }
@@ -179,13 +179,13 @@ void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy,
     c.copy.bad = c.copy.bad || !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != of.key_hash;
     wire_init(&c.plan, shard->config.replicas);
     copy_write_head(&c.plan, &c.head);
-    if (!c.copy.bad && of.field_hash) find_field_prolongation(&c, of.field_hash);
-    if (!c.copy.bad && !of.field_hash) find_prolongation(&c);
+    if (!c.copy.bad && of.field_hash) find_field_extension(&c, of.field_hash);
+    if (!c.copy.bad && !of.field_hash) find_extension(&c);
     for (uint64_t field_hash; !c.copy.bad && (field_hash = wire_read_u64(&c.copy));) compare_element(&c, field_hash, &out->removed);
     wire_u64(&c.plan, 0);
     c.lacks_value |= c.needs_record && !shard_is_spilled(shard, of.key_hash);
-    if (c.is_prolonged && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, &out->plan);
-    if (!c.is_prolonged && of.field_hash && !c.copy.bad) ask_about_terms(&c, copy, &out->question);
+    if (c.is_extended && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, &out->plan);
+    if (!c.is_extended && of.field_hash && !c.copy.bad) ask_about_ttls(&c, copy, &out->question);
     out->needs_record = c.needs_record;
     wire_fini(&c.plan);
     wire_close(&c.copy);
@@ -204,11 +204,11 @@ static bool read_only_field(struct comparing *c, struct copied *out) {
 
 static int64_t latest_asked_ms(const struct comparing *c, struct wire_reader *dots, struct bytes field) {
     struct handle handle;
-    const struct element *term = given_term(c, field, &handle);
+    const struct element *ttl = given_ttl(c, field, &handle);
     int64_t latest_ms = 0;
     for (struct dot dot = wire_read_dot(dots); !dots->bad; dot = wire_read_dot(dots)) {
-        const struct sibling *one = element_find(term, dot);
-        if (one && term_time(*one) > latest_ms) latest_ms = term_time(*one);
+        const struct sibling *one = element_find(ttl, dot);
+        if (one && field_ttl_time(*one) > latest_ms) latest_ms = field_ttl_time(*one);
     }
     return latest_ms;
 }

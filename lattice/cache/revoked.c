@@ -192,7 +192,7 @@ static void look_later(struct shard *shard, const struct revocation *one) {
         r->arrived = mem_realloc(r->arrived, r->arrived_cap * sizeof *r->arrived);
     }
     r->arrived[r->arrived_count++] = (struct key_until){one->key_hash, one->until_ms};
-    shard->may_mend = true;
+    shard->may_repair = true;
 }
 
 void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) {
@@ -205,7 +205,7 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
 }
 
 bool shard_has_void(const struct shard *shard) {
-    return shard->may_mend && mend_is_due(shard);
+    return shard->may_repair && repair_is_due(shard);
 }
 
 /* How many elements were written before a clock, and how many later. */
@@ -246,9 +246,9 @@ static void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock,
         key_clear_all(shard, key, hash, now_ms);
     } else if (ages.before) {
         key_each_live(shard, key, clear_if_before, &ages);
-        mend_removed(shard, key, hash);
+        repair_removed(shard, key, hash);
         key_settle(shard, key, hash, true);
-        mend_merge_ends(shard);
+        repair_merge_ends(shard);
     }
 }
 
@@ -274,7 +274,7 @@ void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure) {
     mem_free(r->arrived);
     r->arrived = NULL;
     r->arrived_count = r->arrived_cap = 0;
-    mend_lifetimes(shard, now_ms);
+    repair_lifetimes(shard, now_ms);
 }
 
 /* ---------------------------------------------------------------- for clients */

@@ -106,7 +106,7 @@ bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *k
 }
 
 /* ------------------------------------------------------------------ merges
- * A lone timed value ends with its lone expiry. If that is a SET's or an EXPIRE's, and has not passed, mend.h has nothing to repair. */
+ * A lone timed value ends with its lone expiry. If that is a SET's or an EXPIRE's, and has not passed, repair.h has nothing to repair. */
 
 static bool is_ordinary(const struct shard *shard, const struct sibling *expiry) {
     int64_t at_ms = expiry_time(expiry->data);

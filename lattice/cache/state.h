@@ -9,7 +9,7 @@
 #include "lattice/cache/filling.h"
 #include "lattice/cache/heat.h"
 #include "lattice/cache/held.h"
-#include "lattice/cache/mend.h"
+#include "lattice/cache/repair.h"
 #include "lattice/cache/oversized.h"
 #include "lattice/cache/purges.h"
 #include "lattice/cache/reclaim.h"
@@ -48,7 +48,7 @@ struct shard_cache {
     bool has_tickets; /* atomic: see shard_has_tickets */
     struct doubts doubts;
     struct revivals revivals;
-    struct buf removals; /* removals that a merge has found, and that are not written yet (receipts.h) */
+    struct buf removals; /* removals that a merge has found, and that are not written yet (tombstones.h) */
     struct buf strays;   /* hashes of keys for strays_remove */
     struct revoked revoked;
     struct uses uses;
@@ -66,8 +66,8 @@ static inline struct shard_cache *cache_of(const struct shard *shard) { return (
 
 extern const struct hooks cache_hooks;
 
-/* Code that adds to one of these lists also sets `may_mend`, since they are too scattered to be read for each command. */
-static inline bool mend_is_due(const struct shard *shard) {
+/* Code that adds to one of these lists also sets `may_repair`, since they are too scattered to be read for each command. */
+static inline bool repair_is_due(const struct shard *shard) {
     return cache_of(shard)->revoked.arrived_count | cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len |
            cache_of(shard)->revivals.item_count | replication_of(shard)->remainders.found.count | cache_of(shard)->removals.len |
            cache_of(shard)->strays.len;

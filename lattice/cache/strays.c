@@ -10,7 +10,7 @@ void strays_note(struct shard *shard, const struct key *key, uint64_t key_hash) 
     bool is_last = noted->len && !memcmp(noted->data + noted->len - sizeof key_hash, &key_hash, sizeof key_hash);
     if (is_last || !lacks_stream(key)) return;
     buf_put(noted, &key_hash, sizeof key_hash);
-    shard->may_mend = true;
+    shard->may_repair = true;
 }
 
 static bool has_only_consumers(const struct key *key) {

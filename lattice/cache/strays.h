@@ -10,6 +10,6 @@
 #include "lattice/storage/keys.h"
 
 void strays_note(struct shard *shard, const struct key *key, uint64_t key_hash); /* a merge has changed the key */
-void strays_remove(struct shard *shard, int64_t now_ms);                         /* repairs by local writes, as in mend.h */
+void strays_remove(struct shard *shard, int64_t now_ms);                         /* repairs by local writes, as in repair.h */
 
 #endif

@@ -6,7 +6,7 @@
 #include "lattice/cache/state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/inline_terms.h"
+#include "lattice/storage/inline_ttls.h"
 
 #define EPOCH_TICKS 16U
 #define ARRIVAL_TICKS 2U    /* the least age that eviction does not treat as just used */
@@ -18,7 +18,7 @@
 #define HURRIED_MAX 64U /* most keys spared in a row with `hurries` */
 
 uint64_t key_ghost_bytes(const struct key *key) {
-    uint64_t value = key_has_fields(key) ? (key_live_elements(key) + key_term_count(key)) * GHOST_OTHER_BYTES : GHOST_STRING_BYTES;
+    uint64_t value = key_has_fields(key) ? (key_live_elements(key) + key_field_ttl_count(key)) * GHOST_OTHER_BYTES : GHOST_STRING_BYTES;
     return value + (key_has_expiry(key) ? GHOST_OTHER_BYTES : 0);
 }
 

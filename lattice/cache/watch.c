@@ -321,7 +321,7 @@ void watched_ghosts_expire(struct shard *shard, uint64_t key_hash) {
     one->has_expired = true;
 }
 
-void watched_ghosts_prolonged(struct shard *shard, uint64_t key_hash) {
+void watched_ghosts_extended(struct shard *shard, uint64_t key_hash) {
     struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
     if (!one || !one->has_expired) return;
     tell(shard, awaited_ref(one));

@@ -114,7 +114,7 @@ static bool end_expiry_with_fields(struct shard *shard, struct key_ref ref, stru
 struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type type, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t at_ms = key && key_live(key) ? key_expiry(key) : INT64_MIN;
-    bool keeps_terms = false;
+    bool keeps_ttls = false;
     if (key && key_agenda(key)) {
         fields_hold(shard, key, ref.hash, now_ms);
         if (type == KEY_HASH && at_ms > now_ms && end_expiry_with_fields(shard, ref, key, now_ms)) {
@@ -122,11 +122,11 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
             return shard_key_by_ref(shard, ref);
         }
         /* A write to one field must not remove the others: another node may have refreshed them. */
-        keeps_terms = type == KEY_HASH && !key_has_expiry(key) && !key_has_notes(key) && !key_verdict(key);
-        if (key_fields_ended(key, now_ms) && !keeps_terms) at_ms = INT64_MIN;
+        keeps_ttls = type == KEY_HASH && !key_has_expiry(key) && !key_has_notes(key) && !key_verdict(key);
+        if (key_fields_ended(key, now_ms) && !keeps_ttls) at_ms = INT64_MIN;
     }
     if (held_may_hide(&cache_of(shard)->held, now_ms) && held_is_hidden(shard, ref.hash)) at_ms = INT64_MIN;
-    bool stays = !key || at_ms > now_ms || keeps_terms || !key_has_leftovers(key) || awaits_expiry(shard, key, now_ms);
+    bool stays = !key || at_ms > now_ms || keeps_ttls || !key_has_leftovers(key) || awaits_expiry(shard, key, now_ms);
     if (key_lacks_values(shard, key, ref.hash)) stays = partial_is_open(shard, ref.hash, &at_ms);
     choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
     if (stays) return key;

@@ -1,7 +1,7 @@
 /* Reads messages into scratch shards, which only their creator sees. */
 #include <stdlib.h>
 
-#include "lattice/cache/mend.h"
+#include "lattice/cache/repair.h"
 #include "lattice/merging/merging_state.h"
 
 struct shard *shard_new_staging(const struct shard *shard) {
@@ -93,7 +93,7 @@ struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool 
         context_fini(&shown->context);
         context_copy(&shown->context, &shard->context); /* a dot in the context without a value here was removed */
         add_parsed(shown, &told);
-        mend_merge_ends(shown);
+        repair_merge_ends(shown);
     }
     vclock_fini(&seen);
     parsed_fini(&told);

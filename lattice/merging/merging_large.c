@@ -150,6 +150,6 @@ bool large_merge_slice(struct large_merge *l) {
     while (l->stage != DONE && stays && !key_has_values(l->shard, l->part.key_hash));
     swap_findings(l);
     if (l->stage != DONE) take_doubts(l);
-    l->shard->may_mend = true;
+    l->shard->may_repair = true;
     return l->stage == DONE;
 }

@@ -143,7 +143,7 @@ static void add_hash(struct shard *shard, struct sorted *set, uint64_t key_hash)
 
 static void add_found(struct shard *shard, uint64_t key_hash) {
     add_hash(shard, &remainders_of(shard)->found, key_hash);
-    shard->may_mend = true;
+    shard->may_repair = true;
 }
 
 void remainders_cells_leave(struct shard *shard) {

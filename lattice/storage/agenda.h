@@ -1,4 +1,5 @@
-/* A hash with field TTLs (terms.h) has an **agenda**, an index of its fields' expiry times. So HLEN and EXISTS need not look at all fields.
+/* A hash with field TTLs (field_ttl.h) has an **agenda**, an index of its fields' expiry times. So HLEN and EXISTS need not look at all
+ * fields.
  *
  * A loose hash keeps the times sorted. A small hash keeps only a lower bound, and reads its few fields once that time has come.
  *
@@ -24,7 +25,7 @@ static inline struct agenda agenda_empty(const struct shard *shard) { return (st
 struct loose_agenda {
     struct agenda agenda;
     struct pairs ends;  /* (expiry time, tag of the field) */
-    struct pairs index; /* the index of inline_terms.c */
+    struct pairs index; /* the index of inline_ttls.c */
 };
 
 /* Sets the time for reads of the key's fields. True if the key is a hash whose fields have all expired. */

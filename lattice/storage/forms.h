@@ -9,7 +9,7 @@
 #include "lattice/storage/runs.h"
 #include "lattice/storage/small.h"
 #include "lattice/storage/tally.h"
-#include "lattice/storage/terms.h"
+#include "lattice/storage/field_ttl.h"
 
 /* Keys and fields are stored in one of three forms. The first byte says which (form_of).
  *
@@ -17,7 +17,7 @@
  *   small    one allocation for a hash, set or sorted set with few short elements (small.h)
  *   loose    the structs below, with separate allocations. Holds anything, including concurrent writes
  *
- * Most elements of lists and streams are stored in runs (runs.h). Most field TTLs are stored in their fields (inline_terms.h).
+ * Most elements of lists and streams are stored in runs (runs.h). Most field TTLs are stored in their fields (inline_ttls.h).
  *
  * So a `struct key *` or `struct field *` may point to packed bytes: check form_of before you read members. */
 struct field {
@@ -52,9 +52,9 @@ struct part {
 };
 
 /* A buffer in which an inline field TTL is shown as a packed field. */
-struct shown_term {
+struct shown_ttl {
     struct field *host;
-    uint8_t bytes[SMALL_NAME_MAX + TERM_ENTRY_BYTES + 28];
+    uint8_t bytes[SMALL_NAME_MAX + FIELD_TTL_ENTRY_BYTES + 28];
 };
 
 /* Match functions for table_find: `arg` is a struct bytes, or a struct hash_ref. */
@@ -82,7 +82,7 @@ static inline struct field *field_with_tag(const struct key *key, uint32_t tag, 
                                            const void *arg) {
     return table_find(key_fields(key, KIND_FIELD), (uint64_t)tag << (64 - TABLE_TAG_BITS), match, arg);
 }
-static inline struct loose_agenda *part_agenda(const struct part *terms) { return (struct loose_agenda *)(uintptr_t)(terms + 1); }
+static inline struct loose_agenda *part_agenda(const struct part *ttls) { return (struct loose_agenda *)(uintptr_t)(ttls + 1); }
 static inline struct loose_agenda *key_loose_agenda(const struct key *key) { return part_agenda(key_part(key, KIND_TERM)); }
 struct part *part_make(struct shard *shard, struct key *key, enum kind kind);
 void part_free(struct shard *shard, struct key *key, struct part *part);

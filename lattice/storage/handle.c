@@ -4,7 +4,7 @@
  * and counts, the second one adds it again as it is then. */
 #include <assert.h>
 
-#include "lattice/storage/inline_terms.h"
+#include "lattice/storage/inline_ttls.h"
 
 /* ------------------------------------------------------------------- handles */
 
@@ -250,7 +250,7 @@ static void stand_alone(struct shard *shard, struct handle *handle) {
         if (!handle->field) handle->field = find_in_runs(shard, handle->key, handle->field_hash, handle->field_name, &handle->in);
         if (handle->field) part->live -= !handle->was_live; /* it is new, and handle_end_change will count it */
         if (handle->field) part->timed += (uint32_t)handle->was_timed - element_is_timed(field_element(handle->field, &handle->view));
-        if (key_agenda(handle->key)) terms_loosened(shard, handle);
+        if (key_agenda(handle->key)) field_ttl_loosened(shard, handle);
     }
     if (handle->field && is_in_run(handle->field)) leave_run(shard, handle);
     handle_refresh(handle);
@@ -440,7 +440,7 @@ static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle
 void handle_begin_change(struct shard *shard, struct handle *handle) {
     handle->is_unseen = false;
     if (kind_of(handle->field_hash) == KIND_TERM || (kind_of(handle->field_hash) == KIND_FIELD && handle->key && key_agenda(handle->key)))
-        terms_begin_change(shard, handle);
+        field_ttl_begin_change(shard, handle);
     handle->was_live = element_live(handle->element);
     handle->was_timed = handle->field && element_is_timed(handle->element);
     handle->was_expiring = handle->element->sibling_count > 0;
@@ -473,7 +473,7 @@ static void count_expiry(struct shard *shard, struct handle *handle) {
 
 static void count_field(struct shard *shard, struct handle *handle, bool live, uint64_t hash) {
     ages_end_change(shard, handle);
-    if (small_has_agenda(handle->key)) terms_end_change(shard, handle);
+    if (small_has_agenda(handle->key)) field_ttl_end_change(shard, handle);
     if (!has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
     if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
@@ -485,7 +485,7 @@ static void count_field(struct shard *shard, struct handle *handle, bool live, u
     }
     if (live && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
     if (part_is_tallied(shard, part)) tally_join(shard, part, handle, hash);
-    if (part->kind == KIND_TERM || (part->next && key_agenda(handle->key))) terms_end_change(shard, handle);
+    if (part->kind == KIND_TERM || (part->next && key_agenda(handle->key))) field_ttl_end_change(shard, handle);
 }
 
 void handle_end_change(struct shard *shard, struct handle *handle) {

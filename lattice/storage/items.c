@@ -9,7 +9,7 @@
  * they split such a key into separate elements. */
 #include <assert.h>
 
-#include "lattice/storage/inline_terms.h"
+#include "lattice/storage/inline_ttls.h"
 
 /* ------------------------------------------------------------------ tables The tables find items by hash. Packed items do
  * not store their hash, so it is computed from the name when needed. */

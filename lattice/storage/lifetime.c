@@ -92,9 +92,9 @@ uint32_t expiry_origin(const struct key *key) {
 /* ------------------------------------------------------------ which expiry applies */
 
 enum weight {
-    SPARE,    /* applies only if no other expiry does, and the value is timed */
-    PROLONGS, /* applies only beside an expiry that decides */
-    COVERS,   /* decides only if no other expiry does */
+    SPARE,   /* applies only if no other expiry does, and the value is timed */
+    EXTENDS, /* applies only beside an expiry that decides */
+    COVERS,  /* decides only if no other expiry does */
     DECIDES,
     WEIGHTS
 };
@@ -103,7 +103,7 @@ enum weight {
 static enum weight weigh_for_set(const struct shard *shard, const struct sibling *expiry, const struct sibling *winner) {
     if (belongs_to(shard, expiry, winner)) return DECIDES;
     if (marks_of(expiry->clock) == MARK_OWN || clock_ms(expiry->clock) < clock_ms(winner->clock)) return SPARE;
-    return winner->clock & MARK_TIMED ? DECIDES : PROLONGS;
+    return winner->clock & MARK_TIMED ? DECIDES : EXTENDS;
 }
 
 /* The winner kept an existing expiry, as APPEND does. That cannot be a loser's expiry. */
@@ -146,9 +146,9 @@ static const struct sibling *deciding(const struct shard *shard, const struct ke
         latest[weight] = later(latest[weight], one);
         if (marks_of(one->clock) == MARK_WEAK) weak = later(weak, one);
     }
-    *spare = weak ? weak : later(latest[SPARE], latest[PROLONGS]);
+    *spare = weak ? weak : later(latest[SPARE], latest[EXTENDS]);
     const struct sibling *decides = latest[DECIDES] ? latest[DECIDES] : latest[COVERS];
-    return decides ? later(decides, latest[PROLONGS]) : NULL;
+    return decides ? later(decides, latest[EXTENDS]) : NULL;
 }
 
 /* The key must be live. */
@@ -206,7 +206,7 @@ bool lifetime_would_count(const struct shard *shard, const struct key *key, cons
 
 bool lifetime_spares(const struct shard *shard, const struct element *string, const struct sibling *expiry, const struct sibling *value,
                      bool has_lost) {
-    return !(value->clock & MARK_TIMED) && weigh(shard, string, expiry, value) <= (has_lost ? SPARE : PROLONGS);
+    return !(value->clock & MARK_TIMED) && weigh(shard, string, expiry, value) <= (has_lost ? SPARE : EXTENDS);
 }
 
 bool lifetime_has_losers(const struct shard *shard, const struct key *key) {

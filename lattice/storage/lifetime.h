@@ -5,7 +5,7 @@
  *
  *   SET k x EX 9  and a later  SET k y      An expiry belongs to its value. The loser's expiry does not count.
  *   INCR k        and          DEL k        If the key had an expiry, DEL has removed that, too. A key with only timed writes and no
- *                                           expiry is an **orphan**, and absent. mend.c then writes the old expiry again, as a weak one.
+ *                                           expiry is an **orphan**, and absent. repair.c then writes the old expiry again, as a weak one.
  *   a weak expiry and          SADD k a     A weak expiry counts only while all writes are timed; in a string, only the winner must be.
  *
  * A **verdict** says which expiry counts in these cases. Only loose keys store one, so reads of other keys never look at marks.

@@ -37,7 +37,7 @@ enum form {
     FORM_COUNT = 64,   /* and some are live. If this is clear, all are reset: read floor_n as n, and floor as total */
     FORM_HOLES = 128,  /* some counts were removed: their replica is 0 */
     FORM_NOTED = 128,  /* the same bit in a packed key without counts: a note follows the value (noted.h) */
-    FORM_HOST = 4,     /* in a field, which has no expiry: a length byte and a trailer follow (inline_terms.h) */
+    FORM_HOST = 4,     /* in a field, which has no expiry: a length byte and a trailer follow (inline_ttls.h) */
 };
 
 /* The first byte of a key or field in any form. */

@@ -12,7 +12,7 @@
  * name and value. Elements of later writes take about 8 bytes more. When a command has written all elements anew, its first
  * write becomes the base.
  *
- * A hash with terms (inline_terms.h) has the address of its agenda behind the base. The stamp of a host is a long one, whose n bytes are
+ * A hash with terms (inline_ttls.h) has the address of its agenda behind the base. The stamp of a host is a long one, whose n bytes are
  * the trailer and then the usual stamp, with 128 added to its last byte. No other long stamp has that bit there.
  *
  * Each element has one write and no increments. A key that needs more changes to the loose form: after concurrent writes,

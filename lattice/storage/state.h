@@ -78,7 +78,7 @@ struct shard {
     bool slow;            /* atomic: see shard_set_slow */
     _Atomic uint8_t loan; /* loans.h */
     bool tells_all;       /* the hooks want every change, with its hash */
-    bool may_mend;        /* false: no merge has queued repairs (shard_has_void) */
+    bool may_repair;      /* false: no merge has queued repairs (shard_has_void) */
     uint64_t told_quick;  /* the quick estimate of the memory when `told_bytes` was reported */
     struct base *bases;   /* one for each other database that has had keys here */
     struct homes {        /* atomic: the table that key_guess read last; may be stale */
@@ -138,12 +138,12 @@ struct handle {
     struct view view;
     struct in_run in;        /* `field` points here if the element is in a run */
     struct noted_field note; /* `field` points here for the note of a packed key */
-    struct shown_term term;  /* `field` points here for an inline field TTL */
+    struct shown_ttl ttl;    /* `field` points here for an inline field TTL */
     uint64_t rank;           /* the rank of a new list item, or RANK_UNKNOWN */
     uint64_t was_hash;       /* `was_` fields: the state before the change */
     bool was_live, was_expiring, was_timed;
     bool is_same;    /* the change surely had no effect, as when a pull repeats a write */
-    bool is_unseen;  /* clients cannot see the change: the field has expired, or its expiry is the same (terms.h) */
+    bool is_unseen;  /* clients cannot see the change: the field has expired, or its expiry is the same (field_ttl.h) */
     bool field_ends; /* after a field TTL has changed: the field expires */
     int64_t was_due; /* for an expiry: its time; else EXPIRY_NEVER */
 };

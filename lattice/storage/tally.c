@@ -50,7 +50,7 @@ struct counting {
     struct mem_account *account;
 };
 
-static bool count_term(struct shard *shard, struct handle *handle, void *arg) {
+static bool count_ttl(struct shard *shard, struct handle *handle, void *arg) {
     const struct counting *c = arg;
     if (kind_of(handle->field_hash) != KIND_TERM) return false;
     add_element(c->tally, handle, handle_hash(shard, handle), c->account);
@@ -63,7 +63,7 @@ static struct tally *count_part(struct shard *shard, struct key *key, uint64_t k
     struct part_walk walk = {.part = part};
     *tally = (struct tally){.key_hash = key_hash, .kind = part->kind};
     if (part->kind == KIND_TERM) { /* part_next would miss the inline TTLs */
-        key_each_from(shard, key, key_hash, &(struct element_name){key_hash, KIND_TERM}, NULL, count_term,
+        key_each_from(shard, key, key_hash, &(struct element_name){key_hash, KIND_TERM}, NULL, count_ttl,
                       &(struct counting){tally, account});
         return tally;
     }
@@ -202,16 +202,16 @@ static bool visit_named(const struct slice *s, enum kind kind, struct bytes name
     bool was_live = key_live(key);
     handle.field_name = name;
     s->visit(s->shard, &handle, s->arg);
-    bool may_leave_terms = kind == KIND_FIELD && !element_live(handle.element) && key_agenda(handle.key);
+    bool may_leave_ttls = kind == KIND_FIELD && !element_live(handle.element) && key_agenda(handle.key);
     handle_settle(s->shard, &handle, was_live);
-    return may_leave_terms;
+    return may_leave_ttls;
 }
 
 /* Field TTLs without their fields are separate, so the key would grow if they stayed until the end. */
-static void visit_terms(const struct slice *s, struct bytes field) {
+static void visit_ttls(const struct slice *s, struct bytes field) {
     struct buf name = {0};
-    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) {
-        term_name(&name, field, sort);
+    for (enum field_ttl_sort sort = 0; sort < FIELD_TTL_SORTS; sort++) {
+        field_ttl_name(&name, field, sort);
         visit_named(s, KIND_TERM, buf_bytes(&name));
     }
     buf_fini(&name);
@@ -229,7 +229,7 @@ bool key_each_some(struct shard *shard, struct key *key, uint64_t key_hash, size
     for (size_t at = 0, len; at < names.len; at += sizeof len + len) {
         memcpy(&len, names.data + at, sizeof len);
         struct bytes name = bytes_of(names.data + at + sizeof len, len);
-        if (visit_named(&slice, kind, name)) visit_terms(&slice, name);
+        if (visit_named(&slice, kind, name)) visit_ttls(&slice, name);
     }
     buf_fini(&names);
     return true;

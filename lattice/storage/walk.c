@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/inline_terms.h"
+#include "lattice/storage/inline_ttls.h"
 
 struct in_order {
     struct shard *shard;

@@ -1,7 +1,7 @@
 /* Applies additions and removals in the key's new group. */
 #include "lattice/transfer/late_changes.h"
 
-#include "lattice/cache/receipt_format.h"
+#include "lattice/cache/tombstone_format.h"
 #include "lattice/cache/writes.h"
 #include "lattice/shard.h"
 #include "lattice/values/score.h"
@@ -27,7 +27,7 @@ void late_changes_set_clock(struct shard *shard, bool are_copies, int64_t now_ms
 
 static uint64_t check_of_copy(const struct element *e) {
     const struct sibling *s = e->siblings;
-    return e->sibling_count == 1 && is_copy_clock(s->clock) ? receipt_check(bytes_of(s->data, s->len)) : NO_COPY;
+    return e->sibling_count == 1 && is_copy_clock(s->clock) ? tombstone_check(bytes_of(s->data, s->len)) : NO_COPY;
 }
 
 /* ------------------------------------------------------------------- one key */
@@ -66,13 +66,13 @@ static void increase(const struct target *t, struct bytes name, __int128 by) {
 }
 
 static struct bytes noted(const struct target *t, uint64_t id) {
-    return receipt_hash_get(t->shard, HASH_APPLIED, receipt_name_of(t->ref.hash, id));
+    return tombstone_hash_get(t->shard, HASH_APPLIED, tombstone_name_of(t->ref.hash, id));
 }
 
 static void note(struct target *t, uint64_t id, struct bytes value) {
-    struct receipt_hash_name name;
-    receipt_hash_put(t->shard, HASH_APPLIED, receipt_name_of(t->ref.hash, id), value, t->now_ms);
-    if (!t->has_noted) shard_expire(t->shard, receipt_hash_ref(t->shard, HASH_APPLIED, &name), t->now_ms + APPLIED_MS, t->now_ms);
+    struct tombstone_hash_name name;
+    tombstone_hash_put(t->shard, HASH_APPLIED, tombstone_name_of(t->ref.hash, id), value, t->now_ms);
+    if (!t->has_noted) shard_expire(t->shard, tombstone_hash_ref(t->shard, HASH_APPLIED, &name), t->now_ms + APPLIED_MS, t->now_ms);
     t->has_noted = true;
 }
 

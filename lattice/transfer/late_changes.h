@@ -1,4 +1,4 @@
-/* Carries late writes and removals (cache/receipts.h) from a key's old group to its new one.
+/* Carries late writes and removals (cache/tombstones.h) from a key's old group to its new one.
  *
  * Dots of one group mean nothing in another. So a migration gives its **copies** a recognisable clock, and a migration tombstone has a
  * checksum of each value. An element with both stands for the listed writes, also after further migrations. Any other write there is
@@ -32,12 +32,13 @@ enum { ADDITION_HAS_VALUE = 1, ADDITION_IS_LISTED = 2, ADDITION_BEATS_COPY = 4, 
 void late_changes_set_clock(struct shard *shard, bool are_copies, int64_t now_ms);
 
 /* Finds keys in the tombstones. Starts as {0}, and is valid until the shard changes. */
-struct receipt_index {
-    struct buf receipts, keys;
+struct tombstone_index {
+    struct buf tombstones, keys;
 };
-void receipt_index_fini(struct receipt_index *index);
+void tombstone_index_fini(struct tombstone_index *index);
 /* Appends the writes that the tombstones of this ballot lack, or all if it is 0. False: there are none. */
-bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, int64_t now_ms, struct buf *out);
+bool late_changes_pack(struct shard *shard, struct tombstone_index *index, uint64_t ballot, struct key *key, int64_t now_ms,
+                       struct buf *out);
 
 enum late_result {
     LATE_MALFORMED,

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "core/order.h"
-#include "lattice/cache/receipt_format.h"
+#include "lattice/cache/tombstone_format.h"
 #include "lattice/cache/revival_copy.h"
 #include "lattice/cache/writes.h"
 #include "lattice/transfer/late_changes.h"
@@ -10,30 +10,30 @@
 
 struct indexed_key {
     uint64_t hash;
-    size_t receipt;
+    size_t tombstone;
     const uint8_t *at;
 };
 
-static struct receipt *receipts_of(const struct receipt_index *index) { return (struct receipt *)(void *)index->receipts.data; }
+static struct tombstone *tombstones_of(const struct tombstone_index *index) { return (struct tombstone *)(void *)index->tombstones.data; }
 
-void receipt_index_fini(struct receipt_index *index) {
-    for (size_t i = 0; i < index->receipts.len / sizeof(struct receipt); i++) receipt_close(&receipts_of(index)[i]);
-    buf_fini(&index->receipts);
+void tombstone_index_fini(struct tombstone_index *index) {
+    for (size_t i = 0; i < index->tombstones.len / sizeof(struct tombstone); i++) tombstone_close(&tombstones_of(index)[i]);
+    buf_fini(&index->tombstones);
     buf_fini(&index->keys);
 }
 
-static void build_index(struct shard *shard, struct receipt_index *index) {
-    struct receipt r;
-    for (struct receipt_field f = {0}; receipt_hash_next(shard, HASH_RECEIPTS, &f);) {
-        if (!receipt_open(&r, shard, f.ballot, f.value)) continue;
+static void build_index(struct shard *shard, struct tombstone_index *index) {
+    struct tombstone r;
+    for (struct tombstone_field f = {0}; tombstone_hash_next(shard, HASH_TOMBSTONES, &f);) {
+        if (!tombstone_open(&r, shard, f.ballot, f.value)) continue;
         struct wire_reader at = r.wire;
-        struct indexed_key one = {0, index->receipts.len / sizeof r, at.at};
-        for (struct listed_key key; receipt_next_key(&at, &key); one.at = at.at) {
+        struct indexed_key one = {0, index->tombstones.len / sizeof r, at.at};
+        for (struct listed_key key; tombstone_next_key(&at, &key); one.at = at.at) {
             one.hash = key.hash;
             buf_put(&index->keys, &one, sizeof one);
-            for (struct listed_element e; receipt_next_element(&r, &at, &e);) continue;
+            for (struct listed_element e; tombstone_next_element(&r, &at, &e);) continue;
         }
-        buf_put(&index->receipts, &r, sizeof r);
+        buf_put(&index->tombstones, &r, sizeof r);
     }
 }
 
@@ -42,32 +42,32 @@ struct packing {
     struct buf listed; /* struct listed_element, by field hash */
     struct bytes head; /* the position of the first listed item */
     int64_t listed_end_ms, listed_ms, now_ms;
-    struct receipt seal;
+    struct tombstone seal;
     struct buf *out;
 };
 
-static void read_listed(struct packing *p, const struct receipt *r, const uint8_t *from) {
+static void read_listed(struct packing *p, const struct tombstone *r, const uint8_t *from) {
     struct wire_reader at = r->wire;
     struct listed_key key;
     at.at = from;
-    if (receipt_next_key(&at, &key)) p->listed_end_ms = key.end_ms;
-    for (struct listed_element e; receipt_next_element(r, &at, &e);) {
+    if (tombstone_next_key(&at, &key)) p->listed_end_ms = key.end_ms;
+    for (struct listed_element e; tombstone_next_element(r, &at, &e);) {
         buf_put(&p->listed, &e, sizeof e);
         if (e.written_ms > p->listed_ms) p->listed_ms = e.written_ms;
         if (kind_of(e.field_hash) == KIND_ITEM && (!p->head.len || bytes_compare(e.name, p->head) < 0)) p->head = e.name;
     }
 }
 
-static void find_listed(struct packing *p, const struct receipt_index *index, uint64_t ballot, uint64_t hash) {
+static void find_listed(struct packing *p, const struct tombstone_index *index, uint64_t ballot, uint64_t hash) {
     const struct indexed_key *keys = (const struct indexed_key *)(const void *)index->keys.data;
     for (size_t i = 0; i < index->keys.len / sizeof *keys; i++)
-        if (keys[i].hash == hash && receipts_of(index)[keys[i].receipt].ballot == ballot)
-            read_listed(p, &receipts_of(index)[keys[i].receipt], keys[i].at);
+        if (keys[i].hash == hash && tombstones_of(index)[keys[i].tombstone].ballot == ballot)
+            read_listed(p, &tombstones_of(index)[keys[i].tombstone], keys[i].at);
     if (p->listed.len) qsort(p->listed.data, p->listed.len / sizeof(struct listed_element), sizeof(struct listed_element), order_u64);
 }
 
 static bool lists_value(struct listed_element listed, struct dot dot) {
-    for (struct increment w; receipt_next_write(&listed, &w);)
+    for (struct increment w; tombstone_next_write(&listed, &w);)
         if (!w.gen && dot_make(w.replica, w.n).v == dot.v) return true;
     return false;
 }
@@ -84,7 +84,7 @@ static bool has_late_value(const struct shard *shard, const struct element *e, c
 /* The entry of a past may have absorbed listed increments, which must not count twice. */
 static bool pack_increments(const struct shard *shard, struct increment i, struct listed_element listed, struct buf *out) {
     const struct replicas *replicas = shard->config.replicas;
-    for (struct increment w; receipt_next_write(&listed, &w);) {
+    for (struct increment w; tombstone_next_write(&listed, &w);) {
         if (w.gen && replica_is_past(replicas, i.replica) && (w.replica == i.replica || replica_is_retired(replicas, w.replica)))
             return false;
         if (!w.gen || w.replica != i.replica || w.n < i.gen || w.n <= i.floor_n) continue;
@@ -145,16 +145,16 @@ static bool pack_element(struct shard *shard, struct handle *handle, void *packi
 
 static bool begins_no_key(struct write w, void *listed_ms) { return !(w.clock & MARK_FIRST) || !write_is_after(w, listed_ms); }
 
-bool late_changes_pack(struct shard *shard, struct receipt_index *index, uint64_t ballot, struct key *key, int64_t now_ms,
+bool late_changes_pack(struct shard *shard, struct tombstone_index *index, uint64_t ballot, struct key *key, int64_t now_ms,
                        struct buf *out) {
     struct buf additions = {0};
     struct packing p = {type_kind(key_type(shard, key)), .listed_end_ms = EXPIRY_NEVER, .now_ms = now_ms, .out = &additions};
     uint64_t hash = key_hash(shard, key);
-    if (ballot && !index->receipts.len) build_index(shard, index);
+    if (ballot && !index->tombstones.len) build_index(shard, index);
     if (ballot) find_listed(&p, index, ballot, hash);
-    bool is_sealed = receipt_open_seal(&p.seal, shard, ballot);
+    bool is_sealed = tombstone_open_seal(&p.seal, shard, ballot);
     key_each_from(shard, key, hash, &(struct element_name){0}, &(struct buf){0}, pack_element, &p);
-    if (is_sealed) receipt_close(&p.seal);
+    if (is_sealed) tombstone_close(&p.seal);
     pack_number(out, p.kind);
     bool is_part = p.kind != KIND_STRING && each_write(key, begins_no_key, &p.listed_ms);
     pack_number(out, (ballot ? ADDITIONS_ARE_SURE : 0U) | (is_part ? ADDITIONS_ARE_PART : 0U));

@@ -33,7 +33,7 @@ void past_free(struct past *past);
 void past_set_self(struct replicas *replicas, uint32_t self);
 bool past_has_retired_self(const struct replicas *replicas);
 /* This node has dropped its data: it forgets all steps and heirs. */
-void past_start_over(struct replicas *replicas, uint32_t self);
+void past_on_resync(struct replicas *replicas, uint32_t self);
 
 /* The planned or last step; {0}: none. Until a shard has the step, its resets must also cancel what the step folds. */
 struct dot past_plan(const struct replicas *replicas);

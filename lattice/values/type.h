@@ -29,7 +29,7 @@ enum kind {
     KIND_ENTRY = KIND_LATER(3),  /* an entry of a stream, or its state */
     KIND_GROUP = KIND_LATER(4),  /* a part of a consumer group of a stream: group.h */
     KIND_NOTE = KIND_LATER(5),   /* what clients say of the key's value: note.h. It is no type, so type.c has no row for it */
-    KIND_TERM = KIND_LATER(6),   /* an expiry of a field of a hash: terms.h. It is no type either */
+    KIND_TERM = KIND_LATER(6),   /* an expiry of a field of a hash: field_ttl.h. It is no type either */
 };
 #define KIND_LATER_INC 8u /* added to a later kind, this means: increments only */
 #define KIND_SHORT_MASK 7u

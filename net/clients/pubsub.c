@@ -309,14 +309,14 @@ static uint64_t cut_topic(const struct topic *topic) {
     return count;
 }
 
-uint64_t pubsub_cut(struct channels *c, enum subject subject, struct bytes name) {
+uint64_t pubsub_disconnect(struct channels *c, enum subject subject, struct bytes name) {
     pthread_mutex_lock(&c->lock);
     uint64_t count = cut_topic(find_topic(c, subject, name));
     pthread_mutex_unlock(&c->lock);
     return count;
 }
 
-uint64_t pubsub_cut_all(struct channels *c, bool (*is_spared)(enum subject subject, struct bytes name)) {
+uint64_t pubsub_disconnect_all(struct channels *c, bool (*is_spared)(enum subject subject, struct bytes name)) {
     uint64_t count = 0;
     pthread_mutex_lock(&c->lock);
     for (enum subject subject = 0; subject < SUBJECTS; subject++) {

@@ -16,8 +16,8 @@ void pubsub_observe(struct channels *c, struct pubsub_observer observer);
 /* Sends a message to the subscribers of one name only. The member has matched the patterns. */
 void pubsub_tell_topic(struct channels *c, enum subject subject, struct bytes name, const struct post *post);
 /* These disconnect clients that may have missed a message, and return their number. The clients get no later message. */
-uint64_t pubsub_cut(struct channels *c, enum subject subject, struct bytes name);
-uint64_t pubsub_cut_all(struct channels *c, bool (*is_spared)(enum subject subject, struct bytes name));
+uint64_t pubsub_disconnect(struct channels *c, enum subject subject, struct bytes name);
+uint64_t pubsub_disconnect_all(struct channels *c, bool (*is_spared)(enum subject subject, struct bytes name));
 
 /* -------------------------------------------------------------- on a member */
 

@@ -39,11 +39,11 @@ static void warn_of_channels(const struct host *h, const struct user *user, cons
 /* words[0] is the name. */
 static bool define(struct reading *r, const struct bytes *words, size_t count, struct buf *error) {
     struct user_rules rules = accounts_rules(r->host, words + 1, count - 1);
-    struct account *twin = users_find(&r->users, words[0]);
-    bool is_default = twin == r->users.fallback, is_twice = is_default ? r->has_default : twin != NULL;
+    struct account *existing = users_find(&r->users, words[0]);
+    bool is_default = existing == r->users.fallback, is_twice = is_default ? r->has_default : existing != NULL;
     struct user *user = user_new(rules.all_channels);
     unsigned parts = 0;
-    account_drop(twin);
+    account_drop(existing);
     r->has_any = true;
     r->has_default |= is_default;
     for (size_t i = 1; i < count; i++)

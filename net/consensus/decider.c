@@ -76,10 +76,11 @@ static void follow(struct decider *d, const struct voter_view *view) {
     if (!d->is_broken) replica_tidy(&d->replica);
 }
 
-/* Closes the lines of forwarded requests, so that their senders look for the leader again. */
+/* Closes the streams of forwarded requests, so that their senders look for the leader again. */
 static void refuse_requests(struct decider *d) {
     struct letter letter;
-    for (struct unpacker letters = mailbox_take(&d->mail); letter_next(&letters, &letter);) gossip_line_close(gossip_of(d), letter.line);
+    for (struct unpacker letters = mailbox_take(&d->mail); letter_next(&letters, &letter);)
+        gossip_stream_close(gossip_of(d), letter.stream);
 }
 
 /* ------------------------------------------------------------------ leading */
@@ -211,7 +212,7 @@ int64_t decider_step(struct decider *d) {
     if (d->leadership) next_us = leadership_step(d->leadership, &view, &d->mail);
     if (!next_us) {
         end_leadership(d);
-        gossip_lines_flush(gossip_of(d));
+        gossip_streams_flush(gossip_of(d));
         return now_us;
     }
     if (d->config.backup && d->leadership && d->replica.rule_number && !leadership_has_new_rule(d->leadership))
@@ -219,7 +220,7 @@ int64_t decider_step(struct decider *d) {
     if (defrag_follow(d->config.host->node->defrag, d->replica.node->shards[0], &d->defrag) && next_us > now_us + MS) next_us = now_us + MS;
     if (make_snapshot(d, &view, now_us)) next_us = now_us;
     publish_summary(d, now_us);
-    gossip_lines_flush(gossip_of(d));
+    gossip_streams_flush(gossip_of(d));
     return next_us;
 }
 
@@ -233,7 +234,7 @@ struct decider *decider_new(const struct decider_config *config) {
     replica_reset(&d->replica);
     mailbox_init(&d->mail, gossip_of(d), config->waker);
     mailbox_limit(&d->mail);
-    gossip_listen(gossip_of(d), LINE_DECIDER, &d->mail.user);
+    gossip_listen(gossip_of(d), STREAM_DECIDER, &d->mail.user);
     return d;
 }
 

@@ -117,7 +117,7 @@ static uint64_t count_keys(const struct host *h, unsigned database) {
     return last.summary.databases[database].keys;
 }
 
-const struct destination_kind consensus_destination = {.port = LINE_DECIDER,
+const struct destination_kind consensus_destination = {.port = STREAM_DECIDER,
                                                        .open = open_consensus,
                                                        .close = close_consensus,
                                                        .route = route_to,

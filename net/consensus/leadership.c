@@ -24,7 +24,7 @@ struct held {
     struct held *next;
     uint64_t index;
     int64_t since_us;
-    struct buf messages; /* (line is-greeting text)* */
+    struct buf messages; /* (stream is-greeting text)* */
     struct buf events;
 };
 
@@ -171,7 +171,7 @@ static void hold(struct leadership *r, struct held *held, struct downstream *pee
     if (!peer->out.len && peer->stage != DOWNSTREAM_GREETED) return;
     pack_number(&peer->out, ITEM_INDEX);
     pack_number(&peer->out, held->index);
-    pack_number(&held->messages, peer->line);
+    pack_number(&held->messages, peer->stream);
     pack_number(&held->messages, peer->stage == DOWNSTREAM_GREETED);
     pack_text(&held->messages, buf_bytes(&peer->out));
     peer->held_bytes += peer->out.len;
@@ -241,15 +241,15 @@ static void welcome(struct leadership *r, struct downstream *peer, uint64_t upto
 
 static void send_held(struct leadership *r, const struct held *held) {
     for (struct unpacker u = {buf_bytes(&held->messages), false}; unpack_more(&u);) {
-        uint64_t line = unpack_number(&u);
-        struct downstream *peer = downstreams_find(&r->serving.downstreams, line), *greeted = unpack_number(&u) ? peer : NULL;
+        uint64_t stream = unpack_number(&u);
+        struct downstream *peer = downstreams_find(&r->serving.downstreams, stream), *greeted = unpack_number(&u) ? peer : NULL;
         struct buf whole = {0};
         struct bytes message = unpack_text(&u);
         if (!peer) continue;
         peer->held_bytes -= message.len;
         if (greeted) welcome(r, greeted, held->index, &whole);
         if (greeted) buf_put_bytes(&whole, message);
-        gossip_line_send(gossip_of(r), line, greeted ? buf_bytes(&whole) : message);
+        gossip_stream_send(gossip_of(r), stream, greeted ? buf_bytes(&whole) : message);
         buf_fini(&whole);
         downstream_limit_notices(peer);
         if (peer->has_failed) downstream_close(&r->serving.downstreams, peer);
@@ -274,7 +274,7 @@ static void release(struct leadership *r, uint64_t commit) {
         send_held(r, r->first);
         r->released = r->first->index;
     }
-    gossip_lines_flush(gossip_of(r));
+    gossip_streams_flush(gossip_of(r));
 }
 
 static void mark(struct leadership *r, int64_t now_us) {
@@ -284,7 +284,7 @@ static void mark(struct leadership *r, int64_t now_us) {
     pack_number(&item, ITEM_INDEX);
     pack_number(&item, r->released);
     for (const struct downstream *peer = r->serving.downstreams.first; peer; peer = peer->next)
-        if (peer->stage == DOWNSTREAM_WELCOME) gossip_line_send(gossip_of(r), peer->line, buf_bytes(&item));
+        if (peer->stage == DOWNSTREAM_WELCOME) gossip_stream_send(gossip_of(r), peer->stream, buf_bytes(&item));
     buf_fini(&item);
 }
 

@@ -146,7 +146,7 @@ void doctor_tick(struct host *h) {
 /* ----------------------------------------------------------------- the host */
 
 /* A fill that races with an invalidation undoes a delete too, and final deletes would break that cache. So only sessions count. */
-static void hear_undone_delete(void *host, struct shard *shard, struct key_ref ref) {
+static void on_undone_delete(void *host, struct shard *shard, struct key_ref ref) {
     const struct host *h = host;
     struct bytes key = database_shown(ref.name);
     struct clue clue = {.kind = FINDING_UNDONE_LOGOUTS};
@@ -173,7 +173,7 @@ void doctor_open(struct host *h) {
     lock_init(&d->evidence.lock, LOCK_DOCTOR_EVIDENCE);
     lock_init(&d->examining, LOCK_DOCTOR_EXAMINING);
     lock_init(&d->lock, LOCK_DOCTOR_FINDINGS);
-    conflicts_hear_undone(h->node->conflicts, hear_undone_delete, h);
+    conflicts_hear_undone(h->node->conflicts, on_undone_delete, h);
 }
 
 void doctor_close(struct host *h) {

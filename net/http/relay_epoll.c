@@ -13,7 +13,7 @@
 #define HANDSHAKE_MS 5000
 #define EVENTS 64
 
-struct passage {
+struct tunnel {
     struct link link;
     int inner;
     int64_t came_ms;
@@ -31,13 +31,13 @@ struct relay {
     void *arg;
     int64_t now_ms;
     size_t count;
-    struct passage *passages[WEB_CONNECTIONS_MAX]; /* the oldest first */
+    struct tunnel *tunnels[WEB_CONNECTIONS_MAX]; /* the oldest first */
 };
 
-static void end(struct relay *r, struct passage *p) {
+static void end(struct relay *r, struct tunnel *p) {
     size_t at = 0;
-    while (r->passages[at] != p) at++;
-    for (r->count--; at < r->count; at++) r->passages[at] = r->passages[at + 1];
+    while (r->tunnels[at] != p) at++;
+    for (r->count--; at < r->count; at++) r->tunnels[at] = r->tunnels[at + 1];
     epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->link.fd, NULL); /* close alone may leave the sockets in epoll (peers/keepalive.h) */
     epoll_ctl(r->epoll, EPOLL_CTL_DEL, p->inner, NULL);
     r->listener.kind->close(&p->link, p->sent < p->len);
@@ -46,7 +46,7 @@ static void end(struct relay *r, struct passage *p) {
 }
 
 /* Returns false if the client is gone. libmicrohttpd refuses a request long before the limit here. */
-static bool pass_request(struct passage *p) {
+static bool pass_request(struct tunnel *p) {
     uint8_t piece[PIECE_BYTES];
     while (!p->is_through) {
         ssize_t got = p->link.listener->kind->read(&p->link, piece, sizeof piece);
@@ -59,7 +59,7 @@ static bool pass_request(struct passage *p) {
 }
 
 /* Returns false if the answer is complete, or the client is lost. */
-static bool pass_answer(struct passage *p) {
+static bool pass_answer(struct tunnel *p) {
     for (;;) {
         if (p->sent == p->len) {
             ssize_t got = recv(p->inner, p->answer, sizeof p->answer, 0);
@@ -84,9 +84,9 @@ static void admit(void *arg, struct link *link) {
         r->listener.kind->close(link, true);
         return;
     }
-    if (r->count == WEB_CONNECTIONS_MAX) end(r, r->passages[0]);
-    struct passage *p = r->passages[r->count++] = mem_alloc(sizeof *p);
-    *p = (struct passage){.link = *link, .inner = pair[0], .came_ms = r->now_ms};
+    if (r->count == WEB_CONNECTIONS_MAX) end(r, r->tunnels[0]);
+    struct tunnel *p = r->tunnels[r->count++] = mem_alloc(sizeof *p);
+    *p = (struct tunnel){.link = *link, .inner = pair[0], .came_ms = r->now_ms};
     r->take(r->arg, pair[1], (struct sockaddr *)&peer, len);
     struct epoll_event e = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.ptr = p};
     if (epoll_ctl(r->epoll, EPOLL_CTL_ADD, link->fd, &e) != 0 || epoll_ctl(r->epoll, EPOLL_CTL_ADD, p->inner, &e) != 0) end(r, p);
@@ -98,10 +98,10 @@ int relay_run(struct relay *r, int64_t now_ms) {
     r->now_ms = now_ms;
     int wait_ms = greeter_run(r->greeter, now_ms);
     for (int i = 0; i < EVENTS && epoll_wait(r->epoll, &e, 1, 0) == 1; i++) {
-        struct passage *p = e.data.ptr;
+        struct tunnel *p = e.data.ptr;
         if (p && !(pass_request(p) && pass_answer(p))) end(r, p);
     }
-    while (r->count && now_ms - r->passages[0]->came_ms > WEB_PATIENCE_S * INT64_C(1000)) end(r, r->passages[0]);
+    while (r->count && now_ms - r->tunnels[0]->came_ms > WEB_PATIENCE_S * INT64_C(1000)) end(r, r->tunnels[0]);
     return wait_ms;
 }
 
@@ -118,7 +118,7 @@ struct relay *relay_open(const struct listener *listener, int fd, relay_take *ta
 
 void relay_close(struct relay *r) {
     if (r->greeter) greeter_close(r->greeter);
-    while (r->count) end(r, r->passages[0]);
+    while (r->count) end(r, r->tunnels[0]);
     if (r->epoll >= 0) close(r->epoll);
     close(r->fd);
     mem_free(r);

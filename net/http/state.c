@@ -142,7 +142,7 @@ static void put_group(const struct group_line *l, const struct roster_nodes *nod
         begin_item("address", f->address, out);
         json_put_name("id", out);
         put_id(f->node, out);
-        put_yes("heard", f->is_heard, out);
+        put_yes("heard", f->is_reachable, out);
         put_yes("loaded", roster_node_has(f, ANNOUNCEMENT_LOADED), out);
         buf_put_byte(out, '}');
     }

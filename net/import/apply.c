@@ -344,7 +344,7 @@ enum applied apply_command(struct applier *a, const struct bytes *argv, size_t a
     return applied;
 }
 
-void apply_cut(struct applier *a) {
+void apply_disconnected(struct applier *a) {
     if (a->source) source_roll_back(a->source);
     envelopes_roll_back(&a->envelopes);
     a->is_no_logout = a->writer.session.has_lost_reply = false;

@@ -51,7 +51,7 @@ enum applied apply_snapshot(struct applier *a, struct bytes *bytes);
 /* An unknown or failed command is counted as a failure, unless its keys can be fetched (source.h). */
 enum applied apply_command(struct applier *a, const struct bytes *argv, size_t argc);
 /* Call it when the connection is lost. The source will resend its open transaction. */
-void apply_cut(struct applier *a);
+void apply_disconnected(struct applier *a);
 void apply_error(struct applier *a, const char *format, ...) __attribute__((format(printf, 2, 3))); /* sets import_last_error */
 void applier_fini(struct applier *a);
 struct request_limits apply_limits(const struct applier *a); /* for reading commands */

@@ -257,7 +257,7 @@ static void attempt(struct follower *f) {
     if (*f->link.dial.error) apply_error(applier_of(f), "%s", f->link.dial.error);
     link_close(&f->link);
     query_close(f);
-    apply_cut(applier_of(f));
+    apply_disconnected(applier_of(f));
     f->state = FOLLOWER_CONNECTING;
 }
 

@@ -57,7 +57,7 @@ struct follower {
         struct link link, other;
         char other_id[SOURCE_ID_BYTES + 1];
         bool has_info, has_expiretime, is_replica;
-        bool is_cut_off;                     /* the source is a replica that has lost its primary */
+        bool lacks_primary;                  /* the source is a replica that has lost its primary */
         int64_t offset, looked_us;           /* from the last query_look */
         int64_t open_us, other_us, fetch_us; /* the earliest times of the next attempts */
         struct buf fetched, redirected;

@@ -6,13 +6,13 @@
 #define TYPE_FIELD_EXPIRIES_FIRST 22U /* the first RDB type with field TTLs */
 #define TYPE_FIELD_EXPIRIES_LAST 25U
 
-void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_heard,
+void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_received,
                    int64_t *level_ms) {
     struct now now = node_now(node);
     s->idle_us += is_between_commands ? waited_us : -waited_us;
     if (s->began.mono_us && now.mono_us - s->began.mono_us < SAMPLE_US) return;
     if (s->began.mono_us && s->idle_us >= SAMPLE_US / 10) *level_ms = s->began.wall_ms - LAG_MARGIN_MS;
-    *s = (struct lag_sample){.began = has_heard ? now : (struct now){0}};
+    *s = (struct lag_sample){.began = has_received ? now : (struct now){0}};
 }
 
 /* A held key stays hidden after a step back of up to STEP_BACK_MS. */

@@ -27,6 +27,7 @@ struct lag_sample {
 };
 
 /* Call it after a wait for input, when all complete commands are applied. Sets *level_ms to the estimate at the end of a sample. */
-void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_heard, int64_t *level_ms);
+void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_received,
+                   int64_t *level_ms);
 
 #endif

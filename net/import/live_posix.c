@@ -116,7 +116,7 @@ static void put_gap(const struct follower *f, struct buf *out) {
         buf_printf(out, "; keys that only the former primary %s had may be left", name);
     else if (!*f->history)
         buf_printf(out, "; no snapshot of %s was loaded whole", name);
-    else if (f->query.is_cut_off)
+    else if (f->query.lacks_primary)
         buf_printf(out, "; the replica %s has lost its primary, whose last writes may be missing", name);
     else if (f->end.offset > f->offset)
         buf_printf(out, "; the last %lld bytes of the writes of %s are missing", (long long)(f->end.offset - f->offset), name);
@@ -145,7 +145,7 @@ static bool judge(struct live *l, bool knows_primaries) {
     bool good = !has_failed(l);
     for (struct follower *f = l->followers; f; f = f->next) {
         source_stop_fetching(&f->source);
-        if (!f->end.is_reached || f->source.is_retired || f->query.is_cut_off) behind = f;
+        if (!f->end.is_reached || f->source.is_retired || f->query.lacks_primary) behind = f;
         good &= *f->history || !f->source.applier.status.import_full_syncs;
         if (!l->is_cluster && f->source.topology.count && topology_has_evaded(&l->importer->last_topology, &f->source.topology))
             buf_put_str(&text, "; slots have moved to a primary that was imported earlier, so use ANNEAL IMPORT url CLUSTER");

@@ -52,7 +52,7 @@ static void retire_others(struct live *l) {
         if (source_remove_all(&f->source, -1, NULL))
             follower_free(f);
         else
-            apply_cut(&f->source.applier);
+            apply_disconnected(&f->source.applier);
     }
 }
 

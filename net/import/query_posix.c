@@ -37,7 +37,7 @@ static bool read_offset(struct follower *f, int64_t *offset) {
     if (!link_read(&f->query.link, &info)) return false;
     *offset = number_of(info_field(info.text, "master_repl_offset"));
     f->query.is_replica = bytes_is(info_field(info.text, "role"), "slave");
-    f->query.is_cut_off = bytes_is(info_field(info.text, "master_link_status"), "down");
+    f->query.lacks_primary = bytes_is(info_field(info.text, "master_link_status"), "down");
     if (info.type == '-') return link_fail(&f->query.link, "", info.text);
     if (*offset >= 0 && (!*f->history || bytes_equal(info_field(info.text, "master_replid"), bytes_str(f->history)))) return true;
     return link_fail(&f->query.link, "it leads to another server than the first one", bytes_str(""));
@@ -179,8 +179,8 @@ bool query_is_level(struct follower *f) {
     bool has_forked = bytes_is(word, "fullresync");
     if (has_forked && bytes_equal(bytes_take_word(&reply.text), bytes_str(f->history)))
         f->end.offset = number_of(bytes_take_word(&reply.text));
-    f->query.is_cut_off = bytes_is(word, "nomasterlink");
-    bool is_level = f->query.is_cut_off || (bytes_is(word, "continue") && !link_unread(l).len && link_receive(l, DIAL_LOOK_MS) == 0);
+    f->query.lacks_primary = bytes_is(word, "nomasterlink");
+    bool is_level = f->query.lacks_primary || (bytes_is(word, "continue") && !link_unread(l).len && link_receive(l, DIAL_LOOK_MS) == 0);
     give_up(f, began_us);
     if (has_forked) f->query.open_us = INT64_MAX;
     return is_level;

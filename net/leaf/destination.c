@@ -124,7 +124,7 @@ static bool can_batch(const struct call *call) {
     struct session *s = call->session;
     const struct command *c = call->command;
     if (s->routing->blocks) return false;
-    if (subscribing_has_batch(s)) return subscribing_joins(call);
+    if (subscribing_has_batch(s)) return subscribing_can_batch(call);
     if (!call_is_exec(call)) return command_is_queued_upstream(c) || c->is_independent || c->is_idle_in_multi;
     return !plan_of(s->transaction).has_local && !(s->transaction->watches_elsewhere && requests_have_watch(s));
 }

@@ -88,7 +88,7 @@ static void take_post(struct messages *m, struct unpacker *u) {
 static void take_end(struct messages *m, struct unpacker *u) {
     enum subject subject = (enum subject)unpack_at_most(u, SUBJECTS - 1);
     struct bytes name = unpack_text(u), why = unpack_text(u);
-    uint64_t count = u->bad ? 0 : pubsub_cut(m->host->channels, subject, name);
+    uint64_t count = u->bad ? 0 : pubsub_disconnect(m->host->channels, subject, name);
     m->closed += count;
     if (!count || m->has_logged) return;
     m->has_logged = true;
@@ -146,7 +146,7 @@ static void greeted(void *state) {
 static void offline(void *state) {
     struct messages *m = state;
     set_connection(m, 0);
-    m->closed += pubsub_cut_all(m->host->channels, subscribing_is_local);
+    m->closed += pubsub_disconnect_all(m->host->channels, subscribing_is_local);
 }
 
 static void tick(void *state, int64_t now_us) {

@@ -69,6 +69,6 @@ void subscribing_run(struct call *call) {
 }
 
 bool subscribing_has_batch(const struct session *s) { return s->routing->first->finish == confirm; }
-bool subscribing_joins(const struct call *call) {
+bool subscribing_can_batch(const struct call *call) {
     return call->command->flags & COMMAND_PUBSUB && call->command->flags & COMMAND_SUBSCRIBED;
 }

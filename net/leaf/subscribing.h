@@ -14,6 +14,6 @@ bool subscribing_is_local(enum subject subject, struct bytes name); /* the leaf 
 void subscribing_run(struct call *call);
 /* A batch that begins with a subscription takes only commands that subscribe or unsubscribe. */
 bool subscribing_has_batch(const struct session *s);
-bool subscribing_joins(const struct call *call);
+bool subscribing_can_batch(const struct call *call);
 
 #endif

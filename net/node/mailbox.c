@@ -10,7 +10,7 @@ static void count(struct mailbox *m) { queues_count(gossip_queues(m->gossip), QU
 static void put(struct mailbox *m, const struct letter *letter) {
     pthread_mutex_lock(&m->lock);
     bool is_first = !m->arrived.len;
-    pack_number(&m->arrived, letter->line);
+    pack_number(&m->arrived, letter->stream);
     pack_number(&m->arrived, letter->node);
     pack_number(&m->arrived, letter->is_end);
     pack_text(&m->arrived, letter->bytes);
@@ -19,10 +19,10 @@ static void put(struct mailbox *m, const struct letter *letter) {
     if (is_first) waker_ring(&m->waker);
 }
 
-static void on_message(void *arg, uint64_t line, uint64_t node, struct bytes message) {
-    put(arg, &(struct letter){line, node, false, message});
+static void on_message(void *arg, uint64_t stream, uint64_t node, struct bytes message) {
+    put(arg, &(struct letter){stream, node, false, message});
 }
-static void on_closed(void *arg, uint64_t line) { put(arg, &(struct letter){.line = line, .is_end = true}); }
+static void on_closed(void *arg, uint64_t stream) { put(arg, &(struct letter){.stream = stream, .is_end = true}); }
 
 void mailbox_init(struct mailbox *m, struct gossip *gossip, struct waker waker) {
     *m = (struct mailbox){.user = {.message = on_message, .closed = on_closed, .arg = m}, .gossip = gossip, .waker = waker};
@@ -40,7 +40,7 @@ static bool is_full(void *arg) {
 void mailbox_limit(struct mailbox *m) { m->user.is_full = is_full; }
 
 void mailbox_fini(struct mailbox *m) {
-    gossip_lines_leave(m->gossip, &m->user);
+    gossip_streams_leave(m->gossip, &m->user);
     buf_fini(&m->arrived);
     buf_fini(&m->taken);
     count(m);
@@ -60,7 +60,7 @@ struct unpacker mailbox_take(struct mailbox *m) {
 
 bool letter_next(struct unpacker *letters, struct letter *out) {
     if (!unpack_more(letters)) return false;
-    out->line = unpack_number(letters);
+    out->stream = unpack_number(letters);
     out->node = unpack_number(letters);
     out->is_end = unpack_number(letters);
     out->bytes = unpack_text(letters);

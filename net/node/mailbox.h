@@ -1,11 +1,11 @@
-/* Queues messages from lines (gossip/lines.h) for a thread that cannot work under the lock of gossip. */
+/* Queues messages from streams (gossip/streams.h) for a thread that cannot work under the lock of gossip. */
 #ifndef ANNEAL_NET_NODE_MAILBOX_H
 #define ANNEAL_NET_NODE_MAILBOX_H
 
 #include <pthread.h>
 
 #include "core/pack.h"
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 
 /* Makes a thread call its step function soon. Any thread may ring, with any locks held. */
 struct waker {
@@ -17,7 +17,7 @@ static inline void waker_ring(const struct waker *w) {
 }
 
 struct mailbox {
-    struct line_user user; /* for gossip_listen and gossip_line_open */
+    struct stream_user user; /* for gossip_listen and gossip_stream_open */
     struct gossip *gossip;
     struct waker waker;
     pthread_mutex_t lock;
@@ -26,15 +26,15 @@ struct mailbox {
 };
 
 struct letter {
-    uint64_t line, node;
-    bool is_end; /* the line has closed, and `node` is 0 */
+    uint64_t stream, node;
+    bool is_end; /* the stream has closed, and `node` is 0 */
     struct bytes bytes;
 };
 
 void mailbox_init(struct mailbox *m, struct gossip *gossip, struct waker waker);
-/* Makes senders wait while the mailbox is full. Call it before any line opens. */
+/* Makes senders wait while the mailbox is full. Call it before any stream opens. */
 void mailbox_limit(struct mailbox *m);
-void mailbox_fini(struct mailbox *m); /* closes its lines */
+void mailbox_fini(struct mailbox *m); /* closes its streams */
 /* Takes all messages that have arrived. They stay valid until the next call. */
 struct unpacker mailbox_take(struct mailbox *m);
 bool letter_next(struct unpacker *letters, struct letter *out);

@@ -6,7 +6,7 @@
 #include "core/hot.h"
 #include "core/locks.h"
 #include "core/patient.h"
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 #include "gossip/services/touched.h"
 #include "lattice/access/loans.h"
 #include "lattice/cache/ttls.h"
@@ -326,7 +326,7 @@ static struct node *make(const struct node_config *config) {
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
     node->threads = config->threads ? config->threads : 1;
     if (node->threads > 1) lanes_init(&node->seats, config->shards);
-    for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_seat_readers(node->shards[i], &node->seats);
+    for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_set_reader_slots(node->shards[i], &node->seats);
     databases_init(node);
     node->salvage = salvage_new(node);
     lock_init(&node->growing, LOCK_GROWING);
@@ -383,9 +383,9 @@ void node_free(struct node *node) {
 }
 
 void node_flush(struct node *node) {
-    if (node->mesh) gossip_lines_flush(node->mesh->gossip);
+    if (node->mesh) gossip_streams_flush(node->mesh->gossip);
     if (node->mesh) gossip_flush(node->mesh->gossip);
-    gossip_lines_flush(node->gossip);
+    gossip_streams_flush(node->gossip);
     gossip_flush(node->gossip);
     if (node->keeper) keeper_flush(node->keeper);
 }

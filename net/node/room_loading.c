@@ -34,10 +34,10 @@ struct loading {
     struct vclock *droppable; /* by shard, guarded by its lock */
     struct vclock *earlier;   /* the writes of each shard when own writes last became droppable */
     atomic_bool is_over;
-    _Atomic uint64_t reserved;      /* bytes of the limit set aside for objects that a larger node has written */
-    unsigned small_objects;         /* small objects in a row since the reservation */
-    pthread_mutex_t lock;           /* guards the fields below */
-    uint32_t next;                  /* the next shard */
+    _Atomic uint64_t reserved; /* bytes of the limit set aside for objects that a larger node has written */
+    unsigned small_objects;    /* small objects in a row since the reservation */
+    pthread_mutex_t lock;      /* guards the fields below */
+    uint32_t next_shard;
     uint64_t vain_bytes;            /* the memory use at which nothing could be dropped */
     uint64_t kept_log, kept_resets; /* bytes that had to stay */
     bool has_dropped;
@@ -116,9 +116,9 @@ static size_t drop_in(struct loading *l, uint32_t s, bool spares_large, struct r
 static bool drop_values(struct loading *l) {
     struct rng rng;
     rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
-    for (uint32_t vain = 0; used_bytes(l) > aim_of(l); l->next = (l->next + 1) % l->node->shard_count) {
+    for (uint32_t vain = 0; used_bytes(l) > aim_of(l); l->next_shard = (l->next_shard + 1) % l->node->shard_count) {
         if (vain == 2 * l->node->shard_count) return false;
-        vain = drop_in(l, l->next, vain < l->node->shard_count, &rng) ? 0 : vain + 1;
+        vain = drop_in(l, l->next_shard, vain < l->node->shard_count, &rng) ? 0 : vain + 1;
     }
     return true;
 }

@@ -29,12 +29,12 @@ static void stop_and_close(void *pipe) {
 }
 
 const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket) {
-    static _Thread_local struct pipe_functions mended; /* the caller copies it */
+    static _Thread_local struct pipe_functions fixed; /* the caller copies it */
     const struct pipe_functions *own = __real_nni_sock_proto_pipe_ops(socket);
     if (nni_sock_proto_id(socket) != PROTOCOL_PUSH) return own;
     push_close = own->close;
     push_stop = own->stop;
-    mended = *own;
-    mended.stop = stop_and_close;
-    return &mended;
+    fixed = *own;
+    fixed.stop = stop_and_close;
+    return &fixed;
 }

@@ -6,7 +6,7 @@
 #define ANNEAL_NET_ROUTING_DESTINATION_H
 
 #include "core/pack.h"
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 #include "net/clients/host.h"
 #include "net/routing/locating/rule.h"
 #include "net/routing/locating/slot_map.h"
@@ -32,7 +32,7 @@ struct carrier {
 /* Functions that take a link are called with its route locked (route.h). */
 struct key_use;
 struct destination_kind {
-    enum line_port port;
+    enum stream_port port;
     void (*open)(struct host *h);
     void (*close)(struct host *h);
     struct route *(*route)(struct host *h, unsigned number);
@@ -45,10 +45,10 @@ struct destination_kind {
     void (*follow_options)(struct host *h);
     void (*wake)(struct host *h); /* a route needs a new node, or the table a refresh. NULL: a route dials the same node again */
     bool (*is_starting)(const struct route_link *link);                                  /* the timeout does not run yet */
-    bool (*is_reachable)(const struct host *h, unsigned number);                         /* asked while the route has no working line */
+    bool (*is_reachable)(const struct host *h, unsigned number);                         /* asked while the route has no working stream */
     void (*put_preamble)(struct route_link *link, struct buf *out);                      /* items that must precede the next requests */
-    void (*put_awaits)(const struct route_link *link, struct buf *out);                  /* the writes that a new line must show */
-    void (*disconnected)(struct route_link *link);                                       /* a line that took requests has ended */
+    void (*put_awaits)(const struct route_link *link, struct buf *out);                  /* the writes that a new stream must show */
+    void (*disconnected)(struct route_link *link);                                       /* a stream that took requests has ended */
     bool (*redirect)(struct call *call, unsigned number, unsigned slot);                 /* true: the reply sends the client there */
     void (*take_item)(const struct route_link *link, unsigned item, struct unpacker *u); /* WROTE, REACHED and UNREACHABLE */
     void (*post)(struct host *h, const struct post *post);                               /* sends a message of PUBLISH */
@@ -91,9 +91,9 @@ struct router {
     atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     struct expiry_events *expiry_events;
     struct copy_index *copy_index;
-    struct redo *redo;             /* NULL: no copy was interrupted */
-    struct copy_lines *copy_lines; /* NULL: the node is in no group */
-    struct line_user kills;        /* script_kill.h */
+    struct redo *redo;                 /* NULL: no copy was interrupted */
+    struct copy_streams *copy_streams; /* NULL: the node is in no group */
+    struct stream_user kills;          /* script_kill.h */
     LINE_GAP(before_counters);
     atomic_uint swaps; /* SWAPDBs that are under way; a change of the rule waits for them */
     struct {

@@ -10,13 +10,13 @@
 #include "net/clients/sentinel.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/forwarding/forward_call.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/group.h"
 #include "net/slots/seen_writes.h"
 
-#define TIMEOUT_US 3000000 /* applies when a group seems up, but no node accepts the line */
+#define TIMEOUT_US 3000000 /* applies when a group seems up, but no node accepts the stream */
 
 static void open_group(struct host *h) {
     struct buf name = {0};
@@ -33,7 +33,7 @@ static void open_group(struct host *h) {
     buf_fini(&name);
     h->router->grouped = g;
     h->router->slot_map = g->slot_map;
-    h->router->copy_lines = copy_lines_new(h);
+    h->router->copy_streams = copy_streams_new(h);
     g->seen_writes = seen_writes_new();
     h->router->hold_event = event_stream_hold;
     h->router->note_events_sent = event_stream_note_sent;
@@ -49,7 +49,7 @@ static void close_group(struct host *h) {
     for (unsigned i = 0; i < GROUP_NUMBERS; i++)
         if (g->routes[i]) route_free(g->routes[i]);
     route_free(g->expiries);
-    copy_lines_free(h->router->copy_lines);
+    copy_streams_free(h->router->copy_streams);
     held_messages_free(g->held_messages);
     sent_messages_free(g->sent_messages);
     seen_writes_free(g->seen_writes);
@@ -123,7 +123,7 @@ static void put_facts(struct route_link *l, struct buf *out) {
 
 static void disconnected(struct route_link *l) {
     hot_invalidate(&host_slot_map(l->host)->staleness, SLOTS);
-    copy_lines_lost(l);
+    copy_streams_lost(l);
     l->heard_us = node_now(l->host->node).mono_us;
 }
 
@@ -182,7 +182,7 @@ static bool redirect(struct call *call, unsigned group, unsigned slot) {
     return has_master;
 }
 
-const struct destination_kind slots_destination = {.port = LINE_FORWARDED,
+const struct destination_kind slots_destination = {.port = STREAM_FORWARDED,
                                                    .open = open_group,
                                                    .close = close_group,
                                                    .route = route_to,

@@ -1,10 +1,10 @@
-/* Messages on LINE_GLOBAL_STATE, packed as core/pack.h says:
+/* Messages on STREAM_GLOBAL_STATE, packed as core/pack.h says:
  *
  *   NEWS   := 1 fact*
  *   ASK    := 2 text(fact) is_informed total from sum*       the fact is the floor of purges; a sum is the low 32 bits of a bucket's sum
  *   ANSWER := 3 is_informed next fact*
  *
- * An **exchange** has a line of its own. Its first ASK has no sums, and if the totals are equal the answer ends it. Later ASKs have the
+ * An **exchange** has a stream of its own. Its first ASK has no sums, and if the totals are equal the answer ends it. Later ASKs have the
  * sums of the buckets from `from` on, and get a batch of the buckets that differ. `next` is the next `from`. The answering node keeps no
  * state. Floors go both ways first, since a floor changes nearly all sums.
  *
@@ -23,9 +23,9 @@
 #define LOOK_US (200 * MS)
 #define LOOK_US_A_FACT 100        /* a pause per fact, so that very many scripts cost little */
 #define NEWS_US (2 * MS)          /* the pause between batches of news */
-#define NEWS_BYTES_MAX (4U << 20) /* limit of queued news, here or on a line; exchanges repair the rest */
+#define NEWS_BYTES_MAX (4U << 20) /* limit of queued news, here or on a stream; exchanges repair the rest */
 #define RECENT_BYTES (32U << 10)
-#define NEWS_LINE_US (30000 * MS)
+#define NEWS_STREAM_US (30000 * MS)
 #define MEMBERS_US (100 * MS)
 #define BUSY_US (5 * MS)
 #define BUSY_US_MOST (2000 * MS) /* how long messages wait for a slow script */
@@ -35,15 +35,15 @@ enum { NEWS = 1, ASK, ANSWER };
 /* Another group with a node that is up. */
 struct other {
     char name[GOSSIP_GROUP_MAX];
-    uint64_t node, score;     /* the best node to talk to, and its score */
-    uint64_t line, line_node; /* for news; 0: there is none */
-    int64_t line_used_us;
-    uint64_t failed_node; /* the last node that closed a line */
+    uint64_t node, score;         /* the best node to talk to, and its score */
+    uint64_t stream, stream_node; /* for news; 0: there is none */
+    int64_t stream_used_us;
+    uint64_t failed_node; /* the last node that closed a stream */
     bool was_asked;
 };
 
 struct exchange {
-    uint64_t line, node; /* 0: no exchange is running */
+    uint64_t stream, node; /* 0: no exchange is running */
     char group[GOSSIP_GROUP_MAX];
     int64_t due_us; /* when the answer, or the next exchange, is due */
     size_t bytes, news_bytes;
@@ -154,9 +154,9 @@ static struct other *find_other(const struct global_state *c, const char *name) 
     return NULL;
 }
 
-static void close_line(struct global_state *c, uint64_t *line) {
-    if (*line) gossip_line_close(c->mesh, *line);
-    *line = 0;
+static void close_stream(struct global_state *c, uint64_t *stream) {
+    if (*stream) gossip_stream_close(c->mesh, *stream);
+    *stream = 0;
 }
 
 /* Ties are broken at random. */
@@ -185,7 +185,7 @@ static void find_others(struct global_state *c) {
         if (all[i].status == MEMBER_UP && *all[i].group && strcmp(all[i].group, all[0].group) != 0) consider(c, &all[0], &all[i]);
     for (size_t i = 0; i < c->other_count; i++) {
         struct other *o = &c->others[i];
-        if (!o->score || c->now_us > o->line_used_us + NEWS_LINE_US) close_line(c, &o->line);
+        if (!o->score || c->now_us > o->stream_used_us + NEWS_STREAM_US) close_stream(c, &o->stream);
         if (o->score) c->others[kept++] = *o;
     }
     c->other_count = kept;
@@ -200,12 +200,12 @@ static void avoid(struct global_state *c, struct other *o, uint64_t node) {
 /* --------------------------------------------------------------------- news */
 
 static void send_to(struct global_state *c, struct other *o, struct bytes news) {
-    if (!o->line) {
-        o->line = gossip_line_open(c->mesh, LINE_GLOBAL_STATE, o->node, &c->mailbox.user);
-        o->line_node = o->node;
+    if (!o->stream) {
+        o->stream = gossip_stream_open(c->mesh, STREAM_GLOBAL_STATE, o->node, &c->mailbox.user);
+        o->stream_node = o->node;
     }
-    o->line_used_us = c->now_us;
-    if (gossip_line_backlog(c->mesh, o->line) < NEWS_BYTES_MAX) gossip_line_send(c->mesh, o->line, news);
+    o->stream_used_us = c->now_us;
+    if (gossip_stream_backlog(c->mesh, o->stream) < NEWS_BYTES_MAX) gossip_stream_send(c->mesh, o->stream, news);
 }
 
 static void send_news(struct global_state *c) {
@@ -260,13 +260,13 @@ static void ask(struct global_state *c, size_t from, bool with_sums) {
     pack_number(&c->out, sum_all(c));
     pack_number(&c->out, from);
     for (size_t i = from; with_sums && i < FACTS_BUCKETS; i++) pack_number(&c->out, c->sums.of[i] & UINT32_MAX);
-    gossip_line_send(c->mesh, c->exchange.line, buf_bytes(&c->out));
+    gossip_stream_send(c->mesh, c->exchange.stream, buf_bytes(&c->out));
     c->exchange.bytes += c->out.len;
     c->exchange.due_us = c->now_us + ANSWER_US;
     buf_fini(&floor);
 }
 
-static bool answer(struct global_state *c, uint64_t line, struct unpacker *u) {
+static bool answer(struct global_state *c, uint64_t stream, struct unpacker *u) {
     struct bytes floor = unpack_text(u);
     bool is_informed = unpack_at_most(u, 1), wanted[FACTS_BUCKETS] = {false};
     uint64_t total = unpack_number(u);
@@ -283,7 +283,7 @@ static bool answer(struct global_state *c, uint64_t line, struct unpacker *u) {
     pack_number(&c->out, c->is_informed);
     pack_number(&c->out, next);
     buf_put_bytes(&c->out, buf_bytes(&facts));
-    if (is_packed) gossip_line_send(c->mesh, line, buf_bytes(&c->out));
+    if (is_packed) gossip_stream_send(c->mesh, stream, buf_bytes(&c->out));
     buf_fini(&facts);
     return is_packed;
 }
@@ -295,7 +295,7 @@ static void end_exchange(struct global_state *c, bool is_complete) {
     int64_t pause_us = EXCHANGE_US + (waste_us < WASTE_US_MOST ? waste_us : WASTE_US_MOST);
     if (o && is_complete) o->was_asked = true;
     if (o && !is_complete) avoid(c, o, e->node);
-    close_line(c, &e->line);
+    close_stream(c, &e->stream);
     *e = (struct exchange){.due_us = c->now_us + (c->is_informed ? pause_us : is_complete ? 0 : RETRY_US)};
 }
 
@@ -336,7 +336,7 @@ static void begin_exchange(struct global_state *c) {
         atomic_store(&c->is_current, true);
     }
     if (!o || !sum_books(c, false)) return;
-    c->exchange.line = gossip_line_open(c->mesh, LINE_GLOBAL_STATE, o->node, &c->mailbox.user);
+    c->exchange.stream = gossip_stream_open(c->mesh, STREAM_GLOBAL_STATE, o->node, &c->mailbox.user);
     c->exchange.node = o->node;
     memcpy(c->exchange.group, o->name, sizeof o->name);
     ask(c, 0, false);
@@ -344,12 +344,12 @@ static void begin_exchange(struct global_state *c) {
 
 /* ----------------------------------------------------------------- messages */
 
-static void line_ended(struct global_state *c, uint64_t line) {
-    if (line == c->exchange.line) end_exchange(c, false);
+static void stream_ended(struct global_state *c, uint64_t stream) {
+    if (stream == c->exchange.stream) end_exchange(c, false);
     for (struct other *o = c->others; o != c->others + c->other_count; o++) {
-        if (o->line != line) continue;
-        close_line(c, &o->line);
-        avoid(c, o, o->line_node);
+        if (o->stream != stream) continue;
+        close_stream(c, &o->stream);
+        avoid(c, o, o->stream_node);
     }
 }
 
@@ -358,10 +358,10 @@ static bool read_letter(struct global_state *c, const struct letter *letter) {
     struct unpacker u = {letter->bytes, false};
     uint64_t kind = unpack_number(&u);
     size_t news_bytes = 0;
-    if (letter->is_end) line_ended(c, letter->line);
+    if (letter->is_end) stream_ended(c, letter->stream);
     if (kind == NEWS) return facts_join(c->node, u.rest, &news_bytes);
-    if (kind == ASK) return answer(c, letter->line, &u);
-    return kind != ANSWER || letter->line != c->exchange.line || take_answer(c, &u);
+    if (kind == ASK) return answer(c, letter->stream, &u);
+    return kind != ANSWER || letter->stream != c->exchange.stream || take_answer(c, &u);
 }
 
 /* False: some messages must wait. They are dropped after BUSY_US_MOST, so that the mailbox stays small. */
@@ -372,8 +372,8 @@ static bool read_letters(struct global_state *c) {
         if (read_letter(c, &letter)) continue;
         if (!c->busy_since_us) c->busy_since_us = c->now_us;
         if (!is_late) return false;
-        gossip_line_close(c->mesh, letter.line);
-        line_ended(c, letter.line);
+        gossip_stream_close(c->mesh, letter.stream);
+        stream_ended(c, letter.stream);
     }
     c->busy_since_us = 0;
     return true;
@@ -392,7 +392,7 @@ static bool begin(struct global_state *c) {
     c->has_begun = true;
     c->began_us = c->now_us;
     c->had_mark = c->sums.is_marked;
-    gossip_listen(c->mesh, LINE_GLOBAL_STATE, &c->mailbox.user);
+    gossip_listen(c->mesh, STREAM_GLOBAL_STATE, &c->mailbox.user);
     return true;
 }
 
@@ -410,8 +410,8 @@ int64_t global_state_step(struct global_state *c, bool may_write) {
     if (!c->has_begun && !begin(c)) return c->now_us + BUSY_US;
     bool has_read = read_mail(c);
     send_news(c);
-    if (c->exchange.line && c->now_us >= c->exchange.due_us) end_exchange(c, false);
-    if (!c->exchange.line && c->now_us >= c->exchange.due_us) begin_exchange(c);
+    if (c->exchange.stream && c->now_us >= c->exchange.due_us) end_exchange(c, false);
+    if (!c->exchange.stream && c->now_us >= c->exchange.due_us) begin_exchange(c);
     if (c->now_us >= c->look_due_us) c->look_due_us = c->now_us + (sum_books(c, false) ? LOOK_US : MEMBERS_US);
     follow_start(c);
     node_flush(c->node);

@@ -119,7 +119,7 @@ static struct route *route_of(const struct held_messages *m, const struct group_
 static void ask(struct held_messages *m, struct route *route, struct group_token *t) {
     struct buf item = {0};
     await_pack(&item, t->ticket = ++m->tickets, &t->token);
-    t->line = route_tell(route, buf_bytes(&item));
+    t->stream = route_tell(route, buf_bytes(&item));
     buf_fini(&item);
 }
 
@@ -129,8 +129,8 @@ static struct route_link link_of(const struct held_messages *m, const struct gro
 }
 
 /* The node that took the writes need not be asked, except for hot copies and those of leaves. */
-static bool line_shows(const struct route_link *link, const struct group_token *t, struct bytes reached) {
-    for (struct unpacker u = {reached, false}; link->line == t->line && unpack_more(&u);)
+static bool stream_shows(const struct route_link *link, const struct group_token *t, struct bytes reached) {
+    for (struct unpacker u = {reached, false}; link->stream == t->stream && unpack_more(&u);)
         if (unpack_number(&u) == t->ticket) return true;
     return link->node == t->token.of.node && !link->has_tracked && !copy_index_has_leaves(host_copy_index(link->host));
 }
@@ -147,11 +147,11 @@ static bool ends_local_wait(struct held_messages *m, const struct gossip_token *
 static bool ends_wait(struct held_messages *m, struct group_token *t, struct bytes reached, bool is_late) {
     if (group_is(&t->group, &host_slot_map(m->host)->names[GROUP_OWN])) return ends_local_wait(m, &t->token, is_late);
     struct route_link link = link_of(m, &t->group);
-    if (!link.line || line_shows(&link, t, reached)) {
+    if (!link.stream || stream_shows(&link, t, reached)) {
         seen_writes_note(m->host, &t->group, &t->token);
-        return link_of(m, &t->group).line == link.line; /* a line that has opened meanwhile may not wait for the token */
+        return link_of(m, &t->group).stream == link.stream; /* a stream that has opened meanwhile may not wait for the token */
     }
-    if (link.is_welcome && link.line != t->line) ask(m, route_of(m, &t->group), t);
+    if (link.is_welcome && link.stream != t->stream) ask(m, route_of(m, &t->group), t);
     return false;
 }
 

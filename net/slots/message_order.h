@@ -22,7 +22,7 @@ struct group_token {
     struct group_id group;
     struct gossip_token token;
     int64_t noted_us;
-    uint64_t line, ticket; /* identify the AWAIT that was sent for this token */
+    uint64_t stream, ticket; /* identify the AWAIT that was sent for this token */
 };
 /* The newest token of each process. A full table drops its oldest one. Starts as {0}. */
 struct group_tokens {

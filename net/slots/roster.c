@@ -122,7 +122,7 @@ void roster_look(struct roster *r, struct roster_nodes *out) {
         const struct announced *a = &r->last.at[i];
         struct roster_node *f = bsearch(&(struct roster_node){.node = a->node}, out->at, out->count, sizeof *f, by_node);
         if (f) f->announcement = *(const struct announcement *)a->content;
-        if (f) f->is_heard = f->is_up && (f->is_self || a->at_us >= oldest_us);
+        if (f) f->is_reachable = f->is_up && (f->is_self || a->at_us >= oldest_us);
     }
     pthread_mutex_unlock(&r->lock);
 }

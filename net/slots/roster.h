@@ -1,4 +1,4 @@
-/* The nodes of all groups: the members of the mesh, each with the **announcement** that it sends about twice a second (gossip/lines.h).
+/* The nodes of all groups: the members of the mesh, each with the **announcement** that it sends about twice a second (gossip/streams.h).
  *
  *   announcement := flags view group-view map-hash map-weight holders keys bytes beacon(6) obstacle count quit* [capacity profile]
  *
@@ -58,12 +58,12 @@ struct roster_node {
     char address[GOSSIP_ADDRESS_MAX];
     bool is_self, is_near; /* is_near: in this node's region */
     bool is_up;            /* the node is up, and connected to this one */
-    bool is_heard;         /* is_up, and the announcement is fresh */
+    bool is_reachable;     /* is_up, and the announcement is fresh */
     int64_t round_trip_us; /* 0: unknown */
     struct announcement announcement;
 };
 static inline bool roster_node_has(const struct roster_node *f, unsigned flags) {
-    return f->is_heard && (f->announcement.flags & flags) == flags;
+    return f->is_reachable && (f->announcement.flags & flags) == flags;
 }
 
 /* Members that have not left and are not gone, in the order of their ids. Starts as {0}. */

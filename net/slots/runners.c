@@ -209,7 +209,7 @@ static bool may_end(const struct share *share) {
            (share->stage == DOWNSTREAM_LEFT || (share->stage == DOWNSTREAM_LEAVING && share_is_idle(share)));
 }
 
-/* After an error of the write-ahead log, each line with unsent replies fails. */
+/* After an error of the write-ahead log, each stream with unsent replies fails. */
 static void commit(struct group_runner *r) {
     if (runner_commit(&r->node.base) == STATUS_OK) return;
     for (const struct fifo_link *link = r->node.shares.first; link; link = link->behind) {

@@ -1,7 +1,7 @@
 /* Spreads the sessions of other nodes over the client threads. Each thread has a runner, with a share of each downstream
  * (net/routing/serving/share.h). A session stays with the runner that its number selects, so a client's requests keep their order.
  *
- *     line --> owner --runners_pass--> queue --runners_run--> share's `out` --runners_collect--> owner --> line
+ *     peer --> owner --runners_pass--> queue --runners_run--> share's `out` --runners_collect--> owner --> peer
  *
  * The owner of the downstreams (serving.h) is one thread at a time. */
 #ifndef ANNEAL_NET_SLOTS_RUNNERS_H

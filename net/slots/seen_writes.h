@@ -1,7 +1,7 @@
 /* Lets clients read their own writes, and those that messages have announced, when a route begins or turns to another node. From format
  * level 3 on.
  *
- * The node keeps the newest token of each process whose writes its clients know of. A new line sends those of its group as AWAIT, right
+ * The node keeps the newest token of each process whose writes its clients know of. A new stream sends those of its group as AWAIT, right
  * behind HELLO. The serving node (serving.c) answers WELCOME when it has their writes, or cannot get them any more.
  *
  * Threads: any, with any locks held. */
@@ -11,7 +11,7 @@
 #include "net/slots/message_order.h"
 
 /* The tickets of these AWAIT items. REQUIRED: the route can go back to the token's node, so a node that is partitioned from it must
- * not take the line. */
+ * not take the stream. */
 enum { TICKET_IF_REACHABLE, TICKET_REQUIRED };
 
 struct seen_writes *seen_writes_new(void);

@@ -1,4 +1,4 @@
-/* The owner of the downstreams is the serving thread during its step, and otherwise the holder of `lock`. So the thread that reads a line
+/* The owner of the downstreams is the serving thread during its step, and otherwise the holder of `lock`. So the thread that reads a stream
  * passes requests straight to their runner, and the runner sends the replies itself. Neither waits for a step, which may wait for a shard:
  * the first leaves the message in the mailbox, and the second keeps its replies until it is woken again. */
 #include "net/slots/serving.h"
@@ -9,7 +9,7 @@
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/global_facts.h"
 #include "net/slots/relayed_writes.h"
@@ -27,7 +27,7 @@ struct serving {
     struct host *host;
     struct worker worker;
     struct mailbox mail;
-    struct line_user user;
+    struct stream_user user;
     struct runners *runners;
     struct downstream *closed; /* closed downstreams whose shares have not all ended */
     atomic_bool has_others;
@@ -181,8 +181,8 @@ static void tell_behind(struct downstream *peer, int64_t now_us) {
     pack_number(&peer->out, ITEM_BEHIND);
 }
 
-/* A write on the node's last line must not run after one on the new line. */
-static bool has_closed_line(const struct serving *g, const struct downstream *peer) {
+/* A write on the node's last stream must not run after one on the new stream. */
+static bool has_closed_stream(const struct serving *g, const struct downstream *peer) {
     const struct downstream *old = g->closed;
     while (old && old->node != peer->node) old = old->next;
     return old;
@@ -190,7 +190,7 @@ static bool has_closed_line(const struct serving *g, const struct downstream *pe
 
 static void welcome(struct serving *g, struct downstream *peer, int64_t now_us) {
     int64_t until_us = peer->since_us + TOKEN_MS * MS + 2 * gossip_trip_us(g->host->node->gossip);
-    if (has_closed_line(g, peer)) return;
+    if (has_closed_stream(g, peer)) return;
     if (is_behind(g, peer)) {
         tell_behind(peer, now_us);
         return;
@@ -232,7 +232,7 @@ static void say_goodbye(struct serving *g, struct downstream *peer, int64_t now_
     if (gossip_token(g->host->node->gossip, now_us, &token) != STATUS_OK) token = (struct gossip_token){0};
     pack_number(&peer->out, ITEM_GOODBYE);
     token_pack(&peer->out, &token);
-    peer->stage = DOWNSTREAM_LEFT; /* the downstream closes the line */
+    peer->stage = DOWNSTREAM_LEFT; /* the downstream closes the stream */
 }
 
 /* Returns true while the downstream needs polling. */
@@ -250,8 +250,8 @@ static void send_out(struct serving *g, struct downstream *peer) {
     tell_token(g, peer);
     peer->notice_bytes += peer->stale.len;
     downstream_limit_notices(peer);
-    if (peer->stale.len && !peer->has_failed) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->stale));
-    if (peer->out.len && !peer->has_failed) gossip_line_send(mesh_of(g), peer->line, buf_bytes(&peer->out));
+    if (peer->stale.len && !peer->has_failed) gossip_stream_send(mesh_of(g), peer->stream, buf_bytes(&peer->stale));
+    if (peer->out.len && !peer->has_failed) gossip_stream_send(mesh_of(g), peer->stream, buf_bytes(&peer->out));
     buf_empty(&peer->stale, KEPT_BYTES);
     buf_empty(&peer->out, KEPT_BYTES);
     downstream_count_unsent(peer);
@@ -284,7 +284,7 @@ static void free_closed(struct serving *g) {
     }
 }
 
-/* ----------------------------------------------------- the thread of a line */
+/* ----------------------------------------------------- the thread of a stream */
 
 static bool pass_on(struct downstreams *peers, struct downstream *peer, const struct session_items *items) {
     if (peer->stage < DOWNSTREAM_WELCOME) return false;
@@ -292,19 +292,19 @@ static bool pass_on(struct downstreams *peers, struct downstream *peer, const st
     return true;
 }
 
-static void on_message(void *serving, uint64_t line, uint64_t node, struct bytes message) {
+static void on_message(void *serving, uint64_t stream, uint64_t node, struct bytes message) {
     struct serving *g = serving;
     pthread_mutex_lock(&g->lock);
-    g->has_mail = g->has_mail || g->is_stepping || !downstreams_try_pass_on(&g->downstreams, line, message);
-    if (g->has_mail) g->mail.user.message(&g->mail, line, node, message);
+    g->has_mail = g->has_mail || g->is_stepping || !downstreams_try_pass_on(&g->downstreams, stream, message);
+    if (g->has_mail) g->mail.user.message(&g->mail, stream, node, message);
     pthread_mutex_unlock(&g->lock);
 }
 
-static void on_closed(void *serving, uint64_t line) {
+static void on_closed(void *serving, uint64_t stream) {
     struct serving *g = serving;
     pthread_mutex_lock(&g->lock);
     g->has_mail = true;
-    g->mail.user.closed(&g->mail, line);
+    g->mail.user.closed(&g->mail, stream);
     pthread_mutex_unlock(&g->lock);
 }
 
@@ -413,14 +413,14 @@ struct serving *serving_new(struct host *host, struct waker waker, const struct 
     grouped_wake_by(host_group(host), &host_group(host)->serving, waker);
     mailbox_init(&g->mail, mesh_of(g), waker);
     mailbox_limit(&g->mail);
-    g->user = (struct line_user){on_message, on_closed, g, is_full};
-    gossip_listen(mesh_of(g), LINE_FORWARDED, &g->user);
+    g->user = (struct stream_user){on_message, on_closed, g, is_full};
+    gossip_listen(mesh_of(g), STREAM_FORWARDED, &g->user);
     return g;
 }
 
 void serving_free(struct serving *g) {
     grouped_wake_by(host_group(g->host), &host_group(g->host)->serving, (struct waker){0});
-    gossip_lines_leave(mesh_of(g), &g->user);
+    gossip_streams_leave(mesh_of(g), &g->user);
     mailbox_fini(&g->mail);
     downstreams_fini(&g->downstreams);
     runners_free(g->runners);

@@ -12,7 +12,7 @@
 struct serving *serving_new(struct host *host, struct waker waker, const struct thread_port *threads, unsigned thread_count);
 void serving_free(struct serving *g);             /* when all these threads have ended */
 int64_t serving_step(struct serving *g);          /* returns when it is due again, in mono_us */
-bool serving_is_drained(const struct serving *g); /* after grouped.stops: no other node has a line here. Any thread */
+bool serving_is_drained(const struct serving *g); /* after grouped.stops: no other node has a stream here. Any thread */
 
 /* A client thread calls serving_run when it is woken. If that returns true, it calls serving_reply and then node_flush. */
 bool serving_run(struct serving *g, unsigned thread);

@@ -176,7 +176,7 @@ static void use_sessions(SSL_CTX *context, const struct config *config) {
 
 /* Reading ahead takes a record with one system call instead of two. Without AUTO_RETRY, a client that sends only key updates cannot keep a
  * thread in one read. Requests are self-delimiting, so a client may leave without close_notify. */
-static void use_habits(SSL_CTX *context, const struct config *config) {
+static void use_modes(SSL_CTX *context, const struct config *config) {
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF);
     if (config_bool(config, OPTION_TLS_PREFER_SERVER_CIPHERS)) SSL_CTX_set_options(context, SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
@@ -198,7 +198,7 @@ SSL_CTX *tls_context_new(const struct config *config, struct buf *error) {
         return NULL;
     }
     use_sessions(m.context, config);
-    use_habits(m.context, config);
+    use_modes(m.context, config);
     return m.context;
 }
 

@@ -144,7 +144,7 @@ static bool has_most_values(struct archive *a, bool is_overdue) {
     uint32_t whole = 0;
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
         shard_borrow(a->config.shards[s]);
-        whole += !shard_lacked_count(a->config.shards[s]) || (is_overdue && shard_cut_to_values(a->config.shards[s], NULL));
+        whole += !shard_lacked_count(a->config.shards[s]) || (is_overdue && shard_limit_to_values(a->config.shards[s], NULL));
         shard_give_back(a->config.shards[s]);
     }
     return 2 * whole >= a->config.shard_count;

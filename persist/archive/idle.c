@@ -12,7 +12,7 @@
 #include "persist/archive/state.h"
 
 #define WHOLE_EVERY 5U             /* every fifth unchanged listing leads to a full check, which sees manifests too */
-#define UNHEARD_LISTS 30           /* an open stream stops causing checks after this many idle_us without change */
+#define UNREACHABLE_LISTS 30       /* an open stream stops causing checks after this many idle_us without change */
 #define PAUSE_US INT64_C(10000000) /* a process is idle after this long without a new segment */
 #define STEADY_SEGMENTS 60U        /* segments without a pause that make a process busy, so marks add few PUTs */
 #define UNMARK_US INT64_C(1000000) /* how long shutdown waits to delete the mark */
@@ -44,7 +44,7 @@ bool idle_skips_check(struct archive *a) {
     uint64_t before = i->state_hash;
     i->state_hash = hash_of_state(a);
     if (i->state_hash != before) i->changed_us = a->now.mono_us;
-    bool is_recent = a->now.mono_us - i->changed_us < UNHEARD_LISTS * a->config.idle_us;
+    bool is_recent = a->now.mono_us - i->changed_us < UNREACHABLE_LISTS * a->config.idle_us;
     bool has_reason = i->state_hash != before || atomic_load(&a->save) || (is_recent && tail_any_unheard(a, &a->compactor.segments));
     i->is_quiet = i->has_no_work && !has_reason && !archive_lacks_values(a);
     return i->is_quiet && a->now.mono_us < i->list_at_us;

@@ -75,7 +75,7 @@ static bool is_here(struct archive *a, uint32_t shard) {
     if (!writes || !writes->count) return false;
     shard_borrow(a->config.shards[shard]);
     vclock_copy(&here, shard_applied(a->config.shards[shard]));
-    bool has_values = !shard_lacked_count(a->config.shards[shard]) || shard_cut_to_values(a->config.shards[shard], &here);
+    bool has_values = !shard_lacked_count(a->config.shards[shard]) || shard_limit_to_values(a->config.shards[shard], &here);
     shard_give_back(a->config.shards[shard]);
     VCLOCK_EACH(e, writes) any |= vclock_get(&here, e->replica) >= e->counter;
     vclock_fini(&here);

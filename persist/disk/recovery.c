@@ -34,7 +34,7 @@ struct recovering {
 };
 
 static void apply_reset(struct keeper *k) {
-    past_start_over(k->config.replicas, shard_self(k->config.shards[0]));
+    past_on_resync(k->config.replicas, shard_self(k->config.shards[0]));
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
         shard_lock(k->config.shards[s]);
         shard_reset(k->config.shards[s], shard_self(k->config.shards[s]));

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "core/minmax.h"
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "net/clients/ready.h"
 #include "net/routing/forwarding/route.h"
 #include "net/slots/overview.h"
@@ -36,7 +36,7 @@ static bool holds_foreign_keys(const struct trial *t, const struct server *s) {
     for (uint32_t i = 0; i < node->shard_count && !holds; i++) {
         struct keys_at at = {0};
         shard_lock(node->shards[i]);
-        holds = receipts_have_removals(node->shards[i]);
+        holds = tombstones_have_removals(node->shards[i]);
         for (const struct key *key; !holds && (key = shard_key_next(node->shards[i], &at, world_time_ms(t->world)));)
             holds = database_of(key_name(key)) < DATABASES_MAX && !slot_map_shows(host_slot_map(&s->host), key_name(key));
         shard_unlock(node->shards[i]);

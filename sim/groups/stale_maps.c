@@ -2,7 +2,7 @@
  * of the keys' new group as after any partition. It may return at any moment of the migration. */
 #include <stdio.h>
 
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "net/slots/migration/state.h"
 #include "net/slots/plan.h"
 #include "sim/groups/trial.h"
@@ -78,7 +78,7 @@ static bool keeps_receipts(struct trial *t, uint32_t index) {
     bool keeps = false;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         shard_lock(node->shards[i]);
-        keeps |= receipts_bytes(node->shards[i]) > 0;
+        keeps |= tombstones_bytes(node->shards[i]) > 0;
         shard_unlock(node->shards[i]);
     }
     return keeps;

@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "lattice/cache/mend.h"
+#include "lattice/cache/repair.h"
 #include "lattice/cache/spill_state.h"
 #include "lattice/replication/state.h"
 #include "sim/devices/memory.h"
@@ -183,7 +183,7 @@ WRAPPED(shard_evict);
 WRAPPED(shard_cull_record);
 WRAPPED(spill_cull_any);
 WRAPPED(shard_expire_early);
-WRAPPED(mend_lifetimes);
+WRAPPED(repair_lifetimes);
 
 static struct shard *shard_of_log(struct records *log) { return (void *)((char *)log - offsetof(struct shard_replication, log)); }
 
@@ -235,9 +235,9 @@ size_t __wrap_shard_expire_early(struct shard *shard, uint64_t bytes, int64_t no
 }
 
 /* A command merges its keys early if their shard merges in slices. The repairs that follow are not its writes. */
-void __wrap_mend_lifetimes(struct shard *shard, int64_t now_ms) {
+void __wrap_repair_lifetimes(struct shard *shard, int64_t now_ms) {
     enum cause before = journal_set_cause(CAUSE_UPKEEP);
-    __real_mend_lifetimes(shard, now_ms);
+    __real_repair_lifetimes(shard, now_ms);
     journal_set_cause(before);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */

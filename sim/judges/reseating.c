@@ -9,7 +9,7 @@
 
 #define LOOK_US 200000
 #define PATIENCE_US 8000000
-#define DOUBT_US ((LINE_SILENCE_MS + 1000) * INT64_C(1000)) /* a leader notices so late that a client is gone */
+#define DOUBT_US ((STREAM_SILENCE_MS + 1000) * INT64_C(1000)) /* a leader notices so late that a client is gone */
 #define MINUTE_US 60000000
 
 struct change {

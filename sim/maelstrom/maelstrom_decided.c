@@ -215,7 +215,7 @@ int64_t decided_tick(struct maelstrom *m, struct now now) {
         else
             at = &(*at)->next;
     }
-    gossip_lines_flush(m->node->gossip);
+    gossip_streams_flush(m->node->gossip);
     return next_us;
 }
 

@@ -45,6 +45,6 @@ const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
     const char *wrong = keys_recount(shard, facts);
     if (!wrong) wrong = check_hidden(shard);
     if (!wrong) wrong = check_evicted(shard);
-    if (!wrong && mend_is_due(shard) && !shard->may_mend) wrong = "repairs are due, and may_mend is not set";
+    if (!wrong && repair_is_due(shard) && !shard->may_repair) wrong = "repairs are due, and may_mend is not set";
     return wrong ? wrong : check_log(shard);
 }

@@ -1,7 +1,7 @@
 #include "sim/recount/storage.h"
 
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/inline_terms.h"
+#include "lattice/storage/inline_ttls.h"
 
 struct recount {
     struct shard *shard;
@@ -69,7 +69,7 @@ static void check_age(struct recount *r, const struct handle *handle) {
 static void check_inline_term(struct recount *r, const struct handle *handle) {
     struct handle found;
     bool is_found = handle_find(r->shard, handle->key, handle->key_hash, handle->field_hash, IN_NO_RUN, &found);
-    must(r, is_found && handle_is_inline(&found) && found.term.host == handle->term.host, "an inline term is not found by its hash");
+    must(r, is_found && handle_is_inline(&found) && found.ttl.host == handle->ttl.host, "an inline term is not found by its hash");
     r->inline_terms++;
     r->inline_timed += element_is_timed(handle->element);
     r->facts->inline_terms++;

@@ -39,10 +39,10 @@ static void broadcast(void *self, struct bytes bytes) {
 /* Each answer is shorter than its message, so two nodes come to an end. */
 static void on_message(void *gossip, uint64_t line, uint64_t node, struct bytes message) {
     (void)node;
-    if (message.len) gossip_line_send(gossip, line, bytes_of(message.data + 1, message.len - 1));
+    if (message.len) gossip_stream_send(gossip, line, bytes_of(message.data + 1, message.len - 1));
 }
 
-static void on_closed(void *gossip, uint64_t line) { CHECK(gossip_line_backlog(gossip, line) == 0); }
+static void on_closed(void *gossip, uint64_t line) { CHECK(gossip_stream_backlog(gossip, line) == 0); }
 
 static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max, const char *region) {
     struct net_node *node = &n->nodes[index];
@@ -65,8 +65,8 @@ static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max, c
     config.gossip.message_bytes_max = 1 << 20;
     config.gossip.gone_ms = 30000;
     node->node = node_new(&config);
-    node->listener = (struct line_user){.message = on_message, .closed = on_closed, .arg = node->node->gossip};
-    gossip_listen(node->node->gossip, LINE_RAFT, &node->listener);
+    node->listener = (struct stream_user){.message = on_message, .closed = on_closed, .arg = node->node->gossip};
+    gossip_listen(node->node->gossip, STREAM_RAFT, &node->listener);
 }
 
 void net_open(struct net *n, uint64_t log_bytes_max, bool has_regions) {

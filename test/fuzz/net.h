@@ -3,7 +3,7 @@
 #ifndef ANNEAL_TEST_FUZZ_NET_H
 #define ANNEAL_TEST_FUZZ_NET_H
 
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 #include "net/node/node.h"
 #include "test/fuzz/fuzz.h"
 
@@ -22,7 +22,7 @@ struct net_node {
     struct node *node;
     char address[16];
     struct net_link links[GOSSIP_LINKS];
-    struct line_user listener; /* of the lines that forged frames open */
+    struct stream_user listener; /* of the lines that forged frames open */
 };
 
 struct net_frame {

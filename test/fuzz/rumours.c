@@ -308,7 +308,7 @@ static void put_audit(struct rumour *r, struct net *n) {
 /* A segment of a line: one that opens it, or one for the first lines of a node, whose numbers could not be guessed. */
 static void put_line(struct rumour *r, struct net *n) {
     const struct gossip *g = n->nodes[input_byte(r->in) % NET_NODES].node->gossip;
-    put(r, some(r) ? g->services->lines.numbers - input_below(r->in, 2) : 0);
+    put(r, some(r) ? g->services->streams.numbers - input_below(r->in, 2) : 0);
     for (int i = 0; i < 5; i++) put_number(r); /* sender's number, flags, port, confirmed, offset */
     wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 32)));
 }
@@ -382,7 +382,7 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_PLAN: put_step(&r), put_number(&r), put_vector(&r); break;
     case MESSAGE_AGREED: put_number(&r), put_number(&r); break;
     case MESSAGE_RECEIPT: put_number(&r), put_number(&r), put_shard(&r), put_number(&r), put(&r, 0); break;
-    case MESSAGE_LINE: put_line(&r, n); break;
+    case MESSAGE_STREAM: put_line(&r, n); break;
     case MESSAGE_ANNOUNCEMENT: put(&r, input_below(in, TOPICS + 1)), put_number(&r), wire_bytes(&r.w, input_bytes(in, input_below(in, 32))); break;
     case MESSAGE_CLOCK:
         put_number(&r);

@@ -19,7 +19,7 @@ static struct latch latch;
 static int start(void **state) {
     lanes_plan(THREADS);
     lanes_init(&lanes, 2);
-    latch = (struct latch){.seats = lanes.words, .stride = lanes.stride, .count = lanes.count};
+    latch = (struct latch){.slots = lanes.words, .stride = lanes.stride, .count = lanes.count};
     return (void)state, 0;
 }
 

@@ -89,7 +89,7 @@ static void all_lanes_count_as_one_lock(void **state) {
 static void a_reader_in_a_latch_waits_for_no_shard(void **state) {
     (void)state;
     _Atomic uint64_t seat = 0;
-    struct latch latch = {.seats = &seat, .count = 1};
+    struct latch latch = {.slots = &seat, .count = 1};
     latch_open(&latch, 0);
     assert_true(latch_enter(&latch, 0));
     ASSERT_ABORTS(pthread_mutex_lock(&shard), "LOCK_SHARD while it holds LOCK_LATCH");

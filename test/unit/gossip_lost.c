@@ -118,9 +118,9 @@ static void a_process_that_a_twin_has_displaced_is_waited_for(void **state) {
     (void)state;
     config.level = puppets.level = LEVEL_FAR_LINKS;
     start_evicted(1);
-    member(11)->twin.former.incarnation = 99;
-    member(11)->twin.former.until_us = stage.now_us + 3000 * MS;
-    member(11)->twin.former.process.told = member(11)->process.told = true;
+    member(11)->duplicate.former.incarnation = 99;
+    member(11)->duplicate.former.until_us = stage.now_us + 3000 * MS;
+    member(11)->duplicate.former.process.told = member(11)->process.told = true;
     watch(SENT(HELD) | CALLS);
     say(11, MESSAGE_SEEK, "78 2 %" PRIu64 " 0", key);
     assert_non_null(strstr(take_events(), text_of("held 78 2 %" PRIu64 " 0 1 ", key))); /* the twin hears of no ghost */

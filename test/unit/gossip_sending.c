@@ -280,7 +280,7 @@ STORY(frames_for_which_clients_wait_are_taken_by_any_thread) {
     t.urgent = true;
     for (enum message_kind kind = 0; kind < MESSAGE_KINDS; kind++) {
         sends('a', finished(begun(kind, "0")));
-        assert_int_equal(t.taken, (SENT(DELTAS) | SENT(POSTS) | SENT(FETCH) | SENT(FETCHED) | SENT(SEEK) | SENT(HELD) | SENT(RECEIPT) | SENT(LINE)) >> kind & 1);
+        assert_int_equal(t.taken, (SENT(DELTAS) | SENT(POSTS) | SENT(FETCH) | SENT(FETCHED) | SENT(SEEK) | SENT(HELD) | SENT(RECEIPT) | SENT(STREAM)) >> kind & 1);
     }
     assert_int_equal(info_of('a').silent_ms, 0);
     says('s', DELTAS, "0");

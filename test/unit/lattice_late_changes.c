@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "lattice/transfer/late_changes.h"
 #include "lattice/shard.h"
 
@@ -42,17 +42,17 @@ static int tear_down(void **state) {
 }
 
 static void list_key(void) {
-    struct receipt_writer writer = {.ballot = NOW_MS};
-    assert_true(receipts_add(&writer, old, shard_peek(old, ref, NOW_MS), 0, true, NOW_MS));
-    receipts_flush(&writer, old, NOW_MS);
-    receipt_writer_fini(&writer);
+    struct tombstone_writer writer = {.ballot = NOW_MS};
+    assert_true(tombstones_add(&writer, old, shard_peek(old, ref, NOW_MS), 0, true, NOW_MS));
+    tombstones_flush(&writer, old, NOW_MS);
+    tombstone_writer_fini(&writer);
 }
 
 static void send_twice(void) {
-    struct receipt_index index = {0};
+    struct tombstone_index index = {0};
     additions.len = 0;
     assert_true(late_changes_pack(old, &index, NOW_MS, shard_peek(old, ref, NOW_MS), NOW_MS, &additions));
-    receipt_index_fini(&index);
+    tombstone_index_fini(&index);
     for (int i = 0; i < 2; i++)
         assert_int_not_equal(late_changes_add(owner, ref, buf_bytes(&additions), EXPIRY_NEVER, NOW_MS), LATE_MALFORMED);
 }

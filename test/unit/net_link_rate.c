@@ -5,7 +5,7 @@
 #include "test/unit/gossip_sides.h"
 
 #include "core/minmax.h"
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 #include "gossip/members/flow.h"
 #include "net/leaf/wire/channel.h"
 #include "net/leaf/wire/link.h"
@@ -186,7 +186,7 @@ static void read_channel(int from, int to, struct bytes packet) {
 
 /* ----------------------------------------------------------------------- members */
 
-static uint64_t lines[SIDES];
+static uint64_t streams[SIDES];
 
 static enum status send_far(void *self, int link, struct bytes frame) {
     int from = (int)((struct side *)self - sides), to = sides[from].target[link];
@@ -206,16 +206,18 @@ static void use_link(struct gossip_config *config) {
     config->transport.broadcast = broadcast_far;
 }
 
-static void on_message(void *arg, uint64_t line, uint64_t node, struct bytes message) { (void)arg, (void)line, (void)node, (void)message; }
-static void on_closed(void *arg, uint64_t line) { (void)arg, (void)line, fail(); }
+static void on_message(void *arg, uint64_t stream, uint64_t node, struct bytes message) {
+    (void)arg, (void)stream, (void)node, (void)message;
+}
+static void on_closed(void *arg, uint64_t stream) { (void)arg, (void)stream, fail(); }
 
 static void open_members(const char *receivers_region) {
-    static const struct line_user user = {.message = on_message, .closed = on_closed};
+    static const struct stream_user user = {.message = on_message, .closed = on_closed};
     adjust = use_link;
     for (int i = 0; i <= senders; i++) start_in(i, (uint64_t)i + 1, i ? "west" : receivers_region);
     pass(12000, 0);
-    gossip_listen(sides[0].gossip, LINE_SNAPSHOT, &user);
-    for (int i = 1; i <= senders; i++) lines[i] = gossip_line_open(sides[i].gossip, LINE_SNAPSHOT, 1, &user);
+    gossip_listen(sides[0].gossip, STREAM_SNAPSHOT, &user);
+    for (int i = 1; i <= senders; i++) streams[i] = gossip_stream_open(sides[i].gossip, STREAM_SNAPSHOT, 1, &user);
 }
 
 static void open_one_region(void) { open_members("west"); }
@@ -230,16 +232,16 @@ static void read_frame(int from, int to, struct bytes packet) {
 static void fill_flow(int i) {
     struct wire_writer w;
     for (struct member *m = member_of_node(sides[i].gossip, 1); flow_queued(m, TRAFFIC_FILL) < 256000; sides[i].due_us = 0) {
-        message_begin(sides[i].gossip, &w, MESSAGE_LINE);
+        message_begin(sides[i].gossip, &w, MESSAGE_STREAM);
         for (int field = 0; field < 6; field++) wire_u64(&w, 1);
         wire_bytes(&w, bytes_of(noise, sizeof noise));
         flow_send(sides[i].gossip, m, TRAFFIC_FILL, &w);
     }
 }
 
-static void fill_line(int i) {
-    for (; gossip_line_has_room(sides[i].gossip, lines[i]); sides[i].due_us = 0)
-        gossip_line_send(sides[i].gossip, lines[i], bytes_of(noise, sizeof noise));
+static void fill_stream(int i) {
+    for (; gossip_stream_has_room(sides[i].gossip, streams[i]); sides[i].due_us = 0)
+        gossip_stream_send(sides[i].gossip, streams[i], bytes_of(noise, sizeof noise));
 }
 
 /* ------------------------------------------------------------------------- cases */
@@ -305,13 +307,13 @@ static void regions_regain_their_rate(void **state) {
     (void)state, try_changes(&k, 1);
 }
 
-static void lines_regain_their_rate(void **state) {
-    static const struct sender_kind k = {open_one_region, fill_line, step_members, read_frame, kill_all, 12000, 150, 44 << 10};
+static void streams_regain_their_rate(void **state) {
+    static const struct sender_kind k = {open_one_region, fill_stream, step_members, read_frame, kill_all, 12000, 150, 44 << 10};
     (void)state, try_changes(&k, 5);
 }
 
-static void lines_between_regions_regain_their_rate(void **state) {
-    static const struct sender_kind k = {open_two_regions, fill_line, step_members, read_frame, kill_all, 12000, 150, 44 << 10};
+static void streams_between_regions_regain_their_rate(void **state) {
+    static const struct sender_kind k = {open_two_regions, fill_stream, step_members, read_frame, kill_all, 12000, 150, 44 << 10};
     (void)state, try_changes(&k, 5);
 }
 
@@ -320,8 +322,8 @@ int main(void) {
         cmocka_unit_test(leaves_regain_their_rate),
         cmocka_unit_test(jitter_does_not_shrink_a_window_that_is_hardly_used),
         cmocka_unit_test(regions_regain_their_rate),
-        cmocka_unit_test(lines_regain_their_rate),
-        cmocka_unit_test(lines_between_regions_regain_their_rate),
+        cmocka_unit_test(streams_regain_their_rate),
+        cmocka_unit_test(streams_between_regions_regain_their_rate),
     };
     rng_seed(&rng, 1);
     for (size_t i = 0; i < sizeof noise / sizeof *noise; i++) noise[i] = rng_next(&rng);

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "gossip/replication/replication.h"
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "sim/groups/trial.h"
 #include "sim/world/world_state.h"
 #include "net/slots/group.h"
@@ -232,7 +232,7 @@ static uint64_t receipt_bytes_of(uint32_t index) {
     const struct node *node = world_node(t->world, index);
     struct shard *shard = node->shards[node_locate(node, bytes_str("{b}"), &ref)];
     shard_lock(shard);
-    uint64_t bytes = receipts_bytes(shard);
+    uint64_t bytes = tombstones_bytes(shard);
     shard_unlock(shard);
     return bytes;
 }
@@ -349,8 +349,8 @@ static void begin_large_key(struct slot_keys *keys) {
     says(0, ":1", "EXPIREAT " KEY " 5000000000");
     slot_set_add(&slots, slot_of(ref.name));
     slot_keys_begin_range(keys, node, shard, shard + 1, &slots);
-    keys->receipts.ballot = (uint64_t)node_now(node).wall_ms;
-    keys->receipt_room = UINT64_MAX;
+    keys->tombstones.ballot = (uint64_t)node_now(node).wall_ms;
+    keys->tombstone_room = UINT64_MAX;
 }
 
 static enum slice_result pack_slice(struct slot_keys *keys) {
@@ -366,7 +366,7 @@ static void a_write_between_two_slices_of_a_copy_fails_the_attempt(void **state)
     begin_large_key(&keys);
     assert_int_equal(pack_slice(&keys), SLICE_MORE);
     assert_int_equal(pack_slice(&keys), SLICE_MORE);
-    assert_false(keys.receipts.cursor.is_listed);
+    assert_false(keys.tombstones.cursor.is_listed);
     increase_fields(1);
     assert_int_equal(pack_slice(&keys), SLICE_FAILED);
     slot_keys_fini(&keys);

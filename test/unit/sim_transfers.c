@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "lattice/cache/mend.h"
+#include "lattice/cache/repair.h"
 #include "persist/replay.h"
 #include "sim/groups/trial.h"
 
@@ -58,7 +58,7 @@ static struct replay shards_of(uint32_t index) {
 static void read_image(void *image) {
     struct replay_sink sink = {shards_of(0), world_time_ms(t->world), .counts = &(struct replay_counts){0}};
     replay_read_image(&sink, buf_bytes(image));
-    mend_fini(sink.to.shards[0]);
+    repair_fini(sink.to.shards[0]);
 }
 
 static void evict_all(void *shard) {

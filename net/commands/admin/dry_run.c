@@ -65,7 +65,7 @@ static bool copy_value(struct dry_run *run, struct call restore, const struct rd
 static bool is_copied(const struct dry_run *run, uint64_t hash) { return run->copied.count && sorted_has(&run->copied, hash); }
 
 /* If the key is still evicted, this command does not need its value. The key is skipped, and the next command checks it again. */
-static bool copy_key(struct dry_run *run, const struct call *twin, const struct call *command, const struct key_use *use) {
+static bool copy_key(struct dry_run *run, const struct call *trial, const struct call *command, const struct key_use *use) {
     struct place from = use_locate(command, use);
     if (use->flags & (USE_ELSEWHERE | USE_PATTERN)) return false;
     if (is_copied(run, from.ref.hash)) return true;
@@ -74,19 +74,20 @@ static bool copy_key(struct dry_run *run, const struct call *twin, const struct 
     sorted_add(&run->copied, &from.ref.hash, &run->account);
     from.key = shard_peek(from.shard, from.ref, command->now_ms);
     if (!from.key || key_is_purged(from.shard, from.key)) return true;
-    return copy_value(run, *twin, &(struct rdb_key){from.shard, from.key, command->node->replicas, command->now_ms},
+    return copy_value(run, *trial, &(struct rdb_key){from.shard, from.key, command->node->replicas, command->now_ms},
                       command->argv[use->at]);
 }
 
 static bool run_on_copies(struct dry_run *run, struct node *copies, const struct call *command, const struct description *d) {
-    struct call twin = {copies, command->command, command->argv, command->argc, command->out, command->now_ms, .mono_us = command->mono_us};
-    twin.in_transaction = twin.in_script = twin.holds_every_shard = true;
-    twin.database = command->database;
-    twin.names = call_names(command);
+    struct call trial = {copies,          command->command,           command->argv, command->argc, command->out,
+                         command->now_ms, .mono_us = command->mono_us};
+    trial.in_transaction = trial.in_script = trial.holds_every_shard = true;
+    trial.database = command->database;
+    trial.names = call_names(command);
     bool runs = !(command->command->flags & COMMAND_CLIENT);
     lock_copies(copies);
-    for (size_t i = 0; i < d->count && runs; i++) runs = copy_key(run, &twin, command, &d->at[i]);
-    if (runs) gate_run_locked(&twin);
+    for (size_t i = 0; i < d->count && runs; i++) runs = copy_key(run, &trial, command, &d->at[i]);
+    if (runs) gate_run_locked(&trial);
     shard_unlock(copies->shards[0]);
     return runs;
 }

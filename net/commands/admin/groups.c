@@ -24,7 +24,7 @@ static void put_members(struct buf *out, const struct overview *o, const struct 
     resp_array(out, l->nodes);
     ROSTER_EACH (f, &o->nodes) {
         if (!group_is(&f->group, &l->name)) continue;
-        const char *state = !f->is_heard ? "down" : roster_node_has(f, ANNOUNCEMENT_READY) ? "ready" : "not-ready";
+        const char *state = !f->is_reachable ? "down" : roster_node_has(f, ANNOUNCEMENT_READY) ? "ready" : "not-ready";
         buf_printf(&line, "%016llx %.*s %s", (unsigned long long)f->node, (int)strcspn(f->address, "@"), f->address, state);
         if (*f->announcement.profile.nodename) buf_printf(&line, " %s", f->announcement.profile.nodename);
         resp_bulk(out, buf_bytes(&line));

@@ -52,7 +52,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     if (changes && shard_is_spilled(shard, ref.hash) && revival_needs_values(shard, ref.hash, call->now_ms)) return LACKS_VALUE;
     bool needs_expiry = need == NEEDS_VALUE || call->command->flags & COMMAND_READ || lacked_expiries_differ(shard, ref.hash);
     if (needs_expiry && (shard_expiry_is_unsure(shard, ref) || lacked_may_be_new(shard, ref.hash, call->now_ms))) return LACKS_VALUE;
-    if (evicted && gossip_hears_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;
+    if (evicted && gossip_reaches_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;
     return evicted && may_be_lost(call->node) && shard_lacks_key(shard, ref.hash) ? LACKS_PROOF : LACKS_NOTHING;
 }
 

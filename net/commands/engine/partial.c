@@ -33,7 +33,7 @@ bool partial_is_enough(const struct call *call, const struct key_use *use) {
     struct key_ref ref;
     uint32_t index = use_shard(call, use, &ref);
     if (use->flags & USE_ACCESS) node_fetch(call->node, index, ref.hash, call->mono_us); /* the client will want the rest next */
-    return effect == PARTIAL_DELAYED || gossip_is_cut_from_holders(call->node->gossip, call->node->shards[index], ref.hash);
+    return effect == PARTIAL_DELAYED || gossip_is_partitioned_from_holders(call->node->gossip, call->node->shards[index], ref.hash);
 }
 
 enum verdict partial_prepare(struct call *call, const struct description *d) {

@@ -7,7 +7,7 @@
  *   - A follower's commit index can step back, so the voter keeps its own.
  *   - A follower answers new entries only once they are synced, and a leader without answers steps down. See keep_contact.
  *   - A leader may tell its successor to start before that has synced all entries, and the successor ignores it then. See may_start.
- *   - A late rejection stops a follower for good, so messages must not overtake each other. Lines guarantee that. */
+ *   - A late rejection stops a follower for good, so messages must not overtake each other. Streams guarantee that. */
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Sends a leader's entries to each follower, as fast as the line takes them.
+/* Sends a leader's entries to each follower, as fast as the stream takes them.
  *
  * The library limits unacknowledged entries by their number. A small limit holds a far voter back. With a large one, it puts megabytes into
  * one message, which outlasts an election timeout, and repeats them at each heartbeat until the first answer. So the library has no limit
@@ -31,7 +31,7 @@ bool entries_flow(const struct voter *v, const struct raft_peer *c) {
 }
 
 static bool has_room(const struct voter *v, const struct raft_peer *c) {
-    return !c->line_out || gossip_line_has_room(v->config.gossip, c->line_out);
+    return !c->stream_out || gossip_stream_has_room(v->config.gossip, c->stream_out);
 }
 
 static void send_next(struct voter *v, struct raft_peer *c) {

@@ -1,4 +1,4 @@
-/* Raft's messages, packed (core/pack.h) and sent on one line to each voter.
+/* Raft's messages, packed (core/pack.h) and sent on one stream to each voter.
  *
  *   message := lineage sender's-id receiver's-id type version term, the other fields of its type in the order of raft.h */
 #include <stdio.h>
@@ -10,7 +10,7 @@
 /* -------------------------------------------------------------------- peers */
 
 static void peer_end(struct voter *v, struct raft_peer *c) {
-    if (c->line_out) gossip_line_close(v->config.gossip, c->line_out);
+    if (c->stream_out) gossip_stream_close(v->config.gossip, c->stream_out);
     snapshots_end_shipping(v, c);
 }
 
@@ -80,8 +80,8 @@ void message_pack(const struct voter *v, const struct raft_message *m, struct bu
 void message_send(struct voter *v, uint64_t node, struct bytes message) {
     struct gossip *g = v->config.gossip;
     struct raft_peer *c = peer_of(v, node);
-    if (!c->line_out) c->line_out = gossip_line_open(g, LINE_RAFT, node, &v->mail.user);
-    if (gossip_line_backlog(g, c->line_out) < BACKLOG_BYTES_MAX) gossip_line_send(g, c->line_out, message);
+    if (!c->stream_out) c->stream_out = gossip_stream_open(g, STREAM_RAFT, node, &v->mail.user);
+    if (gossip_stream_backlog(g, c->stream_out) < BACKLOG_BYTES_MAX) gossip_stream_send(g, c->stream_out, message);
 }
 
 /* ---------------------------------------------------------------- receiving */
@@ -161,10 +161,10 @@ void messages_take_letters(struct voter *v) {
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&v->mail); letter_next(&letters, &letter);) {
         for (size_t i = 0; letter.is_end && i < v->peers.count; i++)
-            if (v->peers.at[i].line_out == letter.line) v->peers.at[i].line_out = v->peers.at[i].entries.sent = 0;
+            if (v->peers.at[i].stream_out == letter.stream) v->peers.at[i].stream_out = v->peers.at[i].entries.sent = 0;
         struct raft_peer *c = letter.is_end ? NULL : peer_of(v, letter.node);
-        if (!c || letter.line < c->line_in) continue;
-        c->line_in = letter.line;
+        if (!c || letter.stream < c->stream_in) continue;
+        c->stream_in = letter.stream;
         message_take(v, letter.node, letter.bytes, NULL);
     }
 }

@@ -1,9 +1,9 @@
 /* Snapshots. The Raft log's reader makes them, and a leader sends its latest to a voter whose next entry is not in the log any more. That
- * takes a line of its own, so that heartbeats pass it:
+ * takes a stream of its own, so that heartbeats pass it:
  *
  *   the length of the data, with Raft's message after it; then the data, in any number of messages
  *
- * The receiver closes the line when the snapshot is on its disk. */
+ * The receiver closes the stream when the snapshot is on its disk. */
 #include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
@@ -81,7 +81,7 @@ void voter_keep_log(struct voter *v, uint64_t index) {
 static uint64_t first_needed(const struct voter *v) {
     uint64_t first = v->offer.kept && v->offer.kept >= v->raft_log.before ? v->offer.kept : UINT64_MAX;
     for (const struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++) {
-        uint64_t index = c->snapshot_line ? c->snapshot_index : entries_flow(v, c) ? c->entries.sent : UINT64_MAX;
+        uint64_t index = c->snapshot_stream ? c->snapshot_index : entries_flow(v, c) ? c->entries.sent : UINT64_MAX;
         if (index >= v->raft_log.before && index < first) first = index;
     }
     return first;
@@ -121,21 +121,21 @@ static void take_offer(struct voter *v) {
 void snapshots_ship(struct voter *v, uint64_t node, struct bytes head) {
     struct raft_peer *c = peer_of(v, node);
     struct buf first = {0};
-    if (c->snapshot_line) return;
-    c->snapshot_line = gossip_line_open(v->config.gossip, LINE_SNAPSHOT, node, &v->snapshot_mail.user);
+    if (c->snapshot_stream) return;
+    c->snapshot_stream = gossip_stream_open(v->config.gossip, STREAM_SNAPSHOT, node, &v->snapshot_mail.user);
     c->snapshot = spool_keep(v->raft_log.snapshot.data);
     c->snapshot_index = v->raft_log.snapshot.index;
     c->shipped = 0;
     pack_number(&first, spool_bytes(c->snapshot));
     buf_put_bytes(&first, head);
-    gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&first));
+    gossip_stream_send(v->config.gossip, c->snapshot_stream, buf_bytes(&first));
     buf_fini(&first);
 }
 
 void snapshots_end_shipping(struct voter *v, struct raft_peer *c) {
-    if (c->snapshot_line) gossip_line_close(v->config.gossip, c->snapshot_line);
+    if (c->snapshot_stream) gossip_stream_close(v->config.gossip, c->snapshot_stream);
     storage_drop_later(v, &c->snapshot);
-    c->snapshot_line = 0;
+    c->snapshot_stream = 0;
 }
 
 /* Sends one chunk in each step, since heartbeats wait while it is read. Returns when to call again. */
@@ -145,9 +145,9 @@ static int64_t ship_chunk(struct voter *v, struct raft_peer *c) {
         storage_drop_later(v, &c->snapshot);
         return INT64_MAX;
     }
-    if (gossip_line_backlog(v->config.gossip, c->snapshot_line) >= BACKLOG_BYTES) return v->now_us + SHIP_AGAIN_MS * MS;
+    if (gossip_stream_backlog(v->config.gossip, c->snapshot_stream) >= BACKLOG_BYTES) return v->now_us + SHIP_AGAIN_MS * MS;
     if (spool_read(c->snapshot, c->shipped++, &chunk))
-        gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&chunk));
+        gossip_stream_send(v->config.gossip, c->snapshot_stream, buf_bytes(&chunk));
     else
         snapshots_end_shipping(v, c);
     buf_fini(&chunk);
@@ -157,32 +157,32 @@ static int64_t ship_chunk(struct voter *v, struct raft_peer *c) {
 /* ---------------------------------------------------------------- receiving */
 
 static void end_arriving(struct voter *v) {
-    if (v->arriving.line) gossip_line_close(v->config.gossip, v->arriving.line);
+    if (v->arriving.stream) gossip_stream_close(v->config.gossip, v->arriving.stream);
     buf_fini(&v->arriving.head);
     spool_drop(v->arriving.data);
     v->arriving.data = NULL;
-    v->arriving.line = 0;
+    v->arriving.stream = 0;
 }
 
 static void take_letter(struct voter *v, const struct letter *letter) {
     struct unpacker u = {letter->bytes, false};
     if (letter->is_end) {
         for (struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++)
-            if (c->snapshot_line == letter->line) snapshots_end_shipping(v, c);
-        if (letter->line == v->arriving.line) end_arriving(v);
-    } else if (letter->line > v->arriving.newest) {
+            if (c->snapshot_stream == letter->stream) snapshots_end_shipping(v, c);
+        if (letter->stream == v->arriving.stream) end_arriving(v);
+    } else if (letter->stream > v->arriving.newest) {
         struct spool_config config = voter_spool_config(v);
         config.name = RAFT_LOG_FILE ".received";
         end_arriving(v);
         v->arriving.data = spool_new(&config);
-        v->arriving.newest = v->arriving.line = letter->line;
+        v->arriving.newest = v->arriving.stream = letter->stream;
         v->arriving.node = letter->node;
         v->arriving.length = unpack_number(&u);
         buf_put_bytes(&v->arriving.head, u.rest);
-    } else if (letter->line == v->arriving.line) {
+    } else if (letter->stream == v->arriving.stream) {
         if (v->arriving.head.len) spool_append(v->arriving.data, letter->bytes); /* an installed snapshot must not change */
     } else {
-        gossip_line_close(v->config.gossip, letter->line);
+        gossip_stream_close(v->config.gossip, letter->stream);
     }
 }
 

@@ -11,11 +11,11 @@
 /* Later versions of the library change the ownership of entries and messages. */
 _Static_assert(RAFT_VERSION_NUMBER == 2201, "anneal needs exactly version 0.22.1 of cowsql's raft: see net/docs/install.md");
 
-/* The lines to and from another voter. */
+/* The streams to and from another voter. */
 struct raft_peer {
     uint64_t node;
-    uint64_t line_out, line_in; /* 0: none */
-    uint64_t snapshot_line;     /* the stream that carries `snapshot`; 0: none */
+    uint64_t stream_out, stream_in; /* 0: none */
+    uint64_t snapshot_stream;       /* the stream that carries `snapshot`; 0: none */
     struct spool *snapshot;
     uint64_t snapshot_index;
     size_t shipped;    /* chunks sent so far */
@@ -97,10 +97,10 @@ struct voter {
     } peers; /* messages.c */
 
     struct {
-        uint64_t line;   /* 0: no snapshot is arriving */
+        uint64_t stream; /* 0: no snapshot is arriving */
         struct buf head; /* the packed Raft message (messages.c) */
         struct spool *data;
-        uint64_t node, length, newest; /* newest: the highest line number so far */
+        uint64_t node, length, newest; /* newest: the highest stream number so far */
     } arriving;                        /* snapshots.c */
     struct {
         bool is_there, is_wanted;

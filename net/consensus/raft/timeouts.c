@@ -18,7 +18,7 @@ static int64_t longest_trip_us(struct voter *v) {
     int64_t longest_us = 0;
     membership_now(v, &membership);
     for (struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++) {
-        int64_t trip_us = gossip_line_trip_us(v->config.gossip, c->line_out);
+        int64_t trip_us = gossip_stream_trip_us(v->config.gossip, c->stream_out);
         if (trip_us || c->trip_us > LOST_TRIP_MS_MAX * MS) c->trip_us = trip_us ? trip_us : LOST_TRIP_MS_MAX * MS;
         for (const struct raft_member *member = membership.at; member < membership.at + membership.count; member++)
             if (member->votes && member->node == c->node && c->trip_us > longest_us) longest_us = c->trip_us;

@@ -51,7 +51,7 @@ static void unlock_after_submit(struct voter *v) {
     bool has_unsent = entries_tick(v) != INT64_MAX;
     pthread_mutex_unlock(&v->lock);
     waker_ring(&v->config.writer);
-    gossip_lines_flush(v->config.gossip);
+    gossip_streams_flush(v->config.gossip);
     if (has_unsent) waker_ring(&v->config.own);
 }
 
@@ -230,7 +230,7 @@ int64_t voter_step(struct voter *v, bool has_joined) {
     bool wakes_writer = storage_has_work(v);
     pthread_mutex_unlock(&v->lock);
     if (wakes_writer) waker_ring(&v->config.writer);
-    gossip_lines_flush(v->config.gossip);
+    gossip_streams_flush(v->config.gossip);
     return next_us;
 }
 
@@ -244,7 +244,7 @@ int64_t voter_write(struct voter *v) {
     footprint_count(v);
     pthread_mutex_unlock(&v->lock);
     if (wakes_own) waker_ring(&v->config.own);
-    gossip_lines_flush(v->config.gossip);
+    gossip_streams_flush(v->config.gossip);
     return next_us;
 }
 
@@ -284,8 +284,8 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error) {
         voter_close(v);
         return NULL;
     }
-    gossip_listen(config->gossip, LINE_RAFT, &v->mail.user);
-    gossip_listen(config->gossip, LINE_SNAPSHOT, &v->snapshot_mail.user);
+    gossip_listen(config->gossip, STREAM_RAFT, &v->mail.user);
+    gossip_listen(config->gossip, STREAM_SNAPSHOT, &v->snapshot_mail.user);
     return v;
 }
 

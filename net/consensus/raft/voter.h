@@ -1,8 +1,9 @@
-/* A voter: this node's part in the Raft group that orders the writes to decided keys. It replicates **proposals**, which are byte strings, and knows nothing of
- * keys. The consensus is that of cowsql's raft. Sans-I/O: it uses a disk port, lines and the clock.
+/* A voter: this node's part in the Raft group that orders the writes to decided keys. It replicates **proposals**, which are byte strings,
+ * and knows nothing of keys. The consensus is that of cowsql's raft. Sans-I/O: it uses a disk port, streams and the clock.
  *
  * Threads: one thread calls voter_step. Another, the writer, calls voter_write, and only that one waits for syncs. Any thread may call the
- * rest, with no shard locked. So neither a long command nor a slow disk delays heartbeats, and commands run while the batch before is synced. */
+ * rest, with no shard locked. So neither a long command nor a slow disk delays heartbeats, and commands run while the batch before is
+ * synced. */
 #ifndef ANNEAL_NET_CONSENSUS_RAFT_VOTER_H
 #define ANNEAL_NET_CONSENSUS_RAFT_VOTER_H
 

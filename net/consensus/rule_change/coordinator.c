@@ -21,7 +21,7 @@
 #define REPORT_MS 5000
 #define BATCHES_AT_ONCE 4U
 
-enum stage { IDLE, JOINING, FENCING, MERGING, CLEARING, PULLING, PUSHING, HOLDING };
+enum stage { IDLE, ENLISTING, FENCING, MERGING, CLEARING, PULLING, PUSHING, HOLDING };
 
 /* Memory of the keys that become decided. new_bytes: of those that are not in this node's memory yet. */
 struct demand {
@@ -216,7 +216,7 @@ static bool begin(struct rule_coordinator *c) {
     write_state(c, sweeps(c) ? RULE_SWEEPING : RULE_COPYING, &text);
     rule_members_ask_all(&c->members, RULE_JOIN, c->has_level_3, buf_bytes(&text));
     buf_fini(&text);
-    enter(c, JOINING);
+    enter(c, ENLISTING);
     return true;
 }
 
@@ -232,7 +232,7 @@ static bool fits(struct rule_coordinator *c) {
     }
     if (has_room(c, d)) return true;
     c->refused = d;
-    c->refused_until_us = c->stage == JOINING ? c->now_us + MEASURE_MS * MS : INT64_MAX;
+    c->refused_until_us = c->stage == ENLISTING ? c->now_us + MEASURE_MS * MS : INT64_MAX;
     return rule_members_fail(
         &c->members, 0,
         "the keys to move take over half of maxmemory, or more than the voters have free; raise it on all voters, or decide fewer keys");
@@ -357,7 +357,7 @@ static bool advance(struct rule_coordinator *c) {
     switch (c->stage) {
     case IDLE:
         return rest(c);
-    case JOINING:
+    case ENLISTING:
         return (awaited && silence_us < JOIN_MS * MS) || fence(c);
     case FENCING:
         return awaited || end_fence(c);
@@ -407,7 +407,7 @@ bool rule_coordinator_holds_requests(const struct rule_coordinator *c) {
     return c->is_first && (c->stage != IDLE || c->now_us < c->began_us + FIRST_RULE_MS * MS);
 }
 
-/* The last leader's attempt has ended with its lines. */
+/* The last leader's attempt has ended with its streams. */
 struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_config *config) {
     struct rule_coordinator *c = mem_alloc(sizeof *c);
     struct rule_state state = rule_state_read(buf_bytes(&config->replica->rule));

@@ -23,7 +23,7 @@ bool rule_members_are_complete(struct rule_members *all) {
 bool rule_members_have_one_order(struct rule_members *all) {
     const struct rule_member *last = NULL;
     RULE_MEMBERS_EACH (m, all) {
-        if (!m->line) continue;
+        if (!m->stream) continue;
         if (last && m->order != last->order) return rule_members_fail(all, 0, "a SWAPDB has not reached all nodes yet");
         last = m;
     }
@@ -42,26 +42,26 @@ void rule_members_connect(struct rule_members *all, bool only_self) {
     for (size_t i = 0; i < count; i++) {
         uint64_t node = roll[i].id.node;
         if (!i || roll[i].status == MEMBER_UP)
-            all->at[all->count++] = (struct rule_member){node, gossip_line_open(g, LINE_RULE, node, &all->mail.user), .is_self = !i};
+            all->at[all->count++] = (struct rule_member){node, gossip_stream_open(g, STREAM_RULE, node, &all->mail.user), .is_self = !i};
         else
             all->missing = node;
     }
     for (size_t i = 0; i < bridged_count; i++)
-        all->at[all->count++] = (struct rule_member){bridged[i], .line = gossip_line_open(g, LINE_RULE, bridged[i], &all->mail.user)};
+        all->at[all->count++] = (struct rule_member){bridged[i], .stream = gossip_stream_open(g, STREAM_RULE, bridged[i], &all->mail.user)};
     mem_free(roll);
 }
 
 void rule_members_disconnect(struct rule_members *all) {
     RULE_MEMBERS_EACH (m, all)
-        if (m->line) gossip_line_close(all->mail.gossip, m->line);
+        if (m->stream) gossip_stream_close(all->mail.gossip, m->stream);
     mem_free(all->at);
     all->at = NULL;
     all->count = 0;
 }
 
 static void leave_out(struct rule_members *all, struct rule_member *m) {
-    gossip_line_close(all->mail.gossip, m->line);
-    m->line = m->unanswered = 0;
+    gossip_stream_close(all->mail.gossip, m->stream);
+    m->stream = m->unanswered = 0;
     all->missing = m->node;
 }
 
@@ -69,12 +69,12 @@ static void leave_out(struct rule_members *all, struct rule_member *m) {
 
 void rule_members_ask(struct rule_members *all, struct rule_member *m, enum rule_request kind, uint64_t number, struct bytes text) {
     m->unanswered++;
-    transfer_request_send(all->mail.gossip, m->line, kind, number, text);
+    transfer_request_send(all->mail.gossip, m->stream, kind, number, text);
 }
 
 void rule_members_ask_all(struct rule_members *all, enum rule_request kind, uint64_t number, struct bytes text) {
     RULE_MEMBERS_EACH (m, all)
-        if (m->line) rule_members_ask(all, m, kind, number, text);
+        if (m->stream) rule_members_ask(all, m, kind, number, text);
 }
 
 void rule_members_ask_to_await(struct rule_members *all, bool delegates) {
@@ -142,7 +142,7 @@ bool rule_members_read(struct rule_members *all, int64_t now_us, bool (*take)(vo
     for (struct unpacker letters = mailbox_take(&all->mail); letter_next(&letters, &letter);) {
         RULE_MEMBERS_EACH (m, all) {
             struct bytes batch = {0};
-            if (m->line != letter.line) continue;
+            if (m->stream != letter.stream) continue;
             all->progress_us = now_us;
             if (letter.is_end && m->has_joined) return rule_members_fail(all, m->node, "was lost");
             if (letter.is_end)

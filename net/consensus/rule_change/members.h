@@ -1,4 +1,4 @@
-/* The leader's lines to the participants of one attempt (participant.h). Nodes with the same slots are a group. Its node with the most
+/* The leader's streams to the participants of one attempt (participant.h). Nodes with the same slots are a group. Its node with the most
  * memory is its **delegate**, which reads and writes the keys for it. */
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_MEMBERS_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_MEMBERS_H
@@ -7,7 +7,7 @@
 #include "net/routing/locating/slots.h"
 
 struct rule_member {
-    uint64_t node, line; /* line 0: it takes no part */
+    uint64_t node, stream; /* stream 0: it takes no part */
     bool is_self, has_joined, has_more;
     unsigned unanswered;
     struct gossip_token token;

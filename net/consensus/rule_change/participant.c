@@ -21,9 +21,9 @@
 #define POLL_MS_MOST 20
 #define HOLD_MS 300000 /* a checkpoint may take long */
 
-/* The state of one line. */
+/* The state of one stream. */
 struct attempt {
-    uint64_t line;
+    uint64_t stream;
     struct fifo requests;
     size_t done; /* progress of the first request, in shards or bytes */
     int64_t joined_us, since_us, answered_us;
@@ -212,7 +212,7 @@ static void answer(struct rule_participant *p, enum rule_request kind, enum rule
     pack_number(&out, kind == RULE_JOIN ? a->pins.bytes : a->keys.work == RULE_PACK ? a->keys.cold_bytes : 0);
     pack_number(&out, status == RULE_DONE ? hash_of_order(p->node) : 0);
     pack_text(&out, status == RULE_PENDING ? (struct bytes){0} : buf_bytes(&a->text));
-    gossip_line_send(node_wide(p->node), a->line, buf_bytes(&out));
+    gossip_stream_send(node_wide(p->node), a->stream, buf_bytes(&out));
     buf_fini(&out);
     a->answered_us = p->now_us;
     a->has_progress = false;
@@ -220,7 +220,7 @@ static void answer(struct rule_participant *p, enum rule_request kind, enum rule
 
 static void end_attempt(struct rule_participant *p) {
     struct attempt *a = &p->a;
-    if (a->line) gossip_line_close(node_wide(p->node), a->line);
+    if (a->stream) gossip_stream_close(node_wide(p->node), a->stream);
     rule_keys_fini(&a->pins);
     rule_keys_fini(&a->keys);
     key_writer_fini(&a->writer, p->node);
@@ -247,14 +247,14 @@ static bool run_request(struct rule_participant *p) {
     return true;
 }
 
-/* A new leader does not wait until the line of the last one has timed out. */
+/* A new leader does not wait until the stream of the last one has timed out. */
 static void take_message(struct rule_participant *p, const struct letter *letter) {
-    if (letter->line != p->a.line && letter->bytes.len && letter->bytes.data[0] == RULE_JOIN) {
+    if (letter->stream != p->a.stream && letter->bytes.len && letter->bytes.data[0] == RULE_JOIN) {
         end_attempt(p);
-        p->a.line = letter->line;
+        p->a.stream = letter->stream;
     }
-    if (letter->line != p->a.line)
-        gossip_line_close(node_wide(p->node), letter->line);
+    if (letter->stream != p->a.stream)
+        gossip_stream_close(node_wide(p->node), letter->stream);
     else if (letter->is_end)
         end_attempt(p);
     else
@@ -313,7 +313,7 @@ struct rule_participant *rule_participant_new(struct host *host) {
     lock_init(&p->lock, LOCK_RULE_CHANGE);
     lock_init(&p->waker_lock, LOCK_RULE_CHANGE_WAKER);
     mailbox_init(&p->mail, node_wide(p->node), (struct waker){ring, p});
-    gossip_listen(node_wide(p->node), LINE_RULE, &p->mail.user);
+    gossip_listen(node_wide(p->node), STREAM_RULE, &p->mail.user);
     return p;
 }
 

@@ -1,6 +1,6 @@
 /* A node's part in a change of the rule: it runs the leader's requests on its merged keys, in order. Every node has one.
  *
- * The requests (net/routing/transfer/requests.h) come on LINE_RULE.
+ * The requests (net/routing/transfer/requests.h) come on STREAM_RULE.
  *
  *   answer := status token keys bytes order text       order: a hash of the database order. text: an error, or the result */
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_PARTICIPANT_H

@@ -248,8 +248,8 @@ bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf
     resume_open(&l.resume, i->host, l.files);
     load_peers_join(peers, path_of(&l) && !l.files->error.len && !is_seen(&l), l.resume.is_unfinished);
     bool good = peers->is_stopped || load_if_due(&l, error);
-    bool is_cut_off = l.resume.is_unfinished && (!good || peers->is_stopped);
-    if (!is_cut_off) load_peers_release(peers, l.has_loaded || !good);
+    bool is_interrupted = l.resume.is_unfinished && (!good || peers->is_stopped);
+    if (!is_interrupted) load_peers_release(peers, l.has_loaded || !good);
     resume_close(&l.resume);
     buf_fini(&l.to_adopt);
     redis_files_close(&dump);

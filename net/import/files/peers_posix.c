@@ -31,7 +31,7 @@ struct others load_peers_look(const struct load_peers *p) {
         if (m->status == MEMBER_LEFT || m->status == MEMBER_GONE || m->id.node == members->id.node) continue;
         others.count++;
         others.before += m->id.node < members->id.node;
-        others.some_unheard |= m->status != MEMBER_UP || m->digest_age_ms < 0;
+        others.some_unreachable |= m->status != MEMBER_UP || m->digest_age_ms < 0;
         others.have_written |= m->missing > 0;
     }
     mem_free(members);
@@ -64,7 +64,7 @@ void load_peers_join(struct load_peers *p, bool may_load, bool resumes) {
 static void await_members(struct load_peers *p, bool resumes) {
     for (int64_t due_us = os_mono_us() + WARN_US; (resumes || !load_peers_have_data(p)) && load_peers_gossip(p);) {
         struct others others = load_peers_look(p);
-        if (!others.some_unheard && !others.have_written) return;
+        if (!others.some_unreachable && !others.have_written) return;
         if (os_mono_us() < due_us) continue;
         due_us += WARN_US;
         if (!resumes) gossip_tell_file_load(gossip_of(p), FILE_LOAD_NONE);

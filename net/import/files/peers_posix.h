@@ -24,8 +24,8 @@ struct load_peers {
 bool load_peers_gossip(struct load_peers *p); /* false: is_stopped */
 
 struct others {
-    int64_t count, before;           /* before: those whose turn comes before this node's */
-    bool some_unheard, have_written; /* have_written: peers have writes that this node lacks */
+    int64_t count, before;               /* before: those whose turn comes before this node's */
+    bool some_unreachable, have_written; /* have_written: peers have writes that this node lacks */
 };
 struct others load_peers_look(const struct load_peers *p);
 bool load_peers_have_data(const struct load_peers *p); /* also true if this node has data */

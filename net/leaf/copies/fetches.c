@@ -102,7 +102,7 @@ void fetches_begin_refresh(struct copies *all, struct copy *c, struct sent_refre
 
 /* The tags of the value are not known yet, so any purge may concern it. */
 static bool may_join(const struct copies *all, const struct copy_fetch *f, int64_t began_us) {
-    if (f->outcome != STATE_VALID || (f->has_started && f->purges != atomic_load(&all->tags.heard))) return false;
+    if (f->outcome != STATE_VALID || (f->has_started && f->purges != atomic_load(&all->tags.received))) return false;
     return began_us - age_with_heartbeat(all, f->copy, f->asked_us) < f->copy->stale_ms * MS;
 }
 
@@ -141,7 +141,7 @@ struct copy_fetch *fetch_find(struct copies *all, uint64_t number) {
 
 void fetch_note_start(struct copies *all, struct copy_fetch *f) {
     f->has_started = true;
-    f->purges = all->tags.heard;
+    f->purges = all->tags.received;
     pthread_mutex_lock(&all->fetches.lock);
     all->fetches.unstarted--;
     pthread_mutex_unlock(&all->fetches.lock);

@@ -63,7 +63,7 @@ static void take_slots(struct copies *all, enum copy_notice notice, struct unpac
 }
 
 static void take_purge(struct copies *all, struct unpacker *u) {
-    struct heard_purge purge = {.tag = unpack_number(u)};
+    struct received_purge purge = {.tag = unpack_number(u)};
     purge.how = (enum purge_how)unpack_at_most(u, PURGE_HOWS - 1);
     purge.clock = unpack_number(u);
     if (u->bad) return;

@@ -73,7 +73,7 @@ struct copy_table {
 struct copy_fetch {
     struct copy *copy;
     uint64_t number, digest;
-    uint64_t purges; /* tags.heard when STARTED arrived */
+    uint64_t purges; /* tags.received when STARTED arrived */
     uint64_t mark;   /* from the LEASED item */
     int64_t asked_us;
     struct sent_refresh {
@@ -168,8 +168,8 @@ struct copies {
     } ids;
     struct {
         struct table by_hash;
-        _Atomic uint64_t heard; /* purges so far */
-        struct heard_purge {
+        _Atomic uint64_t received; /* purges so far */
+        struct received_purge {
             uint64_t tag, clock;
             enum purge_how how;
         } recent[RECENT_PURGES];
@@ -317,8 +317,8 @@ void ids_end_connection(struct copies *all);
 void tags_add(struct copies *all, struct copy *c, const struct note *note);
 void tags_remove(struct copies *all, struct copy *c);
 bool tags_have_any(const struct copy *c, const struct sorted *hashes);
-void tags_take_purge(struct copies *all, struct heard_purge purge);
-void tags_apply_recent(struct copies *all, struct copy *c, uint64_t heard); /* the purges since tags.heard had this value */
+void tags_take_purge(struct copies *all, struct received_purge purge);
+void tags_apply_recent(struct copies *all, struct copy *c, uint64_t received); /* the purges since tags.received had this value */
 
 /* ------------------------------------------------------------------ evict.c */
 

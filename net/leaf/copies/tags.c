@@ -50,7 +50,7 @@ void tags_remove(struct copies *all, struct copy *c) {
     c->tags = NULL;
 }
 
-static bool is_purged(const struct copy *c, const struct heard_purge *purge) {
+static bool is_purged(const struct copy *c, const struct received_purge *purge) {
     for (size_t i = 0; c->tags && i < c->tags->count; i++) {
         struct tag tag = c->tags->at[i].tag;
         if ((!purge->tag || purge->tag == tag.hash) && tag.clock <= purge->clock) return true;
@@ -74,7 +74,7 @@ static void mark_stale(struct copy *c) {
 }
 
 static void apply(struct copies *all, struct copy *c, const void *arg) {
-    const struct heard_purge *purge = arg;
+    const struct received_purge *purge = arg;
     if (!is_purged(c, purge)) return;
     if (purge->how == PURGE_SOFT)
         mark_stale(c);
@@ -82,9 +82,9 @@ static void apply(struct copies *all, struct copy *c, const void *arg) {
         copy_invalidate(all, c);
 }
 
-void tags_take_purge(struct copies *all, struct heard_purge purge) {
+void tags_take_purge(struct copies *all, struct received_purge purge) {
     const struct tagged_copies *tagged = find(all, purge.tag);
-    all->tags.recent[all->tags.heard++ % RECENT_PURGES] = purge;
+    all->tags.recent[all->tags.received++ % RECENT_PURGES] = purge;
     if (!purge.tag && all->tags.by_hash.count) copies_visit_all(all, apply, &purge);
     for (const struct fifo_link *link = tagged ? tagged->copies.first : NULL; link; link = link->behind) {
         struct copy *c = link->item;
@@ -95,11 +95,12 @@ void tags_take_purge(struct copies *all, struct heard_purge purge) {
 }
 
 void copies_purge(struct copies *all, uint64_t tag, uint64_t clock, bool is_soft) {
-    tags_take_purge(all, (struct heard_purge){.tag = tag, .how = is_soft ? PURGE_SOFT : PURGE_HARD, .clock = clock});
+    tags_take_purge(all, (struct received_purge){.tag = tag, .how = is_soft ? PURGE_SOFT : PURGE_HARD, .clock = clock});
 }
 
-void tags_apply_recent(struct copies *all, struct copy *c, uint64_t heard) {
+void tags_apply_recent(struct copies *all, struct copy *c, uint64_t received) {
     if (!c->tags) return;
-    if (all->tags.heard - heard > RECENT_PURGES) copy_invalidate(all, c);
-    for (; heard < all->tags.heard && c->state != STATE_INVALID; heard++) apply(all, c, &all->tags.recent[heard % RECENT_PURGES]);
+    if (all->tags.received - received > RECENT_PURGES) copy_invalidate(all, c);
+    for (; received < all->tags.received && c->state != STATE_INVALID; received++)
+        apply(all, c, &all->tags.recent[received % RECENT_PURGES]);
 }

@@ -4,7 +4,7 @@
 #include "lattice/cache/lacked.h"
 #include "net/options.h"
 #include "net/routing/invalidation/copy_index.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/serving/node_session.h"
 #include "net/routing/transfer/key_transfer.h"
 

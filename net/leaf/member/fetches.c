@@ -19,7 +19,7 @@
 #include "net/leaf/member/refreshes.h"
 #include "net/leaf/member/values.h"
 #include "net/options.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 
 #define VALUE_BYTES_MAX (64U << 20)
 #define USES_OPEN_MAX 4096U /* further ones are dropped */
@@ -354,7 +354,7 @@ static void take_forget(struct fetches *all, struct unpacker *u, struct buf *unh
     if (!u->bad && copy_index_forget(host_copy_index(all->host), &all->invalidations.holder, id)) buf_put(unheld, &id, sizeof id);
 }
 
-static void take_items(struct fetches *all, struct unpacker *frame, struct copy_lines *lines) {
+static void take_items(struct fetches *all, struct unpacker *frame, struct copy_streams *streams) {
     struct buf unheld = {0}; /* ids that no leaf has any more */
     while (unpack_more(frame)) {
         enum copy_request request = (enum copy_request)unpack_at_most(frame, COPY_REQUESTS - 1);
@@ -370,19 +370,19 @@ static void take_items(struct fetches *all, struct unpacker *frame, struct copy_
             take_forget(all, frame, &unheld);
     }
     tell_tracked(all);
-    if (lines) copy_lines_forget(lines, (const void *)unheld.data, unheld.len / sizeof(uint64_t));
+    if (streams) copy_streams_forget(streams, (const void *)unheld.data, unheld.len / sizeof(uint64_t));
     buf_fini(&unheld);
 }
 
 /* Another group has one entry for all leaves. Without this lock, one runner's FORGET could follow another's fetch, and remove its entry. */
-static pthread_mutex_t *lines_lock(const struct host *h) { return leaves_common(h->leaves, LEAF_COPIES); }
+static pthread_mutex_t *streams_lock(const struct host *h) { return leaves_common(h->leaves, LEAF_COPIES); }
 
 static void take(void *state, struct unpacker *frame) {
     struct fetches *all = state;
-    struct copy_lines *lines = all->host->router->copy_lines;
-    if (lines) pthread_mutex_lock(lines_lock(all->host));
-    take_items(all, frame, lines);
-    if (lines) pthread_mutex_unlock(lines_lock(all->host));
+    struct copy_streams *streams = all->host->router->copy_streams;
+    if (streams) pthread_mutex_lock(streams_lock(all->host));
+    take_items(all, frame, streams);
+    if (streams) pthread_mutex_unlock(streams_lock(all->host));
 }
 
 /* -------------------------------------------------------------- the service */
@@ -405,11 +405,11 @@ static void *open_service(struct host *h, struct leaf_runner *r) {
 }
 
 static int64_t step(void *host, int64_t now_us) {
-    struct copy_lines *lines = ((struct host *)host)->router->copy_lines;
-    if (!lines) return INT64_MAX;
-    pthread_mutex_lock(lines_lock(host));
-    int64_t due_us = copy_lines_step(lines, now_us);
-    pthread_mutex_unlock(lines_lock(host));
+    struct copy_streams *streams = ((struct host *)host)->router->copy_streams;
+    if (!streams) return INT64_MAX;
+    pthread_mutex_lock(streams_lock(host));
+    int64_t due_us = copy_streams_step(streams, now_us);
+    pthread_mutex_unlock(streams_lock(host));
     return due_us;
 }
 

@@ -1,7 +1,7 @@
 #include "net/leaf/member/invalidations.h"
 
 #include "net/leaf/wire/copies.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 
 static struct buf item_of(enum copy_notice notice) {
     struct buf item = {0};
@@ -56,8 +56,8 @@ void invalidations_note_tag(struct invalidations *v, struct tag tag, bool is_sta
 }
 
 void invalidations_tell_ages(struct invalidations *v) {
-    struct copy_lines *lines = leaf_host(v->leaf)->router->copy_lines;
-    if (lines) copy_lines_each_age(lines, tell_age, &v->holder);
+    struct copy_streams *streams = leaf_host(v->leaf)->router->copy_streams;
+    if (streams) copy_streams_each_age(streams, tell_age, &v->holder);
 }
 
 static void wake(struct copy_holder *holder) { leaf_runner_wake(leaf_runner(((struct invalidations *)holder)->leaf)); }

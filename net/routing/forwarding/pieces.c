@@ -27,25 +27,25 @@ struct piece piece_unpack(struct unpacker *u) {
 }
 
 /* If other messages keep the window full, a piece still leaves whenever the last one has arrived. */
-bool pieces_may_send(struct line_progress line, uint64_t end) {
-    return line.window && (line.queued - line.confirmed < line.window + PIECE_BYTES || line.confirmed >= end);
+bool pieces_may_send(struct stream_progress stream, uint64_t end) {
+    return stream.window && (stream.queued - stream.confirmed < stream.window + PIECE_BYTES || stream.confirmed >= end);
 }
 
-size_t pieces_in_flight(struct line_progress line, uint64_t end) {
-    return min_u64(sub_or_zero(min_u64(end, line.queued), line.confirmed), line.window + 2 * (size_t)PIECE_BYTES);
+size_t pieces_in_flight(struct stream_progress stream, uint64_t end) {
+    return min_u64(sub_or_zero(min_u64(end, stream.queued), stream.confirmed), stream.window + 2 * (size_t)PIECE_BYTES);
 }
 
-void *long_replies_send(struct long_replies *all, struct gossip *g, uint64_t line, bool hurries) {
+void *long_replies_send(struct long_replies *all, struct gossip *g, uint64_t stream, bool hurries) {
     struct buf item = {0};
     void *complete = NULL;
-    while (!complete && all->turns.first && (hurries || pieces_may_send(gossip_line_progress(g, line), all->end))) {
+    while (!complete && all->turns.first && (hurries || pieces_may_send(gossip_stream_progress(g, stream), all->end))) {
         struct long_reply *r = (struct long_reply *)all->turns.first;
         void *owner = fifo_remove(&all->turns, &r->turn);
         item.len = 0;
         pack_number(&item, ITEM_REPLY_PIECE);
         piece_pack(&item, r->session, r->number, buf_bytes(&r->bytes), &r->sent);
-        gossip_line_send(g, line, buf_bytes(&item));
-        all->end = gossip_line_progress(g, line).queued;
+        gossip_stream_send(g, stream, buf_bytes(&item));
+        all->end = gossip_stream_progress(g, stream).queued;
         if (r->sent < r->bytes.len)
             fifo_add(&all->turns, &r->turn, owner);
         else
@@ -55,12 +55,12 @@ void *long_replies_send(struct long_replies *all, struct gossip *g, uint64_t lin
     return complete;
 }
 
-size_t long_replies_backlog(const struct long_replies *all, struct line_progress line) {
-    size_t sum = line.queued - line.confirmed, longest = 0;
+size_t long_replies_backlog(const struct long_replies *all, struct stream_progress stream) {
+    size_t sum = stream.queued - stream.confirmed, longest = 0;
     for (const struct fifo_link *link = all->turns.first; link; link = link->behind) {
         size_t len = ((const struct long_reply *)link)->bytes.len;
         sum += len;
         longest = max_u64(longest, len);
     }
-    return longest > line.window ? sum - longest - pieces_in_flight(line, all->end) : sum;
+    return longest > stream.window ? sum - longest - pieces_in_flight(stream, all->end) : sum;
 }

@@ -1,13 +1,13 @@
 /* Long requests and replies travel in **pieces**, so that those of other clients pass between them. From format level 3 on.
  *
- * Only the bytes leave the order of the line. The item that makes them count keeps its place: REPLY with REPLY_IN_PIECES, or LONG_REQUEST
- * (protocol.h). Pieces fill no more than the line's window, which is all that a short message waits for. */
+ * Only the bytes leave the order of the stream. The item that makes them count keeps its place: REPLY with REPLY_IN_PIECES, or LONG_REQUEST
+ * (protocol.h). Pieces fill no more than the stream's window, which is all that a short message waits for. */
 #ifndef ANNEAL_NET_ROUTING_FORWARDING_PIECES_H
 #define ANNEAL_NET_ROUTING_FORWARDING_PIECES_H
 
 #include "core/fifo.h"
 #include "core/pack.h"
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 
 #define LONG_REPLY_BYTES (256U << 10)
 #define LONG_REQUEST_BYTES (1U << 20)
@@ -21,9 +21,9 @@ struct piece {
 void piece_pack(struct buf *out, uint64_t session, uint64_t number, struct bytes whole, size_t *offset);
 struct piece piece_unpack(struct unpacker *u);
 
-/* `end`: line_progress.queued after the last piece. */
-bool pieces_may_send(struct line_progress line, uint64_t end);
-size_t pieces_in_flight(struct line_progress line, uint64_t end); /* an upper bound */
+/* `end`: stream_progress.queued after the last piece. */
+bool pieces_may_send(struct stream_progress stream, uint64_t end);
+size_t pieces_in_flight(struct stream_progress stream, uint64_t end); /* an upper bound */
 
 /* A remote session's reply that is being sent. Starts as {0}. */
 struct long_reply {
@@ -32,14 +32,14 @@ struct long_reply {
     struct buf bytes;
     size_t sent;
 };
-/* The long replies of one line, which take turns. Starts as {0}. */
+/* The long replies of one stream, which take turns. Starts as {0}. */
 struct long_replies {
     struct fifo turns;
     uint64_t end;
 };
-/* Sends pieces while the line has room. Returns the owner of a reply that is complete, or NULL. */
-void *long_replies_send(struct long_replies *all, struct gossip *g, uint64_t line, bool hurries);
-/* The bytes that count in the line's flow control. The longest reply does not, or it would hold up all other clients. */
-size_t long_replies_backlog(const struct long_replies *all, struct line_progress line);
+/* Sends pieces while the stream has room. Returns the owner of a reply that is complete, or NULL. */
+void *long_replies_send(struct long_replies *all, struct gossip *g, uint64_t stream, bool hurries);
+/* The bytes that count in the stream's flow control. The longest reply does not, or it would hold up all other clients. */
+size_t long_replies_backlog(const struct long_replies *all, struct stream_progress stream);
 
 #endif

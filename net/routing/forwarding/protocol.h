@@ -1,5 +1,5 @@
-/* The protocol for forwarded requests. One line (gossip/lines.h) carries the requests of all clients of a node. A message is a sequence of
- * items, packed as in core/pack.h. The forwarding end (route.h) sends:
+/* The protocol for forwarded requests. One stream (gossip/streams.h) carries the requests of all clients of a node. A message is a sequence
+ * of items, packed as in core/pack.h. The forwarding end (route.h) sends:
  *
  *   HELLO    origin lineage seen token the first item. origin: the sending process. seen: its last INDEX; 0 if no request is open.
  *                                      token: from the last GOODBYE; the serving node first waits for those writes
@@ -53,7 +53,7 @@
  *   CURSOR        cursor               the writes of a group whose events were sent (event_cursor.h)
  *   BUSY          kind messages        a slow script holds the leader's thread; kind: `enum busy`. Requests that follow so many messages
  *                                      are dropped until BUSY_SEEN, and the forwarding end answers them with the error BUSY
- *   KILLED        session number       the request's script was killed. The reply follows, unless the line is lost
+ *   KILLED        session number       the request's script was killed. The reply follows, unless the stream is lost
  * The forwarding end:
  *   BUSY_SEEN                          answers each BUSY but that of BUSY_NOT
  *   WAS_KILLED    session number       precedes such a request when it is resent, so that it only gets its error
@@ -84,7 +84,7 @@ enum forwarding_item {
     ITEM_WAS_KILLED,
     ITEM_EXPIRED_SINCE,
     ITEM_EVENTS_SINCE,
-    ITEM_COPIES_PING, /* these two: copy_lines.h */
+    ITEM_COPIES_PING, /* these two: copy_streams.h */
     ITEM_COPY_FORGET,
     FORWARDING_ITEMS
 };
@@ -108,7 +108,7 @@ enum serving_item {
     ITEM_CURSOR,
     ITEM_BUSY,
     ITEM_KILLED,
-    ITEM_COPY_INVALID, /* these three: copy_lines.h */
+    ITEM_COPY_INVALID, /* these three: copy_streams.h */
     ITEM_COPIES_SUSPECT,
     ITEM_COPIES_PONG,
     SERVING_ITEMS
@@ -148,7 +148,7 @@ void request_pool_fini(struct request_pool *s);
 
 static inline uint64_t remote_hash(uint64_t number) { return number * UINT64_C(0x9e3779b97f4a7c15); }
 
-#define FORWARDED_BACKLOG_BYTES (4U << 20) /* a line with this many unacknowledged bytes is full */
+#define FORWARDED_BACKLOG_BYTES (4U << 20) /* a stream with this many unacknowledged bytes is full */
 struct host;
 size_t reply_window(const struct host *h, unsigned share); /* that limit, capped at 1/share of maxmemory-clients */
 

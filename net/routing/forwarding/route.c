@@ -11,7 +11,7 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/invalidation/event_cursor.h"
 #include "net/routing/invalidation/expiry_events.h"
 #include "net/routing/forwarding/message_queue.h"
@@ -26,7 +26,7 @@
 
 struct route {
     const struct destination_kind *kind;
-    struct line_user user;
+    struct stream_user user;
     pthread_mutex_t lock;
     struct route_link link;
     int64_t looked_us;
@@ -37,15 +37,15 @@ struct route {
     struct sender *last_sender; /* the last one that got a reply; may be NULL */
     struct mem_account account;
     uint64_t sender_numbers, open_count; /* open_count: senders with open requests */
-    struct sorted scripts;               /* hashes of the scripts sent on this line */
+    struct sorted scripts;               /* hashes of the scripts sent on this stream */
     int64_t wanted_events;
     unsigned wants; /* enum want */
     struct buf out;
-    size_t backlog;      /* upper bound of the line's backlog */
+    size_t backlog;      /* upper bound of the stream's backlog */
     struct fifo queue;   /* senders waiting for room */
     uint64_t pieces_end; /* see pieces_may_send */
     struct route_counts counts;
-    uint64_t messages; /* sent on this line */
+    uint64_t messages; /* sent on this stream */
     enum busy busy;
     int64_t expiries_ms; /* since when this node wants the event `expired`; 0: it does not */
     struct event_cursor cursor;
@@ -57,7 +57,7 @@ static int64_t now_us(const struct route *r) { return node_now(r->link.host->nod
 static bool has_number(void *sender, const void *number) { return ((struct sender *)sender)->number == *(const uint64_t *)number; }
 
 static void send_out(struct route *r) {
-    if (r->out.len) gossip_line_send(gossip_of(r), r->link.line, buf_bytes(&r->out));
+    if (r->out.len) gossip_stream_send(gossip_of(r), r->link.stream, buf_bytes(&r->out));
     r->messages += r->out.len > 0;
     r->backlog += r->out.len;
     buf_empty(&r->out, KEPT_BYTES);
@@ -156,20 +156,20 @@ static void put_requests(struct route *r, struct forwarded *first) {
 static bool has_room(struct route *r) {
     uint64_t most = queues_limit(&r->link.host->node->queues, QUEUE_STREAMS, FORWARDED_BACKLOG_BYTES);
     if (r->backlog < most) return true;
-    struct line_progress line = gossip_line_progress(gossip_of(r), r->link.line);
-    r->backlog = line.queued - line.confirmed;
-    return r->backlog < most + pieces_in_flight(line, r->pieces_end);
+    struct stream_progress stream = gossip_stream_progress(gossip_of(r), r->link.stream);
+    r->backlog = stream.queued - stream.confirmed;
+    return r->backlog < most + pieces_in_flight(stream, r->pieces_end);
 }
 
 /* A long request fills its batch, so it is the last one. Returns false while pieces of it are left. */
 static bool upload(struct route *r, struct sender *c) {
     const struct forwarded *e = c->last_unsent;
     if (e->bytes.len < LONG_REQUEST_BYTES || gossip_level(gossip_of(r)) < LEVEL_FAR_LINKS) return true;
-    while (c->uploaded < e->bytes.len && pieces_may_send(gossip_line_progress(gossip_of(r), r->link.line), r->pieces_end)) {
+    while (c->uploaded < e->bytes.len && pieces_may_send(gossip_stream_progress(gossip_of(r), r->link.stream), r->pieces_end)) {
         pack_number(&r->out, ITEM_REQUEST_PIECE);
         piece_pack(&r->out, c->number, e->number, buf_bytes(&e->bytes), &c->uploaded);
         send_out(r);
-        r->pieces_end = gossip_line_progress(gossip_of(r), r->link.line).queued;
+        r->pieces_end = gossip_stream_progress(gossip_of(r), r->link.stream).queued;
     }
     return c->uploaded == e->bytes.len;
 }
@@ -186,7 +186,7 @@ static void send_queued(struct route *r) {
     send_out(r);
 }
 
-/* After a partition, a destination is reachable before it accepts a line, so requests must wait again. The route is unlocked around
+/* After a partition, a destination is reachable before it accepts a stream, so requests must wait again. The route is unlocked around
  * is_reachable, which may take the lock of gossip. */
 static void reset_timeout(struct route *r) {
     if (now_us(r) < r->looked_us + MS) return;
@@ -225,7 +225,7 @@ static void send_batch(struct sender *c) {
 
 enum writes_there route_writes_of(struct route *r, struct sender *c, bool forgets) {
     pthread_mutex_lock(&r->lock);
-    enum writes_there writes = !c->wrote_on ? WROTE_NOTHING : c->wrote_on == r->link.line ? WROTE_THERE : WROTE_ON_LOST_NODE;
+    enum writes_there writes = !c->wrote_on ? WROTE_NOTHING : c->wrote_on == r->link.stream ? WROTE_THERE : WROTE_ON_LOST_NODE;
     if (forgets && writes == WROTE_ON_LOST_NODE) c->wrote_on = 0;
     pthread_mutex_unlock(&r->lock);
     return writes;
@@ -240,7 +240,7 @@ static void unblock(struct forwarded *e, bool error) {
         send_out(r);
     }
     pthread_mutex_unlock(&r->lock);
-    gossip_lines_flush(gossip_of(r));
+    gossip_streams_flush(gossip_of(r));
 }
 
 static void resume(struct forwarded *paused) {
@@ -253,7 +253,7 @@ static void resume(struct forwarded *paused) {
         send_out(r);
     }
     pthread_mutex_unlock(&r->lock);
-    gossip_lines_flush(gossip_of(r));
+    gossip_streams_flush(gossip_of(r));
 }
 
 static struct sender *add_sender(struct session *s, unsigned destination) {
@@ -285,9 +285,9 @@ static void drop_sender(struct sender *c) {
 
 const struct carrier route_carrier = {add_sender, drop_sender, send_batch, unblock, resume};
 
-/* ----------------------------------------------------------------- the line */
+/* ----------------------------------------------------------------- the stream */
 
-/* A new line brings the events that this node has missed without one. */
+/* A new stream brings the events that this node has missed without one. */
 static void put_first_wants(struct route *r) {
     put_wants(r);
     if (r->cursor.is_whole) {
@@ -299,9 +299,9 @@ static void put_first_wants(struct route *r) {
     pack_number(&r->out, (uint64_t)max_i64(r->expiries_ms, expiry_events_known_ms(r->link.host)));
 }
 
-static void open_line(struct route *r) {
+static void open_stream(struct route *r) {
     bool resumes = gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS;
-    r->link.line = gossip_line_open(gossip_of(r), r->kind->port, r->link.node, &r->user);
+    r->link.stream = gossip_stream_open(gossip_of(r), r->kind->port, r->link.node, &r->user);
     r->link.aimed_us = now_us(r);
     pack_number(&r->out, ITEM_HELLO);
     pack_number(&r->out, r->link.host->run_id[0]);
@@ -330,12 +330,12 @@ static void forget_pieces(struct route *r) {
     }
 }
 
-/* Invalidations stop with the line, so cached replies are dropped. */
-static void close_line(struct route *r) {
-    if (r->link.line) gossip_line_close(gossip_of(r), r->link.line);
+/* Invalidations stop with the stream, so cached replies are dropped. */
+static void close_stream(struct route *r) {
+    if (r->link.stream) gossip_stream_close(gossip_of(r), r->link.stream);
     if (r->link.is_welcome && r->kind->disconnected) r->kind->disconnected(&r->link);
     if (r->link.is_welcome && r->wants & WANT_CHANGED) tracking_elsewhere_flushed(r->link.host->trackers);
-    r->link.line = r->link.preamble_at = r->wants = 0;
+    r->link.stream = r->link.preamble_at = r->wants = 0;
     r->link.is_welcome = r->link.has_tracked = false;
     r->wanted_events = 0;
     r->messages = 0;
@@ -345,8 +345,8 @@ static void close_line(struct route *r) {
     forget_scripts(r);
 }
 
-static void lose_line(struct route *r) {
-    close_line(r);
+static void lose_stream(struct route *r) {
+    close_stream(r);
     if (r->kind->wake) r->kind->wake(r->link.host);
 }
 
@@ -358,13 +358,13 @@ static void give_all_up(struct route *r) {
 void route_set_target(void *route, uint64_t node) {
     struct route *r = route;
     pthread_mutex_lock(&r->lock);
-    close_line(r);
+    close_stream(r);
     if (r->link.has_no_target && node) r->link.heard_us = now_us(r);
     r->link.node = node;
     r->link.has_no_target = !node;
     r->counts.leader_changes += node != 0;
     if (node)
-        open_line(r);
+        open_stream(r);
     else
         give_all_up(r);
     pthread_mutex_unlock(&r->lock);
@@ -379,11 +379,11 @@ struct route_link route_look(struct route *r) {
 
 uint64_t route_tell(struct route *r, struct bytes item) {
     pthread_mutex_lock(&r->lock);
-    uint64_t line = r->link.is_welcome ? r->link.line : 0;
-    if (line) buf_put_bytes(&r->out, item);
+    uint64_t stream = r->link.is_welcome ? r->link.stream : 0;
+    if (stream) buf_put_bytes(&r->out, item);
     send_out(r);
     pthread_mutex_unlock(&r->lock);
-    return line;
+    return stream;
 }
 
 void route_leave(struct route *r) {
@@ -394,28 +394,28 @@ void route_leave(struct route *r) {
     pthread_mutex_unlock(&r->lock);
 }
 
-static void on_closed(void *route, uint64_t line) {
+static void on_closed(void *route, uint64_t stream) {
     struct route *r = route;
     pthread_mutex_lock(&r->lock);
-    if (line == r->link.line) lose_line(r);
+    if (stream == r->link.stream) lose_stream(r);
     pthread_mutex_unlock(&r->lock);
 }
 
 void route_tick(struct route *r) {
     pthread_mutex_lock(&r->lock);
-    int64_t trip_us = gossip_line_trip_us(gossip_of(r), r->link.line);
+    int64_t trip_us = gossip_stream_trip_us(gossip_of(r), r->link.stream);
     if (trip_us) r->link.trip_ms = trip_us / MS;
     if (!r->link.is_welcome && r->kind->is_starting && r->kind->is_starting(&r->link)) r->link.heard_us = now_us(r) + 1;
-    int64_t arriving_us = gossip_line_progress(gossip_of(r), r->link.line).arriving_us;
+    int64_t arriving_us = gossip_stream_progress(gossip_of(r), r->link.stream).arriving_us;
     if (arriving_us > r->link.heard_us) r->link.heard_us = arriving_us; /* heartbeats wait behind a long message */
     bool has_lost = r->kind->is_down(&r->link);
-    if (has_lost && r->link.is_welcome) close_line(r);
+    if (has_lost && r->link.is_welcome) close_stream(r);
     if (has_lost) give_all_up(r);
-    if (!r->kind->wake && r->link.node && !r->link.line && now_us(r) >= r->link.aimed_us + REOPEN_MS * MS) open_line(r);
+    if (!r->kind->wake && r->link.node && !r->link.stream && now_us(r) >= r->link.aimed_us + REOPEN_MS * MS) open_stream(r);
     if (r->link.is_welcome) put_wants(r);
     send_queued(r);
     pthread_mutex_unlock(&r->lock);
-    gossip_lines_flush(gossip_of(r));
+    gossip_streams_flush(gossip_of(r));
 }
 
 /* ----------------------------------------------------------- incoming items */
@@ -512,7 +512,7 @@ static void take_reply(struct route *r, struct unpacker u) {
     uint64_t lasts_ms = unpack_number(&u);
     if (reads.len) c->open->lasts_ms = lasts_ms;
     if (unpack_more(&u)) keep_report(c->open, unpack_text(&u));
-    if (c->open->writes) c->wrote_on = r->link.line;
+    if (c->open->writes) c->wrote_on = r->link.stream;
     if (flags & REPLY_IN_PIECES && !u.bad) {
         c->open->pieces.has_reply = true;
         join_pieces(r, c);
@@ -591,7 +591,7 @@ static void take_goodbye(struct route *r, struct unpacker *u) {
     r->link.last_token = token_unpack(u);
     for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));)
         for (struct forwarded *e = c->open; e; e = e->later) atomic_store_explicit(&e->state, FORWARDED_WAITS, memory_order_relaxed);
-    lose_line(r);
+    lose_stream(r);
 }
 
 static void take_item(struct route *r, struct unpacker *u) {
@@ -637,7 +637,7 @@ static void take_item(struct route *r, struct unpacker *u) {
     case ITEM_COPY_INVALID:
     case ITEM_COPIES_SUSPECT:
     case ITEM_COPIES_PONG:
-        copy_lines_take(&r->link, item, u);
+        copy_streams_take(&r->link, item, u);
         break;
     case ITEM_GOODBYE:
         take_goodbye(r, u);
@@ -665,13 +665,13 @@ static void take_item(struct route *r, struct unpacker *u) {
     }
 }
 
-static void on_message(void *route, uint64_t line, uint64_t node, struct bytes message) {
+static void on_message(void *route, uint64_t stream, uint64_t node, struct bytes message) {
     struct route *r = route;
     struct unpacker u = {message, false};
     (void)node;
     pthread_mutex_lock(&r->lock);
-    while (line == r->link.line && unpack_more(&u)) take_item(r, &u);
-    if (u.bad) lose_line(r);
+    while (stream == r->link.stream && unpack_more(&u)) take_item(r, &u);
+    if (u.bad) lose_stream(r);
     send_queued(r);
     pthread_mutex_unlock(&r->lock);
 }
@@ -684,7 +684,7 @@ struct route *route_new(struct host *host, unsigned destination) {
     r->link.number = destination;
     r->kind = destination_kind(destination);
     if (!r->kind->is_starting) r->link.heard_us = now_us(r) + 1;
-    r->user = (struct line_user){.message = on_message, .closed = on_closed, .arg = r};
+    r->user = (struct stream_user){.message = on_message, .closed = on_closed, .arg = r};
     lock_init(&r->lock, LOCK_ROUTE);
     forget_scripts(r);
     return r;
@@ -697,7 +697,7 @@ struct route *route_new_for_expiries(struct host *host) {
 }
 
 void route_free(struct route *r) {
-    gossip_lines_leave(gossip_of(r), &r->user);
+    gossip_streams_leave(gossip_of(r), &r->user);
     forget_scripts(r);
     event_cursor_clear(&r->cursor);
     table_fini(&r->senders, &r->account);

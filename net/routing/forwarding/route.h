@@ -1,6 +1,7 @@
 /* Carries this node's forwarded requests (protocol.h) to one destination, and their replies back.
  *
- * While the line is full, requests stay with their clients, which take turns. So they count in maxmemory-clients, and end with the client.
+ * While the stream is full, requests stay with their clients, which take turns. So they count in maxmemory-clients, and end with the
+ * client.
  *
  * Threads: any. The route's lock guards the fields marked "guarded". */
 #ifndef ANNEAL_NET_ROUTING_FORWARDING_ROUTE_H
@@ -78,11 +79,11 @@ struct sender {
     unsigned destination;
     uint64_t number;
     struct forwarded *open; /* the first unfinished request; guarded, as are `wrote_on` and the bytes of open requests */
-    uint64_t wrote_on;      /* the line that carried the last write; 0: none */
+    uint64_t wrote_on;      /* the stream that carried the last write; 0: none */
     uint64_t message;       /* the number of the message that carried the open requests; guarded */
     struct forwarded *unsent, *last_unsent;
     size_t uploaded;         /* bytes of its last request that have left in pieces; guarded */
-    struct fifo_link queued; /* while waiting for room on the line; guarded */
+    struct fifo_link queued; /* while waiting for room on the stream; guarded */
 };
 
 #define ROUTE_COUNTS(X)                                                                                                                    \
@@ -105,26 +106,26 @@ void route_counts(struct route *r, struct route_counts *out);
 /* The part of a route that its destination sees. */
 struct route_link {
     struct host *host;
-    unsigned number;     /* of the destination */
-    uint64_t node, line; /* 0: none */
-    bool is_welcome;     /* the node takes requests on this line */
-    bool has_no_target;  /* no node of the destination serves */
-    bool has_tracked;    /* a request on this line has asked to track its keys */
+    unsigned number;       /* of the destination */
+    uint64_t node, stream; /* 0: none */
+    bool is_welcome;       /* the node takes requests on this stream */
+    bool has_no_target;    /* no node of the destination serves */
+    bool has_tracked;      /* a request on this stream has asked to track its keys */
     bool is_for_expiries;
     int64_t heard_us, aimed_us, trip_ms;
-    uint64_t preamble_at; /* for put_preamble; 0 on a new line */
+    uint64_t preamble_at; /* for put_preamble; 0 on a new stream */
 
     uint64_t served_by;             /* the node of the last WELCOME */
     struct gossip_token last_token; /* of its GOODBYE; {0}: none */
-    bool has_left;                  /* route_leave has ended that line, and no other one was tried yet */
-    bool has_returned;              /* that node has taken the line again, after another one was behind */
+    bool has_left;                  /* route_leave has ended that stream, and no other one was tried yet */
+    bool has_returned;              /* that node has taken the stream again, after another one was behind */
 };
 static inline int64_t route_silence_us(const struct route_link *l) { return node_now(l->host->node).mono_us - l->heard_us; }
 struct route_link route_look(struct route *r);
-uint64_t route_tell(struct route *r, struct bytes item); /* sends an item, and returns its line; 0: there is none */
-void route_leave(struct route *r);                       /* closes the line gracefully, so that no request fails */
+uint64_t route_tell(struct route *r, struct bytes item); /* sends an item, and returns its stream; 0: there is none */
+void route_leave(struct route *r);                       /* closes the stream gracefully, so that no request fails */
 
-extern const struct carrier route_carrier; /* call gossip_lines_flush after `send` */
+extern const struct carrier route_carrier; /* call gossip_streams_flush after `send` */
 /* Tells whether the sender has written, and whether its current node took those writes. `forgets` resets WROTE_ON_LOST_NODE. */
 enum writes_there { WROTE_NOTHING, WROTE_THERE, WROTE_ON_LOST_NODE };
 enum writes_there route_writes_of(struct route *r, struct sender *c, bool forgets);

@@ -1,6 +1,6 @@
 /* Tracks the copies that leaves (net/leaf) keep, so that the cost of a write grows only with the copies of its key.
  *
- * A **holder** is a leaf of this node, or a node of another group that has leaves (copy_lines.h). An entry pairs the id of a key with a
+ * A **holder** is a leaf of this node, or a node of another group that has leaves (copy_streams.h). An entry pairs the id of a key with a
  * holder. The key's next change removes the entry, and tells the holder. So add the entry before the key is read.
  *
  * Threads: any. */

@@ -1,7 +1,7 @@
 /* Delivers the event `expired` once in a cluster with groups or decided keys, although its source may change.
  *
  * All nodes of a group see a key expire, and so may both sides of a key transfer. The subscriber's node drops repeats, which it knows by
- * key and expiry time. Each node of a group keeps a backlog of these events, and sends it to a node that has lost its line to the group.
+ * key and expiry time. Each node of a group keeps a backlog of these events, and sends it to a node that has lost its stream to the group.
  * The backlog and the table of delivered events each take up to 2 MB, or 1/64 of maxmemory. Beyond that the oldest are dropped.
  *
  * A node may notice an expiry late, as when it reads the key's name from its SSD. So a key that has moved away still counts if it expired

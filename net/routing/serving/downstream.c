@@ -3,7 +3,7 @@
 #include "core/locks.h"
 #include "core/minmax.h"
 #include "net/routing/forwarding/pieces.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/serving/forwarded_scripts.h"
 
 #define NOTICE_BYTES_MAX (256U << 20)
@@ -23,11 +23,11 @@ size_t downstream_notice_limit(const struct downstream *peer) {
     return most ? min_u64(NOTICE_BYTES_MIN + most / 8, NOTICE_BYTES_MAX) : NOTICE_BYTES_MAX;
 }
 
-/* The rest of the line's backlog is replies, which have their own flow control. */
+/* The rest of the stream's backlog is replies, which have their own flow control. */
 void downstream_limit_notices(struct downstream *peer) {
     if (!peer->notice_bytes) return;
     size_t unsent = peer->held_bytes + peer->out.len + peer->stale.len;
-    peer->notice_bytes = min_u64(peer->notice_bytes, unsent + gossip_line_backlog(downstream_gossip(peer), peer->line));
+    peer->notice_bytes = min_u64(peer->notice_bytes, unsent + gossip_stream_backlog(downstream_gossip(peer), peer->stream));
     peer->has_failed |= peer->notice_bytes > downstream_notice_limit(peer);
 }
 
@@ -36,7 +36,7 @@ void downstream_send_at_once(const struct downstream *peer, enum serving_item ki
     pack_number(&item, kind);
     pack_number(&item, a);
     pack_number(&item, b);
-    gossip_line_send(downstream_gossip(peer), peer->line, buf_bytes(&item));
+    gossip_stream_send(downstream_gossip(peer), peer->stream, buf_bytes(&item));
     buf_fini(&item);
 }
 
@@ -86,7 +86,7 @@ static void take_hello(struct downstreams *peers, struct downstream *peer, struc
     }
 }
 
-static void take_line_item(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
+static void take_stream_item(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
     enum forwarding_item item = (enum forwarding_item)unpack_at_most(u, FORWARDING_ITEMS - 1);
     if ((item == ITEM_HELLO) != (peer->stage == DOWNSTREAM_OPEN) || u->bad) {
         unpack_fail(u);
@@ -118,15 +118,15 @@ static void take_message(struct downstreams *peers, struct downstream *peer, str
     while (unpack_more(&u)) {
         struct session_items items = take_session_items(peer, &u);
         if (!items.bytes.len)
-            take_line_item(peers, peer, &u);
+            take_stream_item(peers, peer, &u);
         else if (peer->stage == DOWNSTREAM_OPEN || !peers->owner->pass_on(peers, peer, &items))
             unpack_fail(&u);
     }
     if (u.bad) downstream_close(peers, peer);
 }
 
-bool downstreams_try_pass_on(struct downstreams *peers, uint64_t line, struct bytes message) {
-    struct downstream *peer = downstreams_find(peers, line);
+bool downstreams_try_pass_on(struct downstreams *peers, uint64_t stream, struct bytes message) {
+    struct downstream *peer = downstreams_find(peers, stream);
     if (!peer || peer->stage != DOWNSTREAM_WELCOME) return false;
     struct session_items items = take_session_items(peer, &(struct unpacker){message, false});
     if (items.bytes.len < message.len) return false;
@@ -136,15 +136,15 @@ bool downstreams_try_pass_on(struct downstreams *peers, uint64_t line, struct by
 
 /* ----------------------------------------------------------------- lifetime */
 
-struct downstream *downstreams_find(const struct downstreams *peers, uint64_t line) {
+struct downstream *downstreams_find(const struct downstreams *peers, uint64_t stream) {
     struct downstream *peer = peers->first;
-    while (peer && peer->line != line) peer = peer->next;
+    while (peer && peer->stream != stream) peer = peer->next;
     return peer;
 }
 
 static struct downstream *add_downstream(struct downstreams *peers, const struct letter *first) {
     struct downstream *peer = mem_zero(1, peers->owner->peer_bytes);
-    *peer = (struct downstream){peers->first, peers->worker, .line = first->line, .node = first->node};
+    *peer = (struct downstream){peers->first, peers->worker, .stream = first->stream, .node = first->node};
     lock_init(&peer->copies_lock, LOCK_REMOTE_COPIES);
     return peers->first = peer;
 }
@@ -152,7 +152,7 @@ static struct downstream *add_downstream(struct downstreams *peers, const struct
 void downstreams_take_mail(struct downstreams *peers, struct mailbox *mail) {
     struct letter letter;
     for (struct unpacker letters = mailbox_take(mail); letter_next(&letters, &letter);) {
-        struct downstream *peer = downstreams_find(peers, letter.line);
+        struct downstream *peer = downstreams_find(peers, letter.stream);
         if (!letter.is_end)
             take_message(peers, peer ? peer : add_downstream(peers, &letter), letter.bytes);
         else if (peer)
@@ -164,7 +164,7 @@ void downstream_close(struct downstreams *peers, struct downstream *peer) {
     struct downstream **at = &peers->first;
     while (*at != peer) at = &(*at)->next;
     *at = peer->next;
-    gossip_line_close(downstream_gossip(peer), peer->line);
+    gossip_stream_close(downstream_gossip(peer), peer->stream);
     peer->stage = DOWNSTREAM_LEFT;
     peers->owner->retire(peers, peer);
     peers->owner->follow_wants(peers);

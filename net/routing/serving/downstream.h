@@ -1,5 +1,5 @@
-/* A **downstream** is a node that forwards requests here, on one line (forwarding/protocol.h). This file reads the items that concern the
- * whole line, and passes those of each session on to a share (share.h).
+/* A **downstream** is a node that forwards requests here, on one stream (forwarding/protocol.h). This file reads the items that concern the
+ * whole stream, and passes those of each session on to a share (share.h).
  *
  * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/consensus/serving.h), or the serving code of a node in a
  * group (net/slots/serving.h). Threads: one at a time, unless a field says otherwise. */
@@ -11,14 +11,14 @@
 #include "net/routing/invalidation/event_cursor.h"
 #include "persist/decided/raft_log.h"
 
-/* SEALED: the HELLO waits for a Raft commit. LEAVING: new requests are ignored. LEFT: GOODBYE was sent, or the line has closed. */
+/* SEALED: the HELLO waits for a Raft commit. LEAVING: new requests are ignored. LEFT: GOODBYE was sent, or the stream has closed. */
 enum downstream_stage { DOWNSTREAM_OPEN, DOWNSTREAM_GREETED, DOWNSTREAM_SEALED, DOWNSTREAM_WELCOME, DOWNSTREAM_LEAVING, DOWNSTREAM_LEFT };
 
 /* The first field of the owner's own struct. */
 struct downstream {
     struct downstream *next;
     struct worker *worker; /* the owner's */
-    uint64_t line, node, messages;
+    uint64_t stream, node, messages;
     enum downstream_stage stage;
     int64_t since_us; /* when GREETED or LEAVING began */
     bool has_failed;  /* the owner must close it, and send nothing more */
@@ -34,7 +34,7 @@ struct downstream {
     size_t held_bytes;     /* taken from `out` by the owner, but not sent yet */
     size_t notice_bytes;   /* upper bound of the pending events and invalidations */
     struct {
-        _Atomic int64_t bytes;               /* of replies that are not on the line yet, here and in all shares. Any thread */
+        _Atomic int64_t bytes;               /* of replies that are not on the stream yet, here and in all shares. Any thread */
         int64_t own_bytes;                   /* the part of `out` and held_bytes */
         struct share *_Atomic sends_longest; /* its longest reply does not count (forwarding/pieces.h). Any thread */
     } unsent;
@@ -44,7 +44,7 @@ struct downstream {
     struct session *listener;                 /* tracks keys for the downstream, in a group */
     struct group_shares *shares;              /* net/slots/runners.h */
     struct relayed_writes *relayed;           /* net/slots/relayed_writes.h */
-    struct downstream_copies *_Atomic copies; /* invalidation/copy_lines.h. Any thread */
+    struct downstream_copies *_Atomic copies; /* invalidation/copy_streams.h. Any thread */
     pthread_mutex_t copies_lock;              /* held to create, add to or end `copies` */
     struct event_progress {                   /* net/slots/event_stream.h */
         struct event_cursor cursor;           /* of EVENTS_SINCE, until that is answered */
@@ -78,11 +78,11 @@ struct downstream_owner {
     void (*retire)(struct downstreams *peers, struct downstream *peer); /* ends the shares of a closed one, and then frees it */
 };
 
-struct downstream *downstreams_find(const struct downstreams *peers, uint64_t line); /* NULL: there is none */
-/* A new line opens a downstream, and its HELLO closes the earlier ones of that node. */
+struct downstream *downstreams_find(const struct downstreams *peers, uint64_t stream); /* NULL: there is none */
+/* A new stream opens a downstream, and its HELLO closes the earlier ones of that node. */
 void downstreams_take_mail(struct downstreams *peers, struct mailbox *mail);
 /* Passes a message on if it has only the items of one session of a welcome downstream. Any locks may be held. */
-bool downstreams_try_pass_on(struct downstreams *peers, uint64_t line, struct bytes message);
+bool downstreams_try_pass_on(struct downstreams *peers, uint64_t stream, struct bytes message);
 void downstreams_fini(struct downstreams *peers);
 
 static inline struct gossip *downstream_gossip(const struct downstream *peer) { return node_wide(host_front(peer->worker->host)->node); }
@@ -91,7 +91,7 @@ void downstream_send_at_once(const struct downstream *peer, enum serving_item ki
 void downstream_count_unsent(struct downstream *peer);                     /* after `out` or held_bytes has changed */
 size_t downstream_notice_limit(const struct downstream *peer);             /* of the events and invalidations that it has not read */
 void downstream_limit_notices(struct downstream *peer);                    /* sets has_failed beyond that limit */
-void downstream_close(struct downstreams *peers, struct downstream *peer); /* closes its line too */
+void downstream_close(struct downstreams *peers, struct downstream *peer); /* closes its stream too */
 void downstream_free(struct downstream *peer);
 
 #endif

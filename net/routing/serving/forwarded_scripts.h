@@ -1,4 +1,4 @@
-/* The scripts that a line has brought since its last FORGET (protocol.h). Requests that wait for another thread keep a reference, so that
+/* The scripts that a stream has brought since its last FORGET (protocol.h). Requests that wait for another thread keep a reference, so that
  * a later FORGET does not take their scripts. NULL is an empty set.
  *
  * Threads: any. */

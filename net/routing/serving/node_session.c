@@ -8,7 +8,7 @@
 #include "net/commands/engine/renames.h"
 #include "net/routing/cross_group/cross_rename.h"
 #include "net/routing/cross_group/split_exec.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/locating/locate.h"
 #include "net/routing/serving/restrictions.h"
 

@@ -3,9 +3,9 @@
 #include "core/minmax.h"
 #include "net/routing/serving/node_session.h"
 
-#define ROOM_POLL_US 1000 /* a line does not signal free room */
+#define ROOM_POLL_US 1000 /* a stream does not signal free room */
 #define WINDOW_BYTES_MIN (64U << 10)
-#define LINE_DIVISOR 16U    /* replies in flight to one node may take 1/16 of maxmemory-clients */
+#define STREAM_DIVISOR 16U  /* replies in flight to one node may take 1/16 of maxmemory-clients */
 #define SESSION_DIVISOR 64U /* replies to one client, 1/64 */
 
 void node_runner_charge(struct node_runner *r, int64_t bytes) {
@@ -20,20 +20,20 @@ static void drop_charged(struct share *share, struct buf *bytes) {
 
 /* ------------------------------------------------------------- flow control */
 
-static struct line_progress line_of(const struct share *share) {
-    return gossip_line_progress(downstream_gossip(share->whole), share->whole->line);
+static struct stream_progress stream_of(const struct share *share) {
+    return gossip_stream_progress(downstream_gossip(share->whole), share->whole->stream);
 }
 
-/* One long reply of the whole line does not count, nor do its pieces in flight. So the result may be negative. */
+/* One long reply of the whole stream does not count, nor do its pieces in flight. So the result may be negative. */
 static int64_t long_bytes(struct share *share) {
     struct share *_Atomic *sends_longest = &share->whole->unsent.sends_longest, *other = NULL;
     if (!share->flow.long_replies.turns.first) {
         if (atomic_load(sends_longest) == share) atomic_store(sends_longest, NULL);
         return 0;
     }
-    struct line_progress line = line_of(share);
-    if (!atomic_compare_exchange_strong(sends_longest, &other, share) && other != share) line.window = UINT64_MAX;
-    return (int64_t)long_replies_backlog(&share->flow.long_replies, line) - (int64_t)(line.queued - line.confirmed);
+    struct stream_progress stream = stream_of(share);
+    if (!atomic_compare_exchange_strong(sends_longest, &other, share) && other != share) stream.window = UINT64_MAX;
+    return (int64_t)long_replies_backlog(&share->flow.long_replies, stream) - (int64_t)(stream.queued - stream.confirmed);
 }
 
 void share_count_unsent(struct share *share) {
@@ -46,8 +46,8 @@ void share_count_unsent(struct share *share) {
 static void measure_backlog(struct share *share) {
     share_count_unsent(share);
     int64_t elsewhere = atomic_load(&share->whole->unsent.bytes) - (int64_t)share->out.len;
-    struct line_progress line = line_of(share);
-    share->flow.backlog = (size_t)max_i64(0, (int64_t)(line.queued - line.confirmed) + elsewhere);
+    struct stream_progress stream = stream_of(share);
+    share->flow.backlog = (size_t)max_i64(0, (int64_t)(stream.queued - stream.confirmed) + elsewhere);
 }
 
 static bool fills_window(const struct share *share, size_t bytes, unsigned divisor) {
@@ -56,7 +56,7 @@ static bool fills_window(const struct share *share, size_t bytes, unsigned divis
 
 static bool is_full(struct share *share, bool must_measure) {
     if (must_measure || share->out.len > share->flow.counted_out + WINDOW_BYTES_MIN) measure_backlog(share);
-    return fills_window(share, share_waiting_bytes(share), LINE_DIVISOR);
+    return fills_window(share, share_waiting_bytes(share), STREAM_DIVISOR);
 }
 
 bool share_has_room(struct remote_session *s) {
@@ -87,11 +87,11 @@ void share_send_in_pieces(struct node_session *v) {
 static void send_pieces(struct share *share) {
     struct gossip *g = downstream_gossip(share->whole);
     bool hurries = share->stage != DOWNSTREAM_WELCOME;
-    for (struct node_session *v; (v = long_replies_send(&share->flow.long_replies, g, share->whole->line, hurries));) {
+    for (struct node_session *v; (v = long_replies_send(&share->flow.long_replies, g, share->whole->stream, hurries));) {
         drop_charged(share, &v->long_reply.bytes);
         remote_session_pause(&v->base, PAUSE_UNSENT, false);
     }
-    gossip_lines_flush(g);
+    gossip_streams_flush(g);
 }
 
 int64_t node_runner_step(struct node_runner *r, int64_t now_us) {
@@ -172,8 +172,8 @@ static void take_piece(struct reader *r) {
     }
     buf_put_bytes(request, p.bytes);
     node_runner_charge(r->share->runner, (int64_t)p.bytes.len);
-    gossip_line_send(downstream_gossip(peer), peer->line, bytes_str(""));
-    gossip_lines_flush(downstream_gossip(peer));
+    gossip_stream_send(downstream_gossip(peer), peer->stream, bytes_str(""));
+    gossip_streams_flush(downstream_gossip(peer));
 }
 
 static void take_item(struct reader *r) {

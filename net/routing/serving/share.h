@@ -35,7 +35,7 @@ struct share {
     struct {
         struct fifo stalled;
         struct long_replies long_replies;
-        size_t backlog;     /* bytes on the line, with the owner and in other shares */
+        size_t backlog;     /* bytes on the stream, with the owner and in other shares */
         int64_t counted;    /* this share's part of whole->unsent */
         size_t counted_out; /* out.len at that time */
     } flow;

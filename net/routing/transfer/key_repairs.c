@@ -1,6 +1,6 @@
 #include "net/routing/transfer/key_repairs.h"
 
-#include "lattice/cache/mend.h"
+#include "lattice/cache/repair.h"
 
 #define FETCHED_AT_ONCE 2U /* they are pinned, and may be large */
 #define LOST_US 3000000    /* a value that no node can send for so long is left to the transfer, which waits or reports it */
@@ -32,7 +32,7 @@ bool key_repairs_run(struct key_repairs *r, struct node *node, uint32_t first_sh
         if (!node_enter(node, shard)) return false;
         if (!r->walk.is_listed) {
             r->walk = (struct key_walk){node, shard, wants_none, .window = FETCHED_AT_ONCE, .is_listed = true};
-            mend_list_waiting(node->shards[shard], &r->walk.hashes);
+            repair_list_waiting(node->shards[shard], &r->walk.hashes);
         }
         bool is_done = fetch_all(r, node_now(node));
         node_unlock(node, shard);

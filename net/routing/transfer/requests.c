@@ -3,12 +3,12 @@
 #include "core/mem.h"
 #include "core/pack.h"
 
-void transfer_request_send(struct gossip *g, uint64_t line, unsigned kind, uint64_t number, struct bytes text) {
+void transfer_request_send(struct gossip *g, uint64_t stream, unsigned kind, uint64_t number, struct bytes text) {
     struct buf out = {0};
     pack_number(&out, kind);
     pack_number(&out, number);
     pack_text(&out, text);
-    gossip_line_send(g, line, buf_bytes(&out));
+    gossip_stream_send(g, stream, buf_bytes(&out));
     buf_fini(&out);
 }
 

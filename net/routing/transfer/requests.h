@@ -6,7 +6,7 @@
 #define ANNEAL_NET_ROUTING_TRANSFER_REQUESTS_H
 
 #include "core/fifo.h"
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 
 struct transfer_request {
     struct fifo_link link;
@@ -18,7 +18,7 @@ struct transfer_request {
     const char *failure; /* a handler may set it; NULL: none has */
 };
 
-void transfer_request_send(struct gossip *g, uint64_t line, unsigned kind, uint64_t number, struct bytes text);
+void transfer_request_send(struct gossip *g, uint64_t stream, unsigned kind, uint64_t number, struct bytes text);
 void transfer_requests_add(struct fifo *queue, struct bytes message, unsigned kind_count); /* mem_free frees a request with its text */
 void transfer_requests_fini(struct fifo *queue);
 

@@ -19,7 +19,7 @@ static bool others_have_keys(const struct migrator *m) {
 /* These two return the reason why the bootstrap must wait, or NULL. */
 static const char *obstacle_with_keys(const struct migrator *m) {
     ROSTER_EACH (f, &m->nodes)
-        if (f->is_up && !f->is_self && (!f->is_heard || f->announcement.map_hash)) return "another node has not told its map";
+        if (f->is_up && !f->is_self && (!f->is_reachable || f->announcement.map_hash)) return "another node has not told its map";
     return others_have_keys(m) ? "several groups have keys from before, and only one can keep them; start the others with empty dirs"
                                : NULL;
 }
@@ -31,7 +31,7 @@ static const char *obstacle_without_keys(const struct migrator *m, size_t groups
     if (join.given && !join.answered && m->nodes.count == 1) return "no node of `join` has answered";
     if (groups < (size_t)config_integer(m->host->config, OPTION_GROUPS)) return "fewer groups have joined than the option `groups` says";
     ROSTER_EACH (f, &m->nodes) {
-        if (!*f->group.text && (!f->is_up || (f->is_heard && !f->announcement.map_hash))) continue; /* voter only */
+        if (!*f->group.text && (!f->is_up || (f->is_reachable && !f->announcement.map_hash))) continue; /* voter only */
         if (!roster_node_has(f, ANNOUNCEMENT_LOADED) || f->announcement.view != view)
             return "some nodes are down, or not connected to each other; ANNEAL FORGET removes one that is lost";
         if (f->announcement.map_hash || f->announcement.flags & (ANNOUNCEMENT_HAS_KEYS | ANNOUNCEMENT_UNSURE) || f->node < m->self)

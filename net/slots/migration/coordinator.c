@@ -24,7 +24,7 @@
 
 enum stage {
     IDLE,
-    JOINING,
+    ENLISTING,
     TELLING,
     RESTING,
     FREEZING,
@@ -48,7 +48,7 @@ static void request_map(struct migrator *m, enum move_request kind, uint64_t num
     request_all(m, TO_ALL, kind, number, buf_bytes(&m->packed));
 }
 
-static void request_token(struct migrator *m, enum audience to, const struct participant_line *of) {
+static void request_token(struct migrator *m, enum audience to, const struct participant_stream *of) {
     struct buf token = {0};
     token_pack(&token, &of->token);
     request_all(m, to, MOVE_HOLD, 0, buf_bytes(&token));
@@ -56,10 +56,10 @@ static void request_token(struct migrator *m, enum audience to, const struct par
 }
 
 /* Makes a participant wait for the writes of the other members of its group. */
-static void request_await(struct migrator *m, struct participant_line *who) {
+static void request_await(struct migrator *m, struct participant_stream *who) {
     const struct coordinator *c = &m->coordinator;
     struct buf tokens = {0};
-    for (const struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++)
+    for (const struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++)
         if (p->is_source == who->is_source && p != who) token_pack(&tokens, &p->token);
     if (tokens.len) request_one(m, who, MOVE_AWAIT, 0, buf_bytes(&tokens));
     buf_fini(&tokens);
@@ -68,8 +68,8 @@ static void request_await(struct migrator *m, struct participant_line *who) {
 /* Within an attempt, CLEAR tells the receiver. */
 static void request_expect(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
-    for (struct participant_line *p = c->participants; c->sends_expect && p < c->participants + c->participant_count; p++)
-        if (!p->is_source && (p != c->receiver || c->stage == JOINING))
+    for (struct participant_stream *p = c->participants; c->sends_expect && p < c->participants + c->participant_count; p++)
+        if (!p->is_source && (p != c->receiver || c->stage == ENLISTING))
             request_one(m, p, MOVE_EXPECT, c->receiver->node, (struct bytes){0});
 }
 
@@ -114,7 +114,7 @@ static void give_up(struct migrator *m) {
     bool has_frozen = c->stage >= FREEZING && c->stage < COMMITTING;
     if (has_frozen && map_end_attempt(&m->map, &c->move, false)) maps_change(m);
     maps_settle(m);
-    if (c->stage > JOINING) request_map(m, MOVE_TELL, 0);
+    if (c->stage > ENLISTING) request_map(m, MOVE_TELL, 0);
     if (*c->obstacle) {
         atomic_fetch_add(&m->grouped->moves_interrupted, 1);
         log_line(LOG_WARNING, "groups: the move from %s to %s pauses, and will resume automatically: %s", m->group->text, c->move.to.text,
@@ -133,11 +133,11 @@ static void begin(struct migrator *m) {
     if (plan_is_reached(&m->map) || !coordinator_is_self(m) || !choose_target(m)) {
         c->obstacle[0] = 0;
     } else if (map_frozen_for(&m->map, m->group)) {
-        if (!m->participant.line)
+        if (!m->participant.stream)
             coordinator_set_obstacle(c, "a shard is frozen until all members of both groups have told how its move has ended");
-    } else if (!m->participant.line && participants_connect(m)) {
+    } else if (!m->participant.stream && participants_connect(m)) {
         request_map(m, MOVE_JOIN, 0);
-        enter(m, JOINING);
+        enter(m, ENLISTING);
     }
 }
 
@@ -164,7 +164,7 @@ static void start_move(struct migrator *m) {
     c->sends_expect = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
     request_expect(m);
     request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0}); /* finds a failing disk or store before writes are frozen */
-    if (c->move.done || c->move.course == COURSE_RETURN) request_await(m, c->self); /* sweep_last_attempt needs the receipts */
+    if (c->move.done || c->move.course == COURSE_RETURN) request_await(m, c->self); /* sweep_last_attempt needs the tombstones */
     enter(m, TELLING);
 }
 
@@ -291,7 +291,7 @@ static void rest(struct migrator *m) {
 static bool await_merges(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     if (!participants_are_complete(m)) return false;
-    for (struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++)
+    for (struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++)
         if (p->is_source && p != c->self) request_await(m, p);
     request_expect(m);
     enter(m, MERGING);
@@ -345,7 +345,7 @@ static bool copy(struct migrator *m) {
 /* The source group confirms the deletes of the previous attempt. So a later coordinator has to sweep only the shards of one. */
 static void hold(struct migrator *m) {
     struct gossip_token own;
-    if (m->coordinator.keys.receipts.ballot && gossip_token(m->node->gossip, m->now_us, &own) == STATUS_OK)
+    if (m->coordinator.keys.tombstones.ballot && gossip_token(m->node->gossip, m->now_us, &own) == STATUS_OK)
         m->coordinator.self->token = own;
     request_token(m, TO_TARGET, m->coordinator.receiver);
     request_token(m, TO_SOURCE, m->coordinator.self);
@@ -354,7 +354,7 @@ static void hold(struct migrator *m) {
 
 static void commit(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
-    for (struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++)
+    for (struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++)
         if (p != c->self) request_one(m, p, MOVE_COMMIT, 0, (struct bytes){0});
     enter(m, COMMITTING);
 }
@@ -405,7 +405,7 @@ static bool advance(struct migrator *m) {
     if (c->stage == AWAITING && !c->self->unanswered) enter(m, COPYING);
     if (!participants_have_answered(c) || !maps_settle(m)) return true;
     switch ((enum stage)c->stage) {
-    case JOINING:
+    case ENLISTING:
         start_move(m);
         break;
     case TELLING:

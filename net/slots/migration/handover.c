@@ -16,14 +16,14 @@ static void request(struct migrator *m, enum move_request kind, uint64_t number,
 }
 
 static void connect_to(struct migrator *m, const struct roster_node *receiver) {
-    m->handover.receiver.line = gossip_line_open(m->mesh, LINE_MOVE, receiver->node, &m->handover.mail.user);
+    m->handover.receiver.stream = gossip_stream_open(m->mesh, STREAM_MOVE, receiver->node, &m->handover.mail.user);
     request(m, MOVE_JOIN, m->hash, buf_bytes(&m->packed));
 }
 
 bool handover_send_keys(struct migrator *m, const struct group_id *to, uint32_t shard, struct bytes records) {
     struct handover *h = &m->handover;
     const struct roster_node *receiver = best_node_of(m, to, true);
-    if (!receiver || h->receiver.line || m->now_us < h->due_us) return false;
+    if (!receiver || h->receiver.stream || m->now_us < h->due_us) return false;
     connect_to(m, receiver);
     request(m, MOVE_MERGE, shard, records);
     request(m, MOVE_HOLD, 0, (struct bytes){0});
@@ -61,7 +61,7 @@ static void send_to_one_group(struct migrator *m) {
     for (; s.shard < m->node->shard_count && node_enter(m->node, s.shard); s.shard++) {
         shard_scan_revocations(m->node->shards[s.shard], 0, SIZE_MAX, pack_if_foreign, &s);
         node_unlock(m->node, s.shard);
-        if (s.receiver && !h->receiver.line) connect_to(m, s.receiver);
+        if (s.receiver && !h->receiver.stream) connect_to(m, s.receiver);
         if (s.batch.len) request(m, MOVE_ADOPT, s.shard, buf_bytes(&s.batch));
         buf_fini(&s.batch);
     }
@@ -85,11 +85,11 @@ static void end_copies(struct migrator *m) {
 static void disconnect(struct migrator *m, bool is_done) {
     struct handover *h = &m->handover;
     if (is_done && h->founded == m->map.founded) end_copies(m);
-    gossip_line_close(m->mesh, h->receiver.line);
+    gossip_stream_close(m->mesh, h->receiver.stream);
     buf_fini(&h->names);
     h->has_sent_keys |= is_done && h->is_sending_keys;
     h->is_sending_keys = false;
-    h->receiver = (struct participant_line){0};
+    h->receiver = (struct participant_stream){0};
     h->due_us = m->now_us + (is_done ? 0 : (int64_t)rng_below(&m->rng, 2 * RETRY_MS * MS));
 }
 
@@ -97,18 +97,18 @@ void handover_step(struct migrator *m) {
     struct handover *h = &m->handover;
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&h->mail); letter_next(&letters, &letter);) {
-        if (letter.line != h->receiver.line) continue;
+        if (letter.stream != h->receiver.stream) continue;
         bool is_done = !letter.is_end && unpack_number(&(struct unpacker){letter.bytes, false});
         h->due_us = m->now_us + ANSWER_MS * MS;
         if (!is_done || !--h->receiver.unanswered) disconnect(m, is_done);
     }
-    size_t backlog = h->receiver.line ? gossip_line_backlog(m->mesh, h->receiver.line) : 0;
+    size_t backlog = h->receiver.stream ? gossip_stream_backlog(m->mesh, h->receiver.stream) : 0;
     if (backlog && backlog < h->backlog) h->due_us = m->now_us + ANSWER_MS * MS; /* a large key is crossing a slow link */
     h->backlog = backlog;
     if (m->now_us < h->due_us) return;
-    if (h->receiver.line)
+    if (h->receiver.stream)
         disconnect(m, false);
-    else if (handover_is_pending(m) && !m->participant.line && maps_settle(m))
+    else if (handover_is_pending(m) && !m->participant.stream && maps_settle(m))
         send_to_one_group(m);
 }
 

@@ -7,7 +7,7 @@
 
 #define FETCHED_AT_ONCE 64U
 
-enum record_kind { RECORD_REMOVALS, RECORD_UNSURE, RECORD_SURE /* by receipts */ };
+enum record_kind { RECORD_REMOVALS, RECORD_UNSURE, RECORD_SURE /* by tombstones */ };
 
 static void put_record(struct buf *out, uint64_t slot, struct buf *record) {
     pack_number(out, slot);
@@ -15,10 +15,10 @@ static void put_record(struct buf *out, uint64_t slot, struct buf *record) {
     buf_fini(record);
 }
 
-bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, struct receipt_index *index, int64_t after_ms,
+bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, struct tombstone_index *index, int64_t after_ms,
                       struct buf *out) {
     unsigned slot = slot_of(database_shown(key_name(key)));
-    uint64_t ballot = receipts_ballot(shard, slot);
+    uint64_t ballot = tombstones_ballot(shard, slot);
     struct key_transfer t;
     struct buf record = {0};
     if (!ballot && key_oldest_ms(shard, key) <= after_ms) return false;
@@ -35,9 +35,9 @@ bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, s
     return is_late;
 }
 
-bool late_writes_pack_removals(struct shard *shard, struct receipt_name *name, struct buf *out) {
+bool late_writes_pack_removals(struct shard *shard, struct tombstone_name *name, struct buf *out) {
     struct buf chunk = {0}, record = {0};
-    bool has_found = receipts_next_removals(shard, name, &chunk);
+    bool has_found = tombstones_next_removals(shard, name, &chunk);
     for (struct unpacker u = {buf_bytes(&chunk), false}; unpack_more(&u);) {
         uint64_t slot = unpack_number(&u) % SLOTS;
         pack_number(&record, RECORD_REMOVALS);

@@ -10,17 +10,17 @@
 #include "lattice/transfer/late_changes.h"
 #include "net/slots/migration/slot_keys.h"
 
-/* These append pairs of a slot and a record. The shard is locked. Without receipts, a key is late if all its writes are after `after_ms`.
+/* These append pairs of a slot and a record. The shard is locked. Without tombstones, a key is late if all its writes are after `after_ms`.
  * False: there is nothing to send. */
-bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, struct receipt_index *index, int64_t after_ms,
+bool late_writes_pack(struct node *node, struct shard *shard, struct key *key, struct tombstone_index *index, int64_t after_ms,
                       struct buf *out);
-bool late_writes_pack_removals(struct shard *shard, struct receipt_name *name, struct buf *out);
+bool late_writes_pack_removals(struct shard *shard, struct tombstone_name *name, struct buf *out);
 
 /* Starts as {0}. */
 struct late_merge {
     struct key_walk walk;
     size_t at;    /* in the records */
-    bool is_full; /* keys without receipts are left out */
+    bool is_full; /* keys without tombstones are left out */
 };
 /* DONE, FAILED if the records are malformed, or WAITS: then repeat the call. It locks the shard. */
 enum slice_result late_writes_merge(struct late_merge *merge, struct node *node, uint32_t shard, struct bytes records);

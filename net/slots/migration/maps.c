@@ -4,7 +4,8 @@
  * hash node->code, named by 'g' and its own hash. A field never changes, and all of them are joined. So FLUSHALL, which writes the fields
  * again, cannot bring an older map back.
  *
- * An announcement has the hash of its node's map. A node that sees another hash sends its map on LINE_MAP, and gets the other one back. */
+ * An announcement has the hash of its node's map. A node that sees another hash sends its map on STREAM_MAP, and gets the other one
+ * back. */
 #include "core/big_endian.h"
 #include "core/log.h"
 #include "gossip/trips.h"
@@ -96,7 +97,7 @@ static void store(struct migrator *m) {
 /* --------------------------------------------------------------- publishing */
 
 static bool may_have_more(const struct migrator *m, const struct roster_node *f) {
-    return f->is_heard && !f->is_self && f->announcement.map_hash && f->announcement.map_hash != m->hash;
+    return f->is_reachable && !f->is_self && f->announcement.map_hash && f->announcement.map_hash != m->hash;
 }
 
 static bool has_map_of(const struct migrator *m, const struct roster_node *f) {
@@ -140,7 +141,7 @@ static bool is_map_confirmed(const struct migrator *m) {
 
 static bool has_all_announcements(const struct migrator *m) {
     ROSTER_EACH (f, &m->nodes) {
-        if (f->is_up && !f->is_self && !f->is_heard) return false;
+        if (f->is_up && !f->is_self && !f->is_reachable) return false;
         if (may_have_more(m, f) && !m->exchange.answerer) return false;
     }
     return true;
@@ -222,8 +223,8 @@ bool maps_settle(struct migrator *m) {
 /* --------------------------------------------------------------- exchanging */
 
 static void end_exchange(struct migrator *m) {
-    gossip_line_close(m->mesh, m->exchange.line);
-    m->exchange.line = 0;
+    gossip_stream_close(m->mesh, m->exchange.stream);
+    m->exchange.stream = 0;
     m->exchange.due_us = m->now_us + EXCHANGE_MS * MS;
 }
 
@@ -232,11 +233,11 @@ static void read_messages(struct migrator *m) {
     for (struct unpacker letters = mailbox_take(&m->exchange.mail); letter_next(&letters, &letter);) {
         bool is_map = !letter.is_end && grouped_learn_packed(m->grouped, letter.bytes);
         copy(m);
-        if (letter.line == m->exchange.line) {
+        if (letter.stream == m->exchange.stream) {
             if (is_map) m->exchange.answerer = letter.node;
             end_exchange(m);
         } else if (is_map) {
-            gossip_line_send(m->mesh, letter.line, buf_bytes(&m->packed));
+            gossip_stream_send(m->mesh, letter.stream, buf_bytes(&m->packed));
         }
     }
 }
@@ -251,23 +252,23 @@ static void begin_exchange(struct migrator *m) {
         if (score > best) best = score;
     }
     if (!node) return;
-    m->exchange.line = gossip_line_open(m->mesh, LINE_MAP, node, &m->exchange.mail.user);
+    m->exchange.stream = gossip_stream_open(m->mesh, STREAM_MAP, node, &m->exchange.mail.user);
     m->exchange.due_us = m->now_us + ANSWER_MS * MS + 2 * gossip_trip_us(m->mesh);
-    gossip_line_send(m->mesh, m->exchange.line, buf_bytes(&m->packed));
+    gossip_stream_send(m->mesh, m->exchange.stream, buf_bytes(&m->packed));
 }
 
 int64_t maps_step(struct migrator *m) {
     read_messages(m);
     bool is_settled = maps_settle(m);
-    if (m->exchange.line && m->now_us >= m->exchange.due_us) end_exchange(m);
-    if (!m->exchange.line && m->now_us >= m->exchange.due_us) begin_exchange(m);
+    if (m->exchange.stream && m->now_us >= m->exchange.due_us) end_exchange(m);
+    if (!m->exchange.stream && m->now_us >= m->exchange.due_us) begin_exchange(m);
     return is_settled ? INT64_MAX : m->now_us + 10 * MS;
 }
 
 void maps_init(struct migrator *m, struct waker waker) {
     m->served = mem_zero(m->node->shard_count, sizeof *m->served);
     mailbox_init(&m->exchange.mail, m->mesh, waker);
-    gossip_listen(m->mesh, LINE_MAP, &m->exchange.mail.user);
+    gossip_listen(m->mesh, STREAM_MAP, &m->exchange.mail.user);
 }
 
 void maps_fini(struct migrator *m) {

@@ -20,7 +20,7 @@ static void visit_key(struct key *key, void *visit) {
     struct visit *v = visit;
     v->count++;
     uint64_t ballot = orphans_ballot(v->migrator, v->migrator->orphan_scan.shard, key_name(key));
-    bool is_late = ballot && receipts_may_miss(v->shard, ballot, shard_ref(v->shard, key_name(key)).hash);
+    bool is_late = ballot && tombstones_may_miss(v->shard, ballot, shard_ref(v->shard, key_name(key)).hash);
     if ((is_late || orphans_is_foreign(v->migrator, key_name(key))) && !key_is_purged(v->shard, key)) orphans_found(v->migrator);
 }
 
@@ -36,7 +36,7 @@ static bool scan_shard(struct orphan_scan *s, struct visit *v) {
         uint64_t version = view_with(v->migrator->hash + shard_self(v->shard), shard_write_count(v->shard));
         if (version == s->versions[s->shard]) return true;
         s->versions[s->shard] = version;
-        if (receipts_have_removals(v->shard)) orphans_found(v->migrator);
+        if (tombstones_have_removals(v->shard)) orphans_found(v->migrator);
     }
     while (s->database <= DATABASES_MAX && v->count < SLICE_KEYS) {
         s->cursor = s->database < DATABASES_MAX ? shard_key_scan(v->shard, s->database, s->cursor, SLICE_KEYS, v->now_ms, visit_key, v)

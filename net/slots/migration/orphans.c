@@ -7,12 +7,12 @@
  *   2. All keys are saved in a file (orphan_file.h).
  *   3. Keys that have not changed meanwhile are deleted.
  *
- * The shard's removals (lattice/cache/receipts.h) follow its keys, a chunk at a time.
+ * The shard's removals (lattice/cache/tombstones.h) follow its keys, a chunk at a time.
  *
  * A sweep fetches every evicted key to learn its name. So it runs only with a cause: orphan_scan.c has found an orphan, this node has
  * missed a migration, its map has lost, or its files were damaged.
  *
- * Receipts tell exactly which writes are new. Without them, an orphan is surely new if it was written after its slot's last migration.
+ * Tombstones tell exactly which writes are new. Without them, an orphan is surely new if it was written after its slot's last migration.
  * Every orphan on a **witness** is new, too. That is a process that took part in the whole migration, and so has deleted all copied keys.
  * Of the members that announce orphans, one sweeps at a time: witnesses first, then the lowest id. */
 #include "core/log.h"
@@ -26,7 +26,7 @@
 #define LAG_ATTEMPTS 2U /* the number of attempts by which a participant's stored map may lag */
 #define BATCH_KEYS 256U
 #define BATCH_BYTES (96U << 10)
-#define LATE_BYTES_MAX (1U << 20) /* without receipts, a larger key is only saved */
+#define LATE_BYTES_MAX (1U << 20) /* without tombstones, a larger key is only saved */
 #define FETCHED_AT_ONCE 16U
 #define TURN_MS 500 /* a sweep waits this long for the announcements of other members */
 #define RETRY_MS 10000
@@ -43,7 +43,7 @@ struct orphans {
     struct orphan *batch;
     size_t count;
     struct buf late; /* slots and records that their owners have not confirmed */
-    struct receipt_name removals;
+    struct tombstone_name removals;
     bool has_removals;     /* `late` is of that chunk, and not of the batch */
     struct group_id asked; /* the group that has been sent late writes */
     struct orphan_file file;
@@ -67,10 +67,10 @@ bool orphans_is_foreign(const void *migrator, struct bytes stored_name) {
 
 uint64_t orphans_ballot(const struct migrator *m, uint32_t shard, struct bytes stored_name) {
     unsigned slot = slot_of(database_shown(stored_name));
-    return group_is(claim_holder(ranges_find(&m->map.claims, slot), shard), m->group) ? 0 : receipts_ballot(m->node->shards[shard], slot);
+    return group_is(claim_holder(ranges_find(&m->map.claims, slot), shard), m->group) ? 0 : tombstones_ballot(m->node->shards[shard], slot);
 }
 
-/* With receipts, a sweep need not wait for the end of the slot's migration. */
+/* With tombstones, a sweep need not wait for the end of the slot's migration. */
 static bool is_orphan(const void *migrator, struct bytes stored_name) {
     const struct migrator *m = migrator;
     return orphans_is_foreign(m, stored_name) || orphans_ballot(m, m->orphans->walk.shard, stored_name);
@@ -197,10 +197,10 @@ static bool has_cause(struct migrator *m) {
 
 /* The slots may have come back by a map that this node lacks. No further move can leave it out while its peers count it as a member. */
 static bool is_safe(const struct migrator *m) {
-    if (m->published != m->copied || m->participant.line || map_frozen_for(&m->map, m->group)) return false;
+    if (m->published != m->copied || m->participant.stream || map_frozen_for(&m->map, m->group)) return false;
     ROSTER_EACH (f, &m->nodes) {
-        if (f->is_up && (!f->is_heard || f->announcement.map_hash != m->hash)) return false;
-        if (group_is(&f->group, m->group) && (!f->is_heard || f->announcement.group_view != m->group_view)) return false;
+        if (f->is_up && (!f->is_reachable || f->announcement.map_hash != m->hash)) return false;
+        if (group_is(&f->group, m->group) && (!f->is_reachable || f->announcement.group_view != m->group_view)) return false;
     }
     return m->returns.has_caught_up && !slot_map_may_be_stale(m->slot_map, m->now_us);
 }
@@ -253,7 +253,7 @@ static void rewind_shard(struct migrator *m) {
     key_walk_fini(&m->orphans->walk);
 }
 
-static size_t add_to_batch(struct migrator *m, const struct walked_key *k, struct receipt_index *index, int64_t now_ms) {
+static size_t add_to_batch(struct migrator *m, const struct walked_key *k, struct tombstone_index *index, int64_t now_ms) {
     struct orphans *o = m->orphans;
     struct shard *shard = m->node->shards[o->walk.shard];
     struct orphan one = {k->hash, .expiry = key_expiry(k->key)};
@@ -271,14 +271,14 @@ static enum key_walk_step gather(struct migrator *m) {
     struct orphans *o = m->orphans;
     struct now now = node_now(m->node);
     struct walked_key k;
-    struct receipt_index index = {0};
+    struct tombstone_index index = {0};
     enum key_walk_step step = slot_map_owns_all(m->slot_map) ? KEY_WALK_END : KEY_WALK_KEY;
     if (!node_enter(m->node, o->walk.shard)) return KEY_WALK_FETCHING;
     for (size_t keys = 0, bytes = 0; step == KEY_WALK_KEY && keys < BATCH_KEYS && bytes + o->late.len < BATCH_BYTES; keys++) {
         step = key_walk_next(&o->walk, now, &k);
         if (step == KEY_WALK_KEY && k.is_wanted) bytes += add_to_batch(m, &k, &index, now.wall_ms);
     }
-    receipt_index_fini(&index);
+    tombstone_index_fini(&index);
     if (step == KEY_WALK_END && !o->count)
         o->has_removals = late_writes_pack_removals(m->node->shards[o->walk.shard], &o->removals, &o->late);
     if (step == KEY_WALK_UNREACHABLE) {
@@ -335,7 +335,7 @@ static uint64_t newest_ballot(const struct map *map) {
 static void drop_removals(struct migrator *m) {
     struct orphans *o = m->orphans;
     if (!node_enter(m->node, o->walk.shard)) return;
-    receipts_drop_removals(m->node->shards[o->walk.shard], &o->removals, node_now(m->node).wall_ms);
+    tombstones_drop_removals(m->node->shards[o->walk.shard], &o->removals, node_now(m->node).wall_ms);
     node_unlock(m->node, o->walk.shard);
     durability_mark(m, o->walk.shard);
     drop_batch(m);
@@ -353,7 +353,7 @@ static void save_and_delete(struct migrator *m) {
     bool is_done = node_enter(m->node, o->walk.shard);
     if (is_done) {
         struct shard *shard = m->node->shards[o->walk.shard];
-        if (shard_level(shard) >= LEVEL_FAR_LINKS) receipts_note_deletes(shard, newest_ballot(&m->map), node_now(m->node).wall_ms);
+        if (shard_level(shard) >= LEVEL_FAR_LINKS) tombstones_note_deletes(shard, newest_ballot(&m->map), node_now(m->node).wall_ms);
         for (size_t i = 0; i < o->count; i++) is_done &= delete_if_unchanged(m, shard, &o->batch[i]);
         node_unlock(m->node, o->walk.shard);
     }
@@ -395,7 +395,7 @@ static void end_shard(struct migrator *m) {
 static int64_t sweep(struct migrator *m) {
     struct orphans *o = m->orphans;
     if (o->count || o->has_removals) {
-        if (m->handover.receiver.line || !hand_over(m)) return INT64_MAX;
+        if (m->handover.receiver.stream || !hand_over(m)) return INT64_MAX;
         (o->has_removals ? drop_removals : save_and_delete)(m);
         return m->now_us;
     }

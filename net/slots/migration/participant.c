@@ -1,7 +1,7 @@
 /* Each member of the source and target groups is a participant: it runs the coordinator's requests (state.h).
  *
- * A participant commits only by a request on the line that brought the FREEZE. So a node without that line has **quit** the attempt, and
- * says so in its announcement. When all but the coordinator have quit, any node may thaw the shard. */
+ * A participant commits only by a request on the stream that brought the FREEZE. So a node without that stream has **quit** the attempt,
+ * and says so in its announcement. When all but the coordinator have quit, any node may thaw the shard. */
 #include "core/log.h"
 #include "gossip/replication/grace.h"
 #include "lattice/replication/quiet.h"
@@ -164,7 +164,7 @@ static bool commit(struct migrator *m, struct transfer_request *t) {
     return maps_settle(m) && save(m, t);
 }
 
-static void answer(struct migrator *m, uint64_t line, const struct transfer_request *t) {
+static void answer(struct migrator *m, uint64_t stream, const struct transfer_request *t) {
     struct gossip_token token = {0};
     struct buf out = {0};
     bool has_token = !t->failure && gossip_token(m->node->gossip, m->participant.joined_us, &token) == STATUS_OK;
@@ -175,7 +175,7 @@ static void answer(struct migrator *m, uint64_t line, const struct transfer_requ
         pack_text(&out, t->kind == MOVE_JOIN || t->kind == MOVE_COMMIT ? buf_bytes(&m->packed) : (struct bytes){0});
     else
         pack_text(&out, bytes_str(t->failure ? t->failure : "has started over"));
-    gossip_line_send(m->mesh, line, buf_bytes(&out));
+    gossip_stream_send(m->mesh, stream, buf_bytes(&out));
     buf_fini(&out);
 }
 
@@ -183,8 +183,8 @@ static void answer(struct migrator *m, uint64_t line, const struct transfer_requ
 
 static void leave_move(struct migrator *m) {
     struct participant *p = &m->participant;
-    if (p->line) gossip_line_close(m->mesh, p->line);
-    p->line = p->coordinator = 0;
+    if (p->stream) gossip_stream_close(m->mesh, p->stream);
+    p->stream = p->coordinator = 0;
     p->is_saving = p->attempt.is_frozen = false;
     p->shards_quiet = 0;
     failed_copies_end(m);
@@ -198,18 +198,18 @@ static void leave_move(struct migrator *m) {
 
 static void take_message(struct migrator *m, const struct letter *letter) {
     struct participant *p = &m->participant;
-    if (!p->line && !letter->is_end && letter->bytes.len && letter->bytes.data[0] == MOVE_JOIN) {
-        p->line = letter->line;
+    if (!p->stream && !letter->is_end && letter->bytes.len && letter->bytes.data[0] == MOVE_JOIN) {
+        p->stream = letter->stream;
         p->coordinator = letter->node;
         p->joined_us = m->now_us;
     }
-    if (letter->line == p->line && letter->is_end) {
+    if (letter->stream == p->stream && letter->is_end) {
         leave_move(m);
-    } else if (letter->line == p->line) {
+    } else if (letter->stream == p->stream) {
         transfer_requests_add(&p->requests, letter->bytes, MOVE_KINDS);
     } else if (!letter->is_end) {
-        answer(m, letter->line, &(struct transfer_request){.failure = ""}); /* it is in another move, which is no fault */
-        gossip_line_close(m->mesh, letter->line);
+        answer(m, letter->stream, &(struct transfer_request){.failure = ""}); /* it is in another move, which is no fault */
+        gossip_stream_close(m->mesh, letter->stream);
     }
 }
 
@@ -222,7 +222,7 @@ static bool run_request(struct migrator *m) {
     if (!t->has_begun) p->since_us = m->now_us;
     t->has_begun = !(t->is_malformed ? fail(t, "cannot read an order") : handlers[t->kind](m, t));
     if (t->has_begun) return false;
-    answer(m, p->line, t);
+    answer(m, p->stream, t);
     fifo_pop(&p->requests);
     p->is_saving = false;
     p->shards_quiet = 0;
@@ -238,7 +238,7 @@ int64_t participant_step(struct migrator *m) {
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&p->mail); letter_next(&letters, &letter);) take_message(m, &letter);
     const struct roster_node *coordinator = roster_nodes_find(&m->nodes, p->coordinator);
-    if (p->line && (atomic_load(&m->grouped->stops) || (coordinator && !coordinator->is_up && m->members_read_us > p->joined_us)))
+    if (p->stream && (atomic_load(&m->grouped->stops) || (coordinator && !coordinator->is_up && m->members_read_us > p->joined_us)))
         leave_move(m);
     while (p->requests.first && run_request(m)) node_flush(m->node);
     return p->requests.first ? next_poll_us(m, p->since_us) : INT64_MAX;
@@ -285,7 +285,7 @@ void participant_thaw(struct migrator *m) {
 
 void participant_init(struct migrator *m, struct waker waker) {
     mailbox_init(&m->participant.mail, m->mesh, waker);
-    gossip_listen(m->mesh, LINE_MOVE, &m->participant.mail.user);
+    gossip_listen(m->mesh, STREAM_MOVE, &m->participant.mail.user);
 }
 
 void participant_fini(struct migrator *m) {

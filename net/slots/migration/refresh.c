@@ -8,15 +8,15 @@
 #define ANSWER_MS 2000 /* without an answer in this time, the node serves as in a partition */
 #define AGAIN_MS 20
 
-static uint64_t *lines_of(const struct refresh *r) { return (uint64_t *)(void *)r->lines.data; }
-static size_t count_lines(const struct refresh *r) { return r->lines.len / sizeof(uint64_t); }
+static uint64_t *streams_of(const struct refresh *r) { return (uint64_t *)(void *)r->streams.data; }
+static size_t count_streams(const struct refresh *r) { return r->streams.len / sizeof(uint64_t); }
 static int64_t patience_us(const struct migrator *m) { return ANSWER_MS * MS + 2 * gossip_trip_us(m->mesh); }
 
-static void close_line(struct migrator *m, size_t at) {
+static void close_stream(struct migrator *m, size_t at) {
     struct refresh *r = &m->refresh;
-    gossip_line_close(m->mesh, lines_of(r)[at]);
-    lines_of(r)[at] = lines_of(r)[count_lines(r) - 1];
-    r->lines.len -= sizeof(uint64_t);
+    gossip_stream_close(m->mesh, streams_of(r)[at]);
+    streams_of(r)[at] = streams_of(r)[count_streams(r) - 1];
+    r->streams.len -= sizeof(uint64_t);
 }
 
 /* A round serves all tickets that were drawn before it. */
@@ -27,9 +27,9 @@ static void begin_round(struct migrator *m) {
     uint64_t asked = atomic_exchange(&m->slot_map->asked_nodes, 0);
     ROSTER_EACH (f, &m->nodes) {
         if (f->is_self || !f->is_up || !(asked & slot_map_node_bit(f->node))) continue;
-        uint64_t line = gossip_line_open(m->mesh, LINE_MAP, f->node, &r->mail.user);
-        gossip_line_send(m->mesh, line, buf_bytes(&m->packed));
-        buf_put(&r->lines, &line, sizeof line);
+        uint64_t stream = gossip_stream_open(m->mesh, STREAM_MAP, f->node, &r->mail.user);
+        gossip_stream_send(m->mesh, stream, buf_bytes(&m->packed));
+        buf_put(&r->streams, &stream, sizeof stream);
     }
 }
 
@@ -37,13 +37,13 @@ static void take_answers(struct migrator *m) {
     struct refresh *r = &m->refresh;
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&r->mail); letter_next(&letters, &letter);) {
-        for (size_t i = count_lines(r); i--;) {
-            if (lines_of(r)[i] != letter.line) continue;
+        for (size_t i = count_streams(r); i--;) {
+            if (streams_of(r)[i] != letter.stream) continue;
             if (!letter.is_end && letter.bytes.len && grouped_learn_packed(m->grouped, letter.bytes)) r->answered_us = r->began_us;
-            close_line(m, i);
+            close_stream(m, i);
         }
     }
-    while (r->lines.len && m->now_us >= r->began_us + patience_us(m)) close_line(m, 0);
+    while (r->streams.len && m->now_us >= r->began_us + patience_us(m)) close_stream(m, 0);
 }
 
 static bool is_idle(const struct migrator *m) { return atomic_load(&m->slot_map->refreshes_done) == m->refresh.ticket; }
@@ -64,7 +64,7 @@ static void recheck_stale_map(struct migrator *m) {
 int64_t refresh_step(struct migrator *m) {
     struct refresh *r = &m->refresh;
     take_answers(m);
-    if (!is_idle(m) && !r->lines.len && (maps_settle(m) || !m->is_open)) {
+    if (!is_idle(m) && !r->streams.len && (maps_settle(m) || !m->is_open)) {
         atomic_store(&m->slot_map->refreshes_done, r->ticket);
         maps_wake_clients(m);
     }
@@ -82,5 +82,5 @@ void refresh_init(struct migrator *m, struct waker waker) { mailbox_init(&m->ref
 void refresh_fini(struct migrator *m) {
     atomic_store(&m->slot_map->trusted_until_us, INT64_MAX);
     mailbox_fini(&m->refresh.mail);
-    buf_fini(&m->refresh.lines);
+    buf_fini(&m->refresh.streams);
 }

@@ -1,4 +1,4 @@
-/* The coordinator's requests and their answers (state.h). It has a line to each member of both groups, itself included. */
+/* The coordinator's requests and their answers (state.h). It has a stream to each member of both groups, itself included. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -33,7 +33,7 @@ bool coordinator_is_self(const struct migrator *m) {
 }
 
 static const char *obstacle_of(const struct migrator *m, const struct roster_node *f) {
-    if (!f->is_heard) return "is not heard; if it is lost for good, send ANNEAL FORGET";
+    if (!f->is_reachable) return "is not heard; if it is lost for good, send ANNEAL FORGET";
     if (!roster_node_has(f, ANNOUNCEMENT_SERVES)) return "is starting or stopping";
     if (!roster_node_has(f, ANNOUNCEMENT_LEVELED)) return "is at format level 1; send it ANNEAL UPGRADE";
     return f->announcement.group_view != roster_nodes_view(&m->nodes, &f->group)
@@ -54,9 +54,9 @@ bool participants_connect(struct migrator *m) {
     c->participants = mem_alloc(m->nodes.count * sizeof *c->participants);
     ROSTER_EACH (f, &m->nodes) {
         if (!claim_concerns(&c->move, &f->group)) continue;
-        struct participant_line *p = &c->participants[c->participant_count++];
-        *p = (struct participant_line){f->node, gossip_line_open(m->mesh, LINE_MOVE, f->node, &c->mail.user),
-                                       .is_source = group_is(&f->group, m->group)};
+        struct participant_stream *p = &c->participants[c->participant_count++];
+        *p = (struct participant_stream){f->node, gossip_stream_open(m->mesh, STREAM_MOVE, f->node, &c->mail.user),
+                                         .is_source = group_is(&f->group, m->group)};
         if (f->is_self) c->self = p;
         if (f == receiver) c->receiver = p;
     }
@@ -65,24 +65,25 @@ bool participants_connect(struct migrator *m) {
 
 void participants_disconnect(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
-    while (c->participant_count) gossip_line_close(m->mesh, c->participants[--c->participant_count].line);
+    while (c->participant_count) gossip_stream_close(m->mesh, c->participants[--c->participant_count].stream);
     mem_free(c->participants);
     c->participants = c->self = c->receiver = NULL;
 }
 
 /* ------------------------------------------------------- requests and answers */
 
-void request_one(struct migrator *m, struct participant_line *p, enum move_request kind, uint64_t number, struct bytes text) {
-    transfer_request_send(m->mesh, p->line, kind, number, text);
+void request_one(struct migrator *m, struct participant_stream *p, enum move_request kind, uint64_t number, struct bytes text) {
+    transfer_request_send(m->mesh, p->stream, kind, number, text);
     p->unanswered++;
 }
 
 void request_all(struct migrator *m, enum audience to, enum move_request kind, uint64_t number, struct bytes text) {
-    for (struct participant_line *p = m->coordinator.participants; p < m->coordinator.participants + m->coordinator.participant_count; p++)
+    for (struct participant_stream *p = m->coordinator.participants; p < m->coordinator.participants + m->coordinator.participant_count;
+         p++)
         if (to & (p->is_source ? TO_SOURCE : TO_TARGET)) request_one(m, p, kind, number, text);
 }
 
-static bool fail_on(struct migrator *m, const struct participant_line *p, struct bytes what) {
+static bool fail_on(struct migrator *m, const struct participant_stream *p, struct bytes what) {
     struct coordinator *c = &m->coordinator;
     if (what.len)
         coordinator_set_obstacle(c, "node %016llx of group %s %.*s", (unsigned long long)p->node,
@@ -92,7 +93,7 @@ static bool fail_on(struct migrator *m, const struct participant_line *p, struct
     return false;
 }
 
-static bool take_answer(struct migrator *m, struct participant_line *p, const struct letter *letter) {
+static bool take_answer(struct migrator *m, struct participant_stream *p, const struct letter *letter) {
     struct unpacker u = {letter->bytes, false};
     if (letter->is_end) return fail_on(m, p, bytes_str("was lost"));
     bool is_done = unpack_number(&u);
@@ -114,7 +115,7 @@ bool participants_read_answers(struct migrator *m) {
     bool is_ok = true;
     for (struct unpacker letters = mailbox_take(&c->mail); letter_next(&letters, &letter);) {
         for (size_t i = 0; i < c->participant_count; i++) {
-            if (c->participants[i].line != letter.line || take_answer(m, &c->participants[i], &letter)) continue;
+            if (c->participants[i].stream != letter.stream || take_answer(m, &c->participants[i], &letter)) continue;
             if (is_ok) memcpy(first, c->obstacle, sizeof first);
             is_ok = false;
         }
@@ -137,9 +138,9 @@ bool participants_have_answered(const struct coordinator *c) {
 bool participants_are_complete(struct migrator *m) {
     const struct coordinator *c = &m->coordinator;
     uint64_t views[2] = {0};
-    for (const struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++)
+    for (const struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++)
         views[p->is_source] = view_with(views[p->is_source], p->node);
-    for (const struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++) {
+    for (const struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++) {
         bool is_alike =
             p->view == views[p->is_source] && p->view == roster_nodes_view(&m->nodes, p->is_source ? &c->move.owner : &c->move.to);
         if (!is_alike) return fail_on(m, p, bytes_str("has met a new member"));

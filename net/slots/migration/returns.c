@@ -1,15 +1,15 @@
-/* Keeps receipts (lattice/cache/receipts.h) for members that a migration leaves out, from its start until these are back or given up.
+/* Keeps tombstones (lattice/cache/tombstones.h) for members that a migration leaves out, from its start until these are back or given up.
  *
  * A node is **settled** if no member is in its grace period, it has caught up with all of them, and has found nothing to sweep since. When
- * the whole group is settled, no late write is left, and the receipts are dropped. */
+ * the whole group is settled, no late write is left, and the tombstones are dropped. */
 #include "core/log.h"
 #include "core/minmax.h"
 #include "gossip/replication/grace.h"
 #include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 
-#define MEMORY_PART 3U /* receipts take at most a third of maxmemory */
-#define FULL_PART 16U  /* receipts may take 1/16 of maxmemory even on a full node */
+#define MEMORY_PART 3U /* tombstones take at most a third of maxmemory */
+#define FULL_PART 16U  /* tombstones may take 1/16 of maxmemory even on a full node */
 #define COUNT_MS 1000
 #define WARN_MS 60000
 #define MAP_MS 10000    /* the map of a failed attempt may be lost */
@@ -24,13 +24,13 @@ static uint64_t count_bytes(const struct migrator *m) {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < m->node->shard_count; i++) {
         if (!shard_database_counts(m->node->shards[i], DATABASE_SETTINGS).keys || !node_enter(m->node, i)) continue;
-        bytes += receipts_bytes(m->node->shards[i]);
+        bytes += tombstones_bytes(m->node->shards[i]);
         node_unlock(m->node, i);
     }
     return bytes;
 }
 
-/* Receipts cannot be evicted. So beyond a small part, they get only memory that keys do not need on any member. */
+/* Tombstones cannot be evicted. So beyond a small part, they get only memory that keys do not need on any member. */
 static uint64_t budget_of(const struct migrator *m, uint64_t bytes) {
     uint64_t budget = UINT64_MAX;
     ROSTER_EACH (f, &m->nodes) {
@@ -48,7 +48,7 @@ void returns_warn(struct migrator *m) {
                           "its deletes and TTL changes of the migrated keys there are lost. Raise maxmemory to keep more");
 }
 
-/* An attempt needs its receipts until its deletes are done, and a sweep until its end. */
+/* An attempt needs its tombstones until its deletes are done, and a sweep until its end. */
 static bool may_trim(const struct migrator *m) {
     ROSTER_EACH (f, &m->nodes)
         if (group_is(&f->group, m->group) && roster_node_has(f, ANNOUNCEMENT_ORPHANS)) return false;
@@ -61,8 +61,8 @@ static void keep_budget(struct migrator *m) {
     pack_number(&all, 0);
     pack_number(&all, SLOTS - 1);
     for (uint32_t i = 0; bytes > budget && i < m->node->shard_count && node_enter(m->node, i); i++) {
-        bytes = sub_or_zero(bytes, receipts_bytes(m->node->shards[i]));
-        receipts_drop_slots(m->node->shards[i], buf_bytes(&all), node_now(m->node).wall_ms);
+        bytes = sub_or_zero(bytes, tombstones_bytes(m->node->shards[i]));
+        tombstones_drop_slots(m->node->shards[i], buf_bytes(&all), node_now(m->node).wall_ms);
         node_unlock(m->node, i);
         returns_warn(m);
     }
@@ -77,20 +77,20 @@ static void keep_budget(struct migrator *m) {
 void returns_prepare(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     uint64_t view = 0;
-    for (const struct participant_line *p = c->participants; p < c->participants + c->participant_count; p++) {
+    for (const struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++) {
         if (!p->is_source) continue;
-        pack_number(&c->keys.receipts.participants, p->node);
+        pack_number(&c->keys.tombstones.participants, p->node);
         view = view_with(view, p->node);
     }
     if (!has_level_3(m) || (!gossip_grace_runs(m->node->gossip) && migrator_read_group(m) == view)) return;
     uint64_t bytes = count_bytes(m);
-    c->keys.receipts.ballot = c->move.ballot;
-    c->keys.receipt_room = sub_or_zero(budget_of(m, bytes), bytes);
+    c->keys.tombstones.ballot = c->move.ballot;
+    c->keys.tombstone_room = sub_or_zero(budget_of(m, bytes), bytes);
 }
 
 /* ------------------------------------------------------------------ afterwards */
 
-/* A receipt is compared only once. So writes wait from its arrival until the map shows its migration. */
+/* A tombstone is compared only once. So writes wait from its arrival until the map shows its migration. */
 static void await_map(struct migrator *m) {
     struct returns *r = &m->returns;
     uint64_t ballot = atomic_load(&m->node->memory.missed_ballot);
@@ -161,8 +161,8 @@ void returns_step(struct migrator *m) {
     r->unsettled_us = m->now_us;
     failed_copies_drop(m);
     for (uint32_t i = 0; i < m->node->shard_count && node_enter(m->node, i); i++) {
-        receipts_drop_all(m->node->shards[i], node_now(m->node).wall_ms);
-        if (receipts_have_removals(m->node->shards[i])) orphans_suspect(m); /* a group with all slots does not scan */
+        tombstones_drop_all(m->node->shards[i], node_now(m->node).wall_ms);
+        if (tombstones_have_removals(m->node->shards[i])) orphans_suspect(m); /* a group with all slots does not scan */
         node_unlock(m->node, i);
     }
 }

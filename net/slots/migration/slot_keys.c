@@ -19,7 +19,7 @@ static bool is_filling_up(const struct node *node) {
     return most && node_mem_about(node) > most - most / 4;
 }
 
-/* ----------------------------------------------------------------- receipts */
+/* ----------------------------------------------------------------- tombstones */
 
 static void pack_ranges(const struct slot_set *slots, struct buf *out) {
     for (unsigned slot = 0; slot < SLOTS; slot++) {
@@ -30,37 +30,37 @@ static void pack_ranges(const struct slot_set *slots, struct buf *out) {
     }
 }
 
-/* The receipts of an earlier attempt would make the writes since then seem late. */
-static void renew_receipts(struct slot_keys *s, int64_t now_ms) {
-    receipts_drop_slots(shard_of(s), buf_bytes(&s->ranges), now_ms);
-    receipts_begin(&s->receipts, shard_of(s));
+/* The tombstones of an earlier attempt would make the writes since then seem late. */
+static void renew_tombstones(struct slot_keys *s, int64_t now_ms) {
+    tombstones_drop_slots(shard_of(s), buf_bytes(&s->ranges), now_ms);
+    tombstones_begin(&s->tombstones, shard_of(s));
 }
 
-static bool writes_receipts(const struct slot_keys *s) { return s->receipts.ballot && !s->is_over_budget; }
+static bool writes_tombstones(const struct slot_keys *s) { return s->tombstones.ballot && !s->is_over_budget; }
 
-static bool add_receipt(struct slot_keys *s, const struct walked_key *k, bool is_last, int64_t now_ms) {
+static bool add_tombstone(struct slot_keys *s, const struct walked_key *k, bool is_last, int64_t now_ms) {
     unsigned slot = k->is_wanted ? slot_of(database_shown(key_name(k->key))) : 0;
-    s->has_changed_key = !receipts_add(&s->receipts, shard_of(s), k->is_wanted ? k->key : NULL, slot, is_last, now_ms);
+    s->has_changed_key = !tombstones_add(&s->tombstones, shard_of(s), k->is_wanted ? k->key : NULL, slot, is_last, now_ms);
     return !s->has_changed_key;
 }
 
-/* A shard has all its receipts or none. */
-static void store_receipts(struct slot_keys *s, bool is_complete, int64_t now_ms) {
-    receipts_flush(&s->receipts, shard_of(s), now_ms);
-    s->is_over_budget = s->receipts.bytes > s->receipt_room;
+/* A shard has all its tombstones or none. */
+static void store_tombstones(struct slot_keys *s, bool is_complete, int64_t now_ms) {
+    tombstones_flush(&s->tombstones, shard_of(s), now_ms);
+    s->is_over_budget = s->tombstones.bytes > s->tombstone_room;
     if (s->is_over_budget) {
-        renew_receipts(s, now_ms);
+        renew_tombstones(s, now_ms);
     } else if (is_complete) {
-        s->receipt_room -= s->receipts.bytes;
-        receipts_seal(&s->receipts, shard_of(s), buf_bytes(&s->ranges), now_ms);
+        s->tombstone_room -= s->tombstones.bytes;
+        tombstones_seal(&s->tombstones, shard_of(s), buf_bytes(&s->ranges), now_ms);
     }
 }
 
-/* Returns the ballot of the shard's receipts, or 0. */
+/* Returns the ballot of the shard's tombstones, or 0. */
 static uint64_t prepare_deletes(struct slot_keys *s, int64_t now_ms) {
-    if (s->is_target) renew_receipts(s, now_ms);
-    uint64_t ballot = receipts_ballot(shard_of(s), (unsigned)unpack_number(&(struct unpacker){buf_bytes(&s->ranges), false}));
-    receipts_note_deletes(shard_of(s), ballot, now_ms);
+    if (s->is_target) renew_tombstones(s, now_ms);
+    uint64_t ballot = tombstones_ballot(shard_of(s), (unsigned)unpack_number(&(struct unpacker){buf_bytes(&s->ranges), false}));
+    tombstones_note_deletes(shard_of(s), ballot, now_ms);
     return ballot;
 }
 
@@ -70,7 +70,7 @@ void slot_keys_fini(struct slot_keys *s) {
     key_walk_fini(&s->walk);
     buf_fini(&s->packed);
     buf_fini(&s->ranges);
-    receipt_writer_fini(&s->receipts);
+    tombstone_writer_fini(&s->tombstones);
 }
 
 static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, size_t window) {
@@ -101,7 +101,7 @@ static void release_fetched(const struct slot_keys *s, const struct walked_key *
 
 static enum slice_result end_slice(struct slot_keys *s, enum key_walk_step step) {
     const struct key_walk *w = &s->walk;
-    receipts_flush(&s->receipts, shard_of(s), node_now(w->node).wall_ms);
+    tombstones_flush(&s->tombstones, shard_of(s), node_now(w->node).wall_ms);
     node_unlock(w->node, w->shard);
     if (step != KEY_WALK_END) return step == KEY_WALK_KEY ? SLICE_MORE : SLICE_WAITS;
     if (w->shard + 1 >= s->end) return SLICE_DONE;
@@ -115,13 +115,13 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     struct walked_key k;
     enum key_walk_step step;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
-    if (!w->is_listed) renew_receipts(s, now.wall_ms);
+    if (!w->is_listed) renew_tombstones(s, now.wall_ms);
     if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_FAR_LINKS, batch);
     for (size_t end = w->at + SLICE_KEYS; (step = key_walk_next(w, now, &k)) == KEY_WALK_KEY;) {
         enum key_walk_slice slice = key_walk_pack_slice(w, &k, now.wall_ms, batch);
         if (slice == KEY_SLICE_UNKNOWN) return end_slice(s, step), SLICE_FAILED;
         if (slice == KEY_SLICE_WAITS) return end_slice(s, step), SLICE_WAITS;
-        if (writes_receipts(s) && !add_receipt(s, &k, slice == KEY_SLICE_DONE, now.wall_ms)) return end_slice(s, step), SLICE_FAILED;
+        if (writes_tombstones(s) && !add_tombstone(s, &k, slice == KEY_SLICE_DONE, now.wall_ms)) return end_slice(s, step), SLICE_FAILED;
         s->steps++;
         if (slice == KEY_SLICE_PART) break;
         if (k.is_wanted) buf_put(&s->packed, &(struct packed_key){w->shard, k.hash}, sizeof(struct packed_key));
@@ -129,7 +129,7 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
         release_fetched(s, &k);
         if (w->at >= end || batch->len >= SLICE_BYTES) break;
     }
-    if (writes_receipts(s)) store_receipts(s, step == KEY_WALK_END, now.wall_ms);
+    if (writes_tombstones(s)) store_tombstones(s, step == KEY_WALK_END, now.wall_ms);
     return end_slice(s, step);
 }
 
@@ -144,7 +144,7 @@ static bool spare(struct slot_keys *s, const struct walked_key *k, uint64_t ball
     struct buf name = {0};
     bool is_thinning = s->walk.is_thinning;
     if (!is_thinning && k->key) s->thinned_end_ms = key_expiry(k->key);
-    if (!(k->is_wanted || (s->is_rewound && !is_thinning)) || !receipts_may_miss(shard_of(s), ballot, k->hash)) return false;
+    if (!(k->is_wanted || (s->is_rewound && !is_thinning)) || !tombstones_may_miss(shard_of(s), ballot, k->hash)) return false;
     if (!is_thinning) return true;
     buf_put_bytes(&name, key_name(k->key));
     shard_expire(shard_of(s), (struct key_ref){buf_bytes(&name), k->hash}, s->thinned_end_ms, now_ms);

@@ -5,7 +5,7 @@
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 #define ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "net/routing/transfer/key_walk.h"
 #include "net/routing/transfer/key_writer.h"
 #include "net/routing/locating/slots.h"
@@ -14,17 +14,17 @@
 struct slot_keys {
     struct key_walk walk;
     struct slot_set slots;
-    struct buf ranges;   /* of the slots, for receipts.h */
+    struct buf ranges;   /* of the slots, for tombstones.h */
     uint32_t first, end; /* shards */
     uint64_t steps;      /* counts progress */
     struct buf packed;   /* the shard and hash of each key */
     bool is_rewound;
-    bool is_target;                 /* the slots come to this group, so deletes spare nothing */
-    struct receipt_writer receipts; /* its ballot is 0 if packing writes none */
-    uint64_t receipt_room;          /* bytes that are left of their budget */
-    bool is_over_budget;            /* from this shard on, packing writes none */
-    bool has_changed_key;           /* a large key has changed between two slices */
-    int64_t thinned_end_ms;         /* the expiry that the key had before thinning hid it */
+    bool is_target;                     /* the slots come to this group, so deletes spare nothing */
+    struct tombstone_writer tombstones; /* its ballot is 0 if packing writes none */
+    uint64_t tombstone_room;            /* bytes that are left of their budget */
+    bool is_over_budget;                /* from this shard on, packing writes none */
+    bool has_changed_key;               /* a large key has changed between two slices */
+    int64_t thinned_end_ms;             /* the expiry that the key had before thinning hid it */
     struct slice_pace pace;
 };
 enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or a slow script */, SLICE_FAILED };

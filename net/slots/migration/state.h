@@ -13,11 +13,11 @@
 
 #define BATCHES_AT_ONCE 64U
 
-/* Messages on LINE_MOVE. A participant answers its coordinator's requests (net/routing/transfer/requests.h) in order.
+/* Messages on STREAM_MOVE. A participant answers its coordinator's requests (net/routing/transfer/requests.h) in order.
  *
  *   answer := is-done token view text        text: a slot map after JOIN and COMMIT, or the reason of a failure */
 enum move_request {
-    MOVE_JOIN,   /* text: a map; number: 0, or the hash that the map must have. Locks out other coordinators while the line is open */
+    MOVE_JOIN,   /* text: a map; number: 0, or the hash that the map must have. Locks out other coordinators while the stream is open */
     MOVE_TELL,   /* text: a map to publish */
     MOVE_FREEZE, /* text: a map; number: the ballot. The answer's token covers all writes to the frozen keys */
     MOVE_AWAIT,  /* text: tokens, whose writes the participant waits for */
@@ -33,7 +33,7 @@ enum move_request {
 
 struct participant {
     struct mailbox mail;
-    uint64_t line, coordinator; /* 0: this node is in no migration */
+    uint64_t stream, coordinator; /* 0: this node is in no migration */
     struct fifo requests;
     bool is_saving;        /* the first request waits only for the disk and the store */
     uint32_t shards_quiet; /* of the attempt, for FREEZE */
@@ -51,8 +51,8 @@ struct participant {
 };
 
 /* A participant, as its coordinator sees it. */
-struct participant_line {
-    uint64_t node, line;
+struct participant_stream {
+    uint64_t node, stream;
     bool is_source; /* it is in the coordinator's group */
     unsigned unanswered;
     struct gossip_token token;
@@ -62,7 +62,7 @@ struct participant_line {
 struct coordinator {
     struct mailbox mail;
     unsigned stage; /* coordinator.c */
-    struct participant_line *participants, *self, *receiver;
+    struct participant_stream *participants, *self, *receiver;
     size_t participant_count;
     struct claim move;
     struct slot_set slots;
@@ -79,7 +79,7 @@ struct coordinator {
 
 struct refresh {
     struct mailbox mail;
-    struct buf lines; /* that wait for an answer */
+    struct buf streams; /* that wait for an answer */
     uint64_t ticket;
     int64_t began_us, answered_us; /* of the last round, and of the last one that got a map */
     int64_t stepped_us, stale_since_us;
@@ -106,9 +106,9 @@ struct handover {
     uint64_t swept;  /* `stored` after the last complete sweep */
     bool is_due;
     bool is_sending_keys, has_sent_keys; /* has_sent_keys: the receiver has confirmed the last batch */
-    struct participant_line receiver;
+    struct participant_stream receiver;
     struct buf names; /* of the revocations that were sent */
-    size_t backlog;   /* of the line, at the last step */
+    size_t backlog;   /* of the stream, at the last step */
     uint64_t founded; /* of the map by which they were sent */
     int64_t due_us;
 };
@@ -142,7 +142,7 @@ struct migrator {
     int64_t announced_us, warned_us;
     struct {
         struct mailbox mail;
-        uint64_t line;
+        uint64_t stream;
         int64_t due_us;
         uint64_t answerer; /* the last node that answered, or 0 */
     } exchange;
@@ -193,7 +193,7 @@ void orphans_compare(struct migrator *m, const struct map *before); /* m->map ha
 void orphans_witness(struct migrator *m);                           /* this node has all writes of its group's coordinator */
 unsigned orphans_flags(const struct migrator *m);                   /* for the announcement; 0: no orphan is known */
 bool orphans_are_swept(const struct migrator *m);
-uint64_t orphans_ballot(const struct migrator *m, uint32_t shard, struct bytes stored_name); /* of its receipts, if the key has moved */
+uint64_t orphans_ballot(const struct migrator *m, uint32_t shard, struct bytes stored_name); /* of its tombstones, if the key has moved */
 void orphan_scan_hurry(struct migrator *m);
 int64_t orphans_step(struct migrator *m);
 int64_t orphan_scan_step(struct migrator *m);
@@ -201,9 +201,9 @@ void orphans_init(struct migrator *m);
 void orphans_fini(struct migrator *m);
 
 /* returns.c */
-void returns_prepare(struct migrator *m);           /* decides whether the coordinator's attempt writes receipts */
+void returns_prepare(struct migrator *m);           /* decides whether the coordinator's attempt writes tombstones */
 bool returns_allow_clear(const struct migrator *m); /* false: CLEAR might delete late writes */
-void returns_warn(struct migrator *m);              /* of receipts that exceed their budget */
+void returns_warn(struct migrator *m);              /* of tombstones that exceed their budget */
 unsigned returns_flags(const struct migrator *m);
 void returns_step(struct migrator *m);
 
@@ -238,12 +238,12 @@ int64_t coordinator_step(struct migrator *m);
 void coordinator_init(struct migrator *m, struct waker waker);
 void coordinator_fini(struct migrator *m);
 
-/* requests.c: the coordinator's lines. */
+/* requests.c: the coordinator's streams. */
 const struct roster_node *best_node_of(const struct migrator *m, const struct group_id *group, bool wants_near); /* NULL: none serves */
 bool coordinator_is_self(const struct migrator *m);
 bool participants_connect(struct migrator *m); /* false: coordinator.obstacle says why */
 enum audience { TO_SOURCE = 1, TO_TARGET = 2, TO_ALL = 3 };
-void request_one(struct migrator *m, struct participant_line *p, enum move_request kind, uint64_t number, struct bytes text);
+void request_one(struct migrator *m, struct participant_stream *p, enum move_request kind, uint64_t number, struct bytes text);
 void request_all(struct migrator *m, enum audience to, enum move_request kind, uint64_t number, struct bytes text);
 bool participants_read_answers(struct migrator *m); /* false: one has failed, and coordinator.obstacle says how */
 bool participants_have_answered(const struct coordinator *c);

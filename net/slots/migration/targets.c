@@ -2,14 +2,14 @@
  *
  * A ready node comes first, then one of this region, then one that has all keys, then the one with the shortest round trip. Among equals
  * each node draws its own order, so the load spreads. A route keeps its node until that fails, or until there is a better one by the first
- * three measures. If the new node does not take the line, for example since it lacks earlier writes, the route returns to the old one. */
+ * three measures. If the new node does not take the stream, for example since it lacks earlier writes, the route returns to the old one. */
 #include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/routing/forwarding/route.h"
 #include "net/slots/migration/state.h"
 
 #define AGAIN_MS 20       /* the pause before reconnecting to a group */
-#define WELCOME_MS 2000   /* for a node to take the line */
+#define WELCOME_MS 2000   /* for a node to take the stream */
 #define KEEP_MS 5000      /* a route keeps its node at least so long */
 #define RETURNED_MS 30000 /* replaces KEEP_MS after a failed switch, since each switch makes clients wait */
 #define ALIKE_US 20000    /* round trips that differ less count as equal */
@@ -50,9 +50,9 @@ static int64_t choose_node(struct migrator *m, struct route *route, const struct
     struct route_link view = route_look(route);
     const struct roster_node *present = roster_nodes_find(&m->nodes, view.node);
     bool is_late = !view.is_welcome && m->now_us > view.aimed_us + WELCOME_MS * MS + 3 * gossip_trip_us(m->mesh);
-    if (view.line && present && present->is_up && !is_late) {
+    if (view.stream && present && present->is_up && !is_late) {
         int64_t kept_us = view.aimed_us + (view.has_returned ? RETURNED_MS : KEEP_MS) * MS;
-        const struct roster_node *best = m->now_us > kept_us && present->is_heard ? best_of(m, group, 0) : NULL;
+        const struct roster_node *best = m->now_us > kept_us && present->is_reachable ? best_of(m, group, 0) : NULL;
         if (best && class_of(best) > class_of(present)) route_leave(route);
         return INT64_MAX;
     }
@@ -85,7 +85,7 @@ int64_t targets_step(struct migrator *m) {
         if (!route) continue;
         if (group != GROUP_OWN)
             next_us = min_i64(next_us, choose_node(m, route, &m->slot_map->names[group]));
-        else if (!route_look(route).line)
+        else if (!route_look(route).stream)
             route_set_target(route, m->self);
         route_tick(route);
     }

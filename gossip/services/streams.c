@@ -1,6 +1,6 @@
-/* Peer streams (gossip/lines.h): the bytes of each direction are split into segments of one frame.
+/* Peer streams (gossip/streams.h): the bytes of each direction are split into segments of one frame.
  *
- *   LINE   := receiver's number, sender's number, flags, port, confirmed, offset, bytes
+ *   STREAM := receiver's number, sender's number, flags, port, confirmed, offset, bytes
  *   data   := (length message)*
  *
  * Each end draws its own number for the stream. The opener sends the receiver's number 0 until it is answered, and no bytes before that. So
@@ -10,12 +10,13 @@
  * so, and the sender goes back to the last confirmed byte. Bytes that stay unconfirmed may only be late. So the sender repeats just the
  * last few, which the receiver confirms or finds too early.
  *
- * `lines.lock` guards the head of the list, and `out`, `closing` and `shown` of each stream. The lock of gossip guards all other fields. */
-#include "gossip/services/lines.h"
+ * `streams.lock` guards the head of the list, and `out`, `closing` and `shown` of each stream. The lock of gossip guards all other
+ * fields. */
+#include "gossip/services/streams.h"
 
 #include "core/locks.h"
 #include "core/pack.h"
-#include "gossip/services/line_pace.h"
+#include "gossip/services/stream_pace.h"
 #include "gossip/services/services.h"
 
 #define PROBE_BYTES 512U
@@ -28,21 +29,21 @@
 
 enum { CLOSES = 1, LACKS = 2 };
 
-struct line {
-    struct line *next;
+struct peer_stream {
+    struct peer_stream *next;
     uint64_t number, peer_number; /* peer_number is 0 until the other end has answered */
     struct replica_id peer;       /* the incarnation is 0 until the first frame is sent */
-    enum line_port port;
-    const struct line_user *user; /* NULL: the user has left */
-    bool closing, lost;           /* closing: by its user. lost: closed by the other end or the network */
-    struct buf out;               /* the outgoing bytes from `out_offset` on */
+    enum stream_port port;
+    const struct stream_user *user; /* NULL: the user has left */
+    bool closing, lost;             /* closing: by its user. lost: closed by the other end or the network */
+    struct buf out;                 /* the outgoing bytes from `out_offset` on */
     uint64_t out_offset, sent, confirmed, rewound;
     struct buf in; /* an incomplete incoming message */
     uint64_t received, received_told;
     bool lacks;
     unsigned resends;
     int64_t heard_us, sent_us, resend_us, confirm_us; /* resend_us and confirm_us are 0 if nothing is due */
-    struct line_pace pace;
+    struct stream_pace pace;
     struct {
         uint64_t window;
         int64_t trip_us;
@@ -55,17 +56,17 @@ struct segment {
     struct bytes bytes;
 };
 
-static struct lines *lines_of(const struct gossip *g) { return &g->services->lines; }
-static bool is_loop(const struct gossip *g, const struct line *l) { return l->peer.node == lines_of(g)->own_node; }
+static struct peer_streams *streams_of(const struct gossip *g) { return &g->services->streams; }
+static bool is_loop(const struct gossip *g, const struct peer_stream *l) { return l->peer.node == streams_of(g)->own_node; }
 
-static struct line *first_line(struct lines *all) {
+static struct peer_stream *first_stream(struct peer_streams *all) {
     pthread_mutex_lock(&all->lock);
-    struct line *first = all->first;
+    struct peer_stream *first = all->first;
     pthread_mutex_unlock(&all->lock);
     return first;
 }
 
-static struct line *find(struct line *l, uint64_t number) {
+static struct peer_stream *find(struct peer_stream *l, uint64_t number) {
     while (l && l->number != number) l = l->next;
     return l;
 }
@@ -73,22 +74,22 @@ static struct line *find(struct line *l, uint64_t number) {
 /* -------------------------------------------------------------- any thread */
 
 /* Returns the state of the gossip instance that carries this stream (bridge.c). */
-static struct lines *lines_with(const struct gossip *g, uint64_t line) {
-    struct lines *own = lines_of(g);
-    return own->bridge.group && line % 2 ? lines_of(own->bridge.group) : own;
+static struct peer_streams *streams_with(const struct gossip *g, uint64_t stream) {
+    struct peer_streams *own = streams_of(g);
+    return own->bridge.group && stream % 2 ? streams_of(own->bridge.group) : own;
 }
 
 /* Raft needs a newer stream to have a greater number. So a mesh and its group count together, and the group's numbers are odd. */
-static uint64_t next_number(struct lines *all) {
-    if (all->bridge.mesh) return 2 * ++lines_of(all->bridge.mesh)->numbers + 1;
+static uint64_t next_number(struct peer_streams *all) {
+    if (all->bridge.mesh) return 2 * ++streams_of(all->bridge.mesh)->numbers + 1;
     return all->bridge.group ? 2 * ++all->numbers : ++all->numbers;
 }
 
-static uint64_t add(struct lines *all, const struct line *fresh) {
-    struct line *l = mem_alloc(sizeof *l);
+static uint64_t add(struct peer_streams *all, const struct peer_stream *fresh) {
+    struct peer_stream *l = mem_alloc(sizeof *l);
     *l = *fresh;
-    l->pace = line_pace_new(l->port == LINE_SNAPSHOT || l->port == LINE_MOVE);
-    l->shown.window = LINE_WINDOW_BYTES_MAX;
+    l->pace = stream_pace_new(l->port == STREAM_SNAPSHOT || l->port == STREAM_MOVE);
+    l->shown.window = STREAM_WINDOW_BYTES_MAX;
     pthread_mutex_lock(&all->lock);
     uint64_t number = l->number = next_number(all);
     l->next = all->first;
@@ -98,106 +99,106 @@ static uint64_t add(struct lines *all, const struct line *fresh) {
     return number;
 }
 
-uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user) {
-    return add(lines_of(bridge_choose(g, port, node)), &(struct line){.peer.node = node, .port = port, .user = user});
+uint64_t gossip_stream_open(struct gossip *g, enum stream_port port, uint64_t node, const struct stream_user *user) {
+    return add(streams_of(bridge_choose(g, port, node)), &(struct peer_stream){.peer.node = node, .port = port, .user = user});
 }
 
-void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message) {
-    struct lines *all = lines_with(g, line);
+void gossip_stream_send(struct gossip *g, uint64_t stream, struct bytes message) {
+    struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
-    struct line *l = find(all->first, line);
+    struct peer_stream *l = find(all->first, stream);
     if (l && !l->closing) pack_text(&l->out, message);
     pthread_mutex_unlock(&all->lock);
     atomic_store(&all->waiting, true);
 }
 
-size_t gossip_line_backlog(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_with(g, line);
+size_t gossip_stream_backlog(struct gossip *g, uint64_t stream) {
+    struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
-    const struct line *l = find(all->first, line);
+    const struct peer_stream *l = find(all->first, stream);
     size_t bytes = l ? l->out_offset + l->out.len - l->confirmed : 0;
     pthread_mutex_unlock(&all->lock);
     return bytes;
 }
 
-bool gossip_line_has_room(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_with(g, line);
+bool gossip_stream_has_room(struct gossip *g, uint64_t stream) {
+    struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
-    const struct line *l = find(all->first, line);
+    const struct peer_stream *l = find(all->first, stream);
     bool has_room = l && l->out_offset + l->out.len - l->confirmed < 2 * l->shown.window;
     pthread_mutex_unlock(&all->lock);
     return has_room;
 }
 
-int64_t gossip_line_trip_us(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_with(g, line);
+int64_t gossip_stream_trip_us(struct gossip *g, uint64_t stream) {
+    struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
-    const struct line *l = find(all->first, line);
+    const struct peer_stream *l = find(all->first, stream);
     int64_t trip_us = l ? l->shown.trip_us : 0;
     pthread_mutex_unlock(&all->lock);
     return trip_us;
 }
 
-struct line_progress gossip_line_progress(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_with(g, line);
-    struct line_progress p = {0};
+struct stream_progress gossip_stream_progress(struct gossip *g, uint64_t stream) {
+    struct peer_streams *all = streams_with(g, stream);
+    struct stream_progress p = {0};
     pthread_mutex_lock(&all->lock);
-    const struct line *l = find(all->first, line);
-    if (l) p = (struct line_progress){l->out_offset + l->out.len, l->confirmed, l->shown.window, l->arriving_us};
+    const struct peer_stream *l = find(all->first, stream);
+    if (l) p = (struct stream_progress){l->out_offset + l->out.len, l->confirmed, l->shown.window, l->arriving_us};
     pthread_mutex_unlock(&all->lock);
     return p;
 }
 
-void gossip_line_close(struct gossip *g, uint64_t line) {
-    struct lines *all = lines_with(g, line);
+void gossip_stream_close(struct gossip *g, uint64_t stream) {
+    struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
-    struct line *l = find(all->first, line);
+    struct peer_stream *l = find(all->first, stream);
     if (l) l->closing = true;
     pthread_mutex_unlock(&all->lock);
     atomic_store(&all->waiting, true);
 }
 
-void gossip_listen(struct gossip *g, enum line_port port, const struct line_user *user) {
+void gossip_listen(struct gossip *g, enum stream_port port, const struct stream_user *user) {
     for (; g; g = bridge_for_port(g, port)) {
         pthread_mutex_lock(&g->lock);
-        lines_of(g)->listeners[port] = user;
+        streams_of(g)->listeners[port] = user;
         pthread_mutex_unlock(&g->lock);
     }
 }
 
-static void leave(struct gossip *g, const struct line_user *user) {
-    struct lines *all = lines_of(g);
+static void leave(struct gossip *g, const struct stream_user *user) {
+    struct peer_streams *all = streams_of(g);
     pthread_mutex_lock(&g->lock);
-    for (enum line_port port = 0; port < LINE_PORTS; port++)
+    for (enum stream_port port = 0; port < STREAM_PORTS; port++)
         if (all->listeners[port] == user) all->listeners[port] = NULL;
-    for (struct line *l = first_line(all); l; l = l->next) {
+    for (struct peer_stream *l = first_stream(all); l; l = l->next) {
         if (l->user != user) continue;
         l->user = NULL;
-        gossip_line_close(g, l->number);
+        gossip_stream_close(g, l->number);
     }
     pthread_mutex_unlock(&g->lock);
 }
 
-void gossip_lines_leave(struct gossip *g, const struct line_user *user) {
-    for (; g; g = lines_of(g)->bridge.group) leave(g, user);
+void gossip_streams_leave(struct gossip *g, const struct stream_user *user) {
+    for (; g; g = streams_of(g)->bridge.group) leave(g, user);
 }
 
 /* ---------------------------------------------------------------- receiving */
 
-static int64_t patience_us(struct gossip *g, const struct line *l) {
+static int64_t patience_us(struct gossip *g, const struct peer_stream *l) {
     const struct member *m = member_find(g, l->peer);
-    int64_t trip_us = line_pace_trip_us(&l->pace, g->now.mono_us);
+    int64_t trip_us = stream_pace_trip_us(&l->pace, g->now.mono_us);
     return (RESEND_MS * MS + 2 * (trip_us || !m ? trip_us : round_trip_us(m))) << l->resends;
 }
 
-static void take_confirmation(struct gossip *g, struct line *l, const struct segment *s) {
-    struct lines *all = lines_of(g);
+static void take_confirmation(struct gossip *g, struct peer_stream *l, const struct segment *s) {
+    struct peer_streams *all = streams_of(g);
     pthread_mutex_lock(&all->lock);
     bool is_new = s->confirmed > l->confirmed && s->confirmed <= l->out_offset + l->out.len;
     if (is_new) l->confirmed = s->confirmed;
-    line_pace_confirmed(&l->pace, l->confirmed, g->now);
-    l->shown.window = line_pace_window(&l->pace);
-    l->shown.trip_us = line_pace_trip_us(&l->pace, g->now.mono_us);
+    stream_pace_confirmed(&l->pace, l->confirmed, g->now);
+    l->shown.window = stream_pace_window(&l->pace);
+    l->shown.trip_us = stream_pace_trip_us(&l->pace, g->now.mono_us);
     size_t done = l->confirmed - l->out_offset;
     if (done && done >= l->out.len / 2) {
         buf_drop_front(&l->out, done);
@@ -212,29 +213,29 @@ static void take_confirmation(struct gossip *g, struct line *l, const struct seg
         l->rewound = l->confirmed + 1;
         l->sent = l->confirmed;
         l->resend_us = l->resends = 0;
-        line_pace_lost(&l->pace);
+        stream_pace_lost(&l->pace);
     }
 }
 
 /* Delivers the whole messages at the front, and returns how many bytes they had. */
-static size_t deliver(const struct line *l, struct bytes stream) {
-    struct unpacker u = {stream, false};
-    size_t left = stream.len;
+static size_t deliver(const struct peer_stream *l, struct bytes data) {
+    struct unpacker u = {data, false};
+    size_t left = data.len;
     while (l->user && unpack_more(&u)) {
         struct bytes message = unpack_text(&u);
         if (u.bad) break;
         left = u.rest.len;
         l->user->message(l->user->arg, l->number, l->peer.node, message);
     }
-    return stream.len - left;
+    return data.len - left;
 }
 
-static void take_bytes(struct gossip *g, struct line *l, const struct segment *s) {
+static void take_bytes(struct gossip *g, struct peer_stream *l, const struct segment *s) {
     if (!s->bytes.len || (l->user && l->user->is_full && l->user->is_full(l->user->arg))) return;
     bool fits = s->offset <= l->received && s->offset + s->bytes.len > l->received;
     l->lacks = s->offset > l->received;
     if (!l->confirm_us) l->confirm_us = g->now.mono_us + CONFIRM_MS * MS;
-    if (!fits || l->received + s->bytes.len - l->received_told >= line_pace_window(&l->pace) / 4) l->confirm_us = g->now.mono_us;
+    if (!fits || l->received + s->bytes.len - l->received_told >= stream_pace_window(&l->pace) / 4) l->confirm_us = g->now.mono_us;
     if (!fits) return;
     size_t known = l->received - s->offset;
     struct bytes fresh = bytes_of(s->bytes.data + known, s->bytes.len - known);
@@ -248,14 +249,15 @@ static void take_bytes(struct gossip *g, struct line *l, const struct segment *s
 }
 
 /* Returns the stream that a frame without the receiver's number opens, or has opened before. NULL: the port has no listener. */
-static struct line *accept_line(struct gossip *g, struct replica_id peer, const struct segment *s) {
-    struct lines *all = lines_of(g);
-    struct line *l = first_line(all);
+static struct peer_stream *accept_stream(struct gossip *g, struct replica_id peer, const struct segment *s) {
+    struct peer_streams *all = streams_of(g);
+    struct peer_stream *l = first_stream(all);
     while (l && !(l->peer_number == s->from && replica_id_compare(l->peer, peer) == 0)) l = l->next;
-    if (!l && !(s->flags & CLOSES) && s->port < LINE_PORTS && all->listeners[s->port]) {
-        struct line fresh = {.peer_number = s->from, .peer = peer, .port = (enum line_port)s->port, .user = all->listeners[s->port]};
+    if (!l && !(s->flags & CLOSES) && s->port < STREAM_PORTS && all->listeners[s->port]) {
+        struct peer_stream fresh = {
+            .peer_number = s->from, .peer = peer, .port = (enum stream_port)s->port, .user = all->listeners[s->port]};
         uint64_t number = add(all, &fresh);
-        l = find(first_line(all), number);
+        l = find(first_stream(all), number);
     }
     if (l) l->confirm_us = g->now.mono_us;
     return l;
@@ -263,7 +265,7 @@ static struct line *accept_line(struct gossip *g, struct replica_id peer, const 
 
 /* Returns false if there is no such stream. */
 static bool take_segment(struct gossip *g, struct replica_id peer, const struct segment *s) {
-    struct line *l = s->to ? find(first_line(lines_of(g)), s->to) : accept_line(g, peer, s);
+    struct peer_stream *l = s->to ? find(first_stream(streams_of(g)), s->to) : accept_stream(g, peer, s);
     if (!l || replica_id_compare(l->peer, peer) != 0 || (l->peer_number && l->peer_number != s->from)) return false;
     if (!l->peer_number) l->resend_us = l->resends = 0;
     l->peer_number = s->from;
@@ -271,20 +273,20 @@ static bool take_segment(struct gossip *g, struct replica_id peer, const struct 
     take_confirmation(g, l, s);
     if (!l->lost) take_bytes(g, l, s);
     l->lost = l->lost || s->flags & CLOSES;
-    atomic_store(&lines_of(g)->waiting, true);
+    atomic_store(&streams_of(g)->waiting, true);
     return true;
 }
 
 static void write_segment(struct gossip *g, struct member *to, const struct segment *s) {
     const uint64_t numbers[] = {s->to, s->from, s->flags, s->port, s->confirmed, s->offset};
     struct wire_writer w;
-    message_begin(g, &w, MESSAGE_LINE);
+    message_begin(g, &w, MESSAGE_STREAM);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) wire_u64(&w, numbers[i]);
     wire_bytes(&w, s->bytes);
     transfer_send(g, to, &w);
 }
 
-void lines_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+void streams_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct segment s;
     uint64_t *const numbers[] = {&s.to, &s.from, &s.flags, &s.port, &s.confirmed, &s.offset};
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) *numbers[i] = wire_read_u64(r);
@@ -296,7 +298,7 @@ void lines_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 
 /* ------------------------------------------------------------------ sending */
 
-static void send_segment(struct gossip *g, struct line *l, struct member *to, struct bytes bytes, uint64_t flags) {
+static void send_segment(struct gossip *g, struct peer_stream *l, struct member *to, struct bytes bytes, uint64_t flags) {
     struct segment s = {l->peer_number, l->number, flags | (l->lacks ? LACKS : 0), l->port, l->received, l->sent, bytes};
     l->sent += bytes.len;
     l->sent_us = g->now.mono_us;
@@ -304,7 +306,7 @@ static void send_segment(struct gossip *g, struct line *l, struct member *to, st
     l->confirm_us = 0;
     l->lacks = false;
     if ((bytes.len || !l->peer_number) && !l->resend_us) l->resend_us = g->now.mono_us + patience_us(g, l);
-    if (bytes.len || !l->peer_number) line_pace_sent(&l->pace, l->sent, l->confirmed, g->now.mono_us);
+    if (bytes.len || !l->peer_number) stream_pace_sent(&l->pace, l->sent, l->confirmed, g->now.mono_us);
     if (!to)
         l->lost = !take_segment(g, l->peer, &s) || l->lost;
     else if (!atomic_load(&g->paused))
@@ -312,12 +314,12 @@ static void send_segment(struct gossip *g, struct line *l, struct member *to, st
 }
 
 /* Returns the bytes that may be sent next. They are copied, since other threads append meanwhile. */
-static struct bytes next_bytes(struct lines *all, const struct line *l, bool *closing) {
+static struct bytes next_bytes(struct peer_streams *all, const struct peer_stream *l, bool *closing) {
     all->segment.len = 0;
     pthread_mutex_lock(&all->lock);
-    size_t at = l->sent - l->out_offset, most = line_pace_segment(&l->pace), len = l->out.len - at < most ? l->out.len - at : most;
+    size_t at = l->sent - l->out_offset, most = stream_pace_segment(&l->pace), len = l->out.len - at < most ? l->out.len - at : most;
     uint64_t window =
-        l->closing && !l->pace.is_bulk ? LINE_WINDOW_BYTES_MAX : line_pace_window(&l->pace); /* the last replies cannot wait */
+        l->closing && !l->pace.is_bulk ? STREAM_WINDOW_BYTES_MAX : stream_pace_window(&l->pace); /* the last replies cannot wait */
     if (len && l->peer_number && l->sent - l->confirmed < window) buf_put(&all->segment, l->out.data + at, len);
     *closing = l->closing;
     pthread_mutex_unlock(&all->lock);
@@ -325,8 +327,8 @@ static struct bytes next_bytes(struct lines *all, const struct line *l, bool *cl
 }
 
 /* Retransmits the last bytes. They are not timed, since the confirmation may be that of their first copy. */
-static void probe(struct gossip *g, struct line *l, struct member *to) {
-    struct lines *all = lines_of(g);
+static void probe(struct gossip *g, struct peer_stream *l, struct member *to) {
+    struct peer_streams *all = streams_of(g);
     size_t len = l->sent - l->confirmed < PROBE_BYTES ? l->sent - l->confirmed : PROBE_BYTES;
     l->sent -= len;
     l->resend_us = 0;
@@ -338,24 +340,24 @@ static void probe(struct gossip *g, struct line *l, struct member *to) {
     pthread_mutex_unlock(&all->lock);
     bool was_timing = l->pace.timed.since_us;
     send_segment(g, l, to, buf_bytes(&all->segment), 0);
-    if (!was_timing) line_pace_lost(&l->pace);
+    if (!was_timing) stream_pace_lost(&l->pace);
 }
 
 /* The silence after which a stream closes. An open stream gets a frame each second, however late, but the first frame takes a round
  * trip. */
-static int64_t silence_us(const struct gossip *g, const struct line *l, const struct member *m) {
-    int64_t us = LINE_SILENCE_MS * MS + (!l->peer_number && member_is_heard(g, m) ? 2 * m->ack_us : 0);
+static int64_t silence_us(const struct gossip *g, const struct peer_stream *l, const struct member *m) {
+    int64_t us = STREAM_SILENCE_MS * MS + (!l->peer_number && member_is_heard(g, m) ? 2 * m->ack_us : 0);
     return us < OPENING_MS_MAX * MS ? us : OPENING_MS_MAX * MS;
 }
 
 /* Finds the other end. *to stays NULL for a stream to this process. False: it cannot be reached. */
-static bool reach(struct gossip *g, struct line *l, struct member **to) {
+static bool reach(struct gossip *g, struct peer_stream *l, struct member **to) {
     if (!l->heard_us) l->heard_us = g->now.mono_us;
     if (is_loop(g, l)) return true;
     struct member *m = *to = member_of_node(g, l->peer.node);
     if (!m || !m->present || !m->up || !member_may_write(m) || gossip_level(g) == LEVEL_FIRST) return false;
     if (!l->peer.incarnation) l->peer = m->id;
-    if (!l->pace.least_us) line_pace_hint(&l->pace, m->ack_us);
+    if (!l->pace.least_us) stream_pace_hint(&l->pace, m->ack_us);
     l->pace.crosses_regions = !m->near;
     return l->peer.incarnation == m->id.incarnation && g->now.mono_us - l->heard_us < silence_us(g, l, m);
 }
@@ -363,38 +365,38 @@ static bool reach(struct gossip *g, struct line *l, struct member **to) {
 static bool is_due(const struct gossip *g, int64_t at_us) { return at_us && at_us <= g->now.mono_us; }
 
 /* Returns false if the stream has ended. */
-static bool serve(struct gossip *g, struct line *l) {
+static bool serve(struct gossip *g, struct peer_stream *l) {
     struct member *to = NULL;
     if (l->lost || !reach(g, l, &to)) return false;
     if (is_due(g, l->resend_us)) probe(g, l, to);
     bool closing = false, asks = !l->sent_us || g->now.mono_us - l->sent_us >= KEEPALIVE_MS * MS;
-    for (struct bytes bytes; (bytes = next_bytes(lines_of(g), l, &closing)).len; asks = false) send_segment(g, l, to, bytes, 0);
+    for (struct bytes bytes; (bytes = next_bytes(streams_of(g), l, &closing)).len; asks = false) send_segment(g, l, to, bytes, 0);
     if (closing || asks || is_due(g, l->confirm_us)) send_segment(g, l, to, (struct bytes){0}, closing ? CLOSES : 0);
     return !closing && !l->lost;
 }
 
-static void line_free(struct line *l) {
+static void stream_free(struct peer_stream *l) {
     buf_fini(&l->out);
     buf_fini(&l->in);
     mem_free(l);
 }
 
-static void end(struct lines *all, struct line *l) {
+static void end(struct peer_streams *all, struct peer_stream *l) {
     pthread_mutex_lock(&all->lock);
-    struct line **at = &all->first;
+    struct peer_stream **at = &all->first;
     while (*at != l) at = &(*at)->next;
     *at = l->next;
     pthread_mutex_unlock(&all->lock);
     if (l->user && !l->closing) l->user->closed(l->user->arg, l->number);
-    line_free(l);
+    stream_free(l);
 }
 
 static int64_t sooner(int64_t next_us, int64_t at_us) { return at_us && at_us < next_us ? at_us : next_us; }
 
 #define ROUNDS_MOST 16 /* bounds the loop: a stream to this process is answered at once, and other threads may keep sending */
 
-int64_t lines_tick(struct gossip *g) {
-    struct lines *all = lines_of(g);
+int64_t streams_tick(struct gossip *g) {
+    struct peer_streams *all = streams_of(g);
     bridge_tick(g);
     if (g->now.mono_us >= all->next_us) atomic_store(&all->waiting, true);
     for (int round = 0; atomic_load(&all->waiting); round++) {
@@ -402,7 +404,7 @@ int64_t lines_tick(struct gossip *g) {
         atomic_store(&all->waiting, false);
         announcements_send(g);
         all->next_us = INT64_MAX;
-        for (struct line *l = first_line(all), *next; l; l = next) {
+        for (struct peer_stream *l = first_stream(all), *next; l; l = next) {
             next = l->next;
             if (serve(g, l))
                 all->next_us = sooner(sooner(sooner(all->next_us, l->resend_us), l->confirm_us), l->sent_us + KEEPALIVE_MS * MS);
@@ -413,26 +415,26 @@ int64_t lines_tick(struct gossip *g) {
     return all->next_us;
 }
 
-uint64_t lines_bytes(struct gossip *g) {
-    struct lines *all = lines_of(g);
+uint64_t streams_bytes(struct gossip *g) {
+    struct peer_streams *all = streams_of(g);
     uint64_t bytes = 0;
     pthread_mutex_lock(&all->lock);
-    for (const struct line *l = all->first; l; l = l->next) bytes += (l->out.len ? l->out.cap : 0) + l->in.len;
+    for (const struct peer_stream *l = all->first; l; l = l->next) bytes += (l->out.len ? l->out.cap : 0) + l->in.len;
     pthread_mutex_unlock(&all->lock);
     return bytes;
 }
 
-void lines_init(struct gossip *g) {
-    struct lines *all = lines_of(g);
-    lock_init(&all->lock, LOCK_LINES);
+void streams_init(struct gossip *g) {
+    struct peer_streams *all = streams_of(g);
+    lock_init(&all->lock, LOCK_STREAMS);
     all->own_node = g->config.self.node;
     all->numbers = (g->config.self.incarnation >> 2) + 1; /* no other process of this node uses these numbers */
     all->next_us = INT64_MAX;
 }
 
-void lines_free(struct gossip *g) {
-    struct lines *all = lines_of(g);
-    for (struct line *l; (l = all->first); line_free(l)) all->first = l->next;
+void streams_free(struct gossip *g) {
+    struct peer_streams *all = streams_of(g);
+    for (struct peer_stream *l; (l = all->first); stream_free(l)) all->first = l->next;
     buf_fini(&all->segment);
     for (enum announcement_topic topic = 0; topic < TOPICS; topic++) buf_fini(&all->announcements[topic]);
     pthread_mutex_destroy(&all->lock);

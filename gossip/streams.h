@@ -3,59 +3,59 @@
  *
  * A **stream** (unrelated to the Redis type) connects two processes, or a process with itself, as TCP would. Its messages have any length,
  * and arrive once and in order, until the stream closes. It closes when an end closes it, when the connection to the peer is lost, or after
- * LINE_SILENCE_MS without a frame. The sender does not know then which of the last messages have arrived.
+ * STREAM_SILENCE_MS without a frame. The sender does not know then which of the last messages have arrived.
  *
  * An **announcement** goes to all members and to this node. It may be lost, and never arrives after a later one of its process and topic.
  *
  * Threads: any, with any locks held, unless a comment says otherwise. Callbacks run with the lock of gossip held. They may call the
  * functions here, except gossip_listen and gossip_hear_announcements. */
-#ifndef ANNEAL_GOSSIP_LINES_H
-#define ANNEAL_GOSSIP_LINES_H
+#ifndef ANNEAL_GOSSIP_STREAMS_H
+#define ANNEAL_GOSSIP_STREAMS_H
 
 #include "gossip/gossip.h"
 
-#define LINE_SILENCE_MS 5000
+#define STREAM_SILENCE_MS 5000
 
 /* Selects the listener at the other end. The numbers are part of the wire format. */
-enum line_port {
-    LINE_RAFT,
-    LINE_SNAPSHOT,
-    LINE_DECIDER,
-    LINE_FORWARDED,
-    LINE_MAP,
-    LINE_MOVE,
-    LINE_GLOBAL_STATE,
-    LINE_RULE,
-    LINE_SCRIPT_KILL,
-    LINE_PORTS
+enum stream_port {
+    STREAM_RAFT,
+    STREAM_SNAPSHOT,
+    STREAM_DECIDER,
+    STREAM_FORWARDED,
+    STREAM_MAP,
+    STREAM_MOVE,
+    STREAM_GLOBAL_STATE,
+    STREAM_RULE,
+    STREAM_SCRIPT_KILL,
+    STREAM_PORTS
 };
 
 /* The callbacks may still run for a stream that their user has just closed. */
-struct line_user {
-    void (*message)(void *arg, uint64_t line, uint64_t node, struct bytes message);
-    void (*closed)(void *arg, uint64_t line);
+struct stream_user {
+    void (*message)(void *arg, uint64_t stream, uint64_t node, struct bytes message);
+    void (*closed)(void *arg, uint64_t stream);
     void *arg;
     bool (*is_full)(void *arg); /* backpressure: while true, incoming bytes are refused and resent later. May be NULL */
 };
 
 /* Accepts the streams that peers open to a port. NULL refuses them. No shard may be locked. */
-void gossip_listen(struct gossip *g, enum line_port port, const struct line_user *user);
+void gossip_listen(struct gossip *g, enum stream_port port, const struct stream_user *user);
 /* Closes all streams of a user, whose functions are not called any more. No shard may be locked. */
-void gossip_lines_leave(struct gossip *g, const struct line_user *user);
-/* Returns the stream's number, which is never 0. `user` must stay until gossip_lines_leave. */
-uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user);
-/* Copies the message. Nothing happens if the stream is closed. The caller bounds what it sends, by gossip_line_backlog or by replies. */
-void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message);
-size_t gossip_line_backlog(struct gossip *g, uint64_t line);  /* bytes that the other end has not confirmed */
-bool gossip_line_has_room(struct gossip *g, uint64_t line);   /* a new message would leave within about a round trip */
-int64_t gossip_line_trip_us(struct gossip *g, uint64_t line); /* the round trip, including queueing; 0: unknown */
-struct line_progress {
+void gossip_streams_leave(struct gossip *g, const struct stream_user *user);
+/* Returns the stream's number, which is never 0. `user` must stay until gossip_streams_leave. */
+uint64_t gossip_stream_open(struct gossip *g, enum stream_port port, uint64_t node, const struct stream_user *user);
+/* Copies the message. Nothing happens if the stream is closed. The caller bounds what it sends, by gossip_stream_backlog or by replies. */
+void gossip_stream_send(struct gossip *g, uint64_t stream, struct bytes message);
+size_t gossip_stream_backlog(struct gossip *g, uint64_t stream);  /* bytes that the other end has not confirmed */
+bool gossip_stream_has_room(struct gossip *g, uint64_t stream);   /* a new message would leave within about a round trip */
+int64_t gossip_stream_trip_us(struct gossip *g, uint64_t stream); /* the round trip, including queueing; 0: unknown */
+struct stream_progress {
     uint64_t queued, confirmed, window; /* offsets in the outgoing stream, and the bytes that may be in flight */
     int64_t arriving_us;                /* when a part of an incomplete message last arrived; 0: never */
 };
-struct line_progress gossip_line_progress(struct gossip *g, uint64_t line); /* {0}: the stream is closed */
+struct stream_progress gossip_stream_progress(struct gossip *g, uint64_t stream); /* {0}: the stream is closed */
 /* Closes the stream. Queued messages are sent at most once more. */
-void gossip_line_close(struct gossip *g, uint64_t line);
+void gossip_stream_close(struct gossip *g, uint64_t stream);
 
 enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPICS }; /* the numbers are part of the wire format */
 typedef void announcement_hearer(void *arg, uint64_t node, struct bytes announcement);
@@ -79,7 +79,7 @@ void announcements_expire(struct announcements *all, int64_t oldest_us, bool (*k
 
 /* Sends queued messages and announcements, or wakes the gossip thread for it. Cheap if there are none. Callbacks need not call it,
  * and other callers must hold no lock that a callback takes. */
-void gossip_lines_flush(struct gossip *g);
+void gossip_streams_flush(struct gossip *g);
 
 /* Lets the voters' streams and announcements in a mesh also reach the members of its group that have no mesh yet. Their callbacks then run
  * with the lock of either gossip, and must not flush. Call it before any other function here. */

@@ -1,4 +1,4 @@
-/* Nodes that do not fit their cluster, and options that should be equal (gossip/members/misfits.c, settings.c). */
+/* Nodes that do not fit their cluster, and options that should be equal (gossip/members/mismatch.c, settings.c). */
 #define SIDES 8
 #define STEP_MS 20
 #include "test/unit/gossip_sides.h"

@@ -1,11 +1,11 @@
-/* Nodes with another cluster-name, another number of shards, or other keys (misfits.c). */
-#ifndef ANNEAL_GOSSIP_MEMBERS_MISFITS_H
-#define ANNEAL_GOSSIP_MEMBERS_MISFITS_H
+/* Nodes with another cluster-name, another number of shards, or other keys (mismatch.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_MISMATCH_H
+#define ANNEAL_GOSSIP_MEMBERS_MISMATCH_H
 
 #include "gossip/members/card.h"
 
-#define MISFITS_MAX 8U
-struct misfits {
+#define MISMATCHED_MAX 8U
+struct mismatch {
     enum unfit unfit;   /* NAME, SHARDS, KEY, ONE_WAY, UNANSWERED or NOT */
     uint64_t culprit;   /* NAME, SHARDS: the mismatched process */
     int64_t culprit_us; /* when the last frame of a serving, mismatched node arrived */
@@ -16,19 +16,19 @@ struct misfits {
     int64_t locked_us;      /* when the last undecryptable frame of this cluster arrived */
     int64_t turned_away_us; /* since when this node suspects that its own key is the wrong one; 0: it does not */
     int64_t noted_frames_us, noted_link_us;
-    struct misfit {
+    struct mismatched {
         uint64_t node;
         int64_t noted_us;
-    } noted[MISFITS_MAX];
+    } noted[MISMATCHED_MAX];
     int64_t dropped_us[GOSSIP_LINKS]; /* when the peer closed the link as if unauthenticated; 0: it did not */
 };
 
 /* Handles a decrypted frame with another cluster-name or shard count. `message` is empty if the frame is a fragment. */
-void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message);
-void misfits_locked(struct gossip *g, struct bytes frame); /* handles a frame that no key decrypts */
-void misfits_link(struct gossip *g, int link, bool up);
-void misfits_tick(struct gossip *g);
-uint64_t misfits_flags(struct gossip *g);             /* the flags for this node's card */
-bool misfits_explain_silence(const struct gossip *g); /* the log file explains why an address may not answer */
+void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message);
+void mismatch_undecryptable(struct gossip *g, struct bytes frame); /* handles a frame that no key decrypts */
+void mismatch_link(struct gossip *g, int link, bool up);
+void mismatch_tick(struct gossip *g);
+uint64_t mismatch_flags(struct gossip *g);              /* the flags for this node's card */
+bool mismatch_explains_silence(const struct gossip *g); /* the log file explains why an address may not answer */
 
 #endif

@@ -8,7 +8,7 @@
  *
  * An evicted key waits until it is whole here. In the last two cases, lacked_may_be_new keeps it from being removed meanwhile.
  *
- * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. mend_lifetimes writes.
+ * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. repair_lifetimes writes.
  * It also evicts remainders (remainders.h), removes stray consumers (strays.h) and revives keys (revival.h).
  *
  * Threads: hold the shard's lock. */
@@ -40,19 +40,19 @@ struct doubts {
 };
 
 /* Hooks for merges: an expiry was removed; an element was changed, or a part of a key removed (before key_settle); the merge ends. */
-void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
+void repair_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
 /* A peer sent the key with this expiry, which is missing here. */
-void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
-void mend_joined(struct shard *shard, const struct handle *handle);
-void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
-void mend_lacks_less(struct shard *shard, uint64_t key_hash);   /* some of the key's ghosts were refilled or removed */
-void mend_may_be_whole(struct shard *shard, uint64_t key_hash); /* mend_lacks_less for ghosts of any kind */
-void mend_merge_ends(struct shard *shard);
+void repair_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
+void repair_joined(struct shard *shard, const struct handle *handle);
+void repair_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
+void repair_lacks_less(struct shard *shard, uint64_t key_hash);   /* some of the key's ghosts were refilled or removed */
+void repair_may_be_whole(struct shard *shard, uint64_t key_hash); /* repair_lacks_less for ghosts of any kind */
+void repair_merge_ends(struct shard *shard);
 
 int64_t key_begun_ms(const struct key *key); /* when the key was last created. INT64_MIN: that write is gone */
 void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* removes the expiry by a write. The key may be freed */
-void mend_lifetimes(struct shard *shard, int64_t now_ms);
-void mend_list_waiting(struct shard *shard, struct buf *key_hashes); /* appends the keys whose repair needs their evicted values */
-void mend_fini(struct shard *shard);
+void repair_lifetimes(struct shard *shard, int64_t now_ms);
+void repair_list_waiting(struct shard *shard, struct buf *key_hashes); /* appends the keys whose repair needs their evicted values */
+void repair_fini(struct shard *shard);
 
 #endif

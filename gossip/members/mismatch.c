@@ -19,24 +19,24 @@
 static int64_t since_ms(const struct gossip *g, int64_t at_us) { return (g->now.mono_us - at_us) / MS; }
 
 static void become(struct gossip *g, enum unfit unfit) {
-    g->misfits.unfit = unfit;
+    g->mismatch.unfit = unfit;
     foreign_look(g);
 }
 
-static bool has_other_options(const struct gossip *g) { return g->misfits.unfit == UNFIT_NAME || g->misfits.unfit == UNFIT_SHARDS; }
+static bool has_other_options(const struct gossip *g) { return g->mismatch.unfit == UNFIT_NAME || g->mismatch.unfit == UNFIT_SHARDS; }
 
 static bool has_data(struct gossip *g) {
-    for (uint32_t s = 0; s < g->config.shard_count && !g->misfits.has_data; s++) {
+    for (uint32_t s = 0; s < g->config.shard_count && !g->mismatch.has_data; s++) {
         bool locked = shard_try_lock(g->config.shards[s]);
-        g->misfits.has_data = !locked || shard_write_count(g->config.shards[s]);
+        g->mismatch.has_data = !locked || shard_write_count(g->config.shards[s]);
         if (locked) shard_unlock(g->config.shards[s]);
     }
-    return g->misfits.has_data;
+    return g->mismatch.has_data;
 }
 
-static bool seeks(struct gossip *g) { return !g->misfits.accepted && members_are_joining(g) && !has_data(g); }
+static bool seeks(struct gossip *g) { return !g->mismatch.accepted && members_are_joining(g) && !has_data(g); }
 
-uint64_t misfits_flags(struct gossip *g) { return (has_other_options(g) ? CARD_UNFIT : 0U) | (seeks(g) ? CARD_SEEKS : 0U); }
+uint64_t mismatch_flags(struct gossip *g) { return (has_other_options(g) ? CARD_UNFIT : 0U) | (seeks(g) ? CARD_SEEKS : 0U); }
 
 /* ----------------------------------------------------------- name and shards */
 
@@ -57,9 +57,9 @@ static bool has_other_name(const struct gossip *g, struct bytes frame, const str
     return !frame_has_tag(&ring, frame);
 }
 
-static void note_misfit(struct gossip *g, struct replica_id sender, struct bytes frame, const struct card *card) {
-    struct misfit *entry = g->misfits.noted;
-    for (struct misfit *e = entry; e < g->misfits.noted + MISFITS_MAX && entry->node != sender.node; e++)
+static void note_mismatch(struct gossip *g, struct replica_id sender, struct bytes frame, const struct card *card) {
+    struct mismatched *entry = g->mismatch.noted;
+    for (struct mismatched *e = entry; e < g->mismatch.noted + MISMATCHED_MAX && entry->node != sender.node; e++)
         if (e->node == sender.node || e->noted_us < entry->noted_us) entry = e;
     if (!is_time_to_note(g, &entry->noted_us)) return;
     entry->node = sender.node;
@@ -98,11 +98,11 @@ static bool must_yield(struct gossip *g, struct replica_id sender, const struct 
                    : card->epoch < g->levels.started_ms;
 }
 
-void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
-    struct misfits *f = &g->misfits;
+void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
+    struct mismatch *f = &g->mismatch;
     struct card card;
     if (!g->config.home || !card_of_message(g, message, &card) || !*card.address || card.label.flags & LABEL_MESH) return;
-    note_misfit(g, sender, frame, &card);
+    note_mismatch(g, sender, frame, &card);
     if (card.process.flags & CARD_UNFIT) {
         if (has_other_options(g) && f->culprit == sender.incarnation && g->config.self.incarnation < sender.incarnation)
             become(g, UNFIT_NOT); /* both nodes have yielded */
@@ -121,26 +121,26 @@ void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes fram
 
 /* ---------------------------------------------------------------------- keys */
 
-void misfits_locked(struct gossip *g, struct bytes frame) {
+void mismatch_undecryptable(struct gossip *g, struct bytes frame) {
     if (!g->config.home) return;
     bool is_ours = frame_has_tag(&g->config.keys, frame);
-    if (is_ours) g->misfits.locked_us = g->now.mono_us;
-    if (!is_time_to_note(g, &g->misfits.noted_frames_us)) return;
+    if (is_ours) g->mismatch.locked_us = g->now.mono_us;
+    if (!is_time_to_note(g, &g->mismatch.noted_frames_us)) return;
     const char *besides = is_ours ? "" : shards_of(g, frame) ? ", and other shards" : ", and another cluster-name";
     gossip_note(g, "cannot decrypt incoming gossip: its sender has another cluster-key-file%s", besides);
 }
 
 static bool is_unanswered(const struct gossip *g, int link) {
-    return g->links.member[link] ? !g->misfits.accepted : g->links.join[link] && g->links.join[link]->unanswered;
+    return g->links.member[link] ? !g->mismatch.accepted : g->links.join[link] && g->links.join[link]->unanswered;
 }
 
 static bool suspects_key(const struct gossip *g) {
-    return g->misfits.turned_away_us && since_ms(g, g->misfits.turned_away_us) < DROPPED_MS_MOST + UNANSWERED_MS;
+    return g->mismatch.turned_away_us && since_ms(g, g->mismatch.turned_away_us) < DROPPED_MS_MOST + UNANSWERED_MS;
 }
 
 /* The peer closed the link, then accepted a new one at once. So does a frozen peer that restarts, but not twice in a row. */
 static void on_turned_away(struct gossip *g, int link) {
-    struct misfits *f = &g->misfits;
+    struct mismatch *f = &g->mismatch;
     if (is_time_to_note(g, &f->noted_link_us))
         gossip_note(g,
                     "%s rejects the connections of this node: it has another cluster-key-file (or it runs release "
@@ -155,8 +155,8 @@ static void on_turned_away(struct gossip *g, int link) {
     }
 }
 
-void misfits_link(struct gossip *g, int link, bool up) {
-    struct misfits *f = &g->misfits;
+void mismatch_link(struct gossip *g, int link, bool up) {
+    struct mismatch *f = &g->mismatch;
     int64_t lasted_ms = since_ms(g, g->links.up_us[link]), dropped_us = f->dropped_us[link];
     if (!g->config.home || g->config.is_mesh) return; /* nodes without a group never answer in the mesh */
     f->dropped_us[link] =
@@ -174,14 +174,14 @@ static bool has_unanswered_link(const struct gossip *g, int64_t least_ms) {
     for (int link = 0; link < GOSSIP_LINKS; link++) {
         bool up = g->links.member[link] ? g->links.member[link]->up : g->links.join[link] && g->links.join[link]->up;
         int64_t up_ms = since_ms(g, g->links.up_us[link]);
-        if (is_unanswered(g, link) && (g->misfits.dropped_us[link] || (up && up_ms >= least_ms && up_ms < DROPPED_MS_MOST))) return true;
+        if (is_unanswered(g, link) && (g->mismatch.dropped_us[link] || (up && up_ms >= least_ms && up_ms < DROPPED_MS_MOST))) return true;
     }
     return false;
 }
 
 /* Finds the likely cause when this node has connections, but no member has accepted it since its start. */
 static enum unfit judge_silence(struct gossip *g) {
-    struct misfits *f = &g->misfits;
+    struct mismatch *f = &g->mismatch;
     int64_t waited_ms = since_ms(g, f->knocked_us);
     if (!f->knocked_us || (waited_ms < UNANSWERED_MS && (g->own.joined || since_ms(g, g->own.since_us) < UNANSWERED_MS))) return UNFIT_NOT;
     if (waited_ms > DROPPED_MS_MOST + UNANSWERED_MS) f->knocked_us = 0;
@@ -193,14 +193,14 @@ static enum unfit judge_silence(struct gossip *g) {
 
 /* A node configured to join a cluster does not serve alone while that is unreachable. */
 static bool has_found_its_cluster(struct gossip *g) {
-    int64_t silent_ms = since_ms(g, g->misfits.culprit_us);
+    int64_t silent_ms = since_ms(g, g->mismatch.culprit_us);
     if (has_member_from_before(g, g->now.mono_us))
         return silent_ms >= g->config.down_ms || has_member_from_before(g, g->own.since_us - g->config.down_ms * MS);
     return silent_ms >= 3 * g->config.down_ms && !members_are_joining(g);
 }
 
-void misfits_tick(struct gossip *g) {
-    struct misfits *f = &g->misfits;
+void mismatch_tick(struct gossip *g) {
+    struct mismatch *f = &g->mismatch;
     if (has_other_options(g)) {
         if (has_found_its_cluster(g)) become(g, UNFIT_NOT);
     } else if (f->unfit != UNFIT_KEY || f->accepted) {
@@ -211,7 +211,7 @@ void misfits_tick(struct gossip *g) {
     }
 }
 
-bool misfits_explain_silence(const struct gossip *g) {
-    const struct misfits *f = &g->misfits;
-    return f->unfit == UNFIT_KEY || f->noted_link_us || f->noted[0].noted_us || g->twins.held;
+bool mismatch_explains_silence(const struct gossip *g) {
+    const struct mismatch *f = &g->mismatch;
+    return f->unfit == UNFIT_KEY || f->noted_link_us || f->noted[0].noted_us || g->duplicate.held;
 }

@@ -2,69 +2,69 @@
 #include "core/big_endian.h"
 #include "core/minmax.h"
 #include "lattice/cache/deleted.h"
-#include "lattice/cache/receipt_format.h"
+#include "lattice/cache/tombstone_format.h"
 #include "lattice/cache/revival_copy.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/evicted_dots.h"
 #include "lattice/storage/tally.h"
 
-#define RECEIPT_BYTES (32U << 10)
+#define TOMBSTONE_BYTES (32U << 10)
 #define SLICE_LEAST 1024U /* in elements */
 
 /* ------------------------------------------------------------- hidden hashes */
 
-struct key_ref receipt_hash_ref(const struct shard *shard, enum receipt_hash which, struct receipt_hash_name *name) {
+struct key_ref tombstone_hash_ref(const struct shard *shard, enum tombstone_hash which, struct tombstone_hash_name *name) {
     uint8_t text[] = {'m', 'o', 'v', 'e', 'd', (uint8_t)which, (uint8_t)(shard->index >> 8), (uint8_t)shard->index};
     return shard_ref(shard, database_store(DATABASE_SETTINGS, bytes_of(text, sizeof text), name->text));
 }
 
-static struct key *hash_of(const struct shard *shard, enum receipt_hash which) {
-    struct receipt_hash_name name;
-    struct key *key = base_keys(shard, DATABASE_SETTINGS)->count ? shard_key_by_ref(shard, receipt_hash_ref(shard, which, &name)) : NULL;
+static struct key *hash_of(const struct shard *shard, enum tombstone_hash which) {
+    struct tombstone_hash_name name;
+    struct key *key = base_keys(shard, DATABASE_SETTINGS)->count ? shard_key_by_ref(shard, tombstone_hash_ref(shard, which, &name)) : NULL;
     return key && key_live(key) && key_type(shard, key) == KEY_HASH ? key : NULL;
 }
 
-struct receipt_name receipt_name_of(uint64_t ballot, uint64_t number) {
-    struct receipt_name name;
+struct tombstone_name tombstone_name_of(uint64_t ballot, uint64_t number) {
+    struct tombstone_name name;
     put_big_endian(name.text, ballot, 8);
     put_big_endian(name.text + 8, number, 8);
     return name;
 }
 
-static bool find_field(struct shard *shard, enum receipt_hash which, const struct receipt_name *name, struct handle *out) {
+static bool find_field(struct shard *shard, enum tombstone_hash which, const struct tombstone_name *name, struct handle *out) {
     struct key *key = hash_of(shard, which);
     struct bytes text = bytes_of(name->text, sizeof name->text);
     return key && handle_find(shard, key, key_hash(shard, key), shard_field_hash(shard, KIND_FIELD, text), text, out) &&
            out->element->sibling_count;
 }
 
-void receipt_hash_put(struct shard *shard, enum receipt_hash which, struct receipt_name name, struct bytes value, int64_t now_ms) {
-    struct receipt_hash_name key_name;
-    struct key_ref ref = receipt_hash_ref(shard, which, &key_name);
+void tombstone_hash_put(struct shard *shard, enum tombstone_hash which, struct tombstone_name name, struct bytes value, int64_t now_ms) {
+    struct tombstone_hash_name key_name;
+    struct key_ref ref = tombstone_hash_ref(shard, which, &key_name);
     struct bytes text = bytes_of(name.text, sizeof name.text);
     write_element(shard, ref, key_for_write(shard, ref, now_ms), shard_field_hash(shard, KIND_FIELD, text), text, value, now_ms);
 }
 
-struct bytes receipt_hash_get(struct shard *shard, enum receipt_hash which, struct receipt_name name) {
+struct bytes tombstone_hash_get(struct shard *shard, enum tombstone_hash which, struct tombstone_name name) {
     struct handle handle;
     if (!find_field(shard, which, &name, &handle)) return (struct bytes){0};
     const struct sibling *newest = element_newest(handle.element, shard->config.replicas);
     return bytes_of(newest->data, newest->len);
 }
 
-bool receipt_hash_next(struct shard *shard, enum receipt_hash which, struct receipt_field *f) {
+bool tombstone_hash_next(struct shard *shard, enum tombstone_hash which, struct tombstone_field *f) {
     const struct key *key = hash_of(shard, which);
     for (const struct field *field; key && (field = key_field_next(key, KEY_HASH, &f->at));) {
         if (field_name(field).len != sizeof f->name.text) continue;
         memcpy(f->name.text, field_name(field).data, sizeof f->name.text);
         f->ballot = take_big_endian(f->name.text, 8);
-        f->value = receipt_hash_get(shard, which, f->name);
+        f->value = tombstone_hash_get(shard, which, f->name);
         if (f->value.len) return true;
     }
     return false;
 }
 
-static void drop_field(struct shard *shard, enum receipt_hash which, const struct receipt_name *name, int64_t now_ms) {
+static void drop_field(struct shard *shard, enum tombstone_hash which, const struct tombstone_name *name, int64_t now_ms) {
     struct handle handle;
     if (!find_field(shard, which, name, &handle)) return;
     remove_element(shard, &handle, bytes_of(name->text, sizeof name->text), now_ms);
@@ -112,7 +112,7 @@ static bool kind_exceeds(struct shard *shard, struct key *key, enum kind kind, c
 /* ------------------------------------------------------------------- writing */
 
 struct listing {
-    struct receipt_writer *writer;
+    struct tombstone_writer *writer;
     struct key *key;
     enum kind kind;
     unsigned slot;
@@ -145,9 +145,9 @@ static void end_message(struct wire_writer *w, struct buf *texts) {
     buf_fini(&message);
 }
 
-static void store_texts(struct receipt_writer *w, struct shard *shard, enum receipt_hash which, struct buf *texts, int64_t now_ms) {
+static void store_texts(struct tombstone_writer *w, struct shard *shard, enum tombstone_hash which, struct buf *texts, int64_t now_ms) {
     for (struct unpacker u = {buf_bytes(texts), false}; unpack_more(&u);)
-        receipt_hash_put(shard, which, receipt_name_of(w->ballot, which == HASH_SEALS ? 0 : w->count++), unpack_text(&u), now_ms);
+        tombstone_hash_put(shard, which, tombstone_name_of(w->ballot, which == HASH_SEALS ? 0 : w->count++), unpack_text(&u), now_ms);
     w->bytes += texts->len;
     buf_fini(texts);
 }
@@ -177,14 +177,14 @@ static bool list_element(struct shard *shard, struct handle *handle, void *listi
     if (kind_of(handle->field_hash) != l->kind) return false;
     if (!element_live(handle->element)) return true;
     if (!l->left--) {
-        struct receipt_cursor *cursor = &l->writer->cursor;
+        struct tombstone_cursor *cursor = &l->writer->cursor;
         cursor->is_listed = false;
         cursor->next.field_hash = handle->field_hash;
         cursor->next_name.len = 0;
         if (kind_has_runs(l->kind)) buf_put_bytes(&cursor->next_name, field_name(handle->field));
         return false;
     }
-    if (w->body.len >= RECEIPT_BYTES) {
+    if (w->body.len >= TOMBSTONE_BYTES) {
         wire_u64(w, 0);
         end_message(w, &l->full);
         begin_key(shard, l);
@@ -192,20 +192,20 @@ static bool list_element(struct shard *shard, struct handle *handle, void *listi
     struct copied c = copied_from(shard, handle, handle->element, &scratch);
     wire_u64(w, c.field_hash);
     if (kind_has_runs(l->kind)) wire_bytes(w, c.name);
-    wire_u64(w, receipt_check(c.value));
+    wire_u64(w, tombstone_check(c.value));
     wire_u64(w, l->writer->ballot - (uint64_t)clock_ms(c.clock));
     if (l->kind == KIND_FIELD) wire_u64(w, end_to_number(c.end_ms));
     list_writes(w, handle->element);
     return true;
 }
 
-static void end_key(struct receipt_cursor *c) {
+static void end_key(struct tombstone_cursor *c) {
     vclock_fini(&c->newest);
     buf_fini(&c->next_name);
-    *c = (struct receipt_cursor){0};
+    *c = (struct tombstone_cursor){0};
 }
 
-void receipts_begin(struct receipt_writer *w, const struct shard *shard) {
+void tombstones_begin(struct tombstone_writer *w, const struct shard *shard) {
     end_key(&w->cursor);
     w->bytes = 0;
     vclock_fini(&w->began);
@@ -213,25 +213,25 @@ void receipts_begin(struct receipt_writer *w, const struct shard *shard) {
 }
 
 /* These slices are longer than the copy's slices, and have the same order. So each copied element is listed. */
-static void list_slice(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
-    struct receipt_cursor *c = &w->cursor;
+static void list_slice(struct tombstone_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
+    struct tombstone_cursor *c = &w->cursor;
     uint64_t most = is_last ? UINT64_MAX : max_u64(SLICE_LEAST, UINT64_C(2) * shard_large(shard));
     struct listing l = {w, key, type_kind(c->type), slot, .left = most};
     begin_key(shard, &l);
     c->is_listed = true;
     key_each_from(shard, key, c->next.key_hash, &c->next, &c->next_name, list_element, &l);
     wire_u64(&w->wire, 0);
-    store_texts(w, shard, HASH_RECEIPTS, &l.full, now_ms);
+    store_texts(w, shard, HASH_TOMBSTONES, &l.full, now_ms);
 }
 
 /* A list item that is listed but not copied would remove an equal one. In other types, such an element does no harm. */
-bool receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
-    struct receipt_cursor *c = &w->cursor;
+bool tombstones_add(struct tombstone_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) {
+    struct tombstone_cursor *c = &w->cursor;
     if (!key) return !c->type;
     enum key_type type = key_type(shard, key);
     uint64_t length = type == KEY_LIST ? key_field_count(key, type) : 0;
     if (!c->type) {
-        *c = (struct receipt_cursor){type, .length = length, .next = {key_hash(shard, key), type_kind(type)}};
+        *c = (struct tombstone_cursor){type, .length = length, .next = {key_hash(shard, key), type_kind(type)}};
         if (!is_last) raise_by_kind(shard, key, type_kind(type), &c->newest);
     } else if (type != c->type || length != c->length || kind_exceeds(shard, key, type_kind(type), &c->newest)) {
         return false;
@@ -241,15 +241,15 @@ bool receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key
     return true;
 }
 
-void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms) {
+void tombstones_flush(struct tombstone_writer *w, struct shard *shard, int64_t now_ms) {
     struct buf texts = {0};
     if (w->wire.replicas) end_message(&w->wire, &texts);
-    store_texts(w, shard, HASH_RECEIPTS, &texts, now_ms);
+    store_texts(w, shard, HASH_TOMBSTONES, &texts, now_ms);
 }
 
-void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms) {
+void tombstones_seal(struct tombstone_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms) {
     struct buf texts = {0};
-    receipts_flush(w, shard, now_ms);
+    tombstones_flush(w, shard, now_ms);
     wire_init(&w->wire, shard->config.replicas);
     wire_bytes(&w->wire, slots);
     wire_vclock(&w->wire, &w->began);
@@ -257,7 +257,7 @@ void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes s
     store_texts(w, shard, HASH_SEALS, &texts, now_ms);
 }
 
-void receipt_writer_fini(struct receipt_writer *w) {
+void tombstone_writer_fini(struct tombstone_writer *w) {
     end_key(&w->cursor);
     buf_fini(&w->participants);
     vclock_fini(&w->began);
@@ -265,20 +265,20 @@ void receipt_writer_fini(struct receipt_writer *w) {
 
 /* ------------------------------------------------------------------- reading */
 
-bool receipt_open(struct receipt *r, const struct shard *shard, uint64_t ballot, struct bytes text) {
-    *r = (struct receipt){.ballot = ballot};
+bool tombstone_open(struct tombstone *r, const struct shard *shard, uint64_t ballot, struct bytes text) {
+    *r = (struct tombstone){.ballot = ballot};
     if (!text.len || wire_open_from(&r->wire, text, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return false;
     r->participants = wire_read_bytes(&r->wire);
     wire_read_vclock(&r->wire, &r->applied);
     return true;
 }
 
-void receipt_close(struct receipt *r) {
+void tombstone_close(struct tombstone *r) {
     wire_close(&r->wire);
     vclock_fini(&r->applied);
 }
 
-bool receipt_next_key(struct wire_reader *at, struct listed_key *out) {
+bool tombstone_next_key(struct wire_reader *at, struct listed_key *out) {
     if (at->bad || at->at >= at->end) return false;
     out->hash = wire_read_u64(at);
     out->slot = wire_read_u64(at);
@@ -298,8 +298,8 @@ static struct increment read_write(struct wire_reader *at) {
     return i;
 }
 
-bool receipt_next_element(const struct receipt *r, struct wire_reader *at, struct listed_element *out) {
-    *out = (struct listed_element){wire_read_u64(at), .name = IN_NO_RUN, .end_ms = EXPIRY_NEVER, .receipt = r};
+bool tombstone_next_element(const struct tombstone *r, struct wire_reader *at, struct listed_element *out) {
+    *out = (struct listed_element){wire_read_u64(at), .name = IN_NO_RUN, .end_ms = EXPIRY_NEVER, .tombstone = r};
     enum kind kind = kind_of(out->field_hash);
     if (!out->field_hash) return false;
     if (kind_has_runs(kind)) out->name = wire_read_bytes(at);
@@ -313,9 +313,9 @@ bool receipt_next_element(const struct receipt *r, struct wire_reader *at, struc
     return !at->bad;
 }
 
-bool receipt_next_write(struct listed_element *e, struct increment *out) {
+bool tombstone_next_write(struct listed_element *e, struct increment *out) {
     if (!e->write_count) return false;
-    struct wire_reader at = e->receipt->wire;
+    struct wire_reader at = e->tombstone->wire;
     at.at = e->writes;
     *out = read_write(&at);
     e->writes = at.at;
@@ -333,32 +333,32 @@ static bool has_range(struct bytes slots, uint64_t first, uint64_t last) {
     return false;
 }
 
-bool receipt_open_seal(struct receipt *seal, struct shard *shard, uint64_t ballot) {
-    return receipt_open(seal, shard, ballot, receipt_hash_get(shard, HASH_SEALS, receipt_name_of(ballot, 0)));
+bool tombstone_open_seal(struct tombstone *seal, struct shard *shard, uint64_t ballot) {
+    return tombstone_open(seal, shard, ballot, tombstone_hash_get(shard, HASH_SEALS, tombstone_name_of(ballot, 0)));
 }
 
 static struct bytes slots_of(struct shard *shard, uint64_t ballot) {
-    struct receipt seal;
-    if (receipt_open_seal(&seal, shard, ballot)) receipt_close(&seal);
+    struct tombstone seal;
+    if (tombstone_open_seal(&seal, shard, ballot)) tombstone_close(&seal);
     return seal.participants;
 }
 
-uint64_t receipts_ballot(struct shard *shard, unsigned slot) {
+uint64_t tombstones_ballot(struct shard *shard, unsigned slot) {
     uint64_t newest = 0;
-    for (struct receipt_field f = {0}; receipt_hash_next(shard, HASH_SEALS, &f);)
+    for (struct tombstone_field f = {0}; tombstone_hash_next(shard, HASH_SEALS, &f);)
         if (f.ballot > newest && has_range(slots_of(shard, f.ballot), slot, slot)) newest = f.ballot;
     return newest;
 }
 
-bool receipts_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash) {
-    struct receipt seal;
-    if (!ballot || !receipt_open_seal(&seal, shard, ballot)) return false;
+bool tombstones_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash) {
+    struct tombstone seal;
+    if (!ballot || !tombstone_open_seal(&seal, shard, ballot)) return false;
     struct key *key = shard_key_by_hash(shard, key_hash);
     bool is_large = key && (tally_next(key, NULL) || key_is_unfinished(shard, key)); /* thinning writes an expiry */
     bool misses = is_large ? evicted_dots_exceed(shard, key_hash, &seal.applied) : key_dots_exceed(shard, key_hash, &seal.applied);
     for (enum key_type type = KEY_STRING; is_large && type < KEY_GROUP; type++)
         misses |= kind_exceeds(shard, key, type_kind(type), &seal.applied);
-    receipt_close(&seal);
+    tombstone_close(&seal);
     return misses;
 }
 
@@ -366,12 +366,12 @@ bool receipts_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash) 
 
 typedef bool field_test(struct shard *shard, uint64_t ballot, struct bytes slots);
 
-static void drop_if(struct shard *shard, enum receipt_hash which, field_test *goes, struct bytes slots, int64_t now_ms) {
+static void drop_if(struct shard *shard, enum tombstone_hash which, field_test *goes, struct bytes slots, int64_t now_ms) {
     struct buf names = {0};
-    for (struct receipt_field f = {0}; receipt_hash_next(shard, which, &f);)
+    for (struct tombstone_field f = {0}; tombstone_hash_next(shard, which, &f);)
         if (goes(shard, f.ballot, slots)) buf_put(&names, &f.name, sizeof f.name);
-    for (size_t at = 0; at < names.len; at += sizeof(struct receipt_name))
-        drop_field(shard, which, (const struct receipt_name *)(names.data + at), now_ms);
+    for (size_t at = 0; at < names.len; at += sizeof(struct tombstone_name))
+        drop_field(shard, which, (const struct tombstone_name *)(names.data + at), now_ms);
     buf_fini(&names);
 }
 
@@ -384,59 +384,59 @@ static bool is_outdated(struct shard *shard, uint64_t ballot, struct bytes slots
     return !sealed.len;
 }
 
-void receipts_drop_slots(struct shard *shard, struct bytes slots, int64_t now_ms) {
-    drop_if(shard, HASH_RECEIPTS, is_outdated, slots, now_ms);
+void tombstones_drop_slots(struct shard *shard, struct bytes slots, int64_t now_ms) {
+    drop_if(shard, HASH_TOMBSTONES, is_outdated, slots, now_ms);
     drop_if(shard, HASH_SEALS, is_outdated, slots, now_ms);
 }
 
-static void drop_hash(struct shard *shard, enum receipt_hash which, int64_t now_ms) {
+static void drop_hash(struct shard *shard, enum tombstone_hash which, int64_t now_ms) {
     struct key *key = hash_of(shard, which);
     if (key) key_end(shard, key, key_hash(shard, key), now_ms);
 }
 
-void receipts_drop_all(struct shard *shard, int64_t now_ms) {
+void tombstones_drop_all(struct shard *shard, int64_t now_ms) {
     drop_hash(shard, HASH_SEALS, now_ms);
-    drop_hash(shard, HASH_RECEIPTS, now_ms);
+    drop_hash(shard, HASH_TOMBSTONES, now_ms);
     drop_hash(shard, HASH_DELETES, now_ms);
 }
 
-bool receipts_are_overtaken(struct shard *shard, uint64_t ballot) {
-    for (struct receipt_field f = {0}; receipt_hash_next(shard, HASH_DELETES, &f);)
+bool tombstones_are_overtaken(struct shard *shard, uint64_t ballot) {
+    for (struct tombstone_field f = {0}; tombstone_hash_next(shard, HASH_DELETES, &f);)
         if (f.ballot >= ballot) return true;
     return false;
 }
 
 /* Each deleting replica writes the note itself, since only its own writes are sure to arrive before its deletes. */
-void receipts_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms) {
+void tombstones_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms) {
     struct replica_id self = replicas_id(shard->config.replicas, self_of(shard));
-    struct receipt_name name = receipt_name_of(ballot, position_writer_id(self));
-    if (ballot && !receipt_hash_get(shard, HASH_DELETES, name).len) receipt_hash_put(shard, HASH_DELETES, name, bytes_str("1"), now_ms);
+    struct tombstone_name name = tombstone_name_of(ballot, position_writer_id(self));
+    if (ballot && !tombstone_hash_get(shard, HASH_DELETES, name).len) tombstone_hash_put(shard, HASH_DELETES, name, bytes_str("1"), now_ms);
 }
 
-uint64_t receipts_bytes(struct shard *shard) {
-    const struct key *receipts = hash_of(shard, HASH_RECEIPTS), *seals = hash_of(shard, HASH_SEALS);
-    return (receipts ? key_mem_bytes(receipts, 0) : 0) + (seals ? key_mem_bytes(seals, 0) : 0);
+uint64_t tombstones_bytes(struct shard *shard) {
+    const struct key *tombstones = hash_of(shard, HASH_TOMBSTONES), *seals = hash_of(shard, HASH_SEALS);
+    return (tombstones ? key_mem_bytes(tombstones, 0) : 0) + (seals ? key_mem_bytes(seals, 0) : 0);
 }
 
 /* ------------------------------------------------------------------ removals */
 
-bool receipts_have_removals(struct shard *shard) { return receipt_hash_next(shard, HASH_REMOVALS, &(struct receipt_field){0}); }
+bool tombstones_have_removals(struct shard *shard) { return tombstone_hash_next(shard, HASH_REMOVALS, &(struct tombstone_field){0}); }
 
 /* Skips the slots that a later attempt has sealed, since that attempt has its own tombstones. */
-bool receipts_next_removals(struct shard *shard, struct receipt_name *name, struct buf *chunk) {
-    struct receipt_field f = {0};
-    if (!receipt_hash_next(shard, HASH_REMOVALS, &f)) return false;
+bool tombstones_next_removals(struct shard *shard, struct tombstone_name *name, struct buf *chunk) {
+    struct tombstone_field f = {0};
+    if (!tombstone_hash_next(shard, HASH_REMOVALS, &f)) return false;
     *name = f.name;
     for (struct unpacker u = {f.value, false}; unpack_more(&u);) {
         unsigned slot = (unsigned)unpack_at_most(&u, UINT16_MAX);
         struct bytes text = unpack_text(&u);
-        if (u.bad || receipts_ballot(shard, slot) > f.ballot) continue;
+        if (u.bad || tombstones_ballot(shard, slot) > f.ballot) continue;
         pack_number(chunk, slot);
         pack_text(chunk, text);
     }
     return true;
 }
 
-void receipts_drop_removals(struct shard *shard, const struct receipt_name *name, int64_t now_ms) {
+void tombstones_drop_removals(struct shard *shard, const struct tombstone_name *name, int64_t now_ms) {
     drop_field(shard, HASH_REMOVALS, name, now_ms);
 }

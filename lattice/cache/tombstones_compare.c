@@ -2,12 +2,12 @@
  * context, but not in its key, was removed on this side of the partition. */
 #include "core/big_endian.h"
 #include "lattice/cache/lacked.h"
-#include "lattice/cache/receipt_format.h"
+#include "lattice/cache/tombstone_format.h"
 #include "lattice/cache/writes.h"
 
 struct comparing {
     struct shard *shard;
-    const struct receipt *receipt;
+    const struct tombstone *tombstone;
     struct listed_key listed;
     struct key *key;
     bool has_new_expiry;
@@ -23,7 +23,7 @@ static const struct element *element_here(const struct comparing *c, uint64_t fi
 }
 
 static bool is_late(const struct comparing *c, struct dot dot) {
-    return dot_counter(dot) > vclock_get(&c->receipt->applied, dot_replica(dot));
+    return dot_counter(dot) > vclock_get(&c->tombstone->applied, dot_replica(dot));
 }
 
 static bool has_late_value(const struct comparing *c, const struct element *e) {
@@ -50,7 +50,7 @@ static bool is_reset(const struct comparing *c, const struct element *e, uint64_
 
 static bool is_removed(struct comparing *c, struct listed_element listed, const struct element *e, __int128 *kept) {
     bool has_lost = false, keeps_value = false;
-    for (struct increment w; receipt_next_write(&listed, &w);) {
+    for (struct increment w; tombstone_next_write(&listed, &w);) {
         struct dot first = dot_make(w.replica, w.gen ? w.gen : w.n);
         bool goes = w.gen ? is_reset(c, e, listed.field_hash, &w, kept) : is_gone(c, e, listed.field_hash, first);
         c->knows_value |= listed.field_hash != KIND_STRING || context_has(&c->shard->context, first);
@@ -62,11 +62,11 @@ static bool is_removed(struct comparing *c, struct listed_element listed, const 
 
 /* Only HEXPIRE and HPERSIST count. Other writes of the field bring their own TTL. */
 static int64_t new_field_end(const struct comparing *c, const struct listed_element *listed, const struct handle *field) {
-    struct handle term;
+    struct handle ttl;
     if (kind_of(listed->field_hash) != KIND_FIELD || !key_agenda(c->key)) return listed->end_ms;
-    bool is_new = has_late_value(c, element_here(c, term_hash(c->shard, field_name(field->field), TERM_GIVEN), IN_NO_RUN, &term));
+    bool is_new = has_late_value(c, element_here(c, field_ttl_hash(c->shard, field_name(field->field), FIELD_TTL_GIVEN), IN_NO_RUN, &ttl));
     struct listed_element writes = *listed;
-    for (struct increment w; receipt_next_write(&writes, &w);) is_new &= w.gen || element_find(field->element, dot_make(w.replica, w.n));
+    for (struct increment w; tombstone_next_write(&writes, &w);) is_new &= w.gen || element_find(field->element, dot_make(w.replica, w.n));
     return is_new ? field_life(c->shard, c->key, field_name(field->field)).end_ms : listed->end_ms;
 }
 
@@ -108,13 +108,13 @@ static int64_t new_end(struct comparing *c) {
 
 /* Both sides of a partition may have forgotten each other, and migrated the same slots. */
 static bool has_migrated(const struct comparing *c) {
-    uint64_t ballot = receipts_ballot(c->shard, (unsigned)c->listed.slot);
-    return ballot && receipts_are_overtaken(c->shard, ballot);
+    uint64_t ballot = tombstones_ballot(c->shard, (unsigned)c->listed.slot);
+    return ballot && tombstones_are_overtaken(c->shard, ballot);
 }
 
 static void compare_key(struct comparing *c, struct wire_reader *at, struct buf *chunk) {
     struct buf text = {0};
-    for (struct listed_element e; receipt_next_element(c->receipt, at, &e);) compare_element(c, &e);
+    for (struct listed_element e; tombstone_next_element(c->tombstone, at, &e);) compare_element(c, &e);
     bool exists = (c->key && key_live(c->key)) || !key_is_whole(c->shard, c->listed.hash);
     int64_t end_ms = exists && c->knows_value ? new_end(c) : c->listed.end_ms;
     if (!at->bad && (c->removals.len || end_ms != c->listed.end_ms) && !has_migrated(c)) {
@@ -130,46 +130,46 @@ static void compare_key(struct comparing *c, struct wire_reader *at, struct buf 
     buf_fini(&c->removals);
 }
 
-static bool took_part(const struct shard *shard, const struct receipt *r) {
+static bool took_part(const struct shard *shard, const struct tombstone *r) {
     for (struct unpacker u = {r->participants, false}; unpack_more(&u);)
         if (unpack_number(&u) == replicas_id(shard->config.replicas, self_of(shard)).node) return true;
     return false;
 }
 
-static void compare(struct shard *shard, const struct receipt *r) {
+static void compare(struct shard *shard, const struct tombstone *r) {
     _Atomic uint64_t *missed = &shard->config.total->missed_ballot;
     struct wire_reader at = r->wire;
     struct buf chunk = {0};
     for (uint64_t known = atomic_load(missed); known < r->ballot && !atomic_compare_exchange_weak(missed, &known, r->ballot);) continue;
-    for (struct listed_key listed; receipt_next_key(&at, &listed);)
+    for (struct listed_key listed; tombstone_next_key(&at, &listed);)
         compare_key(&(struct comparing){shard, r, listed, .key = shard_key_by_hash(shard, listed.hash)}, &at, &chunk);
     if (!chunk.len) return;
     pack_number(&cache_of(shard)->removals, r->ballot);
     pack_text(&cache_of(shard)->removals, buf_bytes(&chunk));
-    shard->may_mend = true;
+    shard->may_repair = true;
     revival_make_due(shard);
     buf_fini(&chunk);
 }
 
-void receipts_come(struct shard *shard, const struct arrival *a) {
-    struct receipt_hash_name name;
-    if (!self_of(shard) || !shard->config.total || a->field.len != sizeof(struct receipt_name)) return;
+void tombstones_come(struct shard *shard, const struct arrival *a) {
+    struct tombstone_hash_name name;
+    if (!self_of(shard) || !shard->config.total || a->field.len != sizeof(struct tombstone_name)) return;
     uint64_t ballot = take_big_endian(a->field.data, 8);
-    if (a->key.hash != receipt_hash_ref(shard, HASH_RECEIPTS, &name).hash || receipts_are_overtaken(shard, ballot)) return;
+    if (a->key.hash != tombstone_hash_ref(shard, HASH_TOMBSTONES, &name).hash || tombstones_are_overtaken(shard, ballot)) return;
     for (uint32_t i = 0; i < a->count; i++) {
-        struct receipt r;
-        if (context_has(&shard->context, a->values[i].dot) || !receipt_open(&r, shard, ballot, a->values[i].value)) continue;
+        struct tombstone r;
+        if (context_has(&shard->context, a->values[i].dot) || !tombstone_open(&r, shard, ballot, a->values[i].value)) continue;
         if (!took_part(shard, &r)) compare(shard, &r);
-        receipt_close(&r);
+        tombstone_close(&r);
     }
 }
 
 /* Members that find the same removals write the same field. */
-void receipts_write_removals(struct shard *shard, int64_t now_ms) {
+void tombstones_write_removals(struct shard *shard, int64_t now_ms) {
     for (struct unpacker u = {buf_bytes(&cache_of(shard)->removals), false}; unpack_more(&u);) {
         uint64_t ballot = unpack_number(&u);
         struct bytes chunk = unpack_text(&u);
-        receipt_hash_put(shard, HASH_REMOVALS, receipt_name_of(ballot, hash_content(chunk, 0)), chunk, now_ms);
+        tombstone_hash_put(shard, HASH_REMOVALS, tombstone_name_of(ballot, hash_content(chunk, 0)), chunk, now_ms);
     }
     buf_fini(&cache_of(shard)->removals);
 }

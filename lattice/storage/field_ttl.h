@@ -2,9 +2,9 @@
  *
  * A **field TTL** is an element of its own (KIND_TERM). Its name is the field's, plus one byte for the sort:
  *
- *   TERM_GIVEN     HEXPIRE and HPERSIST write it. They leave the value alone, so they cannot bring a removed value back.
- *   TERM_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this TTL, too.
- *                  HEXPIRE adds one for the increments of its node that have none.
+ *   FIELD_TTL_GIVEN     HEXPIRE and HPERSIST write it. They leave the value alone, so they cannot bring a removed value back.
+ *   FIELD_TTL_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this TTL, too.
+ *                       HEXPIRE adds one for the increments of its node that have none.
  *
  *   ttl := (time (6) | root (4) | tie (4))*        big-endian; one entry for each concurrent value
  *
@@ -13,7 +13,7 @@
  * A field with only increments takes any given time. It takes a carried one only if each incrementing replica has carried one.
  * So does a field whose value has no TTL, if the value's writer has carried a later one: that replica has seen the value's removal.
  *
- * inline_terms.h says how TTLs are stored, and agenda.h how a hash finds the fields that have expired.
+ * inline_ttls.h says how TTLs are stored, and agenda.h how a hash finds the fields that have expired.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_TERMS_H
@@ -21,17 +21,17 @@
 
 #include "lattice/storage/keys.h"
 
-enum term_sort { TERM_GIVEN, TERM_CARRIED, TERM_SORTS };
+enum field_ttl_sort { FIELD_TTL_GIVEN, FIELD_TTL_CARRIED, FIELD_TTL_SORTS };
 
-#define TERM_TIME_BYTES 6U
-#define TERM_TIE_BYTES 4U
-#define TERM_ENTRY_BYTES (TERM_TIME_BYTES + 2 * TERM_TIE_BYTES)
+#define FIELD_TTL_TIME_BYTES 6U
+#define FIELD_TTL_TIE_BYTES 4U
+#define FIELD_TTL_ENTRY_BYTES (FIELD_TTL_TIME_BYTES + 2 * FIELD_TTL_TIE_BYTES)
 
 /* The lifetime of one field, by its TTLs. */
 struct field_life {
     uint64_t field_hash;
-    uint64_t term_hash; /* the hash of one of the field's TTLs; 0: it has none */
-    uint32_t origin;    /* a replica that has written that TTL */
+    uint64_t field_ttl_hash; /* the hash of one of the field's TTLs; 0: it has none */
+    uint32_t origin;         /* a replica that has written that TTL */
     uint32_t root;
     bool is_live;
     bool has_end;   /* a TTL applies, perhaps one from HPERSIST */
@@ -43,25 +43,26 @@ int64_t field_end(const struct shard *shard, const struct key *key, const struct
 uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name);        /* the tie of the winning value; 0: none */
 static inline bool life_is_timed(const struct field_life *life) { return life->end_ms != EXPIRY_NEVER; }
 
-void term_name(struct buf *out, struct bytes field, enum term_sort sort);          /* replaces what `out` holds */
-struct bytes term_name_in(uint8_t *room, struct bytes field, enum term_sort sort); /* `room` has one byte more than `field` */
-uint64_t term_hash(const struct shard *shard, struct bytes field, enum term_sort sort);
+void field_ttl_name(struct buf *out, struct bytes field, enum field_ttl_sort sort);          /* replaces what `out` holds */
+struct bytes field_ttl_name_in(uint8_t *room, struct bytes field, enum field_ttl_sort sort); /* `room` has one byte more than `field` */
+uint64_t field_ttl_hash(const struct shard *shard, struct bytes field, enum field_ttl_sort sort);
 /* NULL if the TTL is inline, or absent. */
-struct field *term_separate(const struct shard *shard, const struct key *key, struct bytes field, enum term_sort sort);
-uint32_t term_tie(const struct replicas *replicas, const struct sibling *value);
-static inline struct bytes term_field(struct bytes name) { return bytes_of(name.data, name.len - 1); }
-int64_t term_time(struct sibling term); /* the expiry time of the value that won on the TTL's writer */
+struct field *field_ttl_separate(const struct shard *shard, const struct key *key, struct bytes field, enum field_ttl_sort sort);
+uint32_t field_ttl_tie(const struct replicas *replicas, const struct sibling *value);
+static inline struct bytes field_ttl_field(struct bytes name) { return bytes_of(name.data, name.len - 1); }
+int64_t field_ttl_time(struct sibling ttl); /* the expiry time of the value that won on the TTL's writer */
 /* Appends the text of a TTL that makes a live field expire at `at_ms`. A write replaces the older TTL of its replica, so the text also
  * has the expiry times of concurrent values: one of them shows again if only the winner is removed. */
-void term_text(const struct shard *shard, const struct key *key, struct bytes name, enum term_sort sort, int64_t at_ms, struct buf *out);
+void field_ttl_text(const struct shard *shard, const struct key *key, struct bytes name, enum field_ttl_sort sort, int64_t at_ms,
+                    struct buf *out);
 /* The text of a carried TTL for the value that was just written. `root` is NULL unless the write has kept the expiry. */
-void term_text_of_new(const struct shard *shard, const struct key *key, struct bytes name, const uint32_t *root, int64_t at_ms,
-                      struct buf *out);
+void field_ttl_text_of_new(const struct shard *shard, const struct key *key, struct bytes name, const uint32_t *root, int64_t at_ms,
+                           struct buf *out);
 
 /* For handle_begin_change and handle_end_change, if the key has field TTLs or is about to get one. */
 struct handle;
-void terms_begin_change(struct shard *shard, struct handle *handle);
-void terms_loosened(struct shard *shard, const struct handle *handle); /* the key has become loose during the change */
-void terms_end_change(struct shard *shard, struct handle *handle);
+void field_ttl_begin_change(struct shard *shard, struct handle *handle);
+void field_ttl_loosened(struct shard *shard, const struct handle *handle); /* the key has become loose during the change */
+void field_ttl_end_change(struct shard *shard, struct handle *handle);
 
 #endif

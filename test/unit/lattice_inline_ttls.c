@@ -106,7 +106,7 @@ static void a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices(
 }
 
 /* The ghost of a term is larger than the term. */
-static void eviction_counts_the_ghosts_of_terms(void **state) {
+static void eviction_counts_the_ghosts_of_ttls(void **state) {
     (void)state;
     for (unsigned fields = 6000; fields >= 10; fields /= 600) {
         begin();
@@ -133,7 +133,7 @@ static struct sibling any_write(struct rng *rng) {
 }
 
 /* A peer may send any clock and any text. */
-static void a_trailer_keeps_every_bit_of_its_terms(void **state) {
+static void a_trailer_keeps_every_bit_of_its_ttls(void **state) {
     (void)state;
     struct rng rng;
     rng_seed(&rng, 1);
@@ -143,14 +143,14 @@ static void a_trailer_keeps_every_bit_of_its_terms(void **state) {
         struct sibling value = i % 10 ? any_write(&rng) : (struct sibling){0};
         struct trailer in, out;
         uint8_t room[TRAILER_BYTES_MAX];
-        for (struct inline_term *t = in.terms; t < in.terms + TERM_SORTS; t++) {
+        for (struct inline_ttl *t = in.ttls; t < in.ttls + FIELD_TTL_SORTS; t++) {
             struct sibling write = any_write(&rng);
-            *t = (struct inline_term){.dot = write.dot, .clock = write.clock};
+            *t = (struct inline_ttl){.dot = write.dot, .clock = write.clock};
             for (size_t k = 0; k < sizeof t->text; k++) t->text[k] = (uint8_t)rng_next(&rng);
         }
         trailer_decode(trailer_encode(&in, cast.replicas[A], &value, room), cast.replicas[A], &value, &out);
-        for (int sort = 0; sort < TERM_SORTS; sort++)
-            assert_memory_equal(&in.terms[sort], &out.terms[sort], offsetof(struct inline_term, text) + TERM_ENTRY_BYTES);
+        for (int sort = 0; sort < FIELD_TTL_SORTS; sort++)
+            assert_memory_equal(&in.ttls[sort], &out.ttls[sort], offsetof(struct inline_ttl, text) + FIELD_TTL_ENTRY_BYTES);
     }
     cast_fini(&cast);
 }
@@ -262,8 +262,8 @@ int main(void) {
         cmocka_unit_test(an_expiry_takes_at_most_32_bytes),
         cmocka_unit_test(a_hash_that_loses_its_expiries_frees_their_bytes),
         cmocka_unit_test(a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices),
-        cmocka_unit_test(eviction_counts_the_ghosts_of_terms),
-        cmocka_unit_test(a_trailer_keeps_every_bit_of_its_terms),
+        cmocka_unit_test(eviction_counts_the_ghosts_of_ttls),
+        cmocka_unit_test(a_trailer_keeps_every_bit_of_its_ttls),
         cmocka_unit_test(fields_with_equal_tags_expire_at_their_own_times),
         cmocka_unit_test(replicas_agree_while_hashes_change_their_forms),
     };

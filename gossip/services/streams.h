@@ -1,8 +1,8 @@
-/* The state of streams and announcements (gossip/lines.h), for the files of gossip. */
-#ifndef ANNEAL_GOSSIP_SERVICES_LINES_H
-#define ANNEAL_GOSSIP_SERVICES_LINES_H
+/* The state of streams and announcements (gossip/streams.h), for the files of gossip. */
+#ifndef ANNEAL_GOSSIP_SERVICES_STREAMS_H
+#define ANNEAL_GOSSIP_SERVICES_STREAMS_H
 
-#include "gossip/lines.h"
+#include "gossip/streams.h"
 #include "gossip/members/state.h"
 
 /* See bridge.c. The mesh sets `group`, and the group's gossip the other fields. */
@@ -12,10 +12,10 @@ struct bridge {
     size_t count;
 };
 
-struct lines {
+struct peer_streams {
     atomic_bool waiting; /* something may have to be sent */
     pthread_mutex_t lock;
-    struct line *first;
+    struct peer_stream *first;
     _Atomic uint64_t numbers; /* counts the streams, from a random start */
     struct bridge bridge;
     struct buf announcements[TOPICS]; /* not sent yet */
@@ -23,18 +23,18 @@ struct lines {
     uint64_t own_node, announcements_sent;
     int64_t next_us;
     struct buf segment;
-    const struct line_user *listeners[LINE_PORTS];
+    const struct stream_user *listeners[STREAM_PORTS];
     struct hearer {
         announcement_hearer *hear;
         void *arg;
     } hearers[TOPICS];
 };
 
-void lines_init(struct gossip *g);
-int64_t lines_tick(struct gossip *g);   /* sends what waits or is due; returns when to call again */
-uint64_t lines_bytes(struct gossip *g); /* the bytes buffered by all streams */
-message_reader lines_read;
-void lines_free(struct gossip *g);
+void streams_init(struct gossip *g);
+int64_t streams_tick(struct gossip *g);   /* sends what waits or is due; returns when to call again */
+uint64_t streams_bytes(struct gossip *g); /* the bytes buffered by all streams */
+message_reader streams_read;
+void streams_free(struct gossip *g);
 
 void announcements_send(struct gossip *g);
 message_reader announcement_read;
@@ -43,7 +43,7 @@ void bridge_tick(struct gossip *g);
 bool bridge_serves(const struct gossip *group, const struct member *m);
 /* These return the group's gossip if `g` is a mesh and voters use the topic or port, else NULL. */
 struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic);
-struct gossip *bridge_for_port(struct gossip *g, enum line_port port);
-struct gossip *bridge_choose(struct gossip *g, enum line_port port, uint64_t node); /* the gossip that carries a new stream */
+struct gossip *bridge_for_port(struct gossip *g, enum stream_port port);
+struct gossip *bridge_choose(struct gossip *g, enum stream_port port, uint64_t node); /* the gossip that carries a new stream */
 
 #endif

@@ -1,12 +1,12 @@
-/* Lines and announcements (gossip/lines.h) between two nodes, whose frames are lost, repeated and late. */
-#include "gossip/lines.h"
+/* Lines and announcements (gossip/streams.h) between two nodes, whose frames are lost, repeated and late. */
+#include "gossip/streams.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/gossip_pair.h"
 
 /* One end of a line. It fails the test unless it gets the messages 0, 1, 2 ... of message_of, each once. */
 struct end {
-    struct line_user user;
-    uint64_t line, node;
+    struct stream_user user;
+    uint64_t stream, node;
     uint32_t sent, got, closings;
 };
 
@@ -21,37 +21,37 @@ static struct buf message_of(uint32_t number) {
     return message;
 }
 
-static void on_message(void *arg, uint64_t line, uint64_t node, struct bytes message) {
+static void on_message(void *arg, uint64_t stream, uint64_t node, struct bytes message) {
     struct end *e = arg;
     struct buf wanted = message_of(e->got++);
     assert_true(bytes_equal(message, buf_bytes(&wanted)));
     buf_fini(&wanted);
-    e->line = line;
+    e->stream = stream;
     e->node = node;
 }
 
-static void on_closed(void *arg, uint64_t line) {
-    (void)line;
+static void on_closed(void *arg, uint64_t stream) {
+    (void)stream;
     ((struct end *)arg)->closings++;
 }
 
 static void listens(struct side *s, struct end *e) {
     *e = (struct end){.user = {.message = on_message, .closed = on_closed, .arg = e}};
-    gossip_listen(s->gossip, LINE_RAFT, &e->user);
+    gossip_listen(s->gossip, STREAM_RAFT, &e->user);
 }
 
 static void sends(struct side *s, struct end *e, uint32_t count) {
     while (count--) {
         struct buf message = message_of(e->sent++);
-        gossip_line_send(s->gossip, e->line, buf_bytes(&message));
+        gossip_stream_send(s->gossip, e->stream, buf_bytes(&message));
         buf_fini(&message);
     }
-    gossip_lines_flush(s->gossip);
+    gossip_streams_flush(s->gossip);
 }
 
 /* Opens a line from a to b. The first message tells b its number. */
-static void open_line(void) {
-    at_a.line = gossip_line_open(a.gossip, LINE_RAFT, 2, &at_a.user);
+static void open_stream(void) {
+    at_a.stream = gossip_stream_open(a.gossip, STREAM_RAFT, 2, &at_a.user);
     sends(&a, &at_a, 1);
     run(&a, &b, 100);
     assert_int_equal(at_b.got, 1);
@@ -90,14 +90,14 @@ static int tear_down(void **state) {
 static void assert_all_has_arrived(void) {
     assert_int_equal(at_b.got, at_a.sent);
     assert_int_equal(at_a.got, at_b.sent);
-    assert_int_equal(gossip_line_backlog(a.gossip, at_a.line), 0);
-    assert_int_equal(gossip_line_backlog(b.gossip, at_b.line), 0);
+    assert_int_equal(gossip_stream_backlog(a.gossip, at_a.stream), 0);
+    assert_int_equal(gossip_stream_backlog(b.gossip, at_b.stream), 0);
     assert_int_equal(at_a.closings + at_b.closings, 0);
 }
 
 static void messages_arrive_once_and_in_order_whatever_becomes_of_frames(void **state) {
     (void)state;
-    open_line();
+    open_stream();
     longest = 150000; /* more than a frame takes */
     jitter_ms = 15;
     overhears = true;
@@ -120,11 +120,11 @@ static void messages_arrive_once_and_in_order_whatever_becomes_of_frames(void **
 
 static void a_message_may_be_longer_than_all_that_is_sent_unconfirmed(void **state) {
     (void)state;
-    open_line();
+    open_stream();
     longest = 5 << 20;
     latency_ms = 10;
     sends(&a, &at_a, 8);
-    assert_true(gossip_line_backlog(a.gossip, at_a.line) > longest);
+    assert_true(gossip_stream_backlog(a.gossip, at_a.stream) > longest);
     run(&a, &b, 1000);
     assert_all_has_arrived();
 }
@@ -132,7 +132,7 @@ static void a_message_may_be_longer_than_all_that_is_sent_unconfirmed(void **sta
 static void bytes_that_are_only_late_are_not_sent_again(void **state) {
     struct gossip_stats before, after;
     (void)state;
-    open_line();
+    open_stream();
     gossip_stats(a.gossip, &before);
     longest = 500000;
     latency_ms = 1500;
@@ -143,20 +143,20 @@ static void bytes_that_are_only_late_are_not_sent_again(void **state) {
     assert_in_range(after.bytes_sent - before.bytes_sent, longest, longest + 20000);
 }
 
-static void a_line_opens_although_a_round_trip_outlasts_its_silence(void **state) {
+static void a_stream_opens_although_a_round_trip_outlasts_its_silence(void **state) {
     (void)state;
-    latency_ms = LINE_SILENCE_MS * 3 / 5;
+    latency_ms = STREAM_SILENCE_MS * 3 / 5;
     run(&a, &b, 40000); /* until the round trip is measured */
-    at_a.line = gossip_line_open(a.gossip, LINE_RAFT, 2, &at_a.user);
+    at_a.stream = gossip_stream_open(a.gossip, STREAM_RAFT, 2, &at_a.user);
     sends(&a, &at_a, 3);
     run(&a, &b, 5 * latency_ms);
     assert_all_has_arrived();
 }
 
-static void a_line_opens_although_its_first_frames_are_lost(void **state) {
+static void a_stream_opens_although_its_first_frames_are_lost(void **state) {
     (void)state;
     cut = true;
-    at_a.line = gossip_line_open(a.gossip, LINE_RAFT, 2, &at_a.user);
+    at_a.stream = gossip_stream_open(a.gossip, STREAM_RAFT, 2, &at_a.user);
     sends(&a, &at_a, 3);
     run(&a, &b, 500);
     assert_int_equal(at_b.got, 0);
@@ -165,13 +165,13 @@ static void a_line_opens_although_its_first_frames_are_lost(void **state) {
     assert_all_has_arrived();
 }
 
-static void an_idle_line_stays_open_and_a_silent_one_closes_at_both_ends(void **state) {
+static void an_idle_stream_stays_open_and_a_silent_one_closes_at_both_ends(void **state) {
     (void)state;
-    open_line();
-    run(&a, &b, 3 * LINE_SILENCE_MS);
+    open_stream();
+    run(&a, &b, 3 * STREAM_SILENCE_MS);
     assert_all_has_arrived();
     cut = true;
-    run(&a, &b, LINE_SILENCE_MS + 1100);
+    run(&a, &b, STREAM_SILENCE_MS + 1100);
     assert_int_equal(at_a.closings, 1);
     assert_int_equal(at_b.closings, 1);
     cut = false;
@@ -182,11 +182,11 @@ static void an_idle_line_stays_open_and_a_silent_one_closes_at_both_ends(void **
 
 static void closing_sends_what_waits_and_tells_only_the_other_end(void **state) {
     (void)state;
-    open_line();
+    open_stream();
     struct buf last = message_of(at_a.sent++);
-    gossip_line_send(a.gossip, at_a.line, buf_bytes(&last));
+    gossip_stream_send(a.gossip, at_a.stream, buf_bytes(&last));
     buf_fini(&last);
-    gossip_line_close(a.gossip, at_a.line);
+    gossip_stream_close(a.gossip, at_a.stream);
     sends(&a, &at_a, 1);
     run(&a, &b, 100);
     assert_int_equal(at_b.got, 2);
@@ -194,14 +194,14 @@ static void closing_sends_what_waits_and_tells_only_the_other_end(void **state) 
     assert_int_equal(at_a.closings, 0);
 }
 
-static void the_frames_of_a_closed_line_deliver_nothing_again(void **state) {
+static void the_frames_of_a_closed_stream_deliver_nothing_again(void **state) {
     (void)state;
     overhears = true;
-    open_line();
+    open_stream();
     sends(&a, &at_a, 9);
     run(&a, &b, 100);
     overhears = false;
-    gossip_line_close(b.gossip, at_b.line);
+    gossip_stream_close(b.gossip, at_b.stream);
     run(&a, &b, 100);
     assert_int_equal(at_a.closings, 1);
     say_again(&b);
@@ -209,13 +209,13 @@ static void the_frames_of_a_closed_line_deliver_nothing_again(void **state) {
     assert_int_equal(at_b.got, 10);
 }
 
-static void a_line_to_a_port_without_listener_or_to_an_unknown_node_closes(void **state) {
+static void a_stream_to_a_port_without_listener_or_to_an_unknown_node_closes(void **state) {
     (void)state;
-    at_a.line = gossip_line_open(a.gossip, LINE_DECIDER, 2, &at_a.user);
+    at_a.stream = gossip_stream_open(a.gossip, STREAM_DECIDER, 2, &at_a.user);
     sends(&a, &at_a, 1);
     run(&a, &b, 100);
     assert_int_equal(at_a.closings, 1);
-    at_a.line = gossip_line_open(a.gossip, LINE_RAFT, 3, &at_a.user);
+    at_a.stream = gossip_stream_open(a.gossip, STREAM_RAFT, 3, &at_a.user);
     sends(&a, &at_a, 1);
     run(&a, &b, 100);
     assert_int_equal(at_a.closings, 2);
@@ -224,38 +224,38 @@ static void a_line_to_a_port_without_listener_or_to_an_unknown_node_closes(void 
 
 static void a_user_that_leaves_is_not_called_any_more(void **state) {
     (void)state;
-    open_line();
+    open_stream();
     sends(&a, &at_a, 3);
-    gossip_lines_leave(b.gossip, &at_b.user);
+    gossip_streams_leave(b.gossip, &at_b.user);
     run(&a, &b, 100);
     assert_int_equal(at_b.got, 1);
     assert_int_equal(at_b.closings, 0);
     assert_int_equal(at_a.closings, 1);
 }
 
-static void a_line_ends_with_its_peers_process_and_the_next_process_gets_none_of_it(void **state) {
+static void a_stream_ends_with_its_peers_process_and_the_next_process_gets_none_of_it(void **state) {
     (void)state;
-    open_line();
+    open_stream();
     sends(&a, &at_a, 3);
     stop(&b);
     start(&b, &a, 2, "b", "a");
     listens(&b, &at_b);
-    run(&a, &b, LINE_SILENCE_MS + 1100);
+    run(&a, &b, STREAM_SILENCE_MS + 1100);
     assert_int_equal(at_a.closings, 1);
     assert_int_equal(at_b.got, 0);
     listens(&a, &at_a);
-    open_line();
+    open_stream();
     sends(&b, &at_b, 4);
     run(&a, &b, 100);
     assert_all_has_arrived();
 }
 
-static void a_line_to_the_own_node_needs_no_network(void **state) {
+static void a_stream_to_the_own_node_needs_no_network(void **state) {
     (void)state;
     cut = true;
     longest = 5 << 20;
     listens(&a, &at_b);
-    at_a.line = gossip_line_open(a.gossip, LINE_RAFT, 1, &at_a.user);
+    at_a.stream = gossip_stream_open(a.gossip, STREAM_RAFT, 1, &at_a.user);
     sends(&a, &at_a, 8);
     run(&a, &b, 100);
     sends(&a, &at_b, 3);
@@ -263,7 +263,7 @@ static void a_line_to_the_own_node_needs_no_network(void **state) {
     assert_int_equal(at_b.got, 8);
     assert_int_equal(at_a.got, 3);
     assert_int_equal(at_b.node, 1);
-    assert_int_equal(gossip_line_backlog(a.gossip, at_a.line), 0);
+    assert_int_equal(gossip_stream_backlog(a.gossip, at_a.stream), 0);
 }
 
 /* ---------------------------------------------------------------- announcements */
@@ -312,7 +312,7 @@ static void the_announcements_of_a_new_process_count_from_its_first(void **state
     }
     stop(&b);
     start(&b, &a, 2, "b", "a");
-    run(&a, &b, LINE_SILENCE_MS);
+    run(&a, &b, STREAM_SILENCE_MS);
     posts(&b, 6);
     posts(&b, 7); /* replaces the one that waits */
     run(&a, &b, 2);
@@ -343,27 +343,27 @@ static bool is_full(void *arg) { return arg; }
 
 static void a_full_receiver_makes_the_sender_wait_and_misses_nothing(void **state) {
     (void)state;
-    open_line();
+    open_stream();
     at_b.user.is_full = is_full;
     sends(&a, &at_a, 50);
-    run(&a, &b, 2 * LINE_SILENCE_MS);
+    run(&a, &b, 2 * STREAM_SILENCE_MS);
     assert_int_equal(at_b.got, 1);
     at_b.user.is_full = NULL;
     run(&a, &b, 2000);
     assert_all_has_arrived();
 }
 
-static void lines_of_a_mesh_and_its_group_are_numbered_in_order(void **state) {
+static void streams_of_a_mesh_and_its_group_are_numbered_in_order(void **state) {
     uint64_t last = 0;
     (void)state;
     gossip_bridge(a.gossip, b.gossip);
     for (unsigned i = 0; i < 4; i++) {
         struct gossip *carrier = i % 2 ? b.gossip : a.gossip;
-        uint64_t line = gossip_line_open(carrier, LINE_RAFT, 3, &at_a.user);
-        assert_true(line > last);
-        gossip_line_send(a.gossip, line, bytes_str("x"));
-        assert_int_equal(gossip_line_backlog(carrier, line), 2);
-        last = line;
+        uint64_t stream = gossip_stream_open(carrier, STREAM_RAFT, 3, &at_a.user);
+        assert_true(stream > last);
+        gossip_stream_send(a.gossip, stream, bytes_str("x"));
+        assert_int_equal(gossip_stream_backlog(carrier, stream), 2);
+        last = stream;
     }
 }
 
@@ -372,20 +372,20 @@ int main(void) {
         CASE(messages_arrive_once_and_in_order_whatever_becomes_of_frames),
         CASE(a_message_may_be_longer_than_all_that_is_sent_unconfirmed),
         CASE(bytes_that_are_only_late_are_not_sent_again),
-        CASE(a_line_opens_although_a_round_trip_outlasts_its_silence),
-        CASE(a_line_opens_although_its_first_frames_are_lost),
-        CASE(an_idle_line_stays_open_and_a_silent_one_closes_at_both_ends),
+        CASE(a_stream_opens_although_a_round_trip_outlasts_its_silence),
+        CASE(a_stream_opens_although_its_first_frames_are_lost),
+        CASE(an_idle_stream_stays_open_and_a_silent_one_closes_at_both_ends),
         CASE(closing_sends_what_waits_and_tells_only_the_other_end),
-        CASE(the_frames_of_a_closed_line_deliver_nothing_again),
-        CASE(a_line_to_a_port_without_listener_or_to_an_unknown_node_closes),
+        CASE(the_frames_of_a_closed_stream_deliver_nothing_again),
+        CASE(a_stream_to_a_port_without_listener_or_to_an_unknown_node_closes),
         CASE(a_user_that_leaves_is_not_called_any_more),
-        CASE(a_line_ends_with_its_peers_process_and_the_next_process_gets_none_of_it),
-        CASE(a_line_to_the_own_node_needs_no_network),
+        CASE(a_stream_ends_with_its_peers_process_and_the_next_process_gets_none_of_it),
+        CASE(a_stream_to_the_own_node_needs_no_network),
         CASE(an_announcement_never_follows_a_later_one_and_reaches_its_own_node),
         CASE(the_announcements_of_a_new_process_count_from_its_first),
         cmocka_unit_test(the_last_announcement_of_each_node_stays_until_it_expires),
         CASE(a_full_receiver_makes_the_sender_wait_and_misses_nothing),
-        CASE(lines_of_a_mesh_and_its_group_are_numbered_in_order),
+        CASE(streams_of_a_mesh_and_its_group_are_numbered_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,7 @@
-#include "lattice/cache/mend.h"
+#include "lattice/cache/repair.h"
 
 #include "lattice/cache/lacked.h"
-#include "lattice/cache/receipts.h"
+#include "lattice/cache/tombstones.h"
 #include "lattice/cache/strays.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
@@ -96,14 +96,14 @@ static struct doubt *last_doubt(struct doubts *d, uint64_t key_hash) {
 
 static struct doubt *doubt(struct shard *shard, uint64_t key_hash) {
     struct doubts *d = &cache_of(shard)->doubts;
-    shard->may_mend = true;
+    shard->may_repair = true;
     if (last_doubt(d, key_hash)) return &d->items[d->count - 1];
     d->items = array_more(d->items, &d->count, &d->cap, sizeof *d->items);
     d->items[d->count - 1] = (struct doubt){.key_hash = key_hash, .lost_ms = NO_TIME};
     return &d->items[d->count - 1];
 }
 
-void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
+void repair_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
     struct doubt *one = doubt(shard, key_hash);
     if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
 }
@@ -114,13 +114,13 @@ static uint64_t written_at(uint64_t clock) {
     return marks_of(clock) == MARK_TIED ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
 }
 
-void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
+void repair_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
     bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
     struct view view;
     bool has_string = key && key_string_element(key, &view)->sibling_count;
     if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* the expiry did not apply */
     if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* the expiry was a losing value's */
-    mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
+    repair_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(shard, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
     /* The expiry noted earlier may cover more. */
@@ -150,7 +150,7 @@ static bool may_lives_meet(const struct shard *shard, const struct handle *handl
 
 /* An EXPIRE removes an expiry and then brings another, and a SET brings its expiry after the value. So most queued repairs are cancelled at
  * once. */
-void mend_joined(struct shard *shard, const struct handle *handle) {
+void repair_joined(struct shard *shard, const struct handle *handle) {
     struct doubts *d = &cache_of(shard)->doubts;
     if (!handle->key) return;
     const struct doubt *last = last_doubt(d, handle->key_hash);
@@ -164,7 +164,7 @@ void mend_joined(struct shard *shard, const struct handle *handle) {
         doubt(shard, handle->key_hash);
 }
 
-void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash) {
+void repair_removed(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct doubts *d = &cache_of(shard)->doubts;
     if (!key_live(key))
         d->count -= last_doubt(d, key_hash) && !key_has_values(shard, key_hash);
@@ -231,7 +231,7 @@ static void wait_for_values(struct shard *shard, const struct doubt *one) {
     shard_want(shard, one->key_hash, false);
 }
 
-void mend_may_be_whole(struct shard *shard, uint64_t key_hash) {
+void repair_may_be_whole(struct shard *shard, uint64_t key_hash) {
     struct doubts *d = &cache_of(shard)->doubts;
     struct sorted_at at = sorted_find(&d->waiting, key_hash);
     const struct doubt *one = sorted_with(&d->waiting, at, key_hash);
@@ -241,12 +241,12 @@ void mend_may_be_whole(struct shard *shard, uint64_t key_hash) {
         d->items = array_more(d->items, &d->count, &d->cap, sizeof *d->items);
         memmove(&d->items[d->sifted + 1], &d->items[d->sifted], (d->count - 1 - d->sifted) * sizeof *one);
         d->items[d->sifted++] = *one;
-        shard->may_mend = true;
+        shard->may_repair = true;
     }
     sorted_remove(&d->waiting, at, &shard->aside);
 }
 
-void mend_list_waiting(struct shard *shard, struct buf *key_hashes) {
+void repair_list_waiting(struct shard *shard, struct buf *key_hashes) {
     const struct doubt *one;
     for (struct sorted_at at = {0}; (one = sorted_next(&cache_of(shard)->doubts.waiting, &at)); at.at++)
         if (must_wait(shard, shard_key_by_hash(shard, one->key_hash), one)) buf_put(key_hashes, &one->key_hash, sizeof one->key_hash);
@@ -275,7 +275,7 @@ static void cover_evicted(const struct shard *shard, const struct key *key, stru
 
 /* ---------------------------------------------------------------- after merges */
 
-void mend_merge_ends(struct shard *shard) {
+void repair_merge_ends(struct shard *shard) {
     struct doubts *d = &cache_of(shard)->doubts;
     for (size_t i = d->sifted; i < d->count; i++) {
         struct doubt one = d->items[i];
@@ -442,7 +442,7 @@ static struct key *whole_key(struct shard *shard, uint64_t hash) {
     return key && key_live(key) && key_is_whole(shard, hash) ? key : NULL;
 }
 
-void mend_lacks_less(struct shard *shard, uint64_t key_hash) {
+void repair_lacks_less(struct shard *shard, uint64_t key_hash) {
     const struct key *key = shard_level(shard) >= LEVEL_FAR_LINKS ? whole_key(shard, key_hash) : NULL;
     if (key && key_has_expiry(key) && (any_has_passed_at(key, clock_ms(shard->clock)) || expiries_are_left_over(key)))
         doubt(shard, key_hash)->lives_meet = true;
@@ -496,7 +496,7 @@ static bool restore_lost(struct shard *shard, struct key *key, const struct doub
 }
 
 /* Repairs a partial key. Each region may lack a large value of another, so there may be no node with the whole key. */
-static void mend_partial(struct shard *shard, const struct doubt *one, int64_t now_ms) {
+static void repair_partial(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, one->key_hash);
     if (key && key_live(key) && one->lost_ms > now_ms && lacked_are_timed(shard, one->key_hash)) restore_lost(shard, key, one, now_ms);
     if (must_wait(shard, shard_key_by_hash(shard, one->key_hash), one)) wait_for_values(shard, one);
@@ -510,9 +510,9 @@ static bool may_be_revived(struct shard *shard, const struct key *key, uint64_t 
     return key_expiry_element(key, &view)->sibling_count > 1 && !any_has_passed_at(key, key_begun_ms(key));
 }
 
-static void mend(struct shard *shard, struct doubt *one, int64_t now_ms) {
+static void repair(struct shard *shard, struct doubt *one, int64_t now_ms) {
     struct key *key = whole_key(shard, one->key_hash);
-    if (!key) mend_partial(shard, one, now_ms);
+    if (!key) repair_partial(shard, one, now_ms);
     if (key && one->untimed) cover_evicted(shard, key, one);
     bool was_ahead = one->lost_dot.v && clock_ms(one->lost_clock) >= one->lost_ms && marks_of(one->lost_clock) != MARK_WEAK;
     int64_t end_ms = key && !was_ahead ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
@@ -527,22 +527,22 @@ static void mend(struct shard *shard, struct doubt *one, int64_t now_ms) {
     if (key) key_renew_verdict(shard, key, one->key_hash);
 }
 
-void mend_lifetimes(struct shard *shard, int64_t now_ms) {
+void repair_lifetimes(struct shard *shard, int64_t now_ms) {
     struct doubts *d = &cache_of(shard)->doubts;
     revival_write(shard, now_ms);
-    receipts_write_removals(shard, now_ms);
+    tombstones_write_removals(shard, now_ms);
     fields_restore_ends(shard, now_ms);
     for (uint64_t hash; remainders_next(shard, &hash);) key_evict_remainder(shard, hash, now_ms);
     strays_remove(shard, now_ms);
     for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) {
         struct doubt one = d->items[i];
-        mend(shard, &one, now_ms);
+        repair(shard, &one, now_ms);
     }
     d->count = d->sifted = 0;
     shrink(d);
 }
 
-void mend_fini(struct shard *shard) {
+void repair_fini(struct shard *shard) {
     buf_fini(&cache_of(shard)->strays);
     sorted_fini(&cache_of(shard)->doubts.waiting, &shard->aside);
     mem_free(cache_of(shard)->doubts.items);

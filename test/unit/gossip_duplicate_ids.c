@@ -1,4 +1,4 @@
-/* Two processes with one node id (gossip/members/twins.c). The nodes at 0, 1 and 2 are a cluster, and the one at 1 is copied. */
+/* Two processes with one node id (gossip/members/duplicate_ids.c). The nodes at 0, 1 and 2 are a cluster, and the one at 1 is copied. */
 #define SIDES 8
 #define STEP_MS 20
 #include "gossip/replication/grace.h"

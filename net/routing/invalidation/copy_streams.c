@@ -1,5 +1,5 @@
-/* The member's end of copy_lines.h. */
-#include "net/routing/invalidation/copy_lines.h"
+/* The member's end of copy_streams.h. */
+#include "net/routing/invalidation/copy_streams.h"
 
 #include "core/locks.h"
 #include "net/options.h"
@@ -7,7 +7,7 @@
 
 #define PING_US 100000
 
-struct copy_lines {
+struct copy_streams {
     struct host *host;
     int64_t ping_us;                        /* when the next ping is due; 0: the node has no leaves */
     _Atomic int64_t told_us[GROUP_NUMBERS]; /* the group's changes before this time have come */
@@ -27,13 +27,13 @@ static void slots_of(const struct slot_map *map, unsigned group, struct slot_set
 
 /* ------------------------------------------------------------------ sending */
 
-static struct route *route_to(const struct copy_lines *c, unsigned group) { return destination_kind(group)->route(c->host, group); }
+static struct route *route_to(const struct copy_streams *c, unsigned group) { return destination_kind(group)->route(c->host, group); }
 
-static void tell_groups(const struct copy_lines *c, struct buf *items) {
+static void tell_groups(const struct copy_streams *c, struct buf *items) {
     struct holders holders = slot_map_holders(host_slot_map(c->host));
     for (size_t i = 0; i < holders.count; i++)
         if (holders.groups[i] > GROUP_OWN) route_tell(route_to(c, holders.groups[i]), buf_bytes(items));
-    gossip_lines_flush(node_wide(c->host->node));
+    gossip_streams_flush(node_wide(c->host->node));
     buf_fini(items);
 }
 
@@ -42,14 +42,14 @@ static uint64_t most_entries(const struct host *h) {
     return (uint64_t)(2 * copy_index_counts(host_copy_index(h)).leaves_tracked_copies + config_integer(h->config, OPTION_LEAF_MAX_COPIES));
 }
 
-/* No copy is older than the first leaf, so its first heartbeat need not wait for the groups that have a line. */
-static void begin_pings(struct copy_lines *c, int64_t now_us) {
+/* No copy is older than the first leaf, so its first heartbeat need not wait for the groups that have a stream. */
+static void begin_pings(struct copy_streams *c, int64_t now_us) {
     struct holders holders = slot_map_holders(host_slot_map(c->host));
     for (const uint8_t *group = holders.groups; group < holders.groups + holders.count; group++)
         if (*group > GROUP_OWN && route_look(route_to(c, *group)).is_welcome) atomic_store(&c->told_us[*group], now_us);
 }
 
-int64_t copy_lines_step(struct copy_lines *c, int64_t now_us) {
+int64_t copy_streams_step(struct copy_streams *c, int64_t now_us) {
     bool has_leaves = copy_index_has_leaves(host_copy_index(c->host));
     struct buf ping = {0};
     if (!has_leaves && !c->ping_us) return INT64_MAX;
@@ -63,7 +63,7 @@ int64_t copy_lines_step(struct copy_lines *c, int64_t now_us) {
     return has_leaves ? c->ping_us : INT64_MAX;
 }
 
-void copy_lines_forget(struct copy_lines *c, const uint64_t *ids, size_t count) {
+void copy_streams_forget(struct copy_streams *c, const uint64_t *ids, size_t count) {
     struct buf items = {0};
     for (size_t i = 0; i < count; i++) {
         pack_number(&items, ITEM_COPY_FORGET);
@@ -83,10 +83,10 @@ static void suspect(const struct route_link *link, const struct slot_set *among)
     copy_index_suspect(host_copy_index(link->host), COPIES_OF_LEAVES, &slots);
 }
 
-void copy_lines_lost(const struct route_link *link) { suspect(link, NULL); }
+void copy_streams_lost(const struct route_link *link) { suspect(link, NULL); }
 
-void copy_lines_take(const struct route_link *link, enum serving_item item, struct unpacker *u) {
-    struct copy_lines *c = link->host->router->copy_lines;
+void copy_streams_take(const struct route_link *link, enum serving_item item, struct unpacker *u) {
+    struct copy_streams *c = link->host->router->copy_streams;
     struct slot_set slots;
     if (!c) {
         unpack_fail(u);
@@ -102,7 +102,7 @@ void copy_lines_take(const struct route_link *link, enum serving_item item, stru
 
 /* --------------------------------------------------------------------- ages */
 
-static void list_slots(struct copy_lines *c, const struct slot_map *map) {
+static void list_slots(struct copy_streams *c, const struct slot_map *map) {
     struct buf packed = {0};
     struct slot_set slots;
     c->map_changes = atomic_load(&map->changes);
@@ -118,7 +118,7 @@ static void list_slots(struct copy_lines *c, const struct slot_map *map) {
 }
 
 /* This node's own group also has an age while its slots may have moved unnoticed. */
-void copy_lines_each_age(struct copy_lines *c, void (*visit)(void *arg, uint64_t age_ms, struct bytes slots), void *arg) {
+void copy_streams_each_age(struct copy_streams *c, void (*visit)(void *arg, uint64_t age_ms, struct bytes slots), void *arg) {
     const struct slot_map *map = host_slot_map(c->host);
     pthread_mutex_lock(&c->lock);
     int64_t now_us = node_now(c->host->node).mono_us;
@@ -134,14 +134,14 @@ void copy_lines_each_age(struct copy_lines *c, void (*visit)(void *arg, uint64_t
 
 /* ----------------------------------------------------------------- lifetime */
 
-struct copy_lines *copy_lines_new(struct host *host) {
-    struct copy_lines *c = mem_zero(1, sizeof *c);
+struct copy_streams *copy_streams_new(struct host *host) {
+    struct copy_streams *c = mem_zero(1, sizeof *c);
     c->host = host;
-    lock_init(&c->lock, LOCK_COPY_LINES);
+    lock_init(&c->lock, LOCK_COPY_STREAMS);
     return c;
 }
 
-void copy_lines_free(struct copy_lines *c) {
+void copy_streams_free(struct copy_streams *c) {
     pthread_mutex_destroy(&c->lock);
     buf_fini(&c->slots);
     mem_free(c);

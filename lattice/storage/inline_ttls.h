@@ -1,4 +1,4 @@
-/* Stores field TTLs (terms.h) **inline**: in a trailer (trailer.h) of their field, which is then their **host**.
+/* Stores field TTLs (field_ttl.h) **inline**: in a trailer (trailer.h) of their field, which is then their **host**.
  *
  * In a loose hash, a host is a live packed field. TTLs with siblings, and TTLs without such a field, are **separate**: items of the
  * table of KIND_TERM. The counts and the tally of that part include the inline TTLs, but part_next does not return them.
@@ -10,8 +10,8 @@
  * A handle shows an inline TTL as a packed field in its own memory. Removals leave a host where it is; other changes may move it.
  *
  * Threads: hold the shard's lock. */
-#ifndef ANNEAL_LATTICE_STORAGE_INLINE_TERMS_H
-#define ANNEAL_LATTICE_STORAGE_INLINE_TERMS_H
+#ifndef ANNEAL_LATTICE_STORAGE_INLINE_TTLS_H
+#define ANNEAL_LATTICE_STORAGE_INLINE_TTLS_H
 
 #include "lattice/storage/state.h"
 #include "lattice/storage/trailer.h"
@@ -21,11 +21,11 @@
 /* The hash field with this name, even if it was removed; NULL if it has no bytes. */
 struct field *inline_host(const struct key *key, struct bytes name, uint64_t field_hash);
 void inline_read(const struct shard *shard, const struct key *key, const struct field *host, struct trailer *out); /* `host` may be NULL */
-uint64_t key_term_count(const struct key *key);                                                                    /* inline and separate */
+uint64_t key_field_ttl_count(const struct key *key);                                                               /* inline and separate */
 
 struct inline_place {
     struct field *host;
-    enum term_sort sort;
+    enum field_ttl_sort sort;
     uint64_t hash; /* the hash of the TTL */
 };
 typedef void inline_visit(struct inline_place place, void *arg);
@@ -37,9 +37,9 @@ void inline_scan(const struct shard *shard, const struct key *key, uint32_t tag,
 
 /* --------------------------------------------------------- handles of TTLs */
 
-static inline bool handle_is_inline(const struct handle *handle) { return handle->field == (const void *)handle->term.bytes; }
+static inline bool handle_is_inline(const struct handle *handle) { return handle->field == (const void *)handle->ttl.bytes; }
 /* inline_show and inline_find set `field` of a handle from handle_init. `name` is empty if it is not known. */
-void inline_show(const struct shard *shard, struct handle *handle, struct field *host, enum term_sort sort);
+void inline_show(const struct shard *shard, struct handle *handle, struct field *host, enum field_ttl_sort sort);
 void inline_find(const struct shard *shard, struct handle *handle, struct bytes name);
 void inline_drop(struct shard *shard, struct handle *handle);
 bool inline_put(struct shard *shard, struct handle *handle, const struct element *e); /* false if the TTL does not fit */

@@ -16,7 +16,7 @@
 
 #include "gossip/members/state.h"
 
-int64_t twins_started_us(const struct gossip *g) { return g->twins.lapsed_us ? g->twins.lapsed_us : g->own.since_us; }
+int64_t duplicate_started_us(const struct gossip *g) { return g->duplicate.lapsed_us ? g->duplicate.lapsed_us : g->own.since_us; }
 
 static struct notice notice_of(bool yields, uint64_t to, uint64_t rival, const char *address) {
     struct notice notice = {.kind = yields ? NOTICE_YIELD : NOTICE_RIVAL, .to = to, .rival = rival};
@@ -27,7 +27,7 @@ static struct notice notice_of(bool yields, uint64_t to, uint64_t rival, const c
 /* ----------------------------------------------------------------- this node */
 
 static void hold(struct gossip *g, const char *address) {
-    struct twins *t = &g->twins;
+    struct own_duplicate *t = &g->duplicate;
     t->last_us = g->now.mono_us;
     if (t->held) return;
     t->held = true;
@@ -42,9 +42,9 @@ static void hold(struct gossip *g, const char *address) {
 }
 
 static void hear_of_rival(struct gossip *g, uint64_t rival, const char *address) {
-    g->twins.rival = rival;
+    g->duplicate.rival = rival;
     g->stats.twins++;
-    if (is_time_to_note(g, &g->twins.noted_us))
+    if (is_time_to_note(g, &g->duplicate.noted_us))
         gossip_note(
             g,
             "another process claims the node id %016llx, from %s: give one of them another node-id. The one that started later is refused",
@@ -63,17 +63,18 @@ static void read_notice(struct gossip *g, const struct notice *notice) {
         return;
     }
     hear_of_rival(g, notice->rival, notice->address);
-    if (!g->twins.held) tell_all(g);
+    if (!g->duplicate.held) tell_all(g);
 }
 
-static void meet_own_twin(struct gossip *g, struct replica_id other, const struct card *card) {
+static void meet_own_duplicate(struct gossip *g, struct replica_id other, const struct card *card) {
     const struct process *p = &card->process;
     if (p->told && p->home == g->config.home) return; /* a late frame of an earlier process */
-    bool yields = p->told && !(p->flags & CARD_HELD) &&
-                  (g->twins.held || process_is_senior(p->started_us, other.incarnation, twins_started_us(g), g->config.self.incarnation));
+    bool yields =
+        p->told && !(p->flags & CARD_HELD) &&
+        (g->duplicate.held || process_is_senior(p->started_us, other.incarnation, duplicate_started_us(g), g->config.self.incarnation));
     if (yields)
         hold(g, card->address);
-    else if (g->twins.held)
+    else if (g->duplicate.held)
         return;
     else
         hear_of_rival(g, other.incarnation, card->address);
@@ -83,7 +84,7 @@ static void meet_own_twin(struct gossip *g, struct replica_id other, const struc
 
 /* Retiring this node's previous process needs this process's consent. If it happens without, another process had the node id. */
 static void look_at_past(struct gossip *g) {
-    struct twins *t = &g->twins;
+    struct own_duplicate *t = &g->duplicate;
     uint32_t index;
     if (t->saw_retirement || !g->own.previous_process.node ||
         replicas_intern(g->config.replicas, g->own.previous_process, &index) != STATUS_OK)
@@ -99,8 +100,8 @@ static void look_at_past(struct gossip *g) {
     t->plan = dot_counter(past_plan(g->config.replicas));
 }
 
-void twins_tick(struct gossip *g) {
-    struct twins *t = &g->twins;
+void duplicate_tick(struct gossip *g) {
+    struct own_duplicate *t = &g->duplicate;
     int64_t told_us = t->last_us - t->first_us;
     look_at_past(g);
     if (!t->held || told_us >= g->config.down_ms * MS) return;
@@ -128,7 +129,7 @@ static bool is_alive(const struct gossip *g, const struct member *m) {
 static void tell_member(struct gossip *g, struct member *m, bool yields, struct replica_id other, const char *address) {
     struct notice notice = notice_of(yields, m->id.incarnation, other.incarnation, address);
     card_send(g, m->link, &notice);
-    if (is_time_to_note(g, &m->twin.noted_us))
+    if (is_time_to_note(g, &m->duplicate.noted_us))
         member_note(
             g, m,
             "two processes have the node id %016llx, at %s and at %s. The one at %s started later, and is refused: give it an empty dir",
@@ -141,13 +142,13 @@ static void call(struct gossip *g, const struct member *m, bool yields, struct r
 }
 
 static bool is_former(const struct member *m, struct replica_id id) {
-    return m->twin.former.incarnation && m->twin.former.incarnation == id.incarnation;
+    return m->duplicate.former.incarnation && m->duplicate.former.incarnation == id.incarnation;
 }
 
 /* True if `other` has run longer than the member's process. A delayed frame makes its sender seem younger. A quick restart loses ties,
  * since it need not win them. */
 static bool was_there_first(const struct gossip *g, const struct member *m, struct replica_id other, const struct process *p) {
-    const struct process *before = &m->twin.former.process;
+    const struct process *before = &m->duplicate.former.process;
     int64_t started_us = is_former(m, other) && before->told && before->started_us < p->started_us && !(before->flags & CARD_HELD)
                              ? before->started_us
                              : p->started_us;
@@ -160,16 +161,16 @@ static bool admit_senior(struct gossip *g, struct member *m, struct replica_id o
     if (card->rival == m->id.incarnation) {
         bool alive = is_alive(g, m);
         if (alive) tell_member(g, m, true, other, card->address);
-        if (m->twin.senior != other.incarnation) m->twin.senior_us = g->now.mono_us + g->config.heartbeat_ms * MS;
-        if (!alive) m->twin.senior_us = 0;
-        m->twin.senior = other.incarnation;
-        if (twins_takes_over(g, m, other)) return true;
+        if (m->duplicate.senior != other.incarnation) m->duplicate.senior_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+        if (!alive) m->duplicate.senior_us = 0;
+        m->duplicate.senior = other.incarnation;
+        if (duplicate_takes_over(g, m, other)) return true;
     }
     call(g, m, false, other, card->address);
     return false;
 }
 
-bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *card) {
+bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct card *card) {
     const struct process *p = &card->process;
     struct member *m = member_of_node(g, sender.node);
     if (!g->config.home) return true;
@@ -179,13 +180,13 @@ bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *
     }
     if (!*card->address) return true;
     if (sender.node == g->config.self.node) {
-        meet_own_twin(g, sender, card);
+        meet_own_duplicate(g, sender, card);
         return false;
     }
     if (m && m->id.incarnation == sender.incarnation) return true;
     if (m && m->process.flags & CARD_HELD && !(p->flags & CARD_HELD)) {
-        m->twin.senior = sender.incarnation;
-        m->twin.senior_us = 0;
+        m->duplicate.senior = sender.incarnation;
+        m->duplicate.senior_us = 0;
         return true;
     }
     bool shares_address = m && address_is_same(m->address, card->address);
@@ -198,69 +199,69 @@ bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *
     return false;
 }
 
-/* The rules of twins_admit, for a member known only through other nodes. */
+/* The rules of duplicate_admit, for a member known only through other nodes. */
 static bool has_former_yielded(const struct member *m, const struct card *card) {
-    const struct process *former = &m->twin.former.process;
+    const struct process *former = &m->duplicate.former.process;
     if (!former->told || m->process.flags & CARD_HELD) return false;
-    return former->flags & CARD_HELD || (card->rival == m->twin.former.incarnation &&
+    return former->flags & CARD_HELD || (card->rival == m->duplicate.former.incarnation &&
                                          process_is_senior(m->process.started_us, m->id.incarnation, former->started_us, card->rival));
 }
 
-void twins_heard(struct member *m, const struct card *card) {
+void duplicate_heard(struct member *m, const struct card *card) {
     int64_t started_us = m->process.started_us;
     bool is_late = m->process.told && started_us < card->process.started_us && !((m->process.flags | card->process.flags) & CARD_HELD);
     if (!card->process.told) return;
     m->process = card->process;
     if (is_late) m->process.started_us = started_us;
-    if (m->twin.former.process.home == m->process.home) m->twin.former.incarnation = 0; /* the directory's lock was free */
-    if (has_former_yielded(m, card)) m->twin.former.until_us = 0;
+    if (m->duplicate.former.process.home == m->process.home) m->duplicate.former.incarnation = 0; /* the directory's lock was free */
+    if (has_former_yielded(m, card)) m->duplicate.former.until_us = 0;
 }
 
-void twins_stranger(struct gossip *g, struct replica_id sender) {
+void duplicate_stranger(struct gossip *g, struct replica_id sender) {
     const struct member *m = member_of_node(g, sender.node);
-    if (m && is_former(m, sender) && m->twin.former.until_us) call(g, m, false, sender, m->twin.former.address);
+    if (m && is_former(m, sender) && m->duplicate.former.until_us) call(g, m, false, sender, m->duplicate.former.address);
 }
 
 static bool is_at(const struct member *m, struct bytes address) { return bytes_equal(bytes_str(m->address), address); }
 
-bool twins_shield(const struct gossip *g, const struct member *m, struct bytes address) {
+bool duplicate_shield(const struct gossip *g, const struct member *m, struct bytes address) {
     return g->config.home && is_alive(g, m) && !is_at(m, address);
 }
 
-bool twins_takes_over(const struct gossip *g, const struct member *m, struct replica_id id) {
-    return m->twin.senior && m->twin.senior == id.incarnation && g->now.mono_us >= m->twin.senior_us;
+bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct replica_id id) {
+    return m->duplicate.senior && m->duplicate.senior == id.incarnation && g->now.mono_us >= m->duplicate.senior_us;
 }
 
 /* A restart in the same directory clears `former` with the new process's first table. */
-bool twins_in_grace(const struct gossip *g, const struct member *m) {
-    if (!m->twin.former.incarnation || !m->twin.former.until_us || g->now.mono_us < m->twin.former.until_us) return false;
-    return m->twin.former.process.told && m->process.told && !g->config.is_mesh && gossip_level(g) >= LEVEL_FAR_LINKS;
+bool duplicate_in_grace(const struct gossip *g, const struct member *m) {
+    if (!m->duplicate.former.incarnation || !m->duplicate.former.until_us || g->now.mono_us < m->duplicate.former.until_us) return false;
+    return m->duplicate.former.process.told && m->process.told && !g->config.is_mesh && gossip_level(g) >= LEVEL_FAR_LINKS;
 }
 
-bool twins_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {
-    return is_former(m, id) && (g->now.mono_us < m->twin.former.until_us || twins_in_grace(g, m));
+bool duplicate_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {
+    return is_former(m, id) && (g->now.mono_us < m->duplicate.former.until_us || duplicate_in_grace(g, m));
 }
 
 /* A process in its grace period may only be partitioned. But an older process that it displaced stays the awaited one. */
 static bool may_live(const struct gossip *g, const struct member *m) {
-    struct replica_id former = {m->id.node, m->twin.former.incarnation};
-    return member_counts(m) || (m->grace.runs && !m->replaced && !twins_awaited(g, m, former));
+    struct replica_id former = {m->id.node, m->duplicate.former.incarnation};
+    return member_counts(m) || (m->grace.runs && !m->replaced && !duplicate_awaited(g, m, former));
 }
 
 /* A process that has yielded is not awaited, since it had time to send its writes. */
-struct twin twins_displace(const struct gossip *g, const struct member *m, struct bytes address) {
-    struct twin twin = {.former = m->twin.former, .noted_us = m->twin.noted_us};
-    if (!g->config.home || m->unidentified || !may_live(g, m) || is_at(m, address)) return twin;
-    twin.former.incarnation = m->id.incarnation;
-    twin.former.process = m->process;
-    twin.former.writers = 0;
-    twin.former.until_us = m->twin.senior ? 0 : g->now.mono_us + g->config.replaced_ms * MS;
-    memcpy(twin.former.address, m->address, sizeof m->address);
-    return twin;
+struct member_duplicate duplicate_displace(const struct gossip *g, const struct member *m, struct bytes address) {
+    struct member_duplicate duplicate = {.former = m->duplicate.former, .noted_us = m->duplicate.noted_us};
+    if (!g->config.home || m->unidentified || !may_live(g, m) || is_at(m, address)) return duplicate;
+    duplicate.former.incarnation = m->id.incarnation;
+    duplicate.former.process = m->process;
+    duplicate.former.writers = 0;
+    duplicate.former.until_us = m->duplicate.senior ? 0 : g->now.mono_us + g->config.replaced_ms * MS;
+    memcpy(duplicate.former.address, m->address, sizeof m->address);
+    return duplicate;
 }
 
-bool twins_need_resets(const struct gossip *g) {
+bool duplicate_needs_resets(const struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++)
-        if (g->known[i]->twin.former.incarnation && g->now.mono_us < g->known[i]->twin.former.until_us) return true;
-    return g->twins.held;
+        if (g->known[i]->duplicate.former.incarnation && g->now.mono_us < g->known[i]->duplicate.former.until_us) return true;
+    return g->duplicate.held;
 }

@@ -1,11 +1,11 @@
-#include "lattice/storage/inline_terms.h"
+#include "lattice/storage/inline_ttls.h"
 
 #define HOST_VALUE_BYTES_MAX 4096U /* a longer value takes long to copy, and gains little */
 
 /* -------------------------------------------------------------------- hosts */
 
 static struct bytes trailer_of(const struct field *field) { return is_small(field) ? small_trailer(field) : packed_trailer(field); }
-static bool has_term(const struct field *field, enum term_sort sort) { return trailer_hash_byte(trailer_of(field), sort) != NO_TERM; }
+static bool has_ttl(const struct field *field, enum field_ttl_sort sort) { return trailer_hash_byte(trailer_of(field), sort) != NO_TTL; }
 
 /* The write that the trailer refers to, even if it was removed. */
 static struct sibling value_of(const struct key *key, const struct field *host) {
@@ -57,34 +57,36 @@ static void add_agenda(struct shard *shard, void **small, struct agenda agenda) 
 
 /* -------------------------------------------------------------------- TTLs */
 
-uint64_t key_term_count(const struct key *key) {
+uint64_t key_field_ttl_count(const struct key *key) {
     const struct part *part = key_part(key, KIND_TERM);
     if (!small_has_agenda(key)) return part ? part->live : 0;
     struct small_walk walk = small_walk(key);
     uint64_t count = 0;
     for (const struct field *host; (host = small_next_host(&walk));)
-        for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) count += has_term(host, sort);
+        for (enum field_ttl_sort sort = 0; sort < FIELD_TTL_SORTS; sort++) count += has_ttl(host, sort);
     return count;
 }
 
-static enum term_sort sort_of(struct bytes name) { return name.data[name.len - 1]; }
-static bool is_term_name(struct bytes name) { return name.len && name.data[name.len - 1] < TERM_SORTS; }
-static uint64_t host_hash(const struct shard *shard, struct bytes name) { return shard_field_hash(shard, KIND_FIELD, term_field(name)); }
+static enum field_ttl_sort sort_of(struct bytes name) { return name.data[name.len - 1]; }
+static bool is_ttl_name(struct bytes name) { return name.len && name.data[name.len - 1] < FIELD_TTL_SORTS; }
+static uint64_t host_hash(const struct shard *shard, struct bytes name) {
+    return shard_field_hash(shard, KIND_FIELD, field_ttl_field(name));
+}
 
 static bool fits_inline(struct bytes name, const struct element *e) {
-    return is_term_name(name) && e->sibling_count == 1 && !e->increment_count && e->siblings->len == TERM_ENTRY_BYTES;
+    return is_ttl_name(name) && e->sibling_count == 1 && !e->increment_count && e->siblings->len == FIELD_TTL_ENTRY_BYTES;
 }
 
-static struct inline_term term_from(const struct sibling *s, uint64_t hash) {
-    struct inline_term term = {.dot = s->dot, .clock = s->clock, .hash_byte = term_hash_byte(hash)};
-    memcpy(term.text, s->data, sizeof term.text);
-    return term;
+static struct inline_ttl ttl_from(const struct sibling *s, uint64_t hash) {
+    struct inline_ttl ttl = {.dot = s->dot, .clock = s->clock, .hash_byte = ttl_hash_byte(hash)};
+    memcpy(ttl.text, s->data, sizeof ttl.text);
+    return ttl;
 }
 
-static struct field *show(struct field *host, enum term_sort sort, const struct inline_term *term, struct shown_term *out) {
+static struct field *show(struct field *host, enum field_ttl_sort sort, const struct inline_ttl *ttl, struct shown_ttl *out) {
     uint8_t room[SMALL_NAME_MAX + 1];
-    struct sibling one = term_sibling(term);
-    packed_put(out->bytes, term_name_in(room, field_name(host), sort), &(struct element){.siblings = &one, .sibling_count = 1}, NULL);
+    struct sibling one = ttl_sibling(ttl);
+    packed_put(out->bytes, field_ttl_name_in(room, field_name(host), sort), &(struct element){.siblings = &one, .sibling_count = 1}, NULL);
     out->host = host;
     return (struct field *)(void *)out->bytes;
 }
@@ -95,10 +97,10 @@ static struct field *show(struct field *host, enum term_sort sort, const struct 
 #define INDEX_BITS 22
 
 static struct pairs *index_of(const struct key *key) { return &key_loose_agenda(key)->index; }
-static int64_t index_key(uint64_t term_hash) { return (int64_t)(term_hash >> (64 - INDEX_BITS)); }
+static int64_t index_key(uint64_t field_ttl_hash) { return (int64_t)(field_ttl_hash >> (64 - INDEX_BITS)); }
 
-static struct pair index_entry(uint64_t term_hash, uint64_t field_hash, enum term_sort sort) {
-    return (struct pair){index_key(term_hash), (uint64_t)table_tag(field_hash) * TERM_SORTS + sort};
+static struct pair index_entry(uint64_t field_ttl_hash, uint64_t field_hash, enum field_ttl_sort sort) {
+    return (struct pair){index_key(field_ttl_hash), (uint64_t)table_tag(field_hash) * FIELD_TTL_SORTS + sort};
 }
 
 struct search {
@@ -111,13 +113,13 @@ struct search {
 
 static bool is_sought(const struct search *s, struct inline_place *place) {
     int hash_byte = trailer_hash_byte(trailer_of(place->host), place->sort);
-    if (hash_byte == NO_TERM || (s->hash && hash_byte != term_hash_byte(*s->hash))) return false;
-    place->hash = term_hash(s->shard, field_name(place->host), place->sort);
+    if (hash_byte == NO_TTL || (s->hash && hash_byte != ttl_hash_byte(*s->hash))) return false;
+    place->hash = field_ttl_hash(s->shard, field_name(place->host), place->sort);
     return !s->hash || place->hash == *s->hash;
 }
 
 static void search_host(const struct search *s, struct field *host) {
-    for (struct inline_place place = {.host = host}; place.sort < TERM_SORTS; place.sort++)
+    for (struct inline_place place = {.host = host}; place.sort < FIELD_TTL_SORTS; place.sort++)
         if (is_sought(s, &place)) s->visit(place, s->arg);
 }
 
@@ -130,14 +132,14 @@ static void search_all(const struct key *key, const struct search *s) {
 
 static bool visit_if_indexed(void *field, const void *arg) {
     const struct search *s = arg;
-    struct inline_place place = {.host = field, .sort = s->entry.value % TERM_SORTS};
+    struct inline_place place = {.host = field, .sort = s->entry.value % FIELD_TTL_SORTS};
     if (is_sought(s, &place) && index_key(place.hash) == s->entry.key) s->visit(place, s->arg);
     return false;
 }
 
 static void search_index(const struct key *key, uint64_t rank, int64_t last_key, struct search *s) {
     while (pairs_next(index_of(key), &rank, &s->entry) && s->entry.key <= last_key)
-        field_with_tag(key, (uint32_t)(s->entry.value / TERM_SORTS), visit_if_indexed, s);
+        field_with_tag(key, (uint32_t)(s->entry.value / FIELD_TTL_SORTS), visit_if_indexed, s);
 }
 
 void inline_scan(const struct shard *shard, const struct key *key, uint32_t tag, inline_visit *visit, void *arg) {
@@ -176,8 +178,9 @@ void inline_each(struct shard *shard, struct key *key, uint64_t key_hash, void (
 /* --------------------------------------------------- fields of loose hashes */
 
 /* Makes a separate item of a TTL, which `field` has hosted. */
-static struct field *separate(struct shard *shard, struct key *key, struct field *field, enum term_sort sort, const struct inline_term *t) {
-    struct shown_term shown;
+static struct field *separate(struct shard *shard, struct key *key, struct field *field, enum field_ttl_sort sort,
+                              const struct inline_ttl *t) {
+    struct shown_ttl shown;
     size_t size = packed_size(show(field, sort, t, &shown));
     struct field *item = memcpy(mem_take(&shard->account, size), shown.bytes, size);
     uint64_t hash = field_hash(shard, item, KIND_TERM);
@@ -187,8 +190,8 @@ static struct field *separate(struct shard *shard, struct key *key, struct field
 }
 
 static void separate_all(struct shard *shard, struct key *key, struct field *field, const struct trailer *trailer) {
-    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++)
-        if (trailer->terms[sort].dot.v) separate(shard, key, field, sort, &trailer->terms[sort]);
+    for (enum field_ttl_sort sort = 0; sort < FIELD_TTL_SORTS; sort++)
+        if (trailer->ttls[sort].dot.v) separate(shard, key, field, sort, &trailer->ttls[sort]);
 }
 
 struct field *inline_restore(struct shard *shard, struct key *key, struct field *field, uint64_t field_hash,
@@ -211,26 +214,26 @@ struct field *inline_trim(struct shard *shard, struct key *key, struct field *ho
 }
 
 /* Returns the host's new address, or NULL if the TTL does not fit. */
-static struct field *put_in_loose(struct shard *shard, struct key *key, struct bytes name, uint64_t hash, const struct inline_term *term) {
+static struct field *put_in_loose(struct shard *shard, struct key *key, struct bytes name, uint64_t hash, const struct inline_ttl *ttl) {
     uint64_t field_hash = host_hash(shard, name);
-    struct field *host = inline_host(key, term_field(name), field_hash);
+    struct field *host = inline_host(key, field_ttl_field(name), field_hash);
     struct trailer trailer;
     if (!may_host(key, host)) return NULL;
     inline_read(shard, key, host, &trailer);
-    trailer.terms[sort_of(name)] = *term;
+    trailer.ttls[sort_of(name)] = *ttl;
     part_make(shard, key, KIND_TERM);
     pairs_add(index_of(key), index_entry(hash, field_hash, sort_of(name)), &shard->aside);
     return store_packed(shard, key, host, field_hash, &trailer);
 }
 
 /* Returns the host's new address, or NULL if the TTL stays separate. */
-static struct field *adopt_term(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
+static struct field *adopt_ttl(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
     struct table *table = &key_part(key, KIND_TERM)->elements;
     struct view view;
     const struct element *e = field_element(item, &view);
     if (!fits_inline(field_name(item), e)) return NULL;
-    struct inline_term term = term_from(e->siblings, hash);
-    struct field *host = put_in_loose(shard, key, field_name(item), hash, &term);
+    struct inline_ttl ttl = ttl_from(e->siblings, hash);
+    struct field *host = put_in_loose(shard, key, field_name(item), hash, &ttl);
     if (!host) return NULL;
     table_remove(table, hash, item, &shard->account);
     if (!table->count) table_fini(table, &shard->account);
@@ -240,25 +243,25 @@ static struct field *adopt_term(struct shard *shard, struct key *key, struct fie
 }
 
 void inline_adopt(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
-    if (kind_of(hash) == KIND_TERM) adopt_term(shard, key, item, hash);
-    for (enum term_sort sort = 0; kind_of(hash) == KIND_FIELD && sort < TERM_SORTS; sort++) {
-        struct field *term = term_separate(shard, key, field_name(item), sort);
-        struct field *host = term ? adopt_term(shard, key, term, field_hash(shard, term, KIND_TERM)) : NULL;
+    if (kind_of(hash) == KIND_TERM) adopt_ttl(shard, key, item, hash);
+    for (enum field_ttl_sort sort = 0; kind_of(hash) == KIND_FIELD && sort < FIELD_TTL_SORTS; sort++) {
+        struct field *ttl = field_ttl_separate(shard, key, field_name(item), sort);
+        struct field *host = ttl ? adopt_ttl(shard, key, ttl, field_hash(shard, ttl, KIND_TERM)) : NULL;
         if (host) item = host;
     }
 }
 
 /* ------------------------------------------------------------- small hashes */
 
-static struct field *put_in_small(struct shard *shard, struct handle *handle, const struct inline_term *term) {
-    struct bytes name = term_field(handle->field_name);
+static struct field *put_in_small(struct shard *shard, struct handle *handle, const struct inline_ttl *ttl) {
+    struct bytes name = field_ttl_field(handle->field_name);
     void *small = handle->key;
-    struct field *host = handle->field ? handle->term.host : small_find_host(small, name);
+    struct field *host = handle->field ? handle->ttl.host : small_find_host(small, name);
     uint8_t room[TRAILER_BYTES_MAX];
     struct trailer trailer;
     if (!host) return NULL;
     inline_read(shard, small, host, &trailer);
-    trailer.terms[sort_of(handle->field_name)] = *term;
+    trailer.ttls[sort_of(handle->field_name)] = *ttl;
     struct bytes bytes = encode(shard, small, host, &trailer, room);
     if (!small_takes_trailer(small, host, small_value(host).len, bytes.len)) return NULL;
     if (!small_has_agenda(small)) {
@@ -276,8 +279,8 @@ struct key *inline_trim_small(struct shard *shard, struct key *small, uint64_t k
     if (!agenda->has_slack) return small;
     struct small_walk walk = small_walk(small);
     void *moved = small;
-    bool has_terms = false;
-    for (struct field *host; (host = small_next_host(&walk)); has_terms |= small_trailer(host).len > 0) {
+    bool has_ttls = false;
+    for (struct field *host; (host = small_next_host(&walk)); has_ttls |= small_trailer(host).len > 0) {
         uint8_t room[TRAILER_BYTES_MAX];
         struct trailer trailer;
         if (!trailer_has_slack(small_trailer(host))) continue;
@@ -286,7 +289,7 @@ struct key *inline_trim_small(struct shard *shard, struct key *small, uint64_t k
         walk = (struct small_walk){(const uint8_t *)host + small_element_size(host), small_walk(moved).end};
     }
     agenda->has_slack = false;
-    if (!has_terms) {
+    if (!has_ttls) {
         small_set_agenda(&moved, NULL, &shard->account);
         mem_give(&shard->account, agenda, sizeof *agenda);
     }
@@ -298,11 +301,11 @@ static void loosen_host(struct shard *shard, const struct key *small, struct fie
     uint64_t hash = field_hash(shard, host, KIND_FIELD);
     struct trailer trailer;
     inline_read(shard, small, host, &trailer);
-    for (enum term_sort sort = 0; sort < TERM_SORTS; sort++) {
-        if (!trailer.terms[sort].dot.v) continue;
-        pairs_add(index_of(loose), index_entry(term_hash(shard, small_name(host), sort), hash, sort), &shard->aside);
+    for (enum field_ttl_sort sort = 0; sort < FIELD_TTL_SORTS; sort++) {
+        if (!trailer.ttls[sort].dot.v) continue;
+        pairs_add(index_of(loose), index_entry(field_ttl_hash(shard, small_name(host), sort), hash, sort), &shard->aside);
         part->live++;
-        part->timed += (trailer.terms[sort].clock & MARK_TIMED) != 0;
+        part->timed += (trailer.ttls[sort].clock & MARK_TIMED) != 0;
     }
     if (small_live(host))
         store_packed(shard, loose, inline_host(loose, small_name(host), hash), hash, &trailer);
@@ -330,10 +333,10 @@ void inline_pack(struct shard *shard, const struct key *loose, void **small) {
 
 /* --------------------------------------------------------- handles of TTLs */
 
-void inline_show(const struct shard *shard, struct handle *handle, struct field *host, enum term_sort sort) {
+void inline_show(const struct shard *shard, struct handle *handle, struct field *host, enum field_ttl_sort sort) {
     struct trailer trailer;
     inline_read(shard, handle->key, host, &trailer);
-    handle->field = show(host, sort, &trailer.terms[sort], &handle->term);
+    handle->field = show(host, sort, &trailer.ttls[sort], &handle->ttl);
 }
 
 static void take_place(struct inline_place place, void *out) { *(struct inline_place *)out = place; }
@@ -343,20 +346,20 @@ void inline_find(const struct shard *shard, struct handle *handle, struct bytes 
     struct inline_place place = {0};
     struct search s = {.shard = shard, .hash = &handle->field_hash, .visit = take_place, .arg = &place};
     if (!key_agenda(key)) return;
-    if (is_term_name(name)) {
-        place.host = inline_host(key, term_field(name), is_small(key) ? 0 : host_hash(shard, name));
+    if (is_ttl_name(name)) {
+        place.host = inline_host(key, field_ttl_field(name), is_small(key) ? 0 : host_hash(shard, name));
         place.sort = sort_of(name);
     } else if (is_small(key)) {
         search_all(key, &s);
     } else {
         search_index(key, pairs_until(index_of(key), index_key(*s.hash) - 1), index_key(*s.hash), &s);
     }
-    if (place.host && has_term(place.host, place.sort)) inline_show(shard, handle, place.host, place.sort);
+    if (place.host && has_ttl(place.host, place.sort)) inline_show(shard, handle, place.host, place.sort);
 }
 
 void inline_drop(struct shard *shard, struct handle *handle) {
     struct bytes name = packed_name(handle->field);
-    trailer_drop(trailer_of(handle->term.host), sort_of(name));
+    trailer_drop(trailer_of(handle->ttl.host), sort_of(name));
     packed_drop_write(handle->field);
     if (is_small(handle->key))
         small_agenda(handle->key)->has_slack = true;
@@ -367,11 +370,11 @@ void inline_drop(struct shard *shard, struct handle *handle) {
 bool inline_put(struct shard *shard, struct handle *handle, const struct element *e) {
     struct bytes name = handle->field_name;
     if ((handle->field && !handle_is_inline(handle)) || !fits_inline(name, e)) return false;
-    struct inline_term term = term_from(e->siblings, handle->field_hash);
+    struct inline_ttl ttl = ttl_from(e->siblings, handle->field_hash);
     struct field *host =
-        is_small(handle->key) ? put_in_small(shard, handle, &term) : put_in_loose(shard, handle->key, name, handle->field_hash, &term);
+        is_small(handle->key) ? put_in_small(shard, handle, &ttl) : put_in_loose(shard, handle->key, name, handle->field_hash, &ttl);
     if (!host) return false;
-    handle->field = show(host, sort_of(name), &term, &handle->term);
+    handle->field = show(host, sort_of(name), &ttl, &handle->ttl);
     handle_refresh(handle);
     return true;
 }
@@ -382,7 +385,7 @@ static void loosen_in_change(struct shard *shard, struct handle *handle) {
     struct part *part = part_make(shard, handle->key, KIND_TERM);
     part->live += (uint32_t)handle->was_live - element_live(handle->element);
     part->timed += (uint32_t)handle->was_timed - element_is_timed(handle->element);
-    terms_loosened(shard, handle);
+    field_ttl_loosened(shard, handle);
 }
 
 void inline_take_out(struct shard *shard, struct handle *handle) {
@@ -391,18 +394,18 @@ void inline_take_out(struct shard *shard, struct handle *handle) {
     if (is_small(handle->key)) loosen_in_change(shard, handle);
     if (!handle_is_inline(handle)) return;
     uint64_t hash = host_hash(shard, name);
-    struct field *host = inline_host(handle->key, term_field(name), hash);
-    struct inline_term *term = &trailer.terms[sort_of(name)];
+    struct field *host = inline_host(handle->key, field_ttl_field(name), hash);
+    struct inline_ttl *ttl = &trailer.ttls[sort_of(name)];
     inline_read(shard, handle->key, host, &trailer);
-    if (term->dot.v) separate(shard, handle->key, host, sort_of(name), term);
-    *term = (struct inline_term){0};
+    if (ttl->dot.v) separate(shard, handle->key, host, sort_of(name), ttl);
+    *ttl = (struct inline_ttl){0};
     if (host) store_packed(shard, handle->key, host, hash, &trailer);
-    handle->field = term_separate(shard, handle->key, term_field(name), sort_of(name));
+    handle->field = field_ttl_separate(shard, handle->key, field_ttl_field(name), sort_of(name));
 }
 
 void inline_settle(struct shard *shard, struct handle *handle) {
     struct part *part = key_part(handle->key, KIND_TERM);
     if (element_live(handle->element)) return;
-    inline_trim(shard, handle->key, handle->term.host, field_hash(shard, handle->term.host, KIND_FIELD));
+    inline_trim(shard, handle->key, handle->ttl.host, field_hash(shard, handle->ttl.host, KIND_FIELD));
     if (part_is_empty(part)) part_free(shard, handle->key, part);
 }

@@ -1,9 +1,9 @@
-/* The serving node's end of copy_lines.h. */
+/* The serving node's end of copy_streams.h. */
 #include "core/locks.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/options.h"
 #include "net/routing/invalidation/copy_index.h"
-#include "net/routing/invalidation/copy_lines.h"
+#include "net/routing/invalidation/copy_streams.h"
 
 #define WAITING_BYTES_MAX (1U << 20) /* beyond it, all copies become suspect */
 #define KEPT_BYTES 4096U
@@ -60,7 +60,7 @@ static struct downstream_copies *copies_of(struct downstream *peer) {
     c->holder.kind = &node;
     c->worker = peer->worker;
     c->most = (uint64_t)config_integer(c->worker->host->config, OPTION_LEAF_MAX_COPIES);
-    lock_init(&c->lock, LOCK_COPY_LINES_SERVING);
+    lock_init(&c->lock, LOCK_COPY_STREAMS_SERVING);
     copy_index_join(host_copy_index(c->worker->host), &c->holder);
     peer->copies = c;
     return c;
@@ -100,12 +100,12 @@ void downstream_copies_note_relayed(struct buf *stale, struct bytes dependencies
     buf_fini(&processes);
 }
 
-static bool hears_changes(const struct host *h) { return !slot_map_may_be_stale(host_slot_map(h), node_now(h->node).mono_us); }
+static bool sees_changes(const struct host *h) { return !slot_map_may_be_stale(host_slot_map(h), node_now(h->node).mono_us); }
 
 void downstream_copies_put(struct downstream *peer) {
     struct downstream_copies *c = peer->copies;
     if (!c) return;
-    bool answers = c->ping && hears_changes(c->worker->host);
+    bool answers = c->ping && sees_changes(c->worker->host);
     pthread_mutex_lock(&c->lock);
     buf_put_bytes(&peer->stale, buf_bytes(&c->invalid));
     buf_empty(&c->invalid, KEPT_BYTES);

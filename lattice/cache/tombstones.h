@@ -10,20 +10,20 @@
  * replicated and persisted with the keys. It needs format level 3.
  *
  * Threads: hold the shard's lock. */
-#ifndef ANNEAL_LATTICE_CACHE_RECEIPTS_H
-#define ANNEAL_LATTICE_CACHE_RECEIPTS_H
+#ifndef ANNEAL_LATTICE_CACHE_TOMBSTONES_H
+#define ANNEAL_LATTICE_CACHE_TOMBSTONES_H
 
 #include "lattice/storage/keys.h"
 #include "lattice/values/wire.h"
 
 /* The caller sets `ballot` and `participants`, and zeroes the other fields. */
-struct receipt_writer {
+struct tombstone_writer {
     uint64_t ballot;
     struct buf participants; /* node ids, packed as core/pack.h says */
     struct vclock began;
     struct wire_writer wire;
     uint64_t count, bytes; /* tombstones stored so far; `bytes` covers only the current shard */
-    struct receipt_cursor {
+    struct tombstone_cursor {
         enum key_type type;   /* the type of the key being copied in slices; KEY_NONE: none */
         struct vclock newest; /* the key's newest dots at the first slice */
         uint64_t length;
@@ -32,38 +32,39 @@ struct receipt_writer {
         bool is_listed;
     } cursor;
 };
-void receipts_begin(struct receipt_writer *w, const struct shard *shard);
+void tombstones_begin(struct tombstone_writer *w, const struct shard *shard);
 /* Call it with each slice of the key's copy. `key` is NULL if it has ended in between. False: it has changed, so the copy and the
  * tombstones may differ, and the attempt must fail. */
-bool receipts_add(struct receipt_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last, int64_t now_ms) MUST_CHECK;
-void receipts_flush(struct receipt_writer *w, struct shard *shard, int64_t now_ms); /* call it before the shard is unlocked */
+bool tombstones_add(struct tombstone_writer *w, struct shard *shard, struct key *key, unsigned slot, bool is_last,
+                    int64_t now_ms) MUST_CHECK;
+void tombstones_flush(struct tombstone_writer *w, struct shard *shard, int64_t now_ms); /* call it before the shard is unlocked */
 /* `slots` has packed pairs: the first and last slot of each range. */
-void receipts_seal(struct receipt_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms);
-void receipt_writer_fini(struct receipt_writer *w);
+void tombstones_seal(struct tombstone_writer *w, struct shard *shard, struct bytes slots, int64_t now_ms);
+void tombstone_writer_fini(struct tombstone_writer *w);
 
-uint64_t receipts_ballot(struct shard *shard, unsigned slot); /* the ballot of the slot's newest seal; 0: none */
+uint64_t tombstones_ballot(struct shard *shard, unsigned slot); /* the ballot of the slot's newest seal; 0: none */
 /* True if the key, which may be evicted, has a write that arrived after this attempt began. */
-bool receipts_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash);
+bool tombstones_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash);
 /* Call it before deleting migrated keys. A node that gets these deletes first then ignores the tombstones up to this ballot. */
-void receipts_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms);
-uint64_t receipts_bytes(struct shard *shard); /* an estimate */
+void tombstones_note_deletes(struct shard *shard, uint64_t ballot, int64_t now_ms);
+uint64_t tombstones_bytes(struct shard *shard); /* an estimate */
 /* Removes the attempts that have one of these slots, and those without a seal. */
-void receipts_drop_slots(struct shard *shard, struct bytes slots, int64_t now_ms);
-void receipts_drop_all(struct shard *shard, int64_t now_ms); /* keeps the removals */
+void tombstones_drop_slots(struct shard *shard, struct bytes slots, int64_t now_ms);
+void tombstones_drop_all(struct shard *shard, int64_t now_ms); /* keeps the removals */
 
 /* Removals are stored in chunks.
  *
  *   chunk := (slot text)*      packed; each text is for late_changes_remove */
-struct receipt_name {
+struct tombstone_name {
     uint8_t text[16];
 };
-bool receipts_have_removals(struct shard *shard);
-bool receipts_next_removals(struct shard *shard, struct receipt_name *name, struct buf *chunk); /* false: there are none */
-void receipts_drop_removals(struct shard *shard, const struct receipt_name *name, int64_t now_ms);
+bool tombstones_have_removals(struct shard *shard);
+bool tombstones_next_removals(struct shard *shard, struct tombstone_name *name, struct buf *chunk); /* false: there are none */
+void tombstones_drop_removals(struct shard *shard, const struct tombstone_name *name, int64_t now_ms);
 
 /* Internal to lattice/. */
 struct arrival;
-void receipts_come(struct shard *shard, const struct arrival *a);
-void receipts_write_removals(struct shard *shard, int64_t now_ms);
+void tombstones_come(struct shard *shard, const struct arrival *a);
+void tombstones_write_removals(struct shard *shard, int64_t now_ms);
 
 #endif
