@@ -4,7 +4,7 @@ CC      ?= gcc
 BUILD   ?= build
 # make run, make demo and make test set QUICK_BUILD, which halves the time to compile. TUNED=1 gives them the build of all other targets.
 ifneq ($(QUICK_BUILD),)
-OPT     ?= -O1 -g1
+OPT     ?= -Og
 LTO     ?=
 endif
 # -g1 gives backtraces and profiles their lines. OPT="-O2 -g" adds variables, for a debugger.
