@@ -8,7 +8,6 @@
 #include "core/patient.h"
 #include "gossip/streams.h"
 #include "gossip/services/touched.h"
-#include "lattice/access/loans.h"
 #include "lattice/cache/ttls.h"
 #include "lattice/merging/merging.h"
 #include "lattice/replication/ties.h"
@@ -421,6 +420,13 @@ struct database_counts node_database_counts(const struct node *node, unsigned da
 
 static int64_t patience(const struct node *node) { return node->clock.now(node->clock.self).mono_us + PATIENCE_US; }
 
+/* False: a slow script has the shard. */
+static bool lock_unless_slow(const struct node *node, uint32_t shard) {
+    bool free = shard_try_lock_first(node->shards[shard]);
+    while (!free && !shard_is_slow(node->shards[shard])) free = shard_lock_until(node->shards[shard], patience(node));
+    return free;
+}
+
 void node_set_beside(struct node *node, uint64_t bytes) {
     uint64_t was = atomic_exchange(&node->beside_bytes, bytes);
     if (was != bytes) mem_tell(&node->memory, was, bytes);
@@ -431,7 +437,7 @@ uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
     bytes += atomic_load(&node->staged_bytes) + atomic_load(&node->copy_index_bytes);
     if (logs) *logs = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        if (!shard_lock_unless_slow(node->shards[i])) {
+        if (!lock_unless_slow(node, i)) {
             bytes += shard_mem_about(node->shards[i]);
             continue;
         }
@@ -445,7 +451,7 @@ uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
 uint64_t node_write_count(const struct node *node) {
     uint64_t writes = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        if (shard_lock_unless_slow(node->shards[i])) {
+        if (lock_unless_slow(node, i)) {
             atomic_store(&node->writes_seen[i], shard_write_count(node->shards[i]));
             shard_unlock(node->shards[i]);
         }
@@ -463,7 +469,7 @@ struct database_ttls node_database_ttls(const struct node *node, unsigned databa
     int64_t now_ms = node_now(node).wall_ms;
     for (uint32_t i = 0; all.keys && i < node->shard_count; i++) {
         struct database_counts here = shard_database_counts(node->shards[i], database);
-        if (!here.keys || !shard_lock_unless_slow(node->shards[i])) continue;
+        if (!here.keys || !lock_unless_slow(node, i)) continue;
         size_t samples = here.expiring < all.expiring ? (here.expiring * TTL_SAMPLES + all.expiring - 1) / all.expiring : TTL_SAMPLES;
         double mean_ms = here.expiring ? shard_mean_ttl(node->shards[i], database, samples, now_ms) : 0;
         ttls.timed_hashes += shard_timed_hashes(node->shards[i], database);
@@ -504,7 +510,7 @@ bool node_try_lock_first(struct node *node, uint32_t shard) {
 }
 
 bool node_wait(struct node *node, uint32_t shard) {
-    bool free = shard_lock_unless_slow(node->shards[shard]);
+    bool free = lock_unless_slow(node, shard);
     if (free) locked(node, shard);
     return free;
 }
@@ -535,7 +541,7 @@ static void end_growing(void *node) { pthread_mutex_unlock(&((struct node *)node
 static bool lock_tied(void *self, uint32_t index, bool may_wait) {
     struct node *node = self;
     struct shard *shard = node->shards[index];
-    if (may_wait) return shard_lock_unless_slow(shard);
+    if (may_wait) return lock_unless_slow(node, index);
     return shard_try_lock(shard) || (!shard_is_slow(shard) && shard_lock_until(shard, patience(node)));
 }
 
