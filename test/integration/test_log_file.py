@@ -93,6 +93,8 @@ def test_lines_that_a_full_disk_refused_are_reported(tmp_path):
 
 @pytest.mark.parametrize("channel", CHANNELS)
 def test_a_stalled_reader_stops_no_client_and_learns_what_it_missed(tmp_path, channel):
+    if channel == "terminal" and not os.path.exists("/dev/pts/ptmx"):
+        pytest.skip("this machine allows no pseudo-terminal")
     with stalled(tmp_path, channel) as (client, _, reader):
         got = reported = 0
         while b"last words" not in (line := next(reader)):

@@ -49,9 +49,13 @@ def state(port):
 
 def test_lists_are_printed():
     sections = re.findall(r"\n\n([A-Z][a-z -]+)\n\s*--([\w-]+)", printed("-h"))
-    assert sections == [("Clients", "port"), ("Files", "dir"), ("Cluster", "join"), ("Leaves", "upstream"), ("Groups", "group"),
-                        ("Decided keys", "decided-keys"), ("Write-ahead log", "appendonly"), ("Object store", "object-store"),
-                        ("Restoring", "restore-from")]
+    assert sections == [("Common options", "port"), ("Clients", "port"), ("Memory", "maxmemory"), ("Sessions", "final-deletes"),
+                        ("Scripts", "busy-reply-threshold"), ("Security", "requirepass"), ("Cluster", "join"),
+                        ("Replication", "gossip-batch-us"), ("Leaves", "upstream"), ("Groups", "group"), ("Decided keys", "decided-keys"),
+                        ("Files", "dir"), ("Write-ahead log", "appendonly"), ("Object store", "object-store"),
+                        ("Restoring", "restore-from"), ("Monitoring", "http-port"), ("Log file", "logfile"),
+                        ("Running as a service", "daemonize"), ("Sentinel clients", "sentinel-names"),
+                        ("Memcached clients", "memcached-port")]
     with open(os.path.join(ROOT, "net/docs/commands.md")) as f:
         assert printed("--commands") == f.read()
     with open("/dev/full", "w") as full:
