@@ -56,9 +56,9 @@ Three nodes of one cluster answer on ports $a, $b and $c. In another terminal:
     redis-cli -p $a SET greeting hello
     redis-cli -p $c GET greeting
     redis-cli -p $b ANNEAL NODES
-In a browser, http://127.0.0.1:$(cli "$a" config get http-port | tail -n 1)/ shows what they do, and whether they agree.
-\`make demo\` shows what happens when the nodes cannot hear each other. Ctrl-C stops them.
-What they hold is kept in $base: it is there again after the next \`make run\`, even if you kill -9 them all,
+In a browser, http://127.0.0.1:$(cli "$a" config get http-port | tail -n 1)/ shows the dashboard.
+\`make demo\` shows what happens in a network partition. Ctrl-C stops the nodes.
+Their data is kept in $base: it is there again after the next \`make run\`, even if you kill -9 them all,
 or remove the folders of all nodes: then it comes back from the object store in the folder store.
 This time $(cli "$a" dbsize) keys were there.
 Logs: $base/<port>/log. Lag: how long a node takes to know that a peer has all it wrote.

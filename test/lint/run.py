@@ -87,7 +87,7 @@ def has_passed(path, command):
 
 
 def batches(checks):
-    """Starting a linter takes longer than checking most files. But clang's analyzer keeps state between files, so each source runs alone."""
+    """Starting a linter takes longer than checking most files. clang's analyzer keeps state between files, so each source runs alone."""
     shared = collections.defaultdict(list)
     for path, command in checks:
         if command[0] == "clang-tidy" and path.suffix == ".c":

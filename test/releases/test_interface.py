@@ -1,5 +1,4 @@
 """Today's program has every name that programs and scripts may have used with f74675ce or a later release."""
-import os
 import re
 import subprocess
 
