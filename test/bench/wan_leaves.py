@@ -1,4 +1,4 @@
-"""The rows of wan.py about leaves that are 100 ms from their members. net/docs/figures.md has the method."""
+"""The rows of wan.py about leaves that are 100 ms from their members. README.md has the method."""
 import base64
 import concurrent.futures
 import contextlib

@@ -1,5 +1,5 @@
 """The life of the package in bare systems. No systemd runs there, so the tests start the server as the service file says.
-Times are printed for net/docs/figures.md, and not judged."""
+Times are printed, and not judged."""
 import os
 import pathlib
 import shutil
