@@ -29,7 +29,8 @@ def pytest_runtest_call(item):
 
 
 def pytest_collection_modifyitems(config, items):
-    """Tests with SeaweedFS run only if -m names them."""
+    """Tests with SeaweedFS run only if -m names them. test_kept.py waits for a minute, so it starts first."""
+    items.sort(key=lambda item: item.path.name != "test_kept.py")
     if "seaweedfs" not in config.getoption("markexpr"):
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("seaweedfs")])
         items[:] = [item for item in items if not item.get_closest_marker("seaweedfs")]
