@@ -172,7 +172,8 @@ class Run:
         self.read_all(self.probed, False)
 
     def probed(self, answers):
-        shown = {str([shown_by(op) for op in ops]) for ops in answers.values()}
+        # Replies about decided keys come in any order.
+        shown = {frozenset((str(op.request), shown_by(op)) for op in ops) for ops in answers.values()}
         free = self.workload.name in ('echo', 'unique-ids')
         done = free or (len(shown) == 1 and self.workload.may_be_done(self.history, answers))
         self.equal = self.equal + 1 if done else 0
@@ -187,7 +188,6 @@ class Run:
         for name, ops in answers.items():
             if any(op.body is None for op in ops):
                 self.faults.append(('final', f'{name} has no final read'))
-        self.faults += self.workload.judge(self.history)
         self.cluster.close()
         self.faults += self.cluster.wrong
         self.done = True
@@ -205,15 +205,18 @@ def shown_by(op):
 
 
 def run_all(loop, runs):
-    """As many beside each other as their nodes allow; yields them as they end. The caller may add more to `runs`, a list, which is emptied."""
-    waiting, going = runs, []
-    while waiting or going:
+    """As many beside each other as their nodes allow; yields them judged. The caller may add more to `runs`, a list, which is emptied.
+
+    A judge stops the network of all clusters, so none begins before they have all ended."""
+    waiting = runs
+    while waiting:
+        going = []
         while waiting and (not going or sum(r.weight for r in going) + waiting[0].weight <= AT_ONCE_NODES):
             going.append(waiting.pop(0))
             going[-1].start()
-        loop.run(lambda: any(r.done for r in going))
-        for run in [r for r in going if r.done]:
-            going.remove(run)
+        loop.run(lambda: all(r.done for r in going))
+        for run in going:
+            run.faults += run.workload.judge(run.history)
             yield run
 
 
