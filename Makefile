@@ -4,7 +4,8 @@ CC      ?= gcc
 BUILD   ?= build
 # make run, make demo and make test set QUICK_BUILD, which halves the time to compile. TUNED=1 gives them the build of all other targets.
 ifneq ($(QUICK_BUILD),)
-OPT     ?= -Og
+# With -Og, gcc refuses the inlining that xxHash forces.
+OPT     ?= -Og -DXXH_NO_INLINE_HINTS=1
 LTO     ?=
 endif
 # -g1 gives backtraces and profiles their lines. OPT="-O2 -g" adds variables, for a debugger.
