@@ -1,6 +1,6 @@
 /* A latch lets threads read data that a mutex guards, at the same time, and without a write to any cache line that they share.
  *
- *   closed   only the thread that has the mutex uses the data. A latch that nobody opens costs that thread one load
+ *   closed   only the thread that has the mutex uses the data. A latch that is never opened costs that thread one load
  *   open     threads enter and leave. Each records that in its own reader slot
  *
  * A thread that has the mutex may open the latch. Each thread that takes the mutex to use the data closes it, and waits until the

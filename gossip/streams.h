@@ -8,7 +8,7 @@
  * An **announcement** goes to all members and to this node. It may be lost, and never arrives after a later one of its process and topic.
  *
  * Threads: any, with any locks held, unless a comment says otherwise. Callbacks run with the lock of gossip held. They may call the
- * functions here, except gossip_listen and gossip_hear_announcements. */
+ * functions here, except gossip_listen and gossip_on_announcement. */
 #ifndef ANNEAL_GOSSIP_STREAMS_H
 #define ANNEAL_GOSSIP_STREAMS_H
 
@@ -58,9 +58,9 @@ struct stream_progress gossip_stream_progress(struct gossip *g, uint64_t stream)
 void gossip_stream_close(struct gossip *g, uint64_t stream);
 
 enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPICS }; /* the numbers are part of the wire format */
-typedef void announcement_hearer(void *arg, uint64_t node, struct bytes announcement);
+typedef void announcement_listener(void *arg, uint64_t node, struct bytes announcement);
 /* Sets the receiver of a topic; NULL removes it. No shard may be locked. */
-void gossip_hear_announcements(struct gossip *g, enum announcement_topic topic, announcement_hearer *hear, void *arg);
+void gossip_on_announcement(struct gossip *g, enum announcement_topic topic, announcement_listener *listener, void *arg);
 void gossip_announce(struct gossip *g, enum announcement_topic topic, struct bytes announcement); /* replaces an unsent one of the topic */
 
 /* A receiver's copy of the last announcement of each node, decoded, in the order of node ids. Starts as {0}. Not thread-safe. */

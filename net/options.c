@@ -23,7 +23,7 @@ const struct config_option option_table[OPTION_COUNT] = {
 static const char NO_TLS[] = "nodes use no TLS or certificates with each other; only cluster-key-file encrypts and authenticates their traffic";
 static const char NO_LOGIN[] = "nodes do not log in to each other; any process with the key of cluster-key-file can join, and without one any local process";
 static const char WRITABLE[] = "every node takes writes, also those that clients see as replicas; give readers a user with -@write";
-static const char STALE[] = "a node that is cut off serves merged keys that may be stale; decided-keys names keys that never are";
+static const char STALE[] = "a partitioned node serves merged keys that may be stale; decided-keys names keys that never are";
 static const char EVICTS[] = "every node evicts by its own maxmemory and maxmemory-policy";
 static const char ELIGIBLE[] = "SENTINEL may give this node to clients, also as their master";
 static const char SIGNALS[] = "at a signal, the node writes a last checkpoint if save is set; SHUTDOWN SAVE and SHUTDOWN NOSAVE choose otherwise";
@@ -88,8 +88,8 @@ const struct config_foreign redis_options[] = {
     /* Guards of data */
     WARN("cluster-replica-no-failover", "no", NO_FAILOVER), WARN("cluster-slave-no-failover", "no", NO_FAILOVER),
     WARN("cluster-replica-validity-factor", "0", NO_FAILOVER), WARN("cluster-slave-validity-factor", "0", NO_FAILOVER),
-    WARN("cluster-node-timeout", "", "a node that is cut off goes on taking writes to merged keys; min-replicas-to-write stops that"),
-    WARN("cluster-allow-pubsubshard-when-down", "yes", "a node that is cut off goes on serving its channels; use a stream in decided-keys"),
+    WARN("cluster-node-timeout", "", "a partitioned node goes on taking writes to merged keys; min-replicas-to-write stops that"),
+    WARN("cluster-allow-pubsubshard-when-down", "yes", "a partitioned node goes on serving its channels; use a stream in decided-keys"),
     WARN("stream-idmp-duration", "100", PER_STREAM), WARN("stream-idmp-maxsize", "100", PER_STREAM),
     WARN("aof-load-corrupt-tail-max-size", "0", "an AOF with a damaged end is not cut; repair it with redis-check-aof, and see aof-load-truncated"),
     WARN("storage-flush-period", "", "appendonly and appendfsync say when writes reach the disk"),

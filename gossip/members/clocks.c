@@ -131,7 +131,7 @@ static int64_t read_clock(const struct gossip *g, struct wire_reader *r) {
 
 void clocks_write_own(struct gossip *g, struct wire_writer *w) { write_clock(w, g->config.clock.now(g->config.clock.self).wall_ms); }
 
-static void hear(struct gossip *g, struct clock_heard *c, int64_t least_ms, bool answers) {
+static void take_reading(struct gossip *g, struct clock_heard *c, int64_t least_ms, bool answers) {
     take_least(g, c, least_ms, false);
     if (answers) take_most(g, c, c->answered_us);
     if (answers) c->owes_digest = false;
@@ -143,7 +143,7 @@ int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *
     int64_t least_ms = read_clock(g, r);
     bool fresh = from->transfer.fresh_us == g->now.mono_us;
     if (r->bad || !fresh) return 0;
-    hear(g, &from->clock, least_ms, is_answer && from->clock.owes_digest); /* other digests come by other ways, and may be older */
+    take_reading(g, &from->clock, least_ms, is_answer && from->clock.owes_digest); /* other digests come by other ways, and may be older */
     return g->now.wall_ms - (from->clock.offset_ms - least_ms);
 }
 
@@ -153,7 +153,7 @@ void clock_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (r->bad || gossip_level(g) < LEVEL_FAR_LINKS) return;
     if (r->at < r->end) {
         int64_t least_ms = read_clock(g, r);
-        if (!r->bad && take_token(g, &from->clock, token)) hear(g, &from->clock, least_ms, true);
+        if (!r->bad && take_token(g, &from->clock, token)) take_reading(g, &from->clock, least_ms, true);
         return;
     }
     message_begin(g, &w, MESSAGE_CLOCK);

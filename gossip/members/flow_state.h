@@ -3,7 +3,7 @@
  *   message ── cut ── block ── compressed ── cut ── chunk ... chunk
  *
  *   CHUNK := class number index flags length bytes [PROBE]     number: of the message; index: of the chunk in it; length: of its block
- *   PROBE := (2 * news-delay + hears) stamp                    hears: 1 if the receiver reaches the sender
+ *   PROBE := (2 * news-delay + reaches) stamp                  reaches: 1 if the receiver reaches the sender
  *   ECHO  := arrival busy stamp [waited]                       busy: a bit for each class in which the sender has more to send
  *                                                              waited: how long before `arrival` the probe came off the network
  *   stamp := flow time asked (sent in-flight) (sent in-flight) */

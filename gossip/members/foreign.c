@@ -153,7 +153,7 @@ static struct foreigner *entry_of(struct gossip *g, struct replica_id id) {
 }
 
 /* A process with an unknown start time counts as older if its first frame arrives right after this node starts. */
-static void hear(struct gossip *g, struct replica_id id, unsigned version, const struct card *card) {
+static void note_sender(struct gossip *g, struct replica_id id, unsigned version, const struct card *card) {
     struct foreigner *f = entry_of(g, id);
     struct buf text = {0};
     g->foreign.any = true;
@@ -182,7 +182,7 @@ void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version,
     bool has_card = card_of_message(g, message, &card);
     if (has_card && version < seal_version(LEVEL_FIRST) && levels_are_told(card.asks)) return; /* a node of this release looks for 0.0.1 */
     g->stats.frames_version++;
-    hear(g, sender, version, has_card ? &card : NULL);
+    note_sender(g, sender, version, has_card ? &card : NULL);
 }
 
 bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes message) {
@@ -196,13 +196,13 @@ bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes mes
         return false;
     }
     g->stats.frames_version++;
-    hear(g, sender, seal_version(levels_highest_of(card.asks)), &card);
+    note_sender(g, sender, seal_version(levels_highest_of(card.asks)), &card);
     if (!foreign_strands(g, NULL)) turn_away(g, &card);
     return false;
 }
 
 void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level) {
-    hear(g, sender, seal_version(level), &(struct card){.epoch = g->levels.started_ms - 1});
+    note_sender(g, sender, seal_version(level), &(struct card){.epoch = g->levels.started_ms - 1});
 }
 
 #define UNANSWERED_MAX 10U

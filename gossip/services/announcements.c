@@ -3,10 +3,10 @@
  *   ANNOUNCEMENT := topic number bytes */
 #include "gossip/services/services.h"
 
-void gossip_hear_announcements(struct gossip *g, enum announcement_topic topic, announcement_hearer *hear, void *arg) {
+void gossip_on_announcement(struct gossip *g, enum announcement_topic topic, announcement_listener *listener, void *arg) {
     for (; g; g = bridge_for_topic(g, topic)) {
         pthread_mutex_lock(&g->lock);
-        g->services->streams.hearers[topic] = (struct hearer){hear, arg};
+        g->services->streams.announcement_users[topic] = (struct announcement_user){listener, arg};
         pthread_mutex_unlock(&g->lock);
     }
 }
@@ -35,8 +35,8 @@ static void send_to_members(struct gossip *g, struct wire_writer *w) {
     transfer_send_some(g, to, count, w);
 }
 
-static void tell(const struct hearer *h, uint64_t node, struct bytes announcement) {
-    if (h->hear) h->hear(h->arg, node, announcement);
+static void tell(const struct announcement_user *user, uint64_t node, struct bytes announcement) {
+    if (user->listener) user->listener(user->arg, node, announcement);
 }
 
 static void send_topic(struct gossip *g, enum announcement_topic topic) {
@@ -53,7 +53,7 @@ static void send_topic(struct gossip *g, enum announcement_topic topic) {
         wire_bytes(&w, buf_bytes(&announcement));
         send_to_members(g, &w);
     }
-    if (announcement.len && !all->bridge.mesh) tell(&all->hearers[topic], all->own_node, buf_bytes(&announcement));
+    if (announcement.len && !all->bridge.mesh) tell(&all->announcement_users[topic], all->own_node, buf_bytes(&announcement));
     buf_fini(&announcement);
 }
 
@@ -68,7 +68,7 @@ void announcement_read(struct gossip *g, struct wire_reader *r, struct member *f
     struct heard_posts *last = &from->services->announcements[topic];
     if (last->incarnation == from->id.incarnation && number <= last->number) return;
     *last = (struct heard_posts){from->id.incarnation, number};
-    tell(&g->services->streams.hearers[topic], from->id.node, announcement);
+    tell(&g->services->streams.announcement_users[topic], from->id.node, announcement);
 }
 
 struct announced *announcements_find(const struct announcements *all, uint64_t node) {

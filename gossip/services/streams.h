@@ -24,10 +24,10 @@ struct peer_streams {
     int64_t next_us;
     struct buf segment;
     const struct stream_user *listeners[STREAM_PORTS];
-    struct hearer {
-        announcement_hearer *hear;
+    struct announcement_user {
+        announcement_listener *listener;
         void *arg;
-    } hearers[TOPICS];
+    } announcement_users[TOPICS];
 };
 
 void streams_init(struct gossip *g);

@@ -88,13 +88,13 @@ static void put_down_error(const struct host *h, unsigned number, struct buf *ou
     if (gossip_level(h->node->gossip) == LEVEL_FIRST)
         resp_error(out, "TRYAGAIN decided keys need format level 2; if the cluster is not new, send ANNEAL UPGRADE");
     else if (has_failed_voter(host_consensus(h)->voter_table))
-        resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and this node hears no leader; a voter has a full disk or "
-                        "another failure, see ANNEAL VOTERS and its log file");
+        resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and no Raft leader is reachable; a voter has a full "
+                        "disk or another failure, see ANNEAL VOTERS and its log file");
     else if (!voter_table_lineage(host_consensus(h)->voter_table).id)
         resp_error(out, "TRYAGAIN decided keys need voters, and these have not met; start as many nodes with voter yes as the option "
                         "voters says, and a node that their join names");
     else
-        resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and this node hears no leader; see ANNEAL VOTERS");
+        resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and no Raft leader is reachable; see ANNEAL VOTERS");
 }
 
 /* The voters of a new cluster cannot meet before it has its format level. */

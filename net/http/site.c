@@ -148,7 +148,7 @@ static bool may_see(struct site *site, const struct site_request *request, struc
     const char *lacks = !user_may(user, "info", NULL, 0) ? "info" : is_metrics || user_may(user, "anneal|nodes", NULL, 0) ? NULL : "anneal|nodes";
     if (lacks) {
         accounts_deny(h, (struct denial){DENIED_COMMAND, "http", bytes_str(lacks), account->name, .client = bytes_str(request->peer ? request->peer : "")});
-        return refuse(site, out, request->authorization ? 403 : 401, "The user needs +info for /metrics, and +anneal|nodes as well for the page.\n");
+        return refuse(site, out, request->authorization ? 403 : 401, "The user needs +info for /metrics, and +anneal|nodes as well for the dashboard.\n");
     }
     int64_t wait_us = account_admit(account, user, 0, node_now(h->node).mono_us, &limit);
     if (!wait_us) return true;

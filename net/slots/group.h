@@ -14,7 +14,7 @@
     X(moved_keys_sent, COUNTER, COUNT, "keys that this node has sent to another group")                                                    \
     X(moved_bytes_sent, COUNTER, BYTES, "bytes of the keys sent to another group")                                                         \
     X(moved_keys_received, COUNTER, COUNT, "keys that this node has got from another group")                                               \
-    X(receipt_bytes, GAUGE, BYTES, "memory of the receipts that slot migrations keep for members in their grace period")                   \
+    X(receipt_bytes, GAUGE, BYTES, "memory of the tombstones that slot migrations keep for members in their grace period")                 \
     X(moves_interrupted, COUNTER, COUNT, "times that a slot migration that this node coordinated was interrupted")
 
 struct group_state {

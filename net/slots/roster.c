@@ -71,12 +71,12 @@ struct roster *roster_new(struct node *node) {
     struct roster *r = mem_zero(1, sizeof *r);
     r->node = node;
     lock_init(&r->lock, LOCK_ROSTER);
-    gossip_hear_announcements(node_wide(node), TOPIC_GROUPS, on_announcement, r);
+    gossip_on_announcement(node_wide(node), TOPIC_GROUPS, on_announcement, r);
     return r;
 }
 
 void roster_free(struct roster *r) {
-    gossip_hear_announcements(node_wide(r->node), TOPIC_GROUPS, NULL, NULL);
+    gossip_on_announcement(node_wide(r->node), TOPIC_GROUPS, NULL, NULL);
     announcements_expire(&r->last, INT64_MAX, NULL, NULL);
     pthread_mutex_destroy(&r->lock);
     mem_free(r);

@@ -165,7 +165,7 @@ static void answer(struct asked *a, struct bytes reply) {
     struct request *r = &a->request;
     struct bytes value;
     if (reply_begins(reply, "-TRYAGAIN")) {
-        reply_error(r, ERROR_UNAVAILABLE, "no leader is heard");
+        reply_error(r, ERROR_UNAVAILABLE, "no Raft leader is reachable");
     } else if (reply_begins(reply, "-")) {
         COUNT(r->m, requests_refused, "a command on decided keys has failed");
         reply_error(r, ERROR_CRASH, "the command has failed");

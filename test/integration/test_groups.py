@@ -240,7 +240,7 @@ def test_a_group_that_is_down_costs_only_its_own_keys():
         assert "the group 'c' is needed, and this node reaches none of its nodes" in error_of(c.get, C)
         replies = c.pipeline(transaction=False).get(B).incr(C).get(A).execute(raise_on_error=False)
         assert replies[::2] == ["2", "1"] and "'c'" in str(replies[1]) and "'c'" in error_of(c.dbsize)
-        assert "hears no node of the group 'c'" in error_of(c.execute_command, "ANNEAL", "DRAIN", "c")
+        assert "reaches no node of the group 'c'" in error_of(c.execute_command, "ANNEAL", "DRAIN", "c")
         ranges = direct(cluster, 0).execute_command("CLUSTER", "SLOTS")
         assert sum(r[1] - r[0] + 1 for r in ranges) == SLOTS and "'c'" in error_of(direct(cluster, 0).get, C)
         cluster.start(2, *PATIENT)

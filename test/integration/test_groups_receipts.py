@@ -9,7 +9,7 @@ from test_groups_stale_maps import KEYS, TAG, drain_without, forget
 
 pytestmark = pytest.mark.long
 MB = 1 << 20
-WARNING = "receipts for forgotten members exceed their budget"
+WARNING = "the tombstones of migrated keys exceed their budget"
 
 
 def receipt_bytes(c):

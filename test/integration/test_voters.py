@@ -10,7 +10,7 @@ from servers import Cluster, until
 from voters import RULE, client, leader_of, node_of, retried, settled, status, voting, wipe
 
 
-def voter(c, *words, errors=("is not heard", "is needed for a majority")):
+def voter(c, *words, errors=("is unreachable", "is needed for a majority")):
     return retried(c.execute_command, "ANNEAL", "VOTER", *words, errors=errors)
 
 

@@ -287,8 +287,8 @@ static void posts(struct side *s, uint8_t number) { gossip_announce(s->gossip, T
 static void an_announcement_never_follows_a_later_one_and_reaches_its_own_node(void **state) {
     struct heard by_a = {0}, by_b = {0};
     (void)state;
-    gossip_hear_announcements(a.gossip, TOPIC_VOTERS, hear, &by_a);
-    gossip_hear_announcements(b.gossip, TOPIC_VOTERS, hear, &by_b);
+    gossip_on_announcement(a.gossip, TOPIC_VOTERS, hear, &by_a);
+    gossip_on_announcement(b.gossip, TOPIC_VOTERS, hear, &by_b);
     jitter_ms = 20;
     overhears = true;
     for (uint8_t number = 1; number <= 100; number++) {
@@ -305,7 +305,7 @@ static void an_announcement_never_follows_a_later_one_and_reaches_its_own_node(v
 static void the_announcements_of_a_new_process_count_from_its_first(void **state) {
     struct heard by_a = {0};
     (void)state;
-    gossip_hear_announcements(a.gossip, TOPIC_VOTERS, hear, &by_a);
+    gossip_on_announcement(a.gossip, TOPIC_VOTERS, hear, &by_a);
     for (uint8_t number = 1; number <= 5; number++) {
         posts(&b, number);
         run(&a, &b, 2);

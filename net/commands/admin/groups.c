@@ -115,7 +115,7 @@ static bool may_move(const struct overview *o, const struct group_size *sizes, b
         struct share will = plan_share(&o->map, &l->name);
         bool changes = will.planned != will.slots || will.arriving || will.leaving;
         if (changes && !l->nodes_up)
-            return BUF_FAIL(why, "this node hears no node of the group '%s', whose slots would change; start its nodes first",
+            return BUF_FAIL(why, "this node reaches no node of the group '%s', whose slots would change; start its nodes first",
                             l->name.text);
         if (changes && !l->is_leveled)
             return BUF_FAIL(why, "the group '%s' is at format level 1; send ANNEAL UPGRADE to one of its nodes first", l->name.text);

@@ -69,7 +69,7 @@ static const struct raft_member *former_vote(const struct membership *membership
 
 static enum change_status add(struct voter *v, struct membership membership, uint64_t node, uint64_t *id, bool replaces, struct buf *why) {
     struct voter_announcement b;
-    if (!voter_table_get(v->config.voter_table, node, &b)) return refuse(why, "is not heard, or was started without voter yes", node);
+    if (!voter_table_get(v->config.voter_table, node, &b)) return refuse(why, "is unreachable, or was started without voter yes", node);
     const struct raft_member *member = membership_find(&membership, *id = b.id);
     if (member && member->votes) return CHANGE_DONE;
     if (membership_voters(&membership) >= VOTERS_MAX + replaces || (!member && membership.count == RAFT_MEMBERS_MAX))
@@ -201,8 +201,8 @@ static enum change_status begin_recovery(struct voter *v, bool is_forced, struct
     if (!is_forced) {
         buf_printf(why,
                    "this makes this node the only voter, with %s. Acknowledged writes that only other voters have are lost, so a lock may "
-                   "get two holders and a job may run twice. If the others still run behind a cut, both sides decide until they meet, and "
-                   "theirs is dropped. Make sure that they are gone for good, then send ANNEAL VOTER RECOVER FORCE",
+                   "get two holders and a job may run twice. If the others still run behind a partition, both sides take writes until it "
+                   "heals, and theirs are dropped. Make sure that they are gone for good, then send ANNEAL VOTER RECOVER FORCE",
                    raft_log_last(&v->raft_log) ? "the decided keys of its log" : "the decided keys of the object store, or with none");
         return CHANGE_REFUSED;
     }

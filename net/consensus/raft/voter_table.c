@@ -321,12 +321,12 @@ struct voter_table *voter_table_new(const struct voter_table_config *config) {
     t->config = *config;
     lock_init(&t->lock, LOCK_VOTER_TABLE);
     voter_table_follow_options(t);
-    gossip_hear_announcements(config->gossip, TOPIC_VOTERS, on_announcement, t);
+    gossip_on_announcement(config->gossip, TOPIC_VOTERS, on_announcement, t);
     return t;
 }
 
 void voter_table_free(struct voter_table *t) {
-    gossip_hear_announcements(t->config.gossip, TOPIC_VOTERS, NULL, NULL);
+    gossip_on_announcement(t->config.gossip, TOPIC_VOTERS, NULL, NULL);
     for (size_t i = 0; i < t->rule_count; i++) rule_free(t->rules[i]);
     mem_free(t->rules);
     announcements_expire(&t->last, INT64_MAX, NULL, NULL);

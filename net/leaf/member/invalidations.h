@@ -1,4 +1,4 @@
-/* Tells one leaf what the index of copies hears, by urgent frames. Any thread. */
+/* Sends one leaf the invalidations from the index of copies, in urgent frames. Any thread. */
 #ifndef ANNEAL_NET_LEAF_MEMBER_INVALIDATIONS_H
 #define ANNEAL_NET_LEAF_MEMBER_INVALIDATIONS_H
 

@@ -236,8 +236,8 @@ static bool skips_leader(struct call *call, struct fan_out_state *st) {
 static void report_partial_flush(struct buf *out, size_t reply_at) {
     if (out->len > reply_at && out->data[reply_at] == '-') return;
     out->len = reply_at;
-    resp_error(out, "TRYAGAIN the merged keys are flushed, but decided keys may be left: these need a majority of the voters, and this "
-                    "node hears no leader; see ANNEAL VOTERS");
+    resp_error(out, "TRYAGAIN the merged keys are flushed, but decided keys may be left: these need a majority of the voters, and no "
+                    "Raft leader is reachable; see ANNEAL VOTERS");
 }
 
 /* ------------------------------------------------------------------ merging */

@@ -33,7 +33,7 @@ bool coordinator_is_self(const struct migrator *m) {
 }
 
 static const char *obstacle_of(const struct migrator *m, const struct roster_node *f) {
-    if (!f->is_reachable) return "is not heard; if it is lost for good, send ANNEAL FORGET";
+    if (!f->is_reachable) return "is unreachable; if it is lost for good, send ANNEAL FORGET";
     if (!roster_node_has(f, ANNOUNCEMENT_SERVES)) return "is starting or stopping";
     if (!roster_node_has(f, ANNOUNCEMENT_LEVELED)) return "is at format level 1; send it ANNEAL UPGRADE";
     return f->announcement.group_view != roster_nodes_view(&m->nodes, &f->group)

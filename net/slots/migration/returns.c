@@ -44,8 +44,8 @@ static uint64_t budget_of(const struct migrator *m, uint64_t bytes) {
 void returns_warn(struct migrator *m) {
     if (m->now_us < m->returns.warn_us) return;
     m->returns.warn_us = m->now_us + WARN_MS * MS;
-    log_line(LOG_WARNING, "groups: receipts for forgotten members exceed their budget, so some shards keep none. If such a member returns, "
-                          "its deletes and TTL changes of the migrated keys there are lost. Raise maxmemory to keep more");
+    log_line(LOG_WARNING, "groups: the tombstones of migrated keys exceed their budget, so some shards keep none. If a forgotten member "
+                          "returns, its deletes and TTL changes of the keys there are lost. Raise maxmemory to keep more");
 }
 
 /* An attempt needs its tombstones until its deletes are done, and a sweep until its end. */
