@@ -16,7 +16,8 @@ WORKERS = min(16, 2 * CORES if SAN else 3 * CORES + 1)  # most tests wait, and e
 MAKE = f"make -s --no-print-directory -j{CORES}"
 BUILD_PROGRAMS = f"sh test/build.sh -j{CORES}"
 PYTHON = f"{sys.executable} -B"
-PYTEST = f"{sys.executable} -m pytest -q -rfEs -p no:cacheprovider"  # with cached bytecode, or each worker would compile all tests
+# Without cached bytecode, each worker compiles all tests, which takes 5 s. Many container images turn the cache off.
+PYTEST = f"env -u PYTHONDONTWRITEBYTECODE {sys.executable} -m pytest -q -rfEs -p no:cacheprovider"
 IN_GATE = "not conda and not hunt and not seaweedfs"
 QUICK_FOLDERS = "test/integration test/stress test/lives test/hunt test/test_run.py test/package/test_option_page.py"
 PAUSES = f"LD_PRELOAD={os.path.abspath(BUILD)}/test/shake.so"
