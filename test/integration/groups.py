@@ -75,7 +75,7 @@ def plan(c, *command):
         try:
             replies.append(c.execute_command("ANNEAL", *command))
         except redis.ResponseError as error:
-            assert "format level" in str(error) or "no node of the group" in str(error)
+            assert "format level" in str(error) or "reaches no node" in str(error)
         return replies
 
     until(is_taken)
