@@ -89,6 +89,10 @@
     X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_AUTO, "", 1, 60000, "",                                 \
       "keys that are looked up on peers after a local miss, with rules as in final-deletes, such as: sess: except *_LOCK match cart:*:items 5; a "   \
       "number limits the wait in milliseconds, which otherwise adapts to the round-trip time; empty: none")                                          \
+    /* Caches */                                                                                                                                     \
+    X("cache-keys", CACHE_KEYS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_AUTO, "", 1, 3600000, "",                             \
+      "keys that only cache other data, with rules as in final-deletes, such as: wp: except *:lock page: 5000; a write that reaches a member late "  \
+      "is deleted if it may have missed an invalidation; a number says what is late, in milliseconds, and is 1000 by default; empty: none")          \
     /* Scripts */                                                                                                                                    \
     X("busy-reply-threshold", BUSY_REPLY_THRESHOLD, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_CLAMPED, "5000", 0, INT64_MAX / 1000, "",                   \
       "a script is slow after this many milliseconds: other clients get BUSY for its keys, and SCRIPT KILL can stop it; 0: never")                   \
@@ -323,6 +327,7 @@
     X("Memory", MAXMEMORY)                          \
     X("SSD", SSD_DIR)                               \
     X("Sessions", FINAL_DELETES)                    \
+    X("Caches", CACHE_KEYS)                         \
     X("Scripts", BUSY_REPLY_THRESHOLD)              \
     X("Security", REQUIREPASS)                      \
     X("TLS", TLS_PORT)                              \
