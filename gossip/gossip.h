@@ -38,7 +38,7 @@
 #define GOSSIP_GROUP_MAX 33    /* the name of a group, with its terminating 0 */
 #define GOSSIP_VOTER_ONLY "(voter-only)" /* the group of nodes with `voter only`. No group that can own slots has such a name */
 #define GOSSIP_REPORT_MAX 160  /* numbers that a node tells of itself; 16 below format level 3 */
-#define GOSSIP_SETTINGS_MAX 8  /* options that nodes compare */
+#define GOSSIP_SETTINGS_MAX 9  /* options that nodes compare */
 #define GOSSIP_SETTING_NAME_MAX 32
 
 /* How frames are sent. These functions are called with the lock of gossip held, and must not call gossip. */
@@ -71,6 +71,7 @@ struct gossip_config {
     struct shard **shards; /* must outlive it */
     struct mem_total *memory;       /* that of the shards; NULL: no value is ever fetched without a client */
     struct queues *queues;          /* may be NULL */
+    struct cache_keys *cache_keys;  /* that of the shards; may be NULL */
     uint32_t shard_count;
     struct replica_id self; /* the replica as which this process writes */
     uint32_t self_index;    /* its index in replicas */

@@ -57,7 +57,7 @@ struct stream_progress gossip_stream_progress(struct gossip *g, uint64_t stream)
 /* Closes the stream. Queued messages are sent at most once more. */
 void gossip_stream_close(struct gossip *g, uint64_t stream);
 
-enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPICS }; /* the numbers are part of the wire format */
+enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPIC_MISSED_ENTRIES, TOPICS }; /* the numbers are part of the wire format */
 typedef void announcement_listener(void *arg, uint64_t node, struct bytes announcement);
 /* Sets the receiver of a topic; NULL removes it. No shard may be locked. */
 void gossip_on_announcement(struct gossip *g, enum announcement_topic topic, announcement_listener *listener, void *arg);

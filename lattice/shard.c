@@ -45,6 +45,7 @@ static void shard_clear(struct shard *shard) {
     buf_fini(&cache_of(shard)->filled);
     storage_clear(shard);
     assert(shard->account.bytes == 0);
+    cache_keys_fini(shard);
     revoked_fini(shard);
     heat_fini(&cache_of(shard)->heat, &shard->aside);
     forget_fini(shard);

@@ -171,6 +171,8 @@
     X(active_defrag_hits, COUNTER, COUNT, "allocations that defragmentation has moved") \
     X(active_defrag_misses, COUNTER, COUNT, "allocations that defragmentation has left where they were") \
     X(total_active_defrag_time, COUNTER, MILLISECONDS, "time that defragmentation has worked") \
+    X(cache_keys_dropped, COUNTER, COUNT, "keys of cache-keys that this node deleted because a write to them arrived late") \
+    X(cache_keys_nx_conflicts, COUNTER, COUNT, "keys of cache-keys that this node deleted because a SET NX would have won over a concurrent SET") \
     X(evicted_keys, COUNTER, COUNT, "keys evicted because the data took more than maxmemory")          \
     X(evicted_keys_lost, COUNTER, COUNT, "evicted keys that were deleted when they were asked for, since no node had their values") \
     X(evicted_keys_everywhere, COUNTER, COUNT, "keys that were deleted on larger nodes too, since their names and counters filled this one") \
@@ -481,6 +483,8 @@ static void take_stats(struct host *h, struct snapshot *s) {
     s->active_defrag_hits = defrag.hits;
     s->active_defrag_misses = defrag.misses;
     s->total_active_defrag_time = defrag.total_us / 1000;
+    s->cache_keys_dropped = h->node->cache_keys.dropped;
+    s->cache_keys_nx_conflicts = h->node->cache_keys.dropped_adds;
     s->evicted_keys = atomic_load(&h->node->room.evicted);
     s->expired_keys_held = (int64_t)atomic_load(&h->node->memory.held_keys);
     s->expired_keys_held_bytes = (int64_t)atomic_load(&h->node->memory.held_bytes);

@@ -10,9 +10,11 @@
  *
  * A full node makes no pass. With a volatile- policy it still **scans** its ghosts for persistent keys, those without a TTL, and fetches
  * these. Where all nodes are full, such a value would otherwise never leave its writer's region. */
+#include "core/minmax.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/far_values.h"
 #include "gossip/services/holders.h"
+#include "lattice/cache/cache_keys.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/oversized.h"
 
@@ -319,9 +321,33 @@ static int64_t tick_scan(struct gossip *g) {
     return scan_due_us(g, s);
 }
 
+/* ------------------------------------------------------------- undated keys */
+
+/* Even a full node fetches the keys that may have missed an invalidation (lattice/cache/cache_keys.h), since their writers still serve
+ * them. A node that fills gets them by its pass, and the scan then only forgets them. */
+static int64_t tick_undated(struct gossip *g) {
+    struct undated_scan *s = &g->services->fill.undated;
+    struct cache_keys *c = g->config.cache_keys;
+    if (!c || !(s->runs || c->has_undated)) return INT64_MAX;
+    if (g->now.mono_us < s->next_us) return s->next_us;
+    if (!s->runs) *s = (struct undated_scan){.runs = atomic_exchange(&c->has_undated, false)};
+    uint64_t budget = g->own.stance.fills ? SCAN_KEYS : sub_or_zero(under_way_max(g) + far_under_way_max(g), fetches_persistent(g));
+    while (budget && s->shard < g->config.shard_count && shard_view_enter(g, s->shard)) {
+        bool is_found = shard_next_undated(g->config.shards[s->shard], &s->hash);
+        shard_unlock(g->config.shards[s->shard]);
+        if (is_found) c->has_undated = true;
+        if (is_found && !g->own.stance.fills) fetch_persistent(g, s->shard, s->hash);
+        budget -= is_found;
+        s->hash = is_found ? s->hash + 1 : 0;
+        s->shard += !s->hash;
+    }
+    s->runs = s->shard < g->config.shard_count;
+    return s->next_us = g->now.mono_us + (s->runs ? FAR_LOOK_MS : PAUSE_MS) * MS;
+}
+
 int64_t fill_tick(struct gossip *g) {
     if (!g->config.memory) return INT64_MAX;
     int64_t pass_us = tick_pass(g), scan_us = tick_scan(g);
     g->own.lacks_persistent = !g->services->fill.persistent.has_run && wants_persistent(g);
-    return pass_us < scan_us ? pass_us : scan_us;
+    return min_i64(min_i64(pass_us, scan_us), tick_undated(g));
 }

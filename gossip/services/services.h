@@ -105,6 +105,12 @@ struct fill {
         uint64_t hash, learned;
         int64_t stepped_us;
     } persistent;
+    struct undated_scan {
+        bool runs;
+        uint32_t shard;
+        uint64_t hash;
+        int64_t next_us;
+    } undated;
     uint32_t shard; /* with `hash`, the cursor of the pass */
     uint64_t hash;
     uint64_t learned;           /* the ghosts received from peers before the pass began */

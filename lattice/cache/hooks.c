@@ -84,6 +84,7 @@ static void arrived(struct shard *shard, const struct arrival *a) {
     for (uint32_t i = 0; is_note && i < a->count; i++) note_arrives(shard, a->values[i].value);
     for (uint32_t i = 0; is_purge && i < a->count; i++) purges_field_arrives(shard, a->field, a->values[i].value);
     if (revoked_concerns(&cache_of(shard)->revoked, a->key.name)) revoked_arrives(shard, a->key.name, a->key.hash);
+    if (cache_keys_are_set(shard->config.cache_keys)) cache_keys_arrived(shard, a);
 }
 
 static void learned(struct shard *shard, const struct bare_write *write) {
@@ -117,6 +118,7 @@ static void arrived_evicted(struct shard *shard, const struct bare_write *write,
     uint64_t hash = write->key.hash;
     if (cache_of(shard)->watched) watched_outdates_copies(shard, hash);
     if (is_new) learned(shard, write);
+    if (is_new && cache_keys_are_set(shard->config.cache_keys)) cache_keys_ghost_arrived(shard, write);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }
 

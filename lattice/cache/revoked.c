@@ -275,6 +275,7 @@ void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure) {
     r->arrived = NULL;
     r->arrived_count = r->arrived_cap = 0;
     repair_lifetimes(shard, now_ms);
+    cache_keys_delete_stale(shard, now_ms);
 }
 
 /* ---------------------------------------------------------------- for clients */

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_LATTICE_CACHE_STATE_H
 #define ANNEAL_LATTICE_CACHE_STATE_H
 
+#include "lattice/cache/cache_keys_state.h"
 #include "lattice/cache/dots.h"
 #include "lattice/cache/due.h"
 #include "lattice/cache/features.h"
@@ -61,6 +62,7 @@ struct shard_cache {
     struct buf position;           /* the position of the list item being written */
     uint64_t writer;               /* position_writer_id of this node; 0: not computed yet */
     struct oversized_ghosts oversized;
+    struct stale_fills stale;
 };
 static inline struct shard_cache *cache_of(const struct shard *shard) { return (struct shard_cache *)shard; }
 
@@ -70,7 +72,7 @@ extern const struct hooks cache_hooks;
 static inline bool repair_is_due(const struct shard *shard) {
     return cache_of(shard)->revoked.arrived_count | cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len |
            cache_of(shard)->revivals.item_count | replication_of(shard)->remainders.found.count | cache_of(shard)->removals.len |
-           cache_of(shard)->strays.len;
+           cache_of(shard)->strays.len | cache_of(shard)->stale.found.len;
 }
 
 /* The result is valid until another key is held or released. */

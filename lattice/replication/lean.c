@@ -74,9 +74,9 @@ bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
                           .key = u->key};
     if (u->flags & FLAG_LIVE || !(u->flags & FLAG_NAMED) == !(u->flags & FLAG_KEYED) || kind == KIND_KEY || kind_adds(kind)) return false;
     if (!lean_may_omit(u->key, kind, ghost.dot) || u->n <= d->last_value) return false;
-    uint64_t clock = wire_read_u64(r);
-    ghost.timed = clock & MARK_TIMED;
-    u->was_patched = clock & MARK_PATCHABLE;
+    ghost.clock = wire_read_u64(r);
+    ghost.timed = ghost.clock & MARK_TIMED;
+    u->was_patched = ghost.clock & MARK_PATCHABLE;
     ghost.hash = wire_read_u64(r);
     d->last_value = d->last_ghost = u->n;
     u->ghost_at = (uint32_t)d->parsed.ghost_count;
@@ -175,6 +175,7 @@ bool lean_patch_ghost(const struct shard *shard, struct parsed *p, struct unit *
                                      .hash = p->splices[u->patch_at].hash,
                                      .timed = value->clock & MARK_TIMED,
                                      .database = base.database,
+                                     .clock = value->clock,
                                      .key = u->key};
     return true;
 }

@@ -10,7 +10,8 @@
 
 uint64_t shard_tick(struct shard *shard, int64_t now_ms) {
     shard_assert_held(shard);
-    return hlc_tick(&shard->clock, now_ms);
+    if (is_add_clock(hlc_tick(&shard->clock, now_ms))) shard->clock++;
+    return shard->clock;
 }
 
 void shard_write_at(struct shard *shard, uint64_t clock) {

@@ -111,6 +111,7 @@ struct shard_replication {
     uint64_t late_floor_bytes;
     struct refills refills;
     struct remainders remainders;
+    int64_t merged_ms;   /* when the last merge began */
     uint64_t last_patch; /* counter of the last own write that was logged as a patch */
 };
 static inline struct shard_replication *replication_of(const struct shard *shard) { return (struct shard_replication *)shard; }

@@ -264,6 +264,7 @@ void units_expect(const struct shard *shard, const struct parsed *p, size_t from
 }
 
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms) {
+    replication_of(shard)->merged_ms = now_ms;
     hlc_observe(&shard->clock, clock, now_ms, CLOCK_AHEAD_MS_MAX);
 }
 

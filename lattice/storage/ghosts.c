@@ -484,7 +484,7 @@ void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
 
 void ghost_arrived(struct shard *shard, const struct ghost *g, bool is_new) {
     struct key_ref key = {ghost_is_value(g) ? g->key : (struct bytes){0}, g->key_hash};
-    shard->hooks->arrived_evicted(shard, &(struct bare_write){key, kind_of(g->field_hash), g->dot, g->at_ms}, is_new);
+    shard->hooks->arrived_evicted(shard, &(struct bare_write){key, kind_of(g->field_hash), g->dot, g->at_ms, g->clock}, is_new);
 }
 
 void ghosts_fini(struct shard *shard) {

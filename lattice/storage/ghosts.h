@@ -33,6 +33,7 @@ struct ghost {
     bool learned;  /* a peer sent it: the value was never here. In a shard that spills: the value is in no record */
     uint8_t database;
     struct bytes key; /* only in a lean message (replication/lean.h): the key's name. Else its `data` is NULL */
+    uint64_t clock;   /* only in a lean delta; else 0 */
 };
 
 static inline bool ghost_is_value(const struct ghost *g) { return g->field_hash != KIND_EXPIRY && !kind_is_remark(kind_of(g->field_hash)); }

@@ -41,7 +41,8 @@ struct bare_write {
     struct key_ref key; /* the name's `data` is NULL except for values of lean messages */
     enum kind kind;
     struct dot dot;
-    int64_t at_ms; /* set if the write is an expiry */
+    int64_t at_ms;  /* set if the write is an expiry */
+    uint64_t clock; /* 0 unless it comes in a delta */
 };
 
 struct hooks {

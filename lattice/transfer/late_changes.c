@@ -7,20 +7,17 @@
 #include "lattice/values/score.h"
 #include "lattice/values/stream.h"
 
-#define COPY_MASK UINT64_C(0xfff) /* bits of a clock's counter */
-#define COPY_BITS UINT64_C(0xe07)
 #define APPLIED_MS (INT64_C(3600) * 1000)
 
 /* -------------------------------------------------------------------- copies */
 
-static bool is_copy_clock(uint64_t clock) { return (clock & COPY_MASK) == COPY_BITS; }
 static bool is_copied(struct write w, void *arg) { return (void)arg, is_copy_clock(w.clock); }
 static bool is_not_copied(struct write w, void *arg) { return !is_copied(w, arg); }
 static bool is_copied_or_before(struct write w, void *ms) { return is_copy_clock(w.clock) || !write_is_after(w, ms); }
 
 void late_changes_set_clock(struct shard *shard, bool are_copies, int64_t now_ms) {
     uint64_t clock = shard_tick(shard, now_ms);
-    shard_write_at(shard, clock + (are_copies ? (COPY_BITS - clock) & COPY_MASK : is_copy_clock(clock)));
+    shard_write_at(shard, clock + (are_copies ? (CLOCK_OF_COPY - clock) & CLOCK_OF_COPY_MASK : is_copy_clock(clock)));
 }
 
 #define NO_COPY UINT64_MAX

@@ -5,6 +5,7 @@
 #ifndef ANNEAL_LATTICE_MARKS_H
 #define ANNEAL_LATTICE_MARKS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #define MARKS_SHIFT 62U
@@ -29,6 +30,15 @@
 static inline uint64_t marks_of(uint64_t marked) { return marked & MARKS_MASK; }
 static inline uint64_t clock_of(uint64_t marked) { return marked & ~(MARKS_MASK | MARK_PATCHABLE); }
 static inline int64_t clock_ms(uint64_t marked) { return (int64_t)(clock_of(marked) >> 16); }
+
+/* Two kinds of writes are known by the low bits of their clock's counter, which earlier releases keep as any others: the copy of a
+ * migrating key (transfer/late_changes.h), and the SET NX of a cache key (cache/cache_keys.h). */
+#define CLOCK_OF_COPY UINT64_C(0xe07)
+#define CLOCK_OF_COPY_MASK UINT64_C(0xfff)
+#define CLOCK_OF_ADD UINT64_C(0x1d)
+#define CLOCK_OF_ADD_MASK UINT64_C(0x1f)
+static inline bool is_copy_clock(uint64_t clock) { return (clock & CLOCK_OF_COPY_MASK) == CLOCK_OF_COPY; }
+static inline bool is_add_clock(uint64_t clock) { return (clock & CLOCK_OF_ADD_MASK) == CLOCK_OF_ADD; }
 
 /* A clock in two parts, for storing it. The rest has the low 16 bits and the two marks, and is small for most writes. */
 static inline int64_t clock_high(uint64_t marked) { return (int64_t)((marked & ~MARKS_MASK) >> 16); }

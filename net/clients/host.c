@@ -89,6 +89,7 @@ void host_init(struct host *h, struct node *node, struct config *config, const s
 }
 
 static void fini_front(struct host *h) {
+    h->node->cache_keys.config = NULL;
     doctor_close(h);
     if (h->leaves) leaves_close(h);
     routing_close(h);
@@ -117,6 +118,8 @@ void host_fini(struct host *h) {
 void host_set_asks(struct host *h) {
     atomic_store(&h->node->asks, config_integer(h->config, OPTION_ASK_PEERS) > 0);
     atomic_store(&h->node->saves, config_integer(h->config, OPTION_SAVE) != 0 || h->node->tier);
+    h->node->cache_keys.option = OPTION_CACHE_KEYS;
+    h->node->cache_keys.config = config_integer(h->config, OPTION_CACHE_KEYS) && !h->upstream ? h->config : NULL;
     routing_follow_options(h);
 }
 
@@ -135,6 +138,7 @@ uint32_t host_threads(const struct host *h) {
 
 void host_reset_stats(struct host *h) {
     atomic_store(&h->node->room.evicted, 0);
+    h->node->cache_keys.dropped = h->node->cache_keys.dropped_adds = 0;
     defrag_reset_stats(h->node->defrag);
 #define X(name, ...) atomic_store(&h->name, 0);
     HOST_COUNTERS(X)

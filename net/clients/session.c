@@ -85,6 +85,7 @@ void session_fini(struct session *s) {
     buf_fini(&s->seen);
     matcher_drop(s->final_keys);
     matcher_drop(s->asked_keys);
+    matcher_drop(s->cache_keys);
     names_forget(&s->names, NULL);
     mem_free(s->wrote);
     mem_free(s->written);

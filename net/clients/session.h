@@ -112,7 +112,7 @@ struct session {
     struct wait wait;
     uint64_t position;           /* of the running request (lookahead.h) */
     struct lookahead *lookahead; /* may be NULL */
-    struct matcher *final_keys, *asked_keys; /* its references to the rules of final-deletes and ask-peers (config_matcher) */
+    struct matcher *final_keys, *asked_keys, *cache_keys; /* its references to the rules of final-deletes, ask-peers and cache-keys (config_matcher) */
     struct session *next, *prev; /* in the host's list */
     atomic_bool monitors; /* after MONITOR */
     struct session *next_monitor;

@@ -5,6 +5,7 @@
 #include "net/clients/events.h"
 #include "net/clients/scripts.h"
 #include "net/clients/session.h"
+#include "net/leaf/member/leaves.h"
 #include "net/options.h"
 #include "net/node/reclaim.h"
 #include "net/clients/tracking.h"
@@ -124,7 +125,9 @@ void worker_add_unsettled(struct worker *w, struct session *s) {
 }
 
 enum status worker_commit(struct worker *w) {
-    if (!w->unsettled) return STATUS_OK;
+    bool has_saved = last_invalidation_save(w->host->node) && w->host->node->logs;
+    if (!w->unsettled && !has_saved) return STATUS_OK;
+    bool is_awaited = w->unsettled;
     bool timed = config_integer(w->host->config, OPTION_LATENCY_MONITOR_THRESHOLD);
     int64_t began_us = timed ? node_now(w->host->node).mono_us : 0;
     enum status status = keeper_commit(w->host->node->keeper);
@@ -135,7 +138,7 @@ enum status worker_commit(struct worker *w) {
         s->unsettled.listed = false;
         session_settled(s, status);
     }
-    return status;
+    return is_awaited ? status : STATUS_OK; /* a read does not fail with the disk */
 }
 
 void worker_flush(struct worker *w) { node_flush(w->host->node); }
@@ -157,6 +160,7 @@ static void follow_purges(struct host *h) {
 static void flush_if_due(struct host *h) {
     int64_t at_ms = atomic_load(&h->flush_at_ms);
     if (!at_ms || node_now(h->node).wall_ms < at_ms || node_has_slow(h->node) || !atomic_compare_exchange_strong(&h->flush_at_ms, &at_ms, 0)) return;
+    if (cache_keys_are_set(&h->node->cache_keys)) last_invalidation_note(h->node, at_ms);
     for (uint32_t i = 0; i < h->node->shard_count; i++) {
         node_lock(h->node, i);
         shard_flush_database(h->node->shards[i], databases_stored(&h->node->databases, 0), at_ms);
@@ -164,10 +168,17 @@ static void flush_if_due(struct host *h) {
     }
 }
 
+static void follow_cache_keys(struct host *h) {
+    bool serves = !atomic_load(&h->loading);
+    last_invalidation_tick(h->node, serves, h->leaves && leaves_count(h->leaves));
+    if (serves) missed_entries_tick(h->node);
+}
+
 /* Removes nothing while the node loads its data: a key may seem expired until a later record, which extends its life, is read. A leaf keeps
  * expired copies for the same reason. */
 size_t worker_expire(struct worker *w) {
     if (w->number == 0) host_sample(w->host);
+    if (w->number == 0 && cache_keys_are_set(&w->host->node->cache_keys)) follow_cache_keys(w->host);
     if (atomic_load(&w->host->loading)) return 0;
     if (w->number == 0) room_shrink(w->host->node);
     if (w->number == 0) node_reclaim(w->host->node, false);

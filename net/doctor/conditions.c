@@ -234,6 +234,12 @@ void find_region_behind(struct checkup *c) {
                        r->behind_ms / 1000, r->name, r->received_bytes_per_second / 1000);
 }
 
+void find_dropped_fills(struct checkup *c) {
+    if (keeps_growing(c, c->host->node->cache_keys.dropped))
+        buf_put_str(&c->text, "Applications miss these keys in all regions. Check this node's links and load, or allow more time, as in "
+                              "cache-keys PREFIX 5000.");
+}
+
 void find_low_format_level(struct checkup *c) {
     struct host *h = c->host;
     unsigned level = gossip_level(h->node->gossip);

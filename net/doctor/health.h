@@ -25,6 +25,7 @@
     X(voters_down, WARNING, 12, "Voters are down")                                                                                         \
     X(waiting_rule, WARNING, 12, "This node's choice of decided keys is not in effect")                                                    \
     X(region_behind, WARNING, 5, "Writes of another region are late")                                                                      \
+    X(dropped_fills, WARNING, 10, "Cache keys keep arriving late, and are deleted")                                                        \
     X(store_behind, WARNING, 5, "The object store is behind")                                                                              \
     X(low_format_level, WARNING, 12, "The format level is low")
 

@@ -41,8 +41,9 @@ static void on_note(void *arg, const char *text) {
 }
 
 static const char *setting(void *arg, uint32_t index, struct buf *value) {
-    static const enum option equal[] = {OPTION_DATABASES,       OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS,
-                                        OPTION_RETIRE_AFTER_MS, OPTION_ACL_REPLICATE, OPTION_DECIDED_KEYS,   OPTION_DECIDED_DATABASES};
+    static const enum option equal[] = {OPTION_DATABASES,          OPTION_FINAL_DELETES,     OPTION_GOSSIP_GONE_MS,
+                                        OPTION_GOSSIP_REPLACED_MS, OPTION_RETIRE_AFTER_MS,   OPTION_ACL_REPLICATE,
+                                        OPTION_DECIDED_KEYS,       OPTION_DECIDED_DATABASES, OPTION_CACHE_KEYS};
     if (index >= sizeof equal / sizeof *equal) return NULL;
     config_text(((struct app *)arg)->config, (int)equal[index], value);
     return option_table[equal[index]].name;

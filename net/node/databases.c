@@ -69,6 +69,7 @@ void databases_flush(struct node *node, uint32_t index, int64_t now_ms) {
     struct shard *shard = node->shards[index];
     bool has_list = index == node->databases.shard && shard_find(shard, node->databases.key, now_ms);
     shard_flush(shard, now_ms);
+    last_invalidation_flushed(node, index);
     if (!has_list) return;
     struct database_order order = databases_order(&node->databases);
     write_list(node, &order, now_ms);

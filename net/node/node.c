@@ -98,6 +98,7 @@ static void keep_arriving(void *self, uint32_t shard) {
     note_code(self, shard);
     struct keeper *keeper = ((struct node *)self)->keeper;
     databases_look(self, shard);
+    last_invalidation_adopt(self);
     if (keeper) keeper_arriving(keeper, shard);
 }
 static void keep_deltas(void *self, struct bytes message) {
@@ -113,6 +114,7 @@ static void keep_changed(void *self, uint32_t shard) {
 static void finish_merge(struct node *node, uint32_t shard);
 /* Not for the store, whose streams come one by one, and so show parts of keys. */
 static void keep_pulled(void *self, uint32_t shard) {
+    last_invalidation_pulled(self);
     finish_merge(self, shard);
     keep_changed(self, shard);
 }
@@ -130,6 +132,7 @@ static void keep_resetting(void *self) {
         shard_lock_merged(((struct node *)self)->shards[i]);
         shard_unlock(((struct node *)self)->shards[i]);
     }
+    last_invalidation_forget(self);
     salvage_before_reset(((struct node *)self)->salvage);
     if (keeper) keeper_reset_begin(keeper);
 }
@@ -198,6 +201,7 @@ void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     node->logs = keeper && keeper_config_of(keeper)->logs;
     if (!keeper && node->tier) tier_release_persistence(node->tier);
     find_databases(node);
+    if (recovered) last_invalidation_recover(node);
     if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
     if (keeper) (recovered ? gossip_recovered : gossip_recovered_empty)(node->gossip, keeper_members_found(keeper));
     if (keeper && node->mesh) mesh_file_read(node);
@@ -258,6 +262,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.shards = node->shards;
     gossip.shard_count = node->shard_count;
     gossip.memory = &node->memory;
+    gossip.cache_keys = &node->cache_keys;
     if (!gossip.queues) gossip.queues = &node->queues;
     gossip.lost = end_lost;
     gossip.missed = seek_missed;
@@ -320,13 +325,14 @@ static struct node *make(const struct node_config *config) {
     node->shards = mem_zero(config->shards, sizeof *node->shards);
     node->ties = ties_new(node->shards, config->shards, locks_for_ties(node));
     struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
-                                 &node->purges, config->large, &node->new_keys, &node->room.heat, node->ties};
+                                 &node->purges, config->large, &node->new_keys, &node->room.heat, node->ties, &node->cache_keys};
     node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
     node->threads = config->threads ? config->threads : 1;
     if (node->threads > 1) lanes_init(&node->seats, config->shards);
     for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_set_reader_slots(node->shards[i], &node->seats);
     databases_init(node);
+    last_invalidation_init(node);
     node->salvage = salvage_new(node);
     lock_init(&node->growing, LOCK_GROWING);
     node->code.shard = node_locate(node, bytes_str(NODE_CODE), &node->code.key);
@@ -354,6 +360,8 @@ struct node *node_new(const struct node_config *config) {
     struct node *node = make(config);
     if (config->gossip.group && *config->gossip.group) node->mesh = make_mesh(config, &node->queues);
     if (node->mesh) gossip_bridge(node->mesh->gossip, node->gossip);
+    if (node->mesh) missed_entries_listen(node);
+    node->cache_keys.drops_all_late = node->mesh != NULL;
     return node;
 }
 
@@ -368,6 +376,7 @@ static void unmake(struct node *node) {
     salvage_free(node->salvage);
     conflicts_free(node->conflicts);
     purges_fini(&node->purges);
+    buf_fini(&node->missed_entries.list);
     loading_free(node->room.loading);
     room_fini(&node->room);
     unconfirmed_fini(node);

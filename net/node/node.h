@@ -14,6 +14,8 @@
 #include "net/node/budget.h"
 #include "net/node/databases.h"
 #include "net/node/expire.h"
+#include "net/node/last_invalidation.h"
+#include "net/node/missed_entries.h"
 #include "net/node/room.h"
 #include "net/node/unconfirmed.h"
 
@@ -110,6 +112,9 @@ struct node {
     } prefetch;
     struct databases databases;
     struct purges purges;
+    struct cache_keys cache_keys;
+    struct last_invalidation last_invalidation;
+    struct missed_entries missed_entries;
     LINE_GAP(before_polls);
 #define NODE_POLLS 512u
     _Atomic uint64_t polls[NODE_POLLS]; /* of stream consumers (commands/types/group_seen.c) */

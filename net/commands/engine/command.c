@@ -12,6 +12,7 @@
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/fitting.h"
+#include "net/commands/engine/invalidating.h"
 #include "net/commands/engine/renames.h"
 #include "net/options.h"
 
@@ -53,6 +54,7 @@ static const struct command *add(const struct command *row, const char *group) {
     all[all_count].number = all[all_count].right = all_count;
     if (c->flags & COMMAND_READ && !(c->flags & COMMAND_QUICK)) c->flags |= COMMAND_LOOKS;
     key_specs_read(c->keys, &all[all_count].specs);
+    c->invalidates = invalidating_of(c, group);
     groups[all_count++] = group;
     return c;
 }

@@ -169,6 +169,8 @@ enum removes {
     REMOVES_BY_EXPTIME, /* memcached's */
     REMOVES_BY_OPTION,  /* argument 2 may be EX, PX, EXAT or PXAT */
 };
+/* How a command may invalidate cache keys (invalidating.h). It follows from the rest of the row. */
+enum invalidates { INVALIDATES_NOTHING, INVALIDATES_IF_REMOVES, INVALIDATES_BY_SET, INVALIDATES_BY_PATTERN, INVALIDATES_ALL };
 
 struct attached;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
@@ -200,6 +202,7 @@ struct command {
     bool (*declares_no_writes)(struct call *call); /* its script has the flag no-writes. Nothing is locked */
     bool is_independent; /* PING, MULTI: it need not wait for the forwarded commands before it */
     enum removes removes : 8;
+    enum invalidates invalidates : 8;
     bool edits_string; /* APPEND, SETBIT: it writes a whole string that it makes from the old one */
     bool only_looks; /* it leaves the idle time of its keys as it is */
     const char *as; /* a command without a name of its own is allowed to users who may run this one */

@@ -15,6 +15,7 @@
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/idle.h"
+#include "net/commands/engine/invalidating.h"
 #include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
@@ -272,6 +273,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
 /* X(is_active, prepare, spares_shared). spares_shared: the lock-free reads of sharing.c may skip the step. If in doubt, use false. */
 #define PREPARATIONS(X)                                                                                                                    \
     X(needs_fence, routing_fence, false)                                                                                                   \
+    X(invalidating_applies, invalidating_prepare, false)                                                                                   \
     X(touching_matters, touching_prepare, true)                                                                                            \
     X(has_busy, busy_prepare, false)                                                                                                       \
     X(evicts, evicted_prepare, true)                                                                                                       \

@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "lattice/access/loans.h"
+#include "lattice/transfer/key_history.h"
 #include "net/clients/session.h"
 #include "persist/disk/keeper.h"
 
@@ -23,7 +24,8 @@ static void join_clock(struct holding *h, uint32_t shard) {
         return;
     }
     h->clock = tick;
-    for (size_t i = 0; i < h->count; i++) shard_write_at(shards[h->shards[i]], tick);
+    for (size_t i = 0; i < h->count; i++)
+        if (shard_clock(shards[h->shards[i]]) <= tick) shard_write_at(shards[h->shards[i]], tick); /* see shard_begin_add */
 }
 
 static void say_slow(const struct holding *h, uint32_t shard, bool slow) { node_set_slow(h->call->node, shard, slow); }

@@ -157,8 +157,10 @@ static void describe_set(const struct call *call, struct description *d) {
 }
 
 static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
+    if (o->nx) shard_begin_add(place->shard, place->ref.name);
     if (o->unit) shard_set_until(place->shard, place->ref, value, o->at_ms, call->now_ms);
     else shard_set(place->shard, place->ref, value, o->keep_ttl, call->now_ms);
+    if (o->nx) shard_end_add(place->shard);
 }
 
 /* Replies to SET, and returns true if the value is to be written. `allowed`: the conditions other than NX and XX hold. */
@@ -221,7 +223,7 @@ static void cmd_setnx(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
     bool exists = place_exists(call, &place, NULL);
     if (!exists) call_claims(call, &call->argv[2], 0);
-    if (!exists) write_text(call, &place, call->argv[2], &(struct set_options){0});
+    if (!exists) write_text(call, &place, call->argv[2], &(struct set_options){.nx = true});
     resp_integer(call->out, !exists);
 }
 
@@ -271,10 +273,10 @@ static void cmd_getex(struct call *call) {
         shard_expire(place.shard, place.ref, o.at_ms, call->now_ms);
 }
 
-static void set_many(struct call *call) {
+static void set_many(struct call *call, bool nx) {
     for (size_t i = 1; i < call->argc; i += 2) {
         struct place place = call_locate(call, call->argv[i]);
-        write_text(call, &place, call->argv[i + 1], &(struct set_options){0});
+        write_text(call, &place, call->argv[i + 1], &(struct set_options){.nx = nx});
     }
 }
 
@@ -287,7 +289,7 @@ static bool has_pairs(struct call *call) {
 
 static void cmd_mset(struct call *call) {
     if (!has_pairs(call)) return;
-    set_many(call);
+    set_many(call, false);
     resp_status(call->out, "OK");
 }
 
@@ -299,7 +301,7 @@ static void cmd_msetnx(struct call *call) {
         resp_integer(call->out, 0);
         return;
     }
-    set_many(call);
+    set_many(call, true);
     resp_integer(call->out, 1);
 }
 

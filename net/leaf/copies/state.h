@@ -7,6 +7,7 @@
 
 #include "core/fifo.h"
 #include "core/minmax.h"
+#include "net/commands/engine/removals.h"
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/wire/copies.h"
 #include "net/routing/transfer/key_transfer.h"
@@ -327,15 +328,11 @@ void eviction_enqueue(struct copies *all, struct copy *c);
 void eviction_dequeue(struct copies *all, struct copy *c);
 void eviction_make_room(struct copies *all);
 
-/* --------------------------------- notices.c, removals.c, sweeps.c, writes.c */
-
 void notices_take(void *state, struct unpacker *frame);
 void copies_suspect(struct copies *all, const struct slot_set *slots); /* NULL: all */
 void sweep_restart_checks(struct copies *all);
 void sweep_checks(struct copies *all, int64_t now_us);
 void sweep_uses(struct copies *all, int64_t now_us);
-int64_t call_expiry_ms(const struct call *call); /* found by the row's `removes`. EXPIRY_NEVER: no expiry, or an invalid one */
-bool call_removes(const struct call *call, const struct key_use *use); /* true if the call removes the key or a part of it */
 bool copies_user_may(const struct copies *all, const struct call *call);
 void copies_note_forwarded(void *state, struct call *call);
 void copies_note_refused(void *state, struct call *call);

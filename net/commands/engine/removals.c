@@ -1,13 +1,15 @@
-/* Distinguishes writes that may be a logout from those that store or extend a value. */
-#include "net/leaf/copies/state.h"
+#include "net/commands/engine/removals.h"
 
-#define SOON_MS 1000 /* some libraries end a session by EXPIRE key 1 */
+#include "core/minmax.h"
+
+#define TIME_MS_MAX ((INT64_C(1) << 51) - 1) /* so that an expiry fits the numbers of a leaf's link */
+#define SOON_MS 1000                         /* some libraries end a session by EXPIRE key 1 */
 
 static int64_t expiry_in(const struct call *call, enum removes unit, size_t at) {
     int64_t time;
     if (at >= call->argc || !bytes_to_i64(call->argv[at], &time) || (unit == REMOVES_BY_EXPTIME && !time)) return EXPIRY_NEVER;
     int64_t scale = unit == REMOVES_AFTER_MS || unit == REMOVES_AT_MS ? 1 : 1000;
-    if (time > (int64_t)LINK_NUMBER_MAX / 2 / scale) return EXPIRY_NEVER;
+    if (time > TIME_MS_MAX / scale) return EXPIRY_NEVER;
     int64_t ms = max_i64(time, 0) * scale;
     return unit == REMOVES_AT_S || unit == REMOVES_AT_MS ? ms : call->now_ms + ms;
 }
