@@ -707,7 +707,7 @@ void members_link(struct gossip *g, int link, bool up) {
             transfer_forget(g, m);
         }
         members_tell(g, MEMBER_LINKED, m);
-        if (!m->near) relay_tick(g);
+        if (!m->near || !up) relay_tick(g); /* a neighbour that stops may have been the relay */
     }
     if (j) {
         j->up = up;
