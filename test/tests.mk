@@ -64,7 +64,7 @@ test-deps: deps # an S3 server, for the tests of the object store
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
 LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters net_link_rate persist_archive_ends persist_keeper \
               lattice_run core_ranked lattice_hll lattice_past persist_batches lattice_inline_ttls gossip_agree sim_groups gossip_far_links net_oom \
-              lattice_whole lattice_stories persist_archive net_gate lattice_expiry gossip_time)
+              lattice_whole lattice_stories persist_archive net_gate lattice_expiry gossip_time sim_cache_keys)
 # These have no real timers, so make test runs them at a low priority beside the integration tests.
 PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
 # These wait longest, so they begin first. Otherwise they would run alone at the end.

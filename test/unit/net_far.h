@@ -98,6 +98,8 @@ static inline void pass_ms(int ms) {
                 step(node, (struct gossip_event){.kind = GOSSIP_UP, .link = link});
             }
             if (mono_us / 1000 % 50 == 0) node_expire(sites[node].place->node, 0, 1);
+            if (mono_us / 1000 % 100 == 0 && cache_keys_are_set(&sites[node].place->node->cache_keys))
+                worker_expire(&sites[node].place->worker);
             node_flush(sites[node].place->node);
             step(node, (struct gossip_event){.kind = GOSSIP_TICK});
         }

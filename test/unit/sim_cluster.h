@@ -44,7 +44,7 @@ static inline const char *ask(unsigned index, const char *const *argv) {
     return text;
 }
 
-static inline void open_cluster(uint64_t seed, struct swarm *swarm) {
+static inline void open_world(uint64_t seed, struct swarm *swarm, const struct world_ports *ports) {
     selected = (unsigned)(seed % 3);
     nodes = (unsigned)swarm->nodes;
     swarm->writers = 1;
@@ -52,8 +52,12 @@ static inline void open_cluster(uint64_t seed, struct swarm *swarm) {
     swarm->log_bytes = swarm->waiting_bytes = swarm->piece_bytes = 1 << 20;
     swarm->heartbeat_ms = swarm->batch_us = swarm->latency_us = 1000;
     swarm->gone_ms = 86400000;
-    world = world_new(seed, swarm, &(struct world_ports){0});
+    world = world_new(seed, swarm, ports);
     pass(10 * SECOND);
+}
+
+static inline void open_cluster(uint64_t seed, struct swarm *swarm) {
+    open_world(seed, swarm, &(struct world_ports){0});
     for (unsigned i = 0; i < nodes; i++) {
         host_init(&servers[i].host, world_node(world, i), options_new(), NULL);
         worker_init(&servers[i].worker, &servers[i].host);
@@ -61,13 +65,16 @@ static inline void open_cluster(uint64_t seed, struct swarm *swarm) {
     }
 }
 
+static inline void close_server(struct server *s) {
+    connection_close(&s->client);
+    worker_fini(&s->worker);
+    host_fini(&s->host);
+    config_free(s->host.config);
+    s->host.config = NULL;
+}
+
 static inline void close_cluster(void) {
-    for (struct server *s = servers; s < servers + nodes; s++) {
-        connection_close(&s->client);
-        worker_fini(&s->worker);
-        host_fini(&s->host);
-        config_free(s->host.config);
-    }
+    for (struct server *s = servers; s < servers + nodes; s++) close_server(s);
     world_free(world);
 }
 

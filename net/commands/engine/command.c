@@ -54,7 +54,7 @@ static const struct command *add(const struct command *row, const char *group) {
     all[all_count].number = all[all_count].right = all_count;
     if (c->flags & COMMAND_READ && !(c->flags & COMMAND_QUICK)) c->flags |= COMMAND_LOOKS;
     key_specs_read(c->keys, &all[all_count].specs);
-    c->invalidates = invalidating_of(c, group);
+    if (!c->invalidates) c->invalidates = invalidating_of(c, group);
     groups[all_count++] = group;
     return c;
 }

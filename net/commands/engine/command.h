@@ -169,7 +169,7 @@ enum removes {
     REMOVES_BY_EXPTIME, /* memcached's */
     REMOVES_BY_OPTION,  /* argument 2 may be EX, PX, EXAT or PXAT */
 };
-/* How a command may invalidate cache keys (invalidating.h). It follows from the rest of the row. */
+/* How a command may invalidate cache keys (invalidating.h). Unless a row names it, it follows from the other fields. */
 enum invalidates { INVALIDATES_NOTHING, INVALIDATES_IF_REMOVES, INVALIDATES_BY_SET, INVALIDATES_BY_PATTERN, INVALIDATES_ALL };
 
 struct attached;

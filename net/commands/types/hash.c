@@ -207,6 +207,7 @@ static const struct command rows[] = {
     {"hincrbyfloat", cmd_hincrbyfloat, 4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key field increment", "2.6.0",
      "O(1)", "Add a decimal number to a field", TELLS("hincrbyfloat"), PARTIAL(KEY_HASH, partial_named)},
     {"hscan", cmd_hscan, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "2.8.0",
-     "O(1) a call, O(N) for all N fields", "Get the fields and values, some at a time", .on_leaf = ON_LEAF_UPSTREAM},
+     "O(1) a call, O(N) for all N fields", "Get the fields and values, some at a time", .on_leaf = ON_LEAF_UPSTREAM,
+     .invalidates = INVALIDATES_ALL /* an index of tags in a hash is outside the rule, or it could be deleted */},
 };
 COMMAND_TABLE(hash_commands, "hash", rows);
