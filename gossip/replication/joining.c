@@ -306,6 +306,13 @@ bool gossip_has_writes(struct gossip *g) {
     return has;
 }
 
+bool gossip_has_synced(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    bool has = (g->own.recovered || g->replication->points.reached.count) && !g->replication->resync.then;
+    pthread_mutex_unlock(&g->lock);
+    return has;
+}
+
 bool gossip_has_values(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
     bool has = g->own.has_values && !g->own.lacks_persistent;

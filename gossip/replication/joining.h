@@ -16,4 +16,7 @@ struct first_copy {
 struct gossip;
 struct first_copy gossip_first_copy(struct gossip *g); /* any thread; takes the lock of gossip */
 
+/* The node has its disk's data, or has caught up with a peer once. An empty node that has run out of patience serves before that. */
+bool gossip_has_synced(struct gossip *g);
+
 #endif

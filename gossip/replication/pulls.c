@@ -13,6 +13,7 @@
 #include "gossip/replication/prefixes.h"
 #include "gossip/replication/pull_slices.h"
 #include "gossip/replication/smallest.h"
+#include "lattice/cache/cache_keys.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/quiet.h"
 
@@ -273,6 +274,7 @@ int64_t pulls_tick(struct gossip *g) {
         waiting = waiting || g->replication->shards[s].behind_since_us;
     }
     g->own.stance.catches_up = g->replication->pulls.running || (waiting && flows_news_delay_us(g));
+    if (g->own.stance.catches_up && cache_keys_are_set(g->config.cache_keys)) time_raise(&g->config.cache_keys->behind_ms, g->now.wall_ms);
     if (!waiting) g->replication->pulls.turn = 0;
     g->replication->pulls.next_us = waiting ? g->now.mono_us + PULL_TICK_MS * MS : INT64_MAX;
     return g->replication->pulls.next_us;

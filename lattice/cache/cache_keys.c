@@ -35,6 +35,23 @@ int64_t shard_cache_rule_ms(struct shard *shard, struct bytes name) {
     return ms == MATCHER_AUTO ? CACHE_KEYS_DEFAULT_MS : ms;
 }
 
+/* --------------------------------------------------------------------- SET NX */
+
+void shard_begin_add(struct shard *shard, struct bytes name) {
+    if (shard_cache_rule_ms(shard, name)) shard_write_at(shard, shard->clock + ((CLOCK_OF_ADD - shard->clock) & CLOCK_OF_ADD_MASK));
+}
+
+void shard_end_add(struct shard *shard) { shard->clock += is_add_clock(shard->clock); }
+
+static bool differs(const struct sibling *s, struct bytes value) { return !bytes_equal(bytes_of(s->data, s->len), value); }
+
+static bool add_hides_set(const struct shard *shard, const struct element *string) {
+    const struct sibling *winner = element_newest(string, shard->config.replicas);
+    for (uint32_t i = 0; i < string->sibling_count && is_add_clock(winner->clock); i++)
+        if (!is_add_clock(string->siblings[i].clock) && differs(&string->siblings[i], bytes_of(winner->data, winner->len))) return true;
+    return false;
+}
+
 /* ------------------------------------------------------------------- deleting */
 
 static void delete_later(struct shard *shard, uint64_t hash, _Atomic uint64_t *counter) {
@@ -55,6 +72,12 @@ static bool is_entry(const struct shard *shard, const struct key *key, uint64_t 
     return type == KEY_HASH || (type == KEY_STRING && !element_has_increments(key_string_element(key, &view)));
 }
 
+/* A later write in the same message or log may have settled the conflict of a SET NX. */
+static bool is_settled(const struct shard *shard, const struct key *key, const struct stale_key *one) {
+    struct view view;
+    return one->counter == &shard->config.cache_keys->dropped_adds && key && !add_hides_set(shard, key_string_element(key, &view));
+}
+
 /* A key waits while a merge or a command works on it in slices. An unfinished copy is left alone, as by DEL (filling.h). */
 void cache_keys_delete_stale(struct shard *shard, int64_t now_ms) {
     const struct unmerged *unmerged = replication_of(shard)->unmerged;
@@ -66,29 +89,12 @@ void cache_keys_delete_stale(struct shard *shard, int64_t now_ms) {
         struct key *key = shard_key_by_hash(shard, hash);
         if ((unmerged && unmerged_has(unmerged, hash)) || shard_reserver(shard, hash)) {
             delete_later(shard, hash, all[i].counter);
-        } else if (is_entry(shard, key, hash) && !key_is_unfinished(shard, key)) {
+        } else if (is_entry(shard, key, hash) && !key_is_unfinished(shard, key) && !is_settled(shard, key, &all[i])) {
             key_clear_all(shard, key, hash, now_ms);
             atomic_fetch_add(all[i].counter, 1);
         }
     }
     buf_fini(&found);
-}
-
-/* --------------------------------------------------------------------- SET NX */
-
-void shard_begin_add(struct shard *shard, struct bytes name) {
-    if (shard_cache_rule_ms(shard, name)) shard_write_at(shard, shard->clock + ((CLOCK_OF_ADD - shard->clock) & CLOCK_OF_ADD_MASK));
-}
-
-void shard_end_add(struct shard *shard) { shard->clock += is_add_clock(shard->clock); }
-
-static bool differs(const struct sibling *s, struct bytes value) { return !bytes_equal(bytes_of(s->data, s->len), value); }
-
-static bool add_hides_set(const struct shard *shard, const struct element *string) {
-    const struct sibling *winner = element_newest(string, shard->config.replicas);
-    for (uint32_t i = 0; i < string->sibling_count && is_add_clock(winner->clock); i++)
-        if (!is_add_clock(string->siblings[i].clock) && differs(&string->siblings[i], bytes_of(winner->data, winner->len))) return true;
-    return false;
 }
 
 /* ---------------------------------------------------------------- late writes */
@@ -163,7 +169,7 @@ static void judge_values(struct shard *shard, const struct arrival *a, int64_t r
         if (is_late_for(p->clock, rule_ms, then->invalidated_ms) || (is_late && e && conflicts(shard, a, e, p)))
             delete_later(shard, a->key.hash, &c->dropped);
     }
-    if (e && a->field_hash == KIND_STRING && c->serves && add_hides_set(shard, e)) delete_later(shard, a->key.hash, &c->dropped_adds);
+    if (e && a->field_hash == KIND_STRING && add_hides_set(shard, e)) delete_later(shard, a->key.hash, &c->dropped_adds);
 }
 
 static int64_t time_in(struct bytes value) {

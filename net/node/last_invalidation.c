@@ -1,7 +1,7 @@
 #include "net/node/last_invalidation.h"
 
 #include "core/big_endian.h"
-#include "gossip/replication/resync.h"
+#include "gossip/replication/joining.h"
 #include "lattice/merging/merging.h"
 #include "net/node/node.h"
 
@@ -48,10 +48,6 @@ bool last_invalidation_save(struct node *node) {
     return node_unlock(node, last->shard);
 }
 
-void last_invalidation_pulled(struct node *node) {
-    if (cache_keys_are_set(&node->cache_keys)) time_raise(&node->cache_keys.behind_ms, node_now(node).wall_ms);
-}
-
 void last_invalidation_adopt(struct node *node) {
     struct cache_keys *c = &node->cache_keys;
     if (atomic_load_explicit(&c->received_ms, memory_order_relaxed) && c->serves && node_now(node).wall_ms > c->behind_ms + CAUGHT_UP_MS)
@@ -66,7 +62,7 @@ static void limit_to_now(const struct node *node, _Atomic int64_t *time_ms) {
 
 void last_invalidation_tick(struct node *node, bool serves, bool has_leaves) {
     struct cache_keys *c = &node->cache_keys;
-    if (!c->serves || !serves) c->serves = serves && !resync_is_running(node->gossip);
+    if (!c->serves || !serves) c->serves = serves && gossip_has_synced(node->gossip);
     if (has_leaves)
         c->sets_read_ms = INT64_MAX;
     else

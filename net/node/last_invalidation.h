@@ -30,7 +30,6 @@ void last_invalidation_tick(struct node *node, bool serves, bool has_leaves);
 /* Shards may be locked for these. */
 void last_invalidation_note(struct node *node, int64_t now_ms); /* call it before the command looks at its keys */
 void last_invalidation_adopt(struct node *node);                /* a delta has come */
-void last_invalidation_pulled(struct node *node);
 void last_invalidation_flushed(struct node *node, uint32_t shard);
 
 #endif

@@ -31,7 +31,7 @@ static void drop(struct node *node, struct entry e) {
 static void on_announcement(void *arg, uint64_t sender, struct bytes list) {
     struct node *node = arg;
     (void)sender;
-    for (struct unpacker u = {list, false}; cache_keys_are_set(&node->cache_keys) && node->cache_keys.serves && unpack_more(&u);) {
+    for (struct unpacker u = {list, false}; cache_keys_are_set(&node->cache_keys) && unpack_more(&u);) {
         struct entry e = unpack_entry(node, &u);
         if (!u.bad) drop(node, e);
     }

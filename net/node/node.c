@@ -114,7 +114,6 @@ static void keep_changed(void *self, uint32_t shard) {
 static void finish_merge(struct node *node, uint32_t shard);
 /* Not for the store, whose streams come one by one, and so show parts of keys. */
 static void keep_pulled(void *self, uint32_t shard) {
-    last_invalidation_pulled(self);
     finish_merge(self, shard);
     keep_changed(self, shard);
 }

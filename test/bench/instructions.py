@@ -3,6 +3,7 @@
 Each server runs twice, with few and with many commands in pipelines of 16 on 1,000 keys. The difference is what the commands cost.
 Only the parsing and running of requests is counted, since the work of timers grows with the time that a run takes.
 Loads that end in -PEER count the merging of deltas on a second node instead. GET-LEAF counts hits on a leaf.
+Loads that end in -RULE run beside a rule of cache-keys for other keys.
 A server that has format levels runs at its highest one. ONLY=GET,GET-USER in the environment chooses among the loads."""
 import os
 import re
@@ -34,7 +35,7 @@ LOADS = {"GET": [SET, GET], "SET": [SET, SET], "INCR": [SET, INCR],
          "SET-NEW": [SET_NEW], "HSET": [HSET, HSET], "HSET-NEW-5": [HSET_NEW], "LPUSH": [LPUSH], "RPUSH-10": [RPUSH_10], "ZADD": [ZADD], "XADD": [XADD],
          "SET-NX": [ADD], "LOCK": [LOCK], "DEL": [SET_NEW, DEL], "RPOP": [LPUSH, RPOP], "SCRIPT": [SCRIPT, SCRIPT],
          "SET-PEER": [SET, SET], "SET-EX-PEER": [SET_EX, SET_EX], "DEL-PEER": [SET_NEW, DEL],
-         "GET-USER": [SET, GET], "SET-USER": [SET, SET], "GET-LEAF": [SET, GET, GET]}
+         "GET-USER": [SET, GET], "SET-USER": [SET, SET], "GET-LEAF": [SET, GET, GET], "GET-RULE": [SET, GET], "SET-RULE": [SET, SET]}
 # The rules for loads that end in -USER. The keys fit the last pattern.
 USER = ["on", ">secret", "+@read", "+@write", "~session:*", "%R~shared:*", "~key:*"]
 
@@ -87,6 +88,8 @@ def run_load(s, name, count):
     then = await_peer if name.endswith("-PEER") else lambda s: None
     if name.endswith("-USER"):
         log_in(s)
+    if name.endswith("-RULE") and loads.ask(s, "CONFIG", "SET", "cache-keys", "cache:") != b"+OK\r\n":
+        sys.exit("the server refuses the rule")
     for request in LOADS[name][:-1]:
         send(s, request, MANY if LOADS[name][-1] in (DEL, RPOP) else 1000, then)
     send(s, LOADS[name][-1], count, then)
@@ -122,5 +125,6 @@ for server in sys.argv[1:]:
     names = [name for name in os.environ.get("ONLY", "").split(",") if name] or LOADS
     names = [name for name in names if not name.endswith("-USER") or has_option(server, b"aclfile")]
     names = [name for name in names if not name.endswith("-LEAF") or has_option(server, b"upstream")]
+    names = [name for name in names if not name.endswith("-RULE") or has_option(server, b"cache-keys")]
     costs = {name: (-instructions(server, name, FEW) + instructions(server, name, MANY)) / (MANY - FEW) for name in names}
     print(server, *("%s %.0f" % cost for cost in costs.items()), sep="   ", flush=True)

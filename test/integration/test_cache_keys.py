@@ -149,6 +149,18 @@ def test_a_migration_keeps_the_cache_warm():
         assert [c.exists(*KEYS) for c in clients] == [len(KEYS)] * 3
 
 
+def test_an_empty_member_of_a_group_that_serves_before_its_initial_sync_deletes_nothing():
+    with grouped("aa", *RULE, "--threads", "1") as (cluster, clients):
+        cluster.nodes[1].kill()
+        fill(clients[0])
+        gossip(clients[0], "PAUSE")
+        cluster.start(1)
+        time.sleep(0.3)
+        gossip(clients[0], "RESUME")
+        agree(clients)
+        assert [c.exists(*KEYS) for c in clients] == [len(KEYS)] * 2
+
+
 def test_memcached_add_and_delete():
     with members(2, "--cache-keys", "c: patient: 3600000", memcached=True) as cluster:
         home, far = (Memcached(("127.0.0.1", port), default_noreply=False) for port in cluster.memcached)

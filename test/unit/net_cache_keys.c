@@ -154,6 +154,19 @@ static void a_full_node_fetches_a_ghost_to_judge_it(void **state) {
     assert_int_equal(p->node->memory.ghosts, 1);
 }
 
+static void an_evicted_tag_is_never_taken_for_empty(void **state) {
+    (void)state;
+    talk(&a, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru evicted-reads-ms 20", "+OK");
+    talk(&d, "SADD c:tag c:k; SADD friends ann", ":1 :1");
+    pass_ms(3000);
+    evict_all();
+    replies_within(TRIP_MS + 5, "SMEMBERS c:tag", "[c:k]");
+    evict_all();
+    is_cut = true;
+    replies_within(25, "SMEMBERS friends", "[]");
+    replies_within(9000, "SMEMBERS c:tag", "-TRYAGAIN...");
+}
+
 static void the_rule_changes_at_run_time(void **state) {
     (void)state;
     talk(&a, "CONFIG SET cache-keys 'c: 0'; CONFIG SET cache-keys c:", "-ERR...between 1 and 3600000... +OK");
@@ -177,6 +190,7 @@ int main(void) {
         FAR(a_hot_key_that_all_regions_fill_stays, RULES),
         FAR(a_value_that_was_evicted_is_not_late, RULES),
         FAR(a_full_node_fetches_a_ghost_to_judge_it, RULES),
+        FAR(an_evicted_tag_is_never_taken_for_empty, RULES),
         FAR(the_rule_changes_at_run_time, ""),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -23,6 +23,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/holding.h"
+#include "net/commands/engine/invalidating.h"
 #include "lattice/cache/revival.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/steps.h"
@@ -59,6 +60,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
 static bool is_strict(const struct call *call, unsigned use_flags) {
     const struct transaction *t = call->session ? call->session->transaction : NULL;
     if (!room_evicts(call->node) && (call->node->tier || gossip_has_met_spiller(call->node->gossip))) return true;
+    if (invalidating_reads_tags(call)) return true;
     return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || (t && t->watches);
 }
 

@@ -15,6 +15,8 @@ enum invalidates invalidating_of(const struct command *c, const char *group) {
     return c->removes || uses & (USE_DELETE | USE_MOVES) ? INVALIDATES_IF_REMOVES : INVALIDATES_NOTHING;
 }
 
+static const struct matcher *rules_of(struct session *s) { return config_matcher(s->host->config, OPTION_CACHE_KEYS, &s->cache_keys); }
+
 static struct bytes pattern_of(const struct call *call) {
     struct bytes pattern = call->command->fan_out == FAN_OUT_LIST ? call->argv[1] : bytes_str("*");
     for (size_t i = 2; i + 1 < call->argc; i += 2)
@@ -34,7 +36,12 @@ static bool invalidates(const struct call *call, const struct description *d, co
 /* An import replaces keys by DEL and a write, and its source has ordered its deletes already. */
 enum verdict invalidating_prepare(struct call *call, const struct description *d) {
     struct session *s = call->session;
-    if (s && !s->import_mode && invalidates(call, d, config_matcher(s->host->config, OPTION_CACHE_KEYS, &s->cache_keys)))
-        last_invalidation_note(call->node, call->now_ms);
+    if (s && !s->import_mode && invalidates(call, d, rules_of(s))) last_invalidation_note(call->node, call->now_ms);
     return GATE_RUN;
+}
+
+bool invalidating_reads_tags(const struct call *call) {
+    enum invalidates how = call->command->invalidates;
+    if (!call->session || !invalidating_applies(call)) return false;
+    return how == INVALIDATES_ALL || (how == INVALIDATES_BY_SET && matcher_number(rules_of(call->session), call->argv[1]));
 }

@@ -13,4 +13,7 @@ static inline bool invalidating_applies(const struct call *call) {
 }
 enum verdict invalidating_prepare(struct call *call, const struct description *d);
 
+/* True if the call reads the index of a tag. It must not take an evicted one for empty, or its client would delete no entry. */
+bool invalidating_reads_tags(const struct call *call);
+
 #endif
