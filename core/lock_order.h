@@ -102,7 +102,7 @@ RANK(LOCK_MEMBER_LEAF)          /* net/leaf/member/connection.c */
 RANK(LOCK_LEAF_UPSTREAM)        /* net/leaf/upstream.c */
 RANK(LOCK_ASKS)                 /* gossip/gossip.c */
 RANK(LOCK_FETCHES)              /* gossip/services/fetch.c */
-RANK(LOCK_KEY_NAMES)            /* gossip/gossip.c */
+RANK(LOCK_KEY_NAMES)            /* gossip/services/key_names.c */
 RANK(LOCK_EXPRESS)              /* gossip/services/express.c */
 RANK(LOCK_POSTS)                /* gossip/services/posts.c */
 RANK(LOCK_STREAMS)              /* gossip/services/streams.c */

@@ -69,7 +69,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     express_init(g);
     touched_init(g);
     lost_writes_init(g);
-    lock_init(&g->services->key_names.polls.lock, LOCK_KEY_NAMES);
+    key_names_init(g);
     receipts_init(g);
     written_init(g);
     struct clock_port *clock = &g->config.clock;
@@ -110,7 +110,7 @@ void gossip_free(struct gossip *g) {
     express_free(g);
     touched_free(g);
     lost_writes_free(g);
-    pthread_mutex_destroy(&g->services->key_names.polls.lock);
+    key_names_free(g);
     retire_on_resync(g);
     vclock_fini(&g->replication->grace.others);
     vclock_fini(&g->replication->stable.finished);

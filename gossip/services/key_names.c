@@ -1,31 +1,51 @@
-/*   NAME  := number (shard + 1, index, key hash)* 0
+/*   NAME  := number (shard + 1, index, key hash)* 0 [pattern]
  *   NAMED := number (index + 1, type, name)* 0           the keys that the member has. The type is KEY_NONE if it cannot name one
  *
+ * A key that does not match the pattern gets KEY_NAME_MISMATCH and no name. Members of 0.4.0 ignore the pattern.
  * Other regions are asked only for the keys that this region has not named. */
 #include "gossip/services/key_names.h"
 
+#include "core/locks.h"
+#include "core/minmax.h"
 #include "gossip/services/services.h"
 
 #define REPEAT_MS 500
 #define LOOK_MS 50
-#define ANSWER_BYTES (512U << 10)
+
+_Static_assert(KEY_TYPES <= KEY_NAME_MISMATCH, "no type has this number");
 
 struct key_names_poll {
     uint64_t id, number;
     struct key_name *keys;
     size_t count, unnamed;
     struct buf answered; /* a node list */
+    struct buf pattern;
     int64_t asks_us;
-    bool asks_far, is_complete;
+    bool has_pattern, asks_far, is_complete;
     atomic_bool is_done;
 };
 
-struct key_names_poll *key_names_ask(struct gossip *g, struct key_name *keys, size_t count) {
+/* The numbers differ from those of earlier processes of this node, whose answers may still arrive. */
+void key_names_init(struct gossip *g) {
+    lock_init(&g->services->key_names.polls.lock, LOCK_KEY_NAMES);
+    g->services->key_names.number = request_id(g->config.self.incarnation) >> 2;
+}
+
+void key_names_free(struct gossip *g) {
+    name_answers_free(g);
+    name_caches_expire(g, INT64_MAX);
+    pthread_mutex_destroy(&g->services->key_names.polls.lock);
+}
+
+static bool is_settled(const struct key_name *key) { return key->type != KEY_NONE || key->is_mismatch; }
+
+struct key_names_poll *key_names_ask(struct gossip *g, struct key_name *keys, size_t count, const struct bytes *pattern) {
     struct key_names *n = &g->services->key_names;
     struct key_names_poll *p = mem_alloc(sizeof *p);
     pthread_mutex_lock(&n->polls.lock);
     n->number++;
-    *p = (struct key_names_poll){request_id(n->number), n->number, keys, count, .unnamed = count};
+    *p = (struct key_names_poll){request_id(n->number), n->number, keys, count, .unnamed = count, .has_pattern = pattern != NULL};
+    if (pattern) buf_put_bytes(&p->pattern, pattern->len <= KEY_NAMES_PATTERN_BYTES_MAX ? *pattern : bytes_str("*"));
     requests_add(&n->polls, p);
     n->has_polls = true;
     pthread_mutex_unlock(&n->polls.lock);
@@ -43,6 +63,9 @@ void key_names_end(struct gossip *g, struct key_names_poll *p) {
     requests_remove(&n->polls, p);
     n->has_polls = n->polls.table.count > 0;
     pthread_mutex_unlock(&n->polls.lock);
+    for (size_t i = 0; i < p->count; i++)
+        p->keys[i].is_lost = key_names_are_complete(p) && !is_settled(&p->keys[i]) && !p->keys[i].needs_value;
+    buf_fini(&p->pattern);
     buf_fini(&p->answered);
     mem_free(p);
 }
@@ -58,12 +81,13 @@ static void ask(struct gossip *g, const struct key_names_poll *p, struct member 
     message_begin(g, &w, MESSAGE_NAME);
     wire_u64(&w, p->number);
     for (size_t i = 0; i < p->count; i++) {
-        if (p->keys[i].type != KEY_NONE) continue;
+        if (is_settled(&p->keys[i])) continue;
         wire_u64(&w, p->keys[i].shard + 1);
         wire_u64(&w, i);
         wire_u64(&w, p->keys[i].hash);
     }
     wire_u64(&w, 0);
+    if (p->has_pattern) wire_bytes(&w, buf_bytes(&p->pattern));
     transfer_send(g, m, &w);
 }
 
@@ -93,7 +117,7 @@ static bool all_have_answered(const struct gossip *g, const struct key_names_pol
     return true;
 }
 
-int64_t key_names_tick(struct gossip *g) {
+static int64_t polls_tick(struct gossip *g) {
     struct key_names *n = &g->services->key_names;
     bool any_runs = false, any_ended = false;
     if (!n->has_polls) return INT64_MAX;
@@ -110,54 +134,40 @@ int64_t key_names_tick(struct gossip *g) {
     return any_runs ? g->now.mono_us + LOOK_MS * MS : INT64_MAX;
 }
 
+int64_t key_names_tick(struct gossip *g) {
+    name_caches_expire(g, g->now.mono_us);
+    int64_t answers_us = name_answers_tick(g);
+    return min_i64(answers_us, polls_tick(g));
+}
+
 /* ------------------------------------------------------------------ answers */
 
-static void put_name(struct wire_writer *w, uint64_t index, enum key_type type, struct bytes name) {
-    wire_u64(w, index + 1);
-    wire_u64(w, type);
-    wire_bytes(w, name);
-}
-
-static void answer_for(struct gossip *g, struct wire_writer *w, uint32_t s, uint64_t index, uint64_t hash) {
-    struct shard *shard = g->config.shards[s];
-    if (!shard_view_enter(g, s)) {
-        put_name(w, index, KEY_NONE, bytes_str(""));
-        return;
-    }
-    const struct key *key = shard_listed_key(shard, hash, g->now.wall_ms);
-    if (key && w->body.len + key_name(key).len < ANSWER_BYTES)
-        put_name(w, index, key_type(shard, key), key_name(key));
-    else if (key || shard_is_spilled(shard, hash))
-        put_name(w, index, KEY_NONE, bytes_str(""));
-    shard_unlock(shard);
-}
-
-void key_names_read_question(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct wire_writer w;
-    message_begin(g, &w, MESSAGE_NAMED);
-    wire_u64(&w, wire_read_u64(r));
-    for (uint32_t s; message_next_shard(g, r, &s);) {
-        uint64_t index = wire_read_u64(r), hash = wire_read_u64(r);
-        if (!r->bad) answer_for(g, &w, s, index, hash);
-    }
-    wire_u64(&w, 0);
-    transfer_send(g, from, &w);
-}
-
-/* An answer may be to an earlier process of this node, so each name must have the hash. */
 static void take_names(const struct gossip *g, struct wire_reader *r, struct key_names_poll *p) {
     for (uint64_t number; (number = wire_read_u64(r)) && number <= p->count;) {
         struct key_name *key = &p->keys[number - 1];
         uint64_t type = wire_read_u64(r);
         struct bytes name = wire_read_bytes(r);
         if (r->bad) return;
-        if (key->type != KEY_NONE) continue;
+        if (is_settled(key)) continue;
+        if (p->has_pattern && type == KEY_NAME_MISMATCH) {
+            key->is_mismatch = true;
+            key->needs_value = false;
+            p->unnamed--;
+            continue;
+        }
         key->needs_value = type == KEY_NONE || type >= KEY_TYPES || shard_ref(g->config.shards[key->shard], name).hash != key->hash;
         if (key->needs_value) continue;
         key->type = (enum key_type)type;
         buf_put_bytes(&key->name, name);
         p->unnamed--;
     }
+}
+
+/* Questions that were sent together queue on a slow link. They are not repeated while answers to them keep coming. */
+static void postpone_repeats(struct gossip *g, int64_t asks_us) {
+    struct key_names_poll *p;
+    for (size_t at = 0; (p = table_next(&g->services->key_names.polls.table, &at));)
+        if (asks_us && p->asks_us == asks_us) p->asks_us = max_i64(asks_us, g->now.mono_us + REPEAT_MS * MS);
 }
 
 void key_names_read_answer(struct gossip *g, struct wire_reader *r, struct member *from) {
@@ -167,8 +177,9 @@ void key_names_read_answer(struct gossip *g, struct wire_reader *r, struct membe
     struct key_names_poll *p = requests_find(&n->polls, request_id(number));
     if (p && !r->bad && is_awaited(g, p, from)) {
         take_names(g, r, p);
-        node_list_add(&p->answered, from->id.node);
+        if (!r->bad) node_list_add(&p->answered, from->id.node);
+        postpone_repeats(g, p->asks_us);
     }
     pthread_mutex_unlock(&n->polls.lock);
-    key_names_tick(g);
+    polls_tick(g);
 }

@@ -171,6 +171,9 @@ struct services {
         struct requests polls;
         atomic_bool has_polls;
         uint64_t number;
+        struct fifo answers; /* name_answers.c */
+        struct fifo caches;  /* name_cache.c: those that no command has, oldest first; the lock of `polls` guards them */
+        _Atomic uint64_t cache_count, cached_bytes;
     } key_names;
     struct requests censuses;    /* census.c; the lock of gossip guards them instead of their own */
     struct {                     /* tokens.c */
@@ -258,8 +261,13 @@ void touched_init(struct gossip *g);
 void touched_free(struct gossip *g);
 message_reader touched_read;
 
-/* key_names.c: the names of evicted keys. */
+/* key_names.c, name_answers.c, name_cache.c: the names of evicted keys. */
+void key_names_init(struct gossip *g);
+void key_names_free(struct gossip *g);
 int64_t key_names_tick(struct gossip *g);
+int64_t name_answers_tick(struct gossip *g);
+void name_answers_free(struct gossip *g);
+void name_caches_expire(struct gossip *g, int64_t now_us);
 message_reader key_names_read_question, key_names_read_answer;
 
 /* census.c: subscribers of channels on all nodes. */

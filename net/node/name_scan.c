@@ -24,7 +24,7 @@ void name_scan_ask(struct name_scan *s, struct node *node, size_t count, bool (*
         if (!has_ended) break;
         s->next_hash = 0;
     }
-    if (key_count(s)) s->poll = key_names_ask(node->gossip, keys_of(s), key_count(s));
+    if (key_count(s)) s->poll = key_names_ask(node->gossip, keys_of(s), key_count(s), NULL);
 }
 
 void name_scan_end_batch(struct name_scan *s, struct node *node, void (*take)(void *arg, const struct key_name *key), void *arg) {

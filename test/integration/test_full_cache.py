@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import signal
+import time
 import urllib.error
 import urllib.request
 
@@ -377,8 +378,8 @@ def test_evicted_keys_are_listed_without_their_values(pair):
     assert pair.small.eval("return redis.call('DEL', unpack(redis.call('KEYS', 'page:*')))", 0) == 3000
     agree(pair.cache.clients)
     assert pair.large.keys("page:*") == []
-    with pair.cut():
-        assert pair.small.keys() == []
+    with pair.cut(), try_again():
+        pair.small.keys("*t")
 
 
 def test_a_listing_in_a_transaction_is_refused_while_the_peer_runs_an_endless_script(shared_pair):
@@ -388,7 +389,7 @@ def test_a_listing_in_a_transaction_is_refused_while_the_peer_runs_an_endless_sc
     runner = pair.large.connection_pool.make_connection()
     runner.send_command("EVAL", "while true do end", 1, "text")
     try:
-        until(lambda: "TRYAGAIN" in str(pair.small.pipeline().keys().execute(False)[0]))
+        until(lambda: "TRYAGAIN" in str(pair.small.pipeline().keys(f"{time.monotonic_ns()}*").execute(False)[0]))
     finally:
         until(lambda: pair.large.pipeline(False).script_kill().execute(False) == [True])
         pair.large.config_set("busy-reply-threshold", 5000)
@@ -404,10 +405,11 @@ def test_evicted_keys_are_listed_while_the_peer_has_them_on_its_ssd(tmp_path):
         connected(clients)
         store_pages(large, range(50))
         agree(clients)
-        for keys in small.keys, lambda: small.pipeline().keys().execute()[0]:
+        for keys in small.keys, lambda: small.pipeline().keys("p*").execute()[0]:
             evict_all(small)
             evict_all(large)
             assert sorted(keys()) == sorted(f"page:{i}" for i in range(50))
+        assert field(small, "gossip_fetches_sent") == 0
 
 
 @pytest.mark.long

@@ -319,6 +319,9 @@ def test_an_import_outlasts_transactions_over_all_places_and_a_group_that_is_dow
         assert cluster.nodes[1].stop() == 0
         source.pipeline().incr(A).incr(C).incr("lock:x").execute()
         until(lambda: "CLUSTERDOWN" in str(a.info("replication")["import_last_error"]))
+        for listing in a.keys, lambda: list(a.scan_iter()):
+            with pytest.raises(redis.ResponseError, match="CLUSTERDOWN"):
+                listing()
         cluster.start(1)
         until(lambda: a.get("lock:x") == "2")
         assert a.mget(A, C) == ["3", "4"] and a.info("replication")["import_failed"] == 0

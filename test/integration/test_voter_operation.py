@@ -73,7 +73,8 @@ def test_a_node_without_a_majority_lists_and_flushes_its_merged_keys():
         shared.config_set("decided-timeout-ms", 1000)
         for c in shared, cache:
             c.set("page", 1)
-            assert (c.keys(), list(c.scan_iter()), c.dbsize(), c.randomkey()) == (["page"], ["page"], 1, "page")
+            assert (c.keys("p*"), list(c.scan_iter("p*")), c.dbsize(), c.randomkey()) == (["page"], ["page"], 1, "page")
+        assert cache.keys() == list(cache.scan_iter()) == ["page"]
         assert cache.flushdb() and not cache.exists("page")
         for c, flush in (shared, shared.flushdb), (cache, cache.flushall):
             c.set("page", 1)
@@ -85,7 +86,7 @@ def test_a_node_without_a_majority_lists_and_flushes_its_merged_keys():
             s.sendall(b"flush_all\r\n")
             assert s.makefile().readline().startswith("SERVER_ERROR TRYAGAIN the merged keys are flushed")
         assert not shared.exists("page")
-        for ask in decided.dbsize, decided.flushdb, lambda: shared.keys("lock:*"):
+        for ask in decided.dbsize, decided.flushdb, lambda: shared.keys("lock:*"), shared.keys, lambda: list(shared.scan_iter()):
             with pytest.raises(redis.ResponseError, match="^TRYAGAIN decided keys need a majority"):
                 ask()
         cluster.start(0)

@@ -38,6 +38,9 @@ struct execution {
     enum held held;   /* not HELD: it was stopped because it needs a shard that it must not wait for (holding.h) */
     bool moves;       /* it was stopped because it takes long, and must go on in a thread of its own */
     unsigned goes_to; /* it was stopped because its first key is not here: see fence_sends_script */
+    struct call *listing; /* it was stopped at this SCAN or KEYS, to get the names of evicted keys with no shard locked; or NULL */
+    bool has_prefetched;
+    int64_t prefetch_us; /* does not count towards busy-reply-threshold */
     int64_t first_us; /* when it first asked whether it may go on */
     bool may_lack_keys, is_dry;
     struct dry_run dry;
@@ -54,6 +57,34 @@ static bool is_unplaced(const struct execution *e) {
     return e->call->node->mesh && !e->holding.count && !e->holding.every && !e->holding.writes && !e->holding.slow && !slot_map_owns_all(host_slot_map(e->call->session->host));
 }
 
+/* The copy has its arguments in the same allocation, so it outlasts the script's strings. */
+static struct call *copy_call(const struct call *call) {
+    size_t bytes = sizeof *call + call->argc * sizeof *call->argv;
+    for (size_t i = 0; i < call->argc; i++) bytes += call->argv[i].len;
+    struct call *copy = memcpy(mem_alloc(bytes), call, sizeof *call);
+    struct bytes *argv = (struct bytes *)(copy + 1);
+    uint8_t *at = (uint8_t *)(argv + call->argc);
+    for (size_t i = 0; i < call->argc; at += argv[i++].len) argv[i] = bytes_of(memcpy(at, call->argv[i].data, call->argv[i].len), call->argv[i].len);
+    copy->argv = argv;
+    return copy;
+}
+
+static bool stops_to_prefetch(struct execution *e, const struct call *call) {
+    if (e->has_prefetched || e->holding.writes || e->holding.every || !call_needs_names(call)) return false;
+    e->has_prefetched = true;
+    e->listing = copy_call(call);
+    e->held = HELD_NOT;
+    return true;
+}
+
+static void prefetch_names(struct execution *e) {
+    int64_t began_us = node_now(e->call->node).mono_us;
+    call_prefetch_names(e->listing);
+    mem_free(e->listing);
+    e->listing = NULL;
+    e->prefetch_us = node_now(e->call->node).mono_us - began_us;
+}
+
 static const char *call_command(void *arg, const struct bytes *argv, size_t argc, bool resp3, struct buf *reply) {
     struct execution *e = arg;
     const struct command *c = renames_resolve(e->call->session, argv, argc);
@@ -66,6 +97,7 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     e->call->passes_secret |= secret_is_in(&call);
     if (gate_admit(&call) != GATE_RUN) return NULL;
     if (is_unplaced(e) && (e->goes_to = fence_sends_script(&call))) return "The script goes to the group of its keys.";
+    if (c->flags & COMMAND_EVERY_SHARD && stops_to_prefetch(e, &call)) return "The script begins anew.";
     e->held = holding_add(&e->holding, &call);
     if (e->holding.count) locate_keep_rule(s->host);
     bool goes_on = e->held == HELD;
@@ -104,7 +136,7 @@ static void begin_slow(struct execution *e) {
     pthread_mutex_lock(&s->lock);
     r->slow = true;
     r->is_function = e->run->is_function;
-    r->since_us = e->call->mono_us;
+    r->since_us = e->call->mono_us + e->prefetch_us;
     snprintf(r->name, sizeof r->name, "%s", e->run->name);
     resp_array(&r->command, e->call->argc);
     for (size_t i = 0; i < e->call->argc; i++) resp_bulk(&r->command, e->call->argv[i]);
@@ -441,6 +473,7 @@ void call_script(struct call *call, const struct script_run *run) {
         call->out->len = before;
         heavy = true;
         end_slow(&e); /* its next run must say anew that it is slow */
+        if (e.listing) prefetch_names(&e);
         if (e.held != HELD_SLOW && !e.moves && !e.goes_to) continue;
         if (e.goes_to) send_away(call, run, e.goes_to);
         else if (e.moves) begin_job(call);

@@ -272,6 +272,17 @@ static bool execute(struct call *exec, struct transaction *t) {
     return true;
 }
 
+static OUTLINED void prefetch_names(const struct call *exec, const struct transaction *t) {
+    if (t->refused || !(flags_of(t) & COMMAND_EVERY_SHARD)) return;
+    struct course course = {databases_order(&exec->node->databases), atomic_load(&exec->session->database)};
+    for (const struct queued *q = t->first; q; q = q->next) {
+        struct call call = call_for(exec, q->command, q->argv, q->argc);
+        call.database = course.order.stored[course.selected];
+        follow(&course, &call);
+        if (call_needs_names(&call)) call_prefetch_names(&call);
+    }
+}
+
 static void cmd_exec(struct call *call) {
     if (!transaction_is_open(call->session->transaction)) {
         resp_error(call->out, "ERR EXEC without MULTI");
@@ -279,6 +290,7 @@ static void cmd_exec(struct call *call) {
     }
     const struct queued *first = call->session->transaction->first;
     if (first && first->argc > 1 && sign_is_sampled(call, SIGN_EXEC, first->argv[1])) sign_exec(call);
+    if (unlikely(call->node->memory.ghosts)) prefetch_names(call, call->session->transaction);
     struct transaction *t = transaction_take(call->session); /* so the commands see a client without a transaction */
     if (t->refused) resp_error(call->out, "EXECABORT Transaction discarded because of previous errors.");
     else if (!execute(call, t)) return;

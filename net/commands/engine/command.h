@@ -360,8 +360,8 @@ bool place_exists(const struct call *call, const struct place *place, int64_t *e
  * that all such keys are asked for together, and changes nothing. In the end it takes its reply back, and calls call_await_late. */
 bool call_has_late(struct call *call, struct bytes key);
 void call_await_late(struct call *call); /* parks the client, whose command begins anew, or appends an error */
-/* For a call of a transaction or script, which keeps its shards locked. These wait for peers, for at most evicted-writes-ms. */
-void call_wait_in_place(const struct call *call, bool (*is_over)(const void *arg), const void *arg);
+/* For a call of a transaction or script, which keeps any shards locked. These wait for peers: until is_over, or for evicted-writes-ms. */
+void call_wait_in_place(const struct call *call, bool (*is_over)(const struct call *call, void *arg), void *arg);
 bool call_fetch_in_place(const struct call *call, uint32_t index, uint64_t hash); /* false: the value has not come */
 /* call_place for the destination of COPY and MOVE, which may be in another stored database. It counts as no hit or miss. */
 struct place call_place_in(const struct call *call, unsigned database, struct bytes key);
@@ -435,6 +435,10 @@ bool call_scan_options(struct call *call, size_t at, enum key_type type, struct 
 bool call_scan_cursor(struct call *call, struct bytes text, uint64_t most, uint64_t *out);
 /* Runs SSCAN, HSCAN and ZSCAN. */
 void call_scan_fields(struct call *call, enum key_type type);
+/* A transaction or script with SCAN or KEYS locks all shards. It prefetches the names of evicted keys, so that other clients need not wait
+ * for peers with it. That blocks the thread, which must have no shard locked. The call itself reports any error. */
+bool call_needs_names(const struct call *call);
+void call_prefetch_names(const struct call *call);
 void reply_score(struct buf *out, double score);
 void reply_expire_time(struct call *call);
 

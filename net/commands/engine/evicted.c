@@ -276,7 +276,7 @@ static void say_slow(const struct call *call, bool slow) {
         holding_slow(call->holding); /* until the script ends */
         return;
     }
-    for (size_t i = 0; i < call->locks->count; i++) node_set_slow(call->node, call->locks->index[i], slow);
+    for (size_t i = 0; call->locks && i < call->locks->count; i++) node_set_slow(call->node, call->locks->index[i], slow);
     if (slow && s->takes_long) s->takes_long(s->owner);
 }
 
@@ -312,11 +312,11 @@ static int64_t sleep_a_little(const struct call *call, int64_t waited_us) {
     return mono_us(call->node);
 }
 
-void call_wait_in_place(const struct call *call, bool (*is_over)(const void *arg), const void *arg) {
-    if (!may_wait_in_place(call)) return;
+void call_wait_in_place(const struct call *call, bool (*is_over)(const struct call *call, void *arg), void *arg) {
+    if (!call->session->host->ports.run) return;
     int64_t began_us = mono_us(call->node), now_us = began_us;
     say_slow(call, true);
-    while (!is_over(arg) && now_us - began_us < patience_us(call, true)) now_us = sleep_a_little(call, now_us - began_us);
+    while (!is_over(call, arg)) now_us = sleep_a_little(call, now_us - began_us);
     say_slow(call, false);
 }
 

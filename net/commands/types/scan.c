@@ -14,6 +14,7 @@
 #include "net/commands/engine/fitting.h"
 #include "net/commands/types/scan_evicted.h"
 #include "core/glob.h"
+#include "core/minmax.h"
 
 #define COUNT_DEFAULT 10
 #define COUNT_MAX (1u << 20) /* a larger COUNT is taken for this */
@@ -150,6 +151,7 @@ void call_scan_fields(struct call *call, enum key_type type) {
 }
 
 #define KEYS_AT_ONCE 8192 /* that KEYS looks at before other clients get a turn */
+#define FAR_PAGE_NAMES 1000 /* a page may get a few times as many, and Lua unpacks at most 8,000 */
 
 /* The state of a command between its turns. */
 struct scan {
@@ -157,6 +159,7 @@ struct scan {
     struct met_keys met;
     struct unnamed_keys unnamed;
     uint64_t cursor;
+    size_t names_max; /* the page ends once it has so many */
     uint8_t database; /* the stored one: SWAPDB may come in between */
     bool is_spent;    /* it has looked at enough keys for now, although some had expired */
 };
@@ -165,7 +168,7 @@ static void drop_scan(struct session *s, void *state) {
     struct scan *scan = state;
     buf_fini(&scan->found.replies);
     met_keys_fini(&scan->met, s->host->node);
-    unnamed_fini(&scan->unnamed, s->host->node);
+    unnamed_fini(&scan->unnamed, s->host->node, true);
 }
 
 static const struct wait_reason LISTING = {.name = "keys", .state_bytes = sizeof(struct scan), .in_handler = true, .cancel = drop_scan};
@@ -175,10 +178,12 @@ static bool may_pause(const struct call *call) { return call->session && !call->
 
 static struct scan resume(struct call *call, uint64_t cursor, const struct scan_options *options) {
     struct scan *kept = may_pause(call) ? wait_state(call->session, &LISTING) : NULL;
-    struct scan scan = kept ? *kept : (struct scan){.cursor = cursor, .database = call->database};
+    struct scan scan = kept ? *kept : (struct scan){.cursor = cursor, .names_max = SIZE_MAX, .database = call->database};
     if (kept) *kept = (struct scan){0};
     scan.found.call = call;
     scan.found.options = options;
+    scan.unnamed.options = options;
+    scan.unnamed.visit = list_name;
     call->database = scan.database;
     return scan;
 }
@@ -190,49 +195,75 @@ static void pause_scan(struct call *call, const struct scan *scan, int64_t for_u
 /* Lists the keys that are not in memory. False: the client waits for them, or has an error. */
 static bool has_met_all(struct call *call, struct scan *scan) {
     enum met_news news;
-    while ((news = met_keys_visit(&scan->met, call, may_pause(call), list_key, &scan->found)) == MET_ALL && unnamed_count(&scan->unnamed)) {
-        if (unnamed_visit_some(&scan->unnamed, call, may_pause(call), &scan->met, list_name, &scan->found)) continue;
-        news = MET_WAITS;
-        break;
-    }
+    scan->unnamed.arg = &scan->found;
+    while ((news = met_keys_visit(&scan->met, call, may_pause(call), list_key, &scan->found)) == MET_ALL && unnamed_count(&scan->unnamed))
+        if ((news = unnamed_visit_some(&scan->unnamed, call, may_pause(call), &scan->met, scan->cursor)) != MET_ALL) break;
     if (news == MET_WAITS) pause_scan(call, scan, MET_LOOK_US);
     if (news == MET_LATE) drop_scan(call->session, scan);
     return news == MET_ALL;
 }
 
+static uint64_t end_of_keys(const struct call *call) { return (uint64_t)call->node->shard_count * TABLE_TAGS; }
+
+static bool is_page_done(const struct call *call, const struct scan *scan) {
+    const struct found *f = &scan->found;
+    return scan->cursor >= end_of_keys(call) || scan->is_spent || f->seen >= f->options->count || f->count >= scan->names_max;
+}
+
+static bool takes_more(const struct call *call, const struct scan *scan) {
+    return !is_page_done(call, scan) && !met_keys_are_enough(&scan->met, call->node) && unnamed_count(&scan->unnamed) < UNNAMED_MOST;
+}
+
 static bool scan_shard(struct call *call, uint32_t index, void *arg) {
     struct scan *scan = arg;
     struct found *found = &scan->found;
-    size_t want = found->options->count - found->seen;
+    size_t want = min_u64(found->options->count - found->seen, scan->names_max);
     uint32_t cursor = (uint32_t)(scan->cursor % TABLE_TAGS), end = unnamed_find_end(call, index, cursor, want);
     uint32_t next = met_keys_scan(&scan->met, call, index, cursor, end, want, visit_key, found, &found->seen);
     size_t unnamed = unnamed_add(&scan->unnamed, call, index, cursor, next);
     found->seen += unnamed;
     scan->cursor = (uint64_t)index * TABLE_TAGS + next;
     scan->is_spent = next != TABLE_TAGS && !scan->met.keys.len && !unnamed && found->options->count != SIZE_MAX;
-    return next == TABLE_TAGS && found->seen < found->options->count && !met_keys_are_enough(&scan->met, call->node) &&
-           unnamed_count(&scan->unnamed) < UNNAMED_MOST;
+    return next == TABLE_TAGS && takes_more(call, scan);
 }
-
-static uint64_t end_of_keys(const struct call *call) { return (uint64_t)call->node->shard_count * TABLE_TAGS; }
 
 /* Goes on until it has seen as many keys as the options say. False: as has_met_all. */
 static bool scan_on(struct call *call, struct scan *scan) {
     while (has_met_all(call, scan)) {
-        if (scan->cursor >= end_of_keys(call) || scan->is_spent || scan->found.seen >= scan->found.options->count) return true;
-        call_each_shard(call, (uint32_t)(scan->cursor / TABLE_TAGS), scan_shard, scan);
+        if (is_page_done(call, scan)) return true;
+        do call_each_shard(call, (uint32_t)(scan->cursor / TABLE_TAGS), scan_shard, scan);
+        while (!met_keys_wait(&scan->met) && takes_more(call, scan));
     }
     return false;
+}
+
+/* Keys on the SSD have ghosts too. */
+static bool may_lack_names(const struct node *node) {
+    if (!node->tier) return node->memory.ghosts;
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        if (shard_lacks_values(node->shards[i])) return true;
+    return false;
+}
+
+static bool parse_scan(struct call *call, uint64_t *cursor, struct scan_options *options) {
+    return call_scan_cursor(call, call->argv[1], end_of_keys(call), cursor) && call_scan_options(call, 2, KEY_NONE, options);
 }
 
 static void cmd_scan(struct call *call) {
     struct scan_options options;
     uint64_t cursor;
-    if (!call_scan_cursor(call, call->argv[1], end_of_keys(call), &cursor) || !call_scan_options(call, 2, KEY_NONE, &options)) return;
-    bool may_ask_far = call->node->memory.ghosts && gossip_gets_ghosts(call->node->gossip); /* each call then takes a round trip */
-    if (may_ask_far && options.count < UNNAMED_MOST / 2) options.count = UNNAMED_MOST / 2;
+    if (!parse_scan(call, &cursor, &options)) return;
     struct scan scan = resume(call, cursor, &options);
-    if (scan_on(call, &scan)) reply_found(call, &scan.found, scan.cursor >= end_of_keys(call) ? 0 : scan.cursor);
+    bool may_ask_far = call->node->memory.ghosts && gossip_gets_ghosts(call->node->gossip);
+    if (may_ask_far && options.count < UNNAMED_MOST / 2) options.count = UNNAMED_MOST / 2;
+    if (may_ask_far && may_lack_names(call->node)) { /* a newly evicted key costs its page a far round trip */
+        scan.names_max = max_u64(options.count, FAR_PAGE_NAMES);
+        options.count = max_u64(options.count, KEYS_AT_ONCE);
+    }
+    if (!scan_on(call, &scan)) return;
+    bool has_ended = scan.cursor >= end_of_keys(call);
+    unnamed_fini(&scan.unnamed, call->node, has_ended);
+    reply_found(call, &scan.found, has_ended ? 0 : scan.cursor);
 }
 
 static void cmd_keys(struct call *call) {
@@ -245,9 +276,25 @@ static void cmd_keys(struct call *call) {
         pause_scan(call, &scan, 0);
         return;
     }
+    unnamed_fini(&scan.unnamed, call->node, true);
     resp_array(call->out, scan.found.count);
     put_found(call, &scan.found);
     buf_fini(&scan.found.replies);
+}
+
+bool call_needs_names(const struct call *call) {
+    if (call->command->handler != cmd_scan && call->command->handler != cmd_keys) return false;
+    return may_lack_names(call->node) && call->session->host->ports.run && gossip_level(call->node->gossip) >= LEVEL_FAR_LINKS;
+}
+
+void call_prefetch_names(const struct call *call) {
+    struct buf error = {0};
+    struct call unlocked = {.node = call->node, .command = call->command, .argv = call->argv, .argc = call->argc, .out = &error,
+                            .now_ms = call->now_ms, .session = call->session, .database = call->database};
+    struct scan_options options = {.match = call->argv[1], .has_match = true};
+    uint64_t cursor = 0;
+    if (call->command->handler == cmd_keys || parse_scan(&unlocked, &cursor, &options)) unnamed_prefetch(&unlocked, &options, cursor);
+    buf_fini(&error);
 }
 
 #define DRAWS_EVICTED 8u /* after so many keys that have gone meanwhile, it takes one in memory */
@@ -291,6 +338,7 @@ static void cmd_randomkey(struct call *call) {
     struct scan_options options = {0};
     struct scan scan = resume(call, 0, &options);
     struct draw draw = {call_rng(call), &scan};
+    scan.met.may_omit = true;
     do {
         if (!has_met_all(call, &scan)) return;
         if (!scan.found.count) draw_once(call, &draw);

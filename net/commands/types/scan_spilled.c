@@ -1,5 +1,6 @@
 #include "net/commands/types/scan_spilled.h"
 
+#include "lattice/cache/lacked.h"
 #include "net/node/tier/tier.h"
 
 #define KEYS_MOST 256U
@@ -102,11 +103,18 @@ struct looking {
     bool pauses;
     met_visit *visit;
     void *arg;
+    bool is_unreachable;
 };
+
+enum met_news met_refuse_unreachable(struct call *call) {
+    resp_error(call->out,
+               "TRYAGAIN the names of some keys are evicted here, and a node that may have them does not answer; see ANNEAL NODES");
+    return MET_LATE;
+}
 
 /* A command that cannot pause cannot wait for memory, so the key is spilled or evicted again at once. */
 static bool look_at(struct call *call, uint32_t index, void *looking) {
-    const struct looking *l = looking;
+    struct looking *l = looking;
     struct shard *shard = call->node->shards[index];
     if (!l->pauses && call->node->tier) tier_read_now(call->node->tier, index, l->hash);
     bool is_unnamed = !l->pauses && shard_lacks_key(shard, l->hash) && !shard_listed_key(shard, l->hash, call->now_ms);
@@ -114,6 +122,8 @@ static bool look_at(struct call *call, uint32_t index, void *looking) {
     if (l->pauses && shard_has_ghosts(shard, l->hash) && room_fetch_to_read(call->node, index, l->hash, call->mono_us)) return false;
     struct key *key = shard_listed_key(shard, l->hash, call->now_ms);
     if (key) l->visit(shard, key, l->arg);
+    l->is_unreachable = !key && shard_lacks_key(shard, l->hash) && shard_may_be_evicted(shard, call->database, l->hash, call->now_ms) &&
+                        shard_lacked_purged(shard, l->hash) != PURGED_SURELY;
     room_unpin(&call->node->room, l->hash);
     if (!l->pauses) room_drop_fetched(call->node, index, l->hash);
     return true;
@@ -122,7 +132,12 @@ static bool look_at(struct call *call, uint32_t index, void *looking) {
 enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses, met_visit *visit, void *arg) {
     for (; m->seen < count_of(m); m->seen++, m->since_us = call->mono_us) {
         struct met_key key = keys_of(m)[m->seen];
-        if (call_shard(call, key.shard, look_at, &(struct looking){key.hash, pauses, visit, arg})) continue;
+        struct looking l = {.hash = key.hash, .pauses = pauses, .visit = visit, .arg = arg};
+        if (call_shard(call, key.shard, look_at, &l)) {
+            if (!l.is_unreachable || m->may_omit) continue;
+            m->seen++; /* it is unpinned */
+            return met_refuse_unreachable(call);
+        }
         if (pauses && call->mono_us - m->since_us < PATIENCE_US) return MET_WAITS;
         resp_error(call->out, "TRYAGAIN the names of some keys are on the SSD or on another node, and have not come in time");
         return MET_LATE;
@@ -134,5 +149,5 @@ enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses,
 void met_keys_fini(struct met_keys *m, struct node *node) {
     for (size_t i = m->seen; i < count_of(m); i++) room_unpin(&node->room, keys_of(m)[i].hash);
     buf_fini(&m->keys);
-    *m = (struct met_keys){0};
+    *m = (struct met_keys){.may_omit = m->may_omit};
 }

@@ -11,6 +11,7 @@ struct met_keys {
     size_t seen;
     uint64_t bytes;
     int64_t since_us; /* when the command last saw a key */
+    bool may_omit;    /* set by RANDOMKEY, which can do without a key whose name is out of reach */
 };
 typedef void met_visit(struct shard *shard, struct key *key, void *arg);
 
@@ -29,6 +30,7 @@ bool met_keys_draw(struct met_keys *m, const struct call *call, uint32_t shard, 
 enum met_news { MET_ALL, MET_WAITS, MET_LATE };
 enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses, met_visit *visit, void *arg);
 #define MET_LOOK_US 1000 /* polling interval; the SSD reader wakes local clients sooner, but not remote sessions */
+enum met_news met_refuse_unreachable(struct call *call); /* appends the error, and returns MET_LATE */
 void met_keys_fini(struct met_keys *m, struct node *node);
 
 #endif

@@ -207,8 +207,8 @@ static bool is_listing(const struct call *call) {
     return how == FAN_OUT_LIST || how == FAN_OUT_CURSORS || how == FAN_OUT_ANY || (how == FAN_OUT_SUM && !has_pattern(call));
 }
 
-/* Locks come and go, so a database's last key count proves little. A flush is complete only if the decided keys are known to be in other
- * databases. */
+/* Locks come and go, so a database's last key count proves little. A flush or a list of keys is complete only if the decided keys are
+ * known to be in other databases. */
 static bool may_cover_decided(const struct call *call) {
     const struct router *r = call->session->host->router;
     bool has_seen_any = false;
@@ -226,6 +226,8 @@ static bool skips_leader(struct call *call, struct fan_out_state *st) {
     if (st->kinds != KEYS_BOTH || !(is_flush(call) || is_listing(call))) return false;
     size_t before = call->out->len;
     atomic_store(&e->state, FORWARDED_REFUSED); /* keeps the connection open */
+    bool lists_all = call->command->fan_out == FAN_OUT_LIST || call->command->fan_out == FAN_OUT_CURSORS;
+    if (lists_all && may_cover_decided(call)) return false;
     forward_take_reply(call->session, call->out);
     call->out->len = before;
     st->leaves_decided = is_flush(call) && (state == FORWARDED_UNKNOWN || may_cover_decided(call));

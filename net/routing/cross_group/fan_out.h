@@ -1,6 +1,6 @@
 /* A **fan-out** runs a command such as DBSIZE or WAIT at several destinations, and merges the replies as the row's `fan_out` says. Other
  * destinations come first, and the local part last. So nothing is flushed here if another group fails. Without a Raft leader,
- * merged keys are still listed and flushed.
+ * merged keys are still counted and flushed, but KEYS and SCAN fail if they may miss a decided key.
  *
  * A key that moves between two groups may be missed by both. So KEYS, FLUSHALL and FLUSHDB make a second round while slots move. SCAN asks
  * one destination in each call (scan_cursor.h). */
