@@ -12,7 +12,7 @@
 #define BYTES_PER_ASKED_KEY 128U
 #define MEMORY_PART 4U /* of maxmemory, for all scans together */
 #define BUDGET_BYTES_MIN (2U << 20)
-#define BUDGET_BYTES_MAX (64U << 20)
+#define BUDGET_BYTES_MAX (16U << 20) /* within the margin of the memory bound */
 
 static struct key_name *keys_of(const struct buf *keys) { return (struct key_name *)(void *)keys->data; }
 static size_t count_of(const struct buf *keys) { return keys->len / sizeof(struct key_name); }
