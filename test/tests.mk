@@ -104,7 +104,7 @@ contention: deps ## count the cache lines that threads share on the way of GET a
 	@build/thread/contention
 
 ##@ Tests of real nodes
-lives: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=6, RELEASE=0.3.0 or a commit
+lives: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=6, RELEASE=0.4.0 or a commit
 	@$(MAKE) --no-print-directory -j$(shell nproc) $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/lives/run.py $(if $(SEED),--first $(SEED),--seeds $(if $(filter file,$(origin SEEDS)),4,$(SEEDS)) $(if $(FIRST),--first $(FIRST))) \
 	    $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS)) $(if $(RELEASE),--release $(RELEASE)) $(if $(BINARY),--binary $(BINARY)) $(LIVES_ARGS)
@@ -138,7 +138,7 @@ releases: deps ## earlier releases, built from the git history, beside today's p
 	@$(MAKE) --no-print-directory -j$(JOBS) programs release-builds
 	@$(PYTEST) -n 6 test/releases
 
-release-builds: $(patsubst %,build/releases/%/anneal-server,c0ae976 b70f733 f74675ce 64a174d5)
+release-builds: $(patsubst %,build/releases/%/anneal-server,c0ae976 b70f733 f74675ce 64a174d5 ce438d6e)
 build/releases/%/anneal-server:
 	@sh test/deps/release.sh $*
 

@@ -8,6 +8,7 @@ case $1 in
     0.1.0) commit=b70f733 ;;
     0.2.0) commit=f74675ce ;;
     0.3.0) commit=64a174d5 ;;
+    0.4.0) commit=ce438d6e ;;
     *.*.*) echo "release.sh: $1 is not an earlier version. net/docs/upgrading.md lists them" >&2; exit 2 ;;
     *) commit=$1 ;;
 esac

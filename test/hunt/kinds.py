@@ -43,8 +43,8 @@ def all_kinds(fuzzers):
                 for seed, libraries in zip(new_seeds(), in_turn(SESSION_LIBRARIES)))
     return [
         Kind("sim", 28, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("lives", 36, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5"))], lives,
-             has_tally=True),
+        Kind("lives", 36, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5", "ce438d6e"))],
+             lives, has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
         Kind("fuzz", 16, ["fuzz-deps", "fuzz-build"], fuzz, is_cpu_bound=True),
         Kind("differential", 4, [SERVER], differential),

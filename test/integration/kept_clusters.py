@@ -26,6 +26,10 @@ CLUSTERS = {
     "saved": [["--appendonly", "no", "--save", "3600 1"]],
     "warm": [["--appendonly", "no", *SSD.split()]],
     "cut-load": [[]],
+    # From ce438d6e on
+    "awaited-load": [[], []],
+    "cut-rename": [[]],
+    "transaction": [[]],
 }
 
 

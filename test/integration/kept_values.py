@@ -1,4 +1,4 @@
-"""The values and users in the clusters of kept/f74675ce and kept/64a174d5: the commands that wrote them, and what clients must see.
+"""The values and users in the clusters of kept/f74675ce and later releases: the commands that wrote them, and what clients must see.
 
 The data never change, so neither do these. A later format gets values of its own."""
 import hashlib

@@ -119,9 +119,12 @@ def test_the_written_pages_fit_in_36000_words():
 
 
 @pytest.mark.parametrize("page", [README, ROOT / "net/docs/figures.md"], ids=name)
-def test_it_names_this_version_and_no_other(page):
+def test_it_names_this_version_and_figures_of_the_last_one_at_most(page):
     version = re.search(r'ANNEAL_VERSION "(.*)"', (ROOT / "core/version.h").read_text())[1]
-    assert set(re.findall(r"(?<![.\d])0\.\d+\.\d+", page.read_text())) == {version}
+    newest, last, *_ = re.findall(r"(?m)^## (.*)", (ROOT / "net/docs/changelog.md").read_text())
+    named = set(re.findall(r"(?<![.\d])0\.\d+\.\d+", page.read_text()))
+    assert newest == version and f"Version {version}." in README.read_text()
+    assert named and named <= {version, last}
 
 
 def test_the_top_level_has_nothing_else():

@@ -8,8 +8,9 @@ import redis
 from servers import ROOT, SERVER, Cluster, Server, free_port
 from stores import connect
 
-LAST = "64a174d5"  # the release before today's program
-LEVELS = {"f74675ce": 2, LAST: 3}  # the format level of a new cluster, for the releases that tell it
+FIRST_AT_LEVEL_3 = "64a174d5"
+LAST = "ce438d6e"  # the release before today's program
+LEVELS = {"f74675ce": 2, FIRST_AT_LEVEL_3: 3, LAST: 3}  # the format level of a new cluster, for the releases that tell it
 PATIENT = ("--join-patience-ms", "60000")
 DEFAULT_WAIT = ("--new-cluster-ms", "6000")
 

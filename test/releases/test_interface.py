@@ -111,4 +111,5 @@ def test_make_targets_stay(commit):
         return {"targets": {name for names in re.findall(pattern, makefile, re.M) for name in names.split()}}
 
     listed = printed("make", "-s", "-C", ROOT, "help-all")
-    check(targets(printed("git", "show", f"{commit}:Makefile"), r"^([a-z0-9 -]+):.*##"), targets(listed, r"^  ([a-z0-9-]+) "))
+    makefiles = printed("git", "grep", "-h", "##", commit, "--", "Makefile", "*.mk")
+    check(targets(makefiles, r"^([a-z0-9 -]+):.*##"), targets(listed, r"^  ([a-z0-9-]+) "))

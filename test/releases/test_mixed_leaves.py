@@ -1,18 +1,23 @@
-"""A leaf of the last release on a member of today's program, and the other way round."""
+"""A leaf of an earlier release on a member of today's program, and the other way round."""
 import groups
 import pytest
 from leaves import Leaf, Wire
-from nodes import LAST, Mixed, release
+from nodes import FIRST_AT_LEVEL_3, LAST, Mixed, release
 from servers import SERVER, agree, connected, until
 from stores import client_of, contents, fill
 from test_leaf_forward import LASTING, OK, Client
 from test_third_level import TWO_GROUPS
 
 
+@pytest.fixture(params=[FIRST_AT_LEVEL_3, LAST])
+def old(request):
+    return release(request.param)
+
+
 @pytest.fixture(params=["old leaf", "new leaf"])
-def binaries(request):
+def binaries(request, old):
     """The programs of the leaf's first upstream, and of the leaf. The second member runs the leaf's program."""
-    return [SERVER, release(LAST)] if request.param == "old leaf" else [release(LAST), SERVER]
+    return [SERVER, old] if request.param == "old leaf" else [old, SERVER]
 
 
 def await_copy(leaf, key, value):

@@ -1,13 +1,13 @@
 """A forced recovery among voters of two releases, which mark it in different ways."""
 import pytest
-from nodes import LAST, Mixed, release
+from nodes import FIRST_AT_LEVEL_3, Mixed, release
 from servers import SERVER, until
 from voters import PATIENT, RULE, client, retried, settled, status
 
 
-@pytest.mark.parametrize("left", [0, 1], ids=["today's", LAST])
+@pytest.mark.parametrize("left", [0, 1], ids=["today's", FIRST_AT_LEVEL_3])
 def test_a_voter_follows_the_recovery_of_the_other_release(left):
-    binaries, away = [SERVER, release(LAST)], 1 - left
+    binaries, away = [SERVER, release(FIRST_AT_LEVEL_3)], 1 - left
     with Mixed(binaries, "--voter", "yes", "--voters", "2", *RULE, *PATIENT) as cluster:
         nodes = [client(cluster, i) for i in range(2)]
         settled(nodes, 2)
