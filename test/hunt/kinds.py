@@ -12,7 +12,7 @@ SERVER = f"{BUILD}/anneal-server"
 SEEDS_AT_ONCE, STRESS_S, FUZZ_S = 20, 20, 10
 DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_leaf": 20000, "_users": 500}
 SHORT_SESSIONS = "--systems anneal --seconds 6 --sessions 6000 --may-skip"
-SESSION_LIBRARIES = "django,php,aspnet", "laravel,spring,oauth2_proxy", "php_locks,rack,spring_indexed"
+SESSION_LIBRARIES = "django,php,aspnet", "laravel,spring,oauth2_proxy", "php_locks,rack,spring_indexed", "better_auth"
 
 # runs: how many seeds the command tries.
 Trial = collections.namedtuple("Trial", "command runs", defaults=(1,))

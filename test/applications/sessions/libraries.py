@@ -16,7 +16,10 @@ class Library:
     refreshed_by: str = "/"  # the request that extends a session
     has_lock: bool = False  # that holds across regions
     has_index: bool = False
-    is_proxy: bool = False  # it has no guests, keeps its ids, and deletes a session that it does not find
+    has_guests: bool = True
+    lists_devices: bool = False  # a user can end the sessions of other devices
+    in_scripts: tuple = ()  # commands that only the scripts of the library send
+    is_proxy: bool = False  # it keeps its ids, and deletes a session that it does not find
 
     def __post_init__(self):
         row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
@@ -42,10 +45,11 @@ LIBRARIES = {library.name: library for library in [
     Library("php_locks", "PHP with locks", "phpredis.php", has_lock=True),
     Library("laravel", "Laravel", "laravel.php"),
     Library("rack", "Rack", "rack.ru"),
+    Library("better_auth", "Better Auth", "better_auth.js", has_guests=False, lists_devices=True, in_scripts=("incr", "expire")),
     Library("spring", "Spring Session", "spring.py"),
     Library("spring_indexed", "Spring Session, indexed", "spring_indexed.py", has_index=True),
     Library("aspnet", "ASP.NET Core", "aspnet.py"),
-    Library("oauth2_proxy", "oauth2-proxy", "oauth2_proxy.py", refreshed_by="/cart?ms=0", is_proxy=True),
+    Library("oauth2_proxy", "oauth2-proxy", "oauth2_proxy.py", refreshed_by="/cart?ms=0", has_guests=False, is_proxy=True),
 ]}
 assert PAGE.read_text().count("\n| **") == len(LIBRARIES), f"a row of {PAGE.name} has no site"
 

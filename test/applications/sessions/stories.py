@@ -1,5 +1,6 @@
 """What a user of each library must see in three regions, on a cluster with only the options and the ACL of that library's row."""
 import concurrent.futures
+import contextlib
 import itertools
 import re
 import time
@@ -10,6 +11,7 @@ from .stores import REGIONS, far, until
 from .websites import Browser
 
 EU, US, AP = REGIONS
+NEVER_EXTENDED = re.compile(r":expirations:|\|/sign-")  # Spring's sets of sessions by minute, and Better Auth's rate limits
 
 
 def expect(what, found, wanted):
@@ -28,7 +30,7 @@ def log_in(browser, user, regions=REGIONS):
     browser.get(form, "/cart?ms=0")
     if browser.cookie == cookie:
         browser.store.settle()  # a change of an existing session crosses while the user types the password
-    cart = "0" if browser.library.is_proxy else "1"
+    cart = "1" if browser.library.has_guests else "0"
     expect("the guest's session at the login", browser.get(login, "/login?user=" + user), ["guest", cart])
     expect("right after the login", browser.get(then), [user, cart])
 
@@ -37,7 +39,7 @@ def refresh(browser):
     def expiries():
         browser.store.settle()
         return {(i, key): at for i, client in browser.store.clients.items() for key in client.ask("KEYS", "*")
-                if (at := client.ask("PEXPIRETIME", key)) > 0 and ":expirations:" not in key}
+                if (at := client.ask("PEXPIRETIME", key)) > 0 and not NEVER_EXTENDED.search(key)}
 
     before = expiries()
     time.sleep(1)
@@ -89,12 +91,33 @@ def check_index(browser, user):
         expect("the user's index", browser.get(region, "/index?user=" + user), [browser.cookie.partition("=")[2]])
 
 
+def use_devices(store, library, path, keeps_own):
+    """Both sides of a partition rewrite the user's list of sessions, and one side extends a session that the other has ended."""
+    old, *devices = (Browser(store, library) for _ in range(1 + len(REGIONS)))
+    user = "cy" + path.replace("/", "-")
+    log_in(old, user)
+    store.settle()
+    store.set_links(cut_off=AP)
+    old.copy().get(EU, "/logout")
+    with contextlib.suppress(websites.Invalidated):
+        old.copy().get(AP, "/cart?ms=0")
+    for device, region in zip(devices, REGIONS):
+        device.get(region, "/login?user=" + user)
+    store.set_links()
+    expect("a logout in a partition", users_everywhere(old), {"guest"})
+    expect("the user's devices", devices[0].get(EU, "/devices"), [str(len(devices))])
+    devices[0].get(EU, path)
+    expect("after " + path, list(map(users_everywhere, devices)), [{user if keeps_own else "guest"}, {"guest"}, {"guest"}])
+    log_in(old, user)
+    expect("revoked lists", store.clients[0].ask("REVOCATIONS", 0, "MATCH", "*sessions*", "COUNT", 100000), ["0", []])
+
+
 def check_acl(store, library):
     """The ACL has each command that the library sends, and no other."""
     expect("ACL LOG", [entry for client in store.clients.values() for entry in client.ask("ACL", "LOG")], [])
     sent = {name.replace("cmdstat_", "+") for client in store.clients.values() for name in client.info("commandstats")}
     in_scripts = re.findall(r"redis.call\('(\w+)", (SITES / library.site).read_text())  # which INFO does not count
-    sent |= {"+" + name.lower() for name in in_scripts}
+    sent |= {"+" + name.lower() for name in (*in_scripts, *library.in_scripts)}
     expect("needless rights", {rule for rule in library.acl.split() if rule.startswith("+")} - sent, set())
 
 
@@ -122,6 +145,9 @@ def tell(store, library):
         log_in(tab, "ben")  # the slow response may have given the browser its old cookie back
     if isinstance(store, stores.Anneal):
         assert not is_undone, "a late write has undone the logout"
+        if library.lists_devices:
+            use_devices(store, library, "/logout-others", keeps_own=True)
+            use_devices(store, library, "/logout-all", keeps_own=False)
         check_acl(store, library)
     return f"logins show at once in other regions, also after a logout; a late write {'undoes' if is_undone else 'leaves'} the logout"
 
