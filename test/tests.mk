@@ -12,7 +12,8 @@ PYTHON  = $(if $(shell ls build/reference/done 2>/dev/null),env PATH="$(REFERENC
 export PYTHONHASHSEED := 0
 PYTEST  = BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B -m pytest -q -rs -p no:cacheprovider
 # Applications from Debian; those from npm are in test/applications/package.json.
-APPLICATION_PACKAGES := python3-celery python3-rq ruby-sidekiq nginx-light php-memcached ruby-dalli
+APPLICATION_PACKAGES := python3-celery python3-rq ruby-sidekiq nginx-light php-memcached ruby-dalli \
+            php-symfony-cache php-symfony-rate-limiter python3-djangorestframework python3-limits ruby-rack-attack
 SESSION_PACKAGES := haproxy python3-django python3-django-redis php-cli php-laravel-framework php-redis puma ruby-connection-pool ruby-redis-rack
 # make test THREADS=128 gives so many threads to each server whose test does not choose.
 ifdef THREADS
@@ -113,7 +114,7 @@ stress: deps ## real nodes killed, stopped and partitioned under load, and a jud
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/stress/run.py --seconds $(or $(TIME),60) $(if $(SEED),--seed $(SEED)) $(STRESS_ARGS)
 
-applications: session-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,sessions
+applications: session-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@sh test/deps/packages.sh $(APPLICATION_PACKAGES)
 	@sh test/deps/conda.sh build/conda/redis-py 'redis-py>=5.1' || [ $$? = 77 ]

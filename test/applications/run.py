@@ -4,6 +4,7 @@
     run.py bullmq express     some
     run.py decided            those on decided keys
     run.py sessions           session libraries in three regions; needs root
+    run.py limiters           rate limiters in three regions; needs root
     run.py --redis            on one redis-server and one memcached in place of the nodes: does the application itself work?"""
 import argparse
 import contextlib
@@ -22,6 +23,8 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "test", "integration"))
 from certificates import Authority  # noqa: E402
 from decided import trials  # noqa: E402
+import limiters.checks  # noqa: E402
+import limiters.libraries  # noqa: E402
 from servers import PATIENCE, Cluster, Server, connected, free_port, until  # noqa: E402
 from sessions import libraries, stories  # noqa: E402
 from network import make_network  # noqa: E402
@@ -31,6 +34,7 @@ INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["rub
 FROM_CONDA = {"redis_py_cache": os.path.join(ROOT, "build", "conda", "redis-py", "bin", "python")}  # Debian's library is too old
 HELPERS = "run", "story", "shop"
 LIMIT_S = 100 * PATIENCE
+LIMITERS = {"limiters": limiters.libraries.LIMITERS}  # they share their clusters
 SESSIONS = {"sessions_" + name: library for name, library in libraries.LIBRARIES.items()}
 GROUPS = {"decided": trials.TRIALS, "sessions": SESSIONS}
 
@@ -126,17 +130,17 @@ def run_trial(name, trial, on_redis):
     return True
 
 
-def run_sessions(names, on_redis):
-    """Prints what the users of each session library saw, and yields whether that was right."""
+def run_in_regions(story, known, names, on_redis):
+    """Prints what the users of each library saw, and yields whether that was right."""
     network, why_not = make_network(1, 0)
     network.close()
-    for name in names:
+    for name in filter(known.get, names):
         if why_not:
             print(f"{name} is skipped: this machine allows no network namespaces with /dev/net/tun: {why_not}")
             continue
         began = time.monotonic()
         try:
-            print(f"{name}: {stories.run(SESSIONS[name], on_redis)} ({time.monotonic() - began:.1f} s)", flush=True)
+            print(f"{name}: {story(known[name], on_redis)} ({time.monotonic() - began:.1f} s)", flush=True)
             yield True
         except Exception:
             print(f"{name} FAILED: {traceback.format_exc()}", flush=True)
@@ -148,7 +152,7 @@ def main():
     parser.add_argument("names", nargs="*")
     parser.add_argument("--redis", action="store_true")
     args, known = parser.parse_args(), programs()
-    every = [*known, *trials.TRIALS, *SESSIONS]
+    every = [*known, *trials.TRIALS, *LIMITERS, *SESSIONS]
     names = [name for word in args.names or every for name in GROUPS.get(word, [word])]
     if not set(every) >= set(names):
         parser.error("there are " + ", ".join(every))
@@ -159,7 +163,8 @@ def main():
     with one_redis() if args.redis else nodes() as ports:
         results = [run(name, program, ports) for name, program in chosen.items()]
     results += [run_trial(name, trials.TRIALS[name], args.redis) for name in names if name in trials.TRIALS]
-    results += run_sessions([name for name in names if name in SESSIONS], args.redis)
+    results += run_in_regions(limiters.checks.run, LIMITERS, names, args.redis)
+    results += run_in_regions(stories.run, SESSIONS, names, args.redis)
     print(f"{sum(results)} passed, {len(results) - sum(results)} failed")
     return not all(results)
 

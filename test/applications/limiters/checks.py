@@ -1,0 +1,92 @@
+"""Checks the manual's rows by counting calls in a window that does not end. Also measures its figures, which are printed and not judged."""
+import collections
+import random
+import statistics
+import time
+
+from . import stores
+from .libraries import LIMITERS
+from .stores import REGIONS, at_once, far, until
+
+LIMIT, ENDLESS_S = 12, 10 ** 8
+ROUNDS = LIMIT + 2
+LOADS = (100, 10), (10, 1)  # a limit, and its window in seconds
+LOAD_S, CALLS_PER_S = 28, 20
+
+
+def admitted(callers, key):
+    """The callers take turns."""
+    return sum(caller.call(key, LIMIT, ENDLESS_S) for caller in callers)
+
+
+def expect(what, found, is_right):
+    wrong = {limiter.name: found[limiter.name] for limiter in LIMITERS if not is_right(limiter, found[limiter.name])}
+    assert not wrong, f"{what}, with a limit of {LIMIT}: {wrong}"
+
+
+def check_concurrent_calls(store):
+    """A limiter that holds may lose two counts in the round that creates its key. It then admits one more round."""
+    counts = collections.Counter()
+    for _ in range(ROUNDS):
+        with store.concurrently():
+            counts.update(store.each(lambda callers: admitted(callers, "rounds")))
+    expect("concurrent calls", counts, lambda limiter, n: LIMIT <= n <= LIMIT + len(REGIONS) if limiter.holds else n == LIMIT * len(REGIONS))
+
+
+def check_partition(store):
+    with store.concurrently():
+        expect("in a partition", store.each(lambda callers: admitted(callers * ROUNDS, "cut")), lambda _, n: n == LIMIT * len(REGIONS))
+    with store.concurrently():
+        expect("after a partition", store.each(lambda callers: admitted(callers, "cut")), lambda _, n: n == 0)
+
+
+def check_decided(store):
+    """Returns the median time of a call in ms, in the quickest and the slowest region."""
+    def call_alone(callers):
+        count = admitted(callers * (LIMIT // len(REGIONS) + 1), "turns")
+        medians = sorted(1000 * statistics.median(caller.times_s) for caller in callers)
+        times[callers[0].name] = f"{medians[0]:.0f} to {medians[-1]:.0f} ms"
+        return count
+
+    times, client = {}, store.clients[0]
+    until(far.PATIENCE_S, lambda: all(c.info("decided")["decided_available"] == "1" for c in store.clients.values()), lambda: "no leader")
+    expect("decided, in turns", store.each(call_alone), lambda _, n: n == LIMIT)
+    counts = store.each(lambda callers: sum(at_once(lambda caller: admitted([caller] * (LIMIT // 2), "at_once"), callers)))
+    expect("decided, at once", counts, lambda limiter, n: n == LIMIT if limiter.is_atomic else n >= LIMIT)
+    merged = [key for key in client.ask("KEYS", "*") if not key.startswith(tuple(limiter.prefix for limiter in LIMITERS))]
+    assert not merged, f"no row has the prefix of {merged}"
+    return {name: f"{counts[name]} for a limit of {LIMIT}, {times[name]}" for name in times}
+
+
+def measure(cluster, redis, limit, window_s):
+    """Both get the same calls at the same times. A caller that falls behind stops with the others."""
+    def keep_calling(caller, region):
+        rng, due, count = random.Random(region), began, 0
+        while max(due := due + rng.expovariate(CALLS_PER_S), time.monotonic()) < began + LOAD_S:
+            time.sleep(max(0, due - time.monotonic()))
+            count += caller.call(f"load{limit}", limit, window_s)
+        return count
+
+    def load(callers):
+        return sum(at_once(lambda i: keep_calling(callers[i], i), range(len(REGIONS))))
+
+    began = time.monotonic()
+    ours, theirs = at_once(lambda store: store.each(load), [cluster, redis])
+    return {name: f"{limit} in {window_s} s: {ours[name]}/{theirs[name]} = {ours[name] / theirs[name]:.2f}" for name in ours}
+
+
+def run(limiters, on_redis):
+    with stores.redis(limiters) as redis:
+        expect("on Redis", redis.each(lambda callers: admitted(callers * ROUNDS, "turns")), lambda _, n: n == LIMIT)
+        if on_redis:
+            return "each admits its limit"
+        with stores.anneal(limiters) as cluster:
+            expect("through one node", cluster.each(lambda callers: admitted(callers[:1] * ROUNDS, "home")), lambda _, n: n == LIMIT)
+            check_partition(cluster)
+            check_concurrent_calls(cluster)
+            cluster.meet()
+            ratios = [measure(cluster, redis, *load) for load in LOADS]
+    with stores.anneal(limiters, "--voter", "yes", "--decided-keys", " ".join({limiter.prefix for limiter in limiters})) as cluster:
+        decided = check_decided(cluster)
+    lines = [f"  {name:17}{''.join(f'{ratio[name]:31}' for ratio in ratios)}decided: {decided[name]}" for name in cluster.callers]
+    return "\n".join(["each does what its row says. Calls admitted by anneal/Redis:", *lines])
