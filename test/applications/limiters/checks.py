@@ -11,7 +11,8 @@ from .stores import REGIONS, at_once, far, until
 LIMIT, ENDLESS_S = 12, 10 ** 8
 ROUNDS = LIMIT + 2
 LOADS = (100, 10), (10, 1)  # a limit, and its window in seconds
-LOAD_S, CALLS_PER_S = 28, 20
+LOAD_S, CALLS_PER_S = 18, 20
+BATCHES = 4  # all limiters at once would use up two cores, and slow callers race more
 
 
 def admitted(callers, key):
@@ -30,7 +31,8 @@ def check_concurrent_calls(store):
     for _ in range(ROUNDS):
         with store.concurrently():
             counts.update(store.each(lambda callers: admitted(callers, "rounds")))
-    expect("concurrent calls", counts, lambda limiter, n: LIMIT <= n <= LIMIT + len(REGIONS) if limiter.holds else n == LIMIT * len(REGIONS))
+    expect("concurrent calls", counts,
+           lambda limiter, n: LIMIT <= n <= LIMIT + len(REGIONS) if limiter.holds else n == LIMIT * len(REGIONS))
 
 
 def check_partition(store):
@@ -41,7 +43,7 @@ def check_partition(store):
 
 
 def check_decided(store):
-    """Returns the median time of a call in ms, in the quickest and the slowest region."""
+    """Describes each limiter: the calls admitted at once, and the median time of a call in the quickest and the slowest region."""
     def call_alone(callers):
         count = admitted(callers * (LIMIT // len(REGIONS) + 1), "turns")
         medians = sorted(1000 * statistics.median(caller.times_s) for caller in callers)
@@ -70,9 +72,11 @@ def measure(cluster, redis, limit, window_s):
     def load(callers):
         return sum(at_once(lambda i: keep_calling(callers[i], i), range(len(REGIONS))))
 
-    began = time.monotonic()
-    ours, theirs = at_once(lambda store: store.each(load), [cluster, redis])
-    return {name: f"{limit} in {window_s} s: {ours[name]}/{theirs[name]} = {ours[name] / theirs[name]:.2f}" for name in ours}
+    for batch in range(BATCHES):
+        began = time.monotonic()
+        ours, theirs = at_once(lambda store: store.each(load, slice(batch, None, BATCHES)), [cluster, redis])
+        for name in ours:
+            yield name, f"{limit} in {window_s} s: {ours[name]}/{theirs[name]} = {ours[name] / max(1, theirs[name]):.2f}"
 
 
 def run(limiters, on_redis):
@@ -85,7 +89,7 @@ def run(limiters, on_redis):
             check_partition(cluster)
             check_concurrent_calls(cluster)
             cluster.meet()
-            ratios = [measure(cluster, redis, *load) for load in LOADS]
+            ratios = [dict(measure(cluster, redis, *load)) for load in LOADS]
     with stores.anneal(limiters, "--voter", "yes", "--decided-keys", " ".join({limiter.prefix for limiter in limiters})) as cluster:
         decided = check_decided(cluster)
     lines = [f"  {name:17}{''.join(f'{ratio[name]:31}' for ratio in ratios)}decided: {decided[name]}" for name in cluster.callers]

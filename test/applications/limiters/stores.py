@@ -42,9 +42,10 @@ class Store(far.Regions):
     def start_callers(self, limiters, machines):
         self.callers = {limiter.name: [Caller(self, i, limiter) for i in machines] for limiter in limiters}
 
-    def each(self, function):
+    def each(self, function, part=slice(None)):
         """Gives the function each limiter's three callers. Returns its results by the limiter's name."""
-        return dict(zip(self.callers, at_once(function, self.callers.values())))
+        names = list(self.callers)[part]
+        return dict(zip(names, at_once(lambda name: function(self.callers[name]), names)))
 
     @contextlib.contextmanager
     def concurrently(self):
