@@ -117,7 +117,7 @@ stress: deps ## real nodes killed, stopped and partitioned under load, and a jud
 applications: session-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@sh test/deps/packages.sh $(APPLICATION_PACKAGES)
-	@sh test/deps/conda.sh build/conda/redis-py 'redis-py>=5.1' || [ $$? = 77 ]
+	@sh test/deps/conda.sh build/conda/redis-py 'redis-py>=7.4' || [ $$? = 77 ]
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/applications/run.py $(subst $(comma), ,$(ONLY))
 
 session-deps: deps

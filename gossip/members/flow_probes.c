@@ -85,7 +85,8 @@ void probe_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     read_stamp(r, &stamp);
     if (r->bad) return;
     struct flow *f = flow_of(g, from);
-    if (head & 1 && from->transfer.fresh_us == g->now.mono_us) f->hears_us = g->now.mono_us;
+    if (head & 1 && from->transfer.fresh_us == g->now.mono_us) f->hears_us = from->transfer.active_us = g->now.mono_us;
+    if (from->transfer.fresh_us == g->now.mono_us) from->transfer.is_one_way = !(head & 1);
     f->news_delay_us = (int64_t)(delay_ms < NEWS_DELAY_MS_MAX ? delay_ms : NEWS_DELAY_MS_MAX) * MS;
     f->news_delay_until_us = g->now.mono_us + f->news_delay_us;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) busy |= (uint64_t)(f->queues[t].messages.first || f->queues[t].owes) << t;

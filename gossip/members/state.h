@@ -162,6 +162,9 @@ struct member {
         struct outbox outbox;
         struct inbox inbox[WAYS];
         int64_t fresh_us;        /* when the last message came that is newer than all before, by any way */
+        int64_t active_us;       /* when it last sent more than the greetings with which a node looks for lost members */
+        int64_t returned_us;     /* when the first long silence after active_us ended */
+        bool is_one_way;         /* its last probe said that this node's messages do not arrive there */
         uint64_t newest[WAYS];       /* the number of that message, */
         uint32_t newest_index[WAYS]; /* and of its part */
         int64_t progress_us;     /* when it last sent a part of a long message */

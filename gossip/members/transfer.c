@@ -382,6 +382,9 @@ static void hear(struct gossip *g, struct member *from, const struct part *part)
     if (part->number < *newest || (part->number == *newest && part->index <= *newest_index)) return;
     *newest = part->number;
     *newest_index = part->index;
+    bool was_silent = g->now.mono_us - from->transfer.fresh_us >= g->config.suspect_ms * MS;
+    if (was_silent && from->transfer.returned_us <= from->transfer.active_us) from->transfer.returned_us = g->now.mono_us;
+    if (part->way == BROADCAST || part->way == RELAYED || part->count > 1) from->transfer.active_us = g->now.mono_us;
     from->transfer.fresh_us = g->now.mono_us;
     members_heard(g, from, part->way != RELAYED);
     if (part->count > 1) from->transfer.progress_us = g->now.mono_us;

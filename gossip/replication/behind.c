@@ -1,6 +1,6 @@
-/* Measures how far this node is behind each other region.
+/* Measures how far this node is behind each other region, and behind the members that it reaches.
  *
- * For each far member, this node waits for the writes of one digest at a time. When they are here, it has all that the member had when it
+ * For each member, this node waits for the writes of one digest at a time. When they are here, it has all that the member had when it
  * sent that digest. points.c works alike, but a member that keeps writing large values seldom sends a point.
  *
  * A region's lag is that of its slowest member that is not down, so one dead node does not look like a slow link. If all are down, as in a
@@ -9,9 +9,11 @@
 
 #include <stdlib.h>
 
+#include "core/minmax.h"
 #include "gossip/replication/replication.h"
 
 #define SAMPLE_MS 2000
+#define LOOK_MS 20 /* WAIT causes thousands of digests a second */
 
 /* ------------------------------------------------------------------ members */
 
@@ -23,41 +25,57 @@ static bool has_all(struct gossip *g, const struct vclock *vectors) {
     return true;
 }
 
-void behind_end(struct gossip *g, struct member *m) {
-    struct member_behind *b = &m->replication->behind;
+static void drop_awaited(const struct gossip *g, struct member_behind *b) {
     for (uint32_t s = 0; b->awaited && s < g->config.shard_count; s++) vclock_fini(&b->awaited[s]);
     mem_free(b->awaited);
     b->awaited = NULL;
 }
 
-static void look(struct gossip *g, struct member *m) {
+void behind_end(struct gossip *g, struct member *m) {
     struct member_behind *b = &m->replication->behind;
-    if (!b->awaited || !has_all(g, b->awaited)) return;
-    b->complete_us = b->awaited_us;
-    behind_end(g, m);
+    drop_awaited(g, b);
+    b->awaited_us = b->latest_us; /* the latest digest's vectors go, so it cannot be awaited */
 }
 
-/* Clocks may differ, so a digest's age is capped at a round trip. */
-static int64_t age_us(const struct gossip *g, const struct member *m, int64_t sent_ms) {
-    if (sent_ms >= g->now.wall_ms) return 0;
-    return sent_ms < g->now.wall_ms - m->ack_us / MS ? m->ack_us : (g->now.wall_ms - sent_ms) * MS;
+static void await_latest(struct gossip *g, struct member *m) {
+    struct member_behind *b = &m->replication->behind;
+    const struct vclock *latest = m->replication->digests.latest;
+    b->awaited_us = b->latest_us;
+    if (has_all(g, latest)) {
+        b->complete_us = b->latest_us;
+        return;
+    }
+    b->awaited = mem_zero(g->config.shard_count, sizeof *b->awaited);
+    for (uint32_t s = 0; s < g->config.shard_count; s++)
+        if (is_ahead(g, m, s)) vclock_copy(&b->awaited[s], &latest[s]);
+}
+
+static void look(struct gossip *g, struct member *m) {
+    struct member_behind *b = &m->replication->behind;
+    if (b->awaited && has_all(g, b->awaited)) {
+        b->complete_us = b->awaited_us;
+        drop_awaited(g, b);
+    }
+    if (!b->awaited && b->latest_us > b->awaited_us) await_latest(g, m);
+}
+
+/* Clocks may differ, so a digest normally counts as at most a round trip old. But after a freeze or a stalled link, old digests arrive in
+ * a burst. Their times are then much closer to the last one's than the time that has passed here. The eighth allows for drift. */
+static int64_t sent_at_us(const struct gossip *g, const struct member *m, int64_t sent_ms) {
+    const struct member_behind *b = &m->replication->behind;
+    int64_t by_clock_us = g->now.mono_us - max_i64(g->now.wall_ms - sent_ms, 0) * MS;
+    int64_t by_interval_us = b->latest_us ? b->latest_us + (sent_ms - b->latest_ms) * (MS + MS / 8) : INT64_MAX;
+    return max_i64(by_clock_us, min_i64(g->now.mono_us - m->ack_us, by_interval_us));
 }
 
 void behind_digest(struct gossip *g, struct member *m, int64_t sent_ms) {
     struct member_behind *b = &m->replication->behind;
-    const struct vclock *latest = m->replication->digests.latest;
-    if (m->near) return;
-    look(g, m);
-    int64_t sent_us = g->now.mono_us - age_us(g, m, sent_ms);
-    if (b->awaited || sent_us <= b->complete_us) return;
-    if (has_all(g, latest)) {
-        b->complete_us = sent_us;
-        return;
-    }
-    b->awaited_us = sent_us;
-    b->awaited = mem_zero(g->config.shard_count, sizeof *b->awaited);
-    for (uint32_t s = 0; s < g->config.shard_count; s++)
-        if (is_ahead(g, m, s)) vclock_copy(&b->awaited[s], &latest[s]);
+    sent_ms = min_i64(max_i64(sent_ms, 0), g->now.wall_ms);
+    b->latest_us = max_i64(b->latest_us, sent_at_us(g, m, sent_ms));
+    b->latest_ms = sent_ms;
+    m->transfer.active_us = g->now.mono_us;
+    if (!b->complete_us && !m->replication->told.joined) b->complete_us = m->found_us;
+    if (b->latest_us - b->awaited_us >= LOOK_MS * MS) look(g, m);
 }
 
 /* The interval between digests does not count as lag. */
@@ -71,7 +89,16 @@ static struct byte_sample sample_of(const struct gossip *g, const struct member 
     return (struct byte_sample){g->now.mono_us, window_bytes(g, m), m->transfer.bytes_received};
 }
 
+static void note_freeze(struct gossip *g) {
+    int64_t tick_us = g->replication->behind.tick_us;
+    if (!tick_us || g->now.mono_us - tick_us < g->config.suspect_ms * MS) return;
+    g->replication->behind.frozen_us = tick_us;
+    g->replication->behind.resumed_us = g->now.mono_us;
+}
+
 void behind_tick(struct gossip *g) {
+    note_freeze(g);
+    g->replication->behind.tick_us = g->now.mono_us;
     if (g->now.mono_us < g->replication->behind.sample_us) return;
     g->replication->behind.sample_us = g->now.mono_us + SAMPLE_MS * MS;
     for (uint32_t i = 0; i < g->known_count; i++) {
@@ -79,6 +106,46 @@ void behind_tick(struct gossip *g) {
         b->older = b->newer;
         b->newer = sample_of(g, g->known[i]);
     }
+}
+
+/* ---------------------------------------------------------------- readiness */
+
+/* A member that gets no messages answers no pulls, and would keep all healthy nodes unready. But after a partition, one direction comes
+ * back before the other. */
+static bool is_one_way(const struct gossip *g, const struct member *m) {
+    int64_t patience_us = g->config.suspect_ms * MS;
+    if (g->now.mono_us - m->transfer.returned_us < patience_us) return false;
+    return m->transfer.is_one_way || !m->up || m->transfer.fresh_us - m->transfer.active_us >= patience_us;
+}
+
+/* When the member was last known to run; 0: it is unreachable. A node that was frozen has missed its messages, so it assumes for a while
+ * that the members of before are still there. */
+static int64_t alive_us(const struct gossip *g, const struct member *m) {
+    int64_t patience_us = g->config.suspect_ms * MS, resumed_us = g->replication->behind.resumed_us, fresh_us = m->transfer.fresh_us;
+    if (member_is_heard(g, m)) return is_one_way(g, m) ? 0 : fresh_us;
+    bool was_heard = fresh_us && g->replication->behind.frozen_us - fresh_us < patience_us;
+    return was_heard && g->now.mono_us - resumed_us < patience_us ? resumed_us : 0;
+}
+
+/* Lag ends at the member's last message, so it does not grow once the member is dead. Neither distance nor a lost digest is lag. A member
+ * that had joined before this node met it may have writes of any age. */
+static int64_t lag_us(struct gossip *g, struct member *m) {
+    const struct member_behind *b = &m->replication->behind;
+    int64_t until_us = alive_us(g, m);
+    if (!until_us || !member_counts(m)) return 0;
+    look(g, m);
+    if (!b->complete_us && !m->replication->told.joined) return 0;
+    int64_t gap_us = until_us - (b->complete_us ? b->complete_us : g->own.since_us) - round_trip_us(m);
+    return b->awaited || gap_us >= g->config.suspect_ms * MS ? gap_us - g->config.heartbeat_ms * MS : 0;
+}
+
+int64_t gossip_lag_ms(struct gossip *g) {
+    int64_t most_us = 0;
+    gossip_enter(g);
+    if (!gossip_paused(g)) note_freeze(g); /* a health check may run before gossip does */
+    for (uint32_t i = 0; i < g->known_count; i++) most_us = max_i64(most_us, lag_us(g, g->known[i]));
+    pthread_mutex_unlock(&g->lock);
+    return most_us / MS;
 }
 
 /* ------------------------------------------------------------------ regions */

@@ -23,5 +23,7 @@ struct region_list {
 
 /* Lists the other regions, ordered by name. Any thread; no shard may be locked. */
 void gossip_regions(struct gossip *g, struct region_list *out);
+/* How far this node lags behind the members of its group that it reaches, in any region. Any thread; no shard may be locked. */
+int64_t gossip_lag_ms(struct gossip *g);
 
 #endif

@@ -136,6 +136,7 @@ struct member_replication {
         int64_t complete_us;    /* this node has all writes that the member had at this time; 0: unknown */
         struct vclock *awaited; /* per shard, the member's vector at awaited_us; NULL: all of it has arrived */
         int64_t awaited_us;
+        int64_t latest_us, latest_ms; /* when the member sent its latest digest, by this node's clock and by its own */
         struct byte_sample {
             int64_t at_us;
             uint64_t sent, received;
@@ -239,7 +240,8 @@ struct replication {
         uint64_t heartbeat; /* the heartbeat at which members were last checked */
     } one_way;
     struct { /* behind.c */
-        int64_t sample_us;
+        int64_t sample_us, tick_us;
+        int64_t frozen_us, resumed_us; /* the last long gap between ticks */
     } behind;
     struct elsewhere {                            /* elsewhere.c */
         _Atomic uint64_t room_bytes;              /* maxmemory, if this node evicts; 0: it does not */

@@ -1,8 +1,13 @@
 #include "net/clients/ready.h"
 
+#include <stdio.h>
+
+#include "gossip/replication/behind.h"
 #include "net/leaf/status.h"
 #include "net/routing/routing.h"
 #include "persist/disk/keeper.h"
+
+#define LEAF_SILENT_MS 5000 /* a shorter silence may be distance, or a move to another upstream */
 
 int64_t ready_silent_ms(struct host *h) {
     int64_t now_us = node_now(h->node).mono_us, most_us = 0;
@@ -44,4 +49,19 @@ struct readiness ready_check(struct host *h) {
     why = routing_why_unready(h);
     if (why || gossip_has_values(h->node->gossip)) return (struct readiness){.why_not = why};
     return (struct readiness){"values: the node has just started, and is still fetching values from the others", .is_syncing = true};
+}
+
+bool ready_read_max_lag(const char *text, int64_t *max_ms) { return !text || (*text != '-' && bytes_to_i64(bytes_str(text), max_ms)); }
+
+static int64_t leaf_lag_ms(struct upstream *u) {
+    struct upstream_status status;
+    upstream_status(u, &status);
+    return status.silent_ms >= LEAF_SILENT_MS || !strcmp(status.state, "offline") ? status.silent_ms : 0;
+}
+
+const char *ready_why_lagging(struct host *h, int64_t max_ms, struct lag_text *room) {
+    int64_t ms = h->upstream ? leaf_lag_ms(h->upstream) : gossip_lag_ms(h->node->gossip);
+    if (ms <= max_ms) return NULL;
+    snprintf(room->text, sizeof room->text, "lag: the node is %lld ms behind %s", (long long)ms, h->upstream ? "its upstream" : "a peer");
+    return room->text;
 }

@@ -16,4 +16,12 @@ struct readiness {
 struct readiness ready_check(struct host *h);
 static inline const char *ready_why_not(struct host *h) { return ready_check(h).why_not; }
 
+/* Reads a limit on the lag, and keeps *max_ms if `text` is NULL. False: the text is not a number of milliseconds. */
+bool ready_read_max_lag(const char *text, int64_t *max_ms);
+struct lag_text {
+    char text[96];
+};
+/* Returns NULL if the node lags by at most max_ms, and else the reason, which is in *room. */
+const char *ready_why_lagging(struct host *h, int64_t max_ms, struct lag_text *room);
+
 #endif

@@ -8,6 +8,7 @@
 #include "net/clients/login.h"
 #include "net/clients/ready.h"
 #include "net/consensus/destination.h"
+#include "net/http/failover.h"
 #include "net/http/files.h"
 #include "net/http/history.h"
 #include "net/http/prometheus.h"
@@ -53,10 +54,18 @@ static void answer_health(struct site *site, struct site_answer *out) {
     buf_printf(&site->body, "silent: a thread that serves clients has not answered for %lld s\n", (long long)(ms / 1000));
 }
 
-static void answer_readiness(struct site *site, struct site_answer *out) {
+static void answer_readiness(struct site *site, const struct site_request *request, struct site_answer *out) {
+    struct lag_text lag;
+    int64_t max_lag_ms = 0;
+    if (!ready_read_max_lag(request->max_lag_ms, &max_lag_ms)) {
+        out->status = 400;
+        buf_put_str(&site->body, "max-lag-ms must be a whole number of milliseconds, as in /readyz?max-lag-ms=5000\n");
+        return;
+    }
     struct readiness readiness = ready_check(site->host);
     const char *why = readiness.why_not;
     if (!why) why = consensus_why_unready(site->host);
+    if (!why && request->max_lag_ms) why = ready_why_lagging(site->host, max_lag_ms, &lag);
     if (why) out->status = 503;
     buf_printf(&site->body, "%s\n", why ? why : "ok");
     if (!readiness.is_syncing) return;
@@ -144,6 +153,7 @@ static bool may_see(struct site *site, const struct site_request *request, struc
                       "protected-mode is on and there is no password, so only this machine may see this page, as http://127.0.0.1 or\n"
                       "http://localhost. Set a password with requirepass, or protected-mode to no.\n");
     }
+    if (failover_has_path(request->path)) return true; /* an application at its rate limit must not fail over */
     bool is_metrics = strcmp(request->path, "/metrics") == 0;
     const char *lacks = !user_may(user, "info", NULL, 0) ? "info" : is_metrics || user_may(user, "anneal|nodes", NULL, 0) ? NULL : "anneal|nodes";
     if (lacks) {
@@ -170,6 +180,9 @@ static void answer_page(struct site *site, const struct site_request *request, s
         answer_history(site, request, out);
     } else if (strcmp(request->path, "/metrics") == 0) {
         answer_metrics(site, request, out);
+    } else if (failover_has_path(request->path)) {
+        out->type = "application/json";
+        out->status = failover_answer(site->host, request, &site->body);
     } else {
         out->status = 404;
         buf_put_str(&site->body, "There are /, /metrics, /healthz and /readyz.\n");
@@ -193,7 +206,7 @@ void site_answer(struct site *site, const struct site_request *request, struct s
     } else if (strcmp(request->path, "/healthz") == 0) {
         answer_health(site, out);
     } else if (strcmp(request->path, "/readyz") == 0) {
-        answer_readiness(site, out);
+        answer_readiness(site, request, out);
     } else {
         answer_user(site, request, out);
     }

@@ -7,7 +7,8 @@
  * | /history.json | what the curves show: all samples, or with ?since=MS those after a time                | yes |
  * | /metrics      | metrics for Prometheus; ?names=plain leaves out those that promtool refuses            | yes |
  * | /healthz      | 200 if the node works, 503 if it must be started again                                 | no |
- * | /readyz       | 200 if clients should be sent here, 503 and a reason otherwise                         | no |
+ * | /readyz       | 200 if clients should be sent here, 503 and a reason otherwise; takes ?max-lag-ms=N    | no |
+ * | /v1/...       | the health checks of Redis's failover clients (failover.h)                             | of any user |
  *
  * The password is that of a user who may run INFO, and for all but /metrics also ANNEAL NODES. While a user has none and protected-mode is
  * on, only this machine gets these pages, as with clients.
@@ -24,6 +25,7 @@ struct site;
 struct site_request {
     const char *method, *path;
     const char *since, *names; /* the arguments of these names; NULL: there is none */
+    const char *max_lag_ms, *extend_check, *lag_tolerance_ms;
     const char *authorization; /* headers; NULL: there is none */
     const char *host;
     const char *peer; /* the client's address, as "10.0.0.1:4711" or "[::1]:4711"; NULL: it is not known */

@@ -176,6 +176,13 @@ static enum MHD_Result send_response(struct visitor *v) {
     return sent;
 }
 
+/* An argument without "=" is empty, so that a check refuses it instead of ignoring it. */
+static const char *argument(struct MHD_Connection *connection, const char *name) {
+    const char *value = NULL;
+    if (MHD_lookup_connection_value_n(connection, MHD_GET_ARGUMENT_KIND, name, strlen(name), &value, NULL) != MHD_YES) return NULL;
+    return value ? value : "";
+}
+
 /* Called when the headers are there. A body is not waited for. After so early an answer, the library always closes the connection. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version,
                                   const char *data, size_t *data_len, void **context) {
@@ -190,6 +197,9 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
         .path = path,
         .since = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "since"),
         .names = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "names"),
+        .max_lag_ms = argument(connection, "max-lag-ms"),
+        .extend_check = argument(connection, "extend_check"),
+        .lag_tolerance_ms = argument(connection, "availability_lag_tolerance_ms"),
         .authorization = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Authorization"),
         .host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host"),
         .peer = v->peer,

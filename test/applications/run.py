@@ -31,7 +31,8 @@ from network import make_network  # noqa: E402
 
 os.environ["NODE_PATH"] = os.path.join(ROOT, "build", "applications", "node_modules")
 INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["ruby"], ".php": ["php"]}
-FROM_CONDA = {"redis_py_cache": os.path.join(ROOT, "build", "conda", "redis-py", "bin", "python")}  # Debian's library is too old
+# Debian's redis-py is too old for these.
+FROM_CONDA = dict.fromkeys(("lag_checks", "redis_py_cache"), os.path.join(ROOT, "build", "conda", "redis-py", "bin", "python"))
 HELPERS = "run", "story", "shop"
 LIMIT_S = 100 * PATIENCE
 LIMITERS = {"limiters": limiters.libraries.LIMITERS}  # they share their clusters

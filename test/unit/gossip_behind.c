@@ -117,6 +117,47 @@ static void a_dead_member_a_wrong_clock_and_digests_without_points_are_no_delay(
     assert_true(far().nodes == 2 && far().nodes_heard == 1);
 }
 
+static void lag_lasts_from_the_end_of_a_partition_until_the_writes_are_here(void **state) {
+    (void)state;
+    start();
+    meet(1);
+    beat(1, 10, NULL);
+    for (int i = 0; i < 80; i++, run(100)) assert_int_equal(gossip_lag_ms(g), 0);
+    beat(1, 5, "@1:1");
+    assert_in_range(gossip_lag_ms(g), 11000, 13000);
+    write_arrives(1, 0, "k");
+    assert_int_equal(gossip_lag_ms(g), 0);
+}
+
+static void a_member_that_dies_with_unsent_writes_causes_no_lag(void **state) {
+    (void)state;
+    start_far();
+    beat(1, 10, NULL);
+    beat(1, 1, "@1:1");
+    for (int i = 0; i < 300; i++, run(100)) assert_int_equal(gossip_lag_ms(g), 0);
+}
+
+static void old_digests_from_a_stalled_link_do_not_end_the_lag(void **state) {
+    (void)state;
+    start_far();
+    beat(1, 10, NULL);
+    run(8000);
+    digest_from(1, .ahead_ms = -8000);
+    assert_in_range(gossip_lag_ms(g), 6000, 8000);
+    beat(1, 1, NULL);
+    assert_int_equal(gossip_lag_ms(g), 0);
+}
+
+static void a_clock_that_is_set_back_causes_no_lag(void **state) {
+    (void)state;
+    start_far();
+    beat(1, 10, NULL);
+    for (int i = 0; i < 30; i++, run(1000)) {
+        digest_from(1, .ahead_ms = -50000);
+        assert_int_equal(gossip_lag_ms(g), 0);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_copy_that_makes_progress_is_awaited_however_long_it_takes),
@@ -126,6 +167,10 @@ int main(void) {
         puppet_test(a_node_with_a_region_waits_longer_for_a_connection),
         puppet_test(a_node_is_behind_from_a_partition_until_it_has_the_writes),
         puppet_test(a_dead_member_a_wrong_clock_and_digests_without_points_are_no_delay),
+        puppet_test(lag_lasts_from_the_end_of_a_partition_until_the_writes_are_here),
+        puppet_test(a_member_that_dies_with_unsent_writes_causes_no_lag),
+        puppet_test(old_digests_from_a_stalled_link_do_not_end_the_lag),
+        puppet_test(a_clock_that_is_set_back_causes_no_lag),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
