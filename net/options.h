@@ -266,7 +266,7 @@
     X("http-bind", HTTP_BIND, CONFIG_STRING, 0, "127.0.0.1", 0, 0, "", "IP address of http-port; 0.0.0.0 for all of IPv4, :: for all")               \
     X("doctor-accept", DOCTOR_ACCEPT, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0,                                             \
       "merged_locks|merged_queues|undone_logouts|unsaved_data|unloaded_files|short_waits|voters_in_one_region|memory_limit|cross_slot|"              \
-      "revoked_writes|small_member|large_shards",                                                                                                    \
+      "revoked_writes|small_member|large_shards|stale_caches|lost_updates",                                                                          \
       "kinds of findings that ANNEAL DOCTOR, the log file, the dashboard and the metrics leave out, such as: merged_queues unsaved_data")            \
     X("slowlog-log-slower-than", SLOWLOG_LOG_SLOWER_THAN, CONFIG_INTEGER, CONFIG_LIVE, "10000", -1, INT64_MAX, "",                                   \
       "SLOWLOG keeps commands that took at least this many microseconds; -1: none")                                                                  \

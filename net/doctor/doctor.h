@@ -19,7 +19,9 @@
     X(CROSS_SLOT, cross_slot, "kinds of requests whose keys span slots, and may get CROSSSLOT")                                            \
     X(REVOKED_WRITES, revoked_writes, "key prefixes whose revoked keys clients keep writing")                                              \
     X(SMALL_MEMBER, small_member, "1 if the ghosts and counters of a larger node's keys take half of maxmemory")                           \
-    X(LARGE_SHARDS, large_shards, "1 if a shard is too large to go to the object store within the memory bound")
+    X(LARGE_SHARDS, large_shards, "1 if a shard is too large to go to the object store within the memory bound")                           \
+    X(STALE_CACHES, stale_caches, "key prefixes that look like caches and have no cache-keys rule")                                        \
+    X(LOST_UPDATES, lost_updates, "key prefixes whose concurrent writes keep overwriting each other")
 
 enum finding_kind {
 #define X(kind, name, help) FINDING_##kind,

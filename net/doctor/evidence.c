@@ -3,7 +3,7 @@
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 
-static void keep_key(struct clue *c, struct bytes key) {
+void clue_keep_key(struct clue *c, struct bytes key) {
     c->key_len = min_u64(key.len, sizeof c->key);
     if (!key.len) return;
     size_t head = c->key_len * 3 / 4, tail = c->key_len - head;
@@ -41,7 +41,7 @@ static struct clue *merge(struct clues *all, const struct clue *fresh) {
         c->seen_us = max_i64(c->seen_us, fresh->seen_us);
         c->count += fresh->count;
         c->needs_database |= fresh->needs_database;
-        keep_key(c, clue_key(fresh));
+        clue_keep_key(c, clue_key(fresh));
         return c;
     }
     if (of_kind == CLUES_OF_A_KIND || all->count == CLUES_MAX) return NULL;
@@ -50,7 +50,7 @@ static struct clue *merge(struct clues *all, const struct clue *fresh) {
 }
 
 void evidence_add(struct evidence *e, struct clue clue, struct bytes key, const struct key_list *others) {
-    keep_key(&clue, key);
+    clue_keep_key(&clue, key);
     pthread_mutex_lock(&e->lock);
     struct clue *kept = merge(&e->clues, &clue);
     if (kept) kept->needs_database |= !*kept->pattern.text;
@@ -83,6 +83,20 @@ unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key)
     return releases;
 }
 
+void evidence_lease(struct evidence *e, struct bytes key) {
+    pthread_mutex_lock(&e->lock);
+    clue_keep_key(&e->leases[sign_bucket(key)], key);
+    pthread_mutex_unlock(&e->lock);
+}
+
+bool evidence_has_lease(struct evidence *e, const struct key_pattern *p) {
+    bool has = false;
+    pthread_mutex_lock(&e->lock);
+    for (size_t i = 0; i < SIGN_BUCKETS && !has; i++) has = key_pattern_fits(p, clue_key(&e->leases[i]));
+    pthread_mutex_unlock(&e->lock);
+    return has;
+}
+
 /* Clues that were widened to one pattern become one here. */
 void evidence_sift(struct evidence *e, bool (*is_over)(const struct clue *c, const void *arg), const void *arg, struct clues *out) {
     out->count = 0;
@@ -98,5 +112,7 @@ void evidence_clear(struct evidence *e) {
     pthread_mutex_lock(&e->lock);
     e->clues.count = 0;
     memset(e->claims, 0, sizeof e->claims);
+    memset(e->leases, 0, sizeof e->leases);
+    atomic_store(&e->was_cleared, true);
     pthread_mutex_unlock(&e->lock);
 }

@@ -6,11 +6,13 @@
 #include "net/clients/import_status.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"
+#include "net/doctor/overwrites.h"
 #include "net/leaf/copies/copies.h"
 #include "net/options.h"
 
 #define CLUE_US (INT64_C(25) * 3600 * 1000000) /* over a day, so that a nightly job keeps its finding */
 #define REVOKED_WRITES_US (INT64_C(600) * 1000000)
+#define OVERWRITES_US (INT64_C(600) * 1000000) /* conflicts that are further apart do not add up */
 #define TRIP_SAMPLES_MIN 3U
 #define SLOW_TICKS 16U
 #define DATA_TICKS 5U /* has no factor in common with SLOW_TICKS, so each shard gets its turn */
@@ -136,7 +138,7 @@ static void gather_data(struct facts *f, struct host *h, bool is_tick) {
 
 struct remedies {
     const struct rule *rule;
-    struct matcher *final_deletes;
+    struct matcher *final_deletes, *cache_keys;
     bool splits, is_upgraded;
     int64_t now_us;
 };
@@ -146,6 +148,8 @@ static bool is_over(const struct clue *c, const void *arg) {
     if (c->kind == FINDING_REVOKED_WRITES) return r->now_us - c->seen_us > REVOKED_WRITES_US;
     if (r->now_us - c->seen_us > CLUE_US || (r->rule && rule_stored_kind(r->rule, c->database, clue_key(c)) == KEYS_DECIDED)) return true;
     if (c->kind == FINDING_UNDONE_LOGOUTS) return matcher_number(r->final_deletes, clue_key(c));
+    if (c->kind == FINDING_LOST_UPDATES)
+        return matcher_number(r->cache_keys, clue_key(c)) || (c->count < OVERWRITES_LEAST && r->now_us - c->seen_us > OVERWRITES_US);
     return (c->remedy == REMEDY_SPLIT && r->splits) || (c->remedy == REMEDY_UPGRADE && r->is_upgraded);
 }
 
@@ -165,13 +169,22 @@ static void widen_for_sidekiq(const struct host *h, const struct clue *c) {
 }
 
 static void gather_clues(struct facts *f, const struct host *h) {
-    struct remedies r = {host_rule(h), NULL, config_bool(h->config, OPTION_SPLIT_TRANSACTIONS), f->level >= LEVEL_FAR_LINKS,
+    struct remedies r = {host_rule(h),
+                         NULL,
+                         NULL,
+                         config_bool(h->config, OPTION_SPLIT_TRANSACTIONS),
+                         f->level >= LEVEL_FAR_LINKS,
                          node_now(h->node).mono_us};
     config_matcher(h->config, OPTION_FINAL_DELETES, &r.final_deletes);
+    config_matcher(h->config, OPTION_CACHE_KEYS, &r.cache_keys);
+    if (atomic_exchange(&host_evidence(h)->was_cleared, false) || !f->peers) f->caches.count = 0;
+    caches_sift(&f->caches, r.cache_keys, r.now_us - CLUE_US);
+    overwrites_sample(h, r.cache_keys, &f->last_conflict);
     evidence_sift(host_evidence(h), is_over, &r, &f->clues);
     CLUES_EACH (c, &f->clues) widen_for_sidekiq(h, c);
     evidence_sift(host_evidence(h), is_over, &r, &f->clues);
     matcher_drop(r.final_deletes);
+    matcher_drop(r.cache_keys);
 }
 
 /* A leaf skips the checks of keys and their use, which its members do. */
@@ -193,6 +206,7 @@ void facts_gather(struct facts *f, struct host *h, bool is_tick) {
         gather_members(f, h, is_tick);
         gather_data(f, h, is_tick);
         gather_clues(f, h);
+        if (f->peers && (!is_tick || f->ticks % SLOW_TICKS == 0)) caches_sample(&f->caches, h, &f->clues);
     }
     f->ticks += is_tick;
 }

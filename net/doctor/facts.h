@@ -3,6 +3,7 @@
 #define ANNEAL_NET_DOCTOR_FACTS_H
 
 #include "core/metric.h"
+#include "net/doctor/caches.h"
 #include "net/doctor/evidence.h"
 
 #define TRIP_SAMPLES 10U
@@ -25,6 +26,8 @@ struct roll roll_of(struct gossip *g);
 struct facts {
     const struct config *config;
     struct clues clues;
+    struct caches caches;
+    uint64_t last_conflict; /* the number of the last one that was sampled */
     unsigned level;
     bool accepts[FINDING_KINDS]; /* doctor-accept */
 

@@ -1,14 +1,18 @@
 /* The findings about how clients use keys. A suggested line has the option's current value plus the rules of all findings, so that one
  * CONFIG SET does not undo another. */
 #include "core/minmax.h"
+#include "net/doctor/cache_entries.h"
 #include "net/doctor/checks.h"
+#include "net/doctor/overwrites.h"
 #include "net/options.h"
 
 #define VOTERS_WANTED 3U
 #define REVOKED_WRITES_LEAST 5U
 
+static bool is_rare(const struct clue *c) { return c->kind == FINDING_LOST_UPDATES && c->count < OVERWRITES_LEAST; }
+
 static bool matters(const struct facts *facts, const struct clue *c) {
-    if (facts->accepts[c->kind]) return false;
+    if (facts->accepts[c->kind] || is_rare(c)) return false;
     return c->kind == FINDING_CROSS_SLOT ? facts->has_other_groups : facts->peers > 0;
 }
 
@@ -86,7 +90,7 @@ static void put_note(const struct clue *c, const char *use, struct buf *notes) {
 
 static void report(const struct facts *facts, struct findings *out, const char *use, const char *harm) {
     CLUES_EACH (c, &facts->clues) {
-        if (c->kind != out->kind) continue;
+        if (c->kind != out->kind || is_rare(c)) continue;
         if (!matters(facts, c)) {
             if (out->notes) put_note(c, use, out->notes);
             continue;
@@ -115,6 +119,42 @@ void check_undone_logouts(const struct facts *facts, struct findings *out) {
 void check_cross_slot(const struct facts *facts, struct findings *out) {
     report(facts, out, "Requests span several slots with keys",
            "They get CROSSSLOT when these slots are in different groups. Give keys that are used together one {tag}.");
+}
+
+void check_lost_updates(const struct facts *facts, struct findings *out) {
+    report(facts, out, "Concurrent writes overwrite each other on keys",
+           "The last writer wins, so a token bucket admits its limit once for each node, and a list in one string loses entries. "
+           "Use a limiter that counts with INCR (rate-limits.md in the manual), and keep lists in sets or hashes. "
+           "If any of the values will do, add lost_updates to doctor-accept. Or make them decided keys, at a round trip for each command.");
+}
+
+static void put_cache_rules(const struct facts *facts, struct finding *f) {
+    struct buf value = {0};
+    config_text(facts->config, OPTION_CACHE_KEYS, &value);
+    for (const struct cache *c = facts->caches.at; c < facts->caches.at + facts->caches.count; c++) {
+        if (!cache_is_reported(c) || cache_is_mixed(c)) continue;
+        put_rule(&c->clue, &value);
+        cache_put_exceptions(c->exceptions, &value);
+    }
+    finding_put_option(f, OPTION_CACHE_KEYS, &value);
+}
+
+void check_stale_caches(const struct facts *facts, struct findings *out) {
+    for (const struct cache *c = facts->caches.at; c < facts->caches.at + facts->caches.count; c++) {
+        if (!cache_is_reported(c)) continue;
+        struct finding *f = findings_add(out, c->clue.pattern.text, cache_is_mixed(c));
+        buf_printf(&f->text,
+                   "Keys like %s look like a cache. An entry that one node stores while another invalidates it stays stale, as after "
+                   "a partition (caches.md in the manual). ",
+                   c->clue.pattern.text);
+        if (cache_is_mixed(c)) {
+            buf_put_str(&f->text, "Sessions, locks or other data share this prefix, and a rule for it could delete them. "
+                                  "Give them another prefix, send CONFIG RESETSTAT, and ask again.");
+            continue;
+        }
+        buf_put_str(&f->text, "If the application can rebuild each of these keys, set this on all nodes:");
+        put_cache_rules(facts, f);
+    }
 }
 
 void check_revoked_writes(const struct facts *facts, struct findings *out) {

@@ -17,6 +17,7 @@ static const char *const TOPIC_WORDS[][8] = {
     [TOPIC_LOCK] = {"lock", "locks", "redlock", "mutex", "semaphore"},
     [TOPIC_QUEUE] = {"queue", "queues", "jobs", "tasks"},
     [TOPIC_SESSION] = {"sess", "session", "sessions", "^sid", "^login"},
+    [TOPIC_LIMIT] = {"limit", "limits", "limiter", "ratelimit", "throttle", "bucket"},
     [TOPIC_ID] = {"id", "key", "token", "secret", "auth", "code", "user"},
 };
 static const char *const LIBRARIES[] = {"bull:", "bq:", "rq:", "resque:", "asynq:"};

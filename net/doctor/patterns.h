@@ -10,7 +10,7 @@ struct key_pattern {
     char text[80]; /* empty: no part of the key may be shown */
 };
 
-enum topic { TOPIC_LOCK, TOPIC_QUEUE, TOPIC_SESSION, TOPIC_ID };
+enum topic { TOPIC_LOCK, TOPIC_QUEUE, TOPIC_SESSION, TOPIC_LIMIT, TOPIC_ID };
 
 /* False if the key has no word of the topic, such as "mutex". `out` may be NULL. */
 bool key_pattern_by_topic(struct bytes key, enum topic topic, struct key_pattern *out);

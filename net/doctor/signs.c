@@ -150,6 +150,10 @@ void sign_cross_slot(const struct call *call, struct bytes key, enum cross_slot_
     evidence_add(evidence_of(call), clue, key, &keys);
 }
 
+/* ------------------------------------------------------------------- leases */
+
+void sign_lease(const struct call *call, struct bytes key) { evidence_lease(evidence_of(call), key); }
+
 /* ------------------------------------------------------------- revoked keys */
 
 /* A request that was running during the logout may still save its session, and a stale cookie may refresh it. Both are harmless. */

@@ -20,6 +20,7 @@ enum sign {
     SIGN_EXEC,
     SIGN_CROSS_SLOT,
     SIGN_REVOKED_WRITE,
+    SIGN_LEASE,
     SIGNS
 };
 #define SIGN_BUCKETS (sizeof((struct host *)0)->doctor_samples / SIGNS)
@@ -45,6 +46,7 @@ void sign_pop(const struct call *call, struct bytes key);                       
 void sign_consume(const struct call *call, struct bytes key);                           /* the client waits for items, or takes the last */
 void sign_script(const struct call *script);                                            /* the script has written */
 void sign_exec(const struct call *exec);                                                /* before EXEC runs */
+void sign_lease(const struct call *call, struct bytes key);                             /* the client gets a lease */
 
 void sign_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms); /* calls sign_is_sampled itself */
 

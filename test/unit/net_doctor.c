@@ -231,6 +231,118 @@ TEST(data_without_maxmemory_get_a_finding_before_they_fill_the_container) {
     close_home(a);
 }
 
+/* Runs the commands for three keys. # stands for a key's digit. */
+static const char *after_filling(const char *commands, const char *then) {
+    struct buf all = {0};
+    for (uint8_t digit = '1'; digit <= '3'; digit++, buf_put_byte(&all, '\n'))
+        for (const char *c = commands; *c; c++) buf_put_byte(&all, *c == '#' ? digit : (uint8_t)*c);
+    buf_put(&all, then, strlen(then) + 1);
+    const char *said = after((const char *)all.data);
+    buf_fini(&all);
+    return said;
+}
+
+#define PHP "'s:3:\"row\";'"
+#define EXCEPTS " except *sess* except *cart* except *[^bBcC]lock*"
+
+TEST(cache_libraries_get_a_line_that_ends_their_finding) {
+    static const char *const cases[][2] = {
+        {"SET wp:options:name# Shop NX", "wp:"},
+        {"SET site2:wp:posts:# text NX", "site2:"},
+        {"SELECT 1\nSETEX laravel_database_laravel_cache:item# 60 " PHP, "laravel_database_laravel_cache:"},
+        {"SET shop-database-shop-cache-item:# " PHP "\nINCR shop-database-shop-cache-hits", "shop-database-shop-cache-"},
+        {"SET x7+Kq-9ZpA:item# " PHP, "x7+Kq-9ZpA:"},
+        {"SET views/items/# \"\\x00\\x11\\x02row\"", "views/"},
+        {"SET :1:item# \"\\x80\\x05row\" EX 300\nSET :1:django.contrib.sessions.cache# x\nSET :1:cart:# x", ":1:"},
+        {"SET shop:1:item# \"\\x80\\x05row\"", "shop:"},
+        {"SET keyv::keyv:item# x", "keyv:"},
+        {"SET items:# '{\"value\":7,\"expires\":null}'", "items:"},
+        {"SET q:9b1deb4d3b7d4bad9bdd2b0d7b3dcb6# x", "q:"},
+    };
+    char expected[200];
+    open_pair();
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        snprintf(expected, sizeof expected, "~stale_caches: ~\n    cache-keys old: %s" EXCEPTS "\n~", cases[i][1]);
+        assert_like(after_filling(cases[i][0], "CONFIG SET cache-keys old:"), expected);
+        assert_like(ask(a, "CONFIG SET cache-keys \"%s" EXCEPTS "\"\nANNEAL DOCTOR", cases[i][1]), NONE);
+    }
+    assert_like(after_filling("SET :1:item# x", "SET :1:throttle_7 x"), "~" EXCEPTS " except *[tT]hrottle*\n~");
+    close_pair();
+}
+
+TEST(state_and_guarded_caches_get_no_cache_rule) {
+    static const char *const silent[] = {
+        "SET sess:# " PHP,
+        "SET sid:# " PHP,
+        "SET cart:# " PHP,
+        "SET lock:# " PHP,
+        "SET order:# {}",
+        "INCR cache:hits#",
+        "SET :1:django.contrib.sessions.cache# x",
+        "SET keyv:sessions:# x",
+        "SET laravel_cache:# 's:99:\"a:3:{s:6:\"_token\";s:40:'",
+        "SET cache:# x TAG t",
+        "GETLEASE cache:# 1000\nSET cache:# x",
+        "SET secret#:item " PHP,
+        "SET 9b1deb4d3b7d4bad9bdd:# " PHP,
+        "SET \"a b\\n:#\" " PHP,
+    };
+    static const char *const mixed[] = {"SET app:7f3a 's:99:\"a:3:{s:6:\"_token\";s:40:'", "HSET app:order:7 paid 1",
+                                        "SET app:report " UUID " NX EX 10\nDEL app:report"};
+    open_pair();
+    for (size_t i = 0; i < sizeof silent / sizeof *silent; i++) assert_like(after_filling(silent[i], "PING"), NONE);
+    for (size_t i = 0; i < sizeof mixed / sizeof *mixed; i++) {
+        assert_like(after_filling("SET app:item# " PHP, mixed[i]), "~stale_caches: ~ app:* ~another prefix~");
+        assert_null(strstr(doctor(), "cache-keys"));
+    }
+    assert_like(after_filling("SET wp:transient:# x", "CONFIG SET cache-keys \"wp: except wp:transient:*\""), NONE);
+    close_pair();
+}
+
+TEST(a_cache_shows_by_itself_once_there_is_a_peer) {
+    open_home(1, SAVED);
+    assert_like(after_filling("SET wp:posts:# x", "PING"), NONE);
+    open_home(2, SAVED);
+    for (int i = 0; i < 20; i++, talk_ms(1000)) doctor_tick(&a->host);
+    assert_int_equal(info(a, "doctor_stale_caches"), 1);
+    close_pair();
+}
+
+static const char *after_races(int count, const char *on_a, const char *on_b) {
+    after("PING");
+    talk_ms(1000);
+    for (int i = 0; i < count; i++) {
+        ask(a, "%s", on_a);
+        ask(b, "%s", on_b);
+        talk_ms(1000);
+        worker_tick(&a->worker);
+        doctor_tick(&a->host);
+    }
+    return doctor();
+}
+
+TEST(writes_that_keep_overwriting_each_other_are_named) {
+    open_pair();
+    assert_like(after_races(4, "HSET api:limit:7 left 1 at 1", "HSET api:limit:7 left 2 at 2"), NONE);
+    assert_like(after_races(5, "HSET api:limit:7 left 1", "HSET api:limit:7 left 2"), "~lost_updates: ~\n    decided-keys api:limit:\n~");
+    assert_like(after_races(1, "SET active-sessions-7 [1]", "SET active-sessions-7 [2]"), "~lost_updates: ~ active-sessions-* ~");
+    assert_like(after_races(5, "SET row:7 1", "SET row:7 2"), "~lost_updates: ~ row:* ~");
+    assert_like(ask(a, "CONFIG SET cache-keys row:\nANNEAL DOCTOR"), NONE);
+    close_pair();
+}
+
+TEST(concurrent_writes_that_lose_nothing_get_no_finding) {
+    static const char *const cases[][2] = {
+        {"INCR rate:7", "INCRBY rate:7 2"},       {"SET flag:7 on", "SET flag:7 on"},
+        {"HSET user:7 a 1", "HSET user:7 b 2"},   {"SADD sessions:7 a", "SADD sessions:7 b"},
+        {"SET sess:7 a", "SET sess:7 b"},         {"SET page:7 a TAG t", "SET page:7 b TAG t"},
+        {"SET wp:posts:7 a", "SET wp:posts:7 b"}, {"CONFIG SET cache-keys row:\nSET row:7 a", "SET row:7 b"},
+    };
+    open_pair();
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) assert_like(after_races(8, cases[i][0], cases[i][1]), NONE);
+    close_pair();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(locks_get_a_line_that_covers_all_their_keys),
@@ -244,6 +356,11 @@ int main(void) {
         cmocka_unit_test(a_pattern_fits_its_key_and_has_neither_all_of_it_nor_an_id),
         cmocka_unit_test(data_that_are_no_cache_need_a_disk_on_some_node),
         cmocka_unit_test(data_without_maxmemory_get_a_finding_before_they_fill_the_container),
+        cmocka_unit_test(cache_libraries_get_a_line_that_ends_their_finding),
+        cmocka_unit_test(state_and_guarded_caches_get_no_cache_rule),
+        cmocka_unit_test(a_cache_shows_by_itself_once_there_is_a_peer),
+        cmocka_unit_test(writes_that_keep_overwriting_each_other_are_named),
+        cmocka_unit_test(concurrent_writes_that_lose_nothing_get_no_finding),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

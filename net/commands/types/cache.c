@@ -6,6 +6,7 @@
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/copied.h"
 #include "net/commands/engine/monotonic.h"
+#include "net/doctor/signs.h"
 #include "net/routing/forwarding/reply_posts.h"
 #include "net/routing/routing.h"
 #include "net/slots/global_facts.h"
@@ -118,6 +119,8 @@ void cached_lease(const struct call *call, struct cached *c, int64_t until_ms) {
         return;
     }
     if (!c->leased) {
+        struct bytes key = database_shown(c->place.ref.name);
+        if (sign_is_sampled(call, SIGN_LEASE, key)) sign_lease(call, key);
         uint64_t token = shard_new_version(c->place.shard, call->now_ms);
         if (!c->place.key) c->version = token;
         c->lease = (struct lease){.token = token, .version = c->version, .heard = purges_heard(&call->node->purges), .of_value = c->place.key};
