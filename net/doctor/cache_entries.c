@@ -17,7 +17,7 @@
 
 static const struct bytes NAMES[] = {
     GLOB("wp:*:*"),               /* WordPress */
-    GLOB("*[:_-]wp:*:*"),         /* with WP_REDIS_PREFIX */
+    GLOB("*[-:_]wp:*:*"),         /* with WP_REDIS_PREFIX */
     GLOB("*:options:???options"), /* with another table prefix: alloptions, notoptions */
     GLOB("*:post_meta:*"),
     GLOB(":[0-9]:*"), /* Django */
