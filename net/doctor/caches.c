@@ -59,12 +59,21 @@ static void count_entry(struct cache *c, struct bytes name) {
     if (c->clue.count < CACHE_ENTRIES_LEAST) c->entries[c->clue.count++] = hash;
 }
 
+/* Further entries of such a prefix add nothing to this sample. */
+static bool is_confirmed(const struct sample *s, const struct key_pattern *prefix) {
+    for (const struct cache *c = s->all->at; c < s->all->at + s->all->count; c++)
+        if (!strcmp(c->clue.pattern.text, prefix->text))
+            return c->is_named && c->clue.count == CACHE_ENTRIES_LEAST && c->clue.seen_us == s->now.mono_us;
+    return false;
+}
+
 static void note_entry(struct key *key, void *arg) {
     const struct sample *s = arg;
     struct scratch scratch;
     struct bytes name = database_shown(key_name(key)), value;
     struct key_pattern prefix = cache_prefix_of(name);
-    if (!*prefix.text || has_rule(s->cache_keys, &prefix, name) || !read_value(s, key, &scratch, &value)) return;
+    if (!*prefix.text || has_rule(s->cache_keys, &prefix, name) || is_confirmed(s, &prefix)) return;
+    if (!read_value(s, key, &scratch, &value)) return;
     bool is_named = cache_has_name(name);
     if (!(is_named || cache_has_value(name, value)) || cache_exception_for(name) || is_session(s, name, value)) return;
     struct cache *c = find_or_add(s->all, &prefix);

@@ -1,8 +1,10 @@
 """Judges the findings of ANNEAL DOCTOR by the log files, which have those of every process.
 
 The applications decide their locks and queues, and make their logouts final. So only a plan's options give cause for a finding,
-and backups.py, which writes revoked keys to see that they stay revoked."""
+and backups.py, which writes revoked keys to see that they stay revoked. Some applications also overwrite a key from several nodes."""
 import re
+
+OVERWRITTEN = 'setting', 'article', 'photo', 'record', 'journal'
 
 
 def causes(plan):
@@ -13,7 +15,8 @@ def causes(plan):
                'evicted-reads-ms waits': any(plan.limits) and plan.has_links,
                'Ghosts and counters take': len(set(plan.limits)) > 1 and (not plan.ordinary_bytes or is_outgrown),
                'to and from the object store whole': plan.store and not plan.has_ordinary_nodes and not plan.features()['256-shards'],
-               'writing revoked keys like banned:*': True}
+               'writing revoked keys like banned:*': True,
+               **{f'overwrite each other on keys like {prefix}:*': True for prefix in OVERWRITTEN}}
     return [words for words, has_cause in allowed.items() if has_cause]
 
 
