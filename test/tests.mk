@@ -15,6 +15,9 @@ PYTEST  = BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B -m pytest -q -rs -p no:cachepro
 APPLICATION_PACKAGES := python3-celery python3-rq ruby-sidekiq nginx-light php-memcached ruby-dalli \
             php-symfony-cache php-symfony-rate-limiter python3-djangorestframework python3-limits ruby-rack-attack
 SESSION_PACKAGES := haproxy python3-django python3-django-redis php-cli php-laravel-framework php-redis puma ruby-connection-pool ruby-redis-rack
+CACHE_PACKAGES := haproxy mariadb-server-core mariadb-client-core php-cli php-intl php-mbstring php-mysql php-xml php-redis php-laravel-framework \
+            php-symfony-cache puma ruby-activesupport ruby-connection-pool ruby-mysql2 ruby-rack ruby-redis python3-django-cacheops \
+            python3-django-redis python3-mysqldb
 # make test THREADS=128 gives so many threads to each server whose test does not choose.
 ifdef THREADS
 export ANNEAL_THREADS := $(THREADS)
@@ -114,7 +117,7 @@ stress: deps ## real nodes killed, stopped and partitioned under load, and a jud
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/stress/run.py --seconds $(or $(TIME),60) $(if $(SEED),--seed $(SEED)) $(STRESS_ARGS)
 
-applications: session-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions
+applications: session-deps cache-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions,caches
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@sh test/deps/packages.sh $(APPLICATION_PACKAGES)
 	@sh test/deps/conda.sh build/conda/redis-py 'redis-py>=7.4' || [ $$? = 77 ]
@@ -123,6 +126,11 @@ applications: session-deps ## real applications from Debian and npm, on three no
 session-deps: deps
 	@sh test/deps/packages.sh $(SESSION_PACKAGES)
 	@sh test/deps/node.sh test/applications build/applications
+
+# After session-deps, since two runs of apt cannot overlap.
+cache-deps: session-deps
+	@sh test/deps/packages.sh $(CACHE_PACKAGES)
+	@sh test/deps/caches.sh build/caches
 
 differential: all ## compare the replies to random commands with those of Redis and Valkey, on each kind of node; N=1000000 NEWER=300000 EVICTED=100000 SSD=100000 DECIDED=100000 GROUPS=100000 LEAF=100000 USERS=10000 IMPORT=40000 SEED=...
 	@BUILD=$(BUILD) $(PYTHON) test/integration/differential.py $(or $(N),1000000) $(SEED)
@@ -210,5 +218,5 @@ sieve: deps ## try all mistakes of some files with the quickest tests, and show 
 	@$(PYTHON) -B test/faults/sieve.py $(if $(WITH),--tests $(WITH)) $(if $(EFFORT),--effort $(EFFORT)) $(subst $(comma), ,$(ONLY))
 
 .PHONY: quick-programs test test-gate test-all hunt lint lint-workflow format all deps quick-deps test-deps unit unit-long unit-pure unit-other test-costs sim \
-    sim-groups sim-same maelstrom contention lives stress applications session-deps differential releases release-builds shake test-stores \
+    sim-groups sim-same maelstrom contention lives stress applications session-deps cache-deps differential releases release-builds shake test-stores \
     test-page test-manual test-deb test-package test-kubernetes test-arm64 fuzz fuzz-save fuzz-deps fuzz-build mutants faults sieve

@@ -5,6 +5,7 @@
     run.py decided            those on decided keys
     run.py sessions           session libraries in three regions; needs root
     run.py limiters           rate limiters in three regions; needs root
+    run.py caches             cache libraries in three regions; needs root
     run.py --redis            on one redis-server and one memcached in place of the nodes: does the application itself work?"""
 import argparse
 import contextlib
@@ -21,6 +22,8 @@ import redis
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "test", "integration"))
+import caches.libraries  # noqa: E402
+import caches.stories  # noqa: E402
 from certificates import Authority  # noqa: E402
 from decided import trials  # noqa: E402
 import limiters.checks  # noqa: E402
@@ -37,7 +40,8 @@ HELPERS = "run", "story", "shop"
 LIMIT_S = 100 * PATIENCE
 LIMITERS = {"limiters": limiters.libraries.LIMITERS}  # they share their clusters
 SESSIONS = {"sessions_" + name: library for name, library in libraries.LIBRARIES.items()}
-GROUPS = {"decided": trials.TRIALS, "sessions": SESSIONS}
+CACHES = {"caches_" + name: library for name, library in caches.libraries.LIBRARIES.items()}
+GROUPS = {"caches": CACHES, "decided": trials.TRIALS, "sessions": SESSIONS}
 
 
 def programs():
@@ -153,7 +157,7 @@ def main():
     parser.add_argument("names", nargs="*")
     parser.add_argument("--redis", action="store_true")
     args, known = parser.parse_args(), programs()
-    every = [*known, *trials.TRIALS, *LIMITERS, *SESSIONS]
+    every = [*known, *trials.TRIALS, *LIMITERS, *SESSIONS, *CACHES]
     names = [name for word in args.names or every for name in GROUPS.get(word, [word])]
     if not set(every) >= set(names):
         parser.error("there are " + ", ".join(every))
@@ -166,6 +170,7 @@ def main():
     results += [run_trial(name, trials.TRIALS[name], args.redis) for name in names if name in trials.TRIALS]
     results += run_in_regions(limiters.checks.run, LIMITERS, names, args.redis)
     results += run_in_regions(stories.run, SESSIONS, names, args.redis)
+    results += run_in_regions(caches.stories.run, CACHES, names, args.redis)
     print(f"{sum(results)} passed, {len(results) - sum(results)} failed")
     return not all(results)
 

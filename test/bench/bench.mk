@@ -59,6 +59,10 @@ bench-sessions: session-deps ## run session libraries in three regions while lin
 	@$(if $(BINARY),,$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server)
 	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B -u test/bench/session_store.py $(if $(ONLY),--only $(ONLY)) $(if $(TIME),--seconds $(TIME)) $(SESSIONS_ARGS)
 
+bench-caches: cache-deps ## count stale reads and hits of cache libraries in three regions, with and without cache-keys, beside Redis; needs root; ONLY=calm,partition,full,restart TIME=20 BINARY=... CACHES_ARGS=--help
+	@$(if $(BINARY),,$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server)
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B -u test/bench/cache_store.py $(if $(ONLY),--only $(ONLY)) $(if $(TIME),--seconds $(TIME)) $(CACHES_ARGS)
+
 bench-deployed: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## three regions with TLS and a write-ahead log, beside Redis and Valkey; ONLY=load,get,getex,set,restart,rebuild ROUNDS=6 TURNS=1 SESSIONS=2000000 PEERS=redis,valkey,anneal-store BINARY=... BESIDE=...; or ONLY=steady TIME=3600
 	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) BESIDE=$(BESIDE) $(PYTHON) -B -u test/bench/deployed.py $(if $(ONLY),--only $(ONLY)) \
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SESSIONS),--sessions $(SESSIONS)) $(if $(TIME),--seconds $(TIME))
@@ -121,5 +125,5 @@ $(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/resp/parser.
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(LDLIBS)
 
 .PHONY: bench-store-costs bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
-    bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-deployed bench-wan bench-gossip bench-across \
+    bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-caches bench-deployed bench-wan bench-gossip bench-across \
     bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis

@@ -97,6 +97,14 @@ def ms(times, *parts):
     return ' / '.join(f'{1000 * sorted(times)[math.ceil(part * len(times)) - 1]:.0f}' for part in parts) if times else '-'
 
 
+def keep_logs(store, kind):
+    """Returns the line that tells the hunt where a failed run's logs are."""
+    folder = pathlib.Path(tempfile.mkdtemp(prefix=f'anneal-{kind}-'))
+    for name, text in store.logs().items():
+        (folder / f'{name}.log').write_text(text)
+    return f'FAILED; logs and data: {folder}; again: ANNEAL_SERVER={servers.SERVER} {sys.executable} -B {" ".join(sys.argv)}'
+
+
 class Run:
     def __init__(self, name, args):
         self.name, self.args, self.tally, self.rng = name, args, judge.Tally(), random.Random(args.seed)
@@ -154,10 +162,7 @@ class Run:
                 self.say(f'the run ends early: {e}')
             if self.has_ended and (self.name == 'redis' or not self.tally.total(*judge.FAULTS)):
                 return True
-            folder = pathlib.Path(tempfile.mkdtemp(prefix='anneal-sessions-'))
-            for name, text in store.logs().items():
-                (folder / f'{name}.log').write_text(text)
-        self.say(f'FAILED; logs and data: {folder}; again: ANNEAL_SERVER={servers.SERVER} {sys.executable} -B {" ".join(sys.argv)}')
+            self.say(keep_logs(store, 'sessions'))
         return False
 
     def figures(self):
@@ -174,14 +179,34 @@ class Run:
                 yield f'calm, {library}: {kind}, p50 / p99', ms(self.tally.seconds('calm', library, kind), 0.5, 0.99)
 
 
-def parse():
-    def some_of(known):
-        def names(text):
-            if not set(text.split(',')) <= set(known):
-                raise argparse.ArgumentTypeError(f'choose from {",".join(known)}')
-            return list(dict.fromkeys(text.split(',')))
-        return {'type': names, 'default': ','.join(known)}
+def some_of(known):
+    def names(text):
+        if not set(text.split(',')) <= set(known):
+            raise argparse.ArgumentTypeError(f'choose from {",".join(known)}')
+        return list(dict.fromkeys(text.split(',')))
+    return {'type': names, 'default': ','.join(known)}
 
+
+def has_namespaces():
+    network, why_not = make_network(1, 0)
+    network.close()
+    if why_not:
+        print(f'this machine allows no network namespaces with /dev/net/tun: {why_not}')
+    return not why_not
+
+
+def run_all(runs, title):
+    """Prints a table with a column for each run, and returns the exit code."""
+    if any(run.name == 'redis' for run in runs):
+        print(subprocess.check_output([far.REDIS, '--version'], text=True).split(' sha=')[0])
+    passed = [run.run() for run in runs]
+    print(f'\n{title:60}' + ''.join(f'{run.name:>24}' for run in runs))
+    for row in zip(*(run.figures() for run in runs)):
+        print(f'{row[0][0]:60}' + ''.join(f'{cell:>24}' for _, cell in row))
+    return not all(passed)
+
+
+def parse():
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     p.add_argument('--only', **some_of(['leaf', *PHASES]), help='the phases; leaf needs Redis among the systems')
     p.add_argument('--libraries', **some_of(LIBRARIES), help='express always runs, since the idle sessions have its prefix')
@@ -206,19 +231,9 @@ def main():
     args.only = [name for name in args.only if name in PHASES]
     if not args.only:
         return 0
-    network, why_not = make_network(1, 0)
-    network.close()
-    if why_not:
-        print(f'this machine allows no network namespaces with /dev/net/tun: {why_not}')
+    if not has_namespaces():
         return not args.may_skip
-    if 'redis' in args.systems:
-        print(subprocess.check_output([far.REDIS, '--version'], text=True).split(' sha=')[0])
-    runs = [Run(name, args) for name in args.systems]
-    passed = [run.run() for run in runs]
-    print(f'\n{f"Times are in ms. One way takes {1000 * far.ONE_WAY_S:.0f}.":60}' + ''.join(f'{run.name:>24}' for run in runs))
-    for row in zip(*(run.figures() for run in runs)):
-        print(f'{row[0][0]:60}' + ''.join(f'{cell:>24}' for _, cell in row))
-    return not all(passed)
+    return run_all([Run(name, args) for name in args.systems], f'Times are in ms. One way takes {1000 * far.ONE_WAY_S:.0f}.')
 
 
 if __name__ == '__main__':

@@ -13,6 +13,8 @@ SEEDS_AT_ONCE, STRESS_S, FUZZ_S = 20, 20, 10
 DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_leaf": 20000, "_users": 500}
 SHORT_SESSIONS = "--systems anneal --seconds 6 --sessions 6000 --may-skip"
 SESSION_LIBRARIES = "django,php,aspnet", "laravel,spring,oauth2_proxy", "php_locks,rack,spring_indexed", "better_auth"
+SHORT_CACHES = "--systems anneal --seconds 8 --may-skip"
+CACHE_LIBRARIES = "wordpress,rails,next", "mediawiki,symfony,django", "laravel,cacheops,keyv"
 
 # runs: how many seeds the command tries.
 Trial = collections.namedtuple("Trial", "command runs", defaults=(1,))
@@ -41,13 +43,16 @@ def all_kinds(fuzzers):
     races = itertools.repeat(Trial(f"{IN_BUILD}{PYTHON} -m pytest -q -p no:cacheprovider -m hunt test/integration"))
     sessions = (Trial(f"{IN_BUILD}{PYTHON} test/bench/session_store.py {SHORT_SESSIONS} --libraries {libraries} --seed {seed}")
                 for seed, libraries in zip(new_seeds(), in_turn(SESSION_LIBRARIES)))
+    caches = (Trial(f"{IN_BUILD}{PYTHON} test/bench/cache_store.py {SHORT_CACHES} --libraries {libraries} --seed {seed}")
+              for seed, libraries in zip(new_seeds(), in_turn(CACHE_LIBRARIES)))
     return [
         Kind("sim", 28, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("lives", 36, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5", "ce438d6e"))],
+        Kind("lives", 32, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5", "ce438d6e"))],
              lives, has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
         Kind("fuzz", 16, ["fuzz-deps", "fuzz-build"], fuzz, is_cpu_bound=True),
         Kind("differential", 4, [SERVER], differential),
         Kind("races", 2, ["all"], races),
         Kind("sessions", 6, [SERVER, "session-deps"], sessions),
+        Kind("caches", 4, [SERVER, "cache-deps"], caches),
     ]

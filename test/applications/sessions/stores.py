@@ -23,10 +23,12 @@ RECIPE = {block.marks["file"]: "\n".join(block.lines) + "\n"
 
 
 class Store(far.Regions):
+    places = dict(zip(REGIONS, REGIONS))  # the region of each web machine
+
     def __init__(self, libraries, regions):
-        super().__init__([*regions, *REGIONS], MBIT)
+        super().__init__([*regions, *self.places.values()], MBIT)
         self.libraries, self.options, self.nodes = libraries, options(libraries), range(len(regions))
-        self.web = {region: len(regions) + n for n, region in enumerate(REGIONS)}
+        self.web = {place: len(regions) + n for n, place in enumerate(self.places)}
         self.serving, self.password = set(), secrets.token_hex(16)
         self.files = Authority(self.dir)
         self.tls = self.files.context(None)
@@ -124,6 +126,8 @@ class Anneal(Store):
 class Redis(Store):
     def __init__(self, libraries, _):
         super().__init__(libraries, REGIONS[:1])
+        # Redis 7.0 does not start with a rule for a command that it lacks. Clients ignore that this one fails.
+        self.write("users.acl", pathlib.Path(self.files["users.acl"]).read_text().replace(" +client|setinfo", ""))
 
     def command(self, i):
         return [far.REDIS, "--port", 0, "--tls-port", TLS_PORT, *self.files.server_options(), "--tls-auth-clients", "no",

@@ -40,12 +40,16 @@ def port_of(store, library):
     return FIRST_PORT + store.libraries.index(library)
 
 
-def start(store):
-    """The store's servers too."""
+def start_balancer(store, place):
+    backends = [f"    server n{i} {store.network.host(i)}:{TLS_PORT} tcp-ut 5s\n" for i in store.nodes_for(place)]
+    store.write(f"{place}.cfg", BALANCER + "".join(backends))
+    store.run(store.web[place], f"haproxy-{place}", ["/usr/sbin/haproxy", "-f", f"{place}.cfg"], TLS_PORT)
+
+
+def start(store, start_proxy=start_balancer):
+    """The store's servers too. start_proxy(store, place) starts the program that a machine's sites connect to."""
     def start_region(region, machine):
-        backends = [f"    server n{i} {store.network.host(i)}:{TLS_PORT} tcp-ut 5s\n" for i in store.nodes_for(region)]
-        store.write(f"{region}.cfg", BALANCER + "".join(backends))
-        store.run(machine, f"haproxy-{region}", ["/usr/sbin/haproxy", "-f", f"{region}.cfg"], TLS_PORT)
+        start_proxy(store, region)
         for library in store.libraries:
             port, ca_file = port_of(store, library), store.files["ca.crt"]
             # SSL_CERT_FILE keeps Python from loading all of the system's authorities for each connection.
@@ -75,13 +79,14 @@ class Browser:
     store: Store
     library: object
     cookie: str = ""
+    timeout_s: float = far.PATIENCE_S
 
     def copy(self):
         return dataclasses.replace(self)
 
     def get(self, region, path="/"):
         """The words of the page."""
-        connection = http.client.HTTPConnection("127.0.0.1", port_of(self.store, self.library), far.PATIENCE_S)
+        connection = http.client.HTTPConnection("127.0.0.1", port_of(self.store, self.library), self.timeout_s)
         try:
             with self.store.network.inside(self.store.web[region]), contextlib.closing(connection):
                 connection.request("GET", path, headers={"Cookie": self.cookie} if self.cookie else {})

@@ -1,0 +1,57 @@
+"""The cache libraries. Their options, policies, ACLs and settings are read from the manual, so the manual is what is tested."""
+import dataclasses
+import pathlib
+import re
+
+from pages import ROOT
+
+PAGE, SITES = ROOT / "net/docs/cache-libraries.md", pathlib.Path(__file__).resolve().parent / "sites"
+PACKAGES = ROOT / "build/caches"
+
+
+@dataclasses.dataclass
+class Library:
+    name: str
+    title: str  # of its row
+    site: str  # a file or a folder
+    ways: tuple  # to invalidate one row
+    rare_ways: tuple = ("flush",)  # too costly for the benchmark, which changes rows all the time
+    in_scripts: str = ""  # the rights that only its scripts use
+    hides_errors: bool = False  # its site cannot tell that an invalidation has failed
+
+    def __post_init__(self):
+        row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
+        cells = [re.findall("`(.+?)`", cell.replace(r"\|", "|")) for cell in row.split(" | ")]
+        _, self.options, (self.policy,), (self.acl,), settings, _ = cells
+        self.has_lock = "is decided" in row
+        source = "".join(path.read_text() for path in (SITES / self.site, *SITES.glob(self.site + "/**/*")) if path.is_file())
+        unused = [setting for setting in settings if setting not in source]
+        assert not unused, f"{self.site} lacks settings that {PAGE.name} names: {unused}"
+        assert ("replayed" in row) == ("Replays" in source), f"{PAGE.name} must say whether {self.title} is replayed"
+
+    def environment(self):
+        return [f"DATABASE={self.name}", f"NODE_PATH={PACKAGES}/node_modules", f"UNPACKED={PACKAGES}/debian/usr/share",
+                f"PYTHONPATH={SITES.parents[1]}/sessions/sites", "NEXT_TELEMETRY_DISABLED=1", "PHP_CLI_SERVER_WORKERS=12"]
+
+    def command(self, port, ca_file):
+        site = SITES / self.site
+        php = ["php", "-q", "-derror_log=/dev/stderr", "-dopenssl.cafile=" + ca_file, "-S", f"127.0.0.1:{port}"]
+        programs = {".js": ["node", site], ".py": ["/usr/bin/python3", "-B", site], ".php": [*php, site],
+                    ".ru": ["puma", "-e", "production", "-t", "16", "-b", f"tcp://127.0.0.1:{port}", site],
+                    "wordpress": [*php, site / "index.php"],
+                    "next": [PACKAGES / "node_modules/.bin/next", "start", "-H", "127.0.0.1", PACKAGES / "next"]}
+        return [*self.environment(), "NODE_EXTRA_CA_CERTS=" + ca_file, *programs[site.suffix or site.name]]
+
+
+LIBRARIES = {library.name: library for library in [
+    Library("wordpress", "WordPress", "wordpress", ("delete", "overwrite"), ("alloptions", "flush"), in_scripts="+scan"),
+    Library("mediawiki", "MediaWiki", "mediawiki.php", ("tombstone", "delete"), ("tags",)),
+    Library("laravel", "Laravel", "laravel.php", ("delete", "overwrite", "tags"), in_scripts="+exists"),
+    Library("symfony", "Symfony", "symfony.php", ("delete", "overwrite", "tags", "pattern"), in_scripts="+get +del +sscan +sunionstore"),
+    Library("rails", "Rails", "rails.ru", ("delete", "overwrite", "pattern")),
+    Library("django", "Django", "django_cache.py", ("delete", "overwrite", "pattern"), in_scripts="+incrby"),
+    Library("cacheops", "django-cacheops", "django_cacheops.py", ("tags",), ("pattern", "flush"), in_scripts="+setex +del +sadd +smembers"),
+    Library("keyv", "Keyv", "keyv.js", ("delete", "overwrite")),
+    Library("next", "Next.js", "next", ("tags",), ("path",), hides_errors=True),
+]}
+assert PAGE.read_text().count("\n| **") == len(LIBRARIES), f"a row of {PAGE.name} has no site"

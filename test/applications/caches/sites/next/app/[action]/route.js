@@ -1,0 +1,13 @@
+// A route of Next.js that uses its data cache.
+import {revalidatePath, revalidateTag, unstable_cache} from 'next/cache';
+import {answer, loadRow} from '../../../shop';
+
+const site = {
+  read: id => unstable_cache(loadRow, ['item'], {tags: [`row:${id}`], revalidate: 3600})(id),
+  invalidate: {tags: id => revalidateTag(`row:${id}`), path: () => revalidatePath('/read')},
+  others: unstable_cache(async () => true, ['untagged']),
+};
+
+export async function GET(request) {
+  return new Response(await answer(request.url, site));
+}

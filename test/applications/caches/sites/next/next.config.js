@@ -1,0 +1,5 @@
+module.exports = {
+  cacheHandler: require.resolve('./handler.js'),
+  cacheMaxMemorySize: 0,
+  experimental: {serverComponentsExternalPackages: ['mysql2']},
+};
