@@ -11,8 +11,8 @@ from caches.shops import HOME, PLACES, Row, Shop, far, until
 from sessions.websites import Failed
 
 # For each library. Readers prefer new rows, and editors pick any of the listed ones.
-PAGES_PER_S, CHANGES_PER_S, NEW_ROWS_PER_S = 6, 2, 2
-LISTED_ROWS, PAGE_ROWS = 120, 8
+PAGES_PER_S, CHANGES_PER_S, NEW_ROWS_PER_S = 4, 2, 2
+LISTED_ROWS, PAGE_ROWS = 120, 12
 EDITORS = [HOME] * 6 + list(PLACES)
 WAITING_MAX, TIMEOUT_S = 10, 10  # of a site's pages
 

@@ -31,7 +31,7 @@ class Library:
 
     def environment(self):
         return [f"DATABASE={self.name}", f"NODE_PATH={PACKAGES}/node_modules", f"UNPACKED={PACKAGES}/debian/usr/share",
-                f"PYTHONPATH={SITES.parents[1]}/sessions/sites", "NEXT_TELEMETRY_DISABLED=1", "PHP_CLI_SERVER_WORKERS=12"]
+                f"PYTHONPATH={SITES.parents[1]}/sessions/sites", "NEXT_TELEMETRY_DISABLED=1"]
 
     def command(self, port, ca_file):
         site = SITES / self.site

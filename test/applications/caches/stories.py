@@ -36,16 +36,14 @@ def stale(shop, rows, version, places=PLACES):
     return {place: n for place, n in counts.items() if n}
 
 
-def change_behind_partition(shop, *batches):
+def change_behind_partition(shop, rows):
     """The far region caches the rows, half of them through its leaf. Then the home region changes them."""
     shop.store.set_links(cut_off=FAR if isinstance(shop.store, shops.Anneal) else None)
-    for rows in batches:
-        shop.read(FAR, rows[::2])
-        cache(shop, EDGE, rows)
+    shop.read(FAR, rows[::2])
+    cache(shop, EDGE, rows)
     time.sleep(LATER_S)
-    for rows in batches:
-        shop.change(HOME, rows, 1)
-    time.sleep(TOMBSTONE_S * any(rows[0].way == "tombstone" for rows in batches))
+    shop.change(HOME, rows, 1)
+    time.sleep(TOMBSTONE_S * (rows[0].way == "tombstone"))
     shop.store.set_links()
 
 
@@ -80,8 +78,10 @@ def stale_without_rule(shop, batches):
     """Shows that the story can fail."""
     for client in shop.store.clients.values():
         client.ask_all([["CONFIG", "SET", "cache-keys", ""]])
-    change_behind_partition(shop, *batches)
-    counts = {rows[0].way: max(stale(shop, rows, 1, REGIONS).values(), default=0) for rows in batches}
+    counts = {}
+    for rows in batches:
+        change_behind_partition(shop, rows)
+        counts[rows[0].way] = max(stale(shop, rows, 1, REGIONS).values(), default=0)
     assert any(counts.values()), "nothing is stale even without the rule"
     return ", ".join(f"{way} {count}" for way, count in counts.items())
 
