@@ -73,8 +73,10 @@ class Run:
             time.sleep(AUDIT_AFTER_S)
             stale = sorted(sum(pool.map(users.audit, store.libraries), []))
         self.phases[name], self.dropped[name] = users, sum(n - before.get(client, 0) for client, n in drops().items())
-        for line in [*stale[:20], *sorted(set(users.errors))[:5]] * (self.name == 'anneal'):
+        for line in [*stale[:20], *(f'{n} failed pages of {error}' for error, n in users.errors.most_common(5))] * (self.name == 'anneal'):
             self.say('      ' + line)
+        if users.delay_s > 1:
+            self.say(f'      slow pages have delayed the requests by {users.delay_s:.0f} s')
         if unserved := [library.name for library in store.libraries if not users.counts[library.name, 'hits']]:
             raise RuntimeError(f'no hit for {", ".join(unserved)}')
 

@@ -1,4 +1,4 @@
-"""The readers and editors of make bench-caches. Their requests follow from the seed alone, and do not wait for each other."""
+"""The readers and editors of make bench-caches. Their requests follow from the seed alone."""
 import collections
 import concurrent.futures
 import contextlib
@@ -15,6 +15,7 @@ PAGES_PER_S, CHANGES_PER_S, NEW_ROWS_PER_S = 4, 2, 2
 LISTED_ROWS, PAGE_ROWS = 120, 12
 EDITORS = [HOME] * 6 + list(PLACES)
 WAITING_MAX, TIMEOUT_S = 10, 10  # of a site's pages
+NEAR_MAX, RETRY_S = 8, 0.5
 
 
 class Users:
@@ -24,7 +25,7 @@ class Users:
         self.store, self.first_id, self.cut_off, self.is_server_down = store, first_id, None, False
         self.histories, self.row_locks = collections.defaultdict(History), collections.defaultdict(threading.Lock)
         self.room = {(library.name, place): threading.Semaphore(WAITING_MAX) for library in store.libraries for place in PLACES}
-        self.counts, self.errors, self.lock = collections.Counter(), [], threading.Lock()
+        self.counts, self.errors, self.delay_s, self.lock = collections.Counter(), collections.Counter(), 0, threading.Lock()
 
     def row(self, library, n):
         return Row(library.ways[n % len(library.ways)], self.first_id + n)
@@ -55,7 +56,7 @@ class Users:
             self.count(library, reads=len(rows), hits=sum(copy.read_at < began for copy in copies), old=old)
         except Failed as e:
             self.count(library, failed=len(rows))
-            self.errors.append(f'{library.name}: {e}')
+            self.errors[f'{library.name} in {place}: {str(e).partition(": ")[2]}'] += 1
         finally:
             room.release()
 
@@ -71,6 +72,7 @@ class Users:
             with contextlib.suppress(Failed), self.request(library, [row]) as began:
                 Shop(self.store, library).change(place, [row], len(history.changes) + 1)
                 return not is_in_doubt(place) and Span(began, time.time())
+            time.sleep(RETRY_S)
 
         places = itertools.chain([wanted_place], itertools.repeat(HOME))
         with self.lock:
@@ -95,12 +97,20 @@ class Users:
                 yield at, self.read, library, rng.choice(list(PLACES)), [self.row(library, end - age) for age in sorted(ages)]
 
     def keep_visiting(self, stopping, rng):
-        began, futures = time.monotonic(), []
+        """Pages with a server in their own region wait mostly for the CPU. When they pile up, the whole schedule is delayed.
+        Otherwise timeouts and reconnects would keep a busy machine from ever recovering."""
+        near = {place for place in PLACES if any(self.store.regions[i] == place for i in self.store.nodes)}
+        began, futures, turns = time.monotonic(), [], threading.Semaphore(NEAR_MAX)
         with concurrent.futures.ThreadPoolExecutor(1000) as pool:
-            for at, *job in self.schedule(rng):
-                if stopping.wait(began + at - time.monotonic()):
+            for at, job, library, place, rows in self.schedule(rng):
+                if stopping.wait(began + self.delay_s + at - time.monotonic()):
                     break
-                futures.append(pool.submit(*job))
+                futures.append(pool.submit(job, library, place, rows))
+                if job == self.read and place in near:
+                    futures[-1].add_done_callback(lambda _: turns.release())
+                    if not turns.acquire(blocking=False):
+                        turns.acquire()
+                        self.delay_s = time.monotonic() - began - at
         for future in futures:
             future.result()
 
