@@ -15,9 +15,9 @@ PYTEST  = BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B -m pytest -q -rs -p no:cachepro
 APPLICATION_PACKAGES := python3-celery python3-rq ruby-sidekiq nginx-light php-memcached ruby-dalli \
             php-symfony-cache php-symfony-rate-limiter python3-djangorestframework python3-limits ruby-rack-attack
 SESSION_PACKAGES := haproxy python3-django python3-django-redis php-cli php-laravel-framework php-redis puma ruby-connection-pool ruby-redis-rack
-CACHE_PACKAGES := haproxy mariadb-server-core mariadb-client-core php-cli php-intl php-mbstring php-mysql php-xml php-redis php-laravel-framework \
-            php-symfony-cache puma ruby-activesupport ruby-connection-pool ruby-mysql2 ruby-rack ruby-redis python3-django-cacheops \
-            python3-django-redis python3-mysqldb
+# Beside those of the sessions.
+CACHE_PACKAGES := mariadb-server-core mariadb-client-core php-intl php-mbstring php-mysql php-xml php-symfony-cache ruby-activesupport ruby-mysql2 \
+            python3-django-cacheops python3-mysqldb
 # make test THREADS=128 gives so many threads to each server whose test does not choose.
 ifdef THREADS
 export ANNEAL_THREADS := $(THREADS)
@@ -127,7 +127,6 @@ session-deps: deps
 	@sh test/deps/packages.sh $(SESSION_PACKAGES)
 	@sh test/deps/node.sh test/applications build/applications
 
-# After session-deps, since two runs of apt cannot overlap.
 cache-deps: session-deps
 	@sh test/deps/packages.sh $(CACHE_PACKAGES)
 	@sh test/deps/caches.sh build/caches
