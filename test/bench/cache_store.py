@@ -114,11 +114,13 @@ class Run:
         yield 'changes', f'{self.total("changes"):,}{so_far}'
         for phase in self.args.only:
             cells = {'stale entries, older fills / races': both(OUTLIVED, RACED, phase=phase), 'hit ratio': hit_ratio(phase=phase),
-                     'reads of an old value': f'{self.total("old", phase):,}', 'reads, answered / failed': both('reads', 'failed', phase=phase),
+                     'reads of an old value': f'{self.total("old", phase):,}',
+                     'reads, answered / failed': both('reads', 'failed', phase=phase),
                      'drops by the rule, on all members': self.dropped.get(phase)}
             yield from ((f'{phase}: {name}', cell if phase in self.phases else '-') for name, cell in cells.items())
         for name in self.args.libraries:
-            yield f'{name}: stale entries, older fills / races; hit ratio', f'{both(OUTLIVED, RACED, library=name)}; {hit_ratio(library=name)}'
+            yield (f'{name}: stale entries, older fills / races; hit ratio',
+                   f'{both(OUTLIVED, RACED, library=name)}; {hit_ratio(library=name)}')
 
 
 def main():

@@ -3,6 +3,7 @@ import collections
 import concurrent.futures
 import contextlib
 import itertools
+import math
 import threading
 import time
 
@@ -37,13 +38,16 @@ class Users:
     @contextlib.contextmanager
     def request(self, library, rows):
         """Yields its start, by the clock that the database reads too."""
-        began = time.time()
+        began, goes_on = time.time(), False
         try:
             yield began
+        except Failed as e:
+            goes_on = isinstance(e.__context__, TimeoutError)  # the site may store its copies at any later time
+            raise
         finally:
             with self.lock:
                 for row in rows:
-                    self.histories[library.name, row].requests.append(Span(began, time.time()))
+                    self.histories[library.name, row].requests.append(Span(began, math.inf if goes_on else time.time()))
 
     def read(self, library, place, rows):
         room = self.room[library.name, place]

@@ -9,5 +9,7 @@ const site = {
 };
 
 export async function GET(request) {
+  // The handler hides its failures, so an invalidation would be lost.
+  if (globalThis.storeClient?.isReady === false) return new Response('the store is not connected', {status: 500});
   return new Response(await answer(request.url, site));
 }
