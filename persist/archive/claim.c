@@ -285,7 +285,7 @@ void claim_watch(struct archive *a) {
     case CLAIM_OBJECTING:
         if (!creation_over(a, &c->creation)) break;
         if (c->creation.state == CREATION_MADE) {
-            archive_log_failure(a, "another process that claims to be this node was refused");
+            archive_log(a, "another process that claims to be this node was refused");
             c->watched++;
             wait_for_claims(a);
         } else {

@@ -369,6 +369,17 @@ STORY(later_claims_are_refused_until_one_was_taken) {
            "log 'another process has become node 1 while this one did not answer'; compared+1; [stopped]");
 }
 
+STORY(each_refused_claim_is_logged) {
+    boot_quietly();
+    script.shown = CLAIMS;
+    put_claim(OBJECT_CLAIM, 2, "there");
+    put_claim(OBJECT_CLAIM, 3, "there");
+    pass(3 * SECOND);
+    EXPECT("@1; HEAD claim/1/2; CREATE verdict/1/2 (refused); log 'another process that claims to be this node was refused'; "
+           "@2; HEAD claim/1/3; CREATE verdict/1/3 (refused); log 'another process that claims to be this node was refused'; "
+           "@3; HEAD claim/1/4; compared+1");
+}
+
 STORY(a_process_looks_for_its_own_claim_after_a_pause) {
     boot_quietly();
     script.shown = CLAIMS;
@@ -1667,6 +1678,7 @@ int main(void) {
         cmocka_unit_test(a_claim_whose_number_was_taken_or_passed_is_made_again),
         cmocka_unit_test(a_claim_that_cannot_be_found_stops_the_start),
         cmocka_unit_test(later_claims_are_refused_until_one_was_taken),
+        cmocka_unit_test(each_refused_claim_is_logged),
         cmocka_unit_test(a_process_looks_for_its_own_claim_after_a_pause),
         cmocka_unit_test(old_claims_are_deleted_though_requests_fail),
         cmocka_unit_test(a_start_reads_the_newest_checkpoint_and_the_segments),
