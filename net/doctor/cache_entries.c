@@ -46,9 +46,9 @@ static const char *const SESSION_MARKS[] = {"\"_token\";s:40", "\"_token\":\"", 
                                             "_csrf_token\6",   "_auth_user_",   "_sf2_"};
 
 /* The first three are CACHE_USUAL_EXCEPTIONS. Blocks and clocks are not locks. */
-static const char *const EXCEPTIONS[] = {"*sess*",     "*cart*",      "*[^bBcC]lock*", "*Sess*",    "*SESS*",      "*Cart*",
-                                         "*Lock*",     "*LOCK*",      "*[bB]asket*",   "*mutex*",   "*semaphore*", "*[tT]hrottle*",
-                                         "*[lL]imit*", "*[bB]ucket*", "*[cC]ounter*",  "*[tT]oken*"};
+static const char *const EXCEPTIONS[] = {"*sess*",     "*cart*",      "*[^bBcC]lock*", "*Sess*",     "*SESS*",       "*Cart*",
+                                         "*Lock*",     "*LOCK*",      "*[bB]asket*",   "*mutex*",    "*semaphore*",  "*[tT]hrottle*",
+                                         "*[lL]imit*", "*[bB]ucket*", "*[cC]ounter*",  "*[tT]oken*", "*__*[tT]ags__"};
 
 static struct bytes head_of(struct bytes text, size_t most) { return bytes_of(text.data, min_u64(text.len, most)); }
 
@@ -104,10 +104,15 @@ static bool is_of_keyv(struct bytes value) {
     return text_starts_with(value, "{\"value\":") && text_has(text_from(value, sub_or_zero(value.len, EXPIRES_BYTES)), ",\"expires\":");
 }
 
+static bool is_of_next_js(struct bytes value) {
+    return text_starts_with(value, "{\"lastModified\":") && text_has(head_of(value, SEARCHED_BYTES_MAX), ",\"lifespan\":");
+}
+
 /* Django with a KEY_PREFIX stores pickles under names like shop:1:page. */
 bool cache_has_value(struct bytes key, struct bytes value) {
     bool is_pickle = value.len > 2 && value.data[0] == 0x80 && value.data[1] >= 2 && value.data[1] <= 5;
-    return is_pickle ? text_starts_with(text_from(key, end_of_part(key, 0, ":")), "1:") : is_of_keyv(value) || matches_any(VALUES, value);
+    if (is_pickle) return text_starts_with(text_from(key, end_of_part(key, 0, ":")), "1:");
+    return is_of_keyv(value) || is_of_next_js(value) || matches_any(VALUES, value);
 }
 
 bool cache_holds_session(struct bytes key, struct bytes value) {
@@ -122,6 +127,8 @@ uint32_t cache_exception_for(struct bytes key) {
         if (glob_match(bytes_str(EXCEPTIONS[i]), head_of(key, SEARCHED_BYTES_MAX), false)) return 1U << i;
     return 0;
 }
+
+uint32_t cache_exception_beside(struct bytes value) { return is_of_next_js(value) ? cache_exception_for(bytes_str("__sharedTags__")) : 0; }
 
 void cache_put_exceptions(uint32_t exceptions, struct buf *out) {
     for (size_t i = 0; i < sizeof EXCEPTIONS / sizeof *EXCEPTIONS; i++)

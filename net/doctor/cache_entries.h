@@ -14,6 +14,8 @@ bool cache_holds_session(struct bytes key, struct bytes value); /* frameworks st
 /* Sets of `except` clauses, for keys whose writes must not be dropped. Each is a bit. */
 #define CACHE_USUAL_EXCEPTIONS 7U               /* sessions, carts and locks, which a sample may miss */
 uint32_t cache_exception_for(struct bytes key); /* 0: none fits */
+/* For the hashes in which this entry's library indexes its tags. A sample would miss so few keys. */
+uint32_t cache_exception_beside(struct bytes value);
 void cache_put_exceptions(uint32_t exceptions, struct buf *out);
 
 #endif

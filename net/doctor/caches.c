@@ -79,6 +79,7 @@ static void note_entry(struct key *key, void *arg) {
     struct cache *c = find_or_add(s->all, &prefix);
     if (!c) return;
     c->is_named |= is_named;
+    c->exceptions |= cache_exception_beside(value);
     c->clue.seen_us = s->now.mono_us;
     clue_keep_key(&c->clue, name);
     count_entry(c, clue_key(&c->clue));

@@ -266,6 +266,9 @@ TEST(cache_libraries_get_a_line_that_ends_their_finding) {
         assert_like(after_filling(cases[i][0], "CONFIG SET cache-keys old:"), expected);
         assert_like(ask(a, "CONFIG SET cache-keys \"%s" EXCEPTS "\"\nANNEAL DOCTOR", cases[i][1]), NONE);
     }
+    const char *page = "SET next:/items/# '{\"lastModified\":1,\"lifespan\":null,\"tags\":[]}'";
+    assert_like(after_filling(page, "PING"), "~ next:" EXCEPTS " except *__*[tT]ags__\n~");
+    assert_like(after_filling(page, "HSET next:__sharedTags__ /items/1 []"), "~ next:" EXCEPTS " except *__*[tT]ags__\n~");
     assert_like(after_filling("SET :1:item# x", "SET :1:throttle_7 x"), "~" EXCEPTS " except *[tT]hrottle*\n~");
     close_pair();
 }
