@@ -35,7 +35,7 @@ test-gate: deps ## the fixed list that .ci/run runs after make test: lint, seeds
 test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
-hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions or ONLY=known
+hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions,caches,fills or ONLY=known
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/hunt/hunt.py --time '$(or $(TIME),20m)' $(if $(ONLY),--only '$(ONLY)') --jobs $(JOBS) --fuzzers $(FUZZ_TARGETS)
 
 lint: deps ## includes between folders, texts of planted faults, and linters on new files; QUICK=1 leaves clang-tidy out, DEEP=1 follows more paths

@@ -8,7 +8,7 @@ import sys
 BUILD, SAN = os.environ.get("BUILD", "build"), os.environ.get("SAN", "")
 PYTHON = f"{sys.executable} -B"
 IN_BUILD = f"BUILD={BUILD} SAN={SAN} " * (BUILD != "build")
-SERVER = f"{BUILD}/anneal-server"
+SERVER, SIM_CACHE_KEYS = f"{BUILD}/anneal-server", f"{BUILD}/test/unit/sim_cache_keys"
 SEEDS_AT_ONCE, STRESS_S, FUZZ_S = 20, 20, 10
 DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_leaf": 20000, "_users": 500}
 SHORT_SESSIONS = "--systems anneal --seconds 6 --sessions 6000 --may-skip"
@@ -34,6 +34,7 @@ def in_turn(choices):
 
 def all_kinds(fuzzers):
     sim = (Trial(f"{BUILD}/anneal-sim --seed {seed} --seeds {SEEDS_AT_ONCE} --ops 1000 --tally", SEEDS_AT_ONCE) for seed in new_seeds())
+    fills = (Trial(f"FIRST={seed} SEEDS={SEEDS_AT_ONCE} CASES='no_fill*' {SIM_CACHE_KEYS}", SEEDS_AT_ONCE) for seed in new_seeds())
     lives = (Trial(f"{IN_BUILD}{PYTHON} test/lives/run.py --first {seed} --jobs 1 --tally") for seed in new_seeds())
     stress = (Trial(f"{IN_BUILD}{PYTHON} test/stress/run.py --seed {seed} --seconds {STRESS_S} --tally{more}")
               for seed, more in zip(new_seeds(), in_turn(["", "", " --regions 3 --clients 9"])))
@@ -46,7 +47,8 @@ def all_kinds(fuzzers):
     caches = (Trial(f"{IN_BUILD}{PYTHON} test/bench/cache_store.py {SHORT_CACHES} --libraries {libraries} --seed {seed}")
               for seed, libraries in zip(new_seeds(), in_turn(CACHE_LIBRARIES)))
     return [
-        Kind("sim", 28, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
+        Kind("sim", 26, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
+        Kind("fills", 2, [SIM_CACHE_KEYS], fills, is_cpu_bound=True),
         Kind("lives", 32, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5", "ce438d6e"))],
              lives, has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
