@@ -2,6 +2,7 @@
 #ifndef ANNEAL_GOSSIP_REPLICATION_JOINING_H
 #define ANNEAL_GOSSIP_REPLICATION_JOINING_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #define FIRST_COPY_TEXT_MAX 96
