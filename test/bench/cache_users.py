@@ -8,7 +8,7 @@ import threading
 import time
 
 from cache_judge import History, Span
-from caches.shops import HOME, PLACES, Row, Shop, far, until
+from caches.shops import HOME, PLACES, REGIONS, Row, Shop, far, until
 from sessions.websites import Failed
 
 # For each library. Readers prefer new rows, and editors pick any of the listed ones.
@@ -65,7 +65,7 @@ class Users:
             room.release()
 
     def change(self, library, wanted_place, row):
-        """A change that fails is repeated at home, as a job would be. So every change has its invalidation."""
+        """A change that fails is repeated, as a job would be. So every change has its invalidation."""
         def is_in_doubt(place):
             return library.hides_errors and not self.store.serving.issuperset(self.store.nodes_for(PLACES[place]))
 
@@ -78,7 +78,7 @@ class Users:
                 return not is_in_doubt(place) and Span(began, time.time())
             time.sleep(RETRY_S)
 
-        places = itertools.chain([wanted_place], itertools.repeat(HOME))
+        places = itertools.chain([wanted_place], itertools.cycle(REGIONS[:2]))
         with self.lock:
             history, row_lock = self.histories[library.name, row], self.row_locks[library.name, row]
         with row_lock:
@@ -139,7 +139,7 @@ class Users:
         stale = collections.defaultdict(list)
         for place in reversed(PLACES) if len(self.store.nodes) > 1 else [HOME]:
             for row, copy in zip(changed, self.read_surely(library, place, list(changed))):
-                if verdict := changed[row].verdict(*copy):
+                if verdict := changed[row].verdict(*copy, library.loses_tags):
                     stale[row, copy, verdict].append(place)
         self.count(library, **collections.Counter(verdict for _, _, verdict in stale))
         return [f'{verdict}: {library.name}, {row.way} of row {row.id}, in {" ".join(places)}; read at {copy.read_at:.3f}, changed after '

@@ -21,3 +21,9 @@ def test_a_stale_copy_is_judged_by_the_end_of_its_fill_and_the_last_change(fill,
 def test_a_read_is_old_only_after_the_change_was_answered():
     history = History([CHANGE])
     assert [history.is_old(0, 10.05), history.is_old(0, 10.2), history.is_old(1, 10.2)] == [False, True, False]
+
+
+def test_only_a_fill_during_a_change_can_have_lost_its_tags():
+    history = History([CHANGE, Span(20, 20.1)])
+    assert history.verdict(1, 10.05, loses_tags=True) == RACED
+    assert history.verdict(1, 10.2, loses_tags=True) == history.verdict(1, 10.05) == OUTLIVED

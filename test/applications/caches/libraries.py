@@ -18,6 +18,7 @@ class Library:
     rare_ways: tuple = ("flush",)  # too costly for the benchmark, which changes rows all the time
     in_scripts: str = ""  # the rights that only its scripts use
     hides_errors: bool = False  # its site cannot tell that an invalidation has failed
+    loses_tags: bool = False  # of an entry that is filled while an invalidation runs, also on one Redis
 
     def __post_init__(self):
         row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
@@ -52,6 +53,6 @@ LIBRARIES = {library.name: library for library in [
     Library("django", "Django", "django_cache.py", ("delete", "overwrite", "pattern"), in_scripts="+incrby"),
     Library("cacheops", "django-cacheops", "django_cacheops.py", ("tags",), ("pattern", "flush"), in_scripts="+setex +del +sadd +smembers"),
     Library("keyv", "Keyv", "keyv.js", ("delete", "overwrite")),
-    Library("next", "Next.js", "next", ("tags",), ("path",), hides_errors=True),
+    Library("next", "Next.js", "next", ("tags",), ("path",), hides_errors=True, loses_tags=True),
 ]}
 assert PAGE.read_text().count("\n| **") == len(LIBRARIES), f"a row of {PAGE.name} has no site"
