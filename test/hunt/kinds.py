@@ -48,7 +48,6 @@ def all_kinds(fuzzers):
               for seed, libraries in zip(new_seeds(), in_turn(CACHE_LIBRARIES)))
     return [
         Kind("sim", 26, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("fills", 2, [SIM_CACHE_KEYS], fills, is_cpu_bound=True),
         Kind("lives", 32, [SERVER, *(f"build/releases/{old}/anneal-server" for old in ("b70f733", "f74675ce", "64a174d5", "ce438d6e"))],
              lives, has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
@@ -57,4 +56,5 @@ def all_kinds(fuzzers):
         Kind("races", 2, ["all"], races),
         Kind("sessions", 6, [SERVER, "session-deps"], sessions),
         Kind("caches", 4, [SERVER, "cache-deps"], caches),
+        Kind("fills", 2, [SIM_CACHE_KEYS], fills, is_cpu_bound=True),
     ]
