@@ -1,4 +1,5 @@
 /* Strings and counters. Conditions (NX, IFEQ, MSETNX) are checked on this node only. If one fails, nothing is written or replicated. */
+#include "core/hot.h"
 #include "lattice/operations/integer.h"
 #include "net/commands/types/cache.h"
 #include "net/commands/engine/final.h"
@@ -156,11 +157,21 @@ static void describe_set(const struct call *call, struct description *d) {
     if (good && (o.xx || o.keep_ttl || o.comparison)) d->at->flags |= USE_ASKS;
 }
 
-static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
-    if (o->nx) shard_begin_add(place->shard, place->ref.name);
+static void store_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
     if (o->unit) shard_set_until(place->shard, place->ref, value, o->at_ms, call->now_ms);
     else shard_set(place->shard, place->ref, value, o->keep_ttl, call->now_ms);
-    if (o->nx) shard_end_add(place->shard);
+}
+
+/* Inlined, its saved registers would cost each plain SET. */
+static OUTLINED void add_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
+    shard_begin_add(place->shard, place->ref.name);
+    store_text(call, place, value, o);
+    shard_end_add(place->shard);
+}
+
+static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
+    if (o->nx) add_text(call, place, value, o);
+    else store_text(call, place, value, o);
 }
 
 /* Replies to SET, and returns true if the value is to be written. `allowed`: the conditions other than NX and XX hold. */
