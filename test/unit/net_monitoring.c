@@ -106,7 +106,7 @@ TEST(info_counts_what_clients_do) {
     host_sample(&a->host);
     assert_like(fields(a, "stats"), "~ instantaneous_ops_per_sec:5 total_net_input_bytes:2048 total_net_output_bytes:5120 total_reads_processed:3 "
                 "total_writes_processed:4 instantaneous_input_kbps:1.00 instantaneous_output_kbps:2.50 keyspace_hits:1 keyspace_misses:3 "
-                "active_defrag_hits:0 active_defrag_misses:0 total_active_defrag_time:0 evicted_keys:0 "
+                "active_defrag_hits:0 active_defrag_misses:0 total_active_defrag_time:0 cache_keys_dropped:0 cache_keys_nx_conflicts:0 evicted_keys:0 "
                 "evicted_keys_lost:0 evicted_keys_everywhere:0 expired_keys_held:0 expired_keys_held_bytes:0 expired_keys_budget_bytes:67108864 expired_keys_early:0 "
                 "members_in_grace:0 late_counts_dropped:0 "
                 "pubsub_channels:1 pubsub_patterns:2 pubsubshard_channels:3 tracking_total_keys:4 rejected_connections:4 ");

@@ -377,7 +377,7 @@ STORY(each_refused_claim_is_logged) {
     pass(3 * SECOND);
     EXPECT("@1; HEAD claim/1/2; CREATE verdict/1/2 (refused); log 'another process that claims to be this node was refused'; "
            "@2; HEAD claim/1/3; CREATE verdict/1/3 (refused); log 'another process that claims to be this node was refused'; "
-           "@3; HEAD claim/1/4; compared+1");
+           "@3; HEAD claim/1/4");
 }
 
 STORY(a_process_looks_for_its_own_claim_after_a_pause) {
