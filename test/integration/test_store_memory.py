@@ -223,10 +223,11 @@ def test_a_small_node_loads_a_long_log_and_keeps_the_writes_that_only_it_has():
         assert small.wait(1, 60000) == 1
         cluster.nodes[1].kill()
         write_pages(small, range(PAGES, PAGES + 50))
-        newest = [key for key in small.keys() if int(key.split(b":")[1]) >= PAGES]
+        newest = [n for n in range(PAGES, PAGES + 50) if small.get(f"page:{n}")]
         small = restarted(cluster, 0)
         assert_within_bound(small)
-        assert newest and set(newest) <= set(small.keys())
+        assert newest
+        assert_has_pages(small, newest)
 
 
 @pytest.mark.parametrize("source", ["checkpoint", "rdb"])

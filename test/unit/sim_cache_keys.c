@@ -231,7 +231,10 @@ static struct outcome play(uint64_t seed, const char *rule) {
     return o;
 }
 
-static uint64_t from_environment(const char *name, uint64_t usual) { return getenv(name) ? strtoull(getenv(name), NULL, 10) : usual; }
+static uint64_t from_environment(const char *name, uint64_t usual) {
+    const char *text = getenv(name);
+    return text ? strtoull(text, NULL, 10) : usual;
+}
 
 static void no_fill_outlives_an_invalidation_and_restarts_keep_the_cache_warm(void **state) {
     uint64_t first = from_environment("FIRST", 1), failed = 0;
