@@ -13,7 +13,7 @@
 #define MEMBER_BYTES_MAX 1024U /* a longer member is no key's name */
 #define PREFIXES_MAX 8U
 
-/* What the node knew when a write arrived. */
+/* A write's arrival time, and the time of the last invalidation before it. */
 struct moment {
     uint64_t key_hash;
     int64_t arrived_ms; /* 0: the node did not serve yet */
