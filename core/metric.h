@@ -28,9 +28,10 @@
 enum metric_type {
     METRIC_COUNTER, /* uint64_t; only grows, until the node starts again or somebody resets it */
     METRIC_GAUGE,   /* int64_t; as it is now */
-    METRIC_TEXT,    /* char [METRIC_TEXT_BYTES] */
+    METRIC_TEXT,    /* char [METRIC_TEXT_BYTES]; with the unit MESSAGE, char [METRIC_MESSAGE_BYTES] */
 };
 #define METRIC_TEXT_BYTES 384
+#define METRIC_MESSAGE_BYTES 1280
 
 #define METRIC_UNITS(X)                                                           \
     X(COUNT, "count")                                                             \
@@ -44,6 +45,7 @@ enum metric_type {
     X(NUMBER, "number")        /* that says which one, not how many: a port */    \
     X(YES, "1 or 0")                                                              \
     X(OK, "ok or err")         /* held as 1 or 0 */                               \
+    X(MESSAGE, "-")            /* another program's error, with names and ids */  \
     X(NONE, "-")
 enum metric_unit {
 #define X(symbol, text) METRIC_##symbol,
@@ -65,10 +67,10 @@ struct metric_table {
     size_t count;
 };
 
-#define METRIC_FIELD(name, type, unit, help) METRIC_FIELD_##type(name)
-#define METRIC_FIELD_COUNTER(name) uint64_t name;
-#define METRIC_FIELD_GAUGE(name) int64_t name;
-#define METRIC_FIELD_TEXT(name) char name[METRIC_TEXT_BYTES];
+#define METRIC_FIELD(name, type, unit, help) METRIC_FIELD_##type(name, unit)
+#define METRIC_FIELD_COUNTER(name, unit) uint64_t name;
+#define METRIC_FIELD_GAUGE(name, unit) int64_t name;
+#define METRIC_FIELD_TEXT(name, unit) char name[METRIC_##unit == METRIC_MESSAGE ? METRIC_MESSAGE_BYTES : METRIC_TEXT_BYTES];
 #define METRIC_ROW(owner, name, type, unit, help) {#name, METRIC_##type, METRIC_##unit, offsetof(owner, name), help},
 #define METRIC_TABLE(prefix, ...) \
     {prefix, (const struct metric[]){__VA_ARGS__}, sizeof (const struct metric[]){__VA_ARGS__} / sizeof (struct metric)}

@@ -118,6 +118,11 @@
 
 #define PERSISTENCE(X)                                                                                             \
     X(loading, GAUGE, YES, "whether the node has just started, and clients get LOADING")                           \
+    X(loading_start_time, GAUGE, UNIX_TIME, "when the node started; 0 unless it is loading")                       \
+    X(loading_total_bytes, GAUGE, BYTES, "size of what the node is reading: its dir, its SSD, the object store or the files of Redis") \
+    X(loading_loaded_bytes, GAUGE, BYTES, "the part of loading_total_bytes that is read")                          \
+    X(loading_loaded_perc, GAUGE, NUMBER, "that part in percent; during the initial sync, the part of the shards") \
+    X(loading_eta_seconds, GAUGE, SECONDS, "estimated time until loading_total_bytes are read; 0: unknown")        \
     X(joining, GAUGE, YES, "whether the node has loaded its own data, and is still syncing with its peers")        \
     X(joining_shards_left, GAUGE, COUNT, "shards that the initial sync has yet to complete")                       \
     X(joining_stage, TEXT, NONE, "what the initial sync waits for: peers, writes, values; or done")                \
@@ -149,7 +154,7 @@
     X(object_store_checkpoint_in_progress, GAUGE, YES, "whether this node is storing a checkpoint")                        \
     X(object_store_failing_uploads, GAUGE, COUNT, "uploads that keep failing; they are retried")                           \
     X(object_store_lacks_object, GAUGE, YES, "whether the restore waits for a missing or damaged object")                  \
-    X(object_store_last_error, TEXT, NONE, "the last failure")
+    X(object_store_last_error, TEXT, MESSAGE, "the last failure; /metrics leaves its names and numbers out")
 
 #define THREADS(X)                                                                                         \
     X(total_commands_processed, COUNTER, COUNT, "commands run")                                            \
@@ -224,7 +229,7 @@
     X(decided_rule, TEXT, NONE, "settled; or after a change of decided-keys or decided-databases: waiting, copying or sweeping") \
     X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
     X(decided_store_lacks_object, GAUGE, YES, "whether the restore of decided keys waits for a missing or damaged object") \
-    X(decided_store_last_error, TEXT, NONE, "the last failure of the object store for decided keys")                     \
+    X(decided_store_last_error, TEXT, MESSAGE, "the last failure of the object store for decided keys")                     \
     X(decided_store_failures, COUNTER, COUNT, "failed store requests for decided keys; they are retried")                \
     X(decided_keys, GAUGE, COUNT, "decided keys, as the leader has last said")                                           \
     X(decided_memory, GAUGE, BYTES, "memory of the decided keys on each voter, which is part of its used_memory")
@@ -428,6 +433,17 @@ static void take_object_store(struct host *h, struct snapshot *s) {
     set_text(s->object_store_last_error, "%s", s->archive.why);
 }
 
+static void take_loading(struct host *h, struct snapshot *s) {
+    struct load_figures load = load_progress_look(&h->load_progress, node_now(h->node).mono_us);
+    int64_t shards = h->node->shard_count;
+    bool copies = s->joining && !load.source && strcmp(s->joining_stage, "peers") != 0;
+    s->loading_start_time = h->started.wall_ms / 1000;
+    s->loading_total_bytes = load.total_bytes;
+    s->loading_loaded_bytes = load.loaded_bytes;
+    s->loading_loaded_perc = copies ? 100 * (shards - s->joining_shards_left) / shards : load.percent;
+    s->loading_eta_seconds = load.left_s;
+}
+
 static void take_persistence(struct host *h, struct snapshot *s) {
     struct keeper *keeper = h->node->keeper;
     if (keeper) keeper_status(keeper, &s->keeper);
@@ -437,6 +453,7 @@ static void take_persistence(struct host *h, struct snapshot *s) {
     struct first_copy copy = gossip_first_copy(h->node->gossip);
     set_text(s->joining_stage, "%s", copy.word);
     s->joining_stalled_ms = copy.stalled_ms;
+    if (s->loading) take_loading(h, s);
     s->rdb_bgsave_in_progress = s->aof_rewrite_in_progress = s->keeper.saving;
     s->rdb_last_save_time = (s->keeper.saved_at_ms ? s->keeper.saved_at_ms : h->started.wall_ms) / 1000;
     s->rdb_last_bgsave_status = s->aof_last_bgrewrite_status = s->keeper.last_save == STATUS_OK;

@@ -164,7 +164,7 @@
     X("min-replicas-max-lag", MIN_REPLICAS_MAX_LAG, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, INT32_MAX, "",                                             \
       "a node counts for min-replicas-to-write until it is down, or silent for more than this many seconds; 0: turns that option off")               \
     X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \
-      "how many seconds a stopping node waits for its peers to get its writes; if writes are lost, the exit code is 2")                              \
+      "how many seconds a stopping node waits for its peers and its object store to get its writes; if writes are lost, the exit code is 2")         \
     /* Leaves */                                                                                                                                     \
     X("upstream", UPSTREAM, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                                   \
       "makes this node a leaf: HOST:PORT of client ports of members, separated by commas; empty: it is a member")                                    \

@@ -42,7 +42,7 @@ void card_write(struct gossip *g, struct wire_writer *w, const struct notice *no
     wire_u64(w, SECTION_CARD);
     wire_u64(w, running_us > 0 ? (uint64_t)running_us / MS : 0);
     wire_u64(w, g->config.home);
-    wire_u64(w, (g->duplicate.held ? CARD_HELD : 0U) | mismatch_flags(g));
+    wire_u64(w, (g->duplicate.held ? CARD_HELD : 0U) | (g->own.stops ? CARD_STOPS : 0U) | mismatch_flags(g));
     wire_u64(w, g->duplicate.rival);
     wire_u64(w, g->config.shard_count);
     wire_bytes(w, bytes_str(g->config.cluster_name));

@@ -285,7 +285,7 @@ struct gossip {
         bool begun, joined;   /* it has; this node has the data of the others */
         bool has_writes, has_values; /* the two steps to that (joining.c) */
         bool lacks_persistent;       /* the first scan for keys without a TTL has not ended (fill.c) */
-        bool leaving;
+        bool stops, leaving;
         int64_t refused_us;   /* when a member last said that the cluster has no place for this node; 0: never */
         bool refused;         /* and no member has accepted it since */
         bool recovered;       /* this node started with data from its disk, */

@@ -300,6 +300,44 @@ struct parting_news parting_look(struct parting *p) {
     return news;
 }
 
+void parting_announce(struct parting *p) {
+    struct gossip *g = enter(p);
+    g->own.stops = g->own.members_changed = true;
+    for (uint32_t i = 0; i < g->member_count && !gossip_paused(g); i++) {
+        members_note_change(g, g->members[i]); /* the table is repeated for a while */
+        if (g->members[i]->up) members_send(g, g->members[i], false);
+    }
+    pthread_mutex_unlock(&g->lock);
+}
+
+static bool stays(const struct gossip *g, const struct member *m) {
+    if (!member_counts(m) || m->process.flags & CARD_STOPS) return false;
+    return m->place.disk == DISK_KEPT || (m->up && speaks(g, m));
+}
+
+/* A member that is stopping answers for its own writes, as does one that keeps running. */
+static bool is_inherited(struct gossip *g, uint32_t s, const struct vclock_entry *e) {
+    bool is = !is_owed(g, e->replica) || replica_is_past(g->config.replicas, e->replica);
+    uint64_t last = e->replica == g->config.self_index ? without_expiring(g, s, e->counter) : e->counter;
+    for (uint32_t i = 0; i < g->member_count && !is; i++)
+        is = stays(g, g->members[i]) && member_confirmed(g, g->members[i], s, e->replica) >= last;
+    return is;
+}
+
+bool parting_has_heir(struct parting *p) {
+    struct gossip *g = enter(p);
+    struct vclock applied = {0};
+    bool has = false;
+    for (uint32_t i = 0; i < g->member_count; i++) has = has || stays(g, g->members[i]);
+    for (uint32_t s = 0; s < g->config.shard_count && has; s++) {
+        copy_applied(g, s, &applied);
+        VCLOCK_EACH(e, &applied) has = has && is_inherited(g, s, e);
+    }
+    vclock_fini(&applied);
+    pthread_mutex_unlock(&g->lock);
+    return has;
+}
+
 /* Replicas that were retired meanwhile are in no digest any more, and not in `applied`. */
 static bool is_behind(const struct parting *p, const struct member *m, uint32_t s, const struct vclock *applied) {
     VCLOCK_EACH(e, &p->due[s]) {

@@ -19,6 +19,11 @@ void parting_remember(struct parting *p);
 /* Excludes this node's later writes from the check. */
 void parting_mark(struct parting *p);
 
+/* Tells the members that this node is stopping, and that its data end with it. */
+void parting_announce(struct parting *p);
+/* True if members that keep running, or have a disk, have all writes that this node is responsible for. */
+bool parting_has_heir(struct parting *p);
+
 struct parting_news {
     uint64_t unconfirmed; /* writes that no other member is known to have, with their values; 0 if there is no other member */
     uint32_t lagging;     /* members that are connected and not down, and lack writes of this node, or unconfirmed ones */

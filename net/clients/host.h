@@ -16,6 +16,7 @@
 #include "net/clients/limits.h"
 #include "net/clients/monitors.h"
 #include "net/clients/key_uses.h"
+#include "net/clients/load_progress.h"
 #include "net/clients/quota.h"
 #include "net/clients/write_guards.h"
 #include "net/node/node.h"
@@ -111,6 +112,8 @@ struct host {
     atomic_bool no_last_save; /* SHUTDOWN NOSAVE */
     atomic_bool loading; /* what the node had before: most commands are refused, */
     atomic_bool joining; /* and then, until it has what the other nodes have */
+    struct load_progress load_progress;
+    bool has_own_data; /* dir had merged keys or a Raft log at the start, so the node starts without its object store */
     struct write_guards write_guards;
     const struct renames *renames; /* rename-command; NULL: none */
     bool is_from_redis; /* see net/main/from_redis_posix.h */

@@ -341,6 +341,7 @@ int64_t backup_step(struct backup *b) {
     struct host *h = b->config.host;
     struct now now = node_now(h->node);
     if (atomic_load(&h->node->room.most)) mem_share_arena();
+    if (atomic_load(&b->stops)) store_hurry(&b->config.store);
     while (run_job(b, now)) continue;
     bool is_current = (b->job == IDLE && !is_held_up(b)) || b->job == RESTORING;
     if (b->raft_backup.failures != atomic_load(&host_consensus(h)->backup_failures)) publish_failure(b, host_consensus(h));

@@ -21,7 +21,7 @@ struct consensus {
     const char *_Atomic refusal; /* the error for writes while this node leads, or NULL */
     atomic_bool restore_lacks_object;
     pthread_mutex_t lock; /* guards backup_error */
-    char backup_error[METRIC_TEXT_BYTES];
+    char backup_error[METRIC_MESSAGE_BYTES];
 };
 static inline struct consensus *host_consensus(const struct host *h) { return h->router->consensus; }
 const char *consensus_why_unready(const struct host *h); /* see voter_why_unready */

@@ -109,6 +109,27 @@ static bool has_odd_unit(const struct metric *m) {
     return m->unit == METRIC_BITS || m->unit == METRIC_DAYS || ends(m->name, strlen(m->name), "_per_sec");
 }
 
+static bool is_plain_word(struct bytes word) {
+    for (size_t i = 0; i < word.len; i++)
+        if (strchr("0123456789/[", word.data[i])) return false;
+    return true;
+}
+
+/* A message names an object and a request, so each failure would be a new series. The label keeps plain words, and the status after a colon:
+ * "refused, PUT 403 AccessDenied". */
+static void put_kind_of_message(const char *message, struct buf *out) {
+    struct buf kind = {0};
+    for (const char *at = message; *at; at += *at == ' ') {
+        struct bytes word = bytes_of(at, strcspn(at, " "));
+        bool is_status = word.len == 3 && strspn(at, "0123456789") == 3 && at - message >= 2 && at[-2] == ':';
+        if (word.len && (is_status || is_plain_word(word))) buf_printf(&kind, "%s%.*s", kind.len ? " " : "", (int)word.len, at);
+        at += word.len;
+    }
+    buf_put_byte(&kind, 0);
+    put_count("", "value", (const char *)kind.data, 1, out);
+    buf_fini(&kind);
+}
+
 struct scrape {
     bool all;
     struct buf *out;
@@ -122,7 +143,8 @@ static void put_metric(void *arg, const char *prefix, const struct metric *m, co
     put_head(prefix, m, out);
     put_name(prefix, m, out);
     if (m->type == METRIC_TEXT) {
-        put_count("", "value", (const char *)values + m->offset, 1, out);
+        if (m->unit == METRIC_MESSAGE) put_kind_of_message((const char *)values + m->offset, out);
+        else put_count("", "value", (const char *)values + m->offset, 1, out);
         return;
     }
     buf_put_byte(out, ' ');

@@ -68,6 +68,9 @@ static void answer_readiness(struct site *site, const struct site_request *reque
     if (!why && request->max_lag_ms) why = ready_why_lagging(site->host, max_lag_ms, &lag);
     if (why) out->status = 503;
     buf_printf(&site->body, "%s\n", why ? why : "ok");
+    size_t before = site->body.len;
+    load_progress_describe(&site->host->load_progress, node_now(site->host->node).mono_us, &site->body);
+    if (site->body.len > before) buf_put_byte(&site->body, '\n');
     if (!readiness.is_syncing) return;
     struct first_copy copy = gossip_first_copy(site->host->node->gossip);
     if (*copy.text) buf_printf(&site->body, "%s\n", copy.text);

@@ -10,8 +10,7 @@
 #include "net/options.h"
 #include "net/node/tier/tier.h"
 #include "net/node/tier/watchdog_posix.h"
-#include "persist/store/open.h"
-#include "persist/store/options.h"
+#include "persist/store/reopen.h"
 
 #define BUFFER_BYTES (3u << 20) /* the store's buffers take so much, and such a part of maxmemory */
 #define BUFFER_PART 16u
@@ -128,6 +127,17 @@ bool archiver_check(const struct config *config, struct buf *error) {
     return good;
 }
 
+/* Only invalid options keep a node with data from starting. */
+static bool open_home(struct store_options *options, bool has_own_data, struct store *home, struct buf *error) {
+    size_t before = error->len;
+    options->settings.never_waits = has_own_data;
+    enum status status = store_open(store_options_url(options), &options->settings, home, error);
+    if (status == STATUS_OK || status == STATUS_ERR_INVALID || !has_own_data) return status == STATUS_OK;
+    error->len = before;
+    *home = store_open_on_demand(options);
+    return true;
+}
+
 bool archiver_open_stores(const struct host *h, struct waker waker, const struct archiver_folders *folders, struct store *home,
                           struct archive_source *source, struct buf *error) {
     struct store_options options;
@@ -138,7 +148,7 @@ bool archiver_open_stores(const struct host *h, struct waker waker, const struct
     options.settings.folder = folders ? folders->past : NULL;
     bool opened = open_past(h->config, &options.settings, false, source, error);
     options.settings.folder = folders ? folders->home : NULL;
-    opened = opened && store_open(store_options_url(&options), &options.settings, home, error) == STATUS_OK;
+    opened = opened && open_home(&options, h->has_own_data, home, error);
     store_options_fini(&options);
     return opened;
 }

@@ -9,7 +9,6 @@
 #include "persist/disk/disk_posix.h"
 
 #define HAND_OVER_US 2000000
-#define FLUSH_US 5000000 /* the wait for the object store */
 #define LOOK_US 5000
 #define SETTLE_US 100000 /* the wait for the next leader to answer this node's clients */
 
@@ -187,11 +186,11 @@ void consensus_threads_hand_over(struct app *a) {
 }
 
 static void flush_backup(struct app *a, struct voting *v) {
-    int64_t end_us = node_now(a->node).mono_us + FLUSH_US;
     uint64_t index = voter_look(v->voter).commit;
-    while (!backup_flush(v->backup, index) && node_now(a->node).mono_us < end_us) gossip_for(a, LOOK_US);
+    durable_hurry(a->durable);
+    while (!backup_flush(v->backup, index) && us_until(a->node, a->store_deadline_us) > 0) gossip_for(a, LOOK_US);
     if (!backup_flush(v->backup, index))
-        log_line(LOG_WARNING, "the last writes to decided keys are not in the object store: it did not answer in time");
+        log_line(LOG_WARNING, "the last writes to decided keys are not in the object store: it did not answer in time. They are in dir");
 }
 
 void consensus_threads_close(struct app *a) {

@@ -3,6 +3,7 @@
 #include <signal.h>
 
 #include "core/log.h"
+#include "core/minmax.h"
 #include "core/thread_posix.h"
 #include "net/main/archiver_posix.h"
 #include "net/node/room_loading.h"
@@ -11,6 +12,7 @@
 #include "net/main/site_posix.h"
 #include "net/node/tier/marker_files.h"
 #include "net/node/tier/tier.h"
+#include "persist/decided/raft_log_file.h"
 #include "persist/disk/disk_posix.h"
 #include "persist/disk/keeper.h"
 
@@ -20,7 +22,8 @@
 #define ALIVE_US INT64_C(1000000)
 #define SCHEDULE_US INT64_C(1000000) /* the option `save` is looked at this often */
 #define SAVE_AGAIN_US INT64_C(5000000) /* after a checkpoint has failed */
-#define FLUSH_US INT64_C(5000000)
+#define PATIENCE_US_MIN INT64_C(1000000)
+#define OBJECT_US INT64_C(100000) /* a store that works sends an object in this time, and one more microsecond for each byte */
 
 struct durable {
     struct host *host;
@@ -38,12 +41,20 @@ struct durable {
     } schedule;
     struct bell bell; /* rings when the store has answered, and when the thread must end */
     atomic_bool stopping;
+    int64_t patience_us;    /* how much longer a node with data waits for the store at its start */
+    atomic_bool is_flushed; /* archive_is_flushed, for other threads */
 };
 
 static void say(void *arg, const char *text) {
     (void)arg;
     log_line(LOG_WARNING, "%s", text);
 }
+
+static void report_load(struct durable *d, const char *source, uint64_t loaded_bytes, uint64_t total_bytes) {
+    load_progress_report(&d->host->load_progress, source, loaded_bytes, total_bytes, node_now(d->host->node).mono_us);
+}
+
+static void report_dir(void *durable, uint64_t loaded_bytes, uint64_t total_bytes) { report_load(durable, "the files in dir", loaded_bytes, total_bytes); }
 
 /* A load keeps the resets of all counters that were deleted since the checkpoint, so a small node needs a short log. */
 static uint64_t rewrite_bytes_min(const struct config *config) {
@@ -114,6 +125,7 @@ static int64_t step_archive(struct durable *d) {
         return INT64_MAX;
     }
     int64_t due_us = archive_step(archive, now);
+    atomic_store(&d->is_flushed, archive_is_flushed(archive));
     if (archive_phase(archive) == ARCHIVE_STOPPED && before != ARCHIVE_STOPPED && d->host->ports.shutdown) d->host->ports.shutdown(d->host->ports.arg);
     return due_us;
 }
@@ -143,12 +155,21 @@ static void report(const struct keeper_recovery *r, int64_t took_us) {
                  (unsigned long long)r->malformed, (unsigned long long)r->gaps_left);
 }
 
+static void find_raft_log(void *is_found, const char *name, uint64_t size) { *(bool *)is_found |= size && strcmp(name, RAFT_LOG_FILE) == 0; }
+
+static bool has_raft_log(const struct durable *d) {
+    struct disk_port dir = disk_port(d->disk);
+    bool is_found = false;
+    return config_bool(d->host->config, OPTION_VOTER) && dir.list(dir.self, find_raft_log, &is_found) == STATUS_OK && is_found;
+}
+
 static bool recover(struct durable *d, bool *any, struct buf *error) {
     struct keeper_recovery recovery;
     struct now began = node_now(d->host->node);
     if (keeper_recover(d->keeper, began.wall_ms, &recovery, error) != STATUS_OK) return false;
     report(&recovery, node_now(d->host->node).mono_us - began.mono_us);
     *any = recovery.images || recovery.messages;
+    d->host->has_own_data = *any || has_raft_log(d);
     node_keep(d->host->node, d->keeper, *any);
     struct disk_port dir = disk_port(d->disk);
     salvage_save_to(d->host->node->salvage, &dir);
@@ -191,13 +212,23 @@ static void report_reading(const struct archive_status *s, int64_t took_us, bool
                  "peers will send what they have of it, and the next checkpoint repairs the store", (unsigned long long)s->read_damaged, (unsigned long long)s->gaps_left);
 }
 
-/* Reads the object store. Returns true as well if the store does not answer in time, and the directory had data. */
+/* Sleeps until the archive has work. The time counts against the patience while the store owes an answer, and objects that have come since
+ * `before` earn it back. So a long download goes on, and a store that answers slowly counts as failing. */
+static void await_store(struct durable *d, const struct archive_status *before, const struct archive_status *now, int64_t due_us) {
+    int64_t most_us = max_i64(config_integer(d->host->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000, PATIENCE_US_MIN);
+    int64_t earned_us = (int64_t)(now->read_objects - before->read_objects) * OBJECT_US + (int64_t)(now->read_bytes - before->read_bytes);
+    int64_t began_us = node_now(d->host->node).mono_us;
+    bell_sleep(&d->bell, min_i64(due_us, WAIT_US));
+    d->patience_us = min_i64(d->patience_us + earned_us, most_us) - (now->is_asking ? node_now(d->host->node).mono_us - began_us : 0);
+}
+
+/* Reads the object store. Returns true as well if the store fails or does not answer in time, and the node has data of its own. */
 static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *arg), void *arg, struct buf *error) {
     struct archive *archive = archiver_archive(d->archiver);
-    struct archive_status status;
-    int64_t began_us = node_now(d->host->node).mono_us, reported_us = began_us;
-    int64_t patience_us = config_integer(d->host->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000;
+    struct archive_status status = {0};
+    int64_t began_us = node_now(d->host->node).mono_us, reported_us = began_us, failed_by_us = began_us + d->patience_us;
     for (;;) {
+        struct archive_status before = status;
         archiver_follow_options(d->archiver);
         int64_t due_us = archive_step(archive, node_now(d->host->node)), now_us = node_now(d->host->node).mono_us;
         archive_status(archive, now_us, &status);
@@ -211,12 +242,13 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
             buf_printf(error, "object store: it cannot be listed, so nothing can be restored from it: %s", status.why);
             return false;
         }
-        if (now_us - reported_us >= REPORT_US) {
+        report_load(d, "the object store", status.read_bytes, status.bytes_to_read ? status.read_bytes + status.bytes_to_read : 0);
+        if (now_us - reported_us >= REPORT_US && !status.bytes_to_read) {
             report_reading(&status, now_us - began_us, false);
             reported_us = now_us;
         }
-        if (any && status.failures && now_us - began_us >= patience_us) {
-            log_line(LOG_WARNING, "the object store does not answer; starting with what the disk has: %s", status.why);
+        if (d->host->has_own_data && (d->patience_us <= 0 || (status.failures && now_us >= failed_by_us))) {
+            log_line(LOG_WARNING, "the object store does not answer; starting with what the disk has: %s", *status.why ? status.why : "its answers take too long");
             archive_serves(archive);
             return true;
         }
@@ -224,7 +256,7 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
             buf_put_str(error, "stopped while loading");
             return false;
         }
-        bell_sleep(&d->bell, due_us < WAIT_US ? due_us : WAIT_US);
+        await_store(d, &before, &status, due_us);
     }
     report_reading(&status, node_now(d->host->node).mono_us - began_us, true);
     return true;
@@ -233,7 +265,9 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
 static bool open_archive(struct durable *d, const char *dir, const char *cluster, bool any, bool (*interrupted)(void *arg), void *arg, struct buf *error) {
     if (!archiver_wanted(d->host->config) || options_voter_only(d->host->config)) return true;
     struct archiver_folders folders;
-    d->site_watch = site_watch_open(&(struct site_watch_config){d->host, dir, any, interrupted, arg}, &folders, error);
+    d->patience_us = max_i64(config_integer(d->host->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000, PATIENCE_US_MIN);
+    report_load(d, "the object store", 0, 0);
+    d->site_watch = site_watch_open(&(struct site_watch_config){d->host, dir, any, interrupted, arg, &d->patience_us}, &folders, error);
     if (d->site_watch) d->archiver = archiver_open(d->host, dir, cluster, &folders, (struct waker){ring, d}, error);
     if (!d->archiver) return false;
     if (any && archiver_restores(d->archiver)) {
@@ -244,16 +278,24 @@ static bool open_archive(struct durable *d, const char *dir, const char *cluster
     return read_store(d, any, interrupted, arg, error);
 }
 
-/* Sends the last writes to the store, and waits for FLUSH_US at most. */
-static void close_archive(struct durable *d) {
+/* Sends the last writes to the store. Those of peers that have stopped meanwhile are among them. */
+static void close_archive(struct durable *d, int64_t deadline_us, struct durable_end *end) {
+    struct node *node = d->host->node;
     struct archive *archive = archiver_archive(d->archiver);
-    int64_t end_us = node_now(d->host->node).mono_us + FLUSH_US;
+    struct archive_status store;
+    node_tell_alive(node);
     archive_flush(archive);
     do {
-        int64_t due_us = archive_step(archive, node_now(d->host->node));
-        if (!archive_is_flushed(archive)) bell_sleep(&d->bell, due_us < WAIT_US ? due_us : WAIT_US);
-    } while (!archive_is_flushed(archive) && node_now(d->host->node).mono_us < end_us);
-    if (!archive_is_flushed(archive)) log_line(LOG_WARNING, "the last writes are not in the object store: it did not answer in time");
+        int64_t due_us = archive_step(archive, node_now(node));
+        if (!archive_is_flushed(archive)) bell_sleep(&d->bell, min_i64(due_us, WAIT_US));
+    } while (!archive_is_flushed(archive) && node_now(node).mono_us < deadline_us);
+    archive_status(archive, node_now(node).mono_us, &store);
+    end->well = store.phase != ARCHIVE_STOPPED;
+    end->store_lacks = end->well && archive_lacks_writes(archive, &end->unstored);
+    end->stored = end->well && (archive_is_flushed(archive) ? !store.unreadable : store.phase == ARCHIVE_STREAMING && !end->store_lacks);
+    end->behind_us = store.behind_us;
+    if (!archive_is_flushed(archive))
+        log_line(LOG_WARNING, "the last writes are not in the object store: it did not answer in time%s%s", *store.why ? ": " : "", store.why);
 }
 
 /* ------------------------------------------------------------- opening, closing */
@@ -283,7 +325,8 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
         .disk = disk_port(disk), .shards = host->node->shards, .shard_count = host->node->shard_count,
         .replicas = host->node->replicas, .cluster = cluster, .logs = config_bool(host->config, OPTION_APPENDONLY),
         .batch_bytes = atomic_load(&host->node->room.most) / 16,
-        .threads = host->node->threads, .values = node_kept_values(host->node), .queues = &host->node->queues, .note = say};
+        .threads = host->node->threads, .values = node_kept_values(host->node), .queues = &host->node->queues, .note = say,
+        .loading = report_dir, .arg = d};
     d->keeper = keeper_new(&config);
     bell_init(&d->bell);
     follow_options(d);
@@ -291,6 +334,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error) &&
         node_finish_load(host->node, error)) {
         room_end_replay(&host->node->room);
+        load_progress_end(&host->load_progress);
         marker_files_end_warm(&config.disk, d->keeper, config.logs || config_integer(host->config, OPTION_SAVE));
         if (thread_start(&d->thread, run, d)) return d;
         buf_put_str(error, "cannot start a thread");
@@ -338,9 +382,14 @@ static bool stays_warm(const struct durable *d) {
 bool durable_keeps(struct durable *d) { return has_files(d) || saves_at_end(d) || stays_warm(d); }
 
 void durable_hurry(struct durable *d) {
-    if (d->archiver) archive_flush(archiver_archive(d->archiver));
+    if (!d->archiver) return;
+    node_tell_alive(d->host->node);
+    archive_flush(archiver_archive(d->archiver));
+    atomic_store(&d->is_flushed, false);
     bell_ring(&d->bell);
 }
+
+bool durable_is_uploading(struct durable *d) { return d->archiver && !atomic_load(&d->is_flushed); }
 
 bool durable_has_all(struct durable *d) {
     struct keeper_status disk;
@@ -352,7 +401,7 @@ bool durable_has_all(struct durable *d) {
     return store.phase == ARCHIVE_STREAMING && !store.behind_us;
 }
 
-struct durable_end durable_close(struct durable *d, bool only_here) {
+struct durable_end durable_close(struct durable *d, bool only_here, int64_t deadline_us) {
     struct durable_end end = {.well = true};
     struct keeper_status disk;
     atomic_store(&d->stopping, true);
@@ -361,11 +410,7 @@ struct durable_end durable_close(struct durable *d, bool only_here) {
     if (d->archiver && !site_watch_holds(d->site_watch, true)) {
         end.well = false;
     } else if (d->archiver) {
-        close_archive(d);
-        end.well = archive_phase(archiver_archive(d->archiver)) != ARCHIVE_STOPPED;
-        struct archive_status store;
-        archive_status(archiver_archive(d->archiver), node_now(d->host->node).mono_us, &store);
-        end.stored = end.well && archive_is_flushed(archiver_archive(d->archiver)) && !store.unreadable;
+        close_archive(d, deadline_us, &end);
     }
     keeper_status(d->keeper, &disk);
     bool rescues = only_here && !end.stored && !disk.logs && durable_keeps(d) && !atomic_load(&d->host->no_last_save);

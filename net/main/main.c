@@ -229,6 +229,7 @@ static bool gossip_briefly(void *joining) {
 static void join(struct app *a, struct load_peers *peers) {
     atomic_store(&a->host.joining, true);
     if (!importer_load_file(a->importer, peers, &a->error)) complain(a);
+    load_progress_end(&a->host.load_progress);
     load_peers_await(peers);
     if (!slots_threads_joined(a)) complain(a);
     while (!global_state_is_current(host_global_state(&a->host)) && load_peers_gossip(peers)) {}
@@ -335,6 +336,7 @@ static int serve(struct app *a, int signals) {
         doctor_tick(&a->host);
     }
     log_line(LOG_NOTICE, "stopping: disconnecting clients, then sending the last writes to peers");
+    a->store_deadline_us = stop_store_deadline_us(a);
     if (a->web) web_close(a->web); /* first, so that load balancers send no more clients */
     leaves_thread_hand_over(a);
     atomic_store(&a->host.scripts->ends, true);

@@ -64,7 +64,9 @@ static bool is_failure(const struct store_request *r) { return r->result == STOR
 
 static bool waits(struct caller *c) {
     const struct site_watch_config *config = &c->site_watch->config;
+    int64_t before_us = now_us(c->site_watch);
     bell_sleep(&c->site_watch->bell, WAIT_US);
+    *config->patience_us -= now_us(c->site_watch) - before_us;
     if (!config->is_interrupted(config->arg)) return now_us(c->site_watch) < c->give_up_us;
     return BUF_FAIL(c->error, "stopped while loading");
 }
@@ -98,7 +100,8 @@ static bool ask(void *self, struct store_request *r) {
 }
 
 static int64_t end_of_patience(const struct site_watch *s) {
-    return now_us(s) + config_integer(s->config.host->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000;
+    const struct host *h = s->config.host;
+    return now_us(s) + (h->has_own_data ? *s->config.patience_us : config_integer(h->config, OPTION_OBJECT_STORE_PATIENCE_MS) * 1000);
 }
 
 /* Appends the store's name and the reason to *error, and frees `why`. Returns true if there is no reason. */
@@ -173,7 +176,7 @@ static bool find_home(struct site_watch *s, struct buf *error) {
     const struct host *h = s->config.host;
     struct keyring keys = {0};
     struct buf why = {0};
-    struct caller caller = {s, &s->home, &why, s->site && s->config.has_data ? end_of_patience(s) : INT64_MAX, false};
+    struct caller caller = {s, &s->home, &why, s->site && h->has_own_data ? end_of_patience(s) : INT64_MAX, false};
     struct site_seeker seeker = {.group = s->group,
                                  .node = gossip_self(h->node->gossip).node,
                                  .keys = &keys,

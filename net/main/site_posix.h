@@ -13,6 +13,7 @@ struct site_watch_config {
     bool has_data; /* `dir` has data */
     bool (*is_interrupted)(void *arg);
     void *arg;
+    int64_t *patience_us; /* what is left of object-store-patience-ms. Waits for the store reduce it */
 };
 
 struct site_watch;

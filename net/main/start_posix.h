@@ -25,6 +25,7 @@ struct app {
     struct slots_threads *slots;         /* NULL: this node is in no group */
     struct consensus_threads *consensus; /* NULL: this node is not a voter */
     struct stepper *rule_thread, *leaves_thread;
+    int64_t store_deadline_us; /* of a node that stops: when it gives up uploading */
     char address[GOSSIP_ADDRESS_MAX];
     char *cluster_name, *region, *group;
     struct buf join, error;

@@ -1,10 +1,12 @@
-/* A node that stops takes these steps. shutdown-timeout bounds the first two together.
+/* A node that stops takes these steps. shutdown-timeout bounds the first three together.
  *
  * 1. It waits until every connected peer has its writes. One peer is not enough, since that one may be stopping, too. It waits for a peer without a
  *    connection only for writes that are nowhere else, and never for one that is down. Each region with room must also have the values.
  * 2. A node without data on its disk lets the peers fetch the values that they have evicted. This begins once some peer has all writes.
- * 3. That node then leaves the cluster. A node with data on its disk is expected back, unless it got ANNEAL LEAVE.
- * 4. It closes its write-ahead log and its object store. Writes that no peer has confirmed are lost unless one of these has them.
+ * 3. It waits until the object store has its writes.
+ * 4. A node without data on its disk leaves the cluster. One with data on its disk is expected back, unless it got ANNEAL LEAVE.
+ * 5. It closes its write-ahead log and its object store. Writes that no peer has confirmed are lost unless one of these has them. A node whose
+ *    store lacks writes counts only the peers that stay: those without a disk tell each other when they begin to stop.
  *
  * A further SIGINT ends the waiting, as in Redis. A further SIGTERM does not, since supervisors repeat it, or send it after SHUTDOWN. */
 #include "net/main/stop_posix.h"
@@ -14,12 +16,15 @@
 #include <unistd.h>
 
 #include "core/log.h"
+#include "core/minmax.h"
 #include "gossip/replication/file_loads.h"
 #include "net/node/mesh.h"
 
 #define LOOK_US INT64_C(5000)
 #define ASK_US INT64_C(200000)   /* the interval between polls of the peers */
 #define GRACE_US INT64_C(250000) /* even without a timeout, the peers get this long to confirm writes */
+#define STORE_US_MIN INT64_C(5000000) /* even without a timeout, the object store gets this long */
+#define LAST_WRITES_US INT64_C(1000000) /* for what peers have left to this node while it waited */
 #define LAST_FRAMES_US INT64_C(20000)
 
 struct stop {
@@ -70,10 +75,16 @@ static void log_waiting(struct stop *s) {
         log_line(LOG_NOTICE, "stopping: waiting for other regions to fetch values of this node; SIGINT ends the wait");
 }
 
+static void take_interrupt(struct stop *s) {
+    if (stop_take_signal(s->signals) != SIGINT) return;
+    s->end_us = min_i64(s->end_us, now_us(s) + GRACE_US);
+    s->app->store_deadline_us = min_i64(s->app->store_deadline_us, now_us(s) + GRACE_US);
+}
+
 static void wait_for_peers(struct stop *s) {
     s->news = parting_look(s->parting);
     while ((waits_for_writes(s) || s->hands_over) && now_us(s) < s->end_us) {
-        if (stop_take_signal(s->signals) == SIGINT && s->end_us > now_us(s) + GRACE_US) s->end_us = now_us(s) + GRACE_US;
+        take_interrupt(s);
         if (now_us(s) >= s->ask_us) {
             s->ask_us = now_us(s) + ASK_US;
             gossip_request_acks(s->app->node->gossip);
@@ -93,6 +104,21 @@ static void wait_and_confirm(struct stop *s) {
         gossip_request_acks(s->app->node->gossip);
         run_for(s, 0);
     } while (waits_for_writes(s) && now_us(s) < s->end_us);
+}
+
+int64_t stop_store_deadline_us(const struct app *a) {
+    return node_now(a->node).mono_us + max_i64(config_integer(a->config, OPTION_SHUTDOWN_TIMEOUT) * SECOND_US, STORE_US_MIN);
+}
+
+static void wait_for_store(struct stop *s) {
+    while (durable_is_uploading(s->app->durable) && now_us(s) < s->app->store_deadline_us) {
+        take_interrupt(s);
+        if (now_us(s) >= s->log_us) {
+            s->log_us = now_us(s) + SECOND_US;
+            log_line(LOG_NOTICE, "stopping: waiting for the object store to take the last writes; SIGINT ends the wait");
+        }
+        run_for(s, LOOK_US);
+    }
 }
 
 static void say_goodbye(struct stop *s, bool leaves) {
@@ -136,6 +162,17 @@ static bool log_writes(const struct stop *s, bool had_left, struct durable_end e
     return !kept;
 }
 
+/* Returns true if writes are lost that peers have confirmed, or that had no peer to confirm them. */
+static bool log_unstored(const struct durable_end *end, bool has_left) {
+    if (!end->store_lacks || (end->on_disk && !has_left)) return false;
+    const char *cause = "the object store has not taken them in time (shutdown-timeout), and no disk and no node that stays has them";
+    if (end->unstored)
+        log_line(LOG_WARNING, "up to %llu writes of the last %.1f s are lost: %s", (unsigned long long)end->unstored, (double)end->behind_us / 1e6, cause);
+    else
+        log_line(LOG_WARNING, "recent writes, as those of a node that has stopped before, may be lost: %s", cause);
+    return true;
+}
+
 enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     bool leaves = !durable_keeps(a->durable), had_left = gossip_has_left(a->node->gossip);
     int64_t timeout_us = config_integer(a->config, OPTION_SHUTDOWN_TIMEOUT) * SECOND_US;
@@ -143,10 +180,15 @@ enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     s.end_us = now_us(&s) + (timeout_us ? timeout_us : GRACE_US);
     s.log_us = now_us(&s) + SECOND_US;
     durable_hurry(a->durable);
+    if (leaves) parting_announce(parting);
     wait_and_confirm(&s);
+    wait_for_store(&s);
+    bool has_heir = !s.news.unconfirmed && parting_has_heir(parting);
     say_goodbye(&s, leaves && !gossip_loads_files(a->node->gossip)); /* peers must wait for the rest of a load */
-    struct durable_end end = durable_close(a->durable, s.news.unconfirmed && !had_left);
-    bool lost_values = log_values(&s), lost_writes = log_writes(&s, had_left, end);
+    bool only_here = (s.news.unconfirmed || (!has_heir && durable_is_uploading(a->durable))) && !had_left;
+    struct durable_end end = durable_close(a->durable, only_here, max_i64(a->store_deadline_us, now_us(&s) + LAST_WRITES_US));
+    has_heir |= had_left && atomic_load(&a->node->has_handed_on);
+    bool lost_values = log_values(&s), lost_writes = log_writes(&s, had_left, end) || (!has_heir && log_unstored(&end, had_left));
     if (!end.well) return STOP_FAILED;
     return lost_values || lost_writes ? STOP_LOST_WRITES : STOP_WELL;
 }

@@ -9,7 +9,8 @@ enum stop_code { STOP_WELL, STOP_FAILED, STOP_LOST_WRITES }; /* the exit code of
 
 /* Returns the next signal of a signalfd; 0: there is none. */
 uint32_t stop_take_signal(int signals);
-/* Waits until the peers have this node's writes, for shutdown-timeout at most, and closes a->durable. No client may write any more.
+int64_t stop_store_deadline_us(const struct app *a); /* for a stop that begins now */
+/* Waits until the peers and the object store have this node's writes, for shutdown-timeout at most, and closes a->durable. No client may write any more.
  * The signal that ends the server must have been taken. */
 enum stop_code stop_node(struct app *a, struct parting *parting, int signals);
 

@@ -14,6 +14,7 @@
 #include <stdio.h>
 
 #include "core/locks.h"
+#include "core/minmax.h"
 #include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
@@ -325,6 +326,16 @@ bool archive_is_flushed(struct archive *a) {
     return phase == ARCHIVE_STOPPED || (phase == ARCHIVE_STREAMING && stream_is_idle(a) && !idle_delays_stop(a) && !tail_delays_stop(a));
 }
 
+bool archive_lacks_writes(struct archive *a, uint64_t *own) {
+    *own = 0;
+    for (uint32_t s = 0; s < a->config.shard_count; s++) {
+        shard_lock(a->config.shards[s]);
+        *own += sub_or_zero(shard_own_to_keep(a->config.shards[s]), archive_stored(a, s));
+        shard_unlock(a->config.shards[s]);
+    }
+    return *own || (archive_phase(a) == ARCHIVE_STREAMING && archive_owes(a)) || a->tails.inheritance == INHERITANCE_UNREAD;
+}
+
 #define X(...) METRIC_ROW(struct archive_status, __VA_ARGS__)
 const struct metric_table archive_metrics = METRIC_TABLE("object_store_", ARCHIVE_COUNTS(X));
 #undef X
@@ -338,6 +349,7 @@ void archive_status(struct archive *a, int64_t now_us, struct archive_status *ou
     uint32_t owed = stream_owed_shards(a), wanted = atomic_load(&a->wanted.shards);
     out->shards_behind = owed > wanted ? owed : wanted;
     out->failing_uploads = atomic_load(&a->failing_uploads);
+    out->is_asking = atomic_load(&a->is_asking);
     out->buffer_bytes = atomic_load(&a->buffer_bytes);
     int64_t since_us = out_us ? out_us : dirty_us, lacked_us = atomic_load(&a->wanted.own_us);
     if (!lacked_us) lacked_us = atomic_load(&a->stream.unlisted_us);
@@ -425,6 +437,7 @@ static void read_back(struct archive *a) {
     uint64_t left = a->reader.sweep.items.count - a->reader.sweep.visited;
     pthread_mutex_lock(&a->lock);
     a->status.to_read = left;
+    a->status.bytes_to_read = over ? 0 : read_bytes_left(&a->reader);
     a->status.lacks_object = !over && a->reader.pause_us;
     pthread_mutex_unlock(&a->lock);
     if (!over) return;
@@ -445,6 +458,7 @@ int64_t archive_step(struct archive *a, struct now now) {
     a->now = now;
     a->due_us = now.mono_us + STEP_US;
     adopt_new_identity(a);
+    if (atomic_load(&a->flushing)) store_hurry(&a->config.store);
     if (atomic_exchange(&a->level_new, false)) a->stream.force_next = true;
     do {
         a->progress = false;
@@ -471,5 +485,6 @@ int64_t archive_step(struct archive *a, struct now now) {
     } while (a->progress);
     stream_relieve_logs(a);
     archive_count_buffers(a);
+    atomic_store(&a->is_asking, a->asking || a->probing);
     return a->due_us > now.mono_us ? a->due_us - now.mono_us : 0;
 }

@@ -186,10 +186,13 @@ void archive_set(struct archive *a, const struct archive_settings *settings);
 enum keyring_change archive_set_keys(struct archive *a, const struct keyring *keys);
 /* Sends the writes so far at once. Any thread. */
 void archive_hurry(struct archive *a);
-/* Sends all writes at once from now on, without waiting for segment_us. For the shutdown. */
+/* Sends all writes at once from now on, without waiting for segment_us, and retries failed requests soon. For the shutdown. */
 void archive_flush(struct archive *a);
 /* True if everything written before archive_flush is in the store. */
 bool archive_is_flushed(struct archive *a);
+/* After archive_flush: true if the store may lack writes that this node answers for. *own counts those of this process. Peers that stop later
+ * answer for their own. From the thread of archive_step. */
+bool archive_lacks_writes(struct archive *a, uint64_t *own);
 
 #define ARCHIVE_COUNTS(X)                                                                                          \
     X(segments, COUNTER, COUNT, "segments (batches of this node's writes) stored")                                 \
@@ -217,6 +220,8 @@ struct archive_status {
     enum archive_phase phase;
     char why[STORE_WHY_BYTES + 128]; /* why it has STOPPED, or else the last failure */
     uint64_t to_read;       /* objects that are still to be read, as far as known */
+    uint64_t bytes_to_read;
+    bool is_asking;         /* a request is waiting for the store's answer */
     uint64_t manifest;      /* number of the newest known manifest; 0: none */
     int64_t behind_us;      /* the age of the oldest own write that is not stored, at least 1; 0 while STREAMING: all are stored */
     bool unreadable;        /* lists or reads keep failing. behind_us is then at least the time since they began to */

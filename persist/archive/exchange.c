@@ -42,10 +42,13 @@ void fetch_get(struct archive *a, struct fetch *f, const struct store *store, co
 }
 
 bool fetch_over(struct archive *a, struct fetch *f) {
+    int64_t latest_us = a->now.mono_us + STORE_HURRIED_PAUSE_US;
+    if (f->at_us > latest_us && atomic_load(&a->flushing)) f->at_us = latest_us;
     if (f->state == FETCH_DUE && a->now.mono_us >= f->at_us) {
         enum status status = store_submit(f->store, &f->request);
         if (status == STATUS_OK) {
             f->state = FETCH_OUT;
+            a->asking++;
         } else if (status == STATUS_ERR_BUSY) {
             f->at_us = a->now.mono_us + BACKOFF_US;
         } else {
@@ -90,6 +93,7 @@ static void note_failing_list(struct archive *a, struct fetch *f) {
 void fetch_answered(struct archive *a, struct fetch *f) {
     const struct store_request *r = &f->request;
     a->progress = true;
+    a->asking--;
     if (f->cursor) store_cursor_advance(f->cursor, &f->request);
     if (is_final(r)) {
         if (!r->more || r->count > 0) forget_failing(f); /* an empty page does not show that a list works again */

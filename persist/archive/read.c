@@ -504,6 +504,17 @@ static bool end(struct archive *a) {
     return true;
 }
 
+static uint64_t bytes_from(const struct listing *l, size_t first) {
+    uint64_t bytes = 0;
+    for (size_t i = first; i < l->count; i++) bytes += l->keys[i].size;
+    return bytes;
+}
+
+uint64_t read_bytes_left(const struct reader *r) {
+    uint64_t segments = r->step == READ_PARTS || r->step == READ_SEARCHING ? bytes_from(&r->segments, 0) : 0;
+    return segments + (r->step == READ_PARTS || r->step == READ_SEGMENTS ? bytes_from(&r->sweep.items, r->sweep.visited) : 0);
+}
+
 /* A restored cluster needs a store without objects of another one. */
 static bool is_empty(struct archive *a, const struct listing *l) {
     if (!l->count) return true;

@@ -235,6 +235,7 @@ bool read_segment(struct archive *a, const struct listed *item, struct fetch *f,
 /* The same for an object of a checkpoint; true if it was whole. */
 bool read_part(struct archive *a, const struct listed *item, struct fetch *f);
 bool read_has_all_segments(const struct reader *r); /* true if none was deleted as garbage yet */
+uint64_t read_bytes_left(const struct reader *r);   /* as far as known */
 bool read_step(struct archive *a); /* true once everything is read. Shards that have more than the store are then marked as owed */
 
 /* ---- stream.c ---- */
@@ -340,6 +341,7 @@ struct tails {
     bool is_damaged;          /* some of these images could not be read */
     atomic_bool must_hurry;   /* archive_flush was called */
     size_t before_stop;       /* so many of `lost` must be looked at before the node stops */
+    enum { INHERITANCE_NONE, INHERITANCE_UNREAD, INHERITANCE_READ } inheritance; /* the streams of processes that were dead when the stop began */
     bool turn;                /* alternates between dead processes and streams that gossip asks about */
     struct search search;
     struct sweep sweep;
@@ -529,9 +531,11 @@ struct archive {
     struct refill refill;
     struct idle idle;
     struct wanted wanted;
+    uint32_t asking;                /* requests that the store has */
     uint32_t failing_reads;         /* requests that a restore would need too, and that keep failing */
     _Atomic int64_t unreadable_us; /* since when there are any; 0: there are none */
     _Atomic uint32_t failing_uploads;
+    atomic_bool is_asking;
     int64_t noted_us; /* when a failure was last logged */
     int64_t settled_us; /* until then the cluster may still say that the data from the disk must be dropped, so it is not stored */
 

@@ -545,7 +545,11 @@ static void end_checkpoints(struct archive *a, bool has_read_some) {
 
 void tail_step(struct archive *a) {
     struct tails *t = &a->tails;
-    if (atomic_exchange(&t->must_hurry, false)) hurry_for_stop(a);
+    if (atomic_exchange(&t->must_hurry, false)) {
+        hurry_for_stop(a);
+        if (t->inheritance == INHERITANCE_NONE) t->inheritance = INHERITANCE_UNREAD;
+    }
+    if (t->inheritance == INHERITANCE_UNREAD && !tail_delays_stop(a)) t->inheritance = INHERITANCE_READ;
     look_for_retired(a);
     atomic_store(&t->has_unread, t->reread.attempts_left && (t->lost_count || t->step != TAIL_IDLE));
     switch (t->step) {

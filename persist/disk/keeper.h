@@ -60,6 +60,7 @@ struct keeper_config {
     struct queues *queues;              /* may be NULL */
     /* Called with a line for the server's log; may be NULL. */
     void (*note)(void *arg, const char *text);
+    void (*loading)(void *arg, uint64_t loaded_bytes, uint64_t total_bytes); /* the progress of keeper_recover; may be NULL */
     void *arg;
 };
 

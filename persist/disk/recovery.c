@@ -30,6 +30,7 @@ struct recovering {
     bool useful;                  /* the current file has data, not only a header and members */
     bool ended;                   /* the current file has the record that ends a complete checkpoint */
     bool had_failed;              /* an earlier process left the mark that its logs may not be on the disk */
+    uint64_t loaded_bytes, total_bytes; /* of the records that were applied; of all checkpoints and logs */
     enum status status;
 };
 
@@ -81,6 +82,8 @@ static void apply_image(struct recovering *r, struct bytes payload) {
 
 static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
     struct recovering *r = arg;
+    if (r->k->config.loading) r->k->config.loading(r->k->config.arg, r->loaded_bytes, r->total_bytes);
+    r->loaded_bytes += JOURNAL_HEADER_BYTES + payload.len;
     if (kind != RECORD_IMAGE) read_waiting(r);
     r->useful = r->useful || (kind != RECORD_HEADER && kind != RECORD_MEMBERS);
     switch (kind) {
@@ -187,6 +190,7 @@ static void collect_file(void *arg, const char *name, uint64_t size) {
     if (log) add_number(&r->logs, &r->log_count, log);
     if (log) r->k->found_bytes += size;
     if (log) r->k->found_logs++;
+    if (log || checkpoint) r->total_bytes += size;
     if (checkpoint) add_number(&r->checkpoints, &r->checkpoint_count, checkpoint);
     if (damage) add_number(&r->damages, &r->damage_count, damage);
     if (checkpoint) r->k->status.checkpoint_bytes = size;
@@ -246,6 +250,7 @@ static void read_again_for_bases(struct recovering *r) {
     }
     if (!lacks) return;
     r->counts = (struct replay_counts){0};
+    r->loaded_bytes = 0;
     replay_gaps_fini(&r->gaps);
     read_files(r, KEEPER_CHECKPOINT, r->checkpoints, r->checkpoint_count, apply_again);
     read_files(r, KEEPER_LOG, r->logs, r->log_count, apply_again);

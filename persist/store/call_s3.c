@@ -101,7 +101,7 @@ void call_send(struct s3_client *s, struct call *c) {
     if (!*s->credentials.access_key_id) return await_credentials(s, c);
     struct bytes body = body_of(s, c);
     struct s3_request ask = {.kind = c->kind, .key = buf_bytes(&c->key), .upload = buf_bytes(&c->upload), .part = c->part, .nonce = c->nonce,
-                         .body_hash = c->body_hash, .body_md5 = c->body_md5};
+                         .body_hash = c->body_hash, .body_md5 = c->body_md5, .sse = s->location.sse, .kms_key_id = buf_bytes(&s->location.kms_key_id)};
     struct http_request http = {.method = s3_method(c->kind), .body = body, .timeout_ms = timeout_ms(s, c, body),
                             .stall_ms = c->kind == S3_COMPLETE ? 0 : s->settings.try_ms / 2};
     if (c->kind == S3_GET || c->kind == S3_LIST) {
@@ -312,6 +312,9 @@ static void explain(struct s3_client *s, struct call *c, long status, const stru
     if (*error->message) buf_printf(out, ": %s", error->message);
     if ((status / 100 == 3 || strcmp(error->code, "AuthorizationHeaderMalformed") == 0) && *region)
         buf_printf(out, "; the bucket is in region %s (object-store-region)", region);
+    bool is_upload = c->kind == S3_PUT || c->kind == S3_CREATE || c->kind == S3_UPLOAD;
+    if (is_upload && !s->location.sse && strcmp(error->code, "AccessDenied") == 0)
+        buf_put_str(out, "; if a policy demands encryption, set object-store-sse");
     const char *id = http_header(&c->http, "x-amz-request-id");
     if (*id) buf_printf(out, " [%s]", id); /* the store's support asks for this id */
 }

@@ -437,6 +437,6 @@ enum status store_dir_open(const char *path, const struct store_settings *settin
         buf_printf(error, "object store %s: no thread can be started", path);
         return STATUS_ERR_LIMIT;
     }
-    *store = (struct store){dir_submit, dir_poll, dir_close, d};
+    *store = (struct store){dir_submit, dir_poll, dir_close, d, NULL};
     return STATUS_OK;
 }

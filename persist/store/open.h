@@ -16,6 +16,10 @@
 
 enum store_addressing { STORE_ADDRESSING_AUTO, STORE_ADDRESSING_PATH, STORE_ADDRESSING_VIRTUAL };
 
+/* Server-side encryption. The names are the values of the header x-amz-server-side-encryption. */
+#define STORE_SSE_NAMES "none|AES256|aws:kms|aws:kms:dsse"
+enum store_sse { STORE_SSE_NONE, STORE_SSE_AES256, STORE_SSE_KMS, STORE_SSE_KMS_DSSE };
+
 /* store_open copies the texts. "" or NULL means the default. */
 struct store_settings {
     const char *endpoint; /* http[s]://host[:port]; default: AWS_ENDPOINT_URL, the profile, then https://s3.REGION.amazonaws.com */
@@ -26,6 +30,8 @@ struct store_settings {
     const char *folder;  /* a valid key: all objects are in this folder of the store */
     const char *ca_file; /* PEM; default: the system's */
     enum store_addressing addressing; /* AUTO: the bucket is in the host name at AWS, and in the path elsewhere */
+    enum store_sse sse;
+    const char *kms_key_id; /* with STORE_SSE_NONE, it implies STORE_SSE_KMS */
     uint32_t requests_max; /* submitted and not yet polled */
     uint32_t concurrency;  /* requests that are carried out at the same time: connections to S3, or threads of the directory */
     uint32_t tries_max;    /* HTTP requests for the same step */
@@ -36,6 +42,7 @@ struct store_settings {
     uint32_t bytes_per_s_min;
     uint64_t part_bytes; /* a larger PUT is uploaded in parts of this size; at least 5 MiB at AWS */
     bool read_only; /* directories only: creates and removes nothing; allows only GET, HEAD and LIST */
+    bool never_waits; /* store_open does not ask for the instance's role: the first request does */
     struct clock_port clock;
     /* Called from a thread of the driver when the first answer arrives in an empty queue; may be NULL. It must not
      * call the store. Typically it writes to an eventfd, and the thread that reads the eventfd polls until there are

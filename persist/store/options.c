@@ -25,6 +25,8 @@ void store_options_read(const struct config *config, int first, struct store_opt
     s->secret_access_key = text(config, first + OBJECT_STORE_SECRET_ACCESS_KEY, texts++);
     s->credentials_file = text(config, first + OBJECT_STORE_CREDENTIALS_FILE, texts++);
     s->ca_file = text(config, first + OBJECT_STORE_CA_FILE, texts++);
+    s->kms_key_id = text(config, first + OBJECT_STORE_SSE_KMS_KEY_ID, texts++);
+    s->sse = (enum store_sse)config_integer(config, first + OBJECT_STORE_SSE);
     s->addressing = (enum store_addressing)config_integer(config, first + OBJECT_STORE_ADDRESSING);
     s->concurrency = (uint32_t)config_integer(config, first + OBJECT_STORE_CONNECTIONS);
     s->deadline_ms = (uint32_t)config_integer(config, first + OBJECT_STORE_TIMEOUT_MS);

@@ -25,12 +25,16 @@
       "PEM file of trusted certificate authorities for the endpoint; empty for the system's")       \
     X("object-store-addressing", OBJECT_STORE_ADDRESSING, CONFIG_CHOICE, 0, "auto", 0, 0, "auto|path|virtual",   \
       "bucket in the path or in the host name (virtual); auto: in the host name at AWS, else in the path")                    \
+    X("object-store-sse", OBJECT_STORE_SSE, CONFIG_CHOICE, 0, "none", 0, 0, STORE_SSE_NAMES,                     \
+      "server-side encryption that each upload asks for, if a policy demands the header; none: the bucket's default applies") \
+    X("object-store-sse-kms-key-id", OBJECT_STORE_SSE_KMS_KEY_ID, CONFIG_STRING, 0, "", 0, 0, "",                \
+      "ARN or id of the KMS key that uploads name, which implies object-store-sse aws:kms; empty for the key that AWS manages") \
     X("object-store-connections", OBJECT_STORE_CONNECTIONS, CONFIG_INTEGER, 0, "8", 1, 256, "",                  \
       "most requests to the store at the same time")                                                                               \
     X("object-store-timeout-ms", OBJECT_STORE_TIMEOUT_MS, CONFIG_INTEGER, 0, "60000", 100, 3600000, "",          \
       "deadline of a request, including retries; large objects get more time")
 
-#define STORE_OPTION_TEXTS 6
+#define STORE_OPTION_TEXTS 7
 
 /* The settings, with the memory of their texts. */
 struct store_options {

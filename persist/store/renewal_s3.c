@@ -76,14 +76,20 @@ static bool fetch_and_wait(struct s3_client *s) {
     return progress == ROLE_DONE;
 }
 
+/* A service that throttles or fails is there, so requests ask it again. */
+static bool is_overloaded(struct renewal *r) {
+    long status = http_status(&r->fetch.http);
+    return status == 429 || status >= 500;
+}
+
 enum status renewal_open(struct s3_client *client, struct buf *error) {
     struct renewal *r = &client->renewal;
     enum status status = aws_find_credentials(&client->settings, &client->credentials, &r->source, error);
     if (status != STATUS_OK || !credentials_are_of_role(&r->source)) return status;
     role_fetch_init(&r->fetch);
-    if (r->source.kind != SOURCE_INSTANCE) return STATUS_OK;
+    if (r->source.kind != SOURCE_INSTANCE || client->settings.never_waits) return STATUS_OK;
     for (int i = 0; i < TRIES_AT_START; i++)
-        if (fetch_and_wait(client)) return STATUS_OK;
+        if (fetch_and_wait(client) || is_overloaded(r)) return STATUS_OK;
     buf_put_bytes(error, buf_bytes(&r->source.looked));
     buf_printf(error, ", and %s", r->fetch.why);
     return STATUS_ERR_NOT_FOUND;

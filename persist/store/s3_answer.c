@@ -72,6 +72,8 @@ static const struct {
     {"SlowDown", S3_RETRY},
     {"ServiceUnavailable", S3_RETRY},
     {"Throttling", S3_RETRY},
+    {"ThrottlingException", S3_RETRY}, /* of KMS */
+    {"KMS.ThrottlingException", S3_RETRY},
     {"RequestTimeout", S3_RETRY}, /* the server did not get the body in time */
     {"RequestTimeTooSkewed", S3_REFUSED},
     {"BadDigest", S3_RETRY}, /* the body was damaged on its way */

@@ -34,7 +34,7 @@ enum s3_verdict {
 
 /* The texts in an <Error> document; "" where one is missing. */
 struct s3_error {
-    char code[64], message[160], region[64];
+    char code[64], message[640], region[64];
 };
 
 void s3_error_read(struct bytes body, struct s3_error *out);

@@ -6,6 +6,8 @@
 
 #include "core/text.h"
 
+#define KMS_KEY_BYTES_MAX 2048 /* the limit of KMS */
+
 /* ------------------------------------------------------------------ location */
 
 static bool is_name(struct bytes text, const char *besides) {
@@ -67,6 +69,20 @@ static void address_bucket(struct s3_location *location, struct bytes scheme, co
     buf_put_bytes(&location->origin, buf_bytes(&location->host));
 }
 
+static bool set_encryption(struct s3_location *location, const struct store_settings *settings, struct buf *error) {
+    static const char *const names[] = {[STORE_SSE_AES256] = "AES256", [STORE_SSE_KMS] = "aws:kms", [STORE_SSE_KMS_DSSE] = "aws:kms:dsse"};
+    struct bytes key = bytes_str(settings->kms_key_id ? settings->kms_key_id : "");
+    location->sse = names[key.len && settings->sse == STORE_SSE_NONE ? STORE_SSE_KMS : settings->sse];
+    if (key.len && (!is_name(key, ":/_-.") || key.len > KMS_KEY_BYTES_MAX))
+        return BUF_FAIL(error, "object-store-sse-kms-key-id: want the ARN, id or alias of a key, such as arn:aws:kms:REGION:ACCOUNT:key/ID");
+    if (key.len && settings->sse == STORE_SSE_AES256)
+        return BUF_FAIL(error, "object-store-sse AES256 takes no KMS key: set aws:kms, or remove object-store-sse-kms-key-id");
+    if (location->sse && location->is_gcs)
+        return BUF_FAIL(error, "Google Cloud Storage does not take object-store-sse or its key: remove them, and give the bucket a default key");
+    buf_put_bytes(&location->kms_key_id, key);
+    return true;
+}
+
 enum status s3_location_init(struct s3_location *location, struct bytes bucket, struct bytes prefix, const struct store_settings *settings,
                           struct buf *error) {
     struct bytes scheme = bytes_str("https://"), host = bytes_str("");
@@ -86,6 +102,7 @@ enum status s3_location_init(struct s3_location *location, struct bytes bucket, 
     }
     struct bytes name = s3_host_name(host);
     location->is_gcs = text_take_suffix(&name, bytes_str(".googleapis.com"));
+    if (!set_encryption(location, settings, error)) return STATUS_ERR_INVALID;
     buf_put_bytes(&location->bucket, bucket);
     buf_put_bytes(&location->endpoint_host, host);
     address_bucket(location, scheme, settings);
@@ -107,6 +124,7 @@ void s3_location_fini(struct s3_location *location) {
     buf_fini(&location->path);
     buf_fini(&location->prefix);
     buf_fini(&location->bucket);
+    buf_fini(&location->kms_key_id);
     buf_fini(&location->endpoint_host);
     for (size_t i = 0; i < S3_REDIRECT_PAIRS_MAX; i++) {
         buf_fini(&location->query[i].name);
@@ -214,6 +232,9 @@ void s3_write(const struct s3_location *location, const struct credentials *cred
     if (r->body_md5 && *r->body_md5) add(&signed_headers, "content-md5", bytes_str(r->body_md5));
     if (r->kind == S3_CREATE) add(&signed_headers, d->condition, bytes_str(d->if_absent));
     if (r->kind == S3_UPLOAD) add(&signed_headers, S3_NONCE_HEADER, bytes_str(r->nonce));
+    bool begins_object = d == &of_s3 && (r->kind == S3_PUT || r->kind == S3_CREATE || r->kind == S3_UPLOAD); /* S3 refuses these headers on others */
+    if (begins_object && r->sse) add(&signed_headers, "x-amz-server-side-encryption", bytes_str(r->sse));
+    if (begins_object && r->kms_key_id.len) add(&signed_headers, "x-amz-server-side-encryption-aws-kms-key-id", r->kms_key_id);
     if (r->kind == S3_HEAD) add(&signed_headers, "range", bytes_str("bytes=0-0"));
     if (r->kind == S3_GET && (r->offset > 0 || r->len > 0)) {
         put_range(r, range, sizeof range);

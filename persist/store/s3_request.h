@@ -18,6 +18,8 @@ struct s3_location {
     char region[64];
     bool is_gcs; /* Google Cloud Storage */
     /* Only in the configured location. */
+    const char *sse;       /* the value of x-amz-server-side-encryption; NULL: none */
+    struct buf kms_key_id; /* empty: none */
     struct buf bucket, endpoint_host;
     bool follows_region; /* no endpoint is configured */
     /* Only in the target of a redirect: its query, decoded. */
@@ -38,6 +40,8 @@ struct s3_request {
     uint32_t part;       /* S3_PART: from 1 */
     const char *nonce;   /* S3_UPLOAD: stored with the object, so that we can recognise it later */
     const char *body_hash;
+    const char *sse;         /* those of the configured location, also after a redirect */
+    struct bytes kms_key_id;
     const char *body_md5; /* for Content-MD5; NULL or "": none */
 };
 

@@ -42,7 +42,7 @@
 #define STORE_NAME_BYTES_MAX 200 /* one name between two slashes; file systems allow 255 */
 #define STORE_PAGE_MAX 1000
 #define STORE_TOKEN_BYTES_MAX 4096
-#define STORE_WHY_BYTES 256
+#define STORE_WHY_BYTES 1024 /* a denial by AWS names the role, the object and the policy */
 
 enum store_op {
     STORE_PUT,    /* key, body: replaces the object if there is one */
@@ -114,12 +114,18 @@ struct store {
      * including those that poll did not return: their result is TRANSIENT. */
     void (*close)(void *self);
     void *self;
+    /* For a node that stops: from now on, no pause before a retry is longer than STORE_HURRIED_PAUSE_US. NULL: the driver makes no pauses. */
+    void (*hurry)(void *self);
 };
+#define STORE_HURRIED_PAUSE_US INT64_C(250000)
 
 /* ERR_INVALID if the request makes no sense: an invalid key (store_key_valid), or a limit or bytes_max of 0. Nothing
  * is submitted then. */
 enum status store_submit(const struct store *store, struct store_request *request) MUST_CHECK;
 static inline struct store_request *store_poll(const struct store *store) { return store->poll(store->self); }
+static inline void store_hurry(const struct store *store) {
+    if (store->hurry) store->hurry(store->self);
+}
 static inline void store_close(struct store *store) {
     store->close(store->self);
     *store = (struct store){0};

@@ -19,7 +19,7 @@
 struct s3_store {
     struct s3_client client;
     int wake;
-    _Atomic bool stop;
+    _Atomic bool stop, hurries;
     pthread_t thread;
     struct call *calls; /* as many as settings.concurrency */
 };
@@ -61,6 +61,7 @@ static int64_t send_due(struct s3_store *s) {
     for (uint32_t i = 0; i < s->client.settings.concurrency; i++) {
         struct call *c = &s->calls[i];
         if (c->state != CALL_WAITING) continue;
+        if (s->hurries && c->at_us > now + STORE_HURRIED_PAUSE_US) c->at_us = now + STORE_HURRIED_PAUSE_US;
         if (c->at_us <= now) call_send(&s->client, c);
         else if (c->at_us - now < next) next = c->at_us - now;
     }
@@ -120,6 +121,11 @@ static enum status s3_submit(void *self, struct store_request *r) {
 
 static struct store_request *s3_poll(void *self) { return work_queue_poll(&((struct s3_store *)self)->client.queue); }
 
+static void s3_hurry(void *self) {
+    struct s3_store *s = self;
+    if (!atomic_exchange(&s->hurries, true)) wake(s);
+}
+
 static void wipe_text(const char *text) {
     if (!text) return;
     sodium_memzero((char *)text, strlen(text));
@@ -166,7 +172,7 @@ static void init_curl(void) { curl_global_init(CURL_GLOBAL_DEFAULT); }
 static void keep_text(const char **text) { *text = *text ? strdup(*text) : strdup(""); }
 
 static void keep_texts(struct store_settings *settings) {
-    settings->endpoint = settings->region = NULL; /* these are part of client.location */
+    settings->endpoint = settings->region = settings->kms_key_id = NULL; /* these are part of client.location */
     keep_text(&settings->access_key_id);
     keep_text(&settings->secret_access_key);
     keep_text(&settings->session_token);
@@ -212,6 +218,6 @@ enum status store_s3_open(struct bytes bucket, struct bytes prefix, const struct
         release(s);
         return STATUS_ERR_LIMIT;
     }
-    *store = (struct store){s3_submit, s3_poll, s3_close, s};
+    *store = (struct store){s3_submit, s3_poll, s3_close, s, s3_hurry};
     return STATUS_OK;
 }

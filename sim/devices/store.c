@@ -420,7 +420,7 @@ struct store store_sim_open(struct bucket_sim *b, const struct store_settings *s
                               .ready = settings->ready, .ready_arg = settings->ready_arg};
     store_queue_init(&client->answered);
     b->clients++;
-    return (struct store){sim_submit, sim_poll, sim_close, client};
+    return (struct store){sim_submit, sim_poll, sim_close, client, NULL};
 }
 
 void store_sim_end_restore(const struct store *store) { ((struct client *)store->self)->has_restored = true; }

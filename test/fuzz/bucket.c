@@ -121,5 +121,5 @@ static void close_client(void *self) {
 struct store bucket_open(struct bucket *b, struct bucket_client *client) {
     client->bucket = b;
     store_queue_init(&client->answered);
-    return (struct store){submit, poll, close_client, client};
+    return (struct store){submit, poll, close_client, client, NULL};
 }

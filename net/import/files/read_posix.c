@@ -91,6 +91,8 @@ static void show_progress(struct reading *r, double share) {
     status->import_total_bytes = (int64_t)r->files->size;
     status->import_loaded_bytes = r->shown_bytes = max_i64(r->shown_bytes, (int64_t)(share * (double)r->files->size));
     importer_show(r->importer, "loading", 0);
+    struct host *h = r->importer->host;
+    load_progress_set(&h->load_progress, "the files of Redis", (uint64_t)r->shown_bytes, r->files->size, node_now(h->node).mono_us);
 }
 
 static double share_read(const struct reading *r) { return (double)(r->earlier_bytes + r->end) / (double)r->files->size; }
