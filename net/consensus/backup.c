@@ -301,6 +301,15 @@ bool backup_flush(struct backup *b, uint64_t index) {
 
 /* ----------------------------------------------------------------- stepping */
 
+/* Garbage is at the old end of the history, so the listing ends soon after that. */
+static bool list_garbage(struct backup *b, struct now now) {
+    uint32_t generations = (uint32_t)option(b, OPTION_OBJECT_STORE_CHECKPOINTS);
+    int64_t since_ms = now.wall_ms - option(b, OPTION_OBJECT_STORE_KEEP) * MS;
+    if (!raft_backup_list_some(&b->raft_backup, NULL, generations, since_ms, &(bool){false})) return false;
+    raft_backup_keep(&b->raft_backup, &b->generation, generations, since_ms);
+    return true;
+}
+
 /* Old objects are deleted one at a time, so that uploads can pass. Returns false if the job waits for the store, or there is none. */
 static bool run_job(struct backup *b, struct now now) {
     struct raft_backup *v = &b->raft_backup;
@@ -317,9 +326,7 @@ static bool run_job(struct backup *b, struct now now) {
         end_storing(b);
         return true;
     case LISTING:
-        if (!raft_backup_list(v)) return false;
-        raft_backup_keep(v, &b->generation, (uint32_t)option(b, OPTION_OBJECT_STORE_CHECKPOINTS),
-                         now.wall_ms - option(b, OPTION_OBJECT_STORE_KEEP) * MS);
+        if (!list_garbage(b, now)) return false;
         break;
     case DELETING:
         if (!raft_backup_delete(v)) return false;

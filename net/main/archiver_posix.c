@@ -10,7 +10,7 @@
 #include "net/options.h"
 #include "net/node/tier/tier.h"
 #include "net/node/tier/watchdog_posix.h"
-#include "persist/store/reopen.h"
+#include "persist/store/reopen_posix.h"
 
 #define BUFFER_BYTES (3u << 20) /* the store's buffers take so much, and such a part of maxmemory */
 #define BUFFER_PART 16u

@@ -132,9 +132,10 @@ bool archive_read_head(struct archive *a, const char *key, const struct object *
     return false;
 }
 
-bool archive_read_manifest(struct archive *a, const char *key, struct bytes text, struct manifest *out) {
+bool archive_read_manifest(struct archive *a, const char *key, const struct object *object, struct bytes text, struct manifest *out) {
     uint64_t number;
     if (manifest_read(text, a->config.replicas, out) != STATUS_OK) return false;
+    manifest_read_floors(object->head, a->config.replicas, out);
     if (out->shard_count == a->config.shard_count && layout_read_manifest_key(bytes_str(key), &number) && number == out->number) return true;
     manifest_fini(out);
     return false;
@@ -144,7 +145,7 @@ bool archive_open_manifest(struct archive *a, const struct fetch *f, struct buf 
     struct object object;
     text->len = 0;
     return f->request.result == STORE_DONE && archive_open(a, f->key, OBJECT_MANIFEST, buf_bytes(&f->request.data), &object, text) &&
-           archive_read_manifest(a, f->key, buf_bytes(text), out);
+           archive_read_manifest(a, f->key, &object, buf_bytes(text), out);
 }
 
 /* -------------------------------------------------------------------- life cycle */
@@ -183,6 +184,7 @@ static void free_reader(struct archive *a) {
     listing_fini(&r->manifests);
     listing_fini(&r->segments);
     unread_fini(&r->unread);
+    choice_fini(&r->choice);
     replay_gaps_fini(&r->left_out);
     fetch_fini(&r->fetch);
     sweep_fini(&r->sweep);

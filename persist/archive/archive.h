@@ -76,6 +76,7 @@ struct archive_config {
     uint32_t threads;       /* threads that read images back; 0 means 1 */
     int64_t series_us;      /* a series of segments ends after this time (series.h) */
     int64_t poll_us;        /* how often to check whether segments have grown */
+    uint32_t page_names;    /* that one LIST asks for */
     int64_t idle_us;        /* how often while nothing happens (idle.c); 0: requests are not saved then */
     /* Restores the past: reads from this store, up to a manifest or a time, and writes nothing to it. The store that
      * is written to must be empty. */
@@ -110,7 +111,7 @@ struct archive_config {
 #define ARCHIVE_CONFIG_DEFAULT                                                                                              \
     .settings = {.segment_us = 500000, .rewrite_percent = 100, .rewrite_bytes_min = 64u << 20, .checkpoints = 2}, .segment_bytes = 8u << 20, \
     .waiting_bytes = 64u << 20, .part_bytes = 8u << 20, .image_bytes_max = UINT32_MAX, .series_us = 600000000, .poll_us = 10000000, \
-    .source.until_ms = INT64_MAX
+    .page_names = STORE_PAGE_MAX, .source.until_ms = INT64_MAX
 
 struct archive;
 struct archive *archive_new(const struct archive_config *config);

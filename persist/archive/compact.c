@@ -8,18 +8,20 @@
  *                |                               v
  *                |               wait until our stream has all our writes that the images have
  *                |                               v
- *                +-- delete garbage <-- write the manifest, merged with the newest one of other nodes
+ *                +-- delete garbage <-- write the manifest, merged with the newest one of other nodes, and with its floors (floors.c)
  *
  * Every node checks from time to time how much the segments have grown since the newest manifest. The random wait
  * keeps nodes from all making a checkpoint at once. If two do, the second one reads the manifest of the first, and
  * adds what its own images know better, or gives up.
  *
  * The new manifest also keeps naming all objects of the one before whose writes are not in the new images. */
+#include "core/minmax.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 
 #define JITTER_US INT64_C(3000000)
+#define MANIFESTS_BACK 8u
 #define SEGMENTS_MIN 1000u        /* a checkpoint is made when there are this many segments ... */
 #define SEGMENT_BYTES_MEAN 65536u /* ... or one for each 64 KiB of the last checkpoint, if that is more */
 
@@ -32,10 +34,17 @@ void compact_idle(struct archive *a) {
     c->at_us = a->now.mono_us + poll_us / 2 + archive_random(a, poll_us);
 }
 
-void manifests_list(struct archive *a, struct listing *l, const struct store *store) {
-    char first[LAYOUT_KEY_BYTES];
-    layout_manifest_key(first, 1);
-    listing_begin_row(a, l, store, first, true);
+void manifests_list(struct archive *a, struct listing *l, const struct store *store, uint64_t from) {
+    char key[LAYOUT_KEY_BYTES];
+    layout_manifest_key(key, from ? from : 1);
+    listing_begin_row(a, l, store, key, true);
+    if (from <= 1) return;
+    layout_manifest_key(key, from - 1);
+    listing_start_after(l, key);
+}
+
+void manifests_list_recent(struct archive *a, struct listing *l) {
+    manifests_list(a, l, &a->config.store, sub_or_zero(a->compactor.known, MANIFESTS_BACK));
 }
 
 uint64_t manifests_newest(const struct listing *manifests) {
@@ -60,33 +69,21 @@ static void begin_checkpoint(struct archive *a);
 
 /* Remembers the last segment of each stream. */
 static void mark_streams(struct compactor *c) {
-    struct manifest_mark last;
-    c->here_count = 0;
-    for (size_t i = 0; i < c->segments.count; i++) {
-        if (!search_is_newest(&c->segments, i, &last.writer, &last.number) || c->here_count == LAYOUT_MARKS_MAX) continue;
-        c->here = mem_realloc(c->here, (c->here_count + 1) * sizeof *c->here);
-        c->here[c->here_count++] = last;
-    }
+    c->here_count = (uint32_t)min_u64(c->polls.count, LAYOUT_MARKS_MAX);
+    c->here = mem_realloc(c->here, c->here_count * sizeof *c->here);
+    for (uint32_t i = 0; i < c->here_count; i++) c->here[i] = (struct manifest_mark){c->polls.streams[i].writer, c->polls.streams[i].segments - 1};
 }
 
-static bool is_beyond_marks(const struct compactor *c, const struct listed *item) {
-    struct replica_id writer;
-    uint64_t number;
-    if (!layout_read_segment_key(bytes_str(item->key), &writer, &number)) return false;
-    for (uint32_t i = 0; i < c->mark_count; i++)
-        if (replica_id_compare(c->marks[i].writer, writer) == 0) return number > c->marks[i].number;
-    return true;
-}
-
-/* Remembers the manifest from which growth is counted. */
-static void remember_manifest(struct archive *a, const struct manifest *m) {
+/* Growth is counted from this manifest. */
+void compact_remember(struct archive *a, const struct manifest *m) {
     struct compactor *c = &a->compactor;
+    if (m->number != c->known) bounds_copy(&c->older_floors, &c->floors);
+    bounds_set_floors(&c->floors, m);
+    if (!c->known || m->number < c->known) bounds_copy(&c->older_floors, &c->floors);
     c->known = m->number;
     c->manifest_bytes = 0;
     for (uint32_t i = 0; i < m->part_count; i++) c->manifest_bytes += m->parts[i].bytes;
-    c->marks = mem_realloc(c->marks, m->mark_count * sizeof *c->marks);
-    if (m->mark_count) memcpy(c->marks, m->marks, m->mark_count * sizeof *c->marks);
-    c->mark_count = m->mark_count;
+    polls_count_from(a, m);
     pthread_mutex_lock(&a->lock);
     a->status.manifest = m->number;
     pthread_mutex_unlock(&a->lock);
@@ -94,7 +91,7 @@ static void remember_manifest(struct archive *a, const struct manifest *m) {
 
 static void forget_manifest(struct archive *a) {
     struct manifest nothing = {0};
-    remember_manifest(a, &nothing);
+    compact_remember(a, &nothing);
 }
 
 /* The store was emptied, or replaced by an older copy. This node may have the only copy of the data, so it makes a
@@ -125,13 +122,9 @@ static bool lacks_own_segments(struct archive *a, uint64_t first, uint64_t last)
 
 static bool has_grown(struct archive *a, unsigned times) {
     struct compactor *c = &a->compactor;
-    uint64_t bytes = 0, count = 0, percent = atomic_load(&a->rewrite_percent);
+    uint64_t bytes, count, percent = atomic_load(&a->rewrite_percent);
     if (!percent) return false;
-    for (size_t i = 0; i < c->segments.count; i++) {
-        if (!is_beyond_marks(c, &c->segments.keys[i])) continue;
-        bytes += c->segments.keys[i].size;
-        count++;
-    }
+    polls_growth(&c->polls, &count, &bytes);
     bytes /= times, count /= times;
     uint64_t many = c->manifest_bytes / SEGMENT_BYTES_MEAN;
     return count >= (many > SEGMENTS_MIN ? many : SEGMENTS_MIN) ||
@@ -298,7 +291,7 @@ static bool is_streamed(struct archive *a) {
 
 static void begin_merge(struct archive *a) {
     struct compactor *c = &a->compactor;
-    manifests_list(a, &c->manifests, &a->config.store);
+    manifests_list_recent(a, &c->manifests);
     c->step = COMPACT_MERGE;
 }
 
@@ -355,7 +348,7 @@ static bool write_manifest(struct archive *a) {
     struct manifest m = {.number = manifests_newest(&c->manifests) + 1, .made_ms = a->now.wall_ms, .writer = a->config.self, .shard_count = a->config.shard_count};
     const struct manifest *other = c->has_newest ? &c->newest : NULL;
     struct vclock *mine, *theirs = other && other->number > c->began_at ? compact_coverage(a, other) : NULL;
-    struct buf text = {0}, members = {0};
+    struct buf text = {0}, members = {0}, floors = {0};
     char key[LAYOUT_KEY_BYTES];
     for (uint32_t i = 0; i < c->mine.part_count; i++) c->mine.parts[i].key = bytes_str((char *)c->keys.data + (size_t)i * LAYOUT_KEY_BYTES);
     m.parts = mem_zero(c->mine.part_count + (other ? other->part_count : 0), sizeof *m.parts);
@@ -373,9 +366,12 @@ static bool write_manifest(struct archive *a) {
         m.members = buf_bytes(&members);
         m.marks = c->here;
         m.mark_count = c->here_count;
-        remember_manifest(a, &m);
+        m.floors = c->mine.floors;
+        m.floor_count = c->mine.floor_count;
+        compact_remember(a, &m);
         manifest_write(&m, a->config.replicas, &text);
-        creation_begin(a, &c->creation, key, OBJECT_MANIFEST, (struct bytes){0}, buf_bytes(&text));
+        manifest_write_floors(&m, a->config.replicas, &floors);
+        creation_begin(a, &c->creation, key, OBJECT_MANIFEST, buf_bytes(&floors), buf_bytes(&text));
         c->step = COMPACT_NAMING;
     }
     archive_free_vectors(a, mine);
@@ -383,6 +379,7 @@ static bool write_manifest(struct archive *a) {
     mem_free(m.parts);
     buf_fini(&text);
     buf_fini(&members);
+    buf_fini(&floors);
     return any;
 }
 
@@ -420,6 +417,11 @@ static bool fetch_next_manifest(struct archive *a) {
     return manifests_fetch(a, &c->fetch, &a->config.store, &c->manifests, &c->look);
 }
 
+static void begin_floors(struct archive *a) {
+    floors_begin(a);
+    a->compactor.step = COMPACT_FLOORS;
+}
+
 /* Merges with the newest manifest that can be read. If that one is damaged, the manifest before it is used, so that
  * no object that only older manifests name is lost. */
 static void merge(struct archive *a) {
@@ -429,7 +431,7 @@ static void merge(struct archive *a) {
     if (vanished && c->vanished++ < VANISHED_MAX) begin_merge(a);
     else if (vanished) give_up(a);
     else if (!read_fetched_manifest(a) && fetch_next_manifest(a)) return;
-    else if (!write_manifest(a)) give_up(a);
+    else begin_floors(a);
 }
 
 /* -------------------------------------------------------------------- steps */
@@ -476,16 +478,17 @@ void compact_step(struct archive *a) {
             compact_idle(a);
             break;
         }
-        listing_begin(a, &c->segments, &a->config.store, "segment/");
+        polls_list(a, atomic_load(&a->save) || c->is_put_off);
         c->step = COMPACT_LISTING;
         break;
     case COMPACT_LISTING:
         if (!listing_over(a, &c->segments)) break;
+        polls_take(a);
         if (idle_ends_check(a)) {
             compact_idle(a);
             break;
         }
-        manifests_list(a, &c->manifests, &a->config.store);
+        manifests_list(a, &c->manifests, &a->config.store, c->known);
         c->step = COMPACT_LISTING_MANIFESTS;
         break;
     case COMPACT_LISTING_MANIFESTS:
@@ -503,7 +506,7 @@ void compact_step(struct archive *a) {
     case COMPACT_READING:
         if (!fetch_over(a, &c->fetch)) break;
         if (read_fetched_manifest(a)) {
-            remember_manifest(a, &c->newest);
+            compact_remember(a, &c->newest);
             if (covers_stream(a, &c->newest)) stream_shorten_end(a);
         }
         decide(a);
@@ -511,7 +514,7 @@ void compact_step(struct archive *a) {
     case COMPACT_JITTER:
         archive_wake_by(a, c->at_us);
         if (a->now.mono_us < c->at_us) break;
-        listing_begin(a, &c->segments, &a->config.store, "segment/");
+        polls_list(a, true);
         c->step = COMPACT_LISTING;
         break;
     case COMPACT_PARTS:
@@ -536,10 +539,18 @@ void compact_step(struct archive *a) {
         c->look = c->manifests.count;
         if (fetch_next_manifest(a)) {
             c->step = COMPACT_MERGE_READ;
+        } else if (c->known > MANIFESTS_BACK) { /* the store has lost the recent ones, and may have older ones */
+            forget_manifest(a);
+            begin_merge(a);
         } else {
             forget_newest(c);
-            if (!write_manifest(a)) give_up(a);
+            begin_floors(a);
         }
+        break;
+    case COMPACT_FLOORS:
+        if (!floors_over(a)) break;
+        if (is_void(a)) compact_idle(a);
+        else if (!write_manifest(a)) give_up(a);
         break;
     case COMPACT_MERGE_READ:
         if (!fetch_over(a, &c->fetch)) break;
@@ -566,6 +577,9 @@ void compact_fini(struct archive *a) {
     fetch_fini(&c->fetch);
     creation_fini(&c->creation);
     listing_fini(&c->given_up);
-    mem_free(c->marks);
+    bounds_fini(&c->floors);
+    bounds_fini(&c->older_floors);
+    bounds_fini(&c->new_floors);
+    mem_free(c->polls.streams);
     mem_free(c->here);
 }

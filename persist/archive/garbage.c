@@ -2,7 +2,9 @@
  * kept.
  *
  * Vectors decide this, not clocks. Only objects that no manifest names are judged by age: they may belong to a
- * checkpoint that is being made, so they are deleted when this process has seen them for ORPHAN_US. */
+ * checkpoint that is being made, so they are deleted when this process has seen them for ORPHAN_US.
+ *
+ * Garbage is at the old end of the history, so only that end is listed and read. */
 #include "persist/archive/state.h"
 
 #define LIST_AGAIN_US INT64_C(1000000)
@@ -39,6 +41,8 @@ static void read_manifests(struct archive *a) {
     c->all = mem_zero(c->sweep.items.count, sizeof *c->all);
     c->texts = mem_zero(c->sweep.items.count, sizeof *c->texts);
     c->all_count = c->sweep.items.count;
+    c->is_partial = c->manifests.has_gap;
+    c->young = 0;
     c->step = GARBAGE_MANIFESTS;
     a->progress = true;
 }
@@ -46,7 +50,7 @@ static void read_manifests(struct archive *a) {
 /* Other nodes find the new manifest through the ones before it, so these stay until the new one is listed. */
 static void wait_until_listed(struct archive *a) {
     struct compactor *c = &a->compactor;
-    if (manifests_newest(&c->manifests) >= c->known) {
+    if (manifests_newest(&c->manifests) >= c->known || c->manifests.has_gap) {
         read_manifests(a);
     } else if (a->now.mono_us < c->until_us && !atomic_load(&a->save)) {
         c->at_us = a->now.mono_us + LIST_AGAIN_US;
@@ -61,6 +65,11 @@ static void visit_manifest(struct archive *a, const struct listed *item, struct 
     struct compactor *c = &a->compactor;
     size_t i = (size_t)(item - c->sweep.items.keys);
     if (!archive_open_manifest(a, f, &c->texts[i], &c->all[i])) c->all[i].number = 0;
+    int64_t keep_ms = atomic_load(&a->keep_ms);
+    c->young += c->all[i].number && keep_ms && c->all[i].made_ms > a->now.wall_ms - keep_ms;
+    if (c->young < atomic_load(&a->checkpoints) || c->sweep.asked == c->all_count) return;
+    c->all_count = c->sweep.items.count = c->sweep.asked;
+    c->is_partial = true;
 }
 
 /* Returns the index of the oldest manifest to keep: the newest one that is old enough and has enough manifests after
@@ -76,11 +85,15 @@ static size_t base_of(struct archive *a) {
     return SIZE_MAX;
 }
 
-static bool is_named(const struct compactor *c, const char *key, size_t from, size_t to) {
-    struct bytes name = bytes_str(key);
+static bool names(const struct manifest *m, struct bytes key) {
+    for (uint32_t p = 0; m->number && p < m->part_count; p++)
+        if (bytes_equal(m->parts[p].key, key)) return true;
+    return false;
+}
+
+static bool is_named(const struct compactor *c, struct bytes key, size_t from, size_t to) {
     for (size_t i = from; i < to; i++)
-        for (uint32_t p = 0; c->all[i].number && p < c->all[i].part_count; p++)
-            if (bytes_equal(c->all[i].parts[p].key, name)) return true;
+        if (names(&c->all[i], key)) return true;
     return false;
 }
 
@@ -99,13 +112,19 @@ static bool is_unnamed_for_long(struct archive *a, const char *key) {
     return false;
 }
 
+static bool is_part(const char *key, int64_t *began_ms) {
+    struct replica_id writer;
+    uint32_t first;
+    return layout_read_part_key(bytes_str(key), &writer, began_ms, &first);
+}
+
 static void delete_later(struct compactor *c, const struct listed *item) { listing_add(&c->to_delete.items, bytes_str(item->key), item->size); }
 
 /* Forgets objects that were not found in this round: they were deleted, or a manifest names them. */
-static void forget_seen(struct compactor *c) {
+static void forget_seen(struct compactor *c, bool has_listed_parts) {
     size_t kept = 0;
     for (size_t i = 0; i < c->seen_count; i++)
-        if (c->seen[i].round == c->round) c->seen[kept++] = c->seen[i];
+        if (c->seen[i].round == c->round || (!has_listed_parts && is_part(c->seen[i].key, &(int64_t){0}))) c->seen[kept++] = c->seen[i];
     c->seen_count = kept;
     c->round++;
 }
@@ -141,14 +160,36 @@ static void visit_stream(struct archive *a, size_t from, size_t covered, size_t 
         if (is_garbage(a, &c->segments.keys[i], to - 1 - i, closed, forgotten)) delete_later(c, &c->segments.keys[i]);
 }
 
-static void collect_parts_and_manifests(struct archive *a) {
+/* A manifest that was not read may name the object, unless its checkpoint began long before the base was made. */
+static bool may_be_named_later(const struct compactor *c, const char *key) {
+    int64_t began_ms;
+    if (!c->is_partial) return false;
+    return !is_part(key, &began_ms) || began_ms > c->all[c->base].made_ms - ORPHAN_US / 1000 || (c->has_newest && names(&c->newest, bytes_str(key)));
+}
+
+static void collect_listed_parts(struct archive *a) {
     struct compactor *c = &a->compactor;
     for (size_t i = 0; i < c->parts.count; i++) {
         const char *key = c->parts.keys[i].key;
-        if (is_named(c, key, c->base, c->all_count)) continue;
-        if (is_named(c, key, 0, c->base) || is_unnamed_for_long(a, key)) delete_later(c, &c->parts.keys[i]);
+        if (may_be_named_later(c, key) || is_named(c, bytes_str(key), c->is_partial ? 0 : c->base, c->all_count)) continue;
+        if (is_named(c, bytes_str(key), 0, c->base) || is_unnamed_for_long(a, key)) delete_later(c, &c->parts.keys[i]);
     }
-    forget_seen(c);
+    listing_fini(&c->parts);
+}
+
+static void collect_replaced_parts(struct compactor *c) {
+    for (size_t i = 0; i < c->base; i++)
+        for (uint32_t p = 0; c->all[i].number && p < c->all[i].part_count; p++) {
+            struct bytes key = c->all[i].parts[p].key;
+            if (!is_named(c, key, i + 1, c->all_count) && !(c->has_newest && names(&c->newest, key))) listing_add(&c->to_delete.items, key, 0);
+        }
+}
+
+static void collect_parts_and_manifests(struct archive *a, bool has_listed_parts) {
+    struct compactor *c = &a->compactor;
+    if (c->is_partial) collect_replaced_parts(c);
+    if (has_listed_parts) collect_listed_parts(a);
+    forget_seen(c, has_listed_parts);
     for (size_t i = 0; i < c->base; i++) listing_add(&c->to_delete.items, bytes_str(c->sweep.items.keys[i].key), 0);
     c->step = GARBAGE_DELETING;
     a->progress = true;
@@ -161,10 +202,13 @@ static void begin_search(struct archive *a) {
         compact_idle(a);
         return;
     }
+    archive_free_vectors(a, c->covered);
     c->covered = compact_coverage(a, &c->all[c->base]);
     c->closed = (struct replica_id){0};
     sweep_begin(&c->to_delete);
     listing_begin(a, &c->segments, &a->config.store, "segment/");
+    bounds_set_ceilings(&c->segments.bounds, &c->all[c->base], a->config.page_names);
+    c->segments.bounds.skips_others = true;
     c->step = GARBAGE_SEGMENTS;
 }
 
@@ -180,6 +224,7 @@ void garbage_step(struct archive *a) {
         archive_wake_by(a, c->at_us);
         if (a->now.mono_us < c->at_us) break;
         listing_begin(a, &c->manifests, &a->config.store, "manifest/");
+        c->manifests.takes_one_page = true;
         c->step = GARBAGE_LISTED;
         break;
     case GARBAGE_LISTED:
@@ -197,11 +242,13 @@ void garbage_step(struct archive *a) {
         break;
     case GARBAGE_HEADS:
         if (!search_over(a, &c->search, visit_stream, saw_head)) break;
+        if (c->is_partial && a->now.mono_us < c->orphans_at_us) return collect_parts_and_manifests(a, false);
+        c->orphans_at_us = a->now.mono_us + ORPHAN_US / 2;
         listing_begin(a, &c->parts, &a->config.store, "checkpoint/");
         c->step = GARBAGE_PARTS;
         break;
     case GARBAGE_PARTS:
-        if (listing_over(a, &c->parts)) collect_parts_and_manifests(a);
+        if (listing_over(a, &c->parts)) collect_parts_and_manifests(a, true);
         break;
     case GARBAGE_DELETING:
         if (!sweep_over(a, &c->to_delete, &a->config.store, STORE_DELETE, visit_deleted)) break;

@@ -45,19 +45,19 @@ bool idle_skips_check(struct archive *a) {
     i->state_hash = hash_of_state(a);
     if (i->state_hash != before) i->changed_us = a->now.mono_us;
     bool is_recent = a->now.mono_us - i->changed_us < UNREACHABLE_LISTS * a->config.idle_us;
-    bool has_reason = i->state_hash != before || atomic_load(&a->save) || (is_recent && tail_any_unheard(a, &a->compactor.segments));
+    bool has_reason = i->state_hash != before || atomic_load(&a->save) || (is_recent && polls_any_unheard(a));
     i->is_quiet = i->has_no_work && !has_reason && !archive_lacks_values(a);
     return i->is_quiet && a->now.mono_us < i->list_at_us;
 }
 
 bool idle_ends_check(struct archive *a) {
     struct idle *i = &a->idle;
-    const struct listing *segments = &a->compactor.segments;
+    const struct polls *p = &a->compactor.polls;
     uint64_t before = i->list_hash;
     i->list_hash = 0;
-    for (size_t k = 0; k < segments->count; k++) i->list_hash = hash_content(bytes_str(segments->keys[k].key), i->list_hash);
+    for (size_t k = 0; k < p->count; k++) i->list_hash = with_number(with_number(i->list_hash, p->streams[k].writer.incarnation), p->streams[k].segments);
     if (i->list_hash != before) i->changed_us = a->now.mono_us;
-    i->list_at_us = a->now.mono_us + a->config.idle_us * (int64_t)(1 + segments->count / STORE_PAGE_MAX); /* each page is a request */
+    i->list_at_us = a->now.mono_us + a->config.idle_us;
     if (i->is_quiet && i->list_hash == before && ++i->lists % WHOLE_EVERY) return true;
     i->is_quiet = i->has_no_work = false;
     return false;

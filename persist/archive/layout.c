@@ -269,6 +269,31 @@ enum status manifest_read(struct bytes bytes, struct replicas *replicas, struct 
     return bad ? STATUS_ERR_MALFORMED : STATUS_OK;
 }
 
+void manifest_write_floors(const struct manifest *m, const struct replicas *replicas, struct buf *out) {
+    struct wire_writer w;
+    wire_init(&w, replicas);
+    wire_u64(&w, m->floor_count);
+    for (uint32_t i = 0; i < m->floor_count; i++) {
+        write_id(&w, m->floors[i].writer);
+        wire_u64(&w, m->floors[i].number);
+    }
+    wire_finish(&w, out);
+    wire_fini(&w);
+}
+
+void manifest_read_floors(struct bytes head, struct replicas *replicas, struct manifest *m) {
+    struct wire_reader r;
+    if (!head.len || wire_open(&r, head, replicas) != STATUS_OK) return;
+    m->floor_count = read_count(&r, LAYOUT_MARKS_MAX);
+    m->floors = mem_realloc(m->floors, m->floor_count * sizeof *m->floors);
+    for (uint32_t i = 0; i < m->floor_count; i++) {
+        m->floors[i].writer = read_id(&r);
+        m->floors[i].number = wire_read_u64(&r);
+    }
+    if (r.bad) m->floor_count = 0;
+    wire_close(&r);
+}
+
 void manifest_learn(const struct manifest *m, struct bytes text, struct replicas *replicas) {
     struct wire_reader r;
     past_read_appended(replicas, m->members);
@@ -282,5 +307,6 @@ void manifest_fini(struct manifest *m) {
     }
     mem_free(m->parts);
     mem_free(m->marks);
+    mem_free(m->floors);
     *m = (struct manifest){0};
 }

@@ -84,7 +84,12 @@ struct manifest {
     uint32_t mark_count;
     struct manifest_mark *marks; /* owned */
     struct bytes members; /* the table of cluster members, or empty */
+    uint32_t floor_count;
+    struct manifest_mark *floors; /* owned. For each stream, the first segment that a restore from this manifest needs */
 };
+/* The floors are the head of the manifest's object, which releases before 0.5.0 leave empty and ignore. An invalid head gives none. */
+void manifest_write_floors(const struct manifest *m, const struct replicas *replicas, struct buf *out);
+void manifest_read_floors(struct bytes head, struct replicas *replicas, struct manifest *m);
 void manifest_write(const struct manifest *m, const struct replicas *replicas, struct buf *out);
 enum status manifest_read(struct bytes bytes, struct replicas *replicas, struct manifest *out) MUST_CHECK;
 /* Learns which replicas were retired (lattice/values/past.h). Call it before the objects of the manifest are read. */

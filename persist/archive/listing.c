@@ -5,6 +5,8 @@
  * asks for 8, then 10, then 14, with steps that double until an object is missing. Then the gap is halved until the
  * end is found. That takes few requests, even if the writer adds segments meanwhile.
  *
+ * A listing of segments may have bounds (bounds.h). If a page ends outside them, the next one begins at the next segment that is wanted.
+ *
  * The list has every object that existed when it began, and may have newer ones. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,9 +40,12 @@ void listing_begin(struct archive *a, struct listing *l, const struct store *sto
     forget_rows(l);
     l->count = 0;
     l->paging = true;
+    l->pages = 0;
+    l->is_poll = l->takes_one_page = l->has_gap = false;
+    bounds_fini(&l->bounds);
     store_cursor_fini(&l->cursor);
     fetch_begin(a, &l->fetch, store, STORE_LIST, prefix);
-    l->fetch.request.limit = STORE_PAGE_MAX;
+    l->fetch.request.limit = a->config.page_names;
     l->fetch.cursor = &l->cursor;
 }
 
@@ -57,6 +62,14 @@ void listing_begin_row(struct archive *a, struct listing *l, const struct store 
     if (exact) listing_begin_exact(a, l, store, prefix, first);
     else listing_begin(a, l, store, prefix);
 }
+
+void listing_start_after(struct listing *l, const char *key) {
+    store_cursor_fini(&l->cursor);
+    buf_put_str(&l->cursor.after, key);
+    store_cursor_ask(&l->cursor, &l->fetch.request);
+}
+
+void listing_keep_within(struct listing *l, const struct bounds *bounds) { bounds_copy(&l->bounds, bounds); }
 
 /* No object of ours has a longer name. */
 void listing_add(struct listing *l, struct bytes key, uint64_t size) {
@@ -77,14 +90,50 @@ bool listing_has(const struct listing *l, struct bytes key) {
     return false;
 }
 
+/* Chooses where the next page begins. False: the listing ends here. A store with short pages is followed until it has sent a page's worth. */
+static bool go_on(struct archive *a, struct listing *l) {
+    struct replica_id writer = {0};
+    uint64_t number;
+    char after[LAYOUT_KEY_BYTES];
+    bool is_segment = l->count && layout_read_segment_key(bytes_str(l->keys[l->count - 1].key), &writer, &number);
+    bool is_long = l->count >= a->config.page_names, goes_on = true;
+    enum bounds_place place = is_segment ? bounds_place_of(&l->bounds, writer, number) : BOUNDS_WITHIN;
+    bool ends = is_long && l->takes_one_page && (place != BOUNDS_WITHIN || !l->is_poll);
+    if (!l->fetch.request.count || (!ends && (place == BOUNDS_WITHIN || (place == BOUNDS_BEYOND && !is_long)))) return true;
+    if (!l->has_gap && (ends || place == BOUNDS_BEYOND)) l->has_gap = true, l->gap_at = writer;
+    if (ends) return false;
+    if (place == BOUNDS_BELOW) bounds_start(&l->bounds, writer, after);
+    else goes_on = bounds_next(&l->bounds, writer, after);
+    if (goes_on) listing_start_after(l, after);
+    return goes_on;
+}
+
 static bool pages_over(struct archive *a, struct listing *l) {
     while (fetch_over(a, &l->fetch)) {
         const struct store_request *r = &l->fetch.request;
         for (size_t i = 0; i < r->count; i++) listing_add(l, r->entries[i].key, r->entries[i].size);
-        if (!r->more) return true;
+        l->pages++;
+        if (!r->more || !go_on(a, l)) return true;
         fetch_next_page(a, &l->fetch);
     }
     return false;
+}
+
+static bool is_beyond_bounds(const struct listing *l, const char *key) {
+    struct replica_id writer;
+    uint64_t number;
+    return layout_read_segment_key(bytes_str(key), &writer, &number) && bounds_place_of(&l->bounds, writer, number) == BOUNDS_BEYOND;
+}
+
+void listing_drop_below_bounds(struct listing *l) {
+    struct replica_id writer;
+    uint64_t number;
+    size_t kept = 0;
+    for (size_t i = 0; i < l->count; i++) {
+        bool is_below = layout_read_segment_key(bytes_str(l->keys[i].key), &writer, &number) && number < bounds_of(&l->bounds, writer).first;
+        if (!is_below || search_is_newest(l, i, &writer, &number)) l->keys[kept++] = l->keys[i];
+    }
+    l->count = kept;
 }
 
 /* -------------------------------------------------------------------- rows */
@@ -109,6 +158,7 @@ static void find_rows(struct listing *l) {
         if (!layout_read_row_key(key, &number)) continue;
         first_listed = first_listed || layout_same_row(key, l->first);
         add_row(l->beyond, key, number + 1);
+        if (is_beyond_bounds(l, key)) l->beyond->count--;
     }
     if (!first_listed && layout_read_row_key(l->first, &number)) add_row(l->beyond, l->first, number);
 }
@@ -168,6 +218,7 @@ static void take_sizes(struct listing *l) {
 bool listing_over(struct archive *a, struct listing *l) {
     struct rows *b = l->beyond;
     if (l->paging && !pages_over(a, l)) return false;
+    if (l->takes_one_page && l->has_gap) forget_rows(l), b = NULL;
     if (l->paging && b) {
         find_rows(l);
         if (!ask_for_ends(a, b)) forget_rows(l);
@@ -182,6 +233,7 @@ bool listing_over(struct archive *a, struct listing *l) {
             ask_for_sizes(a, b);
         }
     }
+    if (!l->beyond && !l->is_poll && l->bounds.count) listing_drop_below_bounds(l);
     return !l->beyond;
 }
 
@@ -189,6 +241,7 @@ void listing_fini(struct listing *l) {
     forget_rows(l);
     fetch_fini(&l->fetch);
     store_cursor_fini(&l->cursor);
+    bounds_fini(&l->bounds);
     mem_free(l->keys);
     *l = (struct listing){0};
 }

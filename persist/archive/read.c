@@ -1,9 +1,11 @@
 /* Reads everything back when a node starts:
  *
  *   1. close the streams of this node's earlier processes: one of their segments may still be on its way
- *   2. list all segments, then all manifests
+ *   2. list the segments, then the manifests
  *   3. read the newest manifest and the checkpoint objects that it names
  *   4. read all segments whose writes are not here yet
+ *
+ * If one page does not hold the segments, or for restore-to, choice.c first finds out which of them are needed.
  *
  * Objects that vanish meanwhile were deleted because a newer manifest contains their writes. Then everything begins
  * again with that one. Segments are listed before manifests, so that the newest manifest contains all segments that
@@ -143,11 +145,18 @@ static void streams_were_read(struct archive *a) {
 
 static void store_has_segment(struct archive *a, const struct segment_head *head) {
     uint32_t writer;
-    if (replicas_intern(a->config.replicas, head->writer, &writer) != STATUS_OK) return;
+    if (head->made_ms > a->config.source.until_ms || replicas_intern(a->config.replicas, head->writer, &writer) != STATUS_OK) return;
+    a->reader.is_short |= bounds_place_of(&a->reader.choice.bounds, head->writer, head->number) == BOUNDS_BEYOND;
     wanted_saw_head(a, head);
     if (head->closed) note_end(&a->reader, head);
     for (uint32_t s = 0; s < a->config.shard_count; s++) vclock_raise(&a->reader.stored[s], writer, head->upto[s]);
     for (uint32_t i = 0; i < head->image_count; i++) vclock_join(&a->reader.stored[head->images[i].shard], &head->images[i].applied);
+}
+
+/* A new node skips the segment, but needs its table of members. */
+static void saw_searched(struct archive *a, const struct segment_head *head) {
+    store_has_segment(a, head);
+    if (a->reader.has_only_parts && head->made_ms <= a->config.source.until_ms) pass_on_members(a, head->members);
 }
 
 static bool is_outdated(struct archive *a, const struct segment_head *head) {
@@ -190,11 +199,20 @@ bool read_segment(struct archive *a, const struct listed *item, struct fetch *f,
     return whole;
 }
 
+static void skip_rest_of_stream(struct sweep *s, const struct listed *item) {
+    size_t end = s->asked;
+    while (end < s->items.count && search_same_stream(&s->items.keys[end], item)) end++;
+    memmove(s->items.keys + s->asked, s->items.keys + end, (s->items.count - end) * sizeof *s->items.keys);
+    s->items.count -= end - s->asked;
+}
+
 static void visit_segment(struct archive *a, const struct listed *item, struct fetch *f) {
     struct replica_id writer;
     uint64_t number;
-    if (read_segment(a, item, f, store_has_segment) || !layout_read_segment_key(bytes_str(item->key), &writer, &number)) return;
-    if (replica_id_compare(writer, a->reader.too_late) == 0) return;
+    bool is_whole = read_segment(a, item, f, store_has_segment);
+    if (!layout_read_segment_key(bytes_str(item->key), &writer, &number)) return;
+    if (replica_id_compare(writer, a->reader.too_late) == 0) return skip_rest_of_stream(&a->reader.sweep, item);
+    if (is_whole) return;
     unread_add(&a->reader.unread, item->key);
     if (f->request.data.len != item->size) memcpy(a->reader.unread.withheld, item->key, LAYOUT_KEY_BYTES);
 }
@@ -216,7 +234,7 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     manifest_fini(m);
     r->text.len = 0;
     bool is_fetched = fetched(a, f, OBJECT_MANIFEST, &object, &r->text);
-    if (!is_fetched || !archive_read_manifest(a, f->key, buf_bytes(&r->text), m)) {
+    if (!is_fetched || !archive_read_manifest(a, f->key, &object, buf_bytes(&r->text), m)) {
         if (is_fetched) damaged(a, f->key, "its contents are invalid");
         unread_add(&r->unread, f->key);
         return false;
@@ -225,6 +243,7 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
     manifest_learn(m, buf_bytes(&r->text), a->config.replicas);
     if (!r->used) wanted_saw_manifest(a, m);
+    if (!r->used && a->source == &a->config.store) compact_remember(a, m);
     if (!r->used) unread_set_manifest(a, buf_bytes(&r->text));
     add_parts(a, m, true); /* first, while the node has room for their buffers */
     add_parts(a, m, false);
@@ -251,6 +270,11 @@ static void note_applied(struct archive *a) {
 static void begin(struct archive *a);
 static void wait_for_object(struct archive *a, const char *key);
 
+static void limit_listing(const struct reader *r, struct listing *segments) {
+    listing_keep_within(segments, &r->choice.bounds);
+    segments->takes_one_page = !r->choice.is_listed;
+}
+
 /* Lists the streams of this node's earlier processes. They are dead, but a segment of theirs may still be on its way. */
 static void list_own(struct archive *a) {
     char prefix[LAYOUT_KEY_BYTES], first[LAYOUT_KEY_BYTES];
@@ -259,6 +283,7 @@ static void list_own(struct archive *a) {
     memcpy(prefix, first, sizeof prefix);
     *(strchr(prefix, '-') + 1) = 0;
     listing_begin_exact(a, &a->reader.manifests, a->source, prefix, knows_last ? first : NULL);
+    limit_listing(&a->reader, &a->reader.manifests);
     a->reader.step = READ_LISTING_OWN;
 }
 
@@ -344,10 +369,11 @@ static void begin(struct archive *a) {
     note_applied(a);
     unread_fini(&r->unread);
     r->used = 0;
-    r->parts_damaged = r->vanished = r->broken = r->second = r->is_void = false;
+    r->parts_damaged = r->vanished = r->broken = r->second = r->is_void = r->is_short = r->has_only_parts = false;
     r->end_count = 0;
     for (uint32_t s = 0; s < a->config.shard_count; s++) vclock_fini(&r->stored[s]);
     listing_begin_exact(a, &r->segments, a->source, "segment/", NULL);
+    limit_listing(r, &r->segments);
     r->step = READ_LISTING_SEGMENTS;
 }
 
@@ -389,14 +415,30 @@ static void visit_stream(struct archive *a, size_t from, size_t covered, size_t 
     }
 }
 
-/* A full node evicts keys to read a large segment. So it first finds out which segments the checkpoint has made needless. */
-static void skip_covered_if_large(struct archive *a) {
+static bool is_before_checkpoint(const struct reader *r, const struct listed *segment) {
+    struct replica_id writer;
+    uint64_t number;
+    return layout_read_segment_key(bytes_str(segment->key), &writer, &number) && unread_predates_checkpoint(&r->unread, writer, number + 1);
+}
+
+/* Leaves out the segments that the checkpoint has made needless. Its floors name most of them, and the search finds them in a store of an
+ * earlier release. A full node evicts keys to read a large segment, so it searches in any case. */
+static void skip_covered(struct archive *a) {
     struct reader *r = &a->reader;
-    bool any_large = false;
-    for (size_t i = 0; i < r->segments.count; i++) any_large = any_large || archive_exceeds_buffers(a, r->segments.keys[i].size);
-    if (!any_large || r->broken || r->vanished || a->config.source.until_ms != INT64_MAX) return;
+    bool has_floors = r->used && !r->parts_damaged && r->manifest.floor_count, searches = r->had;
+    if (has_floors) {
+        bounds_set_floors(&r->segments.bounds, &r->manifest);
+        listing_drop_below_bounds(&r->segments);
+    }
+    for (size_t i = 0; i < r->segments.count && !searches; i++)
+        searches = archive_exceeds_buffers(a, r->segments.keys[i].size) || (!has_floors && is_before_checkpoint(r, &r->segments.keys[i]));
+    if (!searches || !r->used) return;
+    struct vclock *applied = archive_applied(a);
+    r->has_only_parts = !r->had;
     if (!r->had) r->had = mem_zero(a->config.shard_count, sizeof *r->had);
-    for (uint32_t s = 0; s < a->config.shard_count; s++) vclock_join(&r->had[s], &r->stored[s]);
+    for (uint32_t s = 0; s < a->config.shard_count; s++)
+        if (vclock_covers(&applied[s], &r->stored[s])) vclock_join(&r->had[s], &r->stored[s]);
+    archive_free_vectors(a, applied);
 }
 
 static void read_segments(struct archive *a) {
@@ -407,6 +449,7 @@ static void read_segments(struct archive *a) {
     replay_gaps_fini(&r->left_out);
     sweep_begin(&r->sweep);
     check_source(a);
+    if (!r->second) skip_covered(a);
     a->progress = true;
     r->step = r->had ? READ_SEARCHING : READ_SEGMENTS;
     if (r->had) search_begin(&r->search, &r->segments, a->source, r->had);
@@ -417,6 +460,11 @@ static void read_segments(struct archive *a) {
 static void next_manifest(struct archive *a) {
     struct reader *r = &a->reader;
     if (!manifests_fetch(a, &r->fetch, a->source, &r->manifests, &r->next)) {
+        if (r->choice.number) { /* an older manifest needs older segments */
+            choice_drop_floors(&r->choice);
+            begin(a);
+            return;
+        }
         if (a->config.source.manifest && !r->used)
             archive_stop(a, "manifest %llu does not exist or cannot be read", (unsigned long long)a->config.source.manifest);
         read_segments(a);
@@ -483,6 +531,11 @@ static bool end(struct archive *a) {
         begin(a);
         return false;
     }
+    if (r->is_short) {
+        bounds_set_ceilings(&r->choice.bounds, &(struct manifest){0}, 0);
+        begin(a);
+        return false;
+    }
     const struct replay_values *values = a->config.values;
     if (!r->refills && values && values->wants_dropped && values->wants_dropped(values->self)) {
         r->refills = true;
@@ -522,6 +575,18 @@ static bool is_empty(struct archive *a, const struct listing *l) {
     return false;
 }
 
+static void choose(struct archive *a) {
+    choice_begin(a);
+    a->reader.step = READ_CHOOSING;
+}
+
+static bool is_long(const struct listing *segments) { return segments->takes_one_page && segments->has_gap; }
+
+static bool is_too_late(const struct reader *r, const struct listed *manifest) {
+    uint64_t number;
+    return r->choice.too_late && (!layout_read_manifest_key(bytes_str(manifest->key), &number) || number >= r->choice.too_late);
+}
+
 bool read_step(struct archive *a) {
     struct reader *r = &a->reader;
     switch (r->step) {
@@ -532,6 +597,7 @@ bool read_step(struct archive *a) {
             break;
         }
         listing_begin(a, &r->manifests, &a->config.store, "segment/");
+        r->manifests.takes_one_page = true;
         r->step = READ_CHECKING;
         break;
     case READ_WAITING:
@@ -540,10 +606,19 @@ bool read_step(struct archive *a) {
         else list_own(a);
         break;
     case READ_CHECKING:
-        if (listing_over(a, &r->manifests) && is_empty(a, &r->manifests)) begin(a);
+        if (!listing_over(a, &r->manifests) || !is_empty(a, &r->manifests)) break;
+        if (a->config.source.manifest || a->config.source.until_ms != INT64_MAX) choose(a);
+        else begin(a);
+        break;
+    case READ_CHOOSING:
+        if (!choice_over(a)) break;
+        if (r->judged || a->source != &a->config.store) begin(a);
+        else list_own(a);
         break;
     case READ_LISTING_OWN:
-        if (listing_over(a, &r->manifests) && !next_own(a)) begin(a);
+        if (!listing_over(a, &r->manifests)) break;
+        if (is_long(&r->manifests)) choose(a);
+        else if (!next_own(a)) begin(a);
         break;
     case READ_OWN_HEADS:
         if (fetch_over(a, &r->fetch)) close_own_stream(a);
@@ -561,7 +636,11 @@ bool read_step(struct archive *a) {
         break;
     case READ_LISTING_SEGMENTS:
         if (!listing_over(a, &r->segments)) break;
-        manifests_list(a, &r->manifests, a->source);
+        if (is_long(&r->segments)) {
+            choose(a);
+            break;
+        }
+        manifests_list(a, &r->manifests, a->source, r->choice.number);
         r->step = READ_LISTING;
         break;
     case READ_LISTING:
@@ -570,6 +649,7 @@ bool read_step(struct archive *a) {
         r->oldest = 0;
         for (size_t i = 0; i < r->next && !r->oldest; i++)
             if (!layout_read_manifest_key(bytes_str(r->manifests.keys[i].key), &r->oldest)) r->oldest = 0;
+        while (r->next && is_too_late(r, &r->manifests.keys[r->next - 1])) r->next--;
         next_manifest(a);
         break;
     case READ_MANIFEST:
@@ -587,12 +667,11 @@ bool read_step(struct archive *a) {
     case READ_PARTS:
         if (!sweep_over(a, &r->sweep, a->source, STORE_GET, visit_part)) break;
         if (a->config.source.manifest) return end(a);
-        skip_covered_if_large(a);
         if (r->parts_damaged && !(r->vanished && may_be_replaced(r))) next_manifest(a);
         else read_segments(a);
         break;
     case READ_SEARCHING:
-        if (!search_over(a, &r->search, visit_stream, store_has_segment)) break;
+        if (!search_over(a, &r->search, visit_stream, saw_searched)) break;
         r->vanished = r->vanished || r->search.vanished;
         r->step = READ_SEGMENTS;
         a->progress = true;

@@ -1,5 +1,5 @@
 /* Reads the store for values that a node lacks although it has applied their writes, as after damage to its SSD. It reads the newest
- * checkpoint of these shards and all segments, and takes only the values of ghosts. */
+ * checkpoint of these shards and the recent segments, and takes only the values of ghosts. */
 #include "lattice/cache/lacked.h"
 #include "persist/archive/state.h"
 
@@ -87,7 +87,7 @@ static bool choose_parts(struct archive *a) {
     struct object object;
     struct buf text = {0};
     bool is_read =
-        open_fetched(a, &r->fetch, OBJECT_MANIFEST, &object, &text) && archive_read_manifest(a, r->fetch.key, buf_bytes(&text), &m);
+        open_fetched(a, &r->fetch, OBJECT_MANIFEST, &object, &text) && archive_read_manifest(a, r->fetch.key, &object, buf_bytes(&text), &m);
     for (uint32_t i = 0; is_read && i < m.part_count; i++)
         if (is_wanted(r, &m.parts[i])) listing_add(&r->sweep.items, m.parts[i].key, m.parts[i].bytes);
     manifest_fini(&m);
@@ -132,9 +132,10 @@ void refill_step(struct archive *a) {
         r->has_missed = false;
         note_sought(a);
         listing_begin_exact(a, &r->segments, store, "segment/", NULL);
+        listing_keep_within(&r->segments, &a->compactor.older_floors);
         r->step = REFILL_LISTING_SEGMENTS;
     } else if (r->step == REFILL_LISTING_SEGMENTS && listing_over(a, &r->segments)) {
-        manifests_list(a, &r->manifests, store);
+        manifests_list_recent(a, &r->manifests);
         r->step = REFILL_LISTING;
     } else if (r->step == REFILL_LISTING && listing_over(a, &r->manifests)) {
         r->manifests_left = r->manifests.count;

@@ -2,10 +2,13 @@
  *
  *   archive.c ----> claim.c      make sure that only one process acts as this node
  *   (phases)   ---> read.c       read what the store has that the disk lacks
+ *                   choice.c     find the manifest with which that begins
  *                   unread.c     decide whether unreadable objects were needed
  *              ---> stream.c     store this node's writes as segments
  *              ---> tail.c       take care of the last writes of processes that died
  *              ---> compact.c    make checkpoints and manifests, then delete garbage (garbage.c)
+ *                   polls.c      know how far each stream has grown
+ *                   floors.c     find the first segment of each stream that a new manifest needs
  *              ---> wanted.c     know which values the store lacks until the next checkpoint
  *              ---> idle.c       send few requests while nothing happens
  *
@@ -22,6 +25,7 @@
 #include "core/mem.h"
 #include "lattice/values/past.h"
 #include "persist/archive/archive.h"
+#include "persist/archive/bounds.h"
 #include "persist/archive/layout.h"
 #include "persist/archive/object.h"
 #include "persist/archive/series.h"
@@ -88,11 +92,21 @@ struct listing {
     struct rows *beyond; /* owned: rows whose end is being looked for; NULL: done, or not wanted */
     char first[LAYOUT_KEY_BYTES];
     bool paging;
+    struct bounds bounds;     /* of a listing of segments */
+    uint32_t pages;
+    bool is_poll;             /* it keeps the keys that came although they are below the bounds */
+    bool takes_one_page;      /* after a page's worth of names it ends, unless the last one is a segment within the bounds */
+    bool has_gap;             /* it has ended early, or has jumped over streams that it does not know, */
+    struct replica_id gap_at; /* first at this stream */
 };
 void listing_begin(struct archive *a, struct listing *l, const struct store *store, const char *prefix);
 void listing_begin_exact(struct archive *a, struct listing *l, const struct store *store, const char *prefix, const char *first);
 /* Lists only the row of `first`. */
 void listing_begin_row(struct archive *a, struct listing *l, const struct store *store, const char *first, bool exact);
+/* Call these right after a begin. A stream's newest segment stays in the listing even if it is below the bounds. */
+void listing_start_after(struct listing *l, const char *key);
+void listing_keep_within(struct listing *l, const struct bounds *bounds);
+void listing_drop_below_bounds(struct listing *l); /* listing_over does that, except for a poll */
 bool listing_over(struct archive *a, struct listing *l);
 void listing_add(struct listing *l, struct bytes key, uint64_t size);
 bool listing_has(const struct listing *l, struct bytes key);
@@ -182,14 +196,34 @@ struct unread {
 };
 void unread_add(struct unread *u, const char *key);
 void unread_set_manifest(struct archive *a, struct bytes text);
+bool unread_predates_checkpoint(const struct unread *u, struct replica_id writer, uint64_t number); /* that segment does */
 bool unread_find_needed(struct archive *a, char key[LAYOUT_KEY_BYTES]); /* after all is read: true if the writes of this object are lacking */
 void unread_fini(struct unread *u);
+
+/* ---- choice.c ---- */
+
+struct choice {
+    bool is_listed;
+    struct listing manifests;
+    struct fetch fetch;
+    size_t low, high, asked; /* indexes: manifests before `low` are in time for restore-to, and those from `high` on are too late */
+    uint64_t number;         /* of the chosen manifest; 0: there is none, or reading has given it up */
+    uint64_t too_late;       /* the number of the first manifest that is too late; 0: there is none */
+    struct bounds bounds;    /* the segments that are needed with the chosen manifest */
+};
+void choice_begin(struct archive *a);
+bool choice_over(struct archive *a);
+void choice_drop_floors(struct choice *c);
+void choice_fini(struct choice *c);
 
 /* ---- read.c ---- */
 
 struct reader {
-    enum { READ_BEGIN, READ_CHECKING, READ_LISTING_OWN, READ_OWN_HEADS, READ_CLOSING, READ_LISTING_SEGMENTS, READ_LISTING, READ_MANIFEST, READ_PARTS, READ_SEARCHING, READ_SEGMENTS,
+    enum { READ_BEGIN, READ_CHECKING, READ_CHOOSING, READ_LISTING_OWN, READ_OWN_HEADS, READ_CLOSING, READ_LISTING_SEGMENTS, READ_LISTING, READ_MANIFEST, READ_PARTS, READ_SEARCHING, READ_SEGMENTS,
            READ_WAITING } step;
+    struct choice choice;
+    bool is_short;            /* restore-to needs segments beyond the bounds of the choice */
+    bool has_only_parts;      /* `had` is what the checkpoint has brought */
     struct unread unread;
     int64_t pause_us, again_us; /* of the wait for a lacking object */
     struct replica_id too_late; /* the rest of its stream is later than the time to restore */
@@ -337,6 +371,7 @@ struct tails {
     struct vclock *had;
     struct listing listing, manifests;
     size_t look;              /* index: manifests before it are not read yet */
+    bool has_floors;          /* the listing leaves out the segments that a recent checkpoint covers */
     bool second;              /* the segments are read again, because images may have filled the gaps before them */
     bool is_damaged;          /* some of these images could not be read */
     atomic_bool must_hurry;   /* archive_flush was called */
@@ -387,13 +422,40 @@ void tail_was_read(struct archive *a, struct replica_id id, uint64_t segments); 
 /* Reads the new segments of processes that are not alive. They may have been listed late, or have arrived after their
  * writer died. */
 void tail_check_listed(struct archive *a, const struct listing *segments);
-/* True if a listed stream is not known to be closed, and its process is not alive. It may be cut off, and write on. */
-bool tail_any_unheard(struct archive *a, const struct listing *segments);
+bool tail_is_open(struct archive *a, struct replica_id id); /* its stream is not known to be closed */
+bool tail_is_unheard(struct archive *a, struct replica_id id); /* it is open, and its process is not alive. It may be cut off, and write on */
 void tail_was_closed(struct archive *a, struct replica_id id, bool by_others); /* its stream is closed, and was read */
 bool tail_delays_stop(struct archive *a);
 void tail_start_over(struct archive *a);
 void tail_step(struct archive *a);
 void tail_fini(struct archive *a);
+
+/* ---- polls.c ---- */
+
+struct polls {
+    struct polled {
+        struct replica_id writer;
+        uint64_t segments; /* the number of its newest one + 1 */
+        uint64_t marked;   /* so many were there when the last checkpoint began */
+        uint64_t counted;  /* `bytes` has the segments from `marked` up to before this one */
+        uint64_t bytes;
+    } *streams; /* sorted by writer */
+    size_t count;
+    struct replica_id from;    /* the stream at which the current listing began */
+    struct replica_id next[2]; /* where the next poll of each turn begins */
+    enum { POLL_OPEN, POLL_ANY } turn;
+    bool is_long; /* one page does not reach from the first stream to the last */
+};
+void polls_list(struct archive *a, bool is_for_marks); /* begins compactor.segments */
+void polls_take(struct archive *a);                    /* when that listing is over */
+void polls_count_from(struct archive *a, const struct manifest *m);
+void polls_growth(const struct polls *p, uint64_t *segments, uint64_t *bytes);
+bool polls_any_unheard(struct archive *a);
+
+/* ---- floors.c ---- */
+
+void floors_begin(struct archive *a);
+bool floors_over(struct archive *a); /* compactor.mine has them then */
 
 /* ---- compact.c, garbage.c ---- */
 
@@ -404,7 +466,7 @@ struct seen {
 };
 struct compactor {
     enum { COMPACT_IDLE, COMPACT_LISTING, COMPACT_LISTING_MANIFESTS, COMPACT_MISSING, COMPACT_READING, COMPACT_JITTER, COMPACT_PARTS, COMPACT_STREAM, COMPACT_STREAM_END,
-           COMPACT_MERGE, COMPACT_MERGE_READ, COMPACT_NAMING, GARBAGE_WAITING, GARBAGE_LISTED, GARBAGE_MANIFESTS, GARBAGE_SEGMENTS, GARBAGE_HEADS,
+           COMPACT_MERGE, COMPACT_MERGE_READ, COMPACT_FLOORS, COMPACT_NAMING, GARBAGE_WAITING, GARBAGE_LISTED, GARBAGE_MANIFESTS, GARBAGE_SEGMENTS, GARBAGE_HEADS,
            GARBAGE_PARTS, GARBAGE_DELETING } step;
     int64_t at_us;
     int64_t until_us;         /* when to stop waiting until the new manifest is listed */
@@ -416,10 +478,12 @@ struct compactor {
     bool is_put_off;          /* a checkpoint is due when the SSD answers again */
     size_t look;              /* index: manifests before it are not read yet */
     uint64_t was_stored;      /* how many segments our stream had at the last check */
-    uint64_t known;           /* number of the newest manifest that was read; then the bytes of its objects, and its marks */
+    uint64_t known;           /* number of the newest manifest that was read; then the bytes of its objects */
     uint64_t manifest_bytes;
-    struct manifest_mark *marks, *here; /* owned; `here` are the marks of the streams as they are now */
-    uint32_t mark_count, here_count;
+    struct bounds floors, older_floors; /* of that manifest, and of the one that was known before it */
+    struct polls polls;
+    struct manifest_mark *here; /* owned; the marks of the streams when the checkpoint began */
+    uint32_t here_count;
     /* The checkpoint that is being made. */
     int64_t began_ms, began_us, last_began_ms;
     uint64_t began_at;        /* the newest manifest at that time */
@@ -440,7 +504,12 @@ struct compactor {
     struct buf *texts;
     struct manifest *all;     /* all manifests, in order; number 0: it cannot be read */
     size_t all_count, base;   /* index of the oldest manifest to keep */
-    struct vclock *covered;   /* by shard: the writes that the manifest at `base` contains */
+    bool is_partial;          /* `all` lacks the newest manifests of a long history */
+    uint32_t young;           /* so many of `all` are younger than keep_ms */
+    int64_t orphans_at_us;    /* with is_partial, objects of checkpoints are not listed before */
+    struct vclock *covered;   /* by shard: the writes that the manifest at `base` contains, or the new one for floors.c */
+    struct bounds new_floors;
+    bool is_searching;        /* floors.c has its listing */
     struct search search;
     struct replica_id closed; /* the last writer whose stream was found closed */
     bool by_next;             /* it was closed by the next process of its own node */
@@ -453,8 +522,10 @@ struct compactor {
 void compact_step(struct archive *a);
 void compact_idle(struct archive *a); /* waits until the next check */
 void compact_fini(struct archive *a);
-/* Lists all manifests, including those that the store lists late. */
-void manifests_list(struct archive *a, struct listing *l, const struct store *store);
+void compact_remember(struct archive *a, const struct manifest *m); /* the newest manifest of the store */
+/* Lists the manifests from this number on, including those that the store lists late. */
+void manifests_list(struct archive *a, struct listing *l, const struct store *store, uint64_t from);
+void manifests_list_recent(struct archive *a, struct listing *l); /* the newest ones, with some that can stand in for a damaged one */
 uint64_t manifests_newest(const struct listing *manifests); /* number of the newest manifest; 0: there is none */
 /* Fetches the newest of the first *left manifests and reduces *left. False: there are no more. Objects with other
  * names are skipped. */
@@ -586,7 +657,7 @@ bool archive_open(struct archive *a, const char *key, enum object_kind kind, str
 /* Reads the head of a segment. False if it is not the segment that the key names. */
 bool archive_read_head(struct archive *a, const char *key, const struct object *object, struct segment_head *out);
 /* Reads a manifest. False if it is not the one that the key names. `out` points into the text. */
-bool archive_read_manifest(struct archive *a, const char *key, struct bytes text, struct manifest *out);
+bool archive_read_manifest(struct archive *a, const char *key, const struct object *object, struct bytes text, struct manifest *out);
 /* The same for an object that was fetched. */
 bool archive_open_manifest(struct archive *a, const struct fetch *f, struct buf *text, struct manifest *out);
 

@@ -173,19 +173,16 @@ void tail_check_listed(struct archive *a, const struct listing *segments) {
     }
 }
 
-bool tail_any_unheard(struct archive *a, const struct listing *segments) {
-    struct replica_id id;
-    uint64_t number;
-    bool any = false;
-    for (size_t i = 0; i < segments->count && !any; i++) {
-        if (!search_is_newest(segments, i, &id, &number) || is_alive(a, id)) continue;
-        pthread_mutex_lock(&a->lock);
-        const struct asked *it = asked_about(a, id);
-        any = it && !it->closed;
-        pthread_mutex_unlock(&a->lock);
-    }
-    return any;
+bool tail_is_open(struct archive *a, struct replica_id id) {
+    if (is_alive(a, id)) return true;
+    pthread_mutex_lock(&a->lock);
+    const struct asked *it = asked_about(a, id);
+    bool is_open = it && !it->closed;
+    pthread_mutex_unlock(&a->lock);
+    return is_open;
 }
+
+bool tail_is_unheard(struct archive *a, struct replica_id id) { return !is_alive(a, id) && tail_is_open(a, id); }
 
 /* True if gossip still waits for the answer. It repeats its question until it no longer needs the answer. */
 static bool is_asked(const struct archive *a, const struct asked *it) {
@@ -319,6 +316,11 @@ static void list_stream(struct archive *a) {
     layout_segment_key(first, t->id, 0);
     if (t->reread.runs) listing_begin_exact(a, &t->listing, &a->config.store, "segment/", NULL);
     else listing_begin_row(a, &t->listing, &a->config.store, first, true);
+    if (!t->has_floors) return;
+    listing_keep_within(&t->listing, &a->compactor.older_floors);
+    if (t->reread.runs || bounds_of(&t->listing.bounds, t->id).first < 2) return;
+    bounds_start(&t->listing.bounds, t->id, first);
+    listing_start_after(&t->listing, first);
 }
 
 /* The number of the next segment of the stream. */
@@ -336,6 +338,7 @@ static void begin(struct archive *a, struct replica_id id, bool close, bool for_
     t->is_closed = t->by_others = t->collected = t->second = false;
     a->reader.vanished = false;
     t->owes = owes;
+    t->has_floors = true;
     pthread_mutex_lock(&a->lock);
     t->stale = false;
     pthread_mutex_unlock(&a->lock);
@@ -503,6 +506,13 @@ static void postpone(struct archive *a) {
  * it is closed. */
 static void end(struct archive *a) {
     struct tails *t = &a->tails;
+    bool needs_older = t->reread.runs ? t->is_damaged : is_less_here(a) || !t->listing.count;
+    if (t->has_floors && needs_older && (t->reread.runs || bounds_of(&t->listing.bounds, t->id).first)) { /* the checkpoint did not help */
+        t->has_floors = t->second = false;
+        list_stream(a);
+        t->step = TAIL_LISTING;
+        return;
+    }
     if (t->reread.runs) {
         end_reread(a);
         finish(a);
@@ -576,7 +586,7 @@ void tail_step(struct archive *a) {
         if (t->second) {
             if (!t->is_damaged || !is_less_here(a) || !fetch_next_manifest(a)) end(a);
         } else if (!t->listing.count || is_less_here(a) || (t->owes && is_more_here(a, false))) {
-            manifests_list(a, &t->manifests, &a->config.store);
+            manifests_list_recent(a, &t->manifests);
             t->step = TAIL_MANIFESTS;
         } else {
             end(a);

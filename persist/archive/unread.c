@@ -18,7 +18,8 @@ void unread_fini(struct unread *u) {
 }
 
 /* The node that made a checkpoint had the writes of earlier segments, or has given them up, unless it was partitioned from their writer. */
-static bool predates_checkpoint(const struct manifest *m, struct replica_id writer, uint64_t number) {
+bool unread_predates_checkpoint(const struct unread *u, struct replica_id writer, uint64_t number) {
+    const struct manifest *m = &u->manifest;
     for (uint32_t i = 0; i < m->mark_count; i++)
         if (replica_id_compare(m->marks[i].writer, writer) == 0) return number <= m->marks[i].number;
     return false;
@@ -29,7 +30,7 @@ static bool is_needed(const struct reader *r, struct bytes key, const struct vcl
     const struct manifest *m = &r->unread.manifest;
     struct replica_id writer;
     uint64_t number;
-    if (layout_read_segment_key(key, &writer, &number)) return !predates_checkpoint(m, writer, number);
+    if (layout_read_segment_key(key, &writer, &number)) return !unread_predates_checkpoint(&r->unread, writer, number);
     if (layout_read_manifest_key(key, &number)) return !r->used && !read_has_all_segments(r);
     for (uint32_t i = 0; i < m->part_count; i++)
         if (bytes_equal(m->parts[i].key, key)) return !compact_is_covered(&m->parts[i], applied);

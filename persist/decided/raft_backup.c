@@ -149,17 +149,29 @@ static void add_listed(struct raft_backup *v, struct bytes key) {
     v->listed[v->listed_count++] = object;
 }
 
-bool raft_backup_list(struct raft_backup *v) {
-    if (!v->lists) {
-        store_cursor_fini(&v->cursor);
-        snprintf(v->key, sizeof v->key, PREFIX);
-        v->listed_count = 0;
-        v->lists = true;
-        ask(v, STORE_LIST);
+static bool has_enough(const struct raft_backup *v, uint32_t young, int64_t since_ms) {
+    for (size_t i = v->listed_count; young && i-- > 0 && v->listed[i].generation.time_ms > since_ms;) young -= !v->listed[i].number;
+    return !young && v->listed_count;
+}
+
+static void begin_list(struct raft_backup *v, const struct raft_backup_generation *from) {
+    store_cursor_fini(&v->cursor);
+    if (from && from->index) {
+        raft_backup_key(v->key, &(struct raft_backup_generation){from->lineage, from->index - 1, INT64_MAX}, UINT32_MAX);
+        buf_put_str(&v->cursor.after, v->key);
     }
+    snprintf(v->key, sizeof v->key, PREFIX);
+    v->listed_count = 0;
+    v->lists = true;
+    ask(v, STORE_LIST);
+}
+
+bool raft_backup_list_some(struct raft_backup *v, const struct raft_backup_generation *from, uint32_t young, int64_t since_ms, bool *is_all) {
+    if (!v->lists) begin_list(v, from);
     while (v->lists && is_answered(v)) {
         for (size_t i = 0; i < v->request.count; i++) add_listed(v, v->request.entries[i].key);
-        v->lists = v->request.more;
+        *is_all = !v->request.more;
+        v->lists = v->request.more && !has_enough(v, young, since_ms);
         succeed(v);
         if (v->lists) ask(v, STORE_LIST);
     }

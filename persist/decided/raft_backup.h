@@ -63,6 +63,12 @@ struct raft_backup {
     struct raft_backup_object *listed; /* sorted by key */
     size_t listed_count, listed_cap;
     bool lists;
+    struct raft_backup_seek { /* raft_backup_seek.c */
+        enum { SEEK_FIRST_PAGE, SEEK_PROBING, SEEK_LISTING } step;
+        struct raft_backup_generation low; /* the last one that is known to be in time */
+        uint64_t high;                     /* no generation of its lineage from this index on is; 0: unknown */
+        uint64_t span, stride;             /* in indexes: about one page, and the next jump */
+    } seek;
     size_t got_bytes; /* the size of the last object that was read; the next one is often as large */
 };
 
@@ -70,7 +76,12 @@ struct raft_backup {
 bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation *generation, uint32_t number, struct buf *batches);
 /* Deletes the last object of `listed`, and removes it from there. A refusal empties `listed`, since uploads must go on. */
 bool raft_backup_delete(struct raft_backup *v);
-bool raft_backup_list(struct raft_backup *v); /* fills `listed` */
+/* Fills `listed`, from the generation `from` on, or from the first if that is NULL. It ends with the page on which `young` generations
+ * have begun after since_ms, or with the first page if `young` is 0. *is_all: no more objects follow. */
+bool raft_backup_list_some(struct raft_backup *v, const struct raft_backup_generation *from, uint32_t young, int64_t since_ms, bool *is_all);
+static inline bool raft_backup_list(struct raft_backup *v) { return raft_backup_list_some(v, NULL, 1, INT64_MAX, &(bool){false}); }
+/* Fills `listed` with at least the last three generations up to until_ms. A bisection skips the history before them. */
+bool raft_backup_list_until(struct raft_backup *v, int64_t until_ms);
 /* Leaves in `listed` only the objects that can be deleted. The newest `generations` generations up to `own` stay, and those that a restore
  * to a time from since_ms on needs. */
 void raft_backup_keep(struct raft_backup *v, const struct raft_backup_generation *own, uint32_t generations, int64_t since_ms);

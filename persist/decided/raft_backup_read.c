@@ -139,7 +139,8 @@ static void resume(const struct raft_backup_source *s, struct raft_backup_readin
 }
 
 static bool list_and_read(struct raft_backup *v, struct raft_backup_reading *r) {
-    if (!r->is_listed && !(r->is_listed = raft_backup_list(v))) return false;
+    if (!r->is_listed) r->is_listed = r->manifest ? raft_backup_list(v) : raft_backup_list_until(v, r->until_ms);
+    if (!r->is_listed) return false;
     if (r->manifest && v->listed_count && !learn_time(v, r)) return false;
     struct raft_backup_source source = {v->listed, v->listed_count, get, NULL, v};
     if (!r->is_checked) {

@@ -257,6 +257,7 @@ static bool visit(struct walk *w, int folder, const char *name, size_t len) {
     struct stat s;
     struct bytes key = bytes_of(w->path, len);
     if (!store_key_valid(key)) return true;
+    if (bytes_compare(key, w->request->after) < 0 && !begins(w->request->after, key)) return true; /* as a file or as a folder */
     if (fstatat(folder, name, &s, AT_SYMLINK_NOFOLLOW) < 0) return errno == ENOENT;
     if (S_ISREG(s.st_mode)) {
         if (file_wanted(w, key)) add(w, len, (uint64_t)s.st_size);

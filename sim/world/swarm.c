@@ -300,6 +300,8 @@ static void pick_store_habits(uint64_t seed, struct swarm *s) {
     s->store_locked = rng_percent(&rng, 10);
     s->store_proxied = maybe(&rng, 20, 20000);
     s->store_withholds = maybe(&rng, 25, 30);
+    s->store_keep_ms = maybe(&rng, 40, 60000);
+    s->page_names = maybe(&rng, 50, 20);
 }
 
 /* A copy is a peer that the judges do not know. Below level 3 its original has no grace period, and is waited for as long as any cut lasts. */
@@ -639,6 +641,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (given->nodes == SWARM_UNSET) pick_fields(seed, out);
     if (given->nodes == SWARM_UNSET) pick_users(seed, out);
     out->short_pages = out->store_expires = out->store_locked = out->store_proxied = out->store_withholds = 0;
+    out->store_keep_ms = out->page_names = 0;
     if (given->nodes == SWARM_UNSET) pick_store_habits(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
@@ -677,6 +680,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (!out->stores) out->store_fails = out->store_outs = out->list_lag_ms = 0;
     if (!out->stores && !out->voters) out->disks_lost = 0;
     if (!out->stores) out->short_pages = out->store_expires = out->store_locked = out->store_proxied = out->store_withholds = 0;
+    if (!out->stores) out->store_keep_ms = out->page_names = 0;
     if (!out->disks && !out->stores && !out->voters) out->crashes_all = 0;
     if (out->disks || out->stores) out->pods = 0;
     if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;

@@ -93,6 +93,8 @@
     X(store_proxied, 0, 1000000, "of a million requests to the store, those that a proxy answers with an error")                    \
     X(store_withholds, 0, 100, "percent of the listed objects that a restore is told are missing")                                  \
     X(store_locked, 0, 1, "the store refuses to delete")                                                                            \
+    X(store_keep_ms, 0, 1000000, "object-store-keep: the store keeps a history of this time")                                       \
+    X(page_names, 0, 1000, "names in a page of a list; 0: as many as S3 has")                                                       \
     X(piece_bytes, 1, 1 << 30, "an answer to a pull is sent in pieces of about this size")                                          \
     X(regions, 0, WORLD_REGIONS_MAX, "regions that the nodes are in; 0: none")                                                      \
     X(far_us, 0, 10000000, "time that a frame takes between the two regions that are the farthest apart")                           \

@@ -105,6 +105,8 @@ void node_open_archive(struct sim_node *n) {
         config.series_us = 5000000;
         config.poll_us = 2000000;
     }
+    if (s->page_names) config.page_names = (uint32_t)s->page_names;
+    config.settings.keep_ms = s->store_keep_ms;
     config.awaits_listing = true;
     config.settings.memory_bytes = (uint64_t)swarm_limit(s, n->index);
     config.idle_us = 12 * config.poll_us;

@@ -423,7 +423,7 @@ STORY(a_start_reads_the_newest_checkpoint_and_the_segments) {
     world.options.members_read = on_members;
     boot_and_pass(30 * SECOND);
     EXPECT("LIST segment/1-; LIST segment/; HEAD segment/2-1/2; LIST manifest/; HEAD manifest/3; GET manifest/2; members of manifest; "
-           "GET checkpoint/2-1/2/0; GET segment/2-1/1; members of segment; LIST segment/; LIST manifest/; HEAD manifest/3; GET manifest/2; read_objects+3; "
+           "GET checkpoint/2-1/2/0; GET segment/2-1/1; members of segment; LIST segment/; LIST manifest/; HEAD manifest/3; read_objects+3; "
            "read_images+3; read_messages+1; knows manifest 2");
     assert_int_equal(status_now().read_bytes, thing("manifest/2")->bytes.len + thing("checkpoint/2-1/2/0")->bytes.len + thing("segment/2-1/1")->bytes.len);
     assert_same_data(me, peer);
@@ -444,7 +444,7 @@ STORY(a_start_leaves_out_what_the_disk_has) {
     script.shown = OBJECTS;
     boot_and_pass(30 * SECOND);
     EXPECT("GET manifest/1; PEEK segment/2-1/7; PEEK segment/2-1/7; PEEK segment/2-1/3; PEEK segment/2-1/5; PEEK segment/2-1/4; GET segment/2-1/5 & "
-           "GET segment/2-1/6 & GET segment/2-1/7; GET manifest/1; read_objects+4; read_messages+3; knows manifest 1");
+           "GET segment/2-1/6 & GET segment/2-1/7; read_objects+4; read_messages+3; knows manifest 1");
 }
 
 STORY(data_that_a_start_has_read_is_not_stored_again) {
@@ -531,7 +531,7 @@ STORY(each_kind_of_damage_is_named_and_leads_to_a_checkpoint) {
     t = put_checkpoint(process(2, 1), 1);
     put_thing(bytes_str("manifest/00000000000000000002"), buf_bytes(&t->bytes));
     boot_until_checkpoint();
-    EXPECT("log 'manifest/2 is left out: its contents are invalid'; read_objects+3; read_images+3; read_damaged+1; checkpointing");
+    EXPECT("log 'manifest/2 is left out: its contents are invalid'; read_objects+3; read_images+3; read_damaged+1; knows manifest 1; checkpointing");
     next_story();
     put_object("manifest/00000000000000000001", OBJECT_MANIFEST, bytes_str(""), bytes_str("?"));
     boot_until_checkpoint();
@@ -591,7 +591,7 @@ STORY(reading_begins_again_while_newer_manifests_replace_what_vanished) {
     remove_things("checkpoint/*");
     put_checkpoint(peer, 3);
     pass(0);
-    EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET manifest/2; GET checkpoint/2-1/2/0; GET manifest/3; GET checkpoint/2-1/3/0; GET manifest/3; "
+    EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET manifest/2; GET checkpoint/2-1/2/0; GET manifest/3; GET checkpoint/2-1/3/0; "
            "read_objects+4; read_images+3; read_missing+2; read_again+2; knows manifest 3");
     next_story();
     put_checkpoint(process(2, 1), 1);
@@ -612,7 +612,7 @@ STORY(reading_begins_again_when_a_segment_vanishes_during_the_search) {
     remove_things("segment/*");
     put_checkpoint(peer, 1);
     pass(0);
-    EXPECT("PEEK segment/2-1/1; GET manifest/1; GET checkpoint/2-1/1/0; GET manifest/1; read_objects+2; read_images+3; read_again+1; knows manifest 1");
+    EXPECT("PEEK segment/2-1/1; GET manifest/1; GET checkpoint/2-1/1/0; read_objects+2; read_images+3; read_again+1; knows manifest 1");
 }
 
 STORY(segments_are_read_twice_if_an_image_may_have_filled_a_gap) {
@@ -637,7 +637,7 @@ STORY(segments_are_read_twice_if_an_image_may_have_filled_a_gap) {
     script.shown = OBJECTS;
     boot_and_read();
     EXPECT("GET manifest/1; GET checkpoint/2-1/1/0; GET segment/2-1/1; log 'segment/2-1/0 is skipped (restore-allow-loss)'; "
-           "read_objects+3; read_images+3; read_messages+1; read_gaps+1");
+           "read_objects+3; read_images+3; read_messages+1; read_gaps+1; knows manifest 1");
 }
 
 STORY(a_start_closes_the_streams_of_earlier_processes) {
@@ -724,8 +724,8 @@ STORY(a_restore_reads_up_to_the_millisecond_and_stores_at_once) {
     restore(0, 0);
     script.shown = OBJECTS;
     boot_and_pass(0);
-    EXPECT("@0.001; GET manifest/2; GET manifest/1; members of manifest; GET checkpoint/2-1/1/0; GET segment/2-1/0 & GET segment/2-1/1; "
-           "members of segment; CREATE segment/1-9/0 (0 0 0, image 0); segments+1; segment_images+1; read_objects+5; read_images+3; read_messages+1");
+    EXPECT("@0.001; GET manifest/2; GET manifest/1; GET manifest/1; members of manifest; GET checkpoint/2-1/1/0; GET segment/2-1/0 & GET segment/2-1/1; "
+           "members of segment; CREATE segment/1-9/0 (0 0 0, image 0); segments+1; segment_images+1; read_objects+6; read_images+3; read_messages+1");
 }
 
 STORY(a_restore_of_a_manifest_reads_no_segments) {
@@ -738,7 +738,7 @@ STORY(a_restore_of_a_manifest_reads_no_segments) {
     restore(1, INT64_MAX);
     script.shown = OBJECTS;
     boot_and_pass(0);
-    EXPECT("GET manifest/2; GET manifest/1; GET checkpoint/2-1/1/0; CREATE segment/1-9/0 (0 0 0, image 0); segments+1; segment_images+1; read_objects+3; "
+    EXPECT("GET manifest/1; GET manifest/1; GET checkpoint/2-1/1/0; CREATE segment/1-9/0 (0 0 0, image 0); segments+1; segment_images+1; read_objects+3; "
            "read_images+3");
 }
 
@@ -771,7 +771,7 @@ STORY(a_restore_that_cannot_work_says_why) {
     next_story();
     put_checkpoint(process(2, 1), 1);
     restore_and_pass(2, INT64_MAX);
-    EXPECT("log 'manifest 2 does not exist or cannot be read'; read_objects+1; [stopped]");
+    EXPECT("log 'manifest 2 does not exist or cannot be read'; read_objects+3; [stopped]");
     next_story();
     put_segments(process(2, 1), 0, 1);
     put_segments(process(3, 1), 1, 2);
@@ -1286,15 +1286,15 @@ STORY(a_checkpoint_is_stored_in_parts_and_replaces_the_one_before) {
     until("CREATE checkpoint*");
     EXPECT("@1; LIST segment/; LIST manifest/; HEAD manifest/1; CREATE checkpoint/1-9/1000/0; checkpointing");
     until("CREATE manifest*");
-    EXPECT("CREATE checkpoint/1-9/1000/2; LIST manifest/; HEAD manifest/1; CREATE manifest/1 (parts 1-9/1000/0 1-9/1000/2, mark 1-9/0, members a); "
-           "knows manifest 1; checkpointing");
+    EXPECT("CREATE checkpoint/1-9/1000/2; LIST manifest/; HEAD manifest/1; LIST segment/; PEEK segment/1-9/0; "
+           "CREATE manifest/1 (parts 1-9/1000/0 1-9/1000/2, mark 1-9/0, members a); knows manifest 1; checkpointing");
     pass(0);
     EXPECT("LIST manifest/; GET manifest/1; LIST segment/; PEEK segment/1-9/0; LIST checkpoint/; checkpoints+1");
     assert_int_equal(status_now().checkpoint_bytes, thing("checkpoint/1-9/1000/0")->bytes.len + thing("checkpoint/1-9/1000/2")->bytes.len);
     write_key(me, 2, "v");
     save_and_pass(10 * SECOND);
     EXPECT("LIST segment/; LIST manifest/; HEAD manifest/2; CREATE checkpoint/1-9/1001/0; CREATE checkpoint/1-9/1001/2; @2.5; "
-           "CREATE segment/1-9/1 (0 1 1); LIST manifest/; HEAD manifest/2; GET manifest/1; "
+           "CREATE segment/1-9/1 (0 1 1); LIST manifest/; HEAD manifest/2; GET manifest/1; LIST segment/; PEEK segment/1-9/1; "
            "CREATE manifest/2 (parts 1-9/1001/0 1-9/1001/2, mark 1-9/0, members a); LIST manifest/; GET manifest/1 & GET manifest/2; LIST segment/; "
            "PEEK segment/1-9/1; LIST checkpoint/; DELETE segment/1-9/0 & DELETE checkpoint/1-9/1000/0 & DELETE checkpoint/1-9/1000/2 & DELETE manifest/1; "
            "segments+1; checkpoints+1; deleted+4; knows manifest 2");
@@ -1313,13 +1313,13 @@ STORY(a_checkpoint_is_made_when_new_segments_reach_the_least_size) {
     EXPECT("@1.51; LIST segment/");
     put_twin(1);
     pass(2 * SECOND);
-    EXPECT("@3.02; LIST segment/; @3.03; LIST segment/; CREATE manifest/1 (parts 1-9/3030/0, mark 2-1/1); checkpoints+1; knows manifest 1");
+    EXPECT("@3.02; LIST segment/; @3.03; LIST segment/; LIST segment/; CREATE manifest/1 (parts 1-9/3030/0, mark 2-1/1); checkpoints+1; knows manifest 1");
     put_twin(2);
     pass(SECOND);
     EXPECT("@4.54; LIST segment/");
     put_twin(3);
     pass(2 * SECOND);
-    EXPECT("@6.05; LIST segment/; @6.06; LIST segment/; CREATE manifest/2 (parts 1-9/6060/0, mark 2-1/3); LIST segment/; checkpoints+1; deleted+1; "
+    EXPECT("@6.05; LIST segment/; @6.06; LIST segment/; LIST segment/; CREATE manifest/2 (parts 1-9/6060/0, mark 2-1/3); LIST segment/; checkpoints+1; deleted+1; "
            "knows manifest 2");
 }
 

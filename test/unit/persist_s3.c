@@ -407,7 +407,7 @@ static struct store_request *script_poll(void *self) {
 
 static enum store_result probe(const enum store_result *results, const char *read) {
     struct script script = {results, read, NULL, false};
-    struct store store = {script_submit, script_poll, NULL, &script};
+    struct store store = {script_submit, script_poll, NULL, &script, NULL};
     struct store_probe p;
     assert_int_equal(store_probe_start(&p, &store, "probe/1"), STATUS_OK);
     while (!p.finished) {
@@ -449,7 +449,7 @@ static void the_probe_trusts_only_the_stored_object(void **state) {
     assert_int_equal(probe((const enum store_result[]){STORE_DONE, STORE_EXISTS, STORE_MISSING, STORE_DONE}, ""), STORE_MISSING);
     assert_int_equal(probe((const enum store_result[]){STORE_EXISTS, STORE_DONE, STORE_DONE}, ""), STORE_TRANSIENT);
     struct script full = {.full = true};
-    struct store store = {script_submit, script_poll, NULL, &full};
+    struct store store = {script_submit, script_poll, NULL, &full, NULL};
     struct store_probe p;
     assert_int_equal(store_probe_start(&p, &store, "probe/1"), STATUS_ERR_BUSY);
     assert_int_equal(store_probe_start(&p, &store, "../1"), STATUS_ERR_INVALID);

@@ -1,4 +1,4 @@
-#include "persist/store/reopen.h"
+#include "persist/store/reopen_posix.h"
 
 #include "core/mem.h"
 
