@@ -63,6 +63,7 @@ struct mem_total {
     _Atomic uint64_t step;
     atomic_bool is_rough; /* and at least one of MEM_ROUGH_PARTS of their size: no limit depends on the sum */
     atomic_bool evicts; /* something was evicted to save memory, and may be missing */
+    atomic_bool has_dropped; /* a value that was here has been left to other nodes, or is lost */
     atomic_bool revives; /* a merge has left writes to be made: see lattice/cache/revival.h */
     _Atomic uint64_t revoked, revoked_bytes; /* keys that may not be written for a time */
     _Atomic uint64_t reserved;              /* keys on which a command works in slices */

@@ -258,13 +258,17 @@ bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t n
 bool gossip_fetch_optional(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us);
 /* True if this node or a member has ever had a policy that evicts, or an SSD. Any thread. */
 bool gossip_has_met_eviction(const struct gossip *g);
+/* True if this node or a member has ever dropped a value that it had. A lost value may then be one that was confirmed. Any thread. */
+bool gossip_has_met_drops(const struct gossip *g);
 /* The same for a thread that keeps the key's shard locked, and has said that it is slow. Call it again while the value is COMING. The caller ends a
  * key that IS_LOST, with shard_end_lost. */
 enum fetch_news { FETCH_COMING, FETCH_CAME, FETCH_IS_LOST, FETCH_FAILED };
 enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool is_needed, bool gives_up);
 /* Says whether there is room for evicted values. While there is, gossip fetches them. A node without a limit always has room. Any thread. */
 void gossip_fills(struct gossip *g, bool has_room);
-/* False while a node without a limit has just started, and has not asked all members for the values of its ghosts. */
+/* Says whether the room is gone for more than a moment. A node with a limit then joins without the values that it lacks. Any thread. */
+void gossip_is_full(struct gossip *g, bool is_full);
+/* False while a node that has room has just started, and has not asked all members for the values of its ghosts. */
 bool gossip_has_values(struct gossip *g);
 bool gossip_has_writes(struct gossip *g); /* it has joined, but perhaps with ghosts */
 /* For a node that is about to stop: finds out how many keys only it has, and lets members with room fetch them. Call it again and again. It returns

@@ -199,7 +199,7 @@
     X(master_repl_offset, GAUGE, COUNT, "0; on cluster-client-port, 1 + the writes that this node has applied") \
     X(peers, GAUGE, COUNT, "other members of the cluster")                                                   \
     X(peers_up, GAUGE, COUNT, "peers that are connected and reachable")                                      \
-    X(missing_values, GAUGE, COUNT, "values that this node knows of and has yet to fetch; 0 on a node that evicts, which has evicted_values") \
+    X(missing_values, GAUGE, COUNT, "values that this node knows of and has yet to fetch; 0 on a full or smaller node, which has evicted_values") \
     X(conflicts, COUNTER, COUNT, "concurrent writes with different values that were merged here; the last writer wins") \
     X(refused, GAUGE, YES, "whether the cluster is full and has refused this node, which then serves no clients") \
     X(format_level, GAUGE, COUNT, "the format level of what this node writes and sends")                     \

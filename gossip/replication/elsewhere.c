@@ -8,6 +8,7 @@
  *   pass        see below. The list is of members that the sender does not reach. Releases of format level 1 ignore both
  *   node 0      stands for the memory of a sender that spills. Its maxmemory includes its files
  *   the sender  is in its own list if it has a volatile- policy. Releases before 0.4.0 ignore that
+ *   last node   (UINT64_MAX) has 1 if the sender knows that some node has dropped a value. Releases before 0.5.0 do not list it
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
  * with a lower one. A node drops values that a node before it has applied. Only the largest nodes drop what any other has applied,
@@ -32,6 +33,7 @@
 #define NEEDS_HOLDER_MS 1000
 #define RAISED_MS 3000 /* by then, the shards rely on no member that is smaller now */
 #define NO_LIMIT UINT64_MAX
+#define NODE_OF_DROPS UINT64_MAX
 
 enum { ASKS_NOT, ASKS_UNLIMITED, ASKS_ANY };
 
@@ -57,6 +59,15 @@ static bool has_had_limit(const struct gossip *g) {
 
 bool gossip_has_met_eviction(const struct gossip *g) {
     return has_had_limit(g) || gossip_has_met_spiller(g) || atomic_load(&g->replication->elsewhere.has_met_limit);
+}
+
+bool gossip_has_met_drops(const struct gossip *g) {
+    return atomic_load(&g->replication->elsewhere.has_met_drops) || (g->config.memory && atomic_load(&g->config.memory->has_dropped));
+}
+
+void gossip_is_full(struct gossip *g, bool is_full) {
+    atomic_bool *now = &g->replication->elsewhere.is_full;
+    if (atomic_load_explicit(now, memory_order_relaxed) != is_full) atomic_store(now, is_full);
 }
 
 void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->replication->elsewhere.too_small, too_small); }
@@ -252,6 +263,8 @@ static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, c
     wire_u64(w, asks);
     wire_u64(w, atomic_load(&g->replication->elsewhere.too_small));
     wire_u64(w, to ? to->replication->room.asked_in : 0);
+    wire_u64(w, NODE_OF_DROPS);
+    wire_u64(w, gossip_has_met_drops(g));
     if (gossip_spill_memory(g)) {
         wire_u64(w, 0);
         wire_u64(w, gossip_spill_memory(g));
@@ -278,7 +291,14 @@ void room_send(struct gossip *g, struct member *m, bool asks) {
 void room_linked(struct gossip *g, struct member *m) {
     m->replication->room.being_asked = false;
     look_again(g);
-    if (m->up && has_had_limit(g) && !gossip_paused(g)) room_send(g, m, true);
+    if (m->up && (has_had_limit(g) || gossip_has_met_drops(g)) && !gossip_paused(g)) room_send(g, m, has_had_limit(g));
+}
+
+static void tell_drops(struct gossip *g) {
+    if (g->replication->elsewhere.has_told_drops || !gossip_has_met_drops(g) || gossip_paused(g)) return;
+    g->replication->elsewhere.has_told_drops = true;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->up) room_send(g, g->members[i], false);
 }
 
 static void tell_room(struct gossip *g) {
@@ -306,15 +326,19 @@ void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
     from->replication->room.is_volatile = false;
+    bool tells_drops = false, has_drops = bytes != NO_LIMIT; /* an earlier release with a limit or an SSD may have dropped values */
     while (!r->bad && r->at != r->end) {
         uint64_t node = wire_read_u64(r);
         struct member *m = member_of_node(g, node);
         bytes = wire_read_u64(r);
+        if (!tells_drops) has_drops = node == NODE_OF_DROPS ? bytes != 0 : has_drops || bytes != NO_LIMIT;
+        tells_drops |= node == NODE_OF_DROPS;
         if (!r->bad && node == from->id.node) from->replication->room.is_volatile = true;
         if (!r->bad && !node) from->replication->room.spill_memory = bytes;
         if (!r->bad && !node && room_of(from) == NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_spiller, true);
         if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_room(g, m, bytes);
     }
+    if (has_drops && !r->bad) atomic_store(&g->replication->elsewhere.has_met_drops, true);
     if (asks == ASKS_ANY || (asks && room_of_self(g) == NO_LIMIT)) room_send(g, from, false);
 }
 
@@ -353,6 +377,7 @@ static void follow_raised_limit(struct gossip *g) {
 int64_t elsewhere_tick(struct gossip *g) {
     struct elsewhere *e = &g->replication->elsewhere;
     follow_raised_limit(g);
+    tell_drops(g);
     if (room_of_self(g) == NO_LIMIT) return INT64_MAX;
     if (g->now.mono_us >= e->company_us) {
         e->company_us = g->now.mono_us + COMPANY_MS * MS;

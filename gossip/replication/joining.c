@@ -14,7 +14,7 @@
  *
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
  *
- * A node without a limit also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
+ * A node that has room also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
  * the only copies.
  *
  * After join_patience_ms without progress the node takes what it has, unless it is stranded (foreign.c). A time that the user has set counts from
@@ -160,8 +160,18 @@ void joining_begin(struct gossip *g) {
 
 /* ------------------------------------------------------------------- values */
 
+/* A node without an SSD is a cache of any larger member, and does not replace it. */
+static bool expects_all_values(const struct gossip *g) {
+    if (room_of_self(g) == UINT64_MAX) return true;
+    for (uint32_t i = 0; i < g->member_count && !gossip_spill_memory(g); i++) {
+        const struct member *m = g->members[i];
+        if (member_may_hold(m) && m->replication->room.known && room_of(m) > room_of_self(g)) return false;
+    }
+    return !atomic_load(&g->replication->elsewhere.is_full);
+}
+
 static uint64_t values_left(const struct gossip *g) {
-    return room_of_self(g) == UINT64_MAX && g->config.memory ? atomic_load(&g->config.memory->ghosts) : 0;
+    return g->config.memory && expects_all_values(g) ? atomic_load(&g->config.memory->ghosts) : 0;
 }
 
 /* A neighbour that has joined, and has no limit, has asked the other regions itself. */

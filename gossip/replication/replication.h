@@ -252,6 +252,9 @@ struct replication {
         uint64_t pass, pass_learned; /* the last finished fill pass; the ghosts received from peers before it */
         atomic_bool has_met_spiller; /* see gossip_has_met_spiller */
         atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
+        atomic_bool has_met_drops;   /* a member has reported them: see gossip_has_met_drops */
+        bool has_told_drops;
+        atomic_bool is_full; /* see gossip_is_full */
         bool has_met_larger;         /* see COMPANY_UNMET */
         atomic_bool too_small;       /* see gossip_too_small */
         atomic_bool is_volatile, has_volatile_peer, reaches_larger; /* see elsewhere.h */

@@ -42,10 +42,12 @@ void fetch_write_held(const struct gossip *g, const struct member *to, struct sh
 static const struct asked_key *keys_of(const struct owed_answer *a) { return (const struct asked_key *)(const void *)a->keys.data; }
 static size_t count_of(const struct owed_answer *a) { return a->keys.len / sizeof(struct asked_key); }
 
-/* This node must not say that it lacks a value which it may yet find. */
+/* This node must not say that it lacks a value which it may yet find. Until it has caught up, it does not know which ones it will seek.
+ * A node that seeks nothing must answer, or nodes that start together would wait for each other. */
 bool fetch_can_tell(const struct gossip *g, uint32_t shard, uint64_t key_hash) {
     if (shard_is_spilled(g->config.shards[shard], key_hash)) return false;
-    return !g->config.seeks || !shard_lacks_key(g->config.shards[shard], key_hash) || !g->config.seeks(g->config.applied.self, shard);
+    if (joining_has_writes(g) && !shard_lacks_key(g->config.shards[shard], key_hash)) return true;
+    return !g->config.seeks || !g->config.seeks(g->config.applied.self, shard);
 }
 
 static bool has_room(const struct gossip *g, const struct member *to) {

@@ -106,6 +106,7 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
 static struct ghost ghost_left_by(const struct shard *shard, const struct handle *handle, const struct sibling *sibling, bool spills) {
     struct ghost ghost = ghost_in_change(shard, handle, sibling);
     ghost.learned = shard->spill && !spills;
+    if (!spills) note_dropped(shard);
     return ghost;
 }
 

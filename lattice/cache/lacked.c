@@ -121,10 +121,11 @@ bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_m
     return may_last;
 }
 
-/* True if the key can do without this value. A string or hash field may have replaced an older value, and other fields may depend on it. */
-static bool is_item(const struct ghost *ghost) {
+/* True if the key can do without this value. A hash with a TTL is a session or a cached object: its reader expects all fields or none. */
+static bool is_item(const struct ghost *ghost, bool is_persistent) {
     enum kind kind = kind_of(ghost->field_hash);
-    return ghost->learned && (kind == KIND_ITEM || kind == KIND_ENTRY || kind == KIND_MEMBER || kind == KIND_SCORED);
+    return ghost->learned &&
+           (kind == KIND_ITEM || kind == KIND_ENTRY || kind == KIND_MEMBER || kind == KIND_SCORED || (kind == KIND_FIELD && is_persistent));
 }
 
 void lacked_drop(struct shard *shard, uint64_t key_hash, uint64_t field_hash) {
@@ -150,8 +151,9 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
     const struct key *key = shard_key_by_hash(shard, key_hash);
     if (shard_level(shard) < LEVEL_FAR_LINKS || !key || !key_live(key) || key_is_whole(shard, key_hash)) return false;
     if (sum && shard_evicted_sum(shard, key_hash) != sum) return false;
+    bool is_persistent = lacked_is_persistent(shard, key_hash);
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (!is_item(&ghost)) return false;
+        if (!is_item(&ghost, is_persistent)) return false;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost); w = ghosts_of(shard, key_hash))
         lacked_remove(shard, key_hash, ghost.field_hash, (struct bytes){0}, now_ms);
     return true;

@@ -81,6 +81,8 @@ bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct
 /* True if the event `evicted` needs the key's name from the record. */
 bool shard_cull_needs_record(const struct shard *shard, const struct eviction *how);
 
+/* The `sum` by which a later process can claim the key's record without its message. 0: it must read the record. */
+uint64_t shard_spilled_sum(const struct shard *shard, uint64_t key_hash);
 /* Offers a record of an earlier process. KEPT: it is the key's record now. READ: it has filled ghosts, but the key has another record. */
 enum claim_news { CLAIM_NEEDLESS, CLAIM_KEPT, CLAIM_READ };
 enum claim_news shard_claim_record(struct shard *shard, const struct spill_record *record, uint64_t place);

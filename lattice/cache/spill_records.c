@@ -16,6 +16,7 @@ static struct spill_entry *entry_at(const struct shard *shard, struct spilled_ke
 
 /* Marks the key's spilled values as missing. */
 static void lose(struct shard *shard, uint64_t key_hash) {
+    if (shard_is_spilled(shard, key_hash)) note_dropped(shard);
     ghosts_set_learned(shard, key_hash, true);
     spill_drop(shard, key_hash);
 }
@@ -205,6 +206,11 @@ bool spill_cull_any(struct shard *shard, const struct eviction *how, int64_t now
 }
 
 /* ---------------------------------------------------------- after a restart */
+
+uint64_t shard_spilled_sum(const struct shard *shard, uint64_t key_hash) {
+    struct ghosts_summary ghosts = ghosts_summarise(shard, key_hash);
+    return ghosts.spilled && !ghosts.lacked ? ghosts.sum : 0;
+}
 
 enum claim_news shard_claim_record(struct shard *shard, const struct spill_record *record, uint64_t place) {
     shard_assert_held(shard);

@@ -24,6 +24,11 @@ static inline uint64_t marked_clock(struct shard *shard, uint64_t key_hash) {
     return shard->clock | cache_of(shard)->marks;
 }
 
+static inline void note_dropped(const struct shard *shard) {
+    struct mem_total *total = shard->config.total;
+    if (total && !atomic_load_explicit(&total->has_dropped, memory_order_relaxed)) atomic_store(&total->has_dropped, true);
+}
+
 /* The writer part of the next list item's position. */
 static inline struct position_writer next_position_writer(struct shard *shard) {
     if (!cache_of(shard)->writer) cache_of(shard)->writer = position_writer_id(replicas_id(shard->config.replicas, self_of(shard)));

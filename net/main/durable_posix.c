@@ -187,17 +187,14 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
 static bool find_values(struct durable *d, bool any, bool (*interrupted)(void *arg), void *arg, struct buf *error) {
     struct node *node = d->host->node;
     struct disk_port dir = disk_port(d->disk);
-    int64_t reported_us = node_now(node).mono_us;
     if (!marker_files_check(&dir, node, error)) return false;
     if (node->tier) tier_loaded(node->tier, any);
-    for (unsigned percent; node->tier && any && !tier_has_claimed(node->tier, &percent); bell_sleep(&d->bell, WAIT_US / 10)) {
+    for (uint64_t read, total; node->tier && any && !tier_has_claimed(node->tier, &read, &total); bell_sleep(&d->bell, WAIT_US / 10)) {
         if (interrupted(arg)) {
             buf_put_str(error, "stopped while loading");
             return false;
         }
-        if (node_now(node).mono_us - reported_us < REPORT_US) continue;
-        log_line(LOG_NOTICE, "ssd: looking for values, %u %% of the files are read", percent);
-        reported_us = node_now(node).mono_us;
+        report_load(d, "the files in ssd-dir", read, total);
     }
     return true;
 }

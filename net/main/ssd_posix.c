@@ -144,6 +144,7 @@ void ssd_threads_stop(struct app *a) {
     bell_ring(&t->maintenance);
     for (size_t i = 0; i < t->thread_count; i++) sem_post(&t->requests);
     for (size_t i = 0; i < t->thread_count; i++) pthread_join(t->threads[i], NULL);
+    if (a->host.node->tier) tier_write_index(a->host.node->tier);
 }
 
 void ssd_threads_free(struct app *a) {

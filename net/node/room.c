@@ -66,6 +66,7 @@ static bool watches_use(const struct node *node) {
 static void say_whether_it_fills(struct node *node, uint64_t most) {
     bool has_room = !most || node_mem_about(node) < (node->tier ? most + most / SLACK_PART : most - most / 6);
     gossip_fills(node->gossip, has_room && (!node->tier || tier_takes_more(node->tier)) && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed));
+    if (!node->tier) gossip_is_full(node->gossip, !has_room);
     bool is_volatile = most && atomic_load_explicit(&node->room.policy, memory_order_relaxed) <= ROOM_VOLATILE_TTL;
     gossip_keeps_persistent(node->gossip, is_volatile && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed) && !room_is_short(node));
 }
@@ -151,9 +152,9 @@ bool room_seeks(struct node *node, uint32_t index, uint64_t key_hash) {
     return node->archive && !room_evicts(node) && archive_seeks(node->archive, index, key_hash);
 }
 
-/* A miss costs less than the key. But where no node evicts, a gone member's last element must not hide the rest of a collection for days. */
+/* A miss costs less than the key. But where no node has evicted, a gone member's last element must not hide the rest of a collection for days. */
 bool room_read_needs(struct node *node, uint32_t index, uint64_t key_hash) {
-    return !gossip_has_met_eviction(node->gossip) && lacked_has_rest(node->shards[index], key_hash);
+    return !gossip_has_met_drops(node->gossip) && lacked_has_rest(node->shards[index], key_hash);
 }
 
 bool room_fetch_to_read(struct node *node, uint32_t index, uint64_t key_hash, int64_t now_us) {
@@ -164,14 +165,21 @@ bool room_is_out_of_reach(struct node *node, uint32_t index, uint64_t key_hash) 
     return gossip_value_is_away(node->gossip, key_hash) && shard_lacks_key(node->shards[index], key_hash) && !room_seeks(node, index, key_hash);
 }
 
+/* Elements that never crossed from another region are lost writes. Any others were a part of the key. */
+static bool may_keep_rest(const struct node *node) {
+    return gossip_has_region(node->gossip) && !gossip_has_met_drops(node->gossip) && !(node->archive && archive_lacks_values(node->archive));
+}
+
 bool room_end_lost(struct node *node, uint32_t index, uint64_t key_hash, uint64_t sum) {
     struct shard *shard = node->shards[index];
     if (!shard_lacks_key(shard, key_hash)) return true;
     if (room_seeks(node, index, key_hash)) return false;
     int64_t now_ms = node_now(node).wall_ms;
-    /* Elements that never crossed from another region are lost writes. Any others were a part of the key. */
-    bool keeps_rest = gossip_has_region(node->gossip) && !gossip_has_met_eviction(node->gossip) && !(node->archive && archive_lacks_values(node->archive));
-    if ((keeps_rest && shard_end_lost_items(shard, key_hash, sum, now_ms)) || shard_end_lost(shard, key_hash, sum, now_ms))
+    if (node->tier && may_keep_rest(node) && (!sum || shard_evicted_sum(shard, key_hash) == sum)) {
+        tier_read_now(node->tier, index, key_hash); /* a record that cannot be read counts as a drop */
+        sum = 0;
+    }
+    if ((may_keep_rest(node) && shard_end_lost_items(shard, key_hash, sum, now_ms)) || shard_end_lost(shard, key_hash, sum, now_ms))
         atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
     return true;
 }

@@ -147,6 +147,7 @@ enum status ssd_find_files(struct ssd *s, struct buf *error) {
     if (status != STATUS_OK) buf_put_str(error, "cannot list the directory");
     if (count) qsort(found.data, count, sizeof(struct found_file), order_u64);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) status = open_found(s, ((struct found_file *)(void *)found.data)[i], error);
+    if (status == STATUS_OK) ssd_open_index(s);
     buf_fini(&found);
     return status;
 }

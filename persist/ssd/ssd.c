@@ -45,6 +45,7 @@ void ssd_free(struct ssd *s) {
         if (s->files[slot] && s->files[slot]->handle >= 0) s->config.disk.close(s->config.disk.self, s->files[slot]->handle);
         mem_free(s->files[slot]);
     }
+    if (s->index.is_open) s->config.disk.close(s->config.disk.self, s->index.file);
     pthread_mutex_destroy(&s->writing);
     pthread_mutex_destroy(&s->lock);
     mem_free(s);
@@ -75,8 +76,7 @@ void ssd_limit(struct ssd *s, uint64_t bytes) {
 
 /* ------------------------------------------------------------------ putting */
 
-/* Needs no lock. */
-static void encode(struct ssd *s, const struct spill_record *record, struct buf *out) {
+void ssd_encode(struct ssd *s, const struct spill_record *record, struct buf *out) {
     uint8_t nonce[RECORD_NONCE_BYTES];
     put_big_endian(nonce, s->config.entropy[0], 8);
     put_big_endian(nonce + 8, s->config.entropy[1], 8);
@@ -112,7 +112,7 @@ static bool append(struct ssd *s, enum ssd_stream stream, struct buf *record) {
 static bool begin_file(struct ssd *s, enum ssd_stream stream) {
     struct buf header = {0};
     if (!(s->streams[stream].file = file_add(s, s->next_number++, SSD_FILE_OPEN))) return false;
-    encode(s, &(struct spill_record){SSD_HEADER_SHARD, s->config.node, s->config.keys.tag, bytes_str(SSD_FORMAT)}, &header);
+    ssd_encode(s, &(struct spill_record){SSD_HEADER_SHARD, s->config.node, s->config.keys.tag, bytes_str(SSD_FORMAT)}, &header);
     append(s, stream, &header);
     buf_fini(&header);
     return true;
@@ -144,7 +144,7 @@ static bool has_room(struct ssd *s, enum ssd_stream stream, size_t bytes) {
 bool ssd_put(struct ssd *s, enum ssd_stream stream, const struct spill_record *record, uint64_t *place) {
     struct buf bytes = {0};
     if (record->message.len > RECORD_MESSAGE_BYTES_MAX) return false;
-    encode(s, record, &bytes);
+    ssd_encode(s, record, &bytes);
     pthread_mutex_lock(&s->lock);
     bool was_idle = !s->pieces.first, is_put = has_room(s, stream, bytes.len) && (s->streams[stream].file || begin_file(s, stream)),
          wakes = false;

@@ -89,6 +89,25 @@ struct ssd_scan {
 bool ssd_scan_next(struct ssd *s, struct ssd_scan *scan, struct spill_record *record, uint64_t *place); /* false: the file has ended */
 void ssd_scan_back(struct ssd_scan *scan, uint64_t place);                                              /* rewinds to that record */
 
+/* -------------------------------------------------------------------- index */
+
+/* Stands for a record, so that a start need not read it. `sum` is 0 if it must. */
+struct ssd_label {
+    uint64_t key_hash, sum, place;
+};
+/* Call it last. `next` appends some labels of one shard, or returns false at the end. `lacked` counts the values that no record has. */
+void ssd_write_index(struct ssd *s, uint64_t lacked, bool (*next)(void *arg, uint32_t *shard, struct buf *labels), void *arg);
+
+/* The index that an earlier process has left, for one thread. It is open if it fits the files that were found. */
+struct ssd_index {
+    bool is_open;
+    int file;
+    uint64_t at, bytes, lacked;
+};
+const struct ssd_index *ssd_index(const struct ssd *s);
+bool ssd_read_index(struct ssd *s, struct ssd_buffers *b, uint32_t *shard, struct buf *labels); /* false: it has ended, or is damaged */
+void ssd_remove_index(struct ssd *s);
+
 /* ------------------------------------------------------------------- status */
 
 #define SSD_COUNTS(X)                                                                                                                      \

@@ -32,6 +32,7 @@ struct piece {
 struct ssd {
     struct ssd_config config;
     _Atomic uint64_t nonces, read_bytes;
+    struct ssd_index index;
     pthread_mutex_t writing; /* held while the disk is written */
     pthread_mutex_t lock;    /* guards the fields below, and the files */
     struct file *files[PLACE_SLOTS];
@@ -45,6 +46,9 @@ struct ssd {
     uint64_t waiting_bytes, counted_bytes;
     struct ssd_status status;
 };
+
+void ssd_encode(struct ssd *s, const struct spill_record *record, struct buf *out);
+void ssd_open_index(struct ssd *s);
 
 /* Hold `lock` for the functions below. */
 struct file *file_add(struct ssd *s, uint64_t number, enum ssd_file_state state); /* NULL: too many files */

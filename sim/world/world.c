@@ -9,6 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/node/room_loading.h"
 #include "net/node/mesh.h"
+#include "net/node/tier/tier.h"
 #include "net/routing/locating/locate.h"
 #include "sim/locks/checker.h"
 #include "sim/world/world_state.h"
@@ -366,17 +367,19 @@ void world_replace(struct world *w, uint32_t index, int64_t down_us) {
 
 struct closing {
     struct keeper *keeper;
+    struct tier *tier;
     bool closed;
 };
 
 static void close_keeper(void *arg) {
     struct closing *c = arg;
     c->closed = keeper_close(c->keeper) == STATUS_OK;
+    if (c->tier) tier_write_index(c->tier);
 }
 
 void world_stop(struct world *w, uint32_t index, int64_t down_us) {
     struct sim_node *n = &w->nodes[index];
-    struct closing closing = {n->keeper, false};
+    struct closing closing = {n->keeper, n->node ? n->node->tier : NULL, false};
     if (!world_node(w, index) || (n->keeper && !node_runs(n, &w->stats.ooms_keeper, close_keeper, &closing))) return;
     w->stats.disk_stops += closing.closed;
     node_stop(w, index, down_us, closing.closed ? WORLD_STOPPED : WORLD_DOWN, false);

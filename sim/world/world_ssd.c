@@ -46,10 +46,10 @@ void ssd_open(struct sim_node *n) {
 }
 
 void ssd_loaded(struct sim_node *n, bool has_data) {
-    unsigned percent;
+    uint64_t bytes;
     if (!n->node->tier) return;
     tier_loaded(n->node->tier, has_data);
-    while (has_data && !tier_has_claimed(n->node->tier, &percent)) tier_maintain(n->node->tier);
+    while (has_data && !tier_has_claimed(n->node->tier, &bytes, &bytes)) tier_maintain(n->node->tier);
 }
 
 void ssd_count(struct sim_node *n) {

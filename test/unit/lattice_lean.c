@@ -219,14 +219,17 @@ static void a_lost_item_does_not_take_its_list_along(void **state) {
     (void)state;
     for (int i = 0; i < 200; i++) insert(A, "list", i, i == 7 || i == 9 ? zeros(LARGE) : "small");
     hset(A, "hash", "f", zeros(LARGE)), hset(A, "hash", "g", "small");
+    hset(A, "session", "f", zeros(LARGE)), hset(A, "session", "g", "small"), expire(A, "session", now + 60000);
     push_lean(A, B), push_lean(A, C);
-    assert_false(shard_end_lost_items(node[B], named("hash").hash, 0, now));
+    assert_false(shard_end_lost_items(node[B], named("session").hash, 0, now));
+    assert_true(shard_end_lost_items(node[B], named("hash").hash, 0, now));
     assert_false(shard_end_lost_items(node[B], named("list").hash, 2, now));
     assert_true(shard_end_lost_items(node[B], named("list").hash, 0, now));
     push(B, A), push(B, C);
     for (int at = A; at <= C; at++) {
         assert_true(exists(at, "list"));
         assert_int_equal(key_field_count(stored(at, "list"), KEY_LIST), 198);
+        assert_int_equal(key_field_count(stored(at, "hash"), KEY_HASH), 1);
     }
 }
 

@@ -58,45 +58,6 @@ static void sync_files(struct tier *t, int64_t now_us) {
     }
 }
 
-/* ------------------------------------------------------------------- claims */
-
-void tier_loaded(struct tier *t, bool has_data) {
-    atomic_store(&t->claims, has_data ? CLAIMS_RUN : CLAIMS_AWAIT_PEERS);
-    t->config.ring(t->config.arg, TIER_MAINTENANCE);
-}
-
-bool tier_has_claimed(struct tier *t, unsigned *percent) {
-    *percent = atomic_load(&t->claimed_percent);
-    return atomic_load(&t->claims) == CLAIMS_OVER;
-}
-
-static void end_claims(struct tier *t) {
-    for (uint32_t i = 0; i < t->node->shard_count; i++)
-        if (shard_lacks_values(t->node->shards[i])) tier_note_missing(t, i);
-    if (atomic_load(&t->found))
-        log_line(LOG_NOTICE, "ssd: the files have the values of %llu keys", (unsigned long long)atomic_load(&t->found));
-    atomic_store(&t->claims, CLAIMS_OVER);
-    t->config.has_read(t->config.arg);
-}
-
-/* The newest files come first, since they have the fewest outdated records. */
-static void claim_next(struct tier *t) {
-    const struct ssd_file *newest = NULL;
-    size_t left = 0;
-    bool lacks = atomic_load(&t->node->memory.ghosts);
-    for (const struct ssd_file *f = files_of(t); f < files_of(t) + count_files(t); f++) {
-        if (f->state != SSD_FILE_FOUND) continue;
-        if (!lacks) ssd_close_file(t->ssd, f->slot);
-        if (lacks) newest = f;
-        left++;
-    }
-    atomic_store(&t->claimed_percent, newest ? (unsigned)(100 - 100 * left / count_files(t)) : 100);
-    if (newest)
-        task_begin(t, TASK_CLAIM, newest);
-    else
-        end_claims(t);
-}
-
 /* --------------------------------------------------------------------- room */
 
 /* Files of another node stay while there is room, in case this one was started with the wrong `dir`. */
@@ -187,6 +148,7 @@ static bool make_room(struct tier *t, uint64_t going_bytes, int64_t now_us) {
     struct candidates c = find_candidates(t, tight);
     unsigned claims = atomic_load(&t->claims), dead = s.is_closed ? 0 : dead_percent(c.deadest);
     if (tight && c.oldest_found && claims == CLAIMS_AWAIT_PEERS) {
+        ssd_remove_index(t->ssd);
         ssd_close_file(t->ssd, c.oldest_found->slot);
         return true;
     }
@@ -210,6 +172,7 @@ static void publish_state(struct tier *t, bool may_make_room) {
         t->warn_us = tier_now_us(t) + LIMIT_MS * MS;
     }
     atomic_store(&t->takes_more, atomic_load(&t->claims) == CLAIMS_OVER && !is_filled);
+    gossip_is_full(t->node->gossip, is_filled || is_stuck);
 }
 
 static void help_readers(struct tier *t, int64_t now_us) {
@@ -240,11 +203,11 @@ static int64_t maintain(struct tier *t) {
     persistence_follow_store(t);
     uint64_t going_bytes = review_files(t, now_us);
     if (atomic_load(&t->claims) == CLAIMS_AWAIT_PEERS && gossip_has_writes(t->node->gossip)) atomic_store(&t->claims, CLAIMS_RUN);
-    if (!t->task.kind && atomic_load(&t->claims) == CLAIMS_RUN) claim_next(t);
+    if (!t->task.kind && atomic_load(&t->claims) == CLAIMS_RUN) claims_next(t, files_of(t), count_files(t));
     bool has_work = t->task.kind || make_room(t, going_bytes, now_us);
     bool goes_on = !t->task.kind || task_step(t);
     publish_state(t, has_work || going_bytes);
-    if (has_work) return goes_on ? 0 : WAITS_MS * MS;
+    if (has_work || (ssd_index(t->ssd)->is_open && atomic_load(&t->claims) == CLAIMS_RUN)) return goes_on ? 0 : WAITS_MS * MS;
     return (going_bytes || node_has_slow(t->node) || atomic_load(&t->claims) != CLAIMS_OVER ? 2 * WAITS_MS : IDLE_MS) * MS;
 }
 

@@ -34,7 +34,9 @@ struct tier {
     struct keeper_values kept_values;
     struct replay_values stored_values;
     _Atomic uint8_t *searches; /* enum search, by shard */
-    _Atomic unsigned claims, claimed_percent;
+    _Atomic unsigned claims;
+    _Atomic uint64_t claimed_bytes, unclaimed_bytes;
+    bool has_own_data; /* set before `claims` leaves CLAIMS_AWAIT_LOAD */
     atomic_bool is_stuck, takes_more;
     _Atomic uint64_t hits, memory_hits, damaged, evicted, found;
     _Atomic uint64_t refused_at; /* put_bytes when a loading thread last found no room */
@@ -67,6 +69,7 @@ struct tier {
     bool owes_checkpoint; /* the last checkpoint may need records that count as dead */
     uint64_t awaited_save;
     uint64_t freeing_saves[PLACE_SLOTS]; /* for a dead file, the first checkpoint that does not need it; else 0 */
+    uint64_t lacked_at_stop;             /* by the index. The files are searched only for more values than these */
     bool store_runs;
 };
 
@@ -79,6 +82,10 @@ void tier_retry_reads(struct tier *t);
 /* maintenance.c */
 void maintenance_recover(struct tier *t); /* call it once the unsynced records are back in memory */
 bool maintenance_needs_room(struct tier *t);
+
+/* claims.c */
+void claims_next(struct tier *t, const struct ssd_file *files, size_t count);
+bool claims_offer(struct tier *t, const struct spill_record *record, uint64_t place); /* needs the shard's lock. Returns false */
 
 /* tasks.c. A step takes some milliseconds, and returns false if it has to wait. */
 void task_begin(struct tier *t, enum task_kind kind, const struct ssd_file *file);

@@ -193,17 +193,8 @@ static bool move(struct tier *t) {
     return true;
 }
 
-static bool offer(struct tier *t, const struct spill_record *record, uint64_t place) {
-    ssd_retain(t->ssd, place);
-    enum claim_news news = shard_claim_record(t->node->shards[record->shard], record, place);
-    if (news != CLAIM_KEPT) ssd_release(t->ssd, place);
-    t->owes_checkpoint |= news == CLAIM_READ;
-    if (news == CLAIM_KEPT) atomic_fetch_add(&t->found, 1);
-    return false;
-}
-
 static bool claim(struct tier *t) {
-    enum visit visit = visit_records(t, offer);
+    enum visit visit = visit_records(t, claims_offer);
     tier_make_room(t);
     if (visit != VISIT_ENDS) return visit != VISIT_WAITS;
     ssd_close_file(t->ssd, t->task.scan.file.slot);

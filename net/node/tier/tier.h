@@ -38,8 +38,10 @@ int64_t tier_maintain(struct tier *t);
 /* Call it when the node has read its `dir`. If that had data, the maintenance thread now matches the records of earlier processes with
  * their ghosts. Otherwise it waits for ghosts from peers, and may drop the old files for new values meanwhile. */
 void tier_loaded(struct tier *t, bool has_data);
-/* True when the old records are matched. Otherwise sets *percent to the progress. */
-bool tier_has_claimed(struct tier *t, unsigned *percent);
+/* True when the old records are matched. Otherwise tells the progress. */
+bool tier_has_claimed(struct tier *t, uint64_t *read_bytes, uint64_t *total_bytes);
+/* Call it at a stop, after the threads have ended. The next start then need not read the files. */
+void tier_write_index(struct tier *t);
 
 /* ------------------------------------------------------- for the rest of a node */
 
