@@ -346,7 +346,7 @@ void gossip_declared_gone(struct gossip *g, struct replica_id self) {
     pthread_mutex_lock(&g->lock);
     g->now = look_at_clock(g);
     if (replica_id_compare(g->config.self, self) == 0) {
-        members_start_over(g);
+        members_start_over(g, DECLARED_GONE);
         members_save(g);
     }
     pthread_mutex_unlock(&g->lock);

@@ -156,6 +156,8 @@ struct gossip_config {
     } applied;
     void (*acked)(void *arg); /* a peer has acknowledged writes, or a census has ended; the lock of gossip is held */
     void (*fetched)(void *arg); /* values for gossip_fetch have come, or will not come; may be NULL; the lock of gossip is held */
+    uint64_t store; /* a hash of object-store; 0: there is none */
+    bool restores;  /* restore-from is set */
     /* Returns the name of an option that should be equal on all nodes, and appends its value; NULL: there are fewer. May be NULL. */
     const char *(*setting)(void *arg, uint32_t index, struct buf *value);
     void (*note)(void *arg, const char *text); /* a line for the log */
@@ -202,6 +204,7 @@ struct replica_id gossip_previous_process(struct gossip *g);
 void gossip_write_members(struct gossip *g, struct buf *out);
 /* The object store says that the cluster has declared this node gone. */
 void gossip_declared_gone(struct gossip *g, struct replica_id self);
+void gossip_reverted(struct gossip *g); /* the object store shows that this process was reverted, or is a copy: it drops its data */
 /* Adds the members of a table that another node saved in the object store. Resets are remembered for them until they are heard, or gone. */
 void gossip_add_members(struct gossip *g, struct bytes table);
 /* True if the options, or such a table, name another node that may be alive. Takes no lock. */
@@ -348,6 +351,8 @@ bool gossip_is_stranded(struct gossip *g, struct buf *why);
     X(NODE_ID, "node-id", "has the node id of a process that was there before it; start it with an empty dir, and without node-id") \
     X(GROUP, "group", "has a group that does not fit its cluster; its log says why")                                                   \
     X(ONE_WAY, "gossip-advertise", "reaches its peers, but they still load or cannot dial it; check its gossip-advertise and the firewall") \
+    X(RESTORE, "restore-from", "has restore-from, and has reached the old cluster; keep the old nodes out of its join")                \
+    X(REVERTED, "reverted", "was reverted to an earlier state, and resyncs from its peers")                                            \
     X(FULL, "refused", "has no place among the nodes of all groups")
 #define X(name, word, text) UNFIT_##name,
 enum unfit { UNFITS(X) };

@@ -13,6 +13,7 @@
 #define RUNNING_MS_MAX (UINT64_C(1) << 42)
 #define TIE_MS 250
 #define CALL_BEATS 3
+#define STORE_SETTING "object-store" /* is sent last among the options, where older releases skip it */
 
 void card_text(struct bytes text, char *out, size_t size) {
     size_t len = text.len < size ? text.len : size - 1;
@@ -42,16 +43,20 @@ void card_write(struct gossip *g, struct wire_writer *w, const struct notice *no
     wire_u64(w, SECTION_CARD);
     wire_u64(w, running_us > 0 ? (uint64_t)running_us / MS : 0);
     wire_u64(w, g->config.home);
-    wire_u64(w, (g->duplicate.held ? CARD_HELD : 0U) | (g->own.stops ? CARD_STOPS : 0U) | mismatch_flags(g));
+    wire_u64(w, (g->duplicate.held ? CARD_HELD : 0U) | (g->own.stops ? CARD_STOPS : 0U) | (g->config.restores ? CARD_RESTORES : 0U) |
+                    mismatch_flags(g));
     wire_u64(w, g->duplicate.rival);
     wire_u64(w, g->config.shard_count);
     wire_bytes(w, bytes_str(g->config.cluster_name));
-    wire_u64(w, g->settings.count);
+    wire_u64(w, g->settings.count + 1);
     for (uint32_t i = 0; i < g->settings.count; i++) {
         wire_bytes(w, bytes_str(g->settings.at[i].name));
         wire_bytes(w, bytes_str(g->settings.at[i].value));
         wire_u64(w, g->settings.at[i].hash);
     }
+    wire_bytes(w, bytes_str(STORE_SETTING));
+    wire_bytes(w, (struct bytes){0});
+    wire_u64(w, g->config.store);
     write_notice(w, notice);
     label_write(g, w);
 }
@@ -74,7 +79,12 @@ static void read_settings(struct wire_reader *r, struct card *out) {
         card_text(wire_read_bytes(r), s.name, sizeof s.name);
         card_text(wire_read_bytes(r), s.value, sizeof s.value);
         s.hash = wire_read_u64(r);
-        if (out->setting_count < GOSSIP_SETTINGS_MAX) out->settings[out->setting_count++] = s;
+        if (strcmp(s.name, STORE_SETTING) == 0) {
+            out->tells_store = true;
+            out->store = s.hash;
+        } else if (out->setting_count < GOSSIP_SETTINGS_MAX) {
+            out->settings[out->setting_count++] = s;
+        }
     }
 }
 

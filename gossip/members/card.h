@@ -8,8 +8,9 @@
 #define CARD_TEXT_MAX 100 /* longer names and values are cut off, and end with "..." */
 
 /* Flags of the sender. HELD: another process has its node id (duplicate_ids.c). UNFIT: it does not fit a cluster that it has met. SEEKS: it
- * is empty, and has found no node by `join` (mismatch.c). STOPS: it is stopping, and keeps no data (services/parting.c). */
-enum { CARD_HELD = 1, CARD_UNFIT = 2, CARD_SEEKS = 4, CARD_STOPS = 8 };
+ * is empty, and has found no node by `join` (mismatch.c). STOPS: it is stopping, and keeps no data (services/parting.c).
+ * RESTORES: it has restore-from (copies.c). */
+enum { CARD_HELD = 1, CARD_UNFIT = 2, CARD_SEEKS = 4, CARD_STOPS = 8, CARD_RESTORES = 16 };
 
 /* A notice to one process. RIVAL: another process has your node id. YIELD: it has also run longer. */
 struct notice {
@@ -40,6 +41,8 @@ struct card {
     char cluster[CARD_TEXT_MAX];
     struct setting settings[GOSSIP_SETTINGS_MAX];
     uint32_t setting_count;
+    bool tells_store;
+    uint64_t store; /* see gossip_config.store */
     struct notice notice;
     struct label label;
 };

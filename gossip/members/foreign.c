@@ -89,6 +89,7 @@ bool foreign_is_heard(const struct gossip *g) {
 void foreign_look(struct gossip *g) {
     enum unfit before = g->foreign.unfit, unfit = foreign_strands(g, NULL) ? UNFIT_VERSION
                                                   : g->duplicate.held      ? UNFIT_NODE_ID
+                                                  : copies_unfit(g)        ? copies_unfit(g)
                                                   : g->groups.refused      ? UNFIT_GROUP
                                                   : g->groups.mesh.unfit   ? g->groups.mesh.unfit
                                                                            : g->mismatch.unfit;
@@ -102,7 +103,7 @@ void foreign_look(struct gossip *g) {
     else if (unfit > UNFIT_UNANSWERED)
         gossip_note(g, "this node is not ready, and its clients get the error LOADING: it %s", unfit_text(unfit)->text);
     else if (before > UNFIT_UNANSWERED)
-        gossip_note(g, "this node serves clients again: it no longer sees incompatible members");
+        gossip_note(g, "this node serves clients again%s", before == UNFIT_REVERTED ? "" : ": it no longer sees incompatible members");
     if (g->config.refused) g->config.refused(g->config.applied.self, unfit > UNFIT_UNANSWERED || g->own.refused);
 }
 

@@ -271,16 +271,16 @@ static void drop_flows(struct gossip *g) {
     }
 }
 
-/* This node is gone for good. Its data may lack resets that the others have forgotten. So it drops the data, and goes on as a new replica. */
-void members_start_over(struct gossip *g) {
+/* This node's data may lack resets that the others have forgotten. So it drops the data, and goes on as a new replica. */
+void members_start_over(struct gossip *g, const char *why) {
     struct clock_port *clock = &g->config.clock;
     struct replica_id id = {g->config.self.node, clock->entropy(clock->self)};
     uint32_t index;
     if (replicas_intern(g->config.replicas, id, &index) != STATUS_OK) {
-        gossip_note(g, "the cluster has declared this node gone, and it cannot resync by itself, because no replica id is free: restart it");
+        gossip_note(g, "%s, and it cannot resync by itself, because no replica id is free: restart it", why);
         return;
     }
-    gossip_note(g, "the cluster has declared this node gone: it drops its data, and resyncs from its peers");
+    gossip_note(g, "%s: it drops its data, and resyncs from its peers", why);
     g->stats.resets++;
     drop_flows(g);
     g->config.self = id;
@@ -312,8 +312,9 @@ static void read_own(struct gossip *g, const struct record *r, struct replica_id
     if (id_equal(r->id, g->config.self)) {
         if (sender.node != r->id.node) g->mismatch.accepted = true;
         if (r->epoch > g->own.epoch) g->own.epoch = r->epoch;
-        if (says_grace(r)) come_back(g, r, sender);
-        else if (r->flags & FLAG_GONE) members_start_over(g);
+        if (r->heartbeat > g->own.heartbeat) copies_reverted(g);
+        else if (says_grace(r)) come_back(g, r, sender);
+        else if (r->flags & FLAG_GONE) members_start_over(g, DECLARED_GONE);
         return;
     }
     if (id_equal(r->id, sender) && g->stats.twins++ % 100 == 0)
@@ -578,7 +579,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         return;
     }
     atomic_store(&g->groups.has_news, true);
-    if (has_card && (!groups_admit(g, sender, &card) || !duplicate_admit(g, sender, &card))) return;
+    if (has_card && (!copies_admit(g, sender, &card) || !groups_admit(g, sender, &card) || !duplicate_admit(g, sender, &card))) return;
     if (count > KNOWN_MAX + 1) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         struct record record;
@@ -675,9 +676,10 @@ void members_restore(struct gossip *g, struct bytes table, bool is_own) {
     struct wire_reader r;
     if (!table.len || wire_open(&r, table, g->config.replicas) != STATUS_OK) return;
     uint64_t count = wire_read_u64(&r);
+    bool is_copy = is_own && !copies_may_dial(g, table);
     for (uint64_t i = 0; i < count && i <= KNOWN_MAX && !r.bad; i++) {
         struct record record;
-        if (!parse_record(g, &r, &record) || record.id.node == g->config.self.node) continue;
+        if (!parse_record(g, &r, &record) || record.id.node == g->config.self.node || is_copy) continue;
         record.flags &= ~(uint64_t)FLAG_ABSENT; /* this was true when the table was saved */
         read_record(g, &record, g->config.self);
     }
@@ -808,6 +810,7 @@ static void send_tables(struct gossip *g) {
 void members_tick(struct gossip *g) {
     settings_tick(g);
     duplicate_tick(g);
+    copies_tick(g);
     mismatch_tick(g);
     groups_tick(g);
     calls_tick(g);

@@ -213,5 +213,5 @@ void mismatch_tick(struct gossip *g) {
 
 bool mismatch_explains_silence(const struct gossip *g) {
     const struct mismatch *f = &g->mismatch;
-    return f->unfit == UNFIT_KEY || f->noted_link_us || f->noted[0].noted_us || g->duplicate.held;
+    return f->unfit == UNFIT_KEY || f->noted_link_us || f->noted[0].noted_us || g->duplicate.held || g->copies.noted_us;
 }

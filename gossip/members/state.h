@@ -22,6 +22,7 @@
 #include "gossip/members/node_name.h"
 #include "gossip/members/places.h"
 #include "gossip/members/settings.h"
+#include "gossip/members/copies.h"
 #include "gossip/members/duplicate_ids.h"
 
 #define MEMBERS_MAX 200 /* present members */
@@ -337,6 +338,7 @@ struct gossip {
     struct foreign foreign;
     struct calls calls;
     struct own_duplicate duplicate;
+    struct copies copies;
     struct mismatch mismatch;
     struct groups groups;
     struct settings settings;
@@ -497,7 +499,8 @@ bool members_miss(const struct gossip *g); /* a present member was not heard for
 bool members_have_majority(const struct gossip *g); /* more than half of them are not down */
 void members_give_up(struct gossip *g, struct member *m);      /* declares it gone, with a grace period if the format level has them */
 void members_declare_gone(struct gossip *g, struct member *m); /* without one */
-void members_start_over(struct gossip *g); /* this node was declared gone: it drops its data, and goes on as a new replica */
+#define DECLARED_GONE "the cluster has declared this node gone"
+void members_start_over(struct gossip *g, const char *why); /* this node drops its data, and goes on as a new replica */
 void members_free(struct gossip *g);
 void gossip_note(struct gossip *g, const char *format, ...) __attribute__((format(printf, 2, 3))); /* a line for the log; the mesh writes none */
 /* A line about a member. The mesh writes it if the member is of another group, so that the log says nothing twice. */

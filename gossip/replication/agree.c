@@ -360,6 +360,16 @@ static void set_lacking(struct member_digests *d, bool lacks, uint64_t pass, uin
     d->lacks_values = lacks;
 }
 
+/* True if a peer has applied more writes of this process than it has made. A vector covers all writes of a retired replica. */
+static bool proves_revert(struct gossip *g, uint32_t shard, const struct vclock *said) {
+    uint64_t counter = vclock_get(said, g->config.self_index);
+    if (counter == DOT_COUNTER_MAX || counter <= vclock_get(&g->replication->shards[shard].applied, g->config.self_index)) return false;
+    if (!shard_view_enter(g, shard)) return false;
+    bool is_ahead = counter > shard_own(g->config.shards[shard]);
+    shard_unlock(g->config.shards[shard]);
+    return is_ahead;
+}
+
 void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t heartbeat = wire_read_u64(r), flags = wire_read_u64(r), time = flags & HAS_TIME ? wire_read_u64(r) : 0;
     uint64_t pass = flags & HAS_PASS ? wire_read_u64(r) : 0, history = flags & HAS_HISTORY ? wire_read_u64(r) : 0;
@@ -382,6 +392,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
             r->bad = true;
             break;
         }
+        if (proves_revert(g, (uint32_t)shard, &said)) copies_reverted(g);
         vclock_join(&from->replication->digests.latest[shard], &said); /* an older digest may come later */
         elsewhere_heard(g, from, (uint32_t)shard);
         uint64_t own = vclock_get(&said, from->replica);

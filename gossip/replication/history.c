@@ -41,7 +41,7 @@ static bool is_merged(struct gossip *g, const struct member *m) {
 
 static void start_over(struct gossip *g, const char *why) {
     gossip_note(g, "%s", why);
-    members_start_over(g);
+    members_start_over(g, DECLARED_GONE);
     members_save(g);
 }
 
@@ -117,7 +117,7 @@ static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
     if (!gives_way) return;
     past_on_resync(g->config.replicas, g->config.self_index);
     doubt_all(g);
-    members_start_over(g);
+    members_start_over(g, DECLARED_GONE);
 }
 
 void history_read(struct gossip *g, struct wire_reader *r, struct member *from) {

@@ -2,6 +2,7 @@
 
 #include "gossip/replication/replication.h"
 
+bool resync_was_reverted(const struct gossip *g) { return g->copies.is_reverted; }
 bool resync_was_member(const struct gossip *g) { return g->replication->resync.was_member; }
 
 bool resync_went_on_alone(const struct gossip *g) {
@@ -48,5 +49,6 @@ bool resync_is_running(struct gossip *g) {
 void resync_tick(struct gossip *g) {
     struct resync *r = &g->replication->resync;
     if (r->then && has_caught_up(g) && r->then(r->arg)) r->then = NULL;
+    if (!r->then) copies_caught_up(g);
     if (!r->then && g->mismatch.accepted && g->replication->points.reached.count) r->was_member = true;
 }

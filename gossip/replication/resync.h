@@ -6,7 +6,8 @@
 
 #include "gossip/gossip.h"
 
-/* The next three functions describe the data that the node is about to drop. */
+/* The next four functions describe the data that the node is about to drop. */
+bool resync_was_reverted(const struct gossip *g);               /* peers have other writes with this node's latest dots */
 bool resync_was_member(const struct gossip *g);                 /* this process had caught up with a peer, and was accepted */
 bool resync_went_on_alone(const struct gossip *g);              /* this node had given up the nodes that it now meets again */
 uint64_t resync_shared(const struct gossip *g, uint32_t shard); /* own writes up to this counter were stable */

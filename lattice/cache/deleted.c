@@ -40,6 +40,12 @@ void deleted_note(struct deleted *d, const struct shard *shard) {
     buf_fini(&hashes);
 }
 
+void deleted_spare_own(struct deleted *d, const struct shard *shard, uint64_t after) {
+    if (vclock_get(&d->applied, shard->config.self) <= after) return;
+    vclock_drop(&d->applied, shard->config.self);
+    if (after) vclock_raise(&d->applied, shard->config.self, after);
+}
+
 struct search {
     const struct vclock *applied;
     bool has_other_write;

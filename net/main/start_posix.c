@@ -105,6 +105,16 @@ uint32_t start_thread_count(const struct app *a) {
     return (uint32_t)(wanted < most ? wanted : most);
 }
 
+/* 0: the option is empty. */
+static uint64_t hash_of_store(struct app *a, int option) {
+    char *url = option_text(a, option);
+    size_t len = strlen(url);
+    while (len && url[len - 1] == '/') len--;
+    uint64_t hash = len ? hash_content(bytes_of(url, len), 0) | 1 : 0;
+    mem_free(url);
+    return hash;
+}
+
 bool start_node(struct app *a) {
     uint64_t given, id;
     char *dir = option_text(a, OPTION_DIR);
@@ -122,6 +132,8 @@ bool start_node(struct app *a) {
     config.gossip.transport = replicator_port(a->replicator);
     config.gossip.address = a->address;
     config.gossip.join = (char *)a->join.data;
+    config.gossip.store = hash_of_store(a, OPTION_OBJECT_STORE);
+    config.gossip.restores = hash_of_store(a, OPTION_RESTORE_FROM);
     config.gossip.region = a->region;
     config.gossip.region_batch_us = config_integer(a->config, OPTION_REGION_BATCH_MS) * 1000;
     config.gossip.batch_us = config_integer(a->config, OPTION_GOSSIP_BATCH_US);

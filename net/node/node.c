@@ -245,6 +245,7 @@ void node_reads_shard(void *self, uint32_t shard) {
 void node_read_shard(void *self, uint32_t shard) { gossip_shard_changed(((struct node *)self)->gossip, shard); }
 
 void node_was_closed(void *self, struct replica_id id) { gossip_declared_gone(((struct node *)self)->gossip, id); }
+void node_was_reverted(void *self) { gossip_reverted(((struct node *)self)->gossip); }
 void node_found_level(void *self, unsigned level) { gossip_level_found(((struct node *)self)->gossip, level); }
 void node_heard_members(void *self, struct bytes table) {
     if (atomic_load(&((struct node *)self)->room.replays)) shedding_read_members(self, table);

@@ -137,6 +137,7 @@ void node_tell_alive(struct node *node);
 /* The archive calls these, so that disk log and gossip learn what it read from the store: */
 void node_reads_shard(void *node, uint32_t shard);        /* archive_config.changing */
 void node_read_shard(void *node, uint32_t shard);         /* archive_config.changed */
+void node_was_reverted(void *node);                       /* archive_config.stream_taken */
 void node_heard_members(void *node, struct bytes table);  /* archive_config.members_read */
 void node_found_level(void *node, unsigned level);        /* archive_config.level_found */
 void node_was_closed(void *node, struct replica_id self); /* archive_config.stream_closed */

@@ -278,6 +278,7 @@ void salvage_before_reset(struct salvage *s) {
         shard_scan_revocations(k.shard, 0, SIZE_MAX, keep_revocation, &k);
         if (i == node->purges.shard) keep_purges(&k, node_now(node).wall_ms);
         if (has_level && resync_was_member(node->gossip)) deleted_note(&k.to->deleted, k.shard);
+        if (resync_was_reverted(node->gossip)) deleted_spare_own(&k.to->deleted, k.shard, k.shared);
         shard_unlock(k.shard);
     }
     vclock_fini(&writes);

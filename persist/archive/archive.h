@@ -98,6 +98,7 @@ struct archive_config {
     /* Other nodes closed the stream of this process, or of the one before it, because the cluster gave up the node.
      * Drop all data and call archive_reset. */
     void (*stream_closed)(void *arg, struct replica_id self);
+    void (*stream_taken)(void *arg); /* the store has other writes with this process's dots, and the archive has stopped. May be NULL */
     /* A table of cluster members was read from the store; gossip understands it. */
     void (*members_read)(void *arg, struct bytes table);
     /* An object has a higher format level than this node. Nothing of it is applied yet. Call archive_raise. */

@@ -459,6 +459,7 @@ static bool examine_other_segment(struct archive *a) {
     if (!is_foreign) return false;
     if (!closed) {
         archive_stop(a, "another process wrote %s: two copies of this process are running, perhaps from a snapshot of a virtual machine", s->creation.key);
+        if (a->config.stream_taken) a->config.stream_taken(a->config.arg);
         return true;
     }
     s->closed = true; /* stays set until archive_reset */
