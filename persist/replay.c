@@ -13,6 +13,7 @@
 #include "lattice/replication/answer_slices.h"
 #include "lattice/replication/image.h"
 #include "persist/crc32c.h"
+#include "persist/replay_long.h"
 
 #define RESERVED_BYTES_LEAST (2u << 20)
 #define RESERVED_BYTES_MOST (256u << 20)
@@ -73,6 +74,10 @@ static void note_rest(struct shard *shard, struct replay_slices *s, struct vcloc
     if (s->has_ghosts && has_spilled && shard_limit_to_values(shard, applied)) s->has_ghosts = false;
 }
 
+static bool must_pack(const struct replay *r, const struct replay_slices *s) {
+    return r->packs && (s->tail.plain_bytes || s->wire.body.len > r->long_bytes);
+}
+
 /* A merge ends first. Waiting for it would not do, since gossip may have stopped. */
 bool replay_slice_memory(const struct replay *r, uint32_t index, struct replay_slices *s, size_t elements, struct vclock *applied) {
     struct shard *shard = r->shards[index];
@@ -80,10 +85,12 @@ bool replay_slice_memory(const struct replay *r, uint32_t index, struct replay_s
         begin_slices(r, index, s);
         s->image = image_begin(shard, &s->wire, elements, s->holds);
     }
-    image_prepare(s->image);
+    if (!s->packing && must_pack(r, s)) long_image_begin(r, index, s, elements);
+    if (s->packing) long_image_prepare(s);
+    else image_prepare(s->image);
     if (!shard_lock_or_give_up(shard)) return false;
-    replay_reserve(shard, &s->wire.body);
-    s->has_memory = !shard_merge_slice(shard) && image_go_on(s->image);
+    if (!s->packing) replay_reserve(shard, &s->wire.body);
+    s->has_memory = !shard_merge_slice(shard) && (s->packing ? long_image_go_on(s) : image_go_on(s->image));
     if (s->has_memory) note_rest(shard, s, applied);
     else shard_unlock(shard);
     return s->has_memory;
@@ -118,18 +125,26 @@ bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_sl
         if (!replay_slice_memory(r, index, s, elements, applied)) return false;
         shard_unlock(shard);
     }
+    if (s->packing && !long_image_pack(s)) return false;
     if (s->image) {
         image_end(s->image);
         s->image = NULL;
     }
-    if (s->holds && !add_spilled(shard, s)) return false;
+    bool is_done = !s->holds || add_spilled(shard, s);
+    if (must_pack(r, s)) packed_text_add(&s->tail, buf_bytes(&s->wire.body)), s->wire.body.len = 0;
+    if (!is_done) return false;
+    struct packed_text tail = s->tail;
+    s->tail = (struct packed_text){0};
     replay_finish(&s->wire, out);
     replay_slices_fini(s);
+    s->tail = tail;
     return true;
 }
 
 void replay_slices_fini(struct replay_slices *s) {
+    packed_text_fini(&s->tail);
     if (!s->is_begun) return;
+    if (s->packing) long_image_free(s->packing);
     if (s->image) image_end(s->image);
     if (s->holds) s->holds->hold(s->holds->self, false);
     spilled_rest_fini(&s->rest);
@@ -203,7 +218,7 @@ bool replay_deltas_end(struct replay_deltas *d, struct buf *out) {
 
 /* ----------------------------------------------------------------- reading */
 
-static void make_room(const struct replay_sink *s) {
+void replay_make_room(const struct replay_sink *s) {
     if (s->to.values && s->to.values->make_room) s->to.values->make_room(s->to.values->self);
 }
 
@@ -222,7 +237,7 @@ struct filling {
 static void pause_filling(void *filling) {
     const struct filling *f = filling;
     shard_unlock(f->shard);
-    make_room(f->sink);
+    replay_make_room(f->sink);
     lock_to_merge(f->sink, f->shard);
 }
 
@@ -244,7 +259,7 @@ static enum status fill(const struct replay_sink *s, struct wire_reader *reader,
     enum status status = image ? shard_refill_from_image(shard, reader, pause_filling, &(struct filling){s, shard})
                                : shard_refill_from_delta(shard, reader, s->bases);
     shard_unlock(shard);
-    make_room(s);
+    replay_make_room(s);
     return status;
 }
 
@@ -258,7 +273,8 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
     lock_to_merge(s, shard);
     if (s->changed || s->changing) vclock_copy(&before, shard_applied(shard));
     announce_refills(s, reader, (uint32_t)(number - 1), image);
-    enum status status = image ? shard_read_last_piece(shard, reader, &NOTHING, gathered, s->now_ms)
+    enum status status = gathered ? shard_merge_gathered(shard, reader, gathered, s->now_ms)
+                         : image ? shard_read_answer(shard, reader, &NOTHING, s->now_ms)
                          : s->is_causal ? shard_offer_delta(shard, reader, s->now_ms)
                                : shard_read_delta_of_series(shard, reader, s->bases, s->now_ms);
     bool news = (s->changed || s->changing) && !vclock_covers(&before, shard_applied(shard));
@@ -267,11 +283,11 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
     shard_unlock(shard);
     vclock_fini(&before);
     if (news && s->changed) s->changed(s->arg, (uint32_t)(number - 1));
-    make_room(s);
+    replay_make_room(s);
     return status;
 }
 
-static void read_image(const struct replay_sink *s, struct shard *gathered, struct bytes payload) {
+void replay_read_rest(const struct replay_sink *s, struct shard *gathered, struct bytes payload) {
     struct wire_reader reader;
     enum status status = wire_open_stored(&reader, payload, s->to.replicas);
     if (status == STATUS_OK) {
@@ -282,7 +298,12 @@ static void read_image(const struct replay_sink *s, struct shard *gathered, stru
     *(status == STATUS_OK ? &s->counts->images : &s->counts->malformed) += 1;
 }
 
-void replay_read_image(const struct replay_sink *s, struct bytes payload) { read_image(s, NULL, payload); }
+static bool is_long(const struct replay_sink *s, struct bytes payload) { return s->to.long_bytes && payload.len > s->to.long_bytes; }
+
+void replay_read_image(const struct replay_sink *s, struct bytes payload) {
+    if (is_long(s, payload)) replay_read_long_image(s, &(struct text_reader){.ready = payload}, payload.len);
+    else replay_read_rest(s, NULL, payload);
+}
 
 static enum status read_piece(const struct replay_sink *s, struct replay_pieces *p, struct bytes payload) {
     struct wire_reader reader;
@@ -321,8 +342,10 @@ void replay_read_piece(const struct replay_sink *s, struct replay_pieces *p, str
         return;
     }
     p->link = crc32c(0, payload);
-    if (last) read_image(s, p->gathered, piece);
-    bool good = last || read_piece(s, p, piece) == STATUS_OK;
+    bool good = true;
+    if (is_long(s, piece)) good = long_image_read(s, &(struct text_reader){.ready = piece}, piece.len, last ? REPLAY_LAST_PIECE : REPLAY_PIECE, &p->gathered) || last;
+    else if (last) replay_read_rest(s, p->gathered, piece);
+    else good = read_piece(s, p, piece) == STATUS_OK;
     s->counts->malformed += !good;
     if (last || !good) replay_pieces_fini(p);
 }
@@ -367,7 +390,7 @@ void replay_read_values(const struct replay_sink *s, struct wire_reader *reader)
         lock_to_merge(s, shard);
         if (shard_read_held(shard, reader, key_hash, &lacked) != STATUS_OK) reader->bad = true;
         shard_unlock(shard);
-        make_room(s);
+        replay_make_room(s);
     }
 }
 

@@ -14,6 +14,7 @@
 #ifndef ANNEAL_PERSIST_REPLAY_H
 #define ANNEAL_PERSIST_REPLAY_H
 
+#include "core/long_text.h"
 #include "lattice/cache/spill_image.h"
 #include "lattice/replication/feed.h"
 #include "lattice/shard.h"
@@ -40,7 +41,10 @@ struct replay {
     uint32_t shard_count;
     struct replicas *replicas;
     const struct replay_values *values; /* may be NULL */
+    size_t long_bytes;                  /* a longer image is read in parts (replay_long.c); 0: none is */
+    bool packs;                         /* and replay_write_slice compresses it as it goes */
 };
+#define REPLAY_LONG_BYTES (128U << 20) /* for a node without maxmemory */
 
 /* Appends an image of the shard. `applied`, if not NULL, is set to the writes that it contains. */
 void replay_write_image(const struct replay *r, uint32_t shard, struct buf *out, struct vclock *applied);
@@ -53,6 +57,8 @@ struct replay_slices {
     struct wire_writer wire;
     const struct replay_values *holds; /* not NULL while spilled values may follow */
     struct spilled_rest rest;
+    struct long_image *packing; /* NULL: the image is not long, or all that the shard has in memory is in `tail` */
+    struct packed_text tail;    /* after the last slice: what follows the bytes in `out`. The caller takes it */
     bool is_begun;
     bool has_memory; /* all that the shard has in memory is written */
     bool has_unread; /* a spilled value could not be read */
@@ -127,6 +133,8 @@ struct replay_sink {
     void (*pause)(void); /* sleeps for REPLAY_PAUSE_US, while the merge of an answer ends; may be NULL */
 };
 void replay_read_image(const struct replay_sink *s, struct bytes payload);
+/* Reads the next `len` bytes of the text, a part at a time. False: the text is damaged, and its position is unknown. */
+bool replay_read_long_image(const struct replay_sink *s, struct text_reader *text, uint64_t len);
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload);
 /* For another reader of deltas: call the first behind a record's first number, and the second behind its deltas. */
 bool replay_has_values(const struct wire_reader *reader, uint64_t first);

@@ -3,6 +3,7 @@
 
 #include "lattice/cache/repair.h"
 #include "lattice/merging/merging_state.h"
+#include "lattice/replication/image_read.h"
 
 struct shard *shard_new_staging(const struct shard *shard) {
     struct shard_config config = shard->config;
@@ -24,6 +25,35 @@ enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, st
     }
     parsed_fini(&p);
     return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
+void shard_read_units(struct shard *shard, struct wire_reader *reader, bool in_pieces, struct shard **gathered, struct buf *ghosts) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    size_t whole = 0;
+    for (struct wire_reader ahead = *reader; read_whole(shard, &ahead, &p, wire_read_u64(&ahead), in_pieces); *reader = ahead) {
+        if (p.ghost_count) buf_put(ghosts, reader->at, (size_t)(ahead.at - reader->at));
+        p.ghost_count = 0;
+        whole = p.unit_count;
+    }
+    p.unit_count = whole;
+    for (size_t i = 0; i < whole && !in_pieces; i++) p.units[i].flags |= FLAG_GOES_ON; /* an image may list an element twice */
+    if (gathered && !*gathered) *gathered = shard_new_staging(shard);
+    if (gathered) gathered_add(*gathered, &p);
+    parsed_fini(&p);
+}
+
+enum status shard_merge_gathered(struct shard *shard, struct wire_reader *reader, struct shard *gathered, int64_t now_ms) {
+    static const struct shard_summary nothing;
+    struct merge *m = merge_new(shard, (struct merge_listener){0});
+    m->answer.gathered = gathered;
+    m->has_counters = true;
+    bool is_good = merge_read_last_piece(m, shard_glance(shard), reader, &nothing);
+    enum status status = is_good ? merge_begin(m, reader, now_ms) : STATUS_ERR_MALFORMED;
+    shard_finish_merge(shard);
+    m->answer.gathered = NULL;
+    merge_free(m);
+    return status;
 }
 
 /* A node applies each replica's writes in order, so the sender has seen all up to the dots that it names. */

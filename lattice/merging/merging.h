@@ -48,6 +48,12 @@ uint64_t merge_bytes(const struct merge *m); /* the memory of unmerged elements.
 void merge_keep_uses(struct merge *m, struct bytes uses);
 bool merge_uses_slice(struct merge *m); /* false: there was nothing to do */
 
+/* Reads all whole units that the reader has, and leaves it before the rest. They go to *gathered, as those of shard_read_piece do, unless
+ * that pointer is NULL. The units of ghosts are appended to `ghosts`, since they belong into the last piece. */
+void shard_read_units(struct shard *shard, struct wire_reader *reader, bool in_pieces, struct shard **gathered, struct buf *ghosts);
+/* shard_read_last_piece for an image. It moves a large key bit by bit, so that the key is not in memory twice. */
+enum status shard_merge_gathered(struct shard *shard, struct wire_reader *reader, struct shard *gathered, int64_t now_ms) MUST_CHECK;
+
 bool shard_is_merging(const struct shard *shard);
 bool shard_merge_slice(struct shard *shard); /* false: there was nothing to do */
 void shard_lock_merged(struct shard *shard); /* shard_lock, then merges all remaining slices */

@@ -114,9 +114,9 @@ void shard_peek_image(const struct shard *shard, struct wire_reader reader, stru
     answer_fini(&a);
 }
 
-bool answer_skip_head(const struct shard *shard, struct wire_reader *r) {
+bool answer_skip_head(const struct shard *shard, struct wire_reader *r, bool may_have_floors) {
     struct answer a = {.asked = &nothing};
-    bool good = parse_head(shard, r, &a) && a.scope == SCOPE_ALL && !a.floors.at;
+    bool good = parse_head(shard, r, &a) && a.scope == SCOPE_ALL && (may_have_floors || !a.floors.at);
     answer_fini(&a);
     return good;
 }

@@ -8,7 +8,7 @@ static bool read_head(struct image_reader *r, struct shard *shard, struct bytes 
     if (wire_open_stored(&r->wire, bytes, shard->config.replicas) != STATUS_OK) return false;
     bool is_ours = wire_read_u64(&r->wire) == shard->index + 1;
     const uint8_t *head = r->wire.at;
-    if (is_ours && answer_skip_head(shard, &r->wire))
+    if (is_ours && answer_skip_head(shard, &r->wire, false))
         buf_put(&r->head, head, (size_t)(r->wire.at - head));
     else
         wire_close(&r->wire);

@@ -22,7 +22,7 @@ void image_reader_fini(struct image_reader *r);
 
 /* answer_read.c, for image_read.c. The parsing functions return false if the bytes are malformed or end early. */
 struct parsed;
-bool answer_skip_head(const struct shard *shard, struct wire_reader *r);
+bool answer_skip_head(const struct shard *shard, struct wire_reader *r, bool may_have_floors);
 bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces);
 /* Reads an image without its units, which the shard has already. */
 enum status answer_merge_head(struct shard *shard, struct wire_reader *r, int64_t now_ms) MUST_CHECK;

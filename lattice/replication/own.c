@@ -120,8 +120,22 @@ void shard_log_drop(struct shard *shard) {
     mem_free(oldest.flush);
 }
 
+static bool is_unread(const struct shard *shard, struct dot dot) {
+    return dot_replica(dot) == self_of(shard) && (dot_counter(dot) > feed_read_by_all(shard) || dot_counter(dot) > feed_sent(shard));
+}
+
+/* Without its records, a reader needs the whole shard. So a large command may take the room of other shards. */
+static bool keeps_oldest(const struct shard *shard) {
+    const struct mem_total *total = shard->config.total;
+    const struct records *log = &replication_of(shard)->log;
+    struct dot oldest;
+    uint64_t most = total ? atomic_load_explicit(&total->unread_log_bytes_max, memory_order_relaxed) : 0;
+    if (log->bytes > most || atomic_load_explicit(&total->log_bytes, memory_order_relaxed) > most) return false;
+    return records_peek(log, &oldest) && is_unread(shard, oldest);
+}
+
 static __attribute__((noinline)) void cut_log(struct shard *shard) {
-    for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
+    for (; log_is_long(shard) && !keeps_oldest(shard); shard->paths.records_cut++) shard_log_drop(shard);
 }
 
 void shard_log_add(struct shard *shard, const struct record *record) {
@@ -143,12 +157,11 @@ void log_key_write(struct shard *shard, uint64_t n, uint64_t key_hash, enum kind
 void shard_trim_log(struct shard *shard, uint64_t bytes) {
     shard_assert_held(shard);
     const struct records *log = &replication_of(shard)->log;
-    uint64_t read = feed_read_by_all(shard) < feed_sent(shard) ? feed_read_by_all(shard) : feed_sent(shard);
     if (bytes < shard->account.bytes / LOG_SHARE) bytes = shard->account.bytes / LOG_SHARE;
     uint64_t copies = replication_of(shard)->overtaken.account.held;
     if (copies > bytes && copies > shard->account.bytes / IMAGE_LOG_SHARE) overtaken_drop(shard);
     for (struct dot dot; log->bytes > bytes && records_peek(log, &dot); shard->paths.records_cut++) {
-        if (dot_replica(dot) == self_of(shard) && dot_counter(dot) > read) return;
+        if (is_unread(shard, dot)) return;
         shard_log_drop(shard);
     }
 }

@@ -33,7 +33,7 @@ void replica_reset(struct replica *r) {
                                              .large = r->front->large,
                                              .log_bytes_max = UINT64_C(1) << 40,
                                              .gossip = gossip});
-    r->replay = (struct replay){r->node->shards, 1, r->node->replicas, NULL};
+    r->replay = (struct replay){r->node->shards, 1, .replicas = r->node->replicas};
 }
 
 /* ---------------------------------------------------------------- following */

@@ -108,6 +108,7 @@ static unsigned press_of(const struct node *node, const struct shares *s, uint64
 void budget_keep(struct node *node) {
     struct shares s = shares_of(node);
     uint64_t budget = budget_with(node, &s), for_log = max_u64(sub_or_zero(budget, sum_of(&s) - s.log), budget / 8);
+    if (load(&node->memory.unread_log_bytes_max) != for_log) atomic_store(&node->memory.unread_log_bytes_max, for_log);
     if (s.log > for_log) trim_logs(node, s.log, for_log / 4 * 3);
     gossip_press(node->gossip, press_of(node, &s, budget));
 }

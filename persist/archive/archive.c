@@ -96,8 +96,7 @@ static void follow_level(struct archive *a, const struct object *object) {
     if (object->level > atomic_load(&a->level) && a->config.level_found) a->config.level_found(a->config.arg, object->level);
 }
 
-bool archive_open(struct archive *a, const char *key, enum object_kind kind, struct bytes bytes, struct object *out, struct buf *plain) {
-    enum status status = object_read(bytes, &a->config.keys, out, plain);
+static bool has_opened(struct archive *a, const char *key, enum object_kind kind, const struct object *out, enum status status) {
     if (status == STATUS_OK && out->kind != kind) status = STATUS_ERR_MALFORMED;
     if (status == STATUS_OK) follow_level(a, out);
     if (status == STATUS_OK) return true;
@@ -118,6 +117,14 @@ bool archive_open(struct archive *a, const char *key, enum object_kind kind, str
         archive_count(a, read_damaged, 1);
     }
     return false;
+}
+
+bool archive_open(struct archive *a, const char *key, enum object_kind kind, struct bytes bytes, struct object *out, struct buf *plain) {
+    return has_opened(a, key, kind, out, object_read(bytes, &a->config.keys, out, plain));
+}
+
+bool archive_open_text(struct archive *a, struct fetch *f, enum object_kind kind, struct object *out, struct text_reader *text) {
+    return has_opened(a, f->key, kind, out, object_read_text(&f->request.data, &a->config.keys, archive_long_bytes(a), out, text));
 }
 
 bool archive_read_head(struct archive *a, const char *key, const struct object *object, struct segment_head *out) {
@@ -155,7 +162,7 @@ struct archive *archive_new(const struct archive_config *config) {
     size_t words = (config->shard_count + 63) / 64;
     a->config = *config;
     a->level = shard_level(config->shards[0]);
-    a->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values};
+    a->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values, config->long_bytes, true};
     a->source = config->source.store.submit ? &a->config.source.store : &a->config.store;
     lanes_init(&a->dirty, words);
     a->stream.owed = mem_zero(words, sizeof *a->stream.owed);
@@ -459,6 +466,7 @@ static void update_status(struct archive *a) {
 int64_t archive_step(struct archive *a, struct now now) {
     a->now = now;
     a->due_us = now.mono_us + STEP_US;
+    a->shards.long_bytes = archive_long_bytes(a);
     adopt_new_identity(a);
     if (atomic_load(&a->flushing)) store_hurry(&a->config.store);
     if (atomic_exchange(&a->level_new, false)) a->stream.force_next = true;

@@ -72,6 +72,7 @@ struct archive_config {
     uint64_t segment_bytes; /* a segment ends when it is larger than this */
     uint64_t waiting_bytes; /* most bytes of own writes that wait for the store; beyond that, images of whole shards are sent */
     uint64_t part_bytes;    /* an object of a checkpoint ends when it is larger than this */
+    uint64_t long_bytes;      /* see replay.long_bytes; less with settings.memory_bytes */
     uint64_t image_bytes_max; /* a shard with a larger image is not stored, and the log says so */
     uint32_t threads;       /* threads that read images back; 0 means 1 */
     int64_t series_us;      /* a series of segments ends after this time (series.h) */
@@ -112,7 +113,7 @@ struct archive_config {
 #define ARCHIVE_CONFIG_DEFAULT                                                                                              \
     .settings = {.segment_us = 500000, .rewrite_percent = 100, .rewrite_bytes_min = 64u << 20, .checkpoints = 2}, .segment_bytes = 8u << 20, \
     .waiting_bytes = 64u << 20, .part_bytes = 8u << 20, .image_bytes_max = UINT32_MAX, .series_us = 600000000, .poll_us = 10000000, \
-    .page_names = STORE_PAGE_MAX, .source.until_ms = INT64_MAX
+    .long_bytes = REPLAY_LONG_BYTES, .page_names = STORE_PAGE_MAX, .source.until_ms = INT64_MAX
 
 struct archive;
 struct archive *archive_new(const struct archive_config *config);

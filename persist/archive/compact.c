@@ -212,7 +212,7 @@ static void begin_part(struct archive *a) {
 static bool fill_part(struct archive *a) {
     struct compactor *c = &a->compactor;
     struct manifest_part *part = &c->mine.parts[c->mine.part_count - 1];
-    while (c->shard < a->config.shard_count && c->body.len < archive_part_bytes(a)) {
+    while (c->shard < a->config.shard_count && c->body.len < archive_part_bytes(a) && (c->slices.is_begun || !c->slices.tail.plain_bytes)) {
         if (!c->slices.is_begun && !archive_checkpoint_may_image(a, c->shard)) return false;
         size_t before = c->body.len, begun = object_record_begin(&c->body, OBJECT_IMAGE);
         struct vclock *applied = &part->applied[part->count];
@@ -224,10 +224,11 @@ static bool fill_part(struct archive *a) {
         if (c->slices.has_ghosts) { /* the older checkpoint and the segments stay, since these have the values */
             archive_log_failure(a, "this node lacks values of shard %u, so its checkpoint leaves that shard out", c->shard++);
             object_record_drop(&c->body, begun);
+            packed_text_fini(&c->slices.tail);
             vclock_fini(applied);
             continue;
         }
-        archive_end_image(a, &c->body, begun, c->shard++, applied);
+        archive_end_image(a, &c->body, begun, &c->slices.tail, c->shard++, applied);
     }
     return true;
 }
@@ -238,7 +239,7 @@ static void end_part(struct archive *a) {
     char key[LAYOUT_KEY_BYTES] = {0};
     layout_part_key(key, a->config.self, c->began_ms, part->first);
     buf_put(&c->keys, key, sizeof key);
-    creation_begin_taking(a, &c->creation, key, OBJECT_PART, (struct bytes){0}, &c->body);
+    creation_begin_taking(a, &c->creation, key, OBJECT_PART, (struct bytes){0}, &c->body, &c->slices.tail);
     part->bytes = c->creation.object.len;
     buf_fini(&c->body);
     c->has_part = false;

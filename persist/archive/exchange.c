@@ -140,24 +140,27 @@ static void check_name(struct archive *a, struct creation *c) {
     fetch_begin(a, &c->fetch, &a->config.store, STORE_HEAD, c->key);
 }
 
-static void create(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct bytes plain, struct buf *taken) {
+static void create(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct bytes plain, struct buf *taken,
+                   struct packed_text *tail) {
     uint64_t nonce[2];
     snprintf(c->key, sizeof c->key, "%s", key);
     for (int i = 0; i < 2; i++) nonce[i] = a->config.clock.entropy(a->config.clock.self);
     memcpy(c->nonce, nonce, sizeof c->nonce);
     buf_empty(&c->object, KEPT_SEGMENTS * archive_segment_bytes(a));
-    object_write_taking(atomic_load(&a->level), kind, c->nonce, head, plain, taken, &a->config.keys, &c->object);
+    if (tail) object_write_long(atomic_load(&a->level), kind, c->nonce, head, plain, tail, &a->config.keys, &c->object);
+    else object_write_taking(atomic_load(&a->level), kind, c->nonce, head, plain, taken, &a->config.keys, &c->object);
     check_name(a, c);
 }
 
 void creation_begin(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct bytes plain) {
-    create(a, c, key, kind, head, plain, NULL);
+    create(a, c, key, kind, head, plain, NULL, NULL);
 }
 
-void creation_begin_taking(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct buf *plain) {
+void creation_begin_taking(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct buf *plain,
+                           struct packed_text *tail) {
     bool is_large = archive_exceeds_buffers(a, plain->len);
     if (is_large) mem_purge(); /* of the pages that it had while it grew */
-    create(a, c, key, kind, head, buf_bytes(plain), is_large && !object_compresses_well(buf_bytes(plain)) ? plain : NULL);
+    create(a, c, key, kind, head, buf_bytes(plain), is_large && !object_compresses_well(buf_bytes(plain)) ? plain : NULL, tail->plain_bytes ? tail : NULL);
 }
 
 /* The name is taken. The object may be ours, if an earlier try succeeded and its reply was lost: compare the nonce. */

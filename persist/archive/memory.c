@@ -4,7 +4,7 @@
  *   1/2   the segment that is being stored: these writes and some images, before and after compression
  *   1/4   an object of a checkpoint, twice; or objects that are read ahead
  *
- * An image of a shard is never divided, so one that is larger exceeds its share. Its object is not copied if it compresses poorly.
+ * An image of a shard is never divided. One that is larger than its share is in memory only compressed (persist/replay_long.c).
  * Segments and the checkpoint take turns with large shards, so that only one such image is in memory. */
 #include "persist/archive/state.h"
 
@@ -17,6 +17,7 @@ uint64_t archive_waiting_bytes(const struct archive *a) { return share(a, a->con
 uint64_t archive_segment_bytes(const struct archive *a) { return share(a, a->config.segment_bytes, 10); }
 uint64_t archive_part_bytes(const struct archive *a) { return share(a, a->config.part_bytes, 10); }
 uint64_t archive_ahead_bytes(const struct archive *a) { return share(a, UINT64_MAX, 4); }
+uint64_t archive_long_bytes(const struct archive *a) { return share(a, a->config.long_bytes, 2); }
 bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes) { return bytes > share(a, UINT64_MAX, 2); }
 
 bool archive_shard_is_large(const struct archive *a, uint32_t shard) {
@@ -44,7 +45,7 @@ bool archive_checkpoint_may_image(struct archive *a, uint32_t shard) {
 void archive_count_buffers(struct archive *a) {
     const struct compactor *c = &a->compactor;
     uint64_t bytes = stream_waiting_bytes(a) + a->stream.creation.object.len;
-    bytes += c->body.len + c->slices.wire.body.len + c->creation.object.len;
+    bytes += c->body.len + c->slices.wire.body.len + c->slices.tail.frames.len + c->creation.object.len;
     bytes += sweep_bytes(&a->reader.sweep) + sweep_bytes(&a->tails.sweep) + sweep_bytes(&a->refill.sweep);
     atomic_store(&a->buffer_bytes, bytes);
 }

@@ -114,18 +114,19 @@ void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJ
     object_write_taking(level, kind, nonce, head, plain, NULL, keys, out);
 }
 
-void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
-                         struct buf *taken, const struct keyring *keys, struct buf *out) {
+/* Appends the head, and room for the fixed part. Returns where the object begins. */
+static size_t begin_object(struct bytes head, struct buf *out) {
+    buf_put(out, (uint8_t[OBJECT_FIXED_BYTES]){0}, OBJECT_FIXED_BYTES);
+    buf_put_bytes(out, head);
+    return out->len - head.len - OBJECT_FIXED_BYTES;
+}
+
+static void end_object(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, enum object_codec codec,
+                       uint64_t plain_bytes, const struct keyring *keys, struct buf *out, size_t start) {
     bool sealed = keys->count > 0;
     uint8_t fixed[OBJECT_FIXED_BYTES] = {0};
-    assert(head.len <= OBJECT_HEAD_BYTES_MAX && plain.len <= OBJECT_PLAIN_BYTES_MAX);
-    size_t start = out->len;
-    buf_put(out, fixed, sizeof fixed); /* filled in below */
-    buf_put_bytes(out, head);
-    size_t body_at = out->len;
-    enum object_codec codec = taken ? CODEC_NONE : put_body(kind, plain, out);
-    if (taken) buf_put_taken(out, taken);
-    size_t body_bytes = out->len - body_at;
+    assert(head.len <= OBJECT_HEAD_BYTES_MAX && plain_bytes <= OBJECT_PLAIN_BYTES_MAX);
+    size_t body_at = start + sizeof fixed + head.len, body_bytes = out->len - body_at;
     memcpy(fixed, MAGIC, sizeof MAGIC);
     fixed[LEVEL_AT] = (uint8_t)level;
     fixed[KIND_AT] = (uint8_t)kind;
@@ -134,11 +135,29 @@ void object_write_taking(unsigned level, enum object_kind kind, const uint8_t no
     memcpy(fixed + OBJECT_NONCE_AT, nonce, OBJECT_NONCE_BYTES);
     put_le(fixed + HEAD_AT, head.len, 4);
     put_le(fixed + BODY_AT, body_bytes + (sealed ? SEAL_BYTES : 0), 8);
-    put_le(fixed + PLAIN_AT, plain.len, 8);
+    put_le(fixed + PLAIN_AT, plain_bytes, 8);
     put_le(fixed + CRC_AT, crc32c(crc32c(0, bytes_of(fixed, CRC_AT)), head), CRC_BYTES);
     memcpy(out->data + start, fixed, sizeof fixed);
     if (sealed) seal(out, start, body_at, nonce, keys->key[0]);
     put_crc(out, start);
+}
+
+void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+                         struct buf *taken, const struct keyring *keys, struct buf *out) {
+    size_t start = begin_object(head, out);
+    enum object_codec codec = taken ? CODEC_NONE : put_body(kind, plain, out);
+    if (taken) buf_put_taken(out, taken);
+    end_object(level, kind, nonce, head, codec, plain.len, keys, out, start);
+}
+
+void object_write_long(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+                       struct packed_text *tail, const struct keyring *keys, struct buf *out) {
+    size_t start = begin_object(head, out), least = (plain.len + tail->plain_bytes) / RATIO_MAX + 1;
+    if (tail->frames.len < least) packed_text_pad(tail, least - tail->frames.len);
+    compress_bytes(plain, out);
+    buf_put_taken(out, &tail->frames);
+    end_object(level, kind, nonce, head, CODEC_ZSTD, plain.len + tail->plain_bytes, keys, out, start);
+    packed_text_fini(tail);
 }
 
 /* ----------------------------------------------------------------- reading */
@@ -189,32 +208,66 @@ static bool unpack(enum object_codec codec, struct bytes body, size_t len, struc
     return true;
 }
 
+static bool may_expand(const struct object *o, struct bytes body) {
+    return o->plain_bytes <= body.len * RATIO_MAX && o->plain_bytes <= OBJECT_PLAIN_BYTES_MAX;
+}
+
 static enum status expand(const struct object *o, struct bytes body, struct buf *plain) {
     if (o->codec == CODEC_NONE) {
         if (body.len != o->plain_bytes) return STATUS_ERR_MALFORMED;
         buf_put_bytes(plain, body);
         return STATUS_OK;
     }
-    if (o->plain_bytes > body.len * RATIO_MAX || o->plain_bytes > OBJECT_PLAIN_BYTES_MAX) return STATUS_ERR_MALFORMED;
-    return unpack(o->codec, body, o->plain_bytes, plain) ? STATUS_OK : STATUS_ERR_MALFORMED;
+    return may_expand(o, body) && unpack(o->codec, body, o->plain_bytes, plain) ? STATUS_OK : STATUS_ERR_MALFORMED;
 }
 
-enum status object_read(struct bytes bytes, const struct keyring *keys, struct object *out, struct buf *plain) {
+/* Checks and decrypts. *body points into `bytes` or *opened. */
+static enum status open_body(struct bytes bytes, const struct keyring *keys, struct object *out, struct buf *opened, struct bytes *body) {
     size_t need;
-    struct buf opened = {0};
     enum status status = object_read_head(bytes, keys, out, &need);
     if (status == STATUS_ERR_GAP) return STATUS_ERR_MALFORMED; /* the object ends too early */
     if (status != STATUS_OK) return status;
     uint64_t body_bytes = get_le(bytes.data + BODY_AT, 8);
     if (bytes.len < need + CRC_BYTES || body_bytes != bytes.len - need - CRC_BYTES) return STATUS_ERR_MALFORMED;
     if (get_le(bytes.data + bytes.len - CRC_BYTES, CRC_BYTES) != crc32c(0, bytes_of(bytes.data, bytes.len - CRC_BYTES))) return STATUS_ERR_MALFORMED;
-    struct bytes body = bytes_of(bytes.data + need, body_bytes);
+    *body = bytes_of(bytes.data + need, body_bytes);
     if (out->sealed) {
-        status = unseal(out, bytes_of(bytes.data, need), body, keys, &opened);
-        body = buf_bytes(&opened);
+        status = unseal(out, bytes_of(bytes.data, need), *body, keys, opened);
+        *body = buf_bytes(opened);
     }
+    return status;
+}
+
+enum status object_read(struct bytes bytes, const struct keyring *keys, struct object *out, struct buf *plain) {
+    struct buf opened = {0};
+    struct bytes body;
+    enum status status = open_body(bytes, keys, out, &opened, &body);
     if (status == STATUS_OK) status = expand(out, body, plain);
     buf_fini(&opened);
+    return status;
+}
+
+enum status object_read_text(struct buf *bytes, const struct keyring *keys, size_t long_bytes, struct object *out, struct text_reader *text) {
+    struct bytes body;
+    enum status status = open_body(buf_bytes(bytes), keys, out, &text->kept, &body);
+    if (status != STATUS_OK) return status;
+    bool is_long = out->plain_bytes > long_bytes, needs_bytes = !out->sealed;
+    if (out->codec == CODEC_NONE && body.len == out->plain_bytes) {
+        text->ready = body;
+    } else if (out->codec == CODEC_ZSTD && is_long && may_expand(out, body)) {
+        text->frames = body;
+        text->packed_left = out->plain_bytes;
+    } else {
+        status = expand(out, body, &text->window);
+        text->ready = buf_bytes(&text->window);
+        buf_fini(&text->kept);
+        needs_bytes = false;
+    }
+    if (is_long && !needs_bytes) {
+        bytes->data = mem_realloc(bytes->data, bytes->cap = bytes->len = OBJECT_FIXED_BYTES + out->head.len);
+        out->head.data = bytes->data + OBJECT_FIXED_BYTES;
+        mem_purge();
+    }
     return status;
 }
 
@@ -228,9 +281,11 @@ size_t object_record_begin(struct buf *body, enum object_record kind) {
     return body->len;
 }
 
-void object_record_end(struct buf *body, size_t begun) {
-    assert(body->len - begun <= UINT32_MAX);
-    put_le(body->data + begun - RECORD_BYTES + 1, body->len - begun, 4);
+void object_record_end(struct buf *body, size_t begun) { object_record_end_with(body, begun, 0); }
+
+void object_record_end_with(struct buf *body, size_t begun, uint64_t tail_bytes) {
+    assert(body->len - begun + tail_bytes <= UINT32_MAX);
+    put_le(body->data + begun - RECORD_BYTES + 1, body->len - begun + tail_bytes, 4);
 }
 
 void object_record_drop(struct buf *body, size_t begun) { body->len = begun - RECORD_BYTES; }
@@ -252,4 +307,13 @@ bool object_record_next(struct bytes body, size_t *at, enum object_record *kind,
     *payload = bytes_of(body.data + *at + RECORD_BYTES, len);
     *at += RECORD_BYTES + len;
     return true;
+}
+
+bool object_record_read_head(struct text_reader *text, enum object_record *kind, uint64_t *len) {
+    struct bytes head = text_peek(text, RECORD_BYTES);
+    if (head.len < RECORD_BYTES) return false;
+    *kind = (enum object_record)head.data[0];
+    *len = get_le(head.data + 1, 4);
+    text_skip(text, RECORD_BYTES);
+    return *len <= text_left(text);
 }

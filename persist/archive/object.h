@@ -14,7 +14,7 @@
  * without the rest of the object.
  *
  * The body is compressed if that makes it smaller: objects of checkpoints with Zstandard, since they are written
- * seldom and kept long, all others with LZ4. A body is never compressed to less than 1/255, so readers can limit how
+ * seldom and kept long, all others with LZ4 unless they have a long image (replay.h). A body is never compressed to less than 1/255, so readers can limit how
  * much memory they need. Then it is encrypted with the first key, if there are keys (XChaCha20-Poly1305). Readers try
  * all keys. The encryption also authenticates everything before the body. */
 #ifndef ANNEAL_PERSIST_ARCHIVE_OBJECT_H
@@ -22,6 +22,7 @@
 
 #include "core/bytes.h"
 #include "core/keyring.h"
+#include "core/long_text.h"
 #include "core/status.h"
 #include "lattice/storage/level.h"
 
@@ -67,6 +68,9 @@ void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJ
 /* `taken`, unless it is NULL, holds `plain`. Its memory becomes that of the object, which is not compressed then. */
 void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                          struct buf *taken, const struct keyring *keys, struct buf *out);
+/* The body is `plain`, and then `tail`, whose memory becomes that of the object. */
+void object_write_long(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+                       struct packed_text *tail, const struct keyring *keys, struct buf *out);
 bool object_compresses_well(struct bytes plain); /* to a half, by some samples */
 /* Reads the head from the first bytes of an object. ERR_MALFORMED, ERR_VERSION: the bytes are damaged, or from a
  * newer version. ERR_CLUSTER: the object belongs to another cluster than `keys` say; NULL accepts any. ERR_GAP:
@@ -75,15 +79,22 @@ enum status object_read_head(struct bytes bytes, const struct keyring *keys, str
 /* Reads a whole object and appends the body to *plain. Errors as for the head, and ERR_KEY if no key decrypts it. */
 enum status object_read(struct bytes bytes, const struct keyring *keys, struct object *out, struct buf *plain) MUST_CHECK;
 
+/* object_read, but a body of more than long_bytes is expanded only as it is read. *text may point into *bytes. If it does not, a long
+ * object is cut to its head. Free *text after an error, too. */
+enum status object_read_text(struct buf *bytes, const struct keyring *keys, size_t long_bytes, struct object *out, struct text_reader *text) MUST_CHECK;
+
 /* The records in the body of a segment or a checkpoint object. Their payloads are described in replay.h. */
 enum object_record { OBJECT_DELTAS = 1, OBJECT_IMAGE = 2 };
 void object_record_write(struct buf *body, enum object_record kind, struct bytes payload);
 /* To write a payload directly into the body: begin, append the payload, then end. Drop removes the record instead. */
 size_t object_record_begin(struct buf *body, enum object_record kind);
 void object_record_end(struct buf *body, size_t begun);
+void object_record_end_with(struct buf *body, size_t begun, uint64_t tail_bytes); /* the payload goes on after the body */
 void object_record_drop(struct buf *body, size_t begun);
 /* Reads the record at *at and moves *at behind it. False at the end; *bad is then true if the body ends in the middle
  * of a record. */
 bool object_record_next(struct bytes body, size_t *at, enum object_record *kind, struct bytes *payload, bool *bad);
+/* Reads the kind and the length of the text's next record. False if the text has no whole one. */
+bool object_record_read_head(struct text_reader *text, enum object_record *kind, uint64_t *len);
 
 #endif

@@ -29,24 +29,39 @@ static void damaged(struct archive *a, const char *key, const char *why) {
     a->reader.broken = true;
 }
 
+/* The images of a body that is in memory as a whole are read by several threads. */
+void archive_read_records(struct text_reader *body, const struct replay_sink *sink, uint32_t threads) {
+    struct replay_batch images = {0};
+    bool is_whole = !body->packed_left;
+    enum object_record kind;
+    for (uint64_t len; text_left(body);) {
+        bool has_head = object_record_read_head(body, &kind, &len);
+        if (has_head && kind == OBJECT_IMAGE && len > sink->to.long_bytes) {
+            if (replay_read_long_image(sink, body, len)) continue;
+            break;
+        }
+        struct bytes payload = text_peek(body, has_head ? len : 0);
+        if (!has_head || payload.len < len) {
+            sink->counts->malformed++;
+            break;
+        }
+        if (kind == OBJECT_IMAGE && is_whole) replay_batch_add(&images, payload);
+        else if (kind == OBJECT_IMAGE) replay_read_image(sink, payload);
+        else if (kind == OBJECT_DELTAS) replay_read_deltas(sink, payload);
+        else sink->counts->malformed++;
+        text_skip(body, len);
+    }
+    replay_batch_read(&images, sink, threads);
+}
+
 /* Applies all records of a body. False, and logged, if some of them make no sense. */
-static bool read_body(struct archive *a, const char *key, struct bytes body, const bool *only_fills) {
+static bool read_body(struct archive *a, const char *key, struct text_reader *body, const bool *only_fills) {
     struct replay_counts counts = {0};
     struct replay_sink sink = sink_of(a, &counts);
     sink.only_fills = only_fills;
     if (archive_phase(a) != ARCHIVE_STREAMING) sink.gaps = &a->reader.left_out;
-    struct replay_batch images = {0};
-    enum object_record kind;
-    struct bytes payload;
-    size_t at = 0;
-    bool bad;
-    while (object_record_next(body, &at, &kind, &payload, &bad)) {
-        if (kind == OBJECT_IMAGE) replay_batch_add(&images, payload);
-        else if (kind == OBJECT_DELTAS) replay_read_deltas(&sink, payload);
-        else counts.malformed++;
-    }
-    replay_batch_read(&images, &sink, a->config.threads);
-    bool whole = !bad && !counts.malformed;
+    archive_read_records(body, &sink, a->config.threads);
+    bool whole = !counts.malformed;
     if (!whole) damaged(a, key, "some records are invalid");
     if (counts.gaps) a->reader.broken = true;
     a->reader.gaps += counts.gaps;
@@ -72,7 +87,7 @@ static void pass_on_members(struct archive *a, struct bytes members) {
 /* ------------------------------------------------------------- the objects */
 
 /* Opens an object that was fetched. False if it is missing, damaged, or of another kind. */
-static bool fetched(struct archive *a, struct fetch *f, enum object_kind kind, struct object *object, struct buf *plain) {
+static bool fetched(struct archive *a, struct fetch *f, enum object_kind kind, struct object *object, struct text_reader *body) {
     struct reader *r = &a->reader;
     bool got = f->request.result == STORE_DONE;
     if (f->request.result == STORE_MISSING) {
@@ -82,11 +97,12 @@ static bool fetched(struct archive *a, struct fetch *f, enum object_kind kind, s
         damaged(a, f->key, f->request.why);
     } else {
         archive_count(a, read_objects, 1);
-        archive_count(a, read_bytes, f->request.data.len);
-        got = archive_open(a, f->key, kind, buf_bytes(&f->request.data), object, plain);
+        size_t bytes = f->request.data.len;
+        archive_count(a, read_bytes, bytes);
+        got = archive_open_text(a, f, kind, object, body);
         r->broken = r->broken || !got;
         const struct replay_values *values = a->config.values;
-        if (got && values && values->reserve) values->reserve(values->self, plain->len + f->request.data.len * (1 + object->sealed));
+        if (got && values && values->reserve) values->reserve(values->self, body->window.len + bytes * (1 + object->sealed));
     }
     return got;
 }
@@ -106,12 +122,11 @@ static bool is_known_part(struct archive *a, const struct manifest_part *part) {
 
 bool read_part(struct archive *a, const struct listed *item, struct fetch *f) {
     struct object object;
-    struct buf plain = {0};
-    bool whole = fetched(a, f, OBJECT_PART, &object, &plain), is_large = archive_exceeds_buffers(a, plain.len);
+    struct text_reader body = {0};
+    bool whole = fetched(a, f, OBJECT_PART, &object, &body), is_large = archive_exceeds_buffers(a, text_left(&body));
+    whole = whole && read_body(a, item->key, &body, NULL);
+    text_reader_fini(&body);
     if (is_large) buf_fini(&f->request.data), mem_purge();
-    whole = whole && read_body(a, item->key, buf_bytes(&plain), NULL);
-    buf_fini(&plain);
-    if (is_large) mem_purge();
     return whole;
 }
 
@@ -168,7 +183,7 @@ static bool is_outdated(struct archive *a, const struct segment_head *head) {
 }
 
 /* An outdated segment only gives ghosts their values. A merge would take deleted writes of forgotten replicas for new ones. */
-static bool read_segment_body(struct archive *a, const char *key, const struct segment_head *head, struct bytes body) {
+static bool read_segment_body(struct archive *a, const char *key, const struct segment_head *head, struct text_reader *body) {
     bool *only_fills = is_outdated(a, head) ? mem_zero(a->config.shard_count, sizeof *only_fills) : NULL;
     for (uint32_t s = 0; only_fills && s < a->config.shard_count; s++) only_fills[s] = true;
     bool whole = read_body(a, key, body, only_fills);
@@ -179,9 +194,9 @@ static bool read_segment_body(struct archive *a, const char *key, const struct s
 bool read_segment(struct archive *a, const struct listed *item, struct fetch *f, void (*saw)(struct archive *a, const struct segment_head *head)) {
     struct object object;
     struct segment_head head;
-    struct buf plain = {0};
+    struct text_reader body = {0};
     bool whole = false;
-    if (fetched(a, f, OBJECT_SEGMENT, &object, &plain)) {
+    if (fetched(a, f, OBJECT_SEGMENT, &object, &body)) {
         if (!archive_read_head(a, item->key, &object, &head)) {
             damaged(a, item->key, "its head is invalid");
         } else {
@@ -189,13 +204,13 @@ bool read_segment(struct archive *a, const struct listed *item, struct fetch *f,
             if (segment_needs_no_bases(&head)) patch_bases_fini(&a->reader.bases);
             if (wanted) past_read_appended(a->config.replicas, head.members);
             else a->reader.too_late = head.writer;
-            whole = !wanted || read_segment_body(a, item->key, &head, buf_bytes(&plain));
+            whole = !wanted || read_segment_body(a, item->key, &head, &body);
             if (wanted && whole) saw(a, &head);
             if (wanted) pass_on_members(a, head.members);
             segment_head_fini(&head);
         }
     }
-    buf_fini(&plain);
+    text_reader_fini(&body);
     return whole;
 }
 
@@ -232,8 +247,10 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     struct manifest *m = &r->manifest;
     struct object object;
     manifest_fini(m);
-    r->text.len = 0;
-    bool is_fetched = fetched(a, f, OBJECT_MANIFEST, &object, &r->text);
+    struct text_reader text = {0};
+    bool is_fetched = fetched(a, f, OBJECT_MANIFEST, &object, &text);
+    buf_set(&r->text, text_peek(&text, SIZE_MAX));
+    text_reader_fini(&text);
     if (!is_fetched || !archive_read_manifest(a, f->key, &object, buf_bytes(&r->text), m)) {
         if (is_fetched) damaged(a, f->key, "its contents are invalid");
         unread_add(&r->unread, f->key);

@@ -38,40 +38,34 @@ static void note_sought(struct archive *a) {
         if (!r->shards[s]) vclock_fini(&r->sought[s]);
 }
 
-static bool open_fetched(struct archive *a, struct fetch *f, enum object_kind kind, struct object *object, struct buf *plain) {
+static bool open_fetched(struct archive *a, struct fetch *f, enum object_kind kind, struct object *object, struct text_reader *body) {
     a->refill.has_missed |= f->request.result == STORE_MISSING;
     if (f->request.result != STORE_DONE) return false;
     archive_count(a, read_objects, 1);
     archive_count(a, read_bytes, f->request.data.len);
-    return archive_open(a, f->key, kind, buf_bytes(&f->request.data), object, plain);
+    return archive_open_text(a, f, kind, object, body);
 }
 
-static void read_values(struct archive *a, struct bytes body) {
+static void read_values(struct archive *a, struct text_reader *body) {
     struct replay_counts counts = {0};
     struct replay_sink sink = {
         .to = a->shards, .pause = a->config.pause, .now_ms = a->now.wall_ms, .counts = &counts, .bases = &a->refill.bases};
-    enum object_record kind;
-    struct bytes payload;
-    bool bad;
     sink.only_fills = a->refill.shards;
-    for (size_t at = 0; object_record_next(body, &at, &kind, &payload, &bad);) {
-        if (kind == OBJECT_IMAGE) replay_read_image(&sink, payload);
-        if (kind == OBJECT_DELTAS) replay_read_deltas(&sink, payload);
-    }
+    archive_read_records(body, &sink, 1);
 }
 
 static void visit(struct archive *a, const struct listed *item, struct fetch *f) {
     bool is_part = a->refill.step == REFILL_PARTS;
     struct object object;
     struct segment_head head;
-    struct buf plain = {0};
-    bool is_open = open_fetched(a, f, is_part ? OBJECT_PART : OBJECT_SEGMENT, &object, &plain);
+    struct text_reader body = {0};
+    bool is_open = open_fetched(a, f, is_part ? OBJECT_PART : OBJECT_SEGMENT, &object, &body);
     if (is_open && !is_part && archive_read_head(a, item->key, &object, &head)) {
         if (segment_needs_no_bases(&head)) patch_bases_fini(&a->refill.bases);
         segment_head_fini(&head);
     }
-    if (is_open) read_values(a, buf_bytes(&plain));
-    buf_fini(&plain);
+    if (is_open) read_values(a, &body);
+    text_reader_fini(&body);
 }
 
 static bool is_wanted(const struct refill *r, const struct manifest_part *part) {
@@ -85,13 +79,13 @@ static bool choose_parts(struct archive *a) {
     struct refill *r = &a->refill;
     struct manifest m = {0};
     struct object object;
-    struct buf text = {0};
+    struct text_reader text = {0};
     bool is_read =
-        open_fetched(a, &r->fetch, OBJECT_MANIFEST, &object, &text) && archive_read_manifest(a, r->fetch.key, &object, buf_bytes(&text), &m);
+        open_fetched(a, &r->fetch, OBJECT_MANIFEST, &object, &text) && archive_read_manifest(a, r->fetch.key, &object, text_peek(&text, SIZE_MAX), &m);
     for (uint32_t i = 0; is_read && i < m.part_count; i++)
         if (is_wanted(r, &m.parts[i])) listing_add(&r->sweep.items, m.parts[i].key, m.parts[i].bytes);
     manifest_fini(&m);
-    buf_fini(&text);
+    text_reader_fini(&text);
     return is_read;
 }
 

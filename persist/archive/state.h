@@ -68,7 +68,8 @@ struct creation {
 };
 void creation_begin(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct bytes plain);
 /* May leave `plain` empty. */
-void creation_begin_taking(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct buf *plain);
+void creation_begin_taking(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct buf *plain,
+                           struct packed_text *tail);
 bool creation_over(struct archive *a, struct creation *c);
 void creation_repeat(struct archive *a, struct creation *c); /* after TAKEN: tries again after a pause */
 void creation_fini(struct creation *c);
@@ -290,6 +291,7 @@ struct stream {
     int64_t list_at_us;
     _Atomic int64_t unlisted_us; /* since when the first segment is stored and no list has shown the stream; 0: that is not so */
     struct buf body;            /* body of the segment that is being built; keeps its memory for the next one */
+    struct packed_text tail;    /* the rest of a long image that ends it */
     uint64_t *sending;        /* by shard: own writes up to here are in the segment that is being uploaded */
     _Atomic uint64_t *stored; /* by shard: own writes up to here are stored */
     atomic_bool sending_owed;       /* the segment that is being uploaded has owed images */
@@ -330,6 +332,7 @@ uint64_t archive_waiting_bytes(const struct archive *a);
 uint64_t archive_segment_bytes(const struct archive *a);
 uint64_t archive_part_bytes(const struct archive *a);
 bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes);
+uint64_t archive_long_bytes(const struct archive *a); /* see replay.long_bytes */
 uint64_t archive_ahead_bytes(const struct archive *a); /* of the objects that a sweep asks for at the same time */
 void archive_count_buffers(struct archive *a);
 bool archive_shard_is_large(const struct archive *a, uint32_t shard);
@@ -641,7 +644,7 @@ struct archive {
 
 /* Ends a record that replay_write_image has written. If the image is larger than an object may be, the record is
  * removed, and `applied` says that it contains nothing. */
-void archive_end_image(struct archive *a, struct buf *body, size_t begun, uint32_t shard, struct vclock *applied);
+void archive_end_image(struct archive *a, struct buf *body, size_t begun, struct packed_text *tail, uint32_t shard, struct vclock *applied);
 void archive_log(struct archive *a, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Logs a failure, but at most one in 10 s, since failures repeat while the store is away. */
 void archive_log_failure(struct archive *a, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -654,6 +657,8 @@ void archive_free_vectors(struct archive *a, struct vclock *vectors); /* may be 
 /* Reads a whole object. False if that fails. At the start, an object of another cluster or with an unknown key stops
  * the archive; damage is counted and logged. */
 bool archive_open(struct archive *a, const char *key, enum object_kind kind, struct bytes bytes, struct object *out, struct buf *plain);
+bool archive_open_text(struct archive *a, struct fetch *f, enum object_kind kind, struct object *out, struct text_reader *text);
+void archive_read_records(struct text_reader *body, const struct replay_sink *sink, uint32_t threads);
 /* Reads the head of a segment. False if it is not the segment that the key names. */
 bool archive_read_head(struct archive *a, const char *key, const struct object *object, struct segment_head *out);
 /* Reads a manifest. False if it is not the one that the key names. `out` points into the text. */

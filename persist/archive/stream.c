@@ -241,13 +241,15 @@ static bool take_pending(struct archive *a, struct segment_head *head, struct bu
     return true;
 }
 
-void archive_end_image(struct archive *a, struct buf *body, size_t begun, uint32_t shard, struct vclock *applied) {
-    if (body->len <= a->config.image_bytes_max) {
-        object_record_end(body, begun);
+void archive_end_image(struct archive *a, struct buf *body, size_t begun, struct packed_text *tail, uint32_t shard, struct vclock *applied) {
+    size_t bytes = body->len + tail->plain_bytes;
+    if (bytes <= a->config.image_bytes_max) {
+        object_record_end_with(body, begun, tail->plain_bytes);
         return;
     }
-    archive_log_failure(a, "the %zu bytes of shard %u do not fit into one object: they are not stored until the shard is smaller", body->len - begun, shard);
+    archive_log_failure(a, "the %zu bytes of shard %u do not fit into one object: they are not stored until the shard is smaller", bytes - begun, shard);
     object_record_drop(body, begun);
+    packed_text_fini(tail);
     vclock_fini(applied);
 }
 
@@ -275,7 +277,8 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     if (ours) feed_hold(a->config.shards[shard], FEED_STORE, shard_own(a->config.shards[shard]));
     shard_unlock(a->config.shards[shard]);
     while (!replay_write_slice(&a->shards, shard, &slices, 0, body, NULL)) continue;
-    archive_end_image(a, body, begun, shard, &one->applied);
+    s->tail = slices.tail;
+    archive_end_image(a, body, begun, &s->tail, shard, &one->applied);
     uint64_t own = vclock_get(&one->applied, a->self_index); /* 0 if the image was too large */
     lacks_own = lacks_own || slices.has_unread;
     if (ours && lacks_own) wanted_add(a, shard, a->self_index, own);
@@ -311,7 +314,7 @@ static void gather_owed(struct archive *a, struct segment_head *head, struct buf
             atomic_store(&s->any_owed, true);
             continue;
         }
-        if (body->len >= archive_segment_bytes(a) && body->len >= least) {
+        if (s->tail.plain_bytes || (body->len >= archive_segment_bytes(a) && body->len >= least)) {
             s->next_owed = shard;
             atomic_store(&s->any_owed, true);
             return;
@@ -328,7 +331,7 @@ static void create_segment(struct archive *a, const struct segment_head *head, s
     struct buf text = {0};
     segment_head_write(head, a->config.replicas, &text);
     layout_segment_key(key, head->writer, s->number++);
-    creation_begin_taking(a, &s->creation, key, OBJECT_SEGMENT, buf_bytes(&text), body);
+    creation_begin_taking(a, &s->creation, key, OBJECT_SEGMENT, buf_bytes(&text), body, &s->tail);
     s->in_flight = true;
     buf_fini(&text);
 }

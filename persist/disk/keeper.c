@@ -52,7 +52,8 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->config = *config;
     if (!config->slice_elements) k->config.slice_elements = REPLAY_SLICE_ELEMENTS;
     if (!config->image_bytes_max) k->config.image_bytes_max = IMAGE_BYTES;
-    k->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values ? &config->values->replay : NULL};
+    k->shards = (struct replay){config->shards, config->shard_count, config->replicas, .values = config->values ? &config->values->replay : NULL};
+    k->shards.long_bytes = config->batch_bytes && config->batch_bytes / 2 < REPLAY_LONG_BYTES ? config->batch_bytes / 2 + 1 : REPLAY_LONG_BYTES;
     if (!config->batch_bytes || config->batch_bytes > BATCH_BYTES) k->config.batch_bytes = BATCH_BYTES;
     k->log = journal_new(&config->disk);
     journal_count_in(k->log, config->queues);

@@ -51,7 +51,7 @@ struct keeper_config {
     bool logs;           /* false: write only the checkpoints and temporary logs (temporary_log.h) that are asked for */
     enum keeper_sync sync;
     uint32_t threads;    /* threads that read images at the start; 0 means 1 */
-    uint64_t batch_bytes; /* of the images that they read together; 0: 32 MiB, which is also the most */
+    uint64_t batch_bytes; /* of the images that they read together; 0: 32 MiB, which is also the most. One of half this size is read in parts */
     uint64_t image_bytes_max; /* a larger image is written in several records; 0: 1 GiB */
     size_t slice_elements;    /* a checkpoint reads so many while a shard is locked once; 0: REPLAY_SLICE_ELEMENTS */
     uint64_t rewrite_percent;  /* makes a checkpoint when the log is this much larger than the last one; 0: never */

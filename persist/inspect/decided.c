@@ -7,7 +7,7 @@
 
 static struct batch_reader reader_of(struct state *s, struct bytes cluster, struct replay *replay) {
     if (!s->decided) state_init(s->decided = mem_zero(1, sizeof *s->decided), cluster, 1, replicas_new());
-    *replay = (struct replay){s->decided->shards, 1, s->decided->replicas, NULL};
+    *replay = (struct replay){s->decided->shards, 1, .replicas = s->decided->replicas};
     return (struct batch_reader){.to = replay, .time_ms = &s->decided->now_ms};
 }
 
