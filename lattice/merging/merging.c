@@ -6,6 +6,7 @@
 #include "lattice/merging/merging_state.h"
 
 #define EXPECT_SLICES 16U /* slices between table reservations, since removals may shrink a table */
+#define LONG_KEY_BYTES (1U << 20)
 
 static struct merge *merge_of(const struct shard *shard) {
     shard_assert_held(shard);
@@ -70,15 +71,17 @@ static void batch_end(struct merge *m) {
 static uint64_t elements_of(const struct key *key) { return !key ? 0 : key_live_elements(key) + key_has_expiry(key); }
 static bool is_tallied(const struct key *key) { return key && tally_next(key, NULL); }
 
+/* A key that is merged at once is in memory twice for that moment. */
+static bool has_long_values(const struct key *key) { return key && key_has_fields(key) && key_mem_bytes(key, 2) > LONG_KEY_BYTES; }
+
 /* Merges the key, and returns the work in elements. Returns 0 instead if it `may_wait`, and should go in slices. */
 static uint64_t merge_whole(struct merge *m, uint64_t hash, bool may_wait) {
     struct shard *shard = m->shard, *gathered = m->answer.gathered;
     struct answer part = merge_part(m, hash);
     bool reads_all = part.scope != SCOPE_NAMED || part_names_key(&part) || part.record_count > shard_large(shard);
     const struct key *here = reads_all ? shard_key_by_hash(shard, hash) : NULL, *sent = shard_key_by_hash(gathered, hash);
-    if (may_wait && (is_tallied(here) || is_tallied(sent)) && !part.parsed.ghost_count && key_is_whole(shard, hash) &&
-        !revoked_find(shard, hash))
-        return 0;
+    bool is_large = is_tallied(here) || is_tallied(sent) || has_long_values(sent);
+    if (may_wait && is_large && !part.parsed.ghost_count && key_is_whole(shard, hash) && !revoked_find(shard, hash)) return 0;
     uint64_t work = 1 + elements_of(here) + elements_of(sent) + part.record_count + part.parsed.ghost_count;
     uint64_t bytes = gathered->account.bytes;
     answer_key_comes(shard, &part);

@@ -48,7 +48,8 @@ bool node_recover(struct sim_node *n) {
     struct keeper_config config = {
         .disk = disk_sim_port(n->disk), .shards = n->node->shards, .shard_count = n->node->shard_count,
         .replicas = n->node->replicas, .cluster = "sim", .logs = !swarm_only_saves(w->swarm, n->index), .sync = (enum keeper_sync)w->swarm->sync,
-        .rewrite_percent = 100, .rewrite_bytes_min = (uint64_t)w->swarm->rewrite_bytes, .image_bytes_max = (uint64_t)w->swarm->piece_bytes, .note = note, .arg = n};
+        .rewrite_percent = 100, .rewrite_bytes_min = (uint64_t)w->swarm->rewrite_bytes, .image_bytes_max = (uint64_t)w->swarm->piece_bytes, .note = note, .arg = n,
+        .batch_bytes = w->swarm->defaults || n->index % 2 ? 0 : 400};
     config.values = node_kept_values(n->node);
     config.queues = &n->node->queues;
     n->keeper = keeper_new(&config);

@@ -102,6 +102,7 @@ void node_open_archive(struct sim_node *n) {
         config.segment_bytes = 4000;
         config.waiting_bytes = (uint64_t)s->waiting_bytes;
         config.part_bytes = 3000;
+        config.long_bytes = n->index % 2 ? 400 : 4000;
         config.series_us = 5000000;
         config.poll_us = 2000000;
     }
