@@ -8,7 +8,7 @@
 #include "net/backup/take.h"
 #include "net/backup/tool_posix.h"
 
-#define ENTRY_ARGS 4
+#define ENTRY_ARGS 5
 
 struct restoring {
     struct tool *tool;
@@ -54,10 +54,12 @@ static bool check_cluster(struct restoring *r) {
     if (r->file.at.counts.databases > outline.databases) return refuse(t, "the backup has more databases than the option databases allows");
     if (r->file.at.counts.tagged && !bytes_equal(outline.cluster, buf_bytes(&r->file.cluster)))
         return tool_fail(t, "nothing was written: the backup has tags, which only work with its cluster-name", buf_bytes(&r->file.cluster));
-    if (outline.rule && !t->replaces && !await_leader(t)) return false;
-    for (unsigned database = 0; database < outline.databases && !t->replaces; database++) {
+    if (t->replaces || t->only_missing) return true;
+    if (outline.rule && !await_leader(t)) return false;
+    for (unsigned database = 0; database < outline.databases; database++) {
         if (!select_database(r, database) || !TOOL_CALL(t, &reply, bytes_str("DBSIZE"))) return false;
-        if (!bytes_is(reply.text, "0")) return refuse(t, "the cluster has keys. Send FLUSHALL first, or write over them with --replace");
+        if (!bytes_is(reply.text, "0"))
+            return refuse(t, "the cluster has keys. Send FLUSHALL first, write over them with --replace, or keep them with --missing");
     }
     return true;
 }
@@ -102,6 +104,8 @@ static bool write_block(struct restoring *r, struct bytes entries) {
     bool is_good = true;
     for (struct backup_entry e; backup_entry_unpack(&u, &e); entries = u.rest) {
         struct write_command command = command_for(&e, bytes_of(entries.data, entries.len - u.rest.len));
+        if (r->tool->only_missing && e.kind >= BACKUP_REVOCATION) continue; /* a flush leaves all but the keys */
+        if (r->tool->only_missing) command.argv[command.argc++] = bytes_str("NX");
         buf_put(&commands[e.database], &command, sizeof command);
     }
     for (unsigned database = 0; database < DATABASES_MAX; database++) {
@@ -120,7 +124,9 @@ static bool write_all(struct restoring *r) {
         tool_progress(r->tool, 100 * r->file.at.bytes / r->file.size, r->file.at.counts.keys, bytes_str(""));
     }
     if (r->file.error) is_good = tool_fail(r->tool, "the file has changed", bytes_str(r->file.error));
-    if (!is_good) buf_put_str(&r->tool->error, "\nThe cluster has only a part of the backup. Run the restore again, with --replace.");
+    if (!is_good)
+        buf_printf(&r->tool->error, "\nThe cluster has only a part of the backup. Run the restore again, with %s.",
+                   r->tool->only_missing ? "--missing" : "--replace");
     return is_good;
 }
 
@@ -129,6 +135,11 @@ static bool print_result(struct restoring *r) {
     struct buf text = {0};
     struct tool_reply reply;
     uint64_t held = 0;
+    if (r->tool->only_missing) {
+        printf("restored %" PRIu64 " keys. %" PRIu64 " were left out, since they exist, have expired or are revoked\n",
+               r->file.at.counts.keys - r->left_out, r->left_out);
+        return true;
+    }
     for (unsigned database = 0; database < r->file.at.counts.databases; database++) {
         int64_t keys = 0;
         if (!select_database(r, database) || !TOOL_CALL(r->tool, &reply, bytes_str("DBSIZE"))) return false;

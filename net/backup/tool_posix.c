@@ -18,11 +18,12 @@
 #define SENT_BYTES_MOST (1U << 20)
 
 static const char USAGE[] = "Usage: anneal-server --backup FILE URL [--partial] [--patience SECONDS] [--tls-... VALUE]\n"
-                            "       anneal-server --restore FILE URL [--replace] [--partial] [--patience SECONDS] [--tls-... VALUE]\n\n"
+                            "       anneal-server --restore FILE URL [--replace | --missing] [--partial] [--patience SECONDS] [--tls-... VALUE]\n\n"
                             "URL is any node of the cluster: redis://[user:password@]host:port, or rediss:// for TLS.\n"
                             "An empty or missing password is taken from the variable REDISCLI_AUTH.\n\n"
                             "  --partial    accept a backup without the writes of unreachable members, or without lost values\n"
-                            "  --replace    restore into a cluster that has keys\n"
+                            "  --replace    restore into a cluster that has keys, and overwrite them\n"
+                            "  --missing    restore only the keys that the cluster lacks, as after a FLUSHALL\n"
                             "  --patience   how long to try again when a part cannot be had [30]\n"
                             "  --rename-command 'COMMAND NAME'   for each command that the node has renamed\n"
                             "  --tls-ca-cert-file, --tls-cert-file and --tls-key-file are as for a node\n\n"
@@ -135,9 +136,12 @@ static bool read_arguments(struct tool *t, struct config *config, int argc, char
             t->is_partial = true;
         else if (strcmp(argv[i], "--replace") == 0 && strcmp(argv[1], "--restore") == 0)
             t->replaces = true;
+        else if (strcmp(argv[i], "--missing") == 0 && strcmp(argv[1], "--restore") == 0)
+            t->only_missing = true;
         else if (++i == argc || !read_option(t, config, &argv[i - 1]))
             return false;
     }
+    if (t->replaces && t->only_missing) return false;
     return argc >= 4 && argv[2][0] != '-' && !source_url_read(bytes_str(argv[3]), url) && renames_read(config, &t->renames, &t->error);
 }
 

@@ -10,7 +10,7 @@ int backup_tool_run(struct config *config, int argc, char **argv); /* frees the 
 /* The declarations below are private to this folder. Functions that return false put the reason into `error`. */
 struct tool {
     const char *path;
-    bool is_partial, replaces;
+    bool is_partial, replaces, only_missing;
     int64_t patience_us, told_us;
     struct renames *renames;
     struct dial dial;

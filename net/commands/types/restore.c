@@ -15,7 +15,7 @@ static void restore_key(struct call *call, struct place *to, const struct backup
     struct key_transfer t = {e->kind == BACKUP_STRING ? TRANSFER_STRING : TRANSFER_DUMP, .value = e->value, .has_note = true};
     t.until_ms = e->until_ms ? e->until_ms : EXPIRY_NEVER;
     make_note(call, to->shard, e, &t.note);
-    if (t.until_ms <= call->now_ms || place_is_revoked(call, to))
+    if (t.until_ms <= call->now_ms || place_is_revoked(call, to) || (call->argc > 4 && place_peek(call, to)))
         resp_integer(call->out, 0);
     else if (key_transfer_write(call, to, &t))
         resp_integer(call->out, 1);
@@ -37,7 +37,9 @@ static void cmd_restore_entry(struct call *call) {
     struct unpacker u = {call->argv[3], false};
     struct place to = call_locate(call, call->argv[2]);
     struct backup_entry e;
-    if (!backup_entry_unpack(&u, &e) || u.rest.len || e.kind > BACKUP_REVOCATION)
+    if (call->argc > 5 || (call->argc == 5 && !bytes_is(call->argv[4], "nx")))
+        resp_error(call->out, "ERR syntax error");
+    else if (!backup_entry_unpack(&u, &e) || u.rest.len || e.kind > BACKUP_REVOCATION)
         resp_error(call->out, "ERR this is no entry of a backup; to restore one, run anneal-server --restore FILE URL");
     else if (e.kind == BACKUP_REVOCATION)
         restore_revocation(call, &to, &e);
@@ -46,9 +48,9 @@ static void cmd_restore_entry(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"anneal|restore", cmd_restore_entry, 4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_SEES_REVOKED | COMMAND_ADMIN, USES("OW update blind 2"),
-     "", "key entry", "1.0.0", "O(N) for N elements",
-     "Write a key or a revocation of a backup, for anneal-server --restore; 0 if it has expired or is revoked",
+    {"anneal|restore", cmd_restore_entry, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_SEES_REVOKED | COMMAND_ADMIN, USES("OW update blind 2"),
+     "", "key entry [NX]", "1.0.0", "O(N) for N elements",
+     "Write a key or a revocation of a backup, for anneal-server --restore; 0 if it has expired, is revoked, or exists with NX",
      .events = {"restore", NULL, TELL_WHOLE}, .on_leaf = ON_LEAF_REFUSED},
 };
 COMMAND_TABLE(restore_commands, "server", rows);
