@@ -17,6 +17,7 @@
 #include "sim/judges/decided.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/fitting.h"
+#include "sim/judges/drills.h"
 #include "sim/judges/resets.h"
 #include "sim/judges/returns.h"
 #include "sim/judges/run.h"
@@ -140,6 +141,7 @@ static void run_seed(struct run *r) {
     returns_check(r);
     returns_watch(NULL);
     if (r->gossip.audit_mismatches) run_fail(r, 0, "an audit found different content on nodes with the same writes");
+    if (!r->failed && r->swarm.drills) drills_check(r);
 }
 
 static void run_free(struct run *r) {

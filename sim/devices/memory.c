@@ -40,6 +40,27 @@ static void *must(void *got) {
     abort();
 }
 
+/* The allocations of one process at its snapshot, sorted by address. They keep their addresses, so they are not really freed. */
+static struct {
+    struct saved {
+        void *at, *copy;
+    } *pieces;
+    size_t count;
+} snapshot;
+
+static int by_address(const void *a, const void *b) {
+    uintptr_t x = (uintptr_t)((const struct saved *)a)->at, y = (uintptr_t)((const struct saved *)b)->at;
+    return (x > y) - (x < y);
+}
+
+static bool is_saved(void *at) {
+    return snapshot.count && bsearch(&(struct saved){at, NULL}, snapshot.pieces, snapshot.count, sizeof *snapshot.pieces, by_address);
+}
+
+static void let_go(void *at) {
+    if (!is_saved(at)) free(at);
+}
+
 static size_t place_of(const void *at) { return (size_t)((uintptr_t)at * UINT64_C(0x9e3779b97f4a7c15) >> 24) & (table.cap - 1); }
 
 static void put(void *at, struct memory *owner) {
@@ -58,7 +79,7 @@ static void rebuild(size_t cap, const struct memory *without) {
     table.count = 0;
     for (size_t i = 0; i < old_cap; i++) {
         if (!old[i].at) continue;
-        if (old[i].owner == without) free(old[i].at);
+        if (old[i].owner == without) let_go(old[i].at);
         else put(old[i].at, old[i].owner);
     }
     free(old);
@@ -109,14 +130,15 @@ _Noreturn void memory_end(void) {
 static void *resize(void *old, size_t size) {
     if (current && is_refused(current)) memory_end();
     struct memory *owner = old ? disown(old) : current;
-    void *piece = must(realloc(old, size));
+    size_t kept = is_saved(old) ? malloc_usable_size(old) : 0;
+    void *piece = kept ? memcpy(must(malloc(size)), old, kept < size ? kept : size) : must(realloc(old, size));
     own(piece, owner);
     return piece;
 }
 
 static void release(void *old) {
     if (old) disown(old);
-    free(old);
+    let_go(old);
 }
 
 void *memory_move(void *unused, void *piece) {
@@ -125,7 +147,7 @@ void *memory_move(void *unused, void *piece) {
     (void)unused;
     own(fresh, disown(piece));
     explicit_bzero(piece, size);
-    free(piece);
+    let_go(piece);
     return fresh;
 }
 
@@ -193,4 +215,25 @@ void memory_give_back(struct memory *m) {
     if (m->pieces) rebuild(table.cap, m);
     m->pieces = 0;
     m->left = 0;
+}
+
+void memory_save(const struct memory *m) {
+    assert(!snapshot.count);
+    snapshot.pieces = must(calloc(m->pieces, sizeof *snapshot.pieces));
+    for (size_t i = 0; i < table.cap; i++) {
+        void *at = table.places[i].at;
+        if (!at || table.places[i].owner != m) continue;
+        snapshot.pieces[snapshot.count++] = (struct saved){at, memcpy(must(malloc(malloc_usable_size(at))), at, malloc_usable_size(at))};
+    }
+    qsort(snapshot.pieces, snapshot.count, sizeof *snapshot.pieces, by_address);
+}
+
+void memory_revert(struct memory *m) {
+    memory_give_back(m);
+    for (struct saved *s = snapshot.pieces; s < snapshot.pieces + snapshot.count; s++) {
+        own(memcpy(s->at, s->copy, malloc_usable_size(s->at)), m);
+        free(s->copy);
+    }
+    free(snapshot.pieces);
+    snapshot.count = 0;
 }

@@ -36,4 +36,8 @@ void *memory_move(void *unused, void *piece);
 /* Frees all that the process has. */
 void memory_give_back(struct memory *m);
 
+/* A snapshot of a process, as of a virtual machine. There is one at a time, and memory_revert ends it. */
+void memory_save(const struct memory *m);
+void memory_revert(struct memory *m);
+
 #endif

@@ -72,6 +72,9 @@
     X(editions_awaited, "readers that had to wait for a collection that was being renamed")            \
     X(user_changes, "changes of users")                                                                \
     X(rights_refused, "rights that were taken from users, and that all nodes refused")                 \
+    X(stops_beside_store, "times that all nodes stopped beside a slow store, and lost nothing")       \
+    X(ssd_nodes_replaced, "new nodes with an SSD that had all values when they were ready")            \
+    X(reverts, "processes that were reverted to a snapshot, and resynced")                             \
     X(stops_checked, "nodes that stopped in good order, and whose writes the others had")              \
     X(long_read, "long strings that were as some write had left them")                                 \
     X(long_last, "long strings that were as their last write had left them")                           \

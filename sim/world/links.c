@@ -168,6 +168,16 @@ void link_disconnect(struct sim_node *n, int link) {
     if (l->target >= 0) plan_connect(n, link, world_between(n->world, REDIAL_US_MIN, REDIAL_US_MAX));
 }
 
+void links_revert(struct sim_node *n, const struct link *saved) {
+    for (int i = 0; i < 2 * GOSSIP_LINKS; i++) {
+        uint64_t generation = n->links[i].generation + 1;
+        n->links[i] = saved[i];
+        n->links[i].generation = generation;
+        if (saved[i].target >= 0 && !saved[i].connected) plan_connect(n, i, REDIAL_US_MIN);
+    }
+    for (int i = 0; i < 2 * GOSSIP_LINKS; i++) link_disconnect(n, i);
+}
+
 void links_lose(struct world *w, uint32_t target) {
     for (uint32_t i = 0; i <= w->node_count; i++) {
         struct sim_node *n = &w->nodes[i];

@@ -660,6 +660,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     pick_links(seed, given, out);
     if (given->groups > 0 && given->measures > 0) shape_measured(out);
     out->voter_only = seed / 20 % 2;
+    out->drills = given->nodes == SWARM_UNSET && given->groups <= 0 && seed / 3 % 2;
     take_given(given, out);
     if (out->regions < 2) out->link_kbit = 0;
     if (!out->link_kbit) out->floods = 0;

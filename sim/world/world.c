@@ -360,6 +360,18 @@ void world_crash(struct world *w, uint32_t index, int64_t down_us) {
     if (w->nodes[index].node) node_stop(w, index, down_us, WORLD_DOWN, w->nodes[index].disk && rng_percent(&w->rng, (unsigned)w->swarm->power));
 }
 
+void world_snapshot(struct world *w, uint32_t index) {
+    memory_save(w->nodes[index].memory);
+    memcpy(w->saved_links, w->nodes[index].links, sizeof w->saved_links);
+}
+
+void world_revert(struct world *w, uint32_t index) {
+    struct sim_node *n = &w->nodes[index];
+    memory_revert(n->memory);
+    links_lose(w, index);
+    links_revert(n, w->saved_links);
+}
+
 void world_replace(struct world *w, uint32_t index, int64_t down_us) {
     w->nodes[index].is_replaced = true;
     world_crash(w, index, down_us);
@@ -492,7 +504,7 @@ static void node_init(struct world *w, uint32_t i, bool ring) {
     uint32_t nodes = w->node_count, late = (uint32_t)w->swarm->late;
     n->world = w;
     n->index = i;
-    n->memory = w->swarm->ooms || w->swarm->blackouts || w->swarm->leaf_nodes ? memory_new() : NULL;
+    n->memory = w->swarm->ooms || w->swarm->blackouts || w->swarm->leaf_nodes || w->swarm->drills ? memory_new() : NULL;
     n->id = i + 1;
     n->port = 1;
     snprintf(n->address, sizeof n->address, "n%u:1", i);

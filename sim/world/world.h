@@ -202,6 +202,10 @@ void world_crash(struct world *w, uint32_t index, int64_t down_us);
 /* Crashes a node without a disk. After down_us, one with a new id and address starts in its place. */
 void world_replace(struct world *w, uint32_t index, int64_t down_us);
 
+/* Saves the memory of a node in a run with `drills`, and takes it back there. It must have no disk or store. */
+void world_snapshot(struct world *w, uint32_t index);
+void world_revert(struct world *w, uint32_t index);
+
 /* Starts a guest (guests.c) that joins by `contact`. With UNFIT_NODE_ID it has the id of `original`. False: there is one already, or these nodes
  * have not run for long. */
 bool world_guest_comes(struct world *w, enum unfit fault, uint32_t contact, uint32_t original);
@@ -221,6 +225,7 @@ void world_lose(struct world *w, uint32_t index, int64_t down_us);
 void world_flush(struct world *w);
 bool world_is_flushed(struct world *w);
 const struct bucket_sim *world_bucket(const struct world *w, uint32_t index);
+void world_set_store_out(struct world *w, bool is_out);
 bool world_has_stored(struct world *w, uint32_t index); /* all that this node has written */
 
 void world_stats(const struct world *w, struct world_stats *out);

@@ -101,6 +101,7 @@ struct world {
         enum unfit fault;
         uint32_t contact, original;
     } guest;
+    struct link saved_links[2 * GOSSIP_LINKS]; /* see world_snapshot */
     uint32_t node_count, dead_count;
     uint64_t deaths;
     uint32_t wrong_clock; /* if lifetimes of keys are checked: the only node whose clock is wrong */
@@ -177,6 +178,7 @@ void node_archives(struct sim_node *n);                   /* runs a step of the 
 struct transport_port links_port(struct sim_node *n);
 struct transport_port links_mesh_port(struct sim_node *n);
 void links_clear(struct sim_node *n); /* a starting node has no connections */
+void links_revert(struct sim_node *n, const struct link *saved); /* the links are dialled as then, and their connections break */
 void links_lose(struct world *w, uint32_t target);
 void link_connect(struct sim_node *n, int link);
 void link_disconnect(struct sim_node *n, int link);

@@ -197,6 +197,11 @@ void world_flush(struct world *w) {
         if (w->nodes[i].archive) archive_flush(w->nodes[i].archive);
 }
 
+void world_set_store_out(struct world *w, bool is_out) {
+    w->store_out = is_out;
+    store_faults(w);
+}
+
 bool world_has_stored(struct world *w, uint32_t index) { return w->nodes[index].archive && archive_is_flushed(w->nodes[index].archive); }
 
 bool world_is_flushed(struct world *w) {

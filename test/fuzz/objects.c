@@ -286,7 +286,7 @@ static void restart(struct world *w, struct site *n, const char *place) {
 /* ---------------------------------------------------------------- the judge */
 
 static void join(struct world *w, struct site *from, struct replay *to) {
-    struct replay source = {from->shards, SHARDS, from->replicas, NULL};
+    struct replay source = {from->shards, SHARDS, from->replicas, .values = NULL};
     struct replay_counts counts = {0};
     struct replay_sink sink = {.to = *to, .now_ms = w->clock.wall_ms, .counts = &counts};
     for (uint32_t i = 0; i < SHARDS; i++) {
@@ -303,7 +303,7 @@ static void check_back(struct world *w) {
     struct site reader;
     struct shard *shards[SHARDS];
     struct replicas *replicas = replicas_new();
-    struct replay all = {shards, SHARDS, replicas, NULL};
+    struct replay all = {shards, SHARDS, replicas, .values = NULL};
     struct shard_config config = {.replicas = replicas};
     CHECK(replicas_intern(replicas, (struct replica_id){99, 1}, &config.self) == STATUS_OK);
     for (uint32_t i = 0; i < SHARDS; i++) shards[i] = shard_new(i, &config);
@@ -514,7 +514,7 @@ static void forge_segment(struct world *w, uint8_t argument, struct input *in) {
     struct replicas *replicas = replicas_new();
     struct shard_config config = {.replicas = replicas, .log_bytes_max = 10000};
     struct shard *shards[SHARDS];
-    struct replay source = {shards, SHARDS, replicas, NULL};
+    struct replay source = {shards, SHARDS, replicas, .values = NULL};
     struct segment_image image = {.shard = argument / 2 % SHARDS};
     uint64_t upto[SHARDS] = {some_number(in), some_number(in)}, number = some_number(in), after = 0;
     struct segment_head head = {.writer = n->id, .number = number, .made_ms = w->clock.wall_ms, .shard_count = argument > 230 ? 1 : SHARDS, .upto = upto, .images = &image};

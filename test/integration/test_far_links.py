@@ -86,6 +86,25 @@ def test_small_writes_overtake_pages_and_a_replaced_page_is_not_served():
         until(is_new)
 
 
+def test_a_lost_write_takes_only_itself_on_nodes_that_have_never_evicted():
+    limit = "--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru"
+    with make_regions("abb") as regions:
+        near, distant, _ = (regions.start(i, *limit) for i in range(3))
+        regions.meet()
+        near.ask_all([["RPUSH", "jobs", *range(1000)], ["HSET", "cart", *range(40)], ["HSET", "sess", *range(40)], ["EXPIRE", "sess", 3600]])
+        assert near.ask("WAIT", 2, 60000) == 2
+        writer = near.info("replication")["node_id"]
+        for n in range(200):
+            write_page(near, n)
+        last = random.randbytes(5000)
+        near.ask_all([["RPUSH", "jobs", last], ["HSET", "cart", "note", last], ["HSET", "sess", "note", last], ["SET", "marker", 1]])
+        until(lambda: distant.ask("GET", "marker"))
+        regions.servers[0].kill()
+        until(lambda: distant.ask("ANNEAL", "FORGET", writer, "FINAL") == "OK")
+        until(lambda: [distant.ask("LLEN", "jobs"), distant.ask("HLEN", "cart")] == [1000, 20])
+        until(lambda: distant.ask("HGETALL", "sess") == [] and distant.ask("EXISTS", "sess") == 0)  # a session is whole or absent
+
+
 def test_a_small_node_gets_only_the_pages_that_it_uses():
     def write(numbers):
         for n in numbers:

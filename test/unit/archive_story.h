@@ -348,7 +348,7 @@ static inline struct thing *put_segment(struct site *s, uint64_t number, unsigne
     static const char long_table[9000];
     size_t place = 0;
     while (world.sites[place] != s) place++;
-    struct replay from = {s->shards, SHARDS, s->replicas, NULL};
+    struct replay from = {s->shards, SHARDS, s->replicas, .values = NULL};
     struct segment_image image = {0};
     struct segment_head head = {.writer = s->id, .number = number, .made_ms = story_now(NULL).wall_ms, .closed = flags & (CLOSED | BY_NEXT),
                                 .by_next = flags & BY_NEXT, .shard_count = SHARDS, .upto = script.positions[place], .images = &image,
@@ -384,7 +384,7 @@ static inline void put_segments(struct site *s, uint64_t from, uint64_t to) {
 
 /* Stores all data of a process as checkpoint/ID/NUMBER/0, and a manifest. That says that the object has `bytes`; 0: its true size. */
 static inline struct thing *put_checkpoint_of_size(struct site *s, uint64_t number, uint64_t bytes) {
-    struct replay from = {s->shards, SHARDS, s->replicas, NULL};
+    struct replay from = {s->shards, SHARDS, s->replicas, .values = NULL};
     struct vclock applied[SHARDS] = {0};
     struct buf body = {0};
     char key[LAYOUT_KEY_BYTES];

@@ -234,7 +234,7 @@ static inline bool has(struct site *s, uint64_t which, const char *value) {
 }
 
 static inline void merge_shard(struct site *to, struct site *from, uint32_t shard) {
-    struct replay source = {from->shards, SHARDS, from->replicas, NULL};
+    struct replay source = {from->shards, SHARDS, from->replicas, .values = NULL};
     struct replay_counts counts = {0};
     struct replay_sink sink = {.to = {to->shards, SHARDS, to->replicas, NULL}, .now_ms = now_of(to->world).wall_ms, .counts = &counts};
     struct buf image = {0};

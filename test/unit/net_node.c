@@ -68,7 +68,7 @@ static void boot(const char *options) {
 }
 
 static bool halt(void) {
-    bool well = durable_close(durable, false).well;
+    bool well = durable_close(durable, false, INT64_MAX).well;
     hurried = false;
     assert_true(!a->node->keeper && !a->node->archive);
     close_home(a);

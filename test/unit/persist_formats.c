@@ -27,7 +27,7 @@ static void open_story(void) {
         assert_int_equal(replicas_intern(config.replicas, (struct replica_id){node, 1}, &config.self), STATUS_OK);
         for (uint32_t s = 0; s < SHARDS; s++) (node == 1 ? sources : targets)[s] = shard_new(s, &config);
     }
-    source = (struct replay){sources, SHARDS, config.replicas, NULL};
+    source = (struct replay){sources, SHARDS, config.replicas, .values = NULL};
     sink = (struct replay_sink){.to = {targets, SHARDS, config.replicas, NULL}, .counts = &counts};
     keys = (struct keyring){0};
 }

@@ -359,7 +359,7 @@ static void an_image_counts_only_with_all_its_pieces(void **state) {
     size_t count = 0;
     open_world(&w, 11, SYNC_ALWAYS);
     for (int i = 0; i < 60; i++) write_something(&w);
-    struct replay from = {w.shards, SHARDS, w.replicas, NULL};
+    struct replay from = {w.shards, SHARDS, w.replicas, .values = NULL};
     shard_lock(w.shards[0]);
     do {
         assert_true(count < PIECES);
@@ -395,7 +395,7 @@ static void deltas_too_large_for_a_record_are_replaced_by_an_image(void **state)
     uint64_t after = 0;
     open_world(&w, 11, SYNC_ALWAYS);
     for (uint64_t before = shard_own(w.shards[0]); shard_own(w.shards[0]) < before + 3;) write_something(&w);
-    struct replay all = {w.shards, SHARDS, w.replicas, NULL};
+    struct replay all = {w.shards, SHARDS, w.replicas, .values = NULL};
     replay_deltas_begin(&deltas, &all);
     deltas.wire.body_bytes_max = 20;
     assert_false(replay_deltas_add(&deltas, &all, 0, FEED_STORE, &after));
@@ -1082,7 +1082,7 @@ static void a_write_is_logged_with_the_value_that_it_replaced(void **state) {
 
 /* Applies the writes of a peer's shard 0, and logs them, as gossip does. */
 static void hear_peer(struct world *w, struct world *peer, uint64_t *position) {
-    struct replay from = {peer->shards, SHARDS, peer->replicas, NULL};
+    struct replay from = {peer->shards, SHARDS, peer->replicas, .values = NULL};
     struct replay_counts counts = {0};
     struct replay_deltas deltas;
     struct buf message = {0};
@@ -1111,7 +1111,7 @@ static bool log_large_image(int steps, bool loses_power) {
     open_world(&w, 2, SYNC_EVERYSEC);
     keeper_set_rewrite(w.keeper, 0, 0);
     for (int i = 0; i < PULLED_KEYS; i++) shard_set(peer.shards[0], pulled_key(&w, &i), bytes_str("v"), false, w.now.wall_ms);
-    replay_write_image(&(struct replay){peer.shards, SHARDS, peer.replicas, NULL}, 0, &image, NULL);
+    replay_write_image(&(struct replay){peer.shards, SHARDS, peer.replicas, .values = NULL}, 0, &image, NULL);
     replay_read_image(&(struct replay_sink){.to = {w.shards, SHARDS, w.replicas, NULL}, .counts = &counts}, buf_bytes(&image));
     keeper_changed(w.keeper, 0);
     for (int step = 0; step < steps; step++) {
@@ -1164,7 +1164,7 @@ static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void *
     shard_patch(w.shards[0], ref, 2000, bytes_str("base"), w.now.wall_ms);
     keeper_dirty(w.keeper, 0);
     assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
-    replay_write_image(&(struct replay){w.shards, SHARDS, w.replicas, NULL}, 0, &image, NULL);
+    replay_write_image(&(struct replay){w.shards, SHARDS, w.replicas, .values = NULL}, 0, &image, NULL);
     replay_read_image(&(struct replay_sink){.to = {peer.shards, SHARDS, peer.replicas, NULL}, .counts = &counts}, buf_bytes(&image));
     assert_true(shard_delete(peer.shards[0], ref, w.now.wall_ms));
     shard_patch(w.shards[0], ref, 5, bytes_str("patch"), w.now.wall_ms);

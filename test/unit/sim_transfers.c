@@ -51,7 +51,7 @@ static void write_beside_delete(bool loses_delete) {
 
 static struct replay shards_of(uint32_t index) {
     struct node *node = world_node(t->world, index);
-    return (struct replay){node->shards, node->shard_count, node->replicas, NULL};
+    return (struct replay){node->shards, node->shard_count, node->replicas, .values = NULL};
 }
 
 /* The node forgets the expiry, as if the image came from a third node that has merged the delete. */
