@@ -120,6 +120,7 @@ static uint64_t wrote_mask(enum written_since since) { return UINT64_C(0x5555555
 INLINED void session_wrote(struct session *s, uint32_t shard) {
     s->unsettled.writes = true;
     if (unlikely(!s->wrote)) s->wrote = mem_zero(wrote_words(s), sizeof *s->wrote);
+    if (unlikely(!s->unawaited_in)) s->unawaited_in = 1 + atomic_load(&s->host->node->resyncs);
     s->wrote[shard / 32] |= (uint64_t)(SINCE_WAIT | SINCE_MESSAGE) << (2 * shard % 64);
 }
 

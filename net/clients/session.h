@@ -84,6 +84,7 @@ struct session {
     int64_t vouched_us; /* the node can still tell what this client has written and read since then (ANNEAL TOKEN) */
     /* The shards that this client has written to, each with the two bits of `enum written_since`. NULL: none yet. */
     uint64_t *wrote;
+    uint32_t unawaited_in; /* 1 + node.resyncs at its first write since its last WAIT; 0: there is none */
     struct written *written; /* which writes these were, once peers may get ghosts; else NULL */
     struct gossip_mark *marks; /* for each shard: what its last WAIT waited for. NULL: nothing */
     struct { /* replies to writes that are not in the disk log yet */

@@ -137,6 +137,7 @@ static void keep_resetting(void *self) {
 }
 static void keep_reset(void *self) {
     struct node *node = self;
+    atomic_fetch_add(&node->resyncs, 1);
     note_code(node, node->code.shard);
     find_databases(node);
     if (node->keeper) keeper_reset(node->keeper);

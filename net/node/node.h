@@ -97,6 +97,7 @@ struct node {
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
     atomic_bool backs_up; /* a backup runs (gossip/services/touched.h) */
+    _Atomic uint32_t resyncs; /* how often it has dropped its data */
     atomic_bool saves;   /* it writes a checkpoint when it stops (save) */
     atomic_uint leaves;  /* ANNEAL LEAVE commands that wait or have succeeded; writes get an error */
     atomic_bool has_handed_on; /* peers had all writes of clients when it left. Expiry and eviction still write */

@@ -93,10 +93,8 @@ def test_a_lost_write_takes_only_itself_on_nodes_that_have_never_evicted():
         regions.meet()
         near.ask_all([["RPUSH", "jobs", *range(1000)], ["HSET", "cart", *range(40)], ["HSET", "sess", *range(40)], ["EXPIRE", "sess", 3600]])
         assert near.ask("WAIT", 2, 60000) == 2
-        writer = near.info("replication")["node_id"]
-        for n in range(200):
-            write_page(near, n)
-        last = random.randbytes(5000)
+        writer = near.info("server")["node_id"]
+        last = random.randbytes(20 << 20)  # each takes 16 s to cross
         near.ask_all([["RPUSH", "jobs", last], ["HSET", "cart", "note", last], ["HSET", "sess", "note", last], ["SET", "marker", 1]])
         until(lambda: distant.ask("GET", "marker"))
         regions.servers[0].kill()

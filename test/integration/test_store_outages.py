@@ -3,7 +3,6 @@ import os
 import re
 import signal
 import threading
-import time
 
 import pytest
 import test_store_errors
@@ -19,10 +18,6 @@ SLOW_DOWN = *error(503, "SlowDown"), ("Retry-After", "3600")
 PATIENT = "--shutdown-timeout", "600"
 
 
-def refuse_uploads(proxy, answer=SLOW_DOWN):
-    proxy.intercept = lambda method, path: answer if method == "PUT" else None
-
-
 def stop_together(cluster):
     for node in cluster.nodes:
         os.kill(node.pid(), signal.SIGTERM)
@@ -32,9 +27,10 @@ def write_beside_a_refusing_store(cluster, proxy):
     clients = [connect(cluster, i) for i in range(len(cluster.nodes))]
     connected(clients)
     flushed(*clients)
-    refuse_uploads(proxy)
+    refused = []
+    proxy.intercept = lambda method, path: (refused.append(path) or SLOW_DOWN) if method == "PUT" else None
     assert clients[0].mset(KEYS) and clients[0].wait(len(clients) - 1, 60000) == len(clients) - 1
-    until(lambda: any(method == "PUT" and time.monotonic() - at > 0.2 for at, method, _ in proxy.requests[-1:]) or store_info(clients[0])["failures"])
+    until(lambda: refused)
 
 
 # ------------------------------------------------------------------------------------------ stopping
@@ -114,6 +110,7 @@ def test_a_voter_without_merged_keys_starts_without_its_store(proxy):
         cluster.nodes[0].kill()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lacks", ["mount", "credentials"])
 def test_a_node_with_a_log_starts_without_a_file_that_its_store_needs_and_catches_up(proxy, tmp_path, lacks):
     needed, aside = tmp_path / lacks, tmp_path / "aside"
@@ -166,6 +163,7 @@ def test_a_load_shows_its_progress(proxy):
 # ------------------------------------------------------------------------------------ errors and headers
 
 
+@pytest.mark.long
 def test_an_error_appears_whole_and_adds_no_series_for_each_request(proxy):
     port, requests = free_port(), iter(range(1 << 30))
     message = "User: arn:aws:sts::1:assumed-role/" + "cache" * 60 + " is not authorized to perform: kms:GenerateDataKey"

@@ -71,19 +71,24 @@ def refuse_writes(temporary, aside):
             return temporary.symlink_to('nowhere')
 
 
+def refuse_all_writes(life):
+    """Returns a function that ends the outage."""
+    folders = [pathlib.Path(folder, '.tmp') for folder, names, _ in os.walk(os.path.join(life.cluster.dir, 'store')) if '.tmp' in names]
+    for folder in folders:
+        refuse_writes(folder, life.cluster.dir)
+    return lambda: [folder.unlink() for folder in folders]
+
+
 def store_away(life, rng):
     """It takes no writes for as long as ballast needs to fill a small node. INFO must tell of that, and it must catch up afterwards."""
     def behind_s():
         return {node.name: int(info(node)['object_store_behind_ms']) / 1000 for node in life.nodes}
 
-    folders = [pathlib.Path(folder, '.tmp') for folder, names, _ in os.walk(os.path.join(life.cluster.dir, 'store')) if '.tmp' in names]
     with life.trouble('store'):
-        for folder in folders:
-            refuse_writes(folder, life.cluster.dir)
+        end_outage = refuse_all_writes(life)
         life.go_on(rng.uniform(6, 12))
         until(life.patience_s, lambda: max(behind_s().values()) > 2, lambda: f'no node misses the store: {behind_s()}')
-        for folder in folders:
-            folder.unlink()
+        end_outage()
         back = time.monotonic()
         until(life.patience_s, lambda: life.check() or time.monotonic() - back > max(behind_s().values()),
               lambda: f'the store does not catch up: {behind_s()}')

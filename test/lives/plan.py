@@ -6,6 +6,7 @@ import absences
 import grouping
 import happenings
 import links
+import recoveries
 import ssds
 import surroundings
 import tenants
@@ -42,6 +43,7 @@ class Plan:
         logs = self.draw('logs', (None,), ('everysec',), ('always', None, 'no'))
         self.logs = [logs[i % len(logs)] for i in range(self.nodes)]
         self.store = self.draw('store', False, False, True)
+        self.keeps_history = self.store and self.draw('history', False, True)
         self.final_deletes = self.draw('final deletes', False, True)
         self.maxmemory_policy = self.draw('maxmemory', None, 'noeviction', 'allkeys-lru', 'volatile-ttl')
         if self.upgrade and self.store and self.maxmemory_policy:  # OLD_RELEASE starts with no other policy beside a store
@@ -113,6 +115,7 @@ class Plan:
         self.happenings += surroundings.draw(random.Random(f'{self.seed} surroundings'), self)
         if self.voters:
             self.happenings += voting.draw(random.Random(f'{self.seed} voting'))
+        self.happenings += recoveries.draw(self)
 
     def draw_links(self):
         """Each region has one link for all that it receives. One or two nodes of other regions fill that of `far_region`."""
@@ -224,6 +227,8 @@ class Plan:
                 'final-deletes': self.final_deletes, 'join-by-name': self.by_name, 'early-retirement': bool(self.retire_after_ms),
                 'key-rotation': 'cluster_key_changes' in names, 'fault-during-overload': 'overload' in names,
                 'volatile-policy': self.is_volatile, 'default-options': self.has_defaults, 'store-away': 'store_away' in names,
+                'kept-history': self.keeps_history, 'all-stop': 'all_stop_beside_slow_store' in names,
+                'ssd-nodes-replaced': 'ssd_nodes_replaced_in_turn' in names,
                 'member-forgotten': 'member_forgotten' in names, 'save': bool(self.save),
                 '256-shards': self.shards == 256 or '--shards' in self.left_at_default(), 'split-transactions': self.splits_transactions,
                 'plan-cancelled': 'plan_cancelled' in names, 'rule-change': 'rule_changes' in names,
@@ -238,6 +243,7 @@ class Plan:
     def server_options(self, directory):
         """Beside those that every node of test/stress has."""
         words = ['--object-store', 'file://' + os.path.join(directory, 'store')] * self.store
+        words += ['--object-store-keep', '86400'] * self.keeps_history
         words += ['--final-deletes', f'sess: {REVOKED_S}'] * self.final_deletes
         with_room_to_spare = bool(self.maxmemory_policy) and not any(self.limits)
         return words + ['--maxmemory', str(AMPLE_BYTES), '--maxmemory-policy', self.maxmemory_policy] * with_room_to_spare
@@ -265,6 +271,7 @@ class Plan:
         parts = [f'{self.nodes} nodes', self.founders and f'groups {self.founders}',
                  self.regions and f'{self.regions} regions', self.has_links and f'{self.link_mbit} Mbit/s into r{self.far_region}',
                  self.upgrade and f'from {self.first_release}', any(self.logs) and 'logs', self.store and 'store',
+                 self.keeps_history and 'history',
                  self.final_deletes and 'final deletes', self.by_name and 'join by name', self.shares_users and 'users',
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
                  'defaults' if self.has_defaults else f'{self.shards} shards', self.save and f'save {self.save}',

@@ -36,11 +36,11 @@ static void take_mark(struct shard *shard, struct gossip_mark *mark) {
 }
 
 /* Notes how many writes this node has made in each shard that the client has written to since its last WAIT. A peer that has applied so
- * many has all writes of the client. */
-static void take_marks(struct call *call) {
+ * many has all writes of the client. False: the node has dropped some of these since. */
+static bool take_marks(struct call *call) {
     struct session *s = call->session;
     uint32_t count = call->node->shard_count;
-    if (!s->wrote) return;
+    if (!s->wrote) return true;
     /* Read before the counters. If the node starts over in between (gossip.h), peers never acknowledge these marks. */
     uint64_t incarnation = gossip_self(call->node->gossip).incarnation;
     if (!s->marks || s->marks->incarnation != incarnation) {
@@ -49,6 +49,9 @@ static void take_marks(struct call *call) {
     }
     for (uint32_t shard = 0; session_next_written(s, SINCE_WAIT, &shard); shard++) take_mark(call->node->shards[shard], &s->marks[shard]);
     session_forget_written(s, SINCE_WAIT);
+    bool has_all = !s->unawaited_in || s->unawaited_in == 1 + atomic_load(&call->node->resyncs);
+    s->unawaited_in = 0;
+    return has_all;
 }
 
 static void ask_again(struct gossip *gossip, const struct awaited_writes *writes, struct asking *a, int64_t now_us) {
@@ -78,11 +81,10 @@ static void cmd_wait(struct call *call) {
         else reply_arity(call, call->command->name);
         return;
     }
-    if (call->in_script) { /* its writes leave the node only when it ends */
+    if (call->in_script || (!asked && !take_marks(call))) { /* the writes of a script leave the node only when it ends */
         resp_integer(call->out, 0);
         return;
     }
-    if (!asked) take_marks(call);
     if (!asked && wanted > 0) gossip_expect_wait(gossip);
     session_list_writes(s);
     struct awaited_writes writes = {s->marks, s->marks ? call->node->shard_count : 0, s->written, near};
