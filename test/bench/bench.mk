@@ -21,8 +21,10 @@ bench-pauses: $(BUILD)/anneal-server $(BUILD)/test/bench/holds.so ## how long co
 bench-watched: $(BUILD)/anneal-server ## what /metrics and the dashboard cost; used_memory beside the growth of the process
 	@$(PYTHON) -B test/bench/watched.py
 
-bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts and checkpoints cost; ROUNDS=3 ONLY=store,always,restart,space,latency
+bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts, checkpoints and recoveries cost; ROUNDS=3 ONLY=store,always,restart,space,latency,history,peak,ssd,bulk
 	@ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/durable.py
+	@sh test/deps/conda.sh build/conda/seaweedfs seaweedfs || [ $$? = 77 ]
+	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/recovery.py
 
 bench-moving: $(BUILD)/anneal-server ## how fast ANNEAL IMPORT loads a snapshot, beside a replica of Redis
 	@$(PYTHON) -B test/bench/moving.py

@@ -299,6 +299,7 @@ def measure_latency(rounds, stores):
 
 
 PARTS = {"store": measure_store, "always": measure_always, "restart": measure_restart, "space": measure_space, "latency": measure_latency}
+OF_RECOVERY = "history", "peak", "ssd", "bulk"  # recovery.py
 
 
 def give_up(number, frame):
@@ -307,9 +308,12 @@ def give_up(number, frame):
 
 def main():
     only = [x for x in os.environ.get("ONLY", "").split(",") if x] or list(PARTS)
-    unknown = [x for x in only if x not in PARTS]
+    unknown = [x for x in only if x not in PARTS and x not in OF_RECOVERY]
     if unknown:
-        sys.exit("unknown: %s; ONLY=%s" % (" ".join(unknown), ",".join(PARTS)))
+        sys.exit("unknown: %s; ONLY=%s" % (" ".join(unknown), ",".join([*PARTS, *OF_RECOVERY])))
+    only = [x for x in only if x in PARTS]
+    if not only:
+        return
     signal.signal(signal.SIGALRM, give_up)
     signal.signal(signal.SIGTERM, give_up)
     signal.alarm(BOUND_S)

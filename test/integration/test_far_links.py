@@ -91,16 +91,16 @@ def test_a_lost_write_takes_only_itself_on_nodes_that_have_never_evicted():
     with make_regions("abb") as regions:
         near, distant, _ = (regions.start(i, *limit) for i in range(3))
         regions.meet()
-        near.ask_all([["RPUSH", "jobs", *range(1000)], ["HSET", "cart", *range(40)], ["HSET", "sess", *range(40)], ["EXPIRE", "sess", 3600]])
+        jobs, cart, session, marker = (f"{{one shard}}:{name}" for name in ("jobs", "cart", "session", "marker"))
+        near.ask_all([["RPUSH", jobs, *range(1000)], ["HSET", cart, *range(40)], ["HSET", session, *range(40)], ["EXPIRE", session, 3600]])
         assert near.ask("WAIT", 2, 60000) == 2
-        writer = near.info("server")["node_id"]
-        last = random.randbytes(20 << 20)  # each takes 16 s to cross
-        near.ask_all([["RPUSH", "jobs", last], ["HSET", "cart", "note", last], ["HSET", "sess", "note", last], ["SET", "marker", 1]])
-        until(lambda: distant.ask("GET", "marker"))
+        writer, last = near.info("server")["node_id"], random.randbytes(10 << 20)  # takes 8 s to cross
+        near.ask_all([["RPUSH", jobs, last], ["HSET", cart, "note", last], ["HSET", session, "note", last], ["SET", marker, 1]])
+        until(lambda: distant.ask("GET", marker))
         regions.servers[0].kill()
         until(lambda: distant.ask("ANNEAL", "FORGET", writer, "FINAL") == "OK")
-        until(lambda: [distant.ask("LLEN", "jobs"), distant.ask("HLEN", "cart")] == [1000, 20])
-        until(lambda: distant.ask("HGETALL", "sess") == [] and distant.ask("EXISTS", "sess") == 0)  # a session is whole or absent
+        until(lambda: [distant.ask("LLEN", jobs), distant.ask("HLEN", cart)] == [1000, 20])
+        until(lambda: distant.ask("HGETALL", session) == [] and distant.ask("EXISTS", session) == 0)  # it is whole or absent
 
 
 def test_a_small_node_gets_only_the_pages_that_it_uses():

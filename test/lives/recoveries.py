@@ -9,7 +9,7 @@ from nodes import until
 
 def draw(plan):
     """Judges of groups, voters, leaves and full caches expect that some node runs."""
-    is_plain = not (plan.has_groups or plan.voters or plan.has_leaves or plan.has_small_nodes or plan.from_redis)
+    is_plain = not (plan.has_groups or plan.voters or plan.has_leaves or any(plan.limits))
     may_replace = plan.ssds_have_room and sum(plan.ssds) > 1 and not (plan.has_groups or plan.voters)
     return [all_stop_beside_slow_store] * (plan.store and is_plain) + [ssd_nodes_replaced_in_turn] * may_replace
 
