@@ -97,6 +97,14 @@ static inline void table_expect_item(const struct table *t, uint64_t hash) {
     if (at < table_end(t) && table_slot_tag(t->slots[at]) == tag) table_fetch_item(t->slots[at]);
 }
 
+/* table_expect_item for a table with more items than tags. */
+static inline void table_expect_items(const struct table *t, uint64_t hash) {
+    uint32_t tag = table_tag(hash);
+    if (!t->count) return;
+    for (size_t at = table_first(t, table_home(t, tag), tag); at < table_end(t) && t->slots[at] && table_slot_tag(t->slots[at]) == tag; at++)
+        table_fetch(table_slot_item(t->slots[at]));
+}
+
 /* Gives each item a note of 16 bits, which begins as `fresh`, or takes the notes away. */
 void table_set_notes(struct table *t, bool on, struct mem_account *account);
 /* The note of an item, which must be there. */

@@ -275,6 +275,8 @@ static void write_lacked_ghosts(const struct shard *shard, struct wire_writer *w
 
 static void write_named(struct shard *shard, struct answer_writer *a, struct record *records, size_t count) {
     for (size_t i = 0; i < count; i++) {
+        struct element_name name = name_of(&records[i]);
+        if (kind_of(name.field_hash) != KIND_KEY && element_name_compare(&name, &a->at) < 0) continue; /* an earlier piece has it */
         if (i % LOOK_AHEAD == 0) shard_expect_keys(shard, &records[i], count - i < LOOK_AHEAD ? count - i : LOOK_AHEAD);
         if (!write_recorded(shard, a, &records[i])) break;
     }

@@ -6,6 +6,7 @@
 
 bool shard_flushed_since(const struct shard *shard, const struct vclock *since) {
     struct record record;
+    if (!replication_of(shard)->log.flushes) return false; /* each slice of an answer asks */
     for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);)
         if (record.flush && dot_counter(record.dot) > vclock_get(since, dot_replica(record.dot))) return true;
     return false;

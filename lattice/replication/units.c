@@ -127,6 +127,13 @@ void shard_expect_keys(const struct shard *shard, const struct record *records, 
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
         for (size_t i = 0; i < count; i++)
             if (!i || records[i].key_hash != records[i - 1].key_hash) shard_hint(shard, records[i].key_hash, step);
+    /* The fields of a large collection miss the cache as keys do. */
+    const struct key *key = count > 1 && records->key_hash == records[count - 1].key_hash ? shard_key_by_hash(shard, records->key_hash) : NULL;
+    enum kind kind = kind_of(element_of(records->field_hash));
+    if (!key || !kind_has_field(kind) || !tally_next(key, NULL)) return;
+    const struct table *fields = key_fields(key, kind);
+    for (size_t i = 0; i < count; i++) table_expect(fields, element_of(records[i].field_hash));
+    for (size_t i = 0; i < count; i++) table_expect_items(fields, element_of(records[i].field_hash));
 }
 
 static void seek_name(struct sought **all, size_t *count, size_t *cap, uint64_t key_hash, uint64_t field_hash, struct bytes *name) {

@@ -48,6 +48,7 @@ uint64_t budget_bytes(const struct node *node) {
 static uint64_t fixed_bytes_max(uint64_t budget) { return budget / 4 * 3; }
 
 void budget_set(struct node *node, bool evicts) {
+    atomic_store(&node->memory.unread_log_bytes_max, budget_bytes(node));
     atomic_store(&node->memory.revoked_bytes_max, evicts && load(&node->room.most) ? fixed_bytes_max(budget_bytes(node)) + 1 : 0);
 }
 
