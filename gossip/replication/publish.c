@@ -16,6 +16,7 @@
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/members/bundles.h"
 #include "gossip/replication/grace.h"
+#include "gossip/replication/pull_slices.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/smallest.h"
 #include "lattice/access/loans.h"
@@ -25,7 +26,8 @@
 #define BATCH_BYTES (64u << 10)
 
 /* A large value that changes often is not sent for each change. After a delta of so many bytes, the next one of that shard waits for as long as
- * the first one takes at PACE_BYTES_US. */
+ * the first one takes at PACE_BYTES_US. Many small writes do not wait, since their next delta would only be longer. */
+#define SMALL_WRITE_BYTES 256u
 #define LARGE_BYTES (64u << 10)
 #define PACE_BYTES_US 10 /* 10 MB/s */
 #define PACE_MS_MAX 1000
@@ -94,8 +96,8 @@ static void send_unsent(struct gossip *g, uint32_t index) {
     transfer_broadcast(g, &w);
 }
 
-static void pace(struct gossip *g, struct shard_view *v, size_t bytes) {
-    int64_t wait_us = bytes < LARGE_BYTES ? 0 : (int64_t)bytes / PACE_BYTES_US;
+static void pace(struct gossip *g, struct shard_view *v, size_t bytes, uint64_t writes) {
+    int64_t wait_us = bytes < LARGE_BYTES || bytes / SMALL_WRITE_BYTES < writes ? 0 : (int64_t)bytes / PACE_BYTES_US;
     v->not_before_us = g->now.mono_us + (wait_us < PACE_MS_MAX * MS ? wait_us : PACE_MS_MAX * MS);
     if (wait_us && v->not_before_us > g->replication->publish.paced_until_us) g->replication->publish.paced_until_us = v->not_before_us;
 }
@@ -184,7 +186,7 @@ static void add_delta(struct pass *p, uint32_t index, enum tie tie) {
     if (in_order && tie && gossip_level(g) >= LEVEL_FAR_LINKS) feed_follow_all(shard);
     else if (in_order) batch_open(g, w = &apart);
     size_t before = w->body.len;
-    uint64_t after = v->published;
+    uint64_t after = v->published, writes = shard_own(shard) - after;
     bool has_patches = shard_last_patch(shard) > after;
     enum status status = (tie == TIED_TO_NEXT ? feed_read_tied : feed_read)(shard, FEED_PEERS, &v->published, w);
     if (status == STATUS_ERR_TOO_LARGE && tie && before > p->empty) {
@@ -195,9 +197,10 @@ static void add_delta(struct pass *p, uint32_t index, enum tie tie) {
     }
     g->stats.deltas_sent += status == STATUS_OK;
     if (has_patches) bundles_note_patches(g, w->body.len - before);
-    pace(g, v, w == &apart ? 0 : w->body.len - before);
+    pace(g, v, w == &apart ? 0 : w->body.len - before, writes);
     if (w == &apart && status == STATUS_OK) send_after(g, index, shard_applied(shard), w);
     if (w == &apart) wire_fini(w);
+    if (status == STATUS_ERR_TOO_LARGE) pull_slices_expect(g, index);
     if (status != STATUS_OK) send_unsent(g, index);
 }
 

@@ -116,6 +116,11 @@ static void keep_log(struct gossip *g, uint32_t s, int64_t until_us) {
     if (!until_us || until_us > *keeps_us) *keeps_us = until_us;
 }
 
+void pull_slices_expect(struct gossip *g, uint32_t shard) {
+    keep_log(g, shard, g->now.mono_us + KEEP_LOG_MS * MS);
+    go_on_by(g, g->now.mono_us + KEEP_LOG_MS * MS);
+}
+
 /* True if the answer needs no further sums. Otherwise it computes one slice of them. */
 static bool has_sums(struct shard *shard, struct pull_request *request) {
     struct sliced_answer *a = request->sliced;

@@ -17,6 +17,7 @@ bool has_room_for_answer(const struct gossip *g, const struct member *m);
 bool answer_end(struct gossip *g, struct wire_writer *w, size_t form_at, const struct pull_request *request, enum status status);
 
 /* pull_slices.c */
+void pull_slices_expect(struct gossip *g, uint32_t shard); /* peers will pull its latest writes, so its replication log is to keep these */
 void pull_slices_soon(struct gossip *g);
 /* Takes over a merge that has begun; the shard is locked. */
 void pull_slices_merge(struct gossip *g, uint32_t shard, struct merge **merge, bool is_far);

@@ -15,23 +15,45 @@
 
 static struct element_name name_of(const struct record *r) { return (struct element_name){r->key_hash, r->field_hash}; }
 
+/* qsort takes ten times as long for whole records, since it sorts pointers to them. */
+struct sort_key {
+    struct element_name name;
+    struct dot dot;
+    size_t at;
+};
+
 static int by_element(const void *a, const void *b) {
-    const struct record *x = a, *y = b;
-    struct element_name this = name_of(x), other = name_of(y);
-    int order = element_name_compare(&this, &other);
+    const struct sort_key *x = a, *y = b;
+    int order = element_name_compare(&x->name, &y->name);
     return order ? order : x->dot.v < y->dot.v ? -1 : x->dot.v > y->dot.v;
 }
 
-/* Returns the log's records that the asker lacks. If a replica wrote an element several times, only the last one. */
-static struct record *records_beyond(const struct shard *shard, const struct vclock *asker, size_t *count) {
+static void sort_records(struct record *records, size_t count) {
+    struct sort_key *keys = mem_alloc((count + 1) * sizeof *keys);
+    for (size_t i = 0; i < count; i++) keys[i] = (struct sort_key){name_of(&records[i]), records[i].dot, i};
+    qsort(keys, count, sizeof *keys, by_element);
+    for (size_t first = 0; first < count; first++) { /* moves each cycle of the permutation */
+        struct record moved = records[first];
+        size_t to = first;
+        for (size_t from; (from = keys[to].at) != first; to = from) records[to] = records[from], keys[to].at = to;
+        records[to] = moved;
+        keys[to].at = to;
+    }
+    mem_free(keys);
+}
+
+/* Returns the log's records that the asker lacks. If a replica wrote an element several times, only the last one. Elements before `from`
+ * are left out. */
+static struct record *records_beyond(const struct shard *shard, const struct vclock *asker, struct element_name from, size_t *count) {
     struct record *found = mem_alloc((replication_of(shard)->log.count + 1) * sizeof *found), record;
     size_t n = 0, kept = 0;
     for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);) {
         if (dot_counter(record.dot) <= vclock_get(asker, dot_replica(record.dot))) continue;
         record.field_hash = element_of(record.field_hash);
-        found[n++] = record;
+        struct element_name name = name_of(&record);
+        if (!from.key_hash || kind_of(name.field_hash) == KIND_KEY || element_name_compare(&name, &from) >= 0) found[n++] = record;
     }
-    qsort(found, n, sizeof *found, by_element);
+    sort_records(found, n);
     for (size_t i = 0; i < n; i++) {
         bool last = i + 1 == n || found[i + 1].key_hash != found[i].key_hash ||
                     found[i + 1].field_hash != found[i].field_hash ||
@@ -275,8 +297,6 @@ static void write_lacked_ghosts(const struct shard *shard, struct wire_writer *w
 
 static void write_named(struct shard *shard, struct answer_writer *a, struct record *records, size_t count) {
     for (size_t i = 0; i < count; i++) {
-        struct element_name name = name_of(&records[i]);
-        if (kind_of(name.field_hash) != KIND_KEY && element_name_compare(&name, &a->at) < 0) continue; /* an earlier piece has it */
         if (i % LOOK_AHEAD == 0) shard_expect_keys(shard, &records[i], count - i < LOOK_AHEAD ? count - i : LOOK_AHEAD);
         if (!write_recorded(shard, a, &records[i])) break;
     }
@@ -440,7 +460,7 @@ static void write_head(const struct shard *shard, struct wire_writer *w, const s
         floors_write(shard, w, r->asker);
     }
     if (r->mask.bits) wire_bytes(w, bytes_of(r->mask.bits, mask_bytes(&r->refinement)));
-    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &count) : NULL;
+    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, (struct element_name){0}, &count) : NULL;
     if (all) records = all;
     if (r->marks) count = 0;
     if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_FAR_LINKS) list_bases(shard, &r->first, records, count, &bases);
@@ -485,7 +505,7 @@ static void write_refilled_lean(struct shard *shard, struct wire_writer *w, uint
 
 /* The end of the last piece: ghosts, and the keys whose values have come back, since they may have been ghosts when their piece was written. */
 static void write_evicted(struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
-    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &count) : NULL;
+    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, (struct element_name){0}, &count) : NULL;
     const uint64_t *hashes;
     size_t refilled = 0;
     bool noted = refills_since(shard, r->filled, &hashes, &refilled), omits = r->left_out || r->large_bytes;
@@ -507,7 +527,7 @@ static void write_evicted(struct shard *shard, struct wire_writer *w, const stru
 static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *r, size_t bytes_max) {
     bool by_names = r->scope == SCOPE_NAMED || r->pass, begins = !r->at.key_hash && !r->at.field_hash;
     size_t count = 0, head = w->body.len;
-    struct record *records = by_names ? records_beyond(shard, &r->since, &count) : NULL;
+    struct record *records = by_names ? records_beyond(shard, &r->since, r->at, &count) : NULL;
     void *names = by_names ? records_find_names(shard, records, count) : NULL; /* the records point into it */
     struct answer_writer marker = {.wire = w, .marks = r->marks};
     size_t marked = r->marks ? r->marks->list.len : 0;
