@@ -123,17 +123,20 @@ bool unit_read_payload(struct wire_reader *r, struct parsed *p, struct dot dot, 
 }
 
 /* These keys may not be in the CPU's caches. */
+/* The fields of a large collection miss the cache as keys do. NULL: the writes from `first` to `last` are of no such key. */
+static const struct table *large_fields(const struct shard *shard, uint64_t first, uint64_t last, uint64_t field_hash) {
+    enum kind kind = kind_of(element_of(field_hash));
+    const struct key *key = first == last && shard->tallies && kind_has_field(kind) ? shard_key_by_hash(shard, first) : NULL;
+    return key && tally_next(key, NULL) ? key_fields(key, kind) : NULL;
+}
+
 void shard_expect_keys(const struct shard *shard, const struct record *records, size_t count) {
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
         for (size_t i = 0; i < count; i++)
             if (!i || records[i].key_hash != records[i - 1].key_hash) shard_hint(shard, records[i].key_hash, step);
-    /* The fields of a large collection miss the cache as keys do. */
-    const struct key *key = count > 1 && records->key_hash == records[count - 1].key_hash ? shard_key_by_hash(shard, records->key_hash) : NULL;
-    enum kind kind = kind_of(element_of(records->field_hash));
-    if (!key || !kind_has_field(kind) || !tally_next(key, NULL)) return;
-    const struct table *fields = key_fields(key, kind);
-    for (size_t i = 0; i < count; i++) table_expect(fields, element_of(records[i].field_hash));
-    for (size_t i = 0; i < count; i++) table_expect_items(fields, element_of(records[i].field_hash));
+    const struct table *fields = count ? large_fields(shard, records->key_hash, records[count - 1].key_hash, records->field_hash) : NULL;
+    for (size_t i = 0; fields && i < count; i++) table_expect(fields, element_of(records[i].field_hash));
+    for (size_t i = 0; fields && i < count; i++) table_expect_items(fields, element_of(records[i].field_hash));
 }
 
 static void seek_name(struct sought **all, size_t *count, size_t *cap, uint64_t key_hash, uint64_t field_hash, struct bytes *name) {
@@ -268,6 +271,9 @@ void units_expect(const struct shard *shard, const struct parsed *p, size_t from
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
         for (size_t i = from; i < to; i++)
             if (!i || p->units[i].key_hash != p->units[i - 1].key_hash) shard_hint(shard, p->units[i].key_hash, step);
+    const struct table *fields = to > from + 1 ? large_fields(shard, p->units[from].key_hash, p->units[to - 1].key_hash, p->units[from].field_hash) : NULL;
+    for (size_t i = from; fields && i < to; i++) table_expect(fields, element_of(p->units[i].field_hash));
+    for (size_t i = from; fields && i < to; i++) table_expect_items(fields, element_of(p->units[i].field_hash));
 }
 
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms) {

@@ -1,6 +1,7 @@
 """What a recovery costs, on SeaweedFS, at one size and at ten times that. `make bench-durable` runs it.
 
 ONLY: history, peak, ssd and bulk, separated by commas."""
+import contextlib
 import os
 import random
 import re
@@ -16,8 +17,8 @@ import seaweedfs  # noqa: E402
 import servers  # noqa: E402
 from large_keys import MB  # noqa: E402
 from proxy import Proxy  # noqa: E402
-from servers import Cluster, connected  # noqa: E402
-from stores import checkpointed, connect, flushed, on_s3, store_info, wipe  # noqa: E402
+from servers import Cluster  # noqa: E402
+from stores import checkpointed, client_of, connect, flushed, on_s3, store_info, wipe  # noqa: E402
 
 SCALES = 1, 10
 VALUE_BYTES = 1000
@@ -103,11 +104,12 @@ def measure_ssd(_):
             say(text + ", target < 5 %", read < files / 20)
 
 
-def load_seconds(members):
-    with Cluster(2, "--appendonly", "yes") as cluster, socket.create_connection(("127.0.0.1", cluster.ports[0]), 600) as s:
-        connected([connect(cluster, 0), connect(cluster, 1)])
-        head, replies = b"*%d\r\n$4\r\nSADD\r\n$1\r\nk\r\n" % (BATCH + 2), s.makefile("rb")
-        commands = [head + b"".join(b"$12\r\nuser:%07d\r\n" % n for n in range(at, at + BATCH)) for at in range(0, members, BATCH)]
+def load_seconds(port, members):
+    head = b"*%d\r\n$4\r\nSADD\r\n$1\r\nk\r\n" % (BATCH + 2)
+    commands = [head + b"".join(b"$12\r\nuser:%07d\r\n" % n for n in range(at, at + BATCH)) for at in range(0, members, BATCH)]
+    client = client_of(port)
+    servers.until(lambda: client.set("met", 1) and client.wait(1, 100) == 1)
+    with socket.create_connection(("127.0.0.1", port), 600) as s, s.makefile("rb") as replies:
         began = time.monotonic()
         for command in commands:
             s.sendall(command)
@@ -117,11 +119,31 @@ def load_seconds(members):
         return time.monotonic() - began
 
 
+def load_anneal(members):
+    with Cluster(2, "--appendonly", "yes") as cluster:
+        return load_seconds(cluster.ports[0], members)
+
+
+def load_redis(members):
+    ports = servers.free_port(), servers.free_port()
+    with contextlib.ExitStack() as stack:
+        for port, role in zip(ports, ([], ["--replicaof", "127.0.0.1", str(ports[0])])):
+            folder = stack.enter_context(tempfile.TemporaryDirectory())
+            options = "--bind", "127.0.0.1", "--dir", folder, "--appendonly", "yes", "--save", "", "--repl-diskless-sync-delay", "0"
+            stack.callback(servers.Server([servers.NEWER["redis"], "--port", str(port), *options, *role], port, folder).kill_group)
+        return load_seconds(ports[0], members)
+
+
 def measure_bulk(_):
     say(f"-- one set in commands of {BATCH} members, with a write-ahead log, until a peer has confirmed it")
-    times = [[load_seconds(500000 * scale) for scale in SCALES] for _ in range(int(os.environ.get("ROUNDS") or 3))]
-    small, large = (statistics.median(column) for column in zip(*times))
-    say(f"500,000 members {small:.2f} s, 5,000,000 members {large:.2f} s, ratio {large / small:.1f}, target <= 12", large <= 12 * small)
+    times = {load: [] for load in [load_anneal] + [load_redis] * os.path.exists(servers.NEWER["redis"])}
+    for _ in range(int(os.environ.get("ROUNDS") or 3)):
+        for load, rounds in times.items():
+            rounds.append([load(500000 * scale) for scale in SCALES])
+    for load, rounds in times.items():
+        small, large = (statistics.median(column) for column in zip(*rounds))
+        text = f"{load.__name__[len('load_'):]}: 500,000 members {small:.2f} s, 5,000,000 members {large:.2f} s, ratio {large / small:.1f}"
+        say(text + ", target <= 12", large <= 12 * small)
 
 
 PARTS = {"history": measure_history, "peak": measure_peak, "ssd": measure_ssd, "bulk": measure_bulk}
