@@ -42,16 +42,38 @@ static void sort_records(struct record *records, size_t count) {
     mem_free(keys);
 }
 
-/* Returns the log's records that the asker lacks. If a replica wrote an element several times, only the last one. Elements before `from`
- * are left out. */
-static struct record *records_beyond(const struct shard *shard, const struct vclock *asker, struct element_name from, size_t *count) {
+/* The elements of which a piece needs the records. A long replication log would otherwise be sorted as a whole for each piece. */
+struct span {
+    struct element_name from, last; /* `last` is set with `is_cut` */
+    size_t most;                    /* records, about; 0: all */
+    bool is_cut;
+};
+
+static bool span_has(const struct span *s, struct element_name name) {
+    if (s->is_cut && element_name_compare(&name, &s->last) > 0) return false;
+    return kind_of(name.field_hash) == KIND_KEY ? name.key_hash >= s->from.key_hash : element_name_compare(&name, &s->from) >= 0;
+}
+
+/* Returns how many of the records stay. The span ends after `from`, so that each piece gets further. */
+static size_t span_cut(struct span *s, struct record *records, size_t count) {
+    sort_records(records, count);
+    struct element_name last = name_of(&records[s->most]);
+    if (element_name_compare(&last, &s->from) <= 0) return count;
+    s->last = last;
+    s->is_cut = true;
+    while (!span_has(s, name_of(&records[count - 1]))) count--;
+    return count;
+}
+
+/* Returns the log's records that the asker lacks. If a replica wrote an element several times, only the last one. */
+static struct record *records_beyond(const struct shard *shard, const struct vclock *asker, struct span *span, size_t *count) {
     struct record *found = mem_alloc((replication_of(shard)->log.count + 1) * sizeof *found), record;
-    size_t n = 0, kept = 0;
+    size_t n = 0, kept = 0, cut_at = span->most ? 2 * span->most : SIZE_MAX;
     for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);) {
         if (dot_counter(record.dot) <= vclock_get(asker, dot_replica(record.dot))) continue;
         record.field_hash = element_of(record.field_hash);
-        struct element_name name = name_of(&record);
-        if (!from.key_hash || kind_of(name.field_hash) == KIND_KEY || element_name_compare(&name, &from) >= 0) found[n++] = record;
+        if (span_has(span, name_of(&record))) found[n++] = record;
+        if (n >= cut_at) cut_at = 2 * (n = span_cut(span, found, n));
     }
     sort_records(found, n);
     for (size_t i = 0; i < n; i++) {
@@ -460,7 +482,7 @@ static void write_head(const struct shard *shard, struct wire_writer *w, const s
         floors_write(shard, w, r->asker);
     }
     if (r->mask.bits) wire_bytes(w, bytes_of(r->mask.bits, mask_bytes(&r->refinement)));
-    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, (struct element_name){0}, &count) : NULL;
+    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &(struct span){0}, &count) : NULL;
     if (all) records = all;
     if (r->marks) count = 0;
     if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_FAR_LINKS) list_bases(shard, &r->first, records, count, &bases);
@@ -505,7 +527,7 @@ static void write_refilled_lean(struct shard *shard, struct wire_writer *w, uint
 
 /* The end of the last piece: ghosts, and the keys whose values have come back, since they may have been ghosts when their piece was written. */
 static void write_evicted(struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
-    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, (struct element_name){0}, &count) : NULL;
+    struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &(struct span){0}, &count) : NULL;
     const uint64_t *hashes;
     size_t refilled = 0;
     bool noted = refills_since(shard, r->filled, &hashes, &refilled), omits = r->left_out || r->large_bytes;
@@ -527,7 +549,8 @@ static void write_evicted(struct shard *shard, struct wire_writer *w, const stru
 static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *r, size_t bytes_max) {
     bool by_names = r->scope == SCOPE_NAMED || r->pass, begins = !r->at.key_hash && !r->at.field_hash;
     size_t count = 0, head = w->body.len;
-    struct record *records = by_names ? records_beyond(shard, &r->since, r->at, &count) : NULL;
+    struct span span = {r->at, .most = bytes_max == SIZE_MAX ? 0 : piece_end(0, r->pass, r->marks ? r->marks->most : 8 * shard_step_most(shard))};
+    struct record *records = by_names ? records_beyond(shard, &r->since, &span, &count) : NULL;
     void *names = by_names ? records_find_names(shard, records, count) : NULL; /* the records point into it */
     struct answer_writer marker = {.wire = w, .marks = r->marks};
     size_t marked = r->marks ? r->marks->list.len : 0;
@@ -535,7 +558,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
         mark(&marker, (struct unit_mark){.what = MARKS_HEAD});
         vclock_fini(&r->until);
         vclock_copy(&r->until, &shard->context.applied);
-        write_head(shard, w, r, records, count);
+        if (!span.is_cut) write_head(shard, w, r, records, count);
     }
     size_t units = w->body.len;
     struct answer_writer a = {.wire = w, .mask = r->mask.bits && !r->pass ? &r->mask : NULL, .end = piece_end(units, r->pass, bytes_max),
@@ -547,6 +570,10 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
         write_named(shard, &a, records, count);
     else
         shard_each_from(shard, &r->at, &r->name, r->may_grow ? write_counted : write_whole, &a);
+    if (span.is_cut && !a.full) {
+        if (element_name_compare(&a.at, &span.last) < 0) a.at = span.last, a.siblings = 0;
+        a.full = true;
+    }
     if (r->may_grow) *r->may_grow = !a.reads_left;
     r->left_out = r->left_out || a.left_out;
     if (begins && !a.full) write_evicted(shard, w, r, records, count);
