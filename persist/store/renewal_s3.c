@@ -76,10 +76,10 @@ static bool fetch_and_wait(struct s3_client *s) {
     return progress == ROLE_DONE;
 }
 
-/* A service that throttles or fails is there, so requests ask it again. */
+/* A service that throttles is there, so requests ask it again. */
 static bool is_overloaded(struct renewal *r) {
     long status = http_status(&r->fetch.http);
-    return status == 429 || status >= 500;
+    return status == 429 || status == 503;
 }
 
 enum status renewal_open(struct s3_client *client, struct buf *error) {

@@ -131,6 +131,7 @@ STORY(receipts_end_when_this_node_starts_over) {
 
 STORY(a_digest_with_ghosts_does_not_count_and_an_older_one_counts_for_its_own_writes_at_most) {
     begin_heard("a");
+    for (int i = 0; i < 3; i++) writes('m', 0, 1);
     tells('a', .heartbeat = 2, .shards = "1 0 0 [m1]");
     tells('a', .heartbeat = 4, .flags = LACKS_VALUES, .shards = "1 0 0 [m3]");
     tells('a', .heartbeat = 3, .shards = "1 0 0 [m2]");

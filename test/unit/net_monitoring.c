@@ -69,7 +69,8 @@ TEST(info_describes_the_process) {
     gossip_pause(a->node->gossip, true);
     assert_like(fields(a, "gossip"), "gossip_paused:1 gossip_strangers:6 gossip_strangers_ended:7 ~");
     a->host.loading = a->host.joining = true;
-    assert_like(fields(a, "persistence"), "loading:1 joining:1 joining_shards_left:0 joining_stage:peers joining_stalled_ms:0 rdb_bgsave_in_progress:0 rdb_last_save_time:1700001000 "
+    assert_like(fields(a, "persistence"), "loading:1 loading_start_time:1700001000 loading_total_bytes:0 loading_loaded_bytes:0 loading_loaded_perc:0 "
+                "loading_eta_seconds:0 joining:1 joining_shards_left:0 joining_stage:peers joining_stalled_ms:0 rdb_bgsave_in_progress:0 rdb_last_save_time:1700001000 "
                 "rdb_last_bgsave_status:ok rdb_changes_since_last_save:0 rdb_saves:0 aof_enabled:0 aof_rewrite_in_progress:0 aof_last_bgrewrite_status:ok aof_last_write_status:ok "
                 "~ object_store_enabled:0 ");
     stop();

@@ -68,7 +68,7 @@ static void boot(const char *options) {
 }
 
 static bool halt(void) {
-    bool well = durable_close(durable, false, INT64_MAX).well;
+    bool well = durable_close(durable, false, clock_us + 5000000).well;
     hurried = false;
     assert_true(!a->node->keeper && !a->node->archive);
     close_home(a);
@@ -230,7 +230,7 @@ TEST(a_store_that_fails_is_waited_for_a_while) {
     hurried = true;
     assert_true(halt());
     assert_in_range(clock_us - began_us, 5000000, 5100000);
-    assert_like(logged(), "~# object store: ~# the last writes are not in the object store: it did not answer in time\n");
+    assert_like(logged(), "~# object store: ~# the last writes are not in the object store: it did not answer in time: ~error\n");
     began_us = clock_us;
     boot(STORE "object-store-patience-ms 5000");
     assert_in_range(clock_us - began_us, 5000000, 5100000);
