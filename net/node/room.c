@@ -65,8 +65,9 @@ static bool watches_use(const struct node *node) {
 
 static void say_whether_it_fills(struct node *node, uint64_t most) {
     bool has_room = !most || node_mem_about(node) < (node->tier ? most + most / SLACK_PART : most - most / 6);
-    gossip_fills(node->gossip, has_room && (!node->tier || tier_takes_more(node->tier)) && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed));
-    if (!node->tier) gossip_is_full(node->gossip, !has_room);
+    bool fills = has_room && (!node->tier || tier_takes_more(node->tier)) && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed);
+    gossip_fills(node->gossip, fills);
+    if (!node->tier) gossip_is_full(node->gossip, !fills);
     bool is_volatile = most && atomic_load_explicit(&node->room.policy, memory_order_relaxed) <= ROOM_VOLATILE_TTL;
     gossip_keeps_persistent(node->gossip, is_volatile && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed) && !room_is_short(node));
 }

@@ -5,6 +5,7 @@
 #include "gossip_puppets.h"
 
 #define NO_LIMIT "18446744073709551615"
+#define DROPS " 18446744073709551615 " /* in ROOM, before whether some node has dropped a value */
 
 static uint64_t key; /* the hash of a key of shard 1 that node 9 wrote, and that is evicted here */
 
@@ -278,16 +279,16 @@ static void a_node_tells_the_least_room_that_it_ever_had(void **state) {
     (void)state;
     start_with(1);
     watch(SENT(ROOM) | WAKES | TIMES);
-    say(1, MESSAGE_ROOM, "100 0");
-    say(1, MESSAGE_ROOM, "100 1");
+    say(1, MESSAGE_ROOM, "100 0 0 0" DROPS "0");
+    say(1, MESSAGE_ROOM, "100 1 0 0" DROPS "0");
     run_until(1050);
-    expect("0 n1: room " NO_LIMIT " 0 0 0");
+    expect("0 n1: room " NO_LIMIT " 0 0 0" DROPS "0");
     for (int i = 0; i < 2; i++) {
         assert_true(gossip_may_sleep(g));
         gossip_evicts(g, 500);
         expect(i ? "" : "1050 wake");
-        say(1, MESSAGE_ROOM, "100 1");
-        expect(i ? "" : "1050 all: room 500 1 0 0");
+        say(1, MESSAGE_ROOM, "100 1 0 0" DROPS "0");
+        expect(i ? "" : "1050 all: room 500 1 0 0" DROPS "0");
     }
     gossip_awake(g);
     puppets.talks[1] = true;
@@ -296,7 +297,21 @@ static void a_node_tells_the_least_room_that_it_ever_had(void **state) {
     gossip_too_small(g, true);
     run_until(3100);
     digest_from(1, .has = {"@1:1"});
-    expect("2050 all: room 300 1 1 0; 3050 all: room 300 1 1 0");
+    expect("2050 all: room 300 1 1 0" DROPS "0; 3050 all: room 300 1 1 0" DROPS "0");
+}
+
+static void drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_as_having_some(void **state) {
+    (void)state;
+    start_with(1);
+    watch(SENT(ROOM));
+    say(1, MESSAGE_ROOM, NO_LIMIT " 0");
+    say(1, MESSAGE_ROOM, "100 0 0 0" DROPS "0");
+    assert_false(gossip_has_met_drops(g));
+    say(1, MESSAGE_ROOM, "100 0");
+    say(1, MESSAGE_ROOM, "100 0 0 0" DROPS "0");
+    assert_true(gossip_has_met_drops(g));
+    run_until(1050);
+    expect("n1: room " NO_LIMIT " 0 0 0" DROPS "1");
 }
 
 static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
@@ -398,6 +413,7 @@ int main(void) {
         puppet_test(a_shard_that_a_slow_script_has_is_skipped),
         puppet_test(malformed_fetches_and_answers_are_refused),
         puppet_test(a_node_tells_the_least_room_that_it_ever_had),
+        puppet_test(drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_as_having_some),
         puppet_test(a_member_is_too_small_for_3_s_after_it_said_so),
         puppet_test(a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all),
         puppet_test(a_node_judges_itself_by_the_most_room_that_it_ever_had),

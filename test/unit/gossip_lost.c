@@ -6,6 +6,7 @@
 #include "gossip_puppets.h"
 
 #define NO_LIMIT "18446744073709551615"
+#define DROPS " 18446744073709551615 " /* in ROOM, before whether some node has dropped a value */
 #define WRITER 9
 
 static struct mem_total memory;
@@ -405,7 +406,7 @@ static void readiness_waits_for_a_silent_member_until_it_is_down(void **state) {
     }
 }
 
-static void a_node_with_a_limit_is_ready_with_ghosts_and_fetches_only_while_it_has_room(void **state) {
+static void a_full_node_is_ready_with_ghosts_and_fetches_only_while_it_has_room(void **state) {
     (void)state;
     memory = (struct mem_total){0};
     config.memory = puppets.shards[1]->config.total = &memory;
@@ -414,6 +415,9 @@ static void a_node_with_a_limit_is_ready_with_ghosts_and_fetches_only_while_it_h
     gossip_evicts(g, 1 << 20);
     digest_from(11, .heartbeat = 2);
     run(2000);
+    assert_false(gossip_has_values(g));
+    gossip_is_full(g, true);
+    run(config.heartbeat_ms);
     assert_true(gossip_has_values(g));
     expect("");
     gossip_fills(g, true);
@@ -432,7 +436,7 @@ static void digests_have_the_number_of_a_pass_until_another_ghost_comes(void **s
     watch(SENT(ROOM));
     answer(11, 1, HAS_GHOST);
     run(1);
-    expect("n11: room " NO_LIMIT " 0 0 1");
+    expect("n11: room " NO_LIMIT " 0 0 1" DROPS "1");
     for (uint64_t pass = 2; pass--; ghost_arrives("other", "f")) {
         digest_from(11, .heartbeat = 2, .flags = WANTS_ANSWER);
         run(10);
@@ -489,7 +493,7 @@ static void a_node_learns_the_room_of_a_member_that_is_away_from_the_others(void
     assert_int_equal(room_of(member(3)), UINT64_MAX); /* it is heard, and will tell itself */
     watch(SENT(ROOM));
     say(1, MESSAGE_ROOM, "500 2 0 0 2 300");
-    expect("n1: room 500 0 0 0 2 400");
+    expect("n1: room 500 0 0 0" DROPS "1 2 400");
 }
 
 /* ---------------------------------------------------------------- hand-over */
@@ -690,7 +694,7 @@ int main(void) {
         puppet_test(far_members_need_not_be_asked_if_a_neighbour_has_joined),
         puppet_test(a_value_that_is_still_arriving_is_awaited_beyond_the_patience),
         puppet_test(readiness_waits_for_a_silent_member_until_it_is_down),
-        puppet_test(a_node_with_a_limit_is_ready_with_ghosts_and_fetches_only_while_it_has_room),
+        puppet_test(a_full_node_is_ready_with_ghosts_and_fetches_only_while_it_has_room),
         puppet_test(digests_have_the_number_of_a_pass_until_another_ghost_comes),
         puppet_test(passes_that_get_nothing_come_ever_more_seldom),
         puppet_test(a_node_relies_on_a_member_that_lacks_values_once_its_pass_has_asked_this_node),
