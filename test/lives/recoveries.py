@@ -8,10 +8,8 @@ from nodes import until
 
 
 def draw(plan):
-    """Judges of groups, voters, leaves and full caches expect that some node runs."""
-    is_plain = not (plan.has_groups or plan.voters or plan.has_leaves or any(plan.limits))
-    may_replace = plan.ssds_have_room and sum(plan.ssds) > 1 and not (plan.has_groups or plan.voters)
-    return [all_stop_beside_slow_store] * (plan.store and is_plain) + [ssd_nodes_replaced_in_turn] * may_replace
+    may_replace = plan.ssds_have_room and sum(plan.ssds) > 1
+    return [all_stop_beside_slow_store] * plan.store + [ssd_nodes_replaced_in_turn] * may_replace
 
 
 def all_stop_beside_slow_store(life, rng):

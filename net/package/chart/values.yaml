@@ -110,7 +110,7 @@ ipv6: false  # true if the first address of a pod is of IPv6
 networkPolicy: true
 
 # A pod that is deleted serves for drainSeconds, until the service sends it no new clients. Then it waits up to
-# shutdownTimeoutSeconds for its peers. Then it has closeSeconds for its log and the object store.
+# shutdownTimeoutSeconds for its peers and the object store. Then it has closeSeconds for its log.
 drainSeconds: 5
 shutdownTimeoutSeconds: 10
 closeSeconds: 30
