@@ -494,7 +494,8 @@ static void check_listing(struct run *r, uint32_t index, uint32_t whole) {
     buf_put_bytes(&keys, client_await(r, index, 2, (const char *[]){"KEYS", "*"}));
     world_run(r->world, world_now_us(r->world) + 2000 * same_time_ms(r));
     client_touches(r, whole); /* or its KEYS may repair an expiry, and list a key by a write that the digests lack */
-    if (all_agree(r) && digest_of(r, index) == digest && !evicted_on(r, whole)) {
+    bool is_refused = r->swarm.dead && *keys.data == '-'; /* rightly: a member that is down may have a key that no other names */
+    if (!is_refused && all_agree(r) && digest_of(r, index) == digest && !evicted_on(r, whole)) {
         r->counts.listings++;
         for (struct bytes all = client_ask(r, whole, 2, (const char *[]){"KEYS", "*"}); !r->failed && next_text(&all, key, sizeof key);)
             if (!lists(buf_bytes(&keys), key)) run_fail(r, index, "KEYS lacks %s, which n%u has", key, whole);
