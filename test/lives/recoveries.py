@@ -33,4 +33,6 @@ def ssd_nodes_replaced_in_turn(life, rng):
         node.stop(has_left=True)
         node.wipe()
         node.start()
+        if life.seats:
+            life.seats.fill()  # a new machine is not ready before it has its vote
         until(life.patience_s, node.is_ready, lambda: 'a new node with an SSD does not get ready')
