@@ -8,8 +8,7 @@ from nodes import until
 
 
 def draw(plan):
-    may_replace = plan.ssds_have_room and sum(plan.ssds) > 1
-    return [all_stop_beside_slow_store] * plan.store + [ssd_nodes_replaced_in_turn] * may_replace
+    return [all_stop_beside_slow_store] * plan.store + [ssd_nodes_replaced_in_turn] * (sum(plan.ssds) > 1)
 
 
 def all_stop_beside_slow_store(life, rng):
