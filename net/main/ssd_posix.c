@@ -4,6 +4,7 @@
 #include <semaphore.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <time.h>
 
 #include "core/config_posix.h"
 #include "core/log.h"
@@ -37,6 +38,8 @@ static void has_read(void *ssd) {
     struct app *a = ((struct ssd_threads *)ssd)->app;
     if (a->clients) clients_wake(a->clients);
 }
+
+static void pause_load(void) { nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL); }
 
 static void *run_reader(void *ssd) {
     struct ssd_threads *t = ssd;
@@ -95,7 +98,7 @@ static void warn_of_size(struct app *a, const char *dir) {
 
 static bool open_dir(struct ssd_threads *t, const char *dir, struct buf *why) {
     struct app *a = t->app;
-    struct tier_config config = {.bytes_max = (uint64_t)config_integer(a->config, OPTION_SSD_MAX_SIZE), ring, has_read, t};
+    struct tier_config config = {.bytes_max = (uint64_t)config_integer(a->config, OPTION_SSD_MAX_SIZE), ring, has_read, t, pause_load};
     enum status keys = config_read_keys(a->config, OPTION_SSD_KEY_FILE, KEYRING_SSD, &config.keys, why);
     if (keys != STATUS_OK && why->len) return false;
     if (mkdir(dir, 0750) != 0 && errno != EEXIST) return BUF_FAIL(why, "cannot create it: %s", strerror(errno));

@@ -6,8 +6,8 @@ import pytest
 import redis
 from servers import Cluster, until
 from slow_links import Links, spawn
-from stores import connect, wipe
-from test_ssd import EDGE, LOG, MANY, OPTIONS, SOME, change, check, cool, nodes, number, pages, size_of, ssd, started, write
+from stores import connect, flushed, on_directory, wipe
+from test_ssd import EDGE, LOG, MANY, MEMORY, OPTIONS, SOME, change, check, cool, nodes, number, pages, size_of, ssd, started, write
 
 
 @pytest.mark.parametrize("log", [[], LOG], ids=["a checkpoint", "a log"])
@@ -22,6 +22,25 @@ def test_a_clean_restart_reads_an_index_in_place_of_the_files(tmp_path, log):
             client = started(cluster, 0)
             assert number(client, "ssd_read_bytes") < size_of(tmp_path / "ssd") / 20
             check(client, values)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("source", ["log", "store"])
+def test_a_load_of_more_rewrites_than_the_ssd_holds_keeps_the_limit(tmp_path, source):
+    store = on_directory(tmp_path / "store") if source == "store" else []
+    with nodes([*ssd(tmp_path / "ssd", 16 * MEMORY), *LOG, *store, "--auto-aof-rewrite-percentage", "0"]) as (cluster, client):
+        for version in range(5):
+            values = write(client, pages(MANY, version=version))
+            if store:
+                flushed(client)
+        cluster.nodes[0].kill()
+        for path in (tmp_path / "ssd").glob("anneal-ssd.*"):  # they would keep their room until the load ends
+            path.unlink()
+        if store:
+            wipe(cluster, 0)
+        client = started(cluster, 0)
+        assert number(client, "used_memory_peak") < 3 * MEMORY  # the values take ten times MEMORY
+        check(client, values)
 
 
 @pytest.mark.parametrize("fault", ["cut", "damaged", "outdated"])

@@ -52,7 +52,7 @@ static bool has_new_checkpoint(struct tier *t, struct keeper *keeper, const stru
     return false;
 }
 
-/* The write that has made a record dead must be safe before the record goes. */
+/* The write that has made a record dead must be safe before the record goes. One that a load has read is safe where it came from. */
 bool persistence_allows_removal(struct tier *t) {
     struct keeper_status s = {0};
     struct keeper *keeper = t->node->keeper;
@@ -63,7 +63,7 @@ bool persistence_allows_removal(struct tier *t) {
         t->owes_checkpoint = false;
         t->awaited_save = 0;
     }
-    return has_loaded && !t->owes_checkpoint && (!s.logs || keeper_secure(keeper, false, false));
+    return !t->owes_checkpoint && (atomic_load(&t->node->room.replays) || !s.logs || keeper_secure(keeper, false, false));
 }
 
 /* Without a write-ahead log, a crash goes back to the last checkpoint. A key that was renamed or overwritten since needs its old record. */
@@ -145,9 +145,16 @@ void persistence_follow_store(struct tier *t) {
     if (!t->store_runs && archive) begin_search(t, archive);
 }
 
+/* A load rewrites values faster than their dead records are removed. So it waits for room, as a client would. */
+static bool awaits_room(struct tier *t) {
+    const struct room *room = &t->node->room;
+    return t->config.pause && atomic_load(&room->replays) && atomic_load(&room->spill.is_refused) && atomic_load(&room->spill.short_us) &&
+           tier_now_us(t) < atomic_load(&room->spill.coming_us);
+}
+
 /* Values that do not fit on the SSD are evicted, as on a node without an SSD. */
 static void spill_or_drop(struct tier *t, const struct replay_values *memory) {
-    tier_make_room(t);
+    for (tier_make_room(t); awaits_room(t); tier_make_room(t)) t->config.pause();
     if (atomic_load(&t->node->room.spill.is_refused) && atomic_load(&t->node->room.spill.short_us))
         memory->make_room(memory->self);
     else if (atomic_load(&t->node->room.spill.short_us))

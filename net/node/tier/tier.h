@@ -19,6 +19,7 @@ struct tier_config {
     void (*ring)(void *arg, enum tier_thread thread); /* wakes one thread of this kind */
     void (*has_read)(void *arg);                      /* clients that wait for values may go on */
     void *arg;
+    void (*pause)(void); /* a loading thread lets the others work for a moment. NULL: there are no others */
 };
 
 /* Becomes node->tier, which node_free frees. Call it before the node has keys, and before room_set. */
