@@ -62,6 +62,7 @@ enum status tier_open(struct node *node, const struct tier_config *config, struc
     rwlock_init(&t->persistence_lock, LOCK_TIER_PERSISTENCE);
     persistence_init(t);
     node->tier = t;
+    gossip_spills(node->gossip, INT64_MAX); /* before room_set too, or an answer would unpin keys that it has not pinned */
     room_begin_replay(&node->room);
     for (uint32_t i = 0; i < node->shard_count; i++) shard_spill_to(node->shards[i], &t->port);
     return ssd_find_files(t->ssd, error);
