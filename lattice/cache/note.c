@@ -4,6 +4,7 @@
 
 #include "core/big_endian.h"
 #include "core/hlc.h"
+#include "core/minmax.h"
 #include "core/rng.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
@@ -361,12 +362,22 @@ static uint64_t version_of(uint64_t clock, struct replica_id writer) {
     return (clock - (EPOCH_MS << 16)) << 8 | (note_writer_bits(writer) & UINT8_MAX);
 }
 
+/* Not that of the newest write: among equal clocks, an increment could lower that version by as much as it adds. */
+static uint64_t highest_version(const struct replicas *replicas, const struct element *e) {
+    const struct sibling *newest = element_newest(e, replicas);
+    uint64_t highest = newest ? version_of(clock_of(newest->clock), replicas_id(replicas, dot_replica(newest->dot))) : 0;
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        const struct increment *increment = &e->increments[i];
+        if (increment_live(increment)) highest = max_u64(highest, version_of(clock_of(increment->clock), replicas_id(replicas, increment->replica)));
+    }
+    return highest;
+}
+
 uint64_t shard_version(const struct shard *shard, const struct key *key, const struct note *note) {
     shard_assert_held(shard);
     struct view view;
     const struct element *e = key_string_element(key, &view);
-    struct age age = shard_age(shard, e);
-    uint64_t version = version_of(age.clock, age.id);
+    uint64_t version = highest_version(shard->config.replicas, e);
     if (note && note->stale > version) version = note->stale;
     for (uint32_t i = 0; i < e->increment_count; i++) version += increment_live(&e->increments[i]) ? e->increments[i].n - e->increments[i].gen + 1 : 0;
     uint64_t soft = note ? note_purges(shard, note).clock[PURGE_SOFT] : 0;

@@ -64,7 +64,8 @@ struct tag shard_tag_of_hash(const struct shard *shard, uint64_t hash, int64_t n
 struct purge note_purges(const struct shard *shard, const struct note *note);
 
 /* A number that changes with each write of a string, grows with time, and is the same on all nodes that have the same writes. It also changes
- * when the value becomes stale. Two concurrent writes have the same version with a chance of 1 in 256, and only if they have the same clock. */
+ * when the value becomes stale. Two concurrent writes have the same version with a chance of 1 in 256, and only if they have the same clock.
+ * A SET that arrives after a later, concurrent increment does not change it. */
 uint64_t shard_version(const struct shard *shard, const struct key *key, const struct note *note);
 uint64_t shard_new_version(struct shard *shard, int64_t now_ms); /* one that no value has had; for `stale` and for leases */
 

@@ -682,6 +682,19 @@ static void an_increment_changes_the_version_even_if_its_clock_is_earlier(void *
     assert_int_equal(shard_version(node[A], stored(A, "k"), NULL), version + 1);
 }
 
+static void a_concurrent_increment_with_the_same_clock_raises_the_version(void **state) {
+    (void)state;
+    for (int from = A; from <= D; from++)
+        for (int to = A; to <= D; to++, start_again()) {
+            if (from == to) continue;
+            incr(from, "k");
+            incr(to, "k");
+            uint64_t version = shard_version(node[to], stored(to, "k"), NULL);
+            push(from, to);
+            assert_true(shard_version(node[to], stored(to, "k"), NULL) > version);
+        }
+}
+
 static void each_soft_purge_changes_the_version(void **state) {
     (void)state;
     struct note note;
@@ -955,6 +968,7 @@ int main(void) {
         CASE(a_note_does_not_count_for_a_concurrent_value),
         CASE(a_note_only_replaces_one_with_the_same_tags),
         CASE(an_increment_changes_the_version_even_if_its_clock_is_earlier),
+        CASE(a_concurrent_increment_with_the_same_clock_raises_the_version),
         CASE(each_soft_purge_changes_the_version),
         CASE(a_lease_ends_with_its_time_or_with_its_value),
         CASE(leases_without_a_value_are_removed_when_the_last_one_ends),
