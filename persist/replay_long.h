@@ -7,9 +7,9 @@
 /* ------------------------------------------------------------ replay_long.c */
 
 void long_image_begin(const struct replay *r, uint32_t shard, struct replay_slices *s, size_t elements); /* drops the slices so far */
-void long_image_prepare(struct replay_slices *s); /* image_prepare */
-bool long_image_go_on(struct replay_slices *s);   /* image_go_on */
-bool long_image_pack(struct replay_slices *s);    /* moves a slice to s->tail. True, and s->packing is freed, after the last one */
+void long_image_prepare(struct replay_slices *s);                                                        /* image_prepare */
+bool long_image_go_on(struct replay_slices *s);                                                          /* image_go_on */
+bool long_image_pack(struct replay_slices *s); /* moves a slice to s->tail. True, and s->packing is freed, after the last one */
 void long_image_free(struct long_image *l);
 
 enum replay_form { REPLAY_WHOLE, REPLAY_PIECE, REPLAY_LAST_PIECE };

@@ -21,14 +21,16 @@ bool copies_may_dial(struct gossip *g, struct bytes table) {
 /* Releases before 0.5.0 do not tell their store. */
 static bool has_other_store(const struct gossip *g, struct replica_id sender, const struct card *card) {
     if (card->tells_store) return card->store && g->config.store && card->store != g->config.store;
-    return !card->process.told || process_is_senior(card->process.started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
+    return !card->process.told ||
+           process_is_senior(card->process.started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
 }
 
 bool copies_admit(struct gossip *g, struct replica_id sender, const struct card *card) {
     if (!(g->config.restores || card->process.flags & CARD_RESTORES) || !*card->address || !has_other_store(g, sender, card)) return true;
     if (is_time_to_note(g, &g->copies.noted_us))
-        gossip_note(g, "node %s is refused: %s has restore-from, and the two have different object stores. A restore starts a new cluster, so "
-                       "keep the old nodes out of its join",
+        gossip_note(g,
+                    "node %s is refused: %s has restore-from, and the two have different object stores. A restore starts a new cluster, so "
+                    "keep the old nodes out of its join",
                     gossip_node_name(sender.node, card->address).text, g->config.restores ? "this node" : "it");
     if (g->config.restores && !g->own.joined) g->copies.original_us = g->now.mono_us;
     foreign_look(g);

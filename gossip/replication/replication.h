@@ -254,9 +254,9 @@ struct replication {
         atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
         atomic_bool has_met_drops;   /* a member has reported them: see gossip_has_met_drops */
         bool has_told_drops;
-        atomic_bool is_full; /* see gossip_is_full */
-        bool has_met_larger;         /* see COMPANY_UNMET */
-        atomic_bool too_small;       /* see gossip_too_small */
+        atomic_bool is_full;                                        /* see gossip_is_full */
+        bool has_met_larger;                                        /* see COMPANY_UNMET */
+        atomic_bool too_small;                                      /* see gossip_too_small */
         atomic_bool is_volatile, has_volatile_peer, reaches_larger; /* see elsewhere.h */
         _Atomic uint32_t small_neighbours;
         _Atomic int64_t needs_holder_us; /* until when gossip_needs_holder applies */

@@ -16,7 +16,8 @@ struct deleted {
 };
 
 void deleted_note(struct deleted *d, const struct shard *shard);
-void deleted_spare_own(struct deleted *d, const struct shard *shard, uint64_t after); /* the shard may never have had its writes after this one */
+void deleted_spare_own(struct deleted *d, const struct shard *shard,
+                       uint64_t after); /* the shard may never have had its writes after this one */
 void deleted_repeat(const struct deleted *d, struct shard *shard, int64_t now_ms);
 void deleted_fini(struct deleted *d);
 bool key_dots_exceed(struct shard *shard, uint64_t key_hash, const struct vclock *vector); /* checks live writes, including evicted ones */

@@ -17,17 +17,18 @@
 #define LINE_BYTES_MOST 65536U
 #define SENT_BYTES_MOST (1U << 20)
 
-static const char USAGE[] = "Usage: anneal-server --backup FILE URL [--partial] [--patience SECONDS] [--tls-... VALUE]\n"
-                            "       anneal-server --restore FILE URL [--replace | --missing] [--partial] [--patience SECONDS] [--tls-... VALUE]\n\n"
-                            "URL is any node of the cluster: redis://[user:password@]host:port, or rediss:// for TLS.\n"
-                            "An empty or missing password is taken from the variable REDISCLI_AUTH.\n\n"
-                            "  --partial    accept a backup without the writes of unreachable members, or without lost values\n"
-                            "  --replace    restore into a cluster that has keys, and overwrite them\n"
-                            "  --missing    restore only the keys that the cluster lacks, as after a FLUSHALL\n"
-                            "  --patience   how long to try again when a part cannot be had [30]\n"
-                            "  --rename-command 'COMMAND NAME'   for each command that the node has renamed\n"
-                            "  --tls-ca-cert-file, --tls-cert-file and --tls-key-file are as for a node\n\n"
-                            "anneal-inspect FILE verify checks a backup.\n";
+static const char USAGE[] =
+    "Usage: anneal-server --backup FILE URL [--partial] [--patience SECONDS] [--tls-... VALUE]\n"
+    "       anneal-server --restore FILE URL [--replace | --missing] [--partial] [--patience SECONDS] [--tls-... VALUE]\n\n"
+    "URL is any node of the cluster: redis://[user:password@]host:port, or rediss:// for TLS.\n"
+    "An empty or missing password is taken from the variable REDISCLI_AUTH.\n\n"
+    "  --partial    accept a backup without the writes of unreachable members, or without lost values\n"
+    "  --replace    restore into a cluster that has keys, and overwrite them\n"
+    "  --missing    restore only the keys that the cluster lacks, as after a FLUSHALL\n"
+    "  --patience   how long to try again when a part cannot be had [30]\n"
+    "  --rename-command 'COMMAND NAME'   for each command that the node has renamed\n"
+    "  --tls-ca-cert-file, --tls-cert-file and --tls-key-file are as for a node\n\n"
+    "anneal-inspect FILE verify checks a backup.\n";
 
 static atomic_bool stops;
 

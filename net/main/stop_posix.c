@@ -21,9 +21,9 @@
 #include "net/node/mesh.h"
 
 #define LOOK_US INT64_C(5000)
-#define ASK_US INT64_C(200000)   /* the interval between polls of the peers */
-#define GRACE_US INT64_C(250000) /* even without a timeout, the peers get this long to confirm writes */
-#define STORE_US_MIN INT64_C(5000000) /* even without a timeout, the object store gets this long */
+#define ASK_US INT64_C(200000)          /* the interval between polls of the peers */
+#define GRACE_US INT64_C(250000)        /* even without a timeout, the peers get this long to confirm writes */
+#define STORE_US_MIN INT64_C(5000000)   /* even without a timeout, the object store gets this long */
 #define LAST_WRITES_US INT64_C(1000000) /* for what peers have left to this node while it waited */
 #define LAST_FRAMES_US INT64_C(20000)
 
@@ -167,7 +167,8 @@ static bool log_unstored(const struct durable_end *end, bool has_left) {
     if (!end->store_lacks || (end->on_disk && !has_left)) return false;
     const char *cause = "the object store has not taken them in time (shutdown-timeout), and no disk and no node that stays has them";
     if (end->unstored)
-        log_line(LOG_WARNING, "up to %llu writes of the last %.1f s are lost: %s", (unsigned long long)end->unstored, (double)end->behind_us / 1e6, cause);
+        log_line(LOG_WARNING, "up to %llu writes of the last %.1f s are lost: %s", (unsigned long long)end->unstored,
+                 (double)end->behind_us / 1e6, cause);
     else
         log_line(LOG_WARNING, "recent writes, as those of a node that has stopped before, may be lost: %s", cause);
     return true;

@@ -304,7 +304,8 @@ bool node_finish_load(struct node *node, struct buf *error) {
         shard_unlock(shard);
     }
     /* The files do not say why a value is missing. A node with little data has not had it yet. */
-    if (lacked && room_evicts(node) && node_mem_about(node) > atomic_load(&node->room.most) / 2) atomic_store(&node->memory.has_dropped, true);
+    if (lacked && room_evicts(node) && node_mem_about(node) > atomic_load(&node->room.most) / 2)
+        atomic_store(&node->memory.has_dropped, true);
     if (lacked)
         log_line(LOG_WARNING,
                  "the values of %" PRIu64 " keys are missing from what this node has loaded: they were evicted, or in an ssd-dir that it "

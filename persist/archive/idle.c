@@ -55,7 +55,8 @@ bool idle_ends_check(struct archive *a) {
     const struct polls *p = &a->compactor.polls;
     uint64_t before = i->list_hash;
     i->list_hash = 0;
-    for (size_t k = 0; k < p->count; k++) i->list_hash = with_number(with_number(i->list_hash, p->streams[k].writer.incarnation), p->streams[k].segments);
+    for (size_t k = 0; k < p->count; k++)
+        i->list_hash = with_number(with_number(i->list_hash, p->streams[k].writer.incarnation), p->streams[k].segments);
     if (i->list_hash != before) i->changed_us = a->now.mono_us;
     i->list_at_us = a->now.mono_us + a->config.idle_us;
     if (i->is_quiet && i->list_hash == before && ++i->lists % WHOLE_EVERY) return true;

@@ -40,7 +40,8 @@ void polls_list(struct archive *a, bool is_for_marks) {
     l->takes_one_page = !is_for_marks;
     l->bounds.skips_others = is_for_marks;
     for (size_t i = 0; i < p->count; i++)
-        if (!is_for_marks || tail_is_open(a, p->streams[i].writer)) bounds_add(&l->bounds, p->streams[i].writer)->first = p->streams[i].segments;
+        if (!is_for_marks || tail_is_open(a, p->streams[i].writer))
+            bounds_add(&l->bounds, p->streams[i].writer)->first = p->streams[i].segments;
     if (is_for_marks) bounds_add(&l->bounds, a->config.self);
     p->from = (struct replica_id){0};
     if (is_for_marks || !p->is_long) return;
@@ -102,7 +103,8 @@ void polls_count_from(struct archive *a, const struct manifest *m) {
     for (uint32_t i = 0; i < m->mark_count; i++) bounds_add(&marked, m->marks[i].writer);
     for (size_t i = 0; i < p->count; i++) { /* a stream that has lost its mark was deleted */
         const struct polled *s = &p->streams[i];
-        if (!s->marked || bounds_place_of(&marked, s->writer, 0) == BOUNDS_WITHIN) p->streams[kept++] = (struct polled){s->writer, s->segments, 0, 0, 0};
+        if (!s->marked || bounds_place_of(&marked, s->writer, 0) == BOUNDS_WITHIN)
+            p->streams[kept++] = (struct polled){s->writer, s->segments, 0, 0, 0};
     }
     p->count = kept;
     bounds_fini(&marked);

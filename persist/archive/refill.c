@@ -80,8 +80,8 @@ static bool choose_parts(struct archive *a) {
     struct manifest m = {0};
     struct object object;
     struct text_reader text = {0};
-    bool is_read =
-        open_fetched(a, &r->fetch, OBJECT_MANIFEST, &object, &text) && archive_read_manifest(a, r->fetch.key, &object, text_peek(&text, SIZE_MAX), &m);
+    bool is_read = open_fetched(a, &r->fetch, OBJECT_MANIFEST, &object, &text) &&
+                   archive_read_manifest(a, r->fetch.key, &object, text_peek(&text, SIZE_MAX), &m);
     for (uint32_t i = 0; is_read && i < m.part_count; i++)
         if (is_wanted(r, &m.parts[i])) listing_add(&r->sweep.items, m.parts[i].key, m.parts[i].bytes);
     manifest_fini(&m);

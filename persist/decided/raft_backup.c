@@ -166,7 +166,8 @@ static void begin_list(struct raft_backup *v, const struct raft_backup_generatio
     ask(v, STORE_LIST);
 }
 
-bool raft_backup_list_some(struct raft_backup *v, const struct raft_backup_generation *from, uint32_t young, int64_t since_ms, bool *is_all) {
+bool raft_backup_list_some(struct raft_backup *v, const struct raft_backup_generation *from, uint32_t young, int64_t since_ms,
+                           bool *is_all) {
     if (!v->lists) begin_list(v, from);
     while (v->lists && is_answered(v)) {
         for (size_t i = 0; i < v->request.count; i++) add_listed(v, v->request.entries[i].key);

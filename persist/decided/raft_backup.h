@@ -78,7 +78,8 @@ bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation 
 bool raft_backup_delete(struct raft_backup *v);
 /* Fills `listed`, from the generation `from` on, or from the first if that is NULL. It ends with the page on which `young` generations
  * have begun after since_ms, or with the first page if `young` is 0. *is_all: no more objects follow. */
-bool raft_backup_list_some(struct raft_backup *v, const struct raft_backup_generation *from, uint32_t young, int64_t since_ms, bool *is_all);
+bool raft_backup_list_some(struct raft_backup *v, const struct raft_backup_generation *from, uint32_t young, int64_t since_ms,
+                           bool *is_all);
 static inline bool raft_backup_list(struct raft_backup *v) { return raft_backup_list_some(v, NULL, 1, INT64_MAX, &(bool){false}); }
 /* Fills `listed` with at least the last three generations up to until_ms. A bisection skips the history before them. */
 bool raft_backup_list_until(struct raft_backup *v, int64_t until_ms);

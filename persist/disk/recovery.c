@@ -21,15 +21,15 @@ struct recovering {
     struct replay_pieces pieces;            /* the pieces of the current image */
     uint64_t *logs, *checkpoints, *damages; /* numbers of the files; a damage file becomes 0 when this start has written it again */
     size_t log_count, checkpoint_count, damage_count;
-    char name[KEEPER_NAME_BYTES]; /* the current file's name */
-    uint64_t number;              /* the current file's number */
-    struct journal_report read;   /* the result of reading the current file */
-    uint64_t covering;            /* number of the last checkpoint that has any data */
-    bool covered;                 /* the current file is older than that checkpoint */
-    struct buf empty;             /* names of files without data, each followed by a zero byte; deleted once there is a new log */
-    bool useful;                  /* the current file has data, not only a header and members */
-    bool ended;                   /* the current file has the record that ends a complete checkpoint */
-    bool had_failed;              /* an earlier process left the mark that its logs may not be on the disk */
+    char name[KEEPER_NAME_BYTES];       /* the current file's name */
+    uint64_t number;                    /* the current file's number */
+    struct journal_report read;         /* the result of reading the current file */
+    uint64_t covering;                  /* number of the last checkpoint that has any data */
+    bool covered;                       /* the current file is older than that checkpoint */
+    struct buf empty;                   /* names of files without data, each followed by a zero byte; deleted once there is a new log */
+    bool useful;                        /* the current file has data, not only a header and members */
+    bool ended;                         /* the current file has the record that ends a complete checkpoint */
+    bool had_failed;                    /* an earlier process left the mark that its logs may not be on the disk */
     uint64_t loaded_bytes, total_bytes; /* of the records that were applied; of all checkpoints and logs */
     enum status status;
 };

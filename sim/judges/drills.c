@@ -67,7 +67,9 @@ struct loss {
     bool is_reported;
 };
 
-static void look_for_loss(void *loss) { ((struct loss *)loss)->is_reported |= archive_lacks_writes(((struct loss *)loss)->archive, &(uint64_t){0}); }
+static void look_for_loss(void *loss) {
+    ((struct loss *)loss)->is_reported |= archive_lacks_writes(((struct loss *)loss)->archive, &(uint64_t){0});
+}
 
 static void stop_together(struct run *r) {
     int64_t count = 1 + up_to(r, 20), out_us = up_to(r, 2 * STOP_US);
@@ -117,7 +119,8 @@ static void replace_ssd_node(struct run *r, uint32_t index) {
     }
     if (!s.is_ready) return run_fail(r, index, "has replaced a node, and does not get ready");
     uint64_t lacked = atomic_load(&s.node->memory.ghosts);
-    if (lacked && !s.was_full) run_fail(r, index, "has replaced a node, and is ready without %llu values that its SSD has room for", (unsigned long long)lacked);
+    if (lacked && !s.was_full)
+        run_fail(r, index, "has replaced a node, and is ready without %llu values that its SSD has room for", (unsigned long long)lacked);
     r->counts.ssd_nodes_replaced += !s.was_full;
 }
 
@@ -149,8 +152,10 @@ static void revert_process(struct run *r) {
         world_enter(r->world, index, count_confirmations, &confirmed);
     if (!replica_id_compare(self, self_of(after.node))) run_fail(r, index, "was reverted, and goes on as the same replica");
     if (confirmed.count) run_fail(r, index, "was reverted, and takes a later write for confirmed");
-    if ((lacking = await_keys(r, "before", count)) != UINT32_MAX) run_fail(r, lacking, "has lost confirmed writes of n%u, which was reverted", index);
-    for (int64_t end_us = world_now_us(r->world) + PATIENCE_US; after.node->refused && world_now_us(r->world) < end_us;) wait_us(r, SECOND_US);
+    if ((lacking = await_keys(r, "before", count)) != UINT32_MAX)
+        run_fail(r, lacking, "has lost confirmed writes of n%u, which was reverted", index);
+    for (int64_t end_us = world_now_us(r->world) + PATIENCE_US; after.node->refused && world_now_us(r->world) < end_us;)
+        wait_us(r, SECOND_US);
     if (after.node->refused) run_fail(r, index, "was reverted, and never serves again");
     r->counts.reverts++;
 }

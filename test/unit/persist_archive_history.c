@@ -61,7 +61,9 @@ struct cost {
     uint64_t lists_and_puts, gets, bytes;
 };
 
-static struct cost cost_since(struct cost before) { return (struct cost){w.dear_requests - before.lists_and_puts, w.cheap_requests - before.gets, 0}; }
+static struct cost cost_since(struct cost before) {
+    return (struct cost){w.dear_requests - before.lists_and_puts, w.cheap_requests - before.gets, 0};
+}
 
 /* All machines are lost, and a node starts with this id. Returns what that has cost. */
 static struct cost restore(uint64_t node, unsigned expected) {

@@ -48,8 +48,8 @@ static void cmd_restore_entry(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"anneal|restore", cmd_restore_entry, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_SEES_REVOKED | COMMAND_ADMIN, USES("OW update blind 2"),
-     "", "key entry [NX]", "1.0.0", "O(N) for N elements",
+    {"anneal|restore", cmd_restore_entry, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_SEES_REVOKED | COMMAND_ADMIN,
+     USES("OW update blind 2"), "", "key entry [NX]", "1.0.0", "O(N) for N elements",
      "Write a key or a revocation of a backup, for anneal-server --restore; 0 if it has expired, is revoked, or exists with NX",
      .events = {"restore", NULL, TELL_WHOLE}, .on_leaf = ON_LEAF_REFUSED},
 };
