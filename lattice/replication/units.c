@@ -122,14 +122,12 @@ bool unit_read_payload(struct wire_reader *r, struct parsed *p, struct dot dot, 
     return !r->bad && dot_counter(dot) != 0;
 }
 
-/* These keys may not be in the CPU's caches. */
 /* The fields of a large collection miss the cache as keys do. NULL: the writes from `first` to `last` are of no such key. */
 static const struct table *large_fields(const struct shard *shard, uint64_t first, uint64_t last, uint64_t field_hash) {
-    enum kind kind = kind_of(element_of(field_hash));
-    const struct key *key = first == last && shard->tallies && kind_has_field(kind) ? shard_key_by_hash(shard, first) : NULL;
-    return key && tally_next(key, NULL) ? key_fields(key, kind) : NULL;
+    return first == last && shard->tallies ? tallied_fields(shard, first, kind_of(element_of(field_hash))) : NULL;
 }
 
+/* These keys may not be in the CPU's caches. */
 void shard_expect_keys(const struct shard *shard, const struct record *records, size_t count) {
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
         for (size_t i = 0; i < count; i++)

@@ -126,6 +126,11 @@ bool tally_is_right(struct shard *shard, struct key *key, const struct part *par
     return right && !writes;
 }
 
+const struct table *tallied_fields(const struct shard *shard, uint64_t key_hash, enum kind kind) {
+    const struct key *key = kind_has_field(kind) ? shard_key_by_hash(shard, key_hash) : NULL;
+    return key && tally_next(key, NULL) ? key_fields(key, kind) : NULL;
+}
+
 const struct tally *tally_next(const struct key *key, const struct tally *after) {
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
         if (part->tally && (!after || part->kind > after->kind)) return part->tally;

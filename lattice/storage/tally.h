@@ -36,6 +36,8 @@ bool tally_is_right(struct shard *shard, struct key *key, const struct part *par
 
 /* Iterates over the tallies of a key. Start with NULL. */
 const struct tally *tally_next(const struct key *key, const struct tally *after);
+/* For prefetching only. NULL unless the key is large enough to have a tally. */
+const struct table *tallied_fields(const struct shard *shard, uint64_t key_hash, enum kind kind);
 const struct writer *tally_writer(const struct tally *tally, uint32_t replica); /* NULL: the replica has no write in the collection */
 
 /* Visits about `most` live elements of a key with a large collection, and settles them. The next call takes others. `visit` must leave

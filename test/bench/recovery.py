@@ -90,7 +90,8 @@ def measure_peak(weed):
 def measure_ssd(_):
     say("-- bytes read at a clean restart with an SSD: maxmemory 32mb, values of 10 kB")
     for scale in SCALES:
-        with tempfile.TemporaryDirectory() as folder, Cluster(1, "--maxmemory", "32mb", "--ssd-dir", folder, "--ssd-max-size", "8gb") as cluster:
+        sizes = "--maxmemory", "32mb", "--ssd-max-size", "8gb"
+        with tempfile.TemporaryDirectory() as folder, Cluster(1, "--ssd-dir", folder, *sizes) as cluster:
             client, value = connect(cluster, 0), random.randbytes(10000)
             for first in range(0, 20000 * scale, 100):
                 client.mset({f"key:{n}": value for n in range(first, first + 100)})
@@ -100,8 +101,8 @@ def measure_ssd(_):
             with open(f"/proc/{cluster.nodes[0].pid()}/io") as io:
                 in_all = int(re.search(r"rchar: (\d+)", io.read())[1])
             read, files = info["ssd_read_bytes"], info["ssd_used_bytes"]
-            text = f"{files / 1e6:.0f} MB of files: {read / 1e6:.2f} MB of them ({100 * read / files:.2f} %), {in_all / 1e6:.0f} MB with the checkpoint"
-            say(text + ", target < 5 %", read < files / 20)
+            text = f"{files / 1e6:.0f} MB of files: {read / 1e6:.2f} MB of them ({100 * read / files:.2f} %)"
+            say(f"{text}, {in_all / 1e6:.0f} MB with the checkpoint, target < 5 %", read < files / 20)
 
 
 def load_seconds(port, members):

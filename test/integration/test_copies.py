@@ -61,7 +61,8 @@ def test_a_restore_with_its_usual_join_is_refused_on_both_sides(tmp_path, group)
         assert a.mset(KEYS)
         flushed(a, b)
         join = ",".join(f"127.0.0.1:{port}" for port in cluster.gossip)
-        with Drill(tmp_path / "drill", "--restore-from", f"file://{tmp_path}/old", *on_directory(tmp_path / "new"), "--join", join, *group) as copy:
+        restore = "--restore-from", f"file://{tmp_path}/old"
+        with Drill(tmp_path / "drill", *restore, *on_directory(tmp_path / "new"), "--join", join, *group) as copy:
             until(lambda: copy.client.info()["unfit"] == "restore-from")
             with pytest.raises(redis.BusyLoadingError, match="keep the old nodes out of its join"):
                 copy.client.flushall()
@@ -80,7 +81,8 @@ def test_a_flush_is_undone_and_later_logouts_and_logins_stay(tmp_path):
         assert a.delete("sess:1") and a.flushall() and a.wait(1, 60000) == 1
         assert b.delete("sess:2") == 0 and b.mset({"sess:3": "saved again", "sess:new": "user"}) and b.wait(1, 60000) == 1
         flushed(a, b)
-        with Drill(tmp_path / "drill", "--restore-from", f"file://{tmp_path}/old", "--restore-to", before, *on_directory(tmp_path / "new")) as copy:
+        restore = "--restore-from", f"file://{tmp_path}/old", "--restore-to", before
+        with Drill(tmp_path / "drill", *restore, *on_directory(tmp_path / "new")) as copy:
             until(copy.has_loaded)
             tool("backup", tmp_path / "before.backup", copy.port)
         assert "restored 97 keys. 3 were left out" in tool("restore", tmp_path / "before.backup", cluster.ports[0], "--missing")

@@ -169,7 +169,9 @@ def test_an_error_appears_whole_and_adds_no_series_for_each_request(proxy):
     message = "User: arn:aws:sts::1:assumed-role/" + "cache" * 60 + " is not authorized to perform: kms:GenerateDataKey"
 
     def refuses(method, path):
-        return (403, f"<Error><Code>AccessDenied</Code><Message>{message} ({next(requests):08X})</Message></Error>") if method == "PUT" else None
+        if method != "PUT":
+            return None
+        return 403, f"<Error><Code>AccessDenied</Code><Message>{message} ({next(requests):08X})</Message></Error>"
 
     def series():
         return {key for key in metrics(port)[1] if key[0].startswith("anneal_object_store")}
