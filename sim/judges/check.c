@@ -334,9 +334,9 @@ static bool is_current(struct run *r, const struct member_info *m) {
 
 /* Does the node see all nodes as members, with no write missing on either side? gossip_members lists present members first, so `info` need
  * not have room for all dead ones. */
-static bool knows_all(struct run *r, struct node *node) {
+static bool knows_all(struct run *r, uint32_t index) {
     struct member_info info[4 * WORLD_NODES_MAX];
-    size_t count = gossip_members(node->gossip, info, sizeof info / sizeof *info), current = 0;
+    size_t count = world_members(r->world, index, info, sizeof info / sizeof *info), current = 0;
     for (size_t k = 0; k < count && k < sizeof info / sizeof *info; k++) {
         if (!is_current(r, &info[k])) continue;
         if (info[k].missing || info[k].unacked) return false;
@@ -353,7 +353,7 @@ static bool all_agree(struct run *r) {
     uint64_t first = gossip_digest(world_node(r->world, 0)->gossip, -1);
     for (uint32_t i = 0; i < nodes; i++) {
         struct node *node = world_node(r->world, i);
-        if (gossip_digest(node->gossip, -1) != first || llabs(ahead_ms(r, i)) > same_time_ms(r) || !knows_all(r, node)) return false;
+        if (gossip_digest(node->gossip, -1) != first || llabs(ahead_ms(r, i)) > same_time_ms(r) || !knows_all(r, i)) return false;
         if (r->swarm.stores && !stored_is_here(r, node)) return false;
     }
     return !r->swarm.stores || streams_are_read(r, 0);

@@ -171,6 +171,7 @@ static void check_recovery(struct run *r) {
     struct bytes reply = verdicts_ask(r, left, (const char *[]){"GET", "other", NULL}, within_us);
     if (!reply_begins(reply, "-TRYAGAIN")) run_fail(r, left, "does not refuse a read without a majority");
     if (r->swarm.flushes && !r->failed) check_flush_alone(r, left);
+    reply = bytes_str(""); /* the next request has freed it */
     for (int64_t end_us = deadline_us(r); !reply_begins(reply, "+OK") && !r->failed;) {
         if (!verdicts_wait(r, end_us)) run_fail(r, left, "does not recover: %.*s", (int)reply.len, (const char *)reply.data);
         reply = verdicts_ask(r, left, (const char *[]){"ANNEAL", "VOTER", "RECOVER", "FORCE", NULL}, PATIENCE_US);
