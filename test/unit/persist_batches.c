@@ -435,7 +435,7 @@ static void an_image_counts_only_with_the_message_of_a_peer(void **state) {
     struct shard_config config = {.replicas = w.config.replicas, .log_bytes_max = 1 << 20};
     assert_int_equal(replicas_intern(config.replicas, (struct replica_id){2, 1}, &config.self), STATUS_OK);
     struct shard *shards[] = {shard_new(0, &config), shard_new(1, &config)};
-    struct replay peer = {shards, 2, config.replicas, .values = NULL}, here = {w.shards, SHARDS, config.replicas, NULL};
+    struct replay peer = {shards, 2, config.replicas, .values = NULL}, here = {w.shards, SHARDS, config.replicas, .values = NULL};
     struct replay_deltas deltas;
     struct buf message = {0};
     w.writes[1][0] = (struct write){.shards = {0, 1}};
