@@ -241,7 +241,7 @@ def test_a_machine_that_is_stopped_and_lost_while_the_store_is_away(s3, proxy, p
         before = contents(a)
         proxy.fault("", "reset", times=1 << 30)
         a.set("lost", 1)
-        assert cluster.nodes[0].stop() == 0
+        assert cluster.nodes[0].stop() == 2
         assert "the last writes are not in the object store" in cluster.nodes[0].output()
         proxy.clear()
         wipe(cluster, 0)

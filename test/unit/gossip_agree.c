@@ -988,6 +988,20 @@ static struct gossip_mark mark_of(struct side *s, uint32_t shard) {
     return mark;
 }
 
+/* Restarts `s`, which is node 1, from a saved table that names `other`. */
+static void recover_beside(struct side *s, struct side *other) {
+    struct side before;
+    struct buf of_other = {0}, saved = {0};
+    start(&before, other, 1, "a", "");
+    gossip_write_members(other->gossip, &of_other);
+    gossip_add_members(before.gossip, buf_bytes(&of_other));
+    gossip_write_members(before.gossip, &saved);
+    stop(&before);
+    gossip_recovered(s->gossip, buf_bytes(&saved));
+    buf_fini(&of_other);
+    buf_fini(&saved);
+}
+
 /* The answer takes one round trip, and does not wait for the next heartbeat. Members that have left, or never sent anything, are not
  * counted. */
 static void peers_acknowledge_writes_when_asked(void **state) {
@@ -1016,8 +1030,7 @@ static void peers_acknowledge_writes_when_asked(void **state) {
     gossip_write_members(a.gossip, &a.table);
     stop(&b);
     start(&b, &a, 4, "d", "");
-    gossip_write_members(b.gossip, &b.table);
-    gossip_recovered(next.gossip, buf_bytes(&b.table));
+    recover_beside(&next, &b);
     step(&next);
     assert_int_equal(other_of(&next, 4).status, MEMBER_UP);
     assert_int_equal(gossip_count_acked(next.gossip, NULL, 0, false), 0);
@@ -1032,8 +1045,7 @@ static void the_time_of_a_load_is_no_silence_of_the_members(void **state) {
     start(&a, &b, 1, "a", "");
     start(&b, &a, 2, "b", "");
     cut = true;
-    gossip_write_members(b.gossip, &b.table);
-    gossip_recovered(a.gossip, buf_bytes(&b.table));
+    recover_beside(&a, &b);
     now_ms += 30000;
     step(&a);
     assert_int_equal(other_of(&a, 2).status, MEMBER_UP);
