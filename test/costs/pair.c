@@ -179,6 +179,8 @@ struct cost pair_rest(int64_t ms) {
     return longest;
 }
 
+void pair_rest_until_second(void) { pair_rest(1000 - mono_us / 1000 % 1000); }
+
 void pair_partition(void) {
     for (int i = 0; i < 2; i++) gossip_pause(sides[i].node->gossip, true);
 }

@@ -15,6 +15,7 @@ void pair_open(void); /* there is one pair in a process, until it ends */
 struct bytes pair_ask(struct bytes requests, bool to_memcached, struct cost *cost);
 /* Lets time pass, in which both nodes do their chores. Returns the longest that each held a shard or a thread of clients. */
 struct cost pair_rest(int64_t ms);
+void pair_rest_until_second(void); /* then the same timers fall into a case, however long its data took */
 void pair_partition(void);
 struct cost pair_heal(int64_t ms); /* pair_rest, in which the peer must catch up without the replication log */
 

@@ -143,6 +143,8 @@ void script_run(struct bytes script, struct sizes sizes, struct outcome *out) {
         int64_t ms;
         if (take_front(&request, REST " ") && bytes_to_i64(request, &ms))
             out->cost = pair_rest(ms);
+        else if (take_front(&request, "(next second)"))
+            pair_rest_until_second();
         else if (take_front(&request, "(partition)"))
             pair_partition();
         else if (take_front(&request, "(heal) ") && bytes_to_i64(request, &ms))
