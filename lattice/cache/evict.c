@@ -523,13 +523,18 @@ static size_t evict_together(struct shard *shard, const struct eviction *how, st
     return evicted;
 }
 
-/* For when the coldest keys have to stay: tries all of one sample. */
+/* For when the coldest keys have to stay: tries one sample, up to its first spared key. By LRU, a key that is hot on a peer may look idler
+ * than cold ones, since peers seldom report uses. So the last tries before hot keys go look behind it. */
 static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
     struct candidate found[SAMPLES_MOST];
     size_t count = candidates_sample(shard, how, rng, SAMPLES, found);
+    bool looks_behind = how->spares >= HEAT_COUNT_MAX / 2 && heat_is_lru(&cache_of(shard)->heat);
     candidates_sort(found, count, count);
-    for (size_t i = 0; i < count && !candidate_is_spared(shard, how, &found[i]); i++)
-        if (make_go(shard, how, found[i].key, now_ms)) return true;
+    for (size_t i = 0; i < count; i++) {
+        bool is_spared = candidate_is_spared(shard, how, &found[i]);
+        if (is_spared && !looks_behind) break;
+        if (!is_spared && make_go(shard, how, found[i].key, now_ms)) return true;
+    }
     return false;
 }
 

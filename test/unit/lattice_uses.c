@@ -47,6 +47,21 @@ static void evict_down_to(int at, uint64_t keys) {
     while (shard_key_count(node[at]) > keys) assert_true(shard_evict(node[at], &shared, &rng, 1, now));
 }
 
+static void an_idle_hot_key_does_not_shield_cold_ones(void **state) {
+    (void)state;
+    share(A, (struct sharing){0});
+    incr(A, "hot");
+    use(A, "hot", 20);
+    atomic_store(&cache_of(node[A])->heat.policy->is_lru, true);
+    pass_ticks(A, 20);
+    incr(A, "cold");
+    use(A, "cold", 1);
+    pass_ticks(A, 2);
+    feed_skip(node[A], FEED_PEERS);
+    assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_KEYS, .spares = 15}), 1);
+    assert_true(key_live(stored(A, "hot")));
+}
+
 static void a_key_that_only_the_clients_of_a_peer_read_stays(void **state) {
     (void)state;
     for (int hears = 0; hears < 2; hears++, start_again()) {
@@ -257,6 +272,7 @@ int main(void) {
         CASE(a_hot_key_arrives_warm_after_its_uses),
         CASE(a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read),
         CASE(a_key_that_only_the_clients_of_a_peer_read_stays),
+        CASE(an_idle_hot_key_does_not_shield_cold_ones),
         CASE(a_node_that_joins_learns_when_keys_were_used),
         CASE(a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch),
         CASE(uses_that_nobody_collects_take_a_bounded_memory),
