@@ -13,10 +13,10 @@ from voters import voting
 
 differential.ACCEPTED.append(
     (
-        "a transaction that runs at the leader cannot flush the keys of the client's node",
+        "a transaction or script that runs at the leader cannot flush the keys of the client's node",
         True,
-        lambda c, a, _: c[0] == b"EXEC"
-        and differential.is_error(a)
+        lambda c, a, _: differential.is_error(a)
+        and (c[0] == b"EXEC" or b"this script runs on decided keys" in a)
         and re.search(rb"'flushall' uses (decided and )?merged", a),
     )
 )
