@@ -528,7 +528,7 @@ static size_t evict_together(struct shard *shard, const struct eviction *how, st
 static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
     struct candidate found[SAMPLES_MOST];
     size_t count = candidates_sample(shard, how, rng, SAMPLES, found);
-    bool looks_behind = how->spares >= HEAT_COUNT_MAX / 2 && heat_is_lru(&cache_of(shard)->heat);
+    bool looks_behind = how->spares >= HEAT_COUNT_HOT && heat_is_lru(&cache_of(shard)->heat);
     candidates_sort(found, count, count);
     for (size_t i = 0; i < count; i++) {
         bool is_spared = candidate_is_spared(shard, how, &found[i]);

@@ -51,6 +51,7 @@ struct heat {
 
 #define HEAT_COUNT_BITS 5u
 #define HEAT_COUNT_MAX ((1u << HEAT_COUNT_BITS) - 1)
+#define HEAT_COUNT_HOT (HEAT_COUNT_MAX / 2) /* the hottest keys have so many uses just after the counts were halved */
 #define HEAT_TICK_MAX ((1u << (16 - HEAT_COUNT_BITS)) - 1)
 
 #define HEAT_TICKS 64u /* while as many keys are added as the node has */

@@ -145,17 +145,18 @@ void persistence_follow_store(struct tier *t) {
     if (!t->store_runs && archive) begin_search(t, archive);
 }
 
+static bool is_refused_room(const struct room *room) { return atomic_load(&room->spill.is_refused) && atomic_load(&room->spill.short_us); }
+
 /* A load rewrites values faster than their dead records are removed. So it waits for room, as a client would. */
 static bool awaits_room(struct tier *t) {
     const struct room *room = &t->node->room;
-    return t->config.pause && atomic_load(&room->replays) && atomic_load(&room->spill.is_refused) && atomic_load(&room->spill.short_us) &&
-           tier_now_us(t) < atomic_load(&room->spill.coming_us);
+    return t->config.pause && atomic_load(&room->replays) && is_refused_room(room) && tier_now_us(t) < atomic_load(&room->spill.coming_us);
 }
 
 /* Values that do not fit on the SSD are evicted, as on a node without an SSD. */
 static void spill_or_drop(struct tier *t, const struct replay_values *memory) {
     for (tier_make_room(t); awaits_room(t); tier_make_room(t)) t->config.pause();
-    if (atomic_load(&t->node->room.spill.is_refused) && atomic_load(&t->node->room.spill.short_us))
+    if (is_refused_room(&t->node->room))
         memory->make_room(memory->self);
     else if (atomic_load(&t->node->room.spill.short_us))
         shedding_make_room(t->node);
