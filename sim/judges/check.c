@@ -6,6 +6,7 @@
 
 #include "core/mem.h"
 #include "lattice/storage/lifetime.h"
+#include "sim/connection/connection.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/resets.h"
 #include "sim/judges/retired.h"
@@ -494,7 +495,8 @@ static void check_listing(struct run *r, uint32_t index, uint32_t whole) {
     buf_put_bytes(&keys, client_await(r, index, 2, (const char *[]){"KEYS", "*"}));
     world_run(r->world, world_now_us(r->world) + 2000 * same_time_ms(r));
     client_touches(r, whole); /* or its KEYS may repair an expiry, and list a key by a write that the digests lack */
-    bool is_refused = r->swarm.dead && *keys.data == '-'; /* rightly: a member that is down may have a key that no other names */
+    /* That refusal is right: a member that is down may have a key that no other names. */
+    bool is_refused = r->swarm.dead && reply_begins(buf_bytes(&keys), "-TRYAGAIN");
     if (!is_refused && all_agree(r) && digest_of(r, index) == digest && !evicted_on(r, whole)) {
         r->counts.listings++;
         for (struct bytes all = client_ask(r, whole, 2, (const char *[]){"KEYS", "*"}); !r->failed && next_text(&all, key, sizeof key);)
