@@ -231,7 +231,7 @@ bool oom_limit_resets(struct node *node, uint64_t most) {
     if ((!is_urgent && now_us - since_us < RESETS_US) || now_us < atomic_load(&s->again_us)) return false;
     struct eviction how = room_eviction(node);
     how.keeps_counters = true;
-    how.spares = is_urgent ? ROOM_HOT_USES : ROOM_WARM_USES;
+    how.spares = is_urgent ? HEAT_COUNT_HOT : ROOM_WARM_USES;
     if (!room_evict_to(node, aim, how, &(uint64_t){0}))
         atomic_store(&s->again_us, now_us + RESETS_US + SEARCH_PART * (node_now(node).mono_us - now_us));
     return !over_by_resets(node, most, &aim);

@@ -24,8 +24,6 @@
 #define LOADING_SPARE (2u << 20)
 #define SPARE_ALL (UINT64_MAX / 4)
 #define WARM_USES ROOM_WARM_USES
-#define HOT_USES ROOM_HOT_USES
-_Static_assert(HOT_USES == HEAT_COUNT_MAX / 2, "half of the greatest count");
 #define COMPARING_MOST 2U   /* shards in a row that were the coldest in vain, before any is tried */
 #define USUAL_PART 16U      /* the weight of the last winner in usual_idleness */
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
@@ -350,7 +348,7 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
         if (!how.replays && (oversized_evict(node) || node_reclaim(node, true))) continue;
         if (!bytes_over(node, most)) continue; /* another thread has freed a large key meanwhile */
         uint32_t shard = next_shard(node, &how, vain, &first, rng);
-        how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
+        how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HEAT_COUNT_HOT : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         how.takes_watched = vain >= VAIN_MOST && !spares && (how.how == EVICT_KEYS || how.how == EVICT_OLDEST);
         size_t evicted = evict_from(node, shard, &how, rng, min_u64(over, AT_ONCE_BYTES) + bytes_ahead(node, shard, &how, most));
@@ -494,7 +492,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     struct eviction how = eviction_of(node, policy, company);
     struct rng rng;
     if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
-    how.culls = !node->tier ? 0 : is_full_of_index(node, most) ? WARM_USES : HOT_USES;
+    how.culls = !node->tier ? 0 : is_full_of_index(node, most) ? WARM_USES : HEAT_COUNT_HOT;
     how.culls_first = how.culls == WARM_USES && atomic_load(&node->memory.records) > atomic_load(&node->room.heat.keys);
     how.own_only = company != COMPANY_ALONE && now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));

@@ -98,7 +98,6 @@ enum room_admits room_admits(const struct node *node); /* shards may be locked *
 bool room_evict_to(struct node *node, uint64_t most, struct eviction how, uint64_t *keys);
 uint64_t room_bytes_over(const struct node *node, uint64_t most);
 #define ROOM_WARM_USES 4U
-#define ROOM_HOT_USES HEAT_COUNT_HOT
 /* Only spills. REFUSED: the files take nothing now. */
 enum room_spill { ROOM_SPILL_DONE, ROOM_SPILL_REFUSED, ROOM_SPILL_SHORT };
 enum room_spill room_spill(struct node *node);

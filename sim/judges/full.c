@@ -177,7 +177,7 @@ static void use_hot(struct run *r) {
         if (!select_database(r, 0, c.database)) return;
         if (!r->full.has_hot[i]) {
             r->full.has_hot[i] = write_one(r, 0, &c).data[0] != '-';
-            for (unsigned use = 0; use < ROOM_HOT_USES; use++) read_one(r, 0, &c); /* a node may be full before the next round */
+            for (unsigned use = 0; use < HEAT_COUNT_HOT; use++) read_one(r, 0, &c); /* a node may be full before the next round */
         } else if (!exists(r, 0, &c)) {
             r->full.has_lost_hot = excuse(EXCUSE_HOT_KEYS_FILL_NODE, r->full.was_crowded);
             if (r->full.has_lost_hot) break;
