@@ -69,6 +69,11 @@ bench-deployed: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## three regi
 	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) BESIDE=$(BESIDE) $(PYTHON) -B -u test/bench/deployed.py $(if $(ONLY),--only $(ONLY)) \
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SESSIONS),--sessions $(SESSIONS)) $(if $(TIME),--seconds $(TIME))
 
+bench-shapes: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## memory and CPU time of hashes, sets, lists, streams, scripts and pages, beside Redis and Valkey; ONLY=hash,counts,set,ids,zset,list,board,queue,stream,limiter,page SETUPS=one,three,writers,single PEERS=redis,valkey ROUNDS=5 TURNS=2 REQUESTS=24000 SCALE=1 BINARY=... BESIDE=...
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) BESIDE=$(BESIDE) $(PYTHON) -B -u test/bench/shapes.py $(if $(ONLY),--only $(ONLY)) \
+	    $(if $(SETUPS),--setups $(SETUPS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(TURNS),--turns $(TURNS)) \
+	    $(if $(REQUESTS),--requests $(REQUESTS)) $(if $(SCALE),--scale $(SCALE))
+
 bench-wan: $(if $(BINARY),,$(BUILD)/anneal-server) ## logouts, catch-up, joins and leaves over far and full links, beside Redis; needs root; ONLY=idle,full,catch-up,join,leaves MBIT=5,50 TIME=20 BINARY=... WAN_ARGS=--help
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/wan.py $(if $(ONLY),--only $(ONLY)) $(if $(MBIT),--mbit $(MBIT)) $(if $(TIME),--seconds $(TIME)) $(WAN_ARGS)
 
@@ -128,4 +133,4 @@ $(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/resp/parser.
 
 .PHONY: bench-store-costs bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
     bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-caches bench-deployed bench-wan bench-gossip bench-across \
-    bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis
+    bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis

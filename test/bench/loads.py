@@ -177,6 +177,16 @@ def receive(s, size):
     return bytes(got)
 
 
+def receive_until(s, end):
+    """Drops replies until the last one ends with these bytes."""
+    got = b""
+    while not got.endswith(end):
+        part = s.recv(1 << 16)
+        if not part:
+            raise RuntimeError("the server closed the connection")
+        got = got[-len(end):] + part
+
+
 def fill_in_order(server, count, shape, answer):
     """In batches of 1000."""
     with socket.create_connection(("127.0.0.1", server.port), 30) as s:
@@ -232,12 +242,7 @@ def fill_streams(server, length=100000):
             name = "stream:%d" % (first // length)
             entry = "*5\r\n$4\r\nXADD\r\n$%d\r\n%s\r\n$1\r\n*\r\n$6\r\nsensor\r\n$12\r\n%%012d\r\n" % (len(name), name)
             s.sendall(("".join([entry % n for n in range(first, first + 1000)]) + "*2\r\n$4\r\nECHO\r\n$3\r\nend\r\n").encode())
-            got = b""
-            while not got.endswith(b"$3\r\nend\r\n"):
-                part = s.recv(1 << 16)
-                if not part:
-                    raise RuntimeError("the server closed the connection")
-                got = got[-100:] + part
+            receive_until(s, b"$3\r\nend\r\n")
 
 
 def connect(server):
