@@ -104,19 +104,35 @@ void mem_purge(void) {
     if (mallctl) mallctl("arena.4096.purge", NULL, NULL, NULL, 0); /* 4096: all arenas */
 }
 
+/* An allocation gets all bytes of its size class, so it can grow without a call to realloc. AddressSanitizer must see the exact size. */
+#ifdef __SANITIZE_ADDRESS__
+static size_t room_for(size_t size) { return size; }
+#else
+static size_t room_for(size_t size) { return mem_usable(size); }
+#endif
+
 void *mem_take(struct mem_account *account, size_t size) {
     account->bytes += size;
     account->held += mem_held(size);
     account->pieces++;
-    return mem_alloc(size);
+    /* An aligned allocation leaves its extra page untouched. jemalloc 5.3.0 cannot be told to omit that page. */
+    if (size > MEM_SMALL_MAX && mallctl && !is_replaced()) return must(aligned_alloc(MEM_PAGE, room_for(size)), size);
+    return mem_alloc(room_for(size));
+}
+
+bool mem_resize(struct mem_account *account, size_t was, size_t size) {
+    if (room_for(was) != room_for(size)) return false;
+    account->bytes += size - was;
+    return true;
 }
 
 void *mem_retake(struct mem_account *account, void *old, size_t was, size_t size) {
     assert(account->bytes >= was || !old);
+    if (old && mem_resize(account, was, size)) return old;
     account->bytes += size - (old ? was : 0);
     account->held += mem_held(size) - (old ? mem_held(was) : 0);
     account->pieces += old == NULL;
-    return mem_realloc(old, size);
+    return mem_realloc(old, room_for(size));
 }
 
 void mem_give(struct mem_account *account, void *old, size_t size) {

@@ -54,8 +54,10 @@ static inline size_t mem_usable(size_t size) {
     size_t step = size > 128 ? (size_t)1 << (61 - __builtin_clzll(size - 1)) : 16;
     return size <= 8 ? 8 : (size + step - 1) & ~(step - 1);
 }
-/* How many bytes malloc takes for it. Large ones begin anywhere in their first page, so they take one more. */
-static inline size_t mem_held(size_t size) { return mem_usable(size) + (size > 14336 ? 4096 : 0); }
+#define MEM_SMALL_MAX 14336u
+#define MEM_PAGE 4096u
+/* How many bytes malloc takes for it. Large ones take one more page, so that they can begin anywhere in their first one. */
+static inline size_t mem_held(size_t size) { return mem_usable(size) + (size > MEM_SMALL_MAX ? MEM_PAGE : 0); }
 
 #define MEM_OWNERS 256u
 /* The sum of several accounts. They add what they hold more or less than last time, when it is at least `step` bytes. Any thread. */
@@ -90,6 +92,8 @@ void mem_tell(struct mem_total *total, uint64_t was, uint64_t now);
 void *mem_take(struct mem_account *account, size_t size);
 /* `was` is the size that `old` had. */
 void *mem_retake(struct mem_account *account, void *old, size_t was, size_t size);
+/* mem_retake if the allocation has room for `size` bytes where it is, and would not waste any. False: nothing was done. */
+bool mem_resize(struct mem_account *account, size_t was, size_t size);
 void mem_give(struct mem_account *account, void *old, size_t size);
 
 #endif

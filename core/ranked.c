@@ -334,16 +334,36 @@ static size_t place_in(const struct ranked *leaf, const struct search *s) {
     return from;
 }
 
-uint64_t ranked_find(const struct ranked *r, double key, bool (*below)(const void *item, const void *probe), const void *probe) {
-    const struct search s = {key, below, probe};
-    const struct ranked *node = r;
-    uint64_t rank = 0;
+/* Adds the number of items before the leaf to *rank. */
+static const struct ranked *leaf_for(const struct ranked *node, const struct search *s, uint64_t *rank) {
     while (node->height) {
-        size_t at = child_of(node, &s);
-        rank += at <= node->width / 2u ? count_in(node, 0, at) : node->count - count_in(node, at, node->width);
+        size_t at = child_of(node, s);
+        *rank += at <= node->width / 2u ? count_in(node, 0, at) : node->count - count_in(node, at, node->width);
         node = &children(node)[at].node;
     }
-    return rank + count_in(node, 0, place_in(node, &s));
+    return node;
+}
+
+uint64_t ranked_find(const struct ranked *r, double key, bool (*below)(const void *item, const void *probe), const void *probe) {
+    const struct search s = {key, below, probe};
+    uint64_t rank = 0;
+    const struct ranked *leaf = leaf_for(r, &s, &rank);
+    return rank + count_in(leaf, 0, place_in(leaf, &s));
+}
+
+struct ranked_place ranked_place_of(const struct ranked *r, const void *item, double key, bool (*below)(const void *item, const void *probe), const void *probe) {
+    struct ranked_place place = {0};
+    const struct ranked *leaf = leaf_for(r, &(struct search){key, below, probe}, &place.rank);
+    size_t at = 0;
+    assert(!has_runs(leaf));
+    for (size_t line = 0; line < leaf->width; line += 8) table_fetch(&items(leaf)[line]);
+    while (at < leaf->width && items(leaf)[at] != item) at++; /* if it is not here, it is the first item of the next leaf */
+    place.rank += at;
+    if (!at || at + 1 >= leaf->width) return place;
+    place.slot = &items(leaf)[at];
+    table_fetch(place.slot[-1]);
+    table_fetch(place.slot[1]);
+    return place;
 }
 
 /* Builds a tree of the given height, with as few children as possible, and spreads the items evenly over them. */

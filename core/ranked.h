@@ -46,6 +46,12 @@ struct ranked_child {
  * greater one. If `key` is NAN, `below` alone decides, as for ZRANGEBYLEX and for collections without keys. `below` may be called with
  * any item. */
 uint64_t ranked_find(const struct ranked *r, double key, bool (*below)(const void *item, const void *probe), const void *probe);
+/* ranked_find for an item that is in the collection, which has no runs. It is quicker, since it compares pointers in the last step. */
+struct ranked_place {
+    uint64_t rank;
+    void **slot; /* its neighbours are slot[-1] and slot[1]; NULL if they are not. Any item that belongs between them may be stored here */
+};
+struct ranked_place ranked_place_of(const struct ranked *r, const void *item, double key, bool (*below)(const void *item, const void *probe), const void *probe);
 void *ranked_at(const struct ranked *r, uint64_t rank);
 
 /* A function that returns the key of an item, and its second argument. It may be called with any item. */

@@ -46,8 +46,7 @@ static void log_clear(struct shard *shard, const struct plain *plain, int64_t no
 
 bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, int64_t at_ms, int64_t now_ms) {
     struct plain plain;
-    if (value.len > PLAIN_BYTES_MAX || !skip_hooks(shard, ref) || !plain_open(shard, ref, shard_key_by_ref(shard, ref), PLAIN_BOTH, &plain))
-        return false;
+    if (!skip_hooks(shard, ref) || !plain_open(shard, ref, shard_key_by_ref(shard, ref), PLAIN_BOTH, &plain)) return false;
     if (plain.string.element.increment_count || !choose_for(shard, ref, plain.key, now_ms)) return false;
     bool clears = set_clears(plain.key);
     if (clears && has_tags(shard)) return false;
@@ -58,6 +57,7 @@ bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, i
     struct sibling write = own_write(shard, n, marked_clock(shard, ref.hash), value);
     if (!clears) see(shard, &plain.string);
     log_key_write(shard, n, ref.hash, KIND_STRING);
+    shard->own_bytes += value.len;
     if (at_ms == EXPIRY_NEVER) {
         plain_set(shard, &plain, &write, NULL);
         return true;
@@ -122,7 +122,7 @@ static bool is_replaced(const struct shard *shard, const struct view *old, const
 
 static bool may_merge(const struct shard *shard, const struct plain *plain, const struct timed_write *w) {
     const struct payload *value = w->value;
-    if (value && (value->value.len > PLAIN_BYTES_MAX || (value->clock & (MARK_TIMED | MARK_PATCHABLE)) != MARK_TIMED)) return false;
+    if (value && (value->clock & (MARK_TIMED | MARK_PATCHABLE)) != MARK_TIMED) return false;
     if (!plain->key) return value;
     if (plain->string.element.increment_count || !is_replaced(shard, &plain->expiry, w->removal)) return false;
     if (!(plain->string.one.clock & MARK_TIMED) || !is_ordinary(shard, &plain->expiry.one)) return false;

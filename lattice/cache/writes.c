@@ -187,10 +187,14 @@ static void write_dotted(struct shard *shard, struct key_ref ref, struct key *ke
     bool was_live = handle.key && key_live(handle.key);
     struct seen before = {0};
     if (cache_of(shard)->watched) before = begin_watched(shard, &handle);
-    clear_element(shard, &handle, NULL);
+    if (element_live(handle.element)) {
+        begin_clearing(shard, &handle);
+        handle_change_again(shard, &handle);
+    } else {
+        handle_begin_change(shard, &handle);
+    }
     if (patch) value = patch_value(shard, &handle, value, patch, n);
     if (patch && patch->is_patchable) clock |= MARK_PATCHABLE;
-    handle_begin_change(shard, &handle);
     handle_add(shard, &handle, dot_make(self_of(shard), n), clock, value);
     handle_end_change(shard, &handle);
     if (partial_is_open(shard, ref.hash, NULL)) lacked_drop(shard, ref.hash, field_hash);

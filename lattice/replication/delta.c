@@ -323,15 +323,10 @@ static void remove_key(struct shard *shard, struct parsed *p, struct unit *u, st
     const struct key *key = u->cause ? shard_key_by_hash(shard, u->key_hash) : NULL;
     bool counts = key && key_may_count(key) && key_has_increments(key);
     uint64_t before = elements_and_ghosts(shard);
+    p->deleted_hash = u->key_hash;
     if (u->cause) shard->hooks->eviction_comes(shard, u->key_hash);
     if (remove_from_key(shard, u->key_hash, KIND_KEY, u->field, removal) && u->flags & FLAG_DEL) p->has_survivors = u->is_survived = true;
     remainders_key_removed(shard, u->key_hash, u->cause && (counts || elements_and_ghosts(shard) < before));
-}
-
-static void remove_superseded(struct shard *shard, const struct parsed *p, const struct unit *u, struct removal *removal) {
-    enum kind kind = kind_of(u->field_hash);
-    bool replaces = !kind_has_field(kind) && !(u->flags & (FLAG_PATCH | FLAG_EVICTED)) && unit_has_new_dot(shard, p, u);
-    if (!replaces || !remove_before_write(shard, (struct key_ref){u->key, u->key_hash}, kind, removal)) remove_from_unit(shard, u, removal);
 }
 
 /* A SET that replaces a key with an expiry has three units: a removal of the key, the string, and the expiry. */
@@ -354,10 +349,11 @@ static size_t apply_delta_unit(struct shard *shard, struct delta *d, struct unit
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
     size_t merged = apply_timed(shard, &d->parsed, u, &removal);
     if (merged) return merged;
+    if (unit_replace(shard, &d->parsed, u, &removal)) return 1;
     if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
     uint64_t elements = shard->elements;
     if (u->field_hash == KIND_KEY) remove_key(shard, &d->parsed, u, &removal);
-    else if (!unit_only_adds(u)) remove_superseded(shard, &d->parsed, u, &removal);
+    else if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
     if (shard->elements < elements) d->parsed.replaced_hash = u->key_hash;
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);

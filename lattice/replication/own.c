@@ -66,11 +66,7 @@ bool see_and_remove(struct dot dot, const void *arg) {
 
 bool dot_is_own(struct dot dot, const void *shard) { return dot_replica(dot) == self_of(shard); }
 
-/* Removes all siblings of the element, and resets its increments. An element that is dead already is left alone. While a
- * member is down there may be many of them, and resetting them again would only delay when they are forgotten. */
-void clear_element(struct shard *shard, struct handle *handle, void *arg) {
-    (void)arg;
-    if (!element_live(handle->element)) return;
+void begin_clearing(struct shard *shard, struct handle *handle) {
     if (handle->element->increment_count) {
         fold_note_reset(shard, handle);
         resets_note_own(shard);
@@ -78,6 +74,14 @@ void clear_element(struct shard *shard, struct handle *handle, void *arg) {
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, see_and_remove, &shard);
     handle_reset_increments(handle);
+}
+
+/* Removes all siblings of the element, and resets its increments. An element that is dead already is left alone. While a
+ * member is down there may be many of them, and resetting them again would only delay when they are forgotten. */
+void clear_element(struct shard *shard, struct handle *handle, void *arg) {
+    (void)arg;
+    if (!element_live(handle->element)) return;
+    begin_clearing(shard, handle);
     handle_end_change(shard, handle);
 }
 

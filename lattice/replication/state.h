@@ -128,6 +128,7 @@ bool see_and_remove(struct dot dot, const void *arg);
 bool dot_is_own(struct dot dot, const void *shard);
 bool may_bury_own(struct shard *shard, const struct tally *tally); /* for key_bury_large, after next_dot */
 void clear_element(struct shard *shard, struct handle *handle, void *arg);
+void begin_clearing(struct shard *shard, struct handle *handle); /* clear_element for a live element, without handle_end_change */
 /* A complete write; settle the key afterwards. */
 void remove_element(struct shard *shard, struct handle *handle, struct bytes name, int64_t now_ms);
 void shard_log_add(struct shard *shard, const struct record *record);

@@ -203,21 +203,14 @@ static void note_new_key(const struct shard *shard, const struct parsed *p, cons
         recent_note(shard->config.new_keys, u->key_hash, clock_ms(p->payloads[u->dots_at].clock));
 }
 
-void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
-    for (uint32_t i = 0; kind_of(u->field_hash) == KIND_NOTE && i < u->dots_count; i++) {
-        struct dot dot = p->payloads[u->dots_at + i].dot;
-        if (context_has(&shard->context, dot)) note_may_be_removed(shard, u->key_hash, u->field_hash, dot);
-    }
-    if (!u->increments_count && !unit_has_new_dot(shard, p, u)) {
-        note_removed_expiry(shard, p, u);
-        return;
-    }
+/* `key` is what a lookup has returned. `removal` comes first, and may be NULL. `is_absent`: the element is known not to exist. */
+static void join(struct shard *shard, const struct parsed *p, const struct unit *u, struct key *key, const struct removal *removal, bool is_absent) {
     struct handle handle;
-    struct key_ref ref = {u->key, u->key_hash};
-    struct key *key = shard_key_by_ref(shard, ref);
-    handle_make(shard, ref, key, u->field_hash, u->field, &handle);
+    (is_absent ? handle_make_new : handle_make)(shard, (struct key_ref){u->key, u->key_hash}, key, u->field_hash, u->field, &handle);
     bool was_live = handle.key && key_live(handle.key), made = !key;
-    handle_begin_change(shard, &handle);
+    if (u->key_hash == p->deleted_hash && !handle.element->sibling_count) handle.keeps_place = false;
+    if (removal && handle.element->sibling_count) remove_in_write(shard, &handle, removal, &was_live);
+    else handle_begin_change(shard, &handle);
     for (uint32_t i = 0; i < u->dots_count; i++) {
         const struct payload *payload = &p->payloads[u->dots_at + i];
         /* an answer may have an element twice: by its key, and by itself */
@@ -243,6 +236,27 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     if (made) key_note_partial(shard, u->key_hash);
     if (made) note_new_key(shard, p, u);
     unit_arrived(shard, p, u);
+}
+
+void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    for (uint32_t i = 0; kind_of(u->field_hash) == KIND_NOTE && i < u->dots_count; i++) {
+        struct dot dot = p->payloads[u->dots_at + i].dot;
+        if (context_has(&shard->context, dot)) note_may_be_removed(shard, u->key_hash, u->field_hash, dot);
+    }
+    if (u->increments_count || unit_has_new_dot(shard, p, u)) join(shard, p, u, shard_key_by_ref(shard, (struct key_ref){u->key, u->key_hash}), NULL, false);
+    else note_removed_expiry(shard, p, u);
+}
+
+bool unit_replace(struct shard *shard, const struct parsed *p, const struct unit *u, const struct removal *removal) {
+    struct key_ref ref = {u->key, u->key_hash};
+    enum kind kind = kind_of(u->field_hash);
+    struct handle found;
+    if (u->flags & (FLAG_PATCH | FLAG_EVICTED) || !unit_has_new_dot(shard, p, u)) return false;
+    struct key *key = shard_key_by_ref(shard, ref);
+    if (!may_remove_in_write(shard, ref, key, kind)) return false;
+    if (key && kind_has_runs(kind) && handle_find(shard, key, ref.hash, u->field_hash, u->field, &found)) return false; /* it would leave its run */
+    join(shard, p, u, key, removal, kind_has_runs(kind));
+    return true;
 }
 
 /* NULL unless the unit has one new value of this kind, and nothing else. */

@@ -69,6 +69,7 @@ struct parsed {
     size_t splice_count, splice_cap, range_count, range_cap;
     struct vclock resets;
     uint64_t replaced_hash; /* the last key of which a delta has removed something */
+    uint64_t deleted_hash;  /* the last key that it has deleted. Its counters are reset only at the delta's end */
     bool has_patchables;
     bool is_fetched;
     bool has_survivors;  /* see unit.is_survived */
@@ -142,6 +143,8 @@ void *units_find_names(const struct shard *shard, struct parsed *p);
 bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Adds the unit's values that this shard has not heard of, and merges its increments. */
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u);
+/* remove_from_unit and unit_join in one change, for a unit with a new value. False: nothing was done. */
+bool unit_replace(struct shard *shard, const struct parsed *p, const struct unit *u, const struct removal *removal);
 /* A fast path for a string and its expiry, or for an expiry alone, which begin at `u`. See struct timed_write. Returns how many units it has
  * merged, or 0. */
 size_t units_join_timed(struct shard *shard, const struct parsed *p, const struct unit *u, const struct removal *removal);

@@ -98,8 +98,13 @@ struct order_key order_key(const struct shard *shard, enum kind kind);
 double order_number(const struct order_key *key, const struct element *e);
 /* The elements of a small collection in their order. The array is valid until this thread calls the function again. */
 const struct ranked *small_order(const void *small);
+/* The element of a small collection before which a new one belongs; NULL: at the end. */
+const void *small_place(const struct shard *shard, const void *small, const struct element *e, struct bytes name);
 uint64_t order_rank(const struct shard *shard, enum kind kind, const struct ranked *order, const struct element *e, struct bytes name);
 uint64_t part_rank(const struct shard *shard, const struct part *part, const struct field *field);
+struct ranked_place part_place(const struct shard *shard, const struct part *part, const struct field *field); /* not for lists and streams */
+/* After a change of the field that had this place. True if it still belongs there. Else it is taken out of the order. */
+bool part_stay_or_leave(struct shard *shard, struct part *part, struct ranked_place place, struct field *field, const struct element *e);
 void part_leave_order(struct shard *shard, struct part *part, const struct field *field);
 void part_join_order(struct shard *shard, struct part *part, struct field *field);
 
@@ -117,8 +122,8 @@ void key_free(struct shard *shard, struct key *key);
 
 /* ----------------------------------- queries for the upper layers */
 
-/* Returns the element of a field or key, whatever its form. In a small collection it has no dot and no clock; a handle
- * shows them. */
+/* Returns the element of a field or key, whatever its form. In a small collection its write's dot and all clocks are
+ * not valid; a handle shows them. */
 static inline const struct element *field_element(const struct field *field, struct view *view) {
     const struct in_run *in = (const struct in_run *)field;
     if (form_of(field) == FORM_LOOSE) return &field->element;
@@ -146,7 +151,7 @@ static inline uint16_t key_verdict(const struct key *key) { return form_of(key) 
 /* False: the key has at most one expiry, and no room for a verdict. */
 static inline bool key_keeps_verdict(const struct key *key) { return form_of(key) == FORM_LOOSE; }
 static inline bool key_has_leftovers(const struct key *key) {
-    if (form_of(key) != FORM_LOOSE) return form_of(key) & (FORM_WRITE | FORM_COUNT | FORM_EXPIRY) || packed_is_noted(key);
+    if (form_of(key) != FORM_LOOSE) return form_of(key) & (FORM_WRITE | FORM_COUNT | FORM_EXPIRY) || is_small(key) || packed_is_noted(key);
     const struct part *part = key->parts;
     while (part && part->tally && !part->live) part = part->next; /* clearing dead counters again is slow and changes nothing */
     return key->expiry.sibling_count || key->string.sibling_count || part;

@@ -5,6 +5,7 @@
 #include <assert.h>
 
 #include "lattice/storage/inline_ttls.h"
+#include "lattice/values/element_hash.h"
 
 /* ------------------------------------------------------------------- handles */
 
@@ -45,7 +46,7 @@ void handle_init(struct handle *handle, struct key *key, uint64_t key_hash, uint
     handle->key_hash = key_hash;
     handle->field_hash = field_hash;
     handle->rank = RANK_UNKNOWN;
-    handle->is_unseen = false;
+    handle->is_unseen = handle->keeps_place = false;
     handle->key_name = handle->field_name = (struct bytes){0};
 }
 
@@ -54,6 +55,12 @@ static struct field *find_in_runs(const struct shard *shard, const struct key *k
     const struct part *part = kind_has_runs(kind_of(hash)) ? key_part(key, kind_of(hash)) : NULL;
     if (!part) return NULL;
     return (name.data ? runs_find(part, name, out) : runs_find_hash(shard, part, hash, out)) ? (struct field *)out : NULL;
+}
+
+/* Does not look into runs and hosts. */
+static struct field *find_named(const struct key *key, uint64_t hash, struct bytes name) {
+    if (is_small(key)) return small_kind(key) == kind_of(hash) ? small_find_stored(key, name) : NULL;
+    return table_find(key_fields(key, kind_of(hash)), hash, field_is_named, &name);
 }
 
 bool handle_find(struct shard *shard, struct key *key, uint64_t hash, uint64_t field, struct bytes name, struct handle *out) {
@@ -67,7 +74,8 @@ bool handle_find(struct shard *shard, struct key *key, uint64_t hash, uint64_t f
         if (field_hash(shard, note, kind) != ref.hash) return false;
         out->field = note;
     } else if (kind_has_field(kind)) {
-        out->field = is_small(key) ? small_by_hash(shard, key, ref.hash) : table_find(key_fields(key, kind), ref.hash, field_has_hash, &ref);
+        if (!name.len) out->field = is_small(key) ? small_by_hash(shard, key, ref.hash) : table_find(key_fields(key, kind), ref.hash, field_has_hash, &ref);
+        else out->field = find_named(key, ref.hash, name);
         if (!out->field && !is_small(key)) out->field = find_in_runs(shard, key, ref.hash, name, &out->in);
         if (!out->field && kind == KIND_TERM) inline_find(shard, out, name);
         if (!out->field) return false;
@@ -105,8 +113,7 @@ void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint6
     uint64_t hash = element_of(field);
     enum kind kind = kind_of(hash);
     prepare(shard, ref, key, hash, name, out);
-    if (kind_has_field(kind) && out->key)
-        out->field = is_small(out->key) && kind != KIND_TERM ? small_find(out->key, name) : table_find(key_fields(out->key, kind), hash, field_is_named, &name);
+    if (kind_has_field(kind) && out->key) out->field = find_named(out->key, hash, name);
     if (kind == KIND_TERM && !out->field) inline_find(shard, out, name);
     if (kind_has_field(kind) && out->key && !out->field && !is_small(out->key) && find_in_runs(shard, out->key, hash, name.len ? name : IN_NO_RUN, &out->in)) {
         struct part *part = key_part(out->key, kind); /* the element may need more room than a run has */
@@ -114,6 +121,7 @@ void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint6
         runs_join_order(shard, part, out->field);
     }
     handle_refresh(out);
+    out->keeps_place = out->field && element_live(out->element);
 }
 
 static void *packed_of(const struct handle *handle) { return handle->field ? (void *)handle->field : handle->key; }
@@ -137,7 +145,8 @@ void handle_reset_increments(struct handle *handle) {
     if (handle->loose) {
         element_reset_increments(handle->loose);
     } else if (handle->element->increment_count) {
-        packed_reset(packed_of(handle));
+        if (in_small(handle)) small_reset(handle->key, handle->field);
+        else packed_reset(packed_of(handle));
         handle_refresh(handle);
     }
 }
@@ -146,7 +155,8 @@ void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool 
     if (handle->loose) {
         element_drop_increments_if(handle->loose, gone, arg, &shard->account);
     } else if (handle->element->increment_count) {
-        packed_drop_counts_if(packed_of(handle), gone, arg);
+        if (in_small(handle)) small_drop_counts_if(handle->key, handle->field, gone, arg);
+        else packed_drop_counts_if(packed_of(handle), gone, arg);
         handle_refresh(handle);
     }
 }
@@ -164,57 +174,38 @@ static void key_moved(struct shard *shard, struct handle *handle, void *to) {
     handle->key = to;
 }
 
-static bool is_written_after(const void *small, const void *element, const struct sibling *s) {
-    struct view view;
-    const struct sibling *own = small_view(small, element, &view)->siblings;
-    return clock_of(own->clock) != clock_of(s->clock) ? clock_of(own->clock) > clock_of(s->clock) : own->dot.v > s->dot.v;
-}
-
-/* Checkpoints and pulls bring fields in the order of their hashes. This puts them back into the order of their writes. */
-static const void *place_by_write(const void *small, const struct sibling *s) {
-    const void *element, *last = NULL;
-    for (struct small_walk walk = small_walk(small); (element = small_next(&walk));) last = element;
-    if (!last || !is_written_after(small, last, s)) return NULL;
-    for (struct small_walk walk = small_walk(small); (element = small_next(&walk)) != last;)
-        if (is_written_after(small, element, s)) break;
-    return element;
-}
-
-/* The element before which this one belongs in the order. If the type has no order, it stays where it was. */
-static const void *place_in_small(const struct shard *shard, const struct handle *handle, const struct element *e) {
-    enum kind kind = kind_of(handle->field_hash);
-    if (kind == KIND_FIELD && !handle->field) return place_by_write(handle->key, e->siblings);
-    if (!kind_has_order(kind)) return handle->field;
-    const struct ranked *order = small_order(handle->key);
-    uint64_t rank = order_rank(shard, kind, order, e, handle->field_name);
-    return rank < order->count ? ranked_at(order, rank) : NULL;
-}
-
 /* The trailer of a host refers to its write, so it is encoded anew. False if it does not fit. */
-static bool renew_trailer(const struct shard *shard, const void *small, const void *host, const struct sibling *s, uint8_t *room, struct bytes *out) {
+static bool renew_trailer(const struct shard *shard, const void *small, const void *host, const struct element *e, size_t value_len, uint8_t *room, struct bytes *out) {
     struct trailer trailer;
     inline_read(shard, small, host, &trailer);
-    *out = trailer_encode(&trailer, shard->config.replicas, s, room);
-    return small_takes_trailer(small, host, s->len, out->len);
+    *out = trailer_encode(&trailer, shard->config.replicas, e->sibling_count ? e->siblings : &(struct sibling){0}, room);
+    return small_takes_trailer(small, host, value_len, out->len);
 }
 
 /* Stores the element in a small collection. False if it does not fit. */
 static bool put_small(struct shard *shard, struct handle *handle, const struct element *e) {
-    const struct sibling *s = e->siblings;
-    struct small_write write = {handle->field_name, bytes_of(s->data, s->len), handle->field_hash, s->dot, s->clock};
+    uint8_t counted[SMALL_WRITE_ROOM], room[TRAILER_BYTES_MAX];
+    struct small_write write = small_write_of(handle->key, handle->field_name, handle->field_hash, e, counted);
     void *small = handle->key, *host = small && small_has_agenda(small) ? small_find_host(small, write.name) : NULL;
     void *old = host ? host : handle->field;
-    uint8_t room[TRAILER_BYTES_MAX];
+    enum kind kind = kind_of(handle->field_hash);
     struct bytes trailer = {0};
-    if (!small_takes(small, old, &write) || (host && !renew_trailer(shard, small, host, s, room, &trailer))) return false;
-    if (small)
-        handle->field = small_put(&small, old, place_in_small(shard, handle, e), &write, &shard->account);
-    else
-        handle->field = small_first(small = small_new(handle->key_name, NULL, kind_of(handle->field_hash), &write, &shard->account));
+    if (!small_takes(small, old, &write) || (host && !renew_trailer(shard, small, host, e, write.value.len, room, &trailer))) return false;
+    if (small) {
+        bool stays = handle->keeps_place && !kind_has_order(kind);
+        handle->field = small_put(&small, old, stays ? old : small_place(shard, small, e, write.name), &write, &shard->account);
+    } else {
+        small = small_new(handle->key_name, NULL, kind, &write, &shard->account);
+        handle->field = (struct field *)(uintptr_t)small_walk(small).at;
+    }
     if (host) handle->field = small_set_trailer(&small, handle->field, trailer, &shard->account);
     key_moved(shard, handle, small);
-    handle->view.one = (struct sibling){s->dot, s->clock, (uint8_t *)(uintptr_t)small_value(handle->field).data, s->len};
-    handle->view.element = (struct element){.siblings = &handle->view.one, .sibling_count = 1};
+    if (write.is_counted) {
+        handle_refresh(handle);
+    } else {
+        handle->view.one = (struct sibling){write.dot, write.clock, (uint8_t *)(uintptr_t)small_value(handle->field).data, (uint32_t)write.value.len};
+        handle->view.element = (struct element){.siblings = &handle->view.one, .sibling_count = 1};
+    }
     return true;
 }
 
@@ -238,20 +229,25 @@ static void leave_run(struct shard *shard, struct handle *handle) {
     handle->field = runs_take_out(shard, key_part(handle->key, kind_of(handle->field_hash)), (struct in_run *)handle->field, handle->field_hash);
 }
 
+/* Makes the key of a field that is being changed loose. The part counts the field as it was before, which handle_end_change expects. */
+static void loosen_key(struct shard *shard, struct handle *handle) {
+    enum kind kind = kind_of(handle->field_hash);
+    handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
+    struct part *part = part_make(shard, handle->key, kind);
+    handle->field = table_find(&part->elements, handle->field_hash, field_is_named, &handle->field_name);
+    if (handle->field && field_live(handle->field) && kind_has_order(kind)) part_leave_order(shard, part, handle->field);
+    if (!handle->field) handle->field = find_in_runs(shard, handle->key, handle->field_hash, handle->field_name, &handle->in);
+    handle_refresh(handle);
+    part->live += (uint32_t)handle->was_live - element_live(handle->element);
+    part->timed += (uint32_t)handle->was_timed - element_is_timed(handle->element);
+    if (key_agenda(handle->key)) field_ttl_loosened(shard, handle);
+}
+
 /* Gives an element that is being changed a place of its own, outside of small collections, runs and hosts. */
 static void stand_alone(struct shard *shard, struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
     if (kind == KIND_TERM) inline_take_out(shard, handle);
-    if (!has_loose_key(handle)) {
-        handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
-        handle->field = table_find(key_fields(handle->key, kind), handle->field_hash, field_is_named, &handle->field_name);
-        struct part *part = key_part(handle->key, kind);
-        if (handle->field && kind_has_order(kind)) part_leave_order(shard, part, handle->field);
-        if (!handle->field) handle->field = find_in_runs(shard, handle->key, handle->field_hash, handle->field_name, &handle->in);
-        if (handle->field) part->live -= !handle->was_live; /* it is new, and handle_end_change will count it */
-        if (handle->field) part->timed += (uint32_t)handle->was_timed - element_is_timed(field_element(handle->field, &handle->view));
-        if (key_agenda(handle->key)) field_ttl_loosened(shard, handle);
-    }
+    if (!has_loose_key(handle)) loosen_key(shard, handle);
     if (handle->field && is_in_run(handle->field)) leave_run(shard, handle);
     handle_refresh(handle);
 }
@@ -311,13 +307,11 @@ static void put_compact(struct shard *shard, struct handle *handle, const struct
         if (!has_loose_key(handle)) stand_alone(shard, handle);
         if (handle->field && packed_is_host(handle->field)) put_host(shard, handle, e);
         else if (!put_in_run(shard, handle, e)) put_packed(shard, handle, e, NULL);
-    } else if (in_small(handle)) {
-        struct key *old = handle->key;
-        key_moved(shard, handle, small_copy(old, e, &shard->account));
-        key_free(shard, old);
+    } else if (handle->field_hash == KIND_EXPIRY && handle->key) {
+        key_moved(shard, handle, packed_with_expiry(handle->key, e->siblings, &shard->account));
         handle_refresh(handle);
     } else if (handle->field_hash == KIND_EXPIRY) {
-        put_packed(shard, handle, handle->key ? key_string_element(handle->key, &view) : &nothing, e);
+        put_packed(shard, handle, &nothing, e);
     } else {
         put_packed(shard, handle, e, handle->key ? key_expiry_element(handle->key, &view) : NULL);
     }
@@ -366,14 +360,16 @@ void handle_mark_timed(struct handle *handle, struct dot dot) {
 }
 
 static void put_increment(struct shard *shard, struct handle *handle, const struct increment *i) {
-    if (kind_has_field(kind_of(handle->field_hash))) stand_alone(shard, handle);
+    if (kind_is_remark(kind_of(handle->field_hash))) stand_alone(shard, handle);
     bool room = handle->element->increment_count < PACKED_COUNTS_MAX || element_increment(handle->element, i->replica);
     if (handle->loose || !room || !packed_takes_count(i)) {
         element_put_increment(handle_loosen(shard, handle), i, &shard->account);
         return;
     }
     struct element with = *handle->element;
-    with.increments = handle->view.counts;
+    struct increment counts[PACKED_COUNTS_MAX]; /* the view is read again if the key becomes loose */
+    for (uint32_t k = 0; k < with.increment_count; k++) counts[k] = with.increments[k];
+    with.increments = counts;
     element_place_increment(&with, i);
     put_compact(shard, handle, &with);
 }
@@ -405,13 +401,14 @@ static uint64_t *cell_of(struct shard *shard, const struct handle *handle) {
 }
 
 uint64_t handle_hash(const struct shard *shard, const struct handle *handle) {
-    if (!handle->element->sibling_count && !handle->element->increment_count) return 0;
-    return element_hash(handle->element, shard->config.replicas, handle->key_hash, handle->field_hash);
+    const struct element *e = handle->element;
+    const struct replicas *replicas = shard->config.replicas;
+    if (!e->sibling_count && !e->increment_count) return 0;
+    if (handle->loose || e->increment_count) return element_hash(e, replicas, handle->key_hash, handle->field_hash);
+    return sibling_hash_with(e->siblings, packed_content_hash(e->siblings), replicas, handle->key_hash, handle->field_hash);
 }
 
 /* ------------------------------------------------------------ changes */
-
-#define PUT_OFF_BYTES 1024u /* hashing a string of this length takes 100 ns */
 
 static bool is_put_off(const struct shard *shard, const struct handle *handle) {
     return shard->put_off.key_hash == handle->key_hash && shard->put_off.field_hash == handle->field_hash;
@@ -431,7 +428,7 @@ const uint64_t *shard_cells(const struct shard *shard) {
 /* Returns the element's hash, or 0 if it is added to its cell later. Clients that watch keys compare hashes, so while there are such clients the hash is computed at once. */
 static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle) {
     const struct element *e = handle->element;
-    if (handle->field_hash != KIND_STRING || !e->sibling_count || e->siblings->len < PUT_OFF_BYTES || shard->tells_all) return handle_hash(shard, handle);
+    if (handle->field_hash != KIND_STRING || !e->sibling_count || e->siblings->len < PACKED_HASHED_BYTES || shard->tells_all) return handle_hash(shard, handle);
     shard_cells(shard);
     shard->put_off = (struct element_name){handle->key_hash, handle->field_hash};
     return 0;
@@ -439,6 +436,7 @@ static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle
 
 void handle_begin_change(struct shard *shard, struct handle *handle) {
     handle->is_unseen = false;
+    handle->in_order.rank = RANK_UNKNOWN;
     if (kind_of(handle->field_hash) == KIND_TERM || (kind_of(handle->field_hash) == KIND_FIELD && handle->key && key_agenda(handle->key)))
         field_ttl_begin_change(shard, handle);
     handle->was_live = element_live(handle->element);
@@ -450,11 +448,19 @@ void handle_begin_change(struct shard *shard, struct handle *handle) {
     if (is_put_off(shard, handle)) shard->put_off = (struct element_name){0};
     *cell_of(shard, handle) -= handle->was_hash;
     ages_begin_change(shard, handle);
+    if (handle->element->increment_count) shard->counted_bytes -= field_counted_bytes(handle);
     if (!handle->field || !has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
-    if (handle->element->increment_count) shard->counted_bytes -= field_counted_bytes(handle);
     if (part->tally) tally_leave(part->tally, handle, handle->was_hash);
-    if (handle->was_live && kind_has_order(part->kind) && !is_in_run(handle->field)) part_leave_order(shard, part, handle->field);
+    if (!handle->was_live || !kind_has_order(part->kind) || is_in_run(handle->field)) return;
+    if (kind_has_runs(part->kind)) part_leave_order(shard, part, handle->field);
+    else handle->in_order = part_place(shard, part, handle->field);
+}
+
+void handle_change_again(struct shard *shard, struct handle *handle) {
+    if (!shard->tells_all) return;
+    handle_end_change(shard, handle);
+    handle_begin_change(shard, handle);
 }
 
 void count_timed(struct shard *shard, struct bytes key_name, int64_t was_ms, int64_t is_ms) {
@@ -474,16 +480,17 @@ static void count_expiry(struct shard *shard, struct handle *handle) {
 static void count_field(struct shard *shard, struct handle *handle, bool live, uint64_t hash) {
     ages_end_change(shard, handle);
     if (small_has_agenda(handle->key)) field_ttl_end_change(shard, handle);
+    if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
     if (!has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
-    if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
     part->timed += (uint32_t)element_is_timed(handle->element) - handle->was_timed;
     if (live && !handle->was_live) part->live++;
     if (!live && handle->was_live) {
         assert(part->live > 0);
         part->live--;
     }
-    if (live && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
+    bool has_stayed = handle->in_order.rank != RANK_UNKNOWN && part_stay_or_leave(shard, part, handle->in_order, handle->field, handle->element);
+    if (live && !has_stayed && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
     if (part_is_tallied(shard, part)) tally_join(shard, part, handle, hash);
     if (part->kind == KIND_TERM || (part->next && key_agenda(handle->key))) field_ttl_end_change(shard, handle);
 }
@@ -501,10 +508,10 @@ void handle_end_change(struct shard *shard, struct handle *handle) {
         shard->hooks->element_changed(shard, handle, hash - handle->was_hash);
 }
 
-static void each_small(struct shard *shard, struct key *key, uint64_t hash, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
+static void each_small(struct shard *shard, struct key *key, uint64_t hash, bool live_only, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
     struct small_walk walk = small_walk(key);
     enum kind kind = small_kind(key);
-    for (struct field *field; (field = small_next(&walk));) {
+    for (struct field *field; (field = live_only ? small_next(&walk) : small_next_stored(&walk));) {
         struct handle handle;
         handle_field(shard, key, hash, kind, field, &handle);
         visit(shard, &handle, arg);
@@ -546,7 +553,7 @@ static void each_element(struct shard *shard, struct key *key, bool live_only, v
     struct handle handle;
     if (handle_find(shard, key, hash, KIND_STRING, (struct bytes){0}, &handle)) visit(shard, &handle, arg);
     if (handle_find(shard, key, hash, KIND_EXPIRY, (struct bytes){0}, &handle)) visit(shard, &handle, arg);
-    if (is_small(key)) each_small(shard, key, hash, visit, arg);
+    if (is_small(key)) each_small(shard, key, hash, live_only, visit, arg);
     if (packed_is_noted(key) && !noted_is_gone(key)) {
         handle_note(shard, key, hash, &handle);
         visit(shard, &handle, arg);

@@ -160,7 +160,7 @@ struct field *small_by_hash(const struct shard *shard, const struct key *small, 
     struct small_walk walk = small_walk(small);
     enum kind kind = small_kind(small);
     if (kind != kind_of(hash)) return NULL;
-    for (struct field *field; (field = small_next(&walk));)
+    for (struct field *field; (field = small_next_stored(&walk));)
         if (small_may_have_hash(field, hash) && field_hash(shard, field, kind) == hash) return field;
     return NULL;
 }
@@ -272,16 +272,16 @@ static void unpack_small(struct shard *shard, struct key *small, struct key *key
     struct small_walk walk = small_walk(small);
     struct part *part = part_make(shard, key, small_kind(small));
     struct order_key by = order_key(shard, part->kind);
-    void *items[SMALL_COUNT_MAX];
+    void *items[SMALL_SET_COUNT_MAX];
     if (kind_has_runs(part->kind)) {
         unpack_into_runs(shard, small, part);
         return;
     }
-    for (void *element; (element = small_next(&walk));) {
+    for (void *element; (element = small_next_stored(&walk));) {
         struct view view;
         void *item = packed_new(small_name(element), small_view(small, element, &view), NULL, &shard->account);
         table_insert(&part->elements, shard_field_hash(shard, part->kind, small_name(element)), item, &shard->account);
-        items[part->live++] = item;
+        if (small_live(element)) items[part->live++] = item;
         part->timed += element_is_timed(&view.element);
     }
     if (kind_has_order(part->kind)) ranked_build(part->order, items, part->live, &(struct ranked_key){rank_key, &by}, &shard->account);
@@ -307,7 +307,7 @@ struct key *key_loosen(struct shard *shard, struct key *old, struct key_ref ref)
         return key;
     }
     struct view view;
-    if (is_small(old) && small_count(old)) unpack_small(shard, old, key);
+    if (is_small(old) && small_has_elements(old)) unpack_small(shard, old, key);
     if (small_has_agenda(old)) inline_loosen(shard, old, key);
     if (packed_is_noted(old) && !noted_is_gone(old)) unpack_note(shard, old, key);
     unpack_into(shard, key_string_element(old, &view), &key->string);
@@ -368,8 +368,8 @@ static bool field_packs(const struct field *field) {
 }
 
 /* ------------------------------------------------------------------- order
- * Parts whose type has an order keep their live elements in it. An element leaves before it changes, by handle_begin_change, and comes back
- * by handle_end_change. */
+ * Parts whose type has an order keep their live elements in it. handle_begin_change notes an element's place, and handle_end_change
+ * moves it if necessary. The order must not be searched in between. */
 
 struct order_probe {
     struct order_key key;
@@ -383,27 +383,82 @@ static bool is_below(const void *field, const void *arg) {
     return key != probe->of ? key < probe->of : bytes_compare(field_name(field), probe->name) < 0;
 }
 
-/* Where an element with this name is, or belongs. */
-uint64_t order_rank(const struct shard *shard, enum kind kind, const struct ranked *order, const struct element *e, struct bytes name) {
+static struct order_probe probe_for(const struct shard *shard, enum kind kind, const struct element *e, struct bytes name) {
     struct order_probe probe = {.key = order_key(shard, kind), .name = name};
     probe.of = order_number(&probe.key, e);
+    return probe;
+}
+
+/* Where an element with this name is, or belongs. */
+uint64_t order_rank(const struct shard *shard, enum kind kind, const struct ranked *order, const struct element *e, struct bytes name) {
+    struct order_probe probe = probe_for(shard, kind, e, name);
     return ranked_find(order, probe.of, is_below, &probe);
 }
 
-uint64_t part_rank(const struct shard *shard, const struct part *part, const struct field *field) {
+struct ranked_place part_place(const struct shard *shard, const struct part *part, const struct field *field) {
     struct view view;
+    struct order_probe probe = probe_for(shard, part->kind, field_element(field, &view), field_name(field));
+    return ranked_place_of(part->order, field, probe.of, is_below, &probe);
+}
+
+uint64_t part_rank(const struct shard *shard, const struct part *part, const struct field *field) {
     if (!type_table[type_of_kind(part->kind)].rank_by) return order_below(part->order, field_name(field));
-    return order_rank(shard, part->kind, part->order, field_element(field, &view), field_name(field));
+    return part_place(shard, part, field).rank;
+}
+
+bool part_stay_or_leave(struct shard *shard, struct part *part, struct ranked_place place, struct field *field, const struct element *e) {
+    if (place.slot && element_live(e)) {
+        struct order_probe probe = probe_for(shard, part->kind, e, field_name(field));
+        if (is_below(place.slot[-1], &probe) && !is_below(place.slot[1], &probe)) {
+            *place.slot = field;
+            return true;
+        }
+    }
+    ranked_remove(part->order, place.rank, &shard->account);
+    return false;
 }
 
 const struct ranked *small_order(const void *small) {
-    static _Thread_local void *elements[SMALL_COUNT_MAX + 1];
+    static _Thread_local void *elements[SMALL_SET_COUNT_MAX + 1];
     static _Thread_local struct ranked order;
     struct small_walk walk = small_walk(small);
     uint64_t count = 0;
     while ((elements[count] = small_next(&walk))) count++;
     order = (struct ranked){.slots = elements, .count = count & 0xff, .width = count & 0xff};
     return &order;
+}
+
+static bool take_write(struct write write, void *out) { return *(struct write *)out = write, false; }
+
+/* The element's write, or else its first live increment. */
+static struct write first_write(const struct element *e) {
+    struct write write = {0};
+    each_write_of(e, take_write, &write);
+    return write;
+}
+
+static bool is_written_after(const void *small, const void *element, struct write other) {
+    struct view view;
+    struct write own = first_write(small_view(small, element, &view));
+    return clock_of(own.clock) != clock_of(other.clock) ? clock_of(own.clock) > clock_of(other.clock) : own.dot.v > other.dot.v;
+}
+
+/* Checkpoints, pulls and loose keys have fields in the order of their hashes. This puts them back into the order of their writes. */
+static const void *place_by_write(const void *small, struct write write) {
+    const void *element, *last = NULL;
+    for (struct small_walk walk = small_walk(small); (element = small_next(&walk));) last = element;
+    if (!last || !is_written_after(small, last, write)) return NULL;
+    for (struct small_walk walk = small_walk(small); (element = small_next(&walk)) != last;)
+        if (is_written_after(small, element, write)) break;
+    return element;
+}
+
+const void *small_place(const struct shard *shard, const void *small, const struct element *e, struct bytes name) {
+    enum kind kind = small_kind(small);
+    if (!kind_has_order(kind)) return kind == KIND_FIELD ? place_by_write(small, first_write(e)) : NULL;
+    const struct ranked *order = small_order(small);
+    uint64_t rank = order_rank(shard, kind, order, e, name);
+    return rank < order->count ? ranked_at(order, rank) : NULL;
 }
 
 void part_leave_order(struct shard *shard, struct part *part, const struct field *field) {
@@ -414,8 +469,13 @@ void part_leave_order(struct shard *shard, struct part *part, const struct field
 
 void part_join_order(struct shard *shard, struct part *part, struct field *field) {
     struct order_key key = order_key(shard, part->kind);
-    if (kind_has_runs(part->kind)) runs_join_order(shard, part, field);
-    else ranked_insert(part->order, part_rank(shard, part, field), field, &(struct ranked_key){rank_key, &key}, &shard->account);
+    struct view view;
+    if (kind_has_runs(part->kind)) {
+        runs_join_order(shard, part, field);
+        return;
+    }
+    uint64_t rank = order_rank(shard, part->kind, part->order, field_element(field, &view), field_name(field));
+    ranked_insert(part->order, rank, field, &(struct ranked_key){rank_key, &key}, &shard->account);
 }
 
 /* field_settle for an element in a run. */
@@ -492,7 +552,7 @@ static bool is_only_part(const struct part *part) {
     return !next || (next->kind == KIND_TERM && !next->elements.count && !next->next);
 }
 
-/* True if the key fits into a small collection. This is checked after an element was removed or packed, not at each write. */
+/* True if the key is likely to fit into a small collection. This is checked after an element was removed or packed, not at each write. */
 static bool becomes_small(const struct key *key) {
     const struct part *part = key->parts;
     struct part_walk walk = {.part = part};
@@ -501,7 +561,8 @@ static bool becomes_small(const struct key *key) {
         return false;
     for (const struct field *field; (field = part_next(&walk));) {
         struct view view;
-        if (!is_plain(field) || packed_trailer(field).len > SMALL_TRAILER_MAX) return false;
+        bool fits = is_plain(field) || (form_of(field) != FORM_LOOSE && !part->next); /* a trailer refers to its field's write */
+        if (!fits || packed_trailer(field).len > SMALL_TRAILER_MAX) return false;
         size_t size = is_in_run(field) ? PACKED_BYTES + field_name(field).len + field_element(field, &view)->siblings->len : packed_size(field);
         bytes += size;
         if (field_name(field).len > SMALL_NAME_MAX || size > SMALL_ELEMENT_MAX || bytes > bytes_max) return false;
@@ -509,22 +570,29 @@ static bool becomes_small(const struct key *key) {
     return true;
 }
 
+/* Adds a field of a loose key to *small, which is NULL at first. False if it does not fit. */
+static bool add_to_small(struct shard *shard, const struct key *key, const struct field *field, void **small) {
+    enum kind kind = key->parts->kind;
+    struct view view, expiry;
+    uint8_t room[SMALL_WRITE_ROOM];
+    const struct element *e = field_element(field, &view);
+    struct small_write write = small_write_of(*small, field_name(field), field_hash(shard, field, kind), e, room);
+    if (!small_takes(*small, NULL, &write)) return false;
+    if (*small) small_put(small, NULL, small_place(shard, *small, e, write.name), &write, &shard->account);
+    else *small = small_new(key_name(key), key_expiry_element(key, &expiry), kind, &write, &shard->account);
+    return true;
+}
+
+/* NULL if the key does not fit. */
 static void *small_from(struct shard *shard, const struct key *key) {
-    struct part *part = key->parts;
-    struct order_walk walk;
-    struct view expiry;
+    struct part_walk walk = {.part = key->parts};
     void *small = NULL;
-    size_t at = 0;
-    const struct field *field;
-    if (kind_has_order(part->kind)) walk = order_walk(part->order, 0);
-    while ((field = kind_has_order(part->kind) ? order_next(&walk) : table_next(&part->elements, &at))) {
-        struct view view;
-        const struct sibling *s = field_element(field, &view)->siblings;
-        struct small_write write = {field_name(field), bytes_of(s->data, s->len), field_hash(shard, field, part->kind), s->dot, s->clock};
-        if (small) small_put(&small, NULL, NULL, &write, &shard->account);
-        else small = small_new(key_name(key), key_expiry_element(key, &expiry), part->kind, &write, &shard->account);
+    for (const struct field *field; (field = part_next(&walk));) {
+        if (add_to_small(shard, key, field, &small)) continue;
+        if (small) small_free(small, &shard->account);
+        return NULL;
     }
-    if (part->next) inline_pack(shard, key, &small);
+    if (key->parts->next) inline_pack(shard, key, &small);
     return small;
 }
 
@@ -563,12 +631,12 @@ bool key_is_only_note(const struct key *key) {
     return form_of(key) == FORM_LOOSE && !key_live(key) && !key->expiry.sibling_count && key_part(key, KIND_NOTE);
 }
 
-bool key_may_count(const struct key *key) { return form_of(key) == FORM_LOOSE || (form_of(key) & FORM_COUNTED && !is_small(key)); }
+bool key_may_count(const struct key *key) { return is_small(key) ? small_has_counts(key) : form_of(key) == FORM_LOOSE || form_of(key) & FORM_COUNTED; }
 
+/* NULL: the key does not fit after all. */
 static void *pack_key(struct shard *shard, const struct key *key) {
     struct view string, expiry;
     if (form_of(key) == FORM_LOOSE && key->parts) return key->parts->kind == KIND_NOTE ? noted_from(shard, key) : small_from(shard, key);
-    if (is_small(key) && key_live(key)) return small_copy(key, key_expiry_element(key, &expiry), &shard->account);
     return packed_new(key_name(key), key_string_element(key, &string), key_expiry_element(key, &expiry), &shard->account);
 }
 
@@ -605,12 +673,18 @@ void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_liv
     if (packed_is_noted(key) && packed_has_slack(key) && !noted_is_gone(key)) /* the note has outlived the value or the expiry */
         key = key_loosen(shard, key, (struct key_ref){key_name(key), hash});
     key_recount(shard, key, hash, was_live);
+    if (is_small(key) && small_has_elements(key)) {
+        struct key *trimmed = small_has_slack(key) ? small_trim(key, &shard->account) : key;
+        if (trimmed != key) table_replace(shard_table(shard, key_name(trimmed)), hash, key, trimmed);
+        return;
+    }
+    void *packed;
     if (key_empty(key)) {
         struct table *table = shard_table(shard, key_name(key));
         table_remove(table, hash, key, &shard->account);
         if (!table->count) table_fini(table, &shard->account);
-    } else if (key_packs(shard, key)) {
-        table_replace(shard_table(shard, key_name(key)), hash, key, pack_key(shard, key));
+    } else if (key_packs(shard, key) && (packed = pack_key(shard, key))) {
+        table_replace(shard_table(shard, key_name(key)), hash, key, packed);
     } else {
         if (form_of(key) == FORM_LOOSE) key->lighter = false;
         return;

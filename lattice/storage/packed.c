@@ -3,6 +3,8 @@
 #include <assert.h>
 
 #include "lattice/storage/noted.h"
+#include "lattice/storage/small.h"
+#include "lattice/values/element_hash.h"
 #include "lattice/values/varint.h"
 
 /* --------------------------------------------------------------- numbers */
@@ -73,9 +75,7 @@ static void take_count(const uint8_t **at, bool reset, struct increment *out) {
     out->total = take_number(at);
     out->floor_n = varint_take(at);
     out->floor = out->floor_n ? take_number(at) : 0;
-    if (!reset || !increment_live(out)) return;
-    out->floor_n = out->n;
-    out->floor = out->total;
+    if (reset) increment_reset(out);
 }
 
 static size_t counts_size(const struct element *e) {
@@ -92,12 +92,25 @@ const uint8_t *packed_skip_expiry(const uint8_t *at) {
     return at;
 }
 
+static size_t hash_size(size_t value_len) { return value_len < PACKED_HASHED_BYTES ? 0 : sizeof(uint64_t); }
+
 static const uint8_t *take_write(const uint8_t *at, struct sibling *out) {
     out->len = (uint32_t)varint_take(&at);
     out->dot = take_dot(&at, &out->clock);
-    out->data = (uint8_t *)(uintptr_t)at;
-    return at + out->len;
+    out->data = (uint8_t *)(uintptr_t)at + hash_size(out->len);
+    return out->data + out->len;
 }
+
+uint64_t packed_content_hash(const struct sibling *write) {
+    uint64_t hash;
+    if (!hash_size(write->len)) return sibling_content_hash(write);
+    memcpy(&hash, write->data - sizeof hash, sizeof hash);
+    if (!hash) hash = sibling_content_hash(write);
+    memcpy(write->data - sizeof hash, &hash, sizeof hash);
+    return hash;
+}
+
+void packed_set_clock(const struct sibling *write) { memcpy(write->data - hash_size(write->len) - sizeof write->clock, &write->clock, sizeof write->clock); }
 
 /* Where the counts begin, or the end of the item if there are none. */
 static const uint8_t *skip_write(const void *packed) {
@@ -204,10 +217,18 @@ size_t packed_head_size(struct bytes name, const struct element *expiry) {
     return size;
 }
 
+/* The bytes of a write before its value. */
+static size_t write_head_size(size_t len, struct dot dot) { return varint_len(len) + dot_size(dot_replica(dot), dot_counter(dot)) + hash_size(len); }
+
+static uint8_t *put_write_head(uint8_t *at, size_t len, struct dot dot, uint64_t clock) {
+    at = put_dot(varint_put(at, len), dot_replica(dot), dot_counter(dot), clock);
+    if (hash_size(len)) memset(at, 0, sizeof(uint64_t));
+    return at + hash_size(len);
+}
+
 static size_t size_of(struct bytes name, const struct element *e, const struct element *expiry) {
     size_t size = packed_head_size(name, expiry), counts = counts_size(e);
-    for (uint32_t i = 0; i < e->sibling_count; i++)
-        size += varint_len(e->siblings[i].len) + dot_size(dot_replica(e->siblings[i].dot), dot_counter(e->siblings[i].dot)) + e->siblings[i].len;
+    for (uint32_t i = 0; i < e->sibling_count; i++) size += write_head_size(e->siblings[i].len, e->siblings[i].dot) + e->siblings[i].len;
     return counts ? size + varint_len(counts) + counts : size;
 }
 
@@ -236,7 +257,7 @@ static void put_rest(uint8_t *packed, const struct element *e, const struct elem
     if (e->sibling_count) {
         const struct sibling *s = e->siblings;
         form |= FORM_WRITTEN | FORM_WRITE;
-        at = put_dot(varint_put(at, s->len), dot_replica(s->dot), dot_counter(s->dot), s->clock);
+        at = put_write_head(at, s->len, s->dot, s->clock);
         if (s->len && s->data != at) memcpy(at, s->data, s->len);
         at += s->len;
     }
@@ -259,8 +280,15 @@ void *packed_new(struct bytes name, const struct element *e, const struct elemen
     return packed;
 }
 
+/* True if new content can overwrite the old. A value that lies in the item must keep its place for that. */
+static bool resizes_in_place(const void *packed, size_t was, size_t size, const struct element *e, struct mem_account *account) {
+    if (was == size) return true;
+    bool has_value_inside = e->sibling_count && (uintptr_t)e->siblings->data - (uintptr_t)packed < was;
+    return !has_value_inside && mem_resize(account, was, size);
+}
+
 bool packed_renew(void **packed, struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account) {
-    if (packed_size(*packed) == size_of(name, e, expiry)) {
+    if (resizes_in_place(*packed, packed_size(*packed), size_of(name, e, expiry), e, account)) {
         put_rest(*packed, e, expiry);
         return true;
     }
@@ -283,15 +311,18 @@ __attribute__((flatten)) void *packed_with_write(void *packed, const struct sibl
     return packed;
 }
 
-/* Moves the item, with a gap of `len` bytes in place of those from `from` up to `to`. Returns the gap. */
+uint8_t *packed_splice(void **item, size_t size, const uint8_t *place, size_t was, size_t len, struct mem_account *account) {
+    uint8_t *all = *item;
+    size_t at = (size_t)(place - all), behind = size - at - was;
+    if (was == len) return all + at;
+    if (len < was) memmove(all + at + len, place + was, behind);
+    all = *item = mem_retake(account, all, size, size - was + len);
+    if (len > was) memmove(all + at + len, all + at + was, behind);
+    return all + at;
+}
+
 static __attribute__((noinline)) uint8_t *resize_part(void **packed, const uint8_t *from, const uint8_t *to, size_t len, struct mem_account *account) {
-    uint8_t *old = *packed;
-    size_t size = packed_size(old), before = (size_t)(from - old), behind = size - (size_t)(to - old);
-    uint8_t *fresh = memcpy(mem_take(account, before + len + behind), old, before);
-    if (behind) memcpy(fresh + before + len, to, behind);
-    mem_give(account, old, size);
-    *packed = fresh;
-    return fresh + before;
+    return packed_splice(packed, is_small(*packed) ? small_size(*packed) : packed_size(*packed), from, (size_t)(to - from), len, account);
 }
 
 static uint8_t *make_gap(void **packed, const uint8_t *from, const uint8_t *to, size_t len, struct mem_account *account) {
@@ -300,8 +331,9 @@ static uint8_t *make_gap(void **packed, const uint8_t *from, const uint8_t *to, 
 
 __attribute__((flatten)) void *packed_with_expiry(void *packed, struct sibling *expiry, struct mem_account *account) {
     struct bytes name = packed_name(packed);
-    unsigned form = form_of(packed);
-    put_expiry(make_gap(&packed, name.data + name.len, packed_content(packed), expiry_size(expiry), account), &form, &ELEMENT_OF(expiry));
+    unsigned form = form_of(packed) & ~(unsigned)(FORM_TIMED | FORM_EXPIRY);
+    size_t len = expiry ? expiry_size(expiry) : 0;
+    put_expiry(make_gap(&packed, name.data + name.len, packed_content(packed), len, account), &form, &ELEMENT_OF(expiry));
     *(uint8_t *)packed = (uint8_t)form;
     return packed;
 }
@@ -325,12 +357,12 @@ struct bytes packed_lengthen(void **packed, size_t len, struct dot dot, struct m
     size_t size = packed_size(*packed), at = (size_t)(packed_content(*packed) - (const uint8_t *)*packed);
     take_write(packed_content(*packed), &old);
     assert(len >= old.len && (form_of(*packed) & (FORM_WRITTEN | FORM_COUNTED)) == FORM_WRITTEN);
-    size_t from = size - old.len, to = at + varint_len(len) + dot_size(dot_replica(dot), dot_counter(dot));
+    size_t from = size - old.len, to = at + write_head_size(len, dot);
     uint8_t *item = *packed;
     if (to < from) memmove(item + to, item + from, old.len);
     *packed = item = mem_retake(account, item, size, to + len);
     if (to > from) memmove(item + to, item + from, old.len);
-    put_dot(varint_put(item + at, len), dot_replica(dot), dot_counter(dot), old.clock);
+    put_write_head(item + at, len, dot, old.clock);
     memset(item + to + old.len, 0, len - old.len);
     return bytes_of(item + to, len);
 }
@@ -353,12 +385,6 @@ void packed_drop_expiry(void *packed) { drop(packed, FORM_EXPIRY); }
 void packed_drop_write(void *packed) { drop(packed, FORM_WRITE); }
 void packed_reset(void *packed) { drop(packed, FORM_COUNT); }
 
-/* Overwrites the replica's number by 0, in the same number of bytes. */
-static void make_hole(uint8_t *at) {
-    for (; *at & 0x80; at++) *at = 0x80;
-    *at = 0;
-}
-
 void packed_drop_counts_if(void *packed, bool (*gone)(const struct increment *i, const void *arg), const void *arg) {
     uint8_t *counts = (uint8_t *)packed + (skip_write(packed) - (const uint8_t *)packed), *end = (uint8_t *)packed + size_before_trailer(packed);
     const uint8_t *at = counts;
@@ -371,7 +397,7 @@ void packed_drop_counts_if(void *packed, bool (*gone)(const struct increment *i,
         take_count(&at, reset, &one);
         if (!one.replica) continue;
         if (gone(&one, arg)) {
-            make_hole(begins);
+            varint_zero(begins);
             *(uint8_t *)packed |= FORM_HOLES;
         } else {
             live = live || increment_live(&one);

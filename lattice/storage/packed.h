@@ -4,7 +4,7 @@
  *
  *   packed := form | name length | name | expiry | write | counts          the form says which of the last three are there
  *   expiry := time (8) | replica | counter | lead | tick       its clock was `lead` milliseconds before the time; `tick` is clock_rest
- *   write  := value length | dot | value
+ *   write  := value length | dot | [hash (8)] | value            a long value keeps its hash; 0: it was not needed yet
  *   counts := length of what follows | count+
  *   count  := dot | gen | total | floor_n | floor                one replica's entry: its n is the dot's counter. No floor if floor_n is 0
  *   dot    := replica | counter | clock (8)
@@ -23,6 +23,7 @@
 #include "lattice/values/varint.h"
 
 #define PACKED_COUNTS_MAX 8u
+#define PACKED_HASHED_BYTES 1024u /* hashing a value of this length takes as long as a cache miss */
 
 /* The first byte of a key or field. What is removed keeps its bytes for the moment: the item is rewritten without them
  * after the last change. */
@@ -80,6 +81,8 @@ struct bytes packed_trailer(const void *field); /* empty unless it is a host */
 void *packed_set_trailer(void *field, struct bytes trailer, struct mem_account *account);
 /* Shows the write of an item that has bytes for one, even if it was removed. Returns what follows the value. */
 const uint8_t *packed_write(const void *packed, struct sibling *out);
+/* sibling_content_hash for a write that packed_view has shown. It reads a long value only once. */
+uint64_t packed_content_hash(const struct sibling *write);
 struct dot packed_dot(const void *packed); /* the dot of its write or of its first count, even if removed; 0 if it never had one */
 size_t packed_size(const void *packed);
 static inline bool packed_live(const void *packed) { return form_of(packed) & (FORM_WRITE | FORM_COUNT); }
@@ -102,23 +105,25 @@ bool packed_takes(const struct element *e);
 void *packed_new(struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
 /* The same, in memory that the caller has. */
 void packed_put(uint8_t *packed, struct bytes name, const struct element *e, const struct element *expiry);
-/* Replaces the content of *packed. True if its size stayed the same, so that it was written in place; else *packed is a new
+/* Replaces the content of *packed. True if it was written in place; else *packed is a new
  * allocation. `name` must be the name that it has. A value may point into *packed only if it is the one that lies there, and
  * the expiry does not change. */
 bool packed_renew(void **packed, struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
 /* Quicker ways of packed_renew, for a key without slack or a note. They return the key, which may have moved.
  * packed_with_write replaces all of a key that has only the write `old`, and perhaps an expiry. `expiry` may be NULL. */
 void *packed_with_write(void *packed, const struct sibling *old, struct sibling *write, struct sibling *expiry, struct mem_account *account);
+/* This one also takes slack, and small collections. NULL frees the bytes of the expiry. */
 void *packed_with_expiry(void *packed, struct sibling *expiry, struct mem_account *account);
 /* `e` is the key's view, in which the increments have changed. One of them is live. */
 void *packed_with_counts(void *packed, const struct element *e, struct mem_account *account);
 /* Makes the value of an item without counts longer, by zeros, and makes room for another dot. Its write must have been dropped.
  * The item may move. Returns the value. */
 struct bytes packed_lengthen(void **packed, size_t len, struct dot dot, struct mem_account *account);
+/* Makes room in an item of `size` bytes, which may move: `was` bytes at `place` become `len` bytes. Returns them, for the caller to fill. */
+uint8_t *packed_splice(void **item, size_t size, const uint8_t *place, size_t was, size_t len, struct mem_account *account);
 void packed_free(void *packed, struct mem_account *account);
 
-/* Stores the clock of a write that packed_view has shown. It lies in front of the value. */
-static inline void packed_set_clock(const struct sibling *write) { memcpy(write->data - sizeof write->clock, &write->clock, sizeof write->clock); }
+void packed_set_clock(const struct sibling *write); /* stores the clock of a write that packed_view has shown */
 /* Remove the expiry, remove the write, reset all counts, remove some counts. The item stays where it is. */
 void packed_drop_expiry(void *packed);
 void packed_drop_write(void *packed);

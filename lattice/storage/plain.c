@@ -31,12 +31,9 @@ static void count_expiry(struct shard *shard, const struct plain *plain, const s
     count_timed(shard, plain->ref.name, time_of(was), time_of(is));
 }
 
-static void create(struct shard *shard, const struct plain *plain, const struct element *string, struct sibling *expiry) {
-    struct table *table = table_make(shard, database_of(plain->ref.name)); /* creates the database before its counts change */
-    if (expiry) count_expiry(shard, plain, expiry);
-    void *key = packed_new(plain->ref.name, string, &ELEMENT_OF(expiry), &shard->account);
-    table_insert(table, plain->ref.hash, key, &shard->account);
-    key_shape(shard, key, plain->ref.hash, false);
+static void insert(struct shard *shard, struct table *table, uint64_t key_hash, void *key) {
+    table_insert(table, key_hash, key, &shard->account);
+    key_shape(shard, key, key_hash, false);
 }
 
 static inline void settle(struct shard *shard, const struct plain *plain, struct key *key) {
@@ -44,14 +41,25 @@ static inline void settle(struct shard *shard, const struct plain *plain, struct
     if (shard->tells_keys) key_shape(shard, key, plain->ref.hash, true);
 }
 
+static uint64_t stored_hash(const struct shard *shard, const struct plain *plain, const struct sibling *write) {
+    return sibling_hash_with(write, packed_content_hash(write), shard->config.replicas, plain->ref.hash, KIND_STRING);
+}
+
 void plain_set(struct shard *shard, struct plain *plain, struct sibling *write, struct sibling *expiry) {
-    count_change(shard, plain->ref.hash, KIND_STRING, sibling_in(&plain->string), write);
-    if (!plain->key) {
-        create(shard, plain, &ELEMENT_OF(write), expiry);
-        return;
-    }
+    const struct sibling *old = sibling_in(&plain->string);
+    uint64_t was = old ? stored_hash(shard, plain, old) : 0;
+    struct sibling stored = *write;
+    struct table *table = plain->key ? NULL : table_make(shard, database_of(plain->ref.name)); /* before the database's counts change */
     if (expiry || sibling_in(&plain->expiry)) count_expiry(shard, plain, expiry);
-    settle(shard, plain, packed_with_write(plain->key, &plain->string.one, write, expiry, &shard->account));
+    void *key = table ? packed_new(plain->ref.name, &ELEMENT_OF(write), &ELEMENT_OF(expiry), &shard->account)
+                      : packed_with_write(plain->key, old, write, expiry, &shard->account);
+    if (write->len >= PACKED_HASHED_BYTES) packed_write(key, &stored);
+    add_to_cell(shard, plain->ref.hash, KIND_STRING, stored_hash(shard, plain, &stored) - was);
+    shard->elements += !old;
+    if (table)
+        insert(shard, table, plain->ref.hash, key);
+    else
+        settle(shard, plain, key);
 }
 
 void plain_expire(struct shard *shard, struct plain *plain, struct sibling *expiry) {
@@ -77,7 +85,8 @@ void plain_increase(struct shard *shard, struct plain *plain, uint64_t n, uint64
     if (plain->key)
         settle(shard, plain, packed_with_counts(plain->key, &plain->string.element, &shard->account));
     else
-        create(shard, plain, &plain->string.element, NULL);
+        insert(shard, table_make(shard, database_of(plain->ref.name)), hash,
+               packed_new(plain->ref.name, &plain->string.element, NULL, &shard->account));
 }
 
 /* ------------------------------------------------------------- collections */
@@ -92,14 +101,14 @@ static uint64_t count_new(struct shard *shard, uint64_t key_hash, const struct p
     return count_change(shard, key_hash, w->hash, NULL, &one);
 }
 
-static struct small_write small_write_of(const struct plain_write *w) {
-    return (struct small_write){w->name, w->value, w->hash, w->dot, w->clock};
+static struct small_write as_small(const struct plain_write *w) {
+    return (struct small_write){w->name, w->value, w->hash, w->dot, w->clock, false};
 }
 
 bool plain_can_begin(const struct shard *shard, uint64_t key_hash, const struct plain_write *writes, size_t count) {
     size_t bytes = 0;
     for (size_t i = 0; i < count; i++) {
-        struct small_write w = small_write_of(&writes[i]);
+        struct small_write w = as_small(&writes[i]);
         if (!small_takes_next(&bytes, i, &w)) return false;
         for (size_t k = 0; k < i; k++)
             if (writes[k].hash == w.hash) return false;
@@ -108,15 +117,14 @@ bool plain_can_begin(const struct shard *shard, uint64_t key_hash, const struct 
 }
 
 void plain_begin(struct shard *shard, struct key_ref ref, const struct plain_write *writes, size_t count) {
-    struct small_write all[SMALL_COUNT_MAX];
-    assert(count > 0 && count <= SMALL_COUNT_MAX);
+    struct small_write all[PLAIN_FIELDS_MAX];
+    assert(count > 0 && count <= PLAIN_FIELDS_MAX);
     for (size_t i = 0; i < count; i++) {
         count_new(shard, ref.hash, &writes[i]);
-        all[i] = small_write_of(&writes[i]);
+        all[i] = as_small(&writes[i]);
     }
     void *key = small_new_all(ref.name, kind_of(writes->hash), all, count, &shard->account);
-    table_insert(table_make(shard, database_of(ref.name)), ref.hash, key, &shard->account);
-    key_shape(shard, key, ref.hash, false);
+    insert(shard, table_make(shard, database_of(ref.name)), ref.hash, key);
 }
 
 const struct ranked *plain_order(const struct shard *shard, const struct key *key, enum kind kind) {

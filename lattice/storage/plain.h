@@ -14,7 +14,6 @@ struct plain {
     struct key *key; /* NULL: the key is absent */
     struct view string, expiry;
 };
-#define PLAIN_BYTES_MAX 1023U /* handles hash longer strings lazily */
 
 enum plain_views { PLAIN_STRING = 1, PLAIN_EXPIRY = 2, PLAIN_BOTH = 3 };
 /* `key` is what a lookup of `ref` returned. False: the key has another form. Views that are not asked for stay empty. */
@@ -44,7 +43,7 @@ struct plain_write {
     struct dot dot;
     uint64_t clock;
 };
-#define PLAIN_FIELDS_MAX SMALL_COUNT_MAX
+#define PLAIN_FIELDS_MAX SMALL_SET_COUNT_MAX
 
 /* True if the elements have different hashes, and make a small collection at a key that is absent. Their kind has no order. */
 bool plain_can_begin(const struct shard *shard, uint64_t key_hash, const struct plain_write *writes, size_t count);

@@ -218,7 +218,7 @@ bool key_has_increments(const struct key *key) {
     struct field *field;
     struct view view;
     if (!key_may_count(key)) return false;
-    if (key_string_element(key, &view)->increment_count) return true;
+    if (is_small(key) || key_string_element(key, &view)->increment_count) return true;
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
         for (size_t at = 0; kind_may_count(part->kind) && (field = table_next(&part->elements, &at));) {
             if (part->tally ? part->tally->counting : field_element(field, &view)->increment_count) return true;

@@ -81,10 +81,8 @@ void remove_with_notes(struct shard *shard) {
     buf_fini(&shard->doubted_notes);
 }
 
-static void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
-    const struct removal *removal = arg;
-    bool counts = removal->increment_gone && handle->element->increment_count;
-    if (!handle->element->sibling_count && !counts) return;
+/* Begins a change of the element with the removal of its writes. */
+static void begin_removal(struct shard *shard, struct handle *handle, const struct removal *removal) {
     for (uint32_t i = 0; kind_of(handle->field_hash) == KIND_NOTE && i < handle->element->sibling_count; i++) {
         struct dot dot = handle->element->siblings[i].dot;
         if (removal->gone(dot, removal->arg)) note_may_be_removed(shard, handle->key_hash, handle->field_hash, dot);
@@ -99,6 +97,13 @@ static void remove_from_element(struct shard *shard, struct handle *handle, void
     }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, removal->gone, removal->arg);
+}
+
+static void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
+    const struct removal *removal = arg;
+    bool counts = removal->increment_gone && handle->element->increment_count;
+    if (!handle->element->sibling_count && !counts) return;
+    begin_removal(shard, handle, removal);
     if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});
     handle_end_change(shard, handle);
 }
@@ -160,17 +165,25 @@ bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash
     return survives;
 }
 
-bool remove_before_write(struct shard *shard, struct key_ref ref, enum kind kind, struct removal *removal) {
-    if (shard->tells_all || !shard_is_whole(shard)) return false;
-    if (kind == KIND_STRING && shard_table(shard, ref.name)->notes) return false; /* a key that is freed loses its count of uses */
-    struct key *key = shard_key_by_ref(shard, ref);
-    struct handle handle;
-    if (!key || !key_is_plain(key) || !key_live(key)) return false;
-    if (!handle_find(shard, key, ref.hash, kind, IN_NO_RUN, &handle)) return true;
-    remove_from_element(shard, &handle, removal);
-    shard->hooks->removed(shard, key, ref.hash, false);
-    key_recount(shard, key, ref.hash, true);
-    return true;
+bool may_remove_in_write(const struct shard *shard, struct key_ref ref, const struct key *key, enum kind kind) {
+    if (kind_is_remark(kind) || (!shard_is_whole(shard) && !key_is_whole(shard, ref.hash))) return false;
+    if (!key) return true;
+    if (!key_live(key) || key_has_usual_note(key)) return false;
+    bool may_end = kind != KIND_EXPIRY && key_live_elements(key) == 1;
+    return !may_end || !(shard->tells_all || shard_table(shard, ref.name)->notes); /* a key that is freed loses its count of uses */
+}
+
+void remove_in_write(struct shard *shard, struct handle *handle, const struct removal *removal, bool *key_was_live) {
+    begin_removal(shard, handle, removal);
+    if (!shard->tells_all && !shard->tells_keys) {
+        if (!key_live(handle->key)) shard->hooks->removed(shard, handle->key, handle->key_hash, false);
+        return;
+    }
+    handle_end_change(shard, handle);
+    shard->hooks->removed(shard, handle->key, handle->key_hash, false);
+    key_recount(shard, handle->key, handle->key_hash, *key_was_live);
+    *key_was_live = key_live(handle->key);
+    handle_begin_change(shard, handle);
 }
 
 static void remove_in_scope(struct shard *shard, struct handle *handle, void *arg) {

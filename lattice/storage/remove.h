@@ -28,9 +28,10 @@ struct removal_place {
 bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal);
 void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal *removal,
                       bool (*in_scope)(const struct handle *, const void *), const void *scope);
-/* remove_from_key for a string or an expiry whose new value the caller adds next. The key keeps its memory for that value. False: nothing
- * was done, since the key is not packed, or a feature needs the general path. */
-bool remove_before_write(struct shard *shard, struct key_ref ref, enum kind kind, struct removal *removal);
+/* remove_from_key and handle_begin_change for an element with writes, whose new value the caller adds next. The element keeps its place,
+ * and the key its memory. Ask may_remove_in_write first; `key` may be NULL there. */
+bool may_remove_in_write(const struct shard *shard, struct key_ref ref, const struct key *key, enum kind kind);
+void remove_in_write(struct shard *shard, struct handle *handle, const struct removal *removal, bool *key_was_live);
 /* Removing a note also removes its writer's earlier writes to the key (note.h). A merge calls note_may_be_removed for each dropped or
  * omitted write, note or not. It calls remove_with_notes last: only then is it known whether a newer note has replaced one. */
 void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);

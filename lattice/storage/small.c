@@ -48,9 +48,11 @@ _Static_assert(SMALL_ELEMENT_SIZE_MAX <= UINT8_MAX, "an element's size is one by
 static size_t put_stamp(uint8_t *to, const struct base *base, struct dot dot, uint64_t clock) {
     uint64_t later = dot.v - base->dot.v;
     uint8_t *at = to;
-    if (later < STAMP_LONG && clock == base->clock) {
+    if (later < STAMP_NESTED && clock == base->clock) {
         *to = (uint8_t)later;
-        return 1;
+        if (later < STAMP_LONG) return 1;
+        to[1] = STAMP_LONG | 1;
+        return 2;
     }
     at = varint_put(at, zigzag(dot_counter(dot) - dot_counter(base->dot)));
     at = varint_put(at, zigzag((uint64_t)(clock_high(clock) - clock_high(base->clock))));
@@ -61,14 +63,18 @@ static size_t put_stamp(uint8_t *to, const struct base *base, struct dot dot, ui
 }
 
 static size_t stamp_len(const uint8_t *last) { return 1 + (*last & STAMP_LONG ? *last & (STAMP_LONG - 1u) : 0); }
-static bool is_host(const void *element) { return *small_stamp(element) & STAMP_LONG && small_stamp(element)[-1] & STAMP_NESTED; }
+static bool is_host(const void *element) { return (*small_stamp(element) & ~STAMP_GONE) > STAMP_LONG && small_stamp(element)[-1] & STAMP_NESTED; }
 /* The last byte of the stamp that has the dot and the clock. */
 static const uint8_t *own_stamp(const void *element) { return small_stamp(element) - is_host(element); }
+static bool is_counted(const void *element) { return (*own_stamp(element) & ~STAMP_GONE) == STAMP_LONG; }
+static uint8_t *counted_of(const void *element) { return (uint8_t *)(uintptr_t)small_value(element).data; }
+static bool has_counts(const void *element) { return is_counted(element) && counted_has_counts(counted_of(element)); }
+static bool is_stored(const void *element) { return small_live(element) || has_counts(element); }
 
 static void take_stamp(const uint8_t *element, const struct base *base, struct dot *dot, uint64_t *clock) {
     const uint8_t *end = own_stamp(element), *at = end - (*end & (STAMP_LONG - 1));
-    if (!(*end & STAMP_LONG)) {
-        dot->v = base->dot.v + (*end & (STAMP_LONG - 1));
+    if (stamp_len(end) <= 2) {
+        dot->v = base->dot.v + (*end & STAMP_LONG ? *at : *end & (STAMP_LONG - 1));
         *clock = base->clock;
         return;
     }
@@ -82,34 +88,36 @@ static void take_stamp(const uint8_t *element, const struct base *base, struct d
 
 /* Compares the last byte first, because names such as field1 and field2 differ there. (Before an empty name is the byte of
  * its hash.) */
-static inline void *find(const void *small, struct bytes name, bool hosts_too) {
+static inline void *find(const void *small, struct bytes name, bool (*also)(const void *element)) {
     struct small_walk walk = small_walk(small);
     if (name.len > SMALL_NAME_MAX) return NULL;
     uint8_t first = (uint8_t)(2 * (name.len + 1)), last = name.len ? name.data[name.len - 1] : 0;
     for (const uint8_t *at = walk.at; at < walk.end; at += small_element_size(at)) {
         if (*at != first || (name.len && (at[2 + name.len] != last || memcmp(at + 3, name.data, name.len) != 0))) continue;
-        if (small_live(at) || (hosts_too && is_host(at))) return (void *)(uintptr_t)at;
+        if (small_live(at) || (also && also(at))) return (void *)(uintptr_t)at;
     }
     return NULL;
 }
 
-void *small_find(const void *small, struct bytes name) { return find(small, name, false); }
-void *small_find_host(const void *small, struct bytes name) { return find(small, name, true); }
+void *small_find(const void *small, struct bytes name) { return find(small, name, NULL); }
+void *small_find_stored(const void *small, struct bytes name) { return find(small, name, has_counts); }
+void *small_find_host(const void *small, struct bytes name) { return find(small, name, is_host); }
 
-/* small_next, with removed hosts. */
-static const uint8_t *next_kept(struct small_walk *walk) {
+static inline void *next_with(struct small_walk *walk, bool (*is_wanted)(const void *element)) {
     while (walk->at < walk->end) {
         const uint8_t *element = walk->at;
         walk->at += small_element_size(element);
-        if (small_live(element) || is_host(element)) return element;
+        if (is_wanted(element)) return (void *)(uintptr_t)element;
     }
     return NULL;
 }
 
-void *small_next_host(struct small_walk *walk) {
-    const uint8_t *element = next_kept(walk);
-    while (element && !is_host(element)) element = next_kept(walk);
-    return (void *)(uintptr_t)element;
+void *small_next_stored(struct small_walk *walk) { return next_with(walk, is_stored); }
+void *small_next_host(struct small_walk *walk) { return next_with(walk, is_host); }
+
+bool small_has_counts(const void *small) {
+    struct small_walk walk = small_walk(small);
+    return kind_may_count(small_kind(small)) && next_with(&walk, has_counts);
 }
 
 struct bytes small_trailer(const void *element) {
@@ -119,32 +127,44 @@ struct bytes small_trailer(const void *element) {
 
 const struct element *small_view(const void *small, const void *element, struct view *view) {
     struct bytes value = small_value(element);
+    struct base base = small ? base_at(small_walk(small).end) : (struct base){0};
+    if (is_counted(element)) {
+        counted_view(value, base.clock, view);
+        return &view->element;
+    }
     view->element = (struct element){.siblings = &view->one, .sibling_count = small_live(element)};
     view->one = (struct sibling){.data = (uint8_t *)(uintptr_t)value.data, .len = (uint32_t)value.len};
-    if (small) {
-        struct base base = base_at(small_walk(small).end);
-        take_stamp(element, &base, &view->one.dot, &view->one.clock);
-    }
+    if (small) take_stamp(element, &base, &view->one.dot, &view->one.clock);
     return &view->element;
 }
 
 /* ----------------------------------------------------------------- writing */
 
+struct small_write small_write_of(const void *small, struct bytes name, uint64_t hash, const struct element *e, uint8_t room[SMALL_WRITE_ROOM]) {
+    const struct sibling *s = e->siblings;
+    const struct increment *first = e->increments;
+    if (!e->increment_count || (e->sibling_count && s->len > SMALL_ELEMENT_MAX)) /* small_takes refuses such a value */
+        return (struct small_write){name, bytes_of(s->data, s->len), hash, s->dot, s->clock, false};
+    uint8_t *end = counted_put(room, e, small ? base_at(small_walk(small).end).clock : first->clock);
+    return (struct small_write){name, bytes_of(room, (size_t)(end - room)), hash, dot_make(first->replica, first->gen), first->clock, true};
+}
+
 /* True if a collection with so many elements of so many bytes has room for one more. */
 static bool has_room(size_t count, size_t bytes, const struct small_write *w) {
+    enum kind kind = kind_of(w->hash);
     if (w->name.len > SMALL_NAME_MAX || w->name.len + w->value.len > SMALL_ELEMENT_MAX) return false;
-    return count < SMALL_COUNT_MAX && bytes + 3 + w->name.len + w->value.len + STAMP_BYTES_MAX <= SMALL_BYTES_MAX;
+    return count < small_count_max(kind) && bytes + 3 + w->name.len + w->value.len + STAMP_BYTES_MAX <= small_bytes_max(kind);
 }
 
 bool small_takes(const void *small, const void *old, const struct small_write *w) {
     if (!small) return has_room(0, 0, w);
     struct small_walk all = small_walk(small);
-    return has_room(small_count(small), (size_t)(all.end - all.at) - (old ? small_element_size(old) : 0), w);
+    return has_room(small_count(small) - (old && small_live(old)), (size_t)(all.end - all.at) - (old ? small_element_size(old) : 0), w);
 }
 
 bool small_takes_next(size_t *bytes, size_t count, const struct small_write *w) {
     bool takes = has_room(count, *bytes, w);
-    *bytes += 3 + w->name.len + w->value.len + 1;
+    *bytes += 3 + w->name.len + w->value.len + (count < STAMP_LONG ? 1 : 2);
     return takes;
 }
 
@@ -152,6 +172,13 @@ struct stamp {
     uint8_t bytes[STAMP_BYTES_MAX];
     size_t len;
 };
+
+static bool writes_live(const struct small_write *w) { return !w->is_counted || counted_live(w->value.data); }
+
+static void make_stamp(struct stamp *stamp, const struct base *base, const struct small_write *w) {
+    stamp->bytes[0] = writes_live(w) ? STAMP_LONG : STAMP_LONG | STAMP_GONE;
+    stamp->len = w->is_counted ? 1 : put_stamp(stamp->bytes, base, w->dot, w->clock);
+}
 
 static size_t size_with(const struct stamp *stamp, const struct small_write *w) { return 3 + w->name.len + w->value.len + stamp->len; }
 
@@ -168,6 +195,11 @@ static uint8_t *put_element(uint8_t *at, const struct stamp *stamp, const struct
     return at + w->value.len + stamp->len;
 }
 
+static void set_count(void *small, size_t count) {
+    content_of(small)[SMALL_COUNT_AT] = (uint8_t)count;
+    *(uint8_t *)small = (uint8_t)(count ? form_of(small) | FORM_WRITE : form_of(small) & ~(unsigned)FORM_WRITE);
+}
+
 /* Builds a collection from elements that are encoded already. */
 static uint8_t *assemble(struct bytes key_name, const struct element *expiry, enum kind kind, struct bytes elements, size_t count,
                          const struct base *base, struct mem_account *account) {
@@ -175,9 +207,9 @@ static uint8_t *assemble(struct bytes key_name, const struct element *expiry, en
     uint64_t counter = dot_counter(base->dot);
     size_t base_bytes = varint_len(replica) + varint_len(counter) + sizeof base->clock;
     uint8_t *small = mem_take(account, packed_head_size(key_name, expiry) + SMALL_KIND_AT + varint_len(kind) + elements.len + base_bytes);
-    uint8_t *at = packed_put_head(small, FORM_WRITTEN | FORM_WRITE, key_name, expiry);
+    uint8_t *at = packed_put_head(small, FORM_WRITTEN, key_name, expiry);
     set_bytes(at, elements.len);
-    at[SMALL_COUNT_AT] = (uint8_t)count;
+    set_count(small, count);
     at = varint_put(at + SMALL_KIND_AT, kind);
     memcpy(at, elements.data, elements.len);
     at = varint_put(varint_put(at + elements.len, replica), counter);
@@ -186,26 +218,27 @@ static uint8_t *assemble(struct bytes key_name, const struct element *expiry, en
 }
 
 void *small_new(struct bytes key_name, const struct element *expiry, enum kind kind, const struct small_write *w, struct mem_account *account) {
-    const struct stamp stamp = {.len = 1};
     const struct base base = {.dot = w->dot, .clock = w->clock};
+    struct stamp stamp;
     uint8_t element[SMALL_ELEMENT_SIZE_MAX];
+    make_stamp(&stamp, &base, w);
     size_t len = (size_t)(put_element(element, &stamp, w) - element);
-    return assemble(key_name, expiry, kind, bytes_of(element, len), 1, &base, account);
+    return assemble(key_name, expiry, kind, bytes_of(element, len), writes_live(w), &base, account);
 }
 
 void *small_new_all(struct bytes key_name, enum kind kind, const struct small_write *writes, size_t count, struct mem_account *account) {
     const struct base base = {.dot = writes->dot, .clock = writes->clock};
-    uint8_t elements[SMALL_BYTES_MAX], *at = elements;
+    uint8_t elements[SMALL_SET_BYTES_MAX], *at = elements;
     for (const struct small_write *w = writes; w < writes + count; w++) {
         struct stamp stamp;
-        stamp.len = put_stamp(stamp.bytes, &base, w->dot, w->clock);
-        assert(stamp.len == 1);
+        make_stamp(&stamp, &base, w);
+        assert(stamp.len <= 2);
         at = put_element(at, &stamp, w);
     }
     return assemble(key_name, NULL, kind, bytes_of(elements, (size_t)(at - elements)), count, &base, account);
 }
 
-/* Moves the bytes of a removed element to the place before `before`. Returns where they are then. */
+/* Moves the room of a replaced element to the place before `before`. Returns where they are then. */
 static uint8_t *move_place(uint8_t *place, size_t len, uint8_t *before) {
     if (before <= place) {
         memmove(before + len, before, (size_t)(place - before));
@@ -215,15 +248,8 @@ static uint8_t *move_place(uint8_t *place, size_t len, uint8_t *before) {
     return before - len;
 }
 
-/* Makes room: `was` bytes at `place` become `len` bytes, which the caller fills. Returns their address. */
-static uint8_t *resize(void **small, uint8_t *place, size_t was, size_t len, const uint8_t *end, struct mem_account *account) {
-    uint8_t *from = *small;
-    size_t at = (size_t)(place - from), size = (size_t)(end - from), behind = size - at - was;
-    if (was == len) return place;
-    if (len < was) memmove(place + len, place + was, behind);
-    from = *small = mem_retake(account, from, size, size - was + len);
-    if (len > was) memmove(from + at + len, from + at + was, behind);
-    return from + at;
+static uint8_t *resize(void **small, const uint8_t *place, size_t was, size_t len, const uint8_t *end, struct mem_account *account) {
+    return packed_splice(small, (size_t)(end - (const uint8_t *)*small), place, was, len, account);
 }
 
 /* True if a command has just written the last of all elements, as HSET with all fields does: no stamp uses the base's clock
@@ -231,8 +257,8 @@ static uint8_t *resize(void **small, uint8_t *place, size_t was, size_t len, con
 static bool all_are_written(const void *small, const struct base *base, const uint8_t *element, uint64_t clock) {
     struct small_walk walk = small_walk(small);
     const uint8_t *other, *neighbour = NULL;
-    while ((other = small_next(&walk))) {
-        if (!(*small_stamp(other) & STAMP_LONG)) return false;
+    while ((other = small_next_stored(&walk))) {
+        if (stamp_len(small_stamp(other)) <= 2) return false; /* increments also count from the base */
         if (other != element && (!neighbour || other < element)) neighbour = other;
     }
     struct dot dot;
@@ -256,7 +282,7 @@ static struct base first_of(const void *small, const struct base *base, const st
 
 /* Rewrites all stamps for another base, if that makes them shorter. Returns where `element` is then. */
 static void *rebase(void **small, const uint8_t *element, const struct base *old, const struct base *base, struct mem_account *account) {
-    uint8_t elements[SMALL_BYTES_MAX + SMALL_COUNT_MAX * STAMP_BYTES_MAX], *to = elements;
+    uint8_t elements[SMALL_SET_BYTES_MAX + SMALL_SET_COUNT_MAX * STAMP_BYTES_MAX], *to = elements;
     struct small_walk all = small_walk(*small), walk = all;
     size_t moved_to = 0;
     for (const uint8_t *one; (one = small_next(&walk));) {
@@ -282,15 +308,14 @@ void *small_put(void **small, void *old, const void *before, const struct small_
     struct stamp stamp;
     uint8_t *place = (uint8_t *)(uintptr_t)(before ? before : all.end), *content = content_of(*small);
     size_t was = old ? small_element_size(old) : 0;
-    stamp.len = put_stamp(stamp.bytes, &base, w->dot, w->clock);
-    assert(!old || !small_live(old));
+    make_stamp(&stamp, &base, w);
+    set_count(*small, small_count(*small) + writes_live(w) - (old && small_live(old)));
+    if (old && !is_stored(old)) *(uint8_t *)*small &= (uint8_t)~FORM_HOLES;
     if (old && before != old) place = move_place(old, was, place);
-    content[SMALL_COUNT_AT]++;
     set_bytes(content, (size_t)(all.end - all.at) - was + size_with(&stamp, w));
-    *(uint8_t *)*small = (uint8_t)((form_of(*small) | FORM_WRITE) & ~(old ? (unsigned)FORM_HOLES : 0));
     place = resize(small, place, was, size_with(&stamp, w), base.end + agenda_bytes(*small), account);
     put_element(place, &stamp, w);
-    if (stamp.len == 1 || small_has_agenda(*small) || !all_are_written(*small, &base, place, w->clock)) return place;
+    if (stamp.len <= 2 || small_has_agenda(*small) || !all_are_written(*small, &base, place, w->clock)) return place;
     struct base first = first_of(*small, &base, w);
     return rebase(small, place, &base, &first, account);
 }
@@ -324,7 +349,7 @@ void *small_set_trailer(void **small, void *element, struct bytes trailer, struc
     uint8_t stamp[STAMP_LONG], *at = element;
     size_t len = put_host_stamp(stamp, element, trailer), was = stamp_len(small_stamp(element)), before = small_element_size(element) - was;
     assert(before + len <= UINT8_MAX);
-    if (!small_live(element) && !trailer.len) *(uint8_t *)*small |= FORM_HOLES;
+    if (!is_stored(element) && !trailer.len) *(uint8_t *)*small |= FORM_HOLES;
     at[1] = (uint8_t)(before + len);
     set_bytes(content_of(*small), (size_t)(all.end - all.at) - was + len);
     return (uint8_t *)memcpy(resize(small, at + before, was, len, end, account), stamp, len) - before;
@@ -337,25 +362,49 @@ void small_set_agenda(void **small, struct agenda *agenda, struct mem_account *a
     memcpy(resize(small, end - was, was, len, end, account), &agenda, len);
 }
 
-void small_drop(void *small, void *element) {
-    assert(small_live(element));
-    *(uint8_t *)(uintptr_t)small_stamp(element) |= STAMP_GONE;
-    if (!is_host(element)) *(uint8_t *)small |= FORM_HOLES;
-    if (!--content_of(small)[SMALL_COUNT_AT]) *(uint8_t *)small &= (uint8_t)~FORM_WRITE;
+/* Call it after a part of the element was removed. */
+static void note_removal(void *small, void *element) {
+    if (small_live(element) && !(is_counted(element) && counted_live(counted_of(element)))) {
+        *(uint8_t *)(uintptr_t)small_stamp(element) |= STAMP_GONE;
+        set_count(small, small_count(small) - 1);
+    }
+    if (!is_stored(element) && !is_host(element)) *(uint8_t *)small |= FORM_HOLES;
 }
 
-void *small_copy(const void *small, const struct element *expiry, struct mem_account *account) {
+void small_drop(void *small, void *element) {
+    assert(small_live(element));
+    if (is_counted(element)) counted_drop_write(counted_of(element));
+    note_removal(small, element);
+}
+
+void small_reset(void *small, void *element) {
+    assert(is_counted(element));
+    counted_reset(counted_of(element));
+    note_removal(small, element);
+}
+
+void small_drop_counts_if(void *small, void *element, bool (*gone)(const struct increment *i, const void *arg), const void *arg) {
+    assert(is_counted(element));
+    counted_drop_if(counted_of(element), base_at(small_walk(small).end).clock, gone, arg);
+    note_removal(small, element);
+}
+
+static bool is_hole(const void *element) { return !is_stored(element) && !is_host(element); }
+
+void *small_trim(void *small, struct mem_account *account) {
+    if (!(form_of(small) & FORM_EXPIRY)) small = packed_with_expiry(small, NULL, account);
+    if (!(form_of(small) & FORM_HOLES)) return small;
     struct small_walk all = small_walk(small), walk = all;
-    struct bytes name = packed_name(small);
-    const uint8_t *content = packed_content(small), *element;
-    size_t before = (size_t)(all.at - content), bytes = 0, base = (size_t)(base_at(all.end).end - all.end) + agenda_bytes(small);
-    while ((element = next_kept(&walk))) bytes += small_element_size(element);
-    uint8_t *copy = mem_take(account, packed_head_size(name, expiry) + before + bytes + base);
-    uint8_t *at = packed_put_head(copy, FORM_WRITTEN | FORM_WRITE | (form_of(small) & FORM_AGENDA), name, expiry);
-    memcpy(at, content, before);
-    set_bytes(at, bytes);
-    at += before;
-    for (walk = all; (element = next_kept(&walk)); at += small_element_size(element)) memcpy(at, element, small_element_size(element));
-    memcpy(at, all.end, base);
-    return copy;
+    const uint8_t *end = (const uint8_t *)small + small_size(small);
+    size_t freed = 0;
+    for (uint8_t *hole = next_with(&walk, is_hole), *next; hole; hole = next) {
+        uint8_t *kept = hole + small_element_size(hole);
+        freed += (size_t)(kept - hole);
+        next = next_with(&walk, is_hole);
+        memmove(kept - freed, kept, (size_t)((next ? next : end) - kept));
+    }
+    set_bytes(content_of(small), (size_t)(all.end - all.at) - freed);
+    *(uint8_t *)small &= (uint8_t)~FORM_HOLES;
+    resize(&small, end - freed, freed, 0, end, account);
+    return small;
 }

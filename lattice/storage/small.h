@@ -1,12 +1,13 @@
-/* A small hash, set or sorted set in a single allocation, such as a session or a cart. It begins like a packed key
+/* A small hash, set, sorted set or list in a single allocation, such as a session or a cart. It begins like a packed key
  * (packed.h); its elements are where that has the string's value.
  *
  *   small   := form | name length | name | expiry | bytes of elements (2) | count | kind | element* | base
  *   base    := replica | counter | clock (8)                      of one write
  *   element := 2 * (name length + 1) | size of the element | high byte of the field's hash | name | value | stamp
  *   stamp   := 0 to 63: the dot's counter is so much greater than the base's; replica and clock are equal
- *              or n bytes that say how dot and clock differ from the base's, and then 64 + n
- *              128 is added if the element was removed. It keeps its bytes until the last change is done
+ *              or n bytes that say how dot and clock differ from the base's, and then 64 + n. One byte says it for 64 to 127
+ *              or 64 alone: the element has increments, and its value says all (counted.h)
+ *              128 is added if the element is not live. It keeps its bytes until the last change is done, or as long as it has increments
  *
  * Example: HSET k f 1 g 2 writes two elements with one clock and consecutive counters. So each takes 4 bytes more than its
  * name and value. Elements of later writes take about 8 bytes more. When a command has written all elements anew, its first
@@ -15,8 +16,8 @@
  * A hash with terms (inline_ttls.h) has the address of its agenda behind the base. The stamp of a host is a long one, whose n bytes are
  * the trailer and then the usual stamp, with 128 added to its last byte. No other long stamp has that bit there.
  *
- * Each element has one write and no increments. A key that needs more changes to the loose form: after concurrent writes,
- * HINCRBY, long values, or with many elements.
+ * An element has at most one write. A key that needs more changes to the loose form: after concurrent writes, with long values, or with
+ * many elements.
  *
  * A pointer to an element points into the collection. Its first byte is even and not 0, which tells it from packed and
  * loose fields. If the type has an order, the elements are stored in that order.
@@ -25,11 +26,15 @@
 #ifndef ANNEAL_LATTICE_SMALL_H
 #define ANNEAL_LATTICE_SMALL_H
 
-#include "lattice/storage/packed.h"
+#include "lattice/storage/counted.h"
 #include "lattice/values/type.h"
 
-#define SMALL_COUNT_MAX 32u /* elements; a search reads all of them */
+#define SMALL_COUNT_MAX 32u /* live elements; a search reads all of them */
 #define SMALL_BYTES_MAX 1024u
+#define SMALL_SET_COUNT_MAX 128u /* a set has no values and no order, so its elements are quicker to search */
+#define SMALL_SET_BYTES_MAX 2048u
+static inline size_t small_count_max(enum kind kind) { return kind == KIND_MEMBER ? SMALL_SET_COUNT_MAX : SMALL_COUNT_MAX; }
+static inline size_t small_bytes_max(enum kind kind) { return kind == KIND_MEMBER ? SMALL_SET_BYTES_MAX : SMALL_BYTES_MAX; }
 #define SMALL_NAME_MAX 126u
 #define SMALL_ELEMENT_MAX 224u /* bytes of name and value */
 
@@ -43,9 +48,11 @@ static inline enum kind small_kind(const void *small) { /* all elements are of t
     const uint8_t *at = packed_content(small) + SMALL_KIND_AT;
     return (enum kind)varint_take(&at);
 }
-#define FORM_AGENDA FORM_COUNTED /* a small collection has no counts */
+#define FORM_AGENDA FORM_COUNTED /* the counts of a small collection are in its elements */
 static inline bool small_has_agenda(const void *key) { return (form_of(key) & (FORM_PACKED | FORM_AGENDA)) == FORM_AGENDA; }
 struct agenda *small_agenda(const void *small); /* it must have one. small_free does not free it, and small_copy shares it */
+bool small_has_counts(const void *small); /* live or dead */
+static inline bool small_has_elements(const void *small) { return form_of(small) & FORM_WRITE || small_has_counts(small); }
 size_t small_size(const void *small);
 void small_free(void *small, struct mem_account *account);
 
@@ -87,11 +94,14 @@ static inline void *small_first(const void *small) {
     return small_next(&walk);
 }
 void *small_find(const void *small, struct bytes name); /* NULL if there is none */
+/* These two include elements that have only dead increments. */
+void *small_find_stored(const void *small, struct bytes name);
+void *small_next_stored(struct small_walk *walk);
 /* These two include removed elements that still have a trailer. */
 void *small_find_host(const void *small, struct bytes name);
 void *small_next_host(struct small_walk *walk);  /* skips elements without a trailer */
 struct bytes small_trailer(const void *element); /* empty if it has none */
-/* Shows the element as a struct element. If `small` is NULL, it has no dot and no clock. */
+/* Shows the element as a struct element. If `small` is NULL, its write's dot and all clocks are not valid. */
 const struct element *small_view(const void *small, const void *element, struct view *view);
 
 /* ----------------------------------------------------------------- changes */
@@ -101,7 +111,11 @@ struct small_write {
     uint64_t hash; /* the field's hash */
     struct dot dot;
     uint64_t clock;
+    bool is_counted; /* `value` is the whole element (counted.h). The dot and the clock are only the base of a new collection */
 };
+#define SMALL_WRITE_ROOM (COUNTED_BYTES_MAX + SMALL_ELEMENT_MAX)
+/* The write that stores an element for which packed_takes is true. It may point into `room`. `small` is NULL for a new collection. */
+struct small_write small_write_of(const void *small, struct bytes name, uint64_t hash, const struct element *e, uint8_t room[SMALL_WRITE_ROOM]);
 
 /* True if there is room for the write. It replaces `old`, which may be NULL. `small` is NULL for a new collection. */
 bool small_takes(const void *small, const void *old, const struct small_write *write);
@@ -111,17 +125,21 @@ void *small_new(struct bytes key_name, const struct element *expiry, enum kind k
  * and *bytes adds up their sizes from 0. */
 bool small_takes_next(size_t *bytes, size_t count, const struct small_write *write);
 void *small_new_all(struct bytes key_name, enum kind kind, const struct small_write *writes, size_t count, struct mem_account *account);
-/* Inserts an element before `before`, or at the end if that is NULL, and returns it. `old` is a removed element whose bytes
- * are reused, or NULL. *small may become a new allocation. */
+/* Inserts an element before `before`, or at the end if that is NULL, and returns it. It replaces `old`, which
+ * may be NULL. *small may become a new allocation. */
 void *small_put(void **small, void *old, const void *before, const struct small_write *write, struct mem_account *account);
-void small_drop(void *small, void *element); /* the collection stays where it is */
+/* Remove an element's write, reset its increments, remove some increments. The collection stays where it is. */
+void small_drop(void *small, void *element);
+void small_reset(void *small, void *element);
+void small_drop_counts_if(void *small, void *element, bool (*gone)(const struct increment *i, const void *arg), const void *arg);
 #define SMALL_TRAILER_MAX 41u
 /* True if the element has room for a value and a trailer of these lengths. */
 bool small_takes_trailer(const void *small, const void *element, size_t value_len, size_t trailer_len);
 /* These two may move *small. Only a hash with an agenda has trailers; small_put leaves that of `old` out. */
 void *small_set_trailer(void **small, void *element, struct bytes trailer, struct mem_account *account); /* returns the element */
 void small_set_agenda(void **small, struct agenda *agenda, struct mem_account *account);                 /* NULL removes it */
-/* Copies the collection without removed elements, except hosts, and with this expiry, which may be the one of `small`. */
-void *small_copy(const void *small, const struct element *expiry, struct mem_account *account);
+/* True if a removed element or expiry still has bytes. small_trim frees them, except for hosts, and returns the collection's new address. */
+static inline bool small_has_slack(const void *small) { return form_of(small) & FORM_HOLES || (form_of(small) & (FORM_TIMED | FORM_EXPIRY)) == FORM_TIMED; }
+void *small_trim(void *small, struct mem_account *account);
 
 #endif

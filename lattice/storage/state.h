@@ -140,6 +140,8 @@ struct handle {
     struct noted_field note; /* `field` points here for the note of a packed key */
     struct shown_ttl ttl;    /* `field` points here for an inline field TTL */
     uint64_t rank;           /* the rank of a new list item, or RANK_UNKNOWN */
+    bool keeps_place;        /* the field was live when the handle was made, so a write keeps its place in a small hash */
+    struct ranked_place in_order; /* the field's place in its part's order before the change; RANK_UNKNOWN: it has none */
     uint64_t was_hash;       /* `was_` fields: the state before the change */
     bool was_live, was_expiring, was_timed;
     bool is_same;    /* the change surely had no effect, as when a pull repeats a write */
@@ -251,6 +253,8 @@ void handle_note(const struct shard *shard, struct key *noted, uint64_t key_hash
 /* Every change of an element stands between these two calls. They update the sums and counts that the element is part of. */
 void handle_begin_change(struct shard *shard, struct handle *handle);
 void handle_end_change(struct shard *shard, struct handle *handle);
+/* Call it between a removal and the write that replaces it. They are one change, except for hooks that want every change. */
+void handle_change_again(struct shard *shard, struct handle *handle);
 /* The expiry of a key has changed from one time to another: updates `timed` of the shard and the database. */
 void count_timed(struct shard *shard, struct bytes key_name, int64_t was_ms, int64_t is_ms);
 /* Changes of an element. handle_add, handle_join_increment and handle_increase may move the item in memory, so they need a handle from

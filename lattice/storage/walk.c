@@ -82,7 +82,7 @@ static uint32_t next_terms(struct in_order *o, const struct key *key, uint32_t t
 /* A small collection is read at once. */
 static uint32_t small_in_order(struct in_order *o, const struct key *small) {
     struct small_walk walk = small_walk(small);
-    for (void *field; (field = small_next(&walk));) gather_item(field, o);
+    for (void *field; (field = small_next_stored(&walk));) gather_item(field, o);
     sort_items(o);
     return TABLE_TAGS;
 }

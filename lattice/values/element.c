@@ -100,13 +100,7 @@ void increment_increase(struct increment *i, uint64_t n, uint64_t clock, __int12
 
 bool element_reset_increments(struct element *e) {
     bool any = false;
-    for (uint32_t i = 0; i < e->increment_count; i++) {
-        struct increment *inc = &e->increments[i];
-        if (!increment_live(inc)) continue;
-        inc->floor_n = inc->n;
-        inc->floor = inc->total;
-        any = true;
-    }
+    for (uint32_t i = 0; i < e->increment_count; i++) any |= increment_reset(&e->increments[i]);
     return any;
 }
 
@@ -233,9 +227,11 @@ void element_fini(struct element *e, struct mem_account *account) {
     *e = (struct element){0};
 }
 
-__attribute__((flatten)) uint64_t sibling_hash(const struct sibling *s, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
-    uint64_t content = sibling_is_patchable(s) ? patchable_head(s->data)->sum + dot_counter(s->dot)
-                                               : hash_content(bytes_of(s->data, s->len), dot_counter(s->dot));
+uint64_t sibling_content_hash(const struct sibling *s) {
+    return sibling_is_patchable(s) ? patchable_head(s->data)->sum + dot_counter(s->dot) : hash_content(bytes_of(s->data, s->len), dot_counter(s->dot));
+}
+
+__attribute__((flatten)) uint64_t sibling_hash_with(const struct sibling *s, uint64_t content, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
     struct replica_id id = replicas_id(replicas, dot_replica(s->dot));
     uint64_t words[6] = {key_hash, field_hash, id.node, id.incarnation, s->clock, content};
     return XXH3_64bits_withSeed(words, sizeof words, 1);

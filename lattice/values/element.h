@@ -51,6 +51,13 @@ struct element {
 };
 
 static inline bool increment_live(const struct increment *i) { return i->n > i->floor_n; }
+/* Resets the entry's increments. False if it was dead already. */
+static inline bool increment_reset(struct increment *i) {
+    if (!increment_live(i)) return false;
+    i->floor_n = i->n;
+    i->floor = i->total;
+    return true;
+}
 static inline bool element_has_dead(const struct element *e) {
     for (uint32_t i = 0; i < e->increment_count; i++)
         if (!increment_live(&e->increments[i])) return true;

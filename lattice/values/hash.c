@@ -3,8 +3,8 @@
 #include <endian.h>
 #include <sodium/crypto_generichash.h>
 #include <sodium/crypto_shorthash.h>
-#define XXH_INLINE_ALL
-#include <xxhash.h>
+
+#include "core/xxh3.h"
 
 _Static_assert(sizeof(struct hash_seed) == crypto_shorthash_KEYBYTES, "a SipHash key");
 
@@ -36,4 +36,4 @@ struct bytes hash_tag(struct bytes name) {
     return bytes_of(open + 1, (size_t)(close - open - 1));
 }
 
-uint64_t hash_content(struct bytes content, uint64_t seed) { return XXH3_64bits_withSeed(content.data, content.len, seed); }
+uint64_t hash_content(struct bytes content, uint64_t seed) { return xxh3(content, seed); }

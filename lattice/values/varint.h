@@ -24,6 +24,12 @@ static inline uint64_t varint_take(const uint8_t **at) {
     return value;
 }
 
+/* Overwrites a number by 0, in the same number of bytes. */
+static inline void varint_zero(uint8_t *at) {
+    for (; *at & 0x80; at++) *at = 0x80;
+    *at = 0;
+}
+
 /* Small differences of either sign become small unsigned numbers. */
 static inline uint64_t zigzag(uint64_t difference) { return difference << 1 ^ (uint64_t)((int64_t)difference >> 63); }
 static inline uint64_t unzigzag(uint64_t number) { return number >> 1 ^ (0 - (number & 1)); }
