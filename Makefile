@@ -76,7 +76,7 @@ NNG_TESTED := 1.10.0
 NNG_VERSION = $(call once,NNG_VERSION,$(shell echo NNG_MAJOR_VERSION NNG_MINOR_VERSION NNG_PATCH_VERSION | \
             $(CC) $(CPPFLAGS) $(NNG_CFLAGS) -include nng/nng.h -E -P - 2>/dev/null | tail -n 1 | tr ' ' .))
 NNG_IS_WRAPPED = $(if $(NNG_SHARED),,$(filter $(NNG_TESTED),$(NNG_VERSION)))
-NNG_WRAPPED := nni_task_abort nni_task_prep nni_task_dispatch nni_lmq_put nni_sock_proto_pipe_ops
+NNG_WRAPPED := nni_task_abort nni_task_prep nni_task_dispatch nni_lmq_put nni_sock_proto_pipe_ops nni_zalloc
 # A static nng may need Mbed TLS in a program without net/peers/peer_nng.c.
 NNG_STOCK_LIBS = $(NNG_FILE) $(if $(NNG_SHARED),,$(foreach part,tls x509 crypto,$(or $(call beside_nng,libmbed$(part).a),$(call in_system,libmbed$(part).so))))
 # cowsql's raft 0.22.1 comes from the prefix RAFT, else from the system. Its static library needs no libuv.

@@ -118,6 +118,7 @@ void gossip_free(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         vclock_fini(&g->replication->shards[s].applied);
         vclock_fini(&g->replication->shards[s].changed_at);
+        vclock_fini(&g->replication->shards[s].had);
     }
     mem_free(g->replication->shards);
     lanes_fini(&g->replication->publish.dirty);

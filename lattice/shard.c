@@ -64,7 +64,7 @@ static void shard_clear(struct shard *shard) {
     context_fini(&shard->context);
     feed_reset(shard);
     unread_free(shard);
-    *shard->type_ages = (struct type_ages){0};
+    shard->has_ages = false;
 }
 
 static void tell_share(_Atomic uint64_t *total, uint64_t was, uint64_t now) {

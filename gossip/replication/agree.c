@@ -7,7 +7,7 @@
  * that have changed since the last one, and checksums over the vectors and the contents of all shards.
  *
  * If a peer has more than this node, its deltas may be on their way. So the node waits BEHIND_GRACE_MS before it pulls, and FAR_GRACE_MS if the
- * peer is in another region. If a delta arrives
+ * peer is in another region. It waits longer for a neighbour whose deltas keep coming. If a delta arrives
  * that does not continue what was applied, one was lost, and the node pulls at once.
  *
  * `waits` is how many of the sender's own writes are not in the object store yet. A write is stable only when it is stored, too. */
@@ -25,7 +25,6 @@ enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORE
        HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, HAS_LOGGED = 8192,
        MAY_WAIT = 16384, DIGEST_FLAGS = 32767 };
 
-#define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
 #define FAR_ANSWERS_A_TRIP 2
 
@@ -401,7 +400,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         vclock_fini(&said);
         shard_view_look(g, (uint32_t)shard);
         accept_vector(g, from, (uint32_t)shard);
-        if (is_ahead(g, from, (uint32_t)shard)) shard_view_behind(g, (uint32_t)shard, grace_us(g, from));
+        if (is_ahead(g, from, (uint32_t)shard)) (from->near && g->own.joined ? shard_view_awaits : shard_view_behind)(g, (uint32_t)shard, grace_us(g, from));
     }
     int64_t about_ms = clocks_read_own(g, r, from, flags & IS_ANSWER);
     uint64_t taken = wire_read_u64(r);

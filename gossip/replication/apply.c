@@ -4,6 +4,7 @@
  * client sees one without the others. If one has to wait, all do (deferred.c), unless its shard is catching up. */
 #include "gossip/members/bundles.h"
 #include "gossip/replication/prefixes.h"
+#include "lattice/access/ahead.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/resets.h"
 #include "lattice/replication/ties.h"
@@ -12,6 +13,7 @@
 #define TIED_GAP_MS 100  /* plus a round trip: how long tied deltas wait for writes in flight */
 #define CATCH_UP_MS 1000 /* how long a shard counts as catching up after a tied delta was applied without it */
 #define MISSED_BYTES_MAX (4U << 20)
+#define AHEAD_BYTES 1024U /* a shorter message has too few deltas to prefetch */
 
 /* One message of DELTAS. */
 struct reading {
@@ -22,6 +24,7 @@ struct reading {
     int64_t waited_us;
     bool is_late; /* the sender's replica is retired. It resyncs when it learns that */
     bool has_applied, waits;
+    struct ahead *ahead;  /* may be NULL */
     struct bytes front;   /* the message up to its first delta */
     struct buf unblocked; /* the numbers of the shards to which an awaited reset has come */
     /* The message without the deltas that were not applied. In the write-ahead log they could remove the base of a later patch. */
@@ -60,7 +63,7 @@ static bool apply_delta(struct reading *m, uint32_t index, const uint8_t *begun)
     g->stats.deltas_received++;
     shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
     bool awaited = shard_awaits_reset(shard);
-    enum status status = shard_offer_delta(shard, m->r, g->now.wall_ms);
+    enum status status = ahead_offer_delta(m->ahead, shard, m->r, g->now.wall_ms);
     bool awaits = shard_awaits_reset(shard);
     if (m->history != WAS_EARLY && awaited && !awaits) buf_put(&m->unblocked, &index, sizeof index);
     shard_set_prefix_sink(shard, (struct prefix_sink){0});
@@ -159,10 +162,13 @@ static void read_deltas(struct reading *m, struct bytes message) {
     m->unsifted = message.data;
     m->front = bytes_of(message.data, (size_t)(r->at - message.data));
     m->is_late = replica_is_retired(g->config.replicas, m->from->replica);
+    m->ahead = message.len < AHEAD_BYTES ? NULL : ahead_new(g->config.shards, g->config.shard_count);
     for (const uint8_t *begun = r->at; message_next_shard(g, r, &index); begun = r->at) {
         shard_view_prefetch(g, index);
+        if (m->ahead) ahead_look(m->ahead, *r, index);
         read_next(m, index, begun);
     }
+    ahead_free(m->ahead);
     if (!r->bad) message.len = (size_t)(r->at - message.data); /* the request for a receipt is not kept */
     if (m->sifted.len) buf_put(&m->sifted, m->unsifted, (size_t)(message.data + message.len - m->unsifted));
     if (m->has_applied && g->config.applied.deltas)

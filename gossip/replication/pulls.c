@@ -33,6 +33,42 @@ void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us) {
     int64_t at = g->now.mono_us + grace_us;
     if (!v->behind_since_us || at < v->behind_since_us) v->behind_since_us = at;
     if (v->behind_since_us < g->replication->pulls.next_us) g->replication->pulls.next_us = v->behind_since_us;
+    v->awaits_deltas = false;
+}
+
+void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us) {
+    struct shard_view *v = &g->replication->shards[shard];
+    bool awaits = !v->behind_since_us || v->awaits_deltas;
+    if (!v->behind_since_us) {
+        vclock_fini(&v->had);
+        vclock_copy(&v->had, &v->applied);
+    }
+    shard_view_behind(g, shard, grace_us);
+    v->awaits_deltas = awaits;
+}
+
+/* True if writes of each replica that the shard lacks have come during the wait. */
+static bool gets_deltas(const struct gossip *g, uint32_t s) {
+    const struct shard_view *v = &g->replication->shards[s];
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        if (!member_counts(g->members[i])) continue;
+        VCLOCK_EACH(e, &g->members[i]->replication->digests.latest[s]) {
+            uint64_t applied = vclock_get(&v->applied, e->replica);
+            if (e->counter > applied && applied == vclock_get(&v->had, e->replica)) return false;
+        }
+    }
+    return true;
+}
+
+/* A busy shard is a little behind the latest digest at any time. A pull would get the same writes twice, or compare a whole collection. */
+static void extend_wait(struct gossip *g, uint32_t s) {
+    struct shard_view *v = &g->replication->shards[s];
+    if (!v->awaits_deltas || !v->behind_since_us || v->behind_since_us > g->now.mono_us) return;
+    shard_view_look(g, s);
+    v->awaits_deltas = gets_deltas(g, s);
+    if (!v->awaits_deltas) return;
+    v->behind_since_us = 0;
+    shard_view_awaits(g, s, BEHIND_GRACE_MS * MS);
 }
 
 static void count_pieces(struct gossip *g, struct pull *p, uint64_t bytes) {
@@ -267,6 +303,7 @@ int64_t pulls_tick(struct gossip *g) {
     if (g->now.mono_us < g->replication->pulls.next_us) return g->replication->pulls.next_us;
     deferred_retry(g);
     pulls_expire(g);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) extend_wait(g, s);
     pull_from_all(g);
     bool waiting = g->replication->pulls.running || g->replication->pulls.deferred_count;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {

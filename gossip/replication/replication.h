@@ -46,6 +46,8 @@ struct shard_view {
     int64_t catches_up_until_us;        /* until then, tied deltas of peers do not wait for this shard */
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* when to pull writes that a peer has and this shard lacks; 0: none */
+    bool awaits_deltas;                 /* only digests of this region have shown that, so the deltas may be on their way */
+    struct vclock had;                  /* `applied` when that wait began */
     int64_t resets_us;                  /* since when resets wait for members under memory pressure; 0: they do not */
     bool has_deferred;                  /* deltas of peers wait in deferred.c */
     bool wants_cells;                   /* the next pull compares cells: the peer's replication log is too short */
@@ -353,6 +355,7 @@ node_listener receipts_init, receipts_on_resync, receipts_free;
 /* agree.c: digests and audits. Ticks return when they must be called again. */
 void shard_view_changed(struct gossip *g, uint32_t shard);
 void shard_view_look(struct gossip *g, uint32_t index);                  /* brings the view up to date */
+#define BEHIND_GRACE_MS 150
 bool is_ahead(struct gossip *g, const struct member *m, uint32_t shard); /* the member has writes that are missing here */
 uint64_t count_waiting(const struct gossip *g, uint32_t shard);
 void accept_vector(struct gossip *g, struct member *m, uint32_t s);
@@ -367,6 +370,8 @@ node_listener digests_on_resync;
 
 /* pulls.c */
 void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us); /* a peer has more: pull after this time */
+/* The same after a digest of a neighbour. The wait goes on for as long as the missing deltas keep coming. */
+void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us);
 int64_t pulls_tick(struct gossip *g);
 void pull_request_fini(struct pull_request *request);
 message_reader pull_read, answer_read;

@@ -12,12 +12,15 @@ static inline void fetch_lines(const struct shard *shard, size_t first, size_t l
     for (size_t line = first / CACHE_LINE; line <= last / CACHE_LINE; line++) table_fetch((const char *)shard + line * CACHE_LINE);
 }
 
-/* Prefetches the shard's members too, since most shards were last used hundreds of commands ago. */
-void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {
+void shard_expect_state(const struct shard *shard) {
     FETCH_MEMBERS(shard, replication.shard.lock, replication.shard.config.total);
     FETCH_MEMBERS(shard, replication.shard.clock, replication.shard.live);
     FETCH_MEMBERS(shard, replication.log.newest, replication.overtaken.account.held);
     FETCH_MEMBERS(shard, told, held.latest_ms);
+}
+
+void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {
+    shard_expect_state(shard);
     if (writes) table_fetch(&shard->cells[cell_index(key_hash, KIND_STRING)]);
     if (writes) table_fetch(&shard->cells[cell_index(key_hash, KIND_EXPIRY)]);
     key_expect(shard, key_hash);

@@ -4,6 +4,8 @@
 
 #include "lattice/shard.h"
 
+/* The part of shard_expect that needs no key. Most shards were last used hundreds of commands ago. */
+void shard_expect_state(const struct shard *shard);
 /* `keys` are results of shard_guess, of any shards. */
 void prefetch_keys(const struct shard *typical, const void *const *keys, size_t count);
 

@@ -274,7 +274,7 @@ bool delta_read_head(struct wire_reader *r, struct delta *d) {
     return !r->bad && d->origin != 0 && d->lo < d->hi;
 }
 
-static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct delta *d) {
+bool delta_parse(const struct shard *shard, struct wire_reader *r, struct delta *d) {
     if (!delta_read_head(r, d)) return false;
     for (;;) {
         uint64_t past = wire_read_u64(r);
@@ -414,58 +414,58 @@ enum status shard_check_delta(struct shard *shard, struct wire_reader *reader) {
     shard_assert_held(shard);
     struct delta d = {0};
     table_fetch(shard->context.applied.at);
-    enum status status = parse_delta(shard, reader, &d) ? check_turn(shard, &d, vclock_get(&shard->context.applied, d.origin)) : STATUS_ERR_MALFORMED;
+    enum status status = delta_parse(shard, reader, &d) ? check_turn(shard, &d, vclock_get(&shard->context.applied, d.origin)) : STATUS_ERR_MALFORMED;
     for (size_t i = 0; i < d.parsed.unit_count && i < LOOK_AHEAD; i++) shard_hint(shard, d.parsed.units[i].key_hash, SHARD_HINT_PLACE); /* it is read next */
     parsed_fini(&d.parsed);
     return status;
 }
 
-static enum status read_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
+static enum status apply_delta(struct shard *shard, const struct wire_reader *reader, struct delta *d, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
     shard_assert_held(shard);
-    struct delta d = {0};
-    enum status status = STATUS_OK;
-    table_fetch(shard->context.applied.at); /* these arrive while the delta is parsed */
-    table_fetch(replication_of(shard)->log.newest);
-    if (!parse_delta(shard, reader, &d) || d.origin == shard->config.self) {
-        status = STATUS_ERR_MALFORMED;
-        goto out;
-    }
-    uint64_t applied = vclock_get(&shard->context.applied, d.origin);
-    bool gap = may_wait ? check_turn(shard, &d, applied) != STATUS_OK : applied < d.lo;
-    for (size_t i = 0; i < d.parsed.unit_count && !gap; i++)
-        gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;
-    if (d.parsed.has_patchables && !patches_find_bases(shard, &d.parsed, reader->source, bases, !gap)) gap = true;
-    if (gap) status = STATUS_ERR_GAP;
-    d.parsed.is_logged = !gap && reader->source != WIRE_STORED;
-    if (applied >= d.hi && !shard_is_whole(shard)) { /* an image with ghosts may have come first */
-        refill(shard, &d.parsed);
+    if (d->origin == shard->config.self) return STATUS_ERR_MALFORMED;
+    uint64_t applied = vclock_get(&shard->context.applied, d->origin);
+    bool gap = may_wait ? check_turn(shard, d, applied) != STATUS_OK : applied < d->lo;
+    for (size_t i = 0; i < d->parsed.unit_count && !gap; i++)
+        gap = d->parsed.units[i].flush && shard_judge_steps(shard, reader, &d->parsed.units[i].flush->seen) == STATUS_ERR_GAP;
+    if (d->parsed.has_patchables && !patches_find_bases(shard, &d->parsed, reader->source, bases, !gap)) gap = true;
+    d->parsed.is_logged = !gap && reader->source != WIRE_STORED;
+    if (applied >= d->hi && !shard_is_whole(shard)) { /* an image with ghosts may have come first */
+        refill(shard, &d->parsed);
         shard->hooks->merge_ends(shard);
     }
-    if (gap || applied >= d.hi) goto out;
+    if (gap || applied >= d->hi) return gap ? STATUS_ERR_GAP : STATUS_OK;
     /* The delta waited so long that its sender no longer counts. A doubt is enough to refuse it, since a pull then brings what members have. */
-    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d.parsed, increment_may_miss_reset)) {
-        status = STATUS_ERR_GAP;
-        goto out;
-    }
-    if (applied > d.lo) refill(shard, &d.parsed);
-    shard_observe(shard, d.clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */
-    lean_tell_prefixes(shard, &d.parsed);
-    for (size_t i = 0, next = 0; i < d.parsed.unit_count; i++) {
-        if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
-        if (d.parsed.units[i].field_hash != KIND_STRING && d.parsed.units[i].n > applied) unit_comes(shard, &d.parsed, &d.parsed.units[i]);
-        if (i == next) next += apply_delta_unit(shard, &d, &d.parsed.units[i]);
-        if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
+    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d->parsed, increment_may_miss_reset)) return STATUS_ERR_GAP;
+    if (applied > d->lo) refill(shard, &d->parsed);
+    shard_observe(shard, d->clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */
+    lean_tell_prefixes(shard, &d->parsed);
+    for (size_t i = 0, next = 0; i < d->parsed.unit_count; i++) {
+        if (i % LOOK_AHEAD == 0 && (i || !d->is_prefetched)) units_expect(shard, &d->parsed, i);
+        if (d->parsed.units[i].field_hash != KIND_STRING && d->parsed.units[i].n > applied) unit_comes(shard, &d->parsed, &d->parsed.units[i]);
+        if (i == next) next += apply_delta_unit(shard, d, &d->parsed.units[i]);
+        if (d->parsed.units[i].n > applied) log_unit(shard, d, &d->parsed.units[i]);
     }
     remove_with_notes(shard);
     shard->hooks->merge_ends(shard);
     remainders_merge_ends(shard, NULL);
-    if (d.parsed.has_survivors) note_undone_deletes(shard, &d.parsed, applied);
-    add_removed(shard, &d.parsed);
-    context_apply(&shard->context, d.origin, d.hi);
-    resets_join(shard, &d.parsed.resets);
-out:
+    if (d->parsed.has_survivors) note_undone_deletes(shard, &d->parsed, applied);
+    add_removed(shard, &d->parsed);
+    context_apply(&shard->context, d->origin, d->hi);
+    resets_join(shard, &d->parsed.resets);
+    return STATUS_OK;
+}
+
+static enum status read_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
+    struct delta d = {0};
+    table_fetch(shard->context.applied.at); /* these arrive while the delta is parsed */
+    table_fetch(replication_of(shard)->log.newest);
+    enum status status = delta_parse(shard, reader, &d) ? apply_delta(shard, reader, &d, bases, may_wait, now_ms) : STATUS_ERR_MALFORMED;
     parsed_fini(&d.parsed);
     return status;
+}
+
+enum status shard_offer_parsed(struct shard *shard, const struct wire_reader *reader, struct delta *d, int64_t now_ms) {
+    return parsed_claims_our_future(shard, &d->parsed) ? STATUS_ERR_MALFORMED : apply_delta(shard, reader, d, NULL, true, now_ms);
 }
 
 enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, int64_t now_ms) { return read_delta(shard, reader, NULL, false, now_ms); }
@@ -478,7 +478,7 @@ enum status shard_read_delta_of_series(struct shard *shard, struct wire_reader *
 enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases) {
     shard_assert_held(shard);
     struct delta d = {0};
-    bool valid = parse_delta(shard, reader, &d);
+    bool valid = delta_parse(shard, reader, &d);
     if (valid && d.parsed.has_patchables) patches_find_bases(shard, &d.parsed, reader->source, bases, true);
     if (valid && !shard_is_whole(shard)) {
         refill(shard, &d.parsed);
@@ -495,7 +495,7 @@ void shard_peek_delta(const struct shard *shard, struct wire_reader reader, stru
 
 bool delta_skip(const struct shard *shard, struct wire_reader *r) {
     struct delta skipped = {0};
-    bool valid = parse_delta(shard, r, &skipped);
+    bool valid = delta_parse(shard, r, &skipped);
     parsed_fini(&skipped.parsed);
     return valid;
 }

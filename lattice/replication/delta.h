@@ -8,12 +8,17 @@ struct delta {
     uint32_t origin;
     uint64_t lo, hi, clock;
     uint64_t last_value, last_ghost; /* the greatest counters among the units so far */
+    bool is_prefetched;              /* the keys of the first LOOK_AHEAD units */
     struct parsed parsed;
 };
 
 /* False: the delta is malformed. `past` is the number with which the unit begins. */
 bool delta_read_head(struct wire_reader *r, struct delta *d);
 bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past);
+
+bool delta_parse(const struct shard *shard, struct wire_reader *r, struct delta *d); /* call parsed_fini also after a failure */
+/* shard_offer_delta for a delta that was parsed without the lock, with `is_only_copied`. */
+enum status shard_offer_parsed(struct shard *shard, const struct wire_reader *reader, struct delta *d, int64_t now_ms) MUST_CHECK;
 
 /* For a unit with FLAG_EVICTED, whose name was read. */
 bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u);

@@ -19,6 +19,14 @@ bool context_claims_our_future(const struct shard *shard, const struct context *
     return claims;
 }
 
+bool parsed_claims_our_future(const struct shard *shard, const struct parsed *p) {
+    bool claims = false;
+    for (size_t i = 0; i < p->removed_dot_count; i++) claims |= dot_is_our_future(shard, p->removed_dots[i]);
+    for (size_t i = 0; i < p->increment_count; i++) claims |= dot_is_our_future(shard, dot_make(p->increments[i].replica, p->increments[i].n));
+    for (size_t i = 0; i < p->unit_count; i++) claims |= p->units[i].flush && context_claims_our_future(shard, &p->units[i].flush->seen);
+    return claims;
+}
+
 void wire_increment(struct wire_writer *w, const struct increment *i) {
     wire_dot(w, dot_make(i->replica, i->n));
     wire_u64(w, i->gen);
@@ -305,15 +313,21 @@ static void release_patchables(struct parsed *p) {
     mem_free(p->ranges);
 }
 
-void parsed_fini(struct parsed *p) {
+void parsed_empty(struct parsed *p) {
     if (p->has_patchables) release_patchables(p);
     for (size_t i = 0; i < p->unit_count; i++) flush_free(p->units[i].flush);
-    mem_free(p->units);
-    mem_free(p->payloads);
     mem_free(p->removed_dots);
-    mem_free(p->increments);
     mem_free(p->ghosts);
     vclock_fini(&p->resets);
+    *p = (struct parsed){.units = p->units, .unit_cap = p->unit_cap, .payloads = p->payloads, .payload_cap = p->payload_cap,
+                         .increments = p->increments, .increment_cap = p->increment_cap};
+}
+
+void parsed_fini(struct parsed *p) {
+    parsed_empty(p);
+    mem_free(p->units);
+    mem_free(p->payloads);
+    mem_free(p->increments);
 }
 
 void *array_more(void *items, size_t *count, size_t *cap, size_t size) {

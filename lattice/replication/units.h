@@ -80,6 +80,7 @@ struct parsed {
         increment_count, increment_cap;
 };
 void parsed_fini(struct parsed *p);
+void parsed_empty(struct parsed *p); /* keeps memory for the next message */
 void *array_more(void *items, size_t *count, size_t *cap, size_t size);
 #define MORE(p, name) \
     ((p)->name##s = array_more((p)->name##s, &(p)->name##_count, &(p)->name##_cap, sizeof *(p)->name##s), \
@@ -91,6 +92,7 @@ static inline bool unit_only_adds(const struct unit *u) { return kind_adds(kind_
  * next write would count as seen and removed. */
 bool dot_is_our_future(const struct shard *shard, struct dot dot);
 bool context_claims_our_future(const struct shard *shard, const struct context *c);
+bool parsed_claims_our_future(const struct shard *shard, const struct parsed *p); /* for a delta with `is_only_copied` */
 
 void wire_increment(struct wire_writer *w, const struct increment *i);
 void wire_increments(struct wire_writer *w, const struct element *e);

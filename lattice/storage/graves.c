@@ -25,7 +25,7 @@ static uint64_t leave_key(struct shard *shard, struct key *key, struct part *par
     }
     shard->elements -= part->live;
     shard->touched = key->lighter = true;
-    if (shard->type_ages->key_hash == part->tally->key_hash) *shard->type_ages = (struct type_ages){0};
+    if (ages_are_of(shard, part->tally->key_hash)) shard->has_ages = false;
     tally_end(shard, part);
     return sum;
 }

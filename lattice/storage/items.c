@@ -456,9 +456,13 @@ static const void *place_by_write(const void *small, struct write write) {
 const void *small_place(const struct shard *shard, const void *small, const struct element *e, struct bytes name) {
     enum kind kind = small_kind(small);
     if (!kind_has_order(kind)) return kind == KIND_FIELD ? place_by_write(small, first_write(e)) : NULL;
+    struct order_probe probe = probe_for(shard, kind, e, name);
+    const void *first = small_first(small);
+    if (!first || !is_below(first, &probe)) return first; /* lists mostly grow at their ends */
     const struct ranked *order = small_order(small);
-    uint64_t rank = order_rank(shard, kind, order, e, name);
-    return rank < order->count ? ranked_at(order, rank) : NULL;
+    if (is_below(ranked_at(order, order->count - 1), &probe)) return NULL;
+    uint64_t rank = ranked_find(order, probe.of, is_below, &probe);
+    return ranked_at(order, rank);
 }
 
 void part_leave_order(struct shard *shard, struct part *part, const struct field *field) {

@@ -33,7 +33,7 @@ struct age shard_age(const struct shard *shard, const struct element *e) {
 
 static struct type_age *type_age_of(const struct shard *shard, uint64_t key_hash, enum kind kind) {
     struct type_ages *c = shard->type_ages;
-    if (!c->there || c->key_hash != key_hash || !kind_has_field(kind)) return NULL;
+    if (!ages_are_of(shard, key_hash) || !kind_has_field(kind)) return NULL;
     for (unsigned i = 0; i < TYPE_AGES_MAX; i++)
         if (c->ages[i].kind == kind) return &c->ages[i];
     return NULL;
@@ -54,7 +54,8 @@ void ages_end_change(struct shard *shard, const struct handle *handle) {
 /* Returns a free entry in the cache, which holds one key. NULL if that has more types than the cache has entries. */
 static struct type_age *type_age_place(const struct shard *shard, uint64_t key_hash) {
     struct type_ages *c = shard->type_ages;
-    if (!c->there || c->key_hash != key_hash) *c = (struct type_ages){.there = true, .key_hash = key_hash};
+    if (!ages_are_of(shard, key_hash)) *c = (struct type_ages){.key_hash = key_hash};
+    ((struct shard *)(uintptr_t)shard)->has_ages = true;
     for (unsigned i = 0; i < TYPE_AGES_MAX; i++)
         if (c->ages[i].kind == KIND_FLUSH) return &c->ages[i];
     return NULL;

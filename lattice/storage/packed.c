@@ -86,12 +86,6 @@ static size_t counts_size(const struct element *e) {
 
 /* --------------------------------------------------------------- reading */
 
-const uint8_t *packed_skip_expiry(const uint8_t *at) {
-    at += EXPIRY_BYTES;
-    for (int varints = 4; varints; at++) varints -= *at < 0x80;
-    return at;
-}
-
 static size_t hash_size(size_t value_len) { return value_len < PACKED_HASHED_BYTES ? 0 : sizeof(uint64_t); }
 
 static const uint8_t *take_write(const uint8_t *at, struct sibling *out) {
@@ -178,7 +172,8 @@ const struct element *packed_view_expiry(const void *packed, struct view *view) 
     view->one.data = (uint8_t *)(uintptr_t)at;
     view->one.len = EXPIRY_BYTES;
     at += EXPIRY_BYTES;
-    uint32_t replica = (uint32_t)varint_take(&at);
+    uint32_t replica = *at++ % EXPIRY_REPLICAS;
+    if (!replica) replica = (uint32_t)varint_take(&at);
     view->one.dot = dot_make(replica, varint_take(&at));
     uint64_t ms = (uint64_t)expiry_time(view->one.data) - varint_take(&at);
     view->one.clock = clock_from(ms, varint_take(&at));
@@ -208,7 +203,8 @@ bool packed_takes(const struct element *e) {
 static uint64_t lead_of(const struct sibling *expiry) { return ((uint64_t)expiry_time(expiry->data) - (uint64_t)clock_high(expiry->clock)) & (UINT64_MAX >> 16); }
 
 static size_t expiry_size(const struct sibling *s) {
-    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead_of(s)) + varint_len(clock_rest(s->clock));
+    size_t replica = dot_replica(s->dot) < EXPIRY_REPLICAS ? 0 : varint_len(dot_replica(s->dot));
+    return EXPIRY_BYTES + 1 + replica + varint_len(dot_counter(s->dot)) + varint_len(lead_of(s)) + varint_len(clock_rest(s->clock));
 }
 
 size_t packed_head_size(struct bytes name, const struct element *expiry) {
@@ -237,8 +233,12 @@ static uint8_t *put_expiry(uint8_t *at, unsigned *form, const struct element *ex
     const struct sibling *s = expiry->siblings;
     *form |= FORM_TIMED | FORM_EXPIRY;
     memcpy(at, s->data, EXPIRY_BYTES);
-    at = varint_put(varint_put(at + EXPIRY_BYTES, dot_replica(s->dot)), dot_counter(s->dot));
-    return varint_put(varint_put(at, lead_of(s)), clock_rest(s->clock));
+    uint8_t *head = at + EXPIRY_BYTES;
+    uint32_t in_head = dot_replica(s->dot) < EXPIRY_REPLICAS ? dot_replica(s->dot) : 0;
+    at = varint_put(in_head ? head + 1 : varint_put(head + 1, dot_replica(s->dot)), dot_counter(s->dot));
+    at = varint_put(varint_put(at, lead_of(s)), clock_rest(s->clock));
+    *head = (uint8_t)((size_t)(at - head) * EXPIRY_REPLICAS + in_head);
+    return at;
 }
 
 uint8_t *packed_put_head(uint8_t *packed, unsigned form, struct bytes name, const struct element *expiry) {

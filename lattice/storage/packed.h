@@ -3,7 +3,8 @@
  * 15 bytes more than name and value.
  *
  *   packed := form | name length | name | expiry | write | counts          the form says which of the last three are there
- *   expiry := time (8) | replica | counter | lead | tick       its clock was `lead` milliseconds before the time; `tick` is clock_rest
+ *   expiry := time (8) | head | [replica] | counter | lead | tick      its clock was `lead` milliseconds before the time; `tick` is clock_rest
+ *   head   := 8 * the bytes from here on + the replica, if that is below 8
  *   write  := value length | dot | [hash (8)] | value            a long value keeps its hash; 0: it was not needed yet
  *   counts := length of what follows | count+
  *   count  := dot | gen | total | floor_n | floor                one replica's entry: its n is the dot's counter. No floor if floor_n is 0
@@ -58,7 +59,8 @@ static inline struct bytes packed_name(const void *packed) {
     size_t len = varint_take(&at);
     return bytes_of(at, len);
 }
-const uint8_t *packed_skip_expiry(const uint8_t *at);
+#define EXPIRY_REPLICAS 8u
+static inline const uint8_t *packed_skip_expiry(const uint8_t *at) { return at + EXPIRY_BYTES + at[EXPIRY_BYTES] / EXPIRY_REPLICAS; }
 /* The part behind the name and the expiry. */
 static inline const uint8_t *packed_content(const void *packed) {
     struct bytes name = packed_name(packed);

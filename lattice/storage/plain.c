@@ -91,11 +91,6 @@ void plain_increase(struct shard *shard, struct plain *plain, uint64_t n, uint64
 
 /* ------------------------------------------------------------- collections */
 
-/* True if type_ages caches this key, so each write would have to update it. */
-static bool has_ages(const struct shard *shard, uint64_t key_hash) {
-    return shard->type_ages->there && shard->type_ages->key_hash == key_hash;
-}
-
 static uint64_t count_new(struct shard *shard, uint64_t key_hash, const struct plain_write *w) {
     struct sibling one = {w->dot, w->clock, (uint8_t *)(uintptr_t)w->value.data, (uint32_t)w->value.len};
     return count_change(shard, key_hash, w->hash, NULL, &one);
@@ -113,7 +108,7 @@ bool plain_can_begin(const struct shard *shard, uint64_t key_hash, const struct 
         for (size_t k = 0; k < i; k++)
             if (writes[k].hash == w.hash) return false;
     }
-    return !has_ages(shard, key_hash);
+    return !ages_are_of(shard, key_hash); /* each write would have to update them */
 }
 
 void plain_begin(struct shard *shard, struct key_ref ref, const struct plain_write *writes, size_t count) {
@@ -129,7 +124,7 @@ void plain_begin(struct shard *shard, struct key_ref ref, const struct plain_wri
 
 const struct ranked *plain_order(const struct shard *shard, const struct key *key, enum kind kind) {
     const struct part *part = form_of(key) == FORM_LOOSE && key->verdict == VERDICT_LATEST ? key->parts : NULL;
-    if (!part || part->kind != kind || !part->live || has_ages(shard, key->hash)) return NULL;
+    if (!part || part->kind != kind || !part->live || ages_are_of(shard, key->hash)) return NULL;
     return !part->next || (part->next->kind == KIND_GROUP && !part->next->next) ? part->order : NULL;
 }
 

@@ -29,31 +29,73 @@ struct spot {
     unsigned place;         /* in the run; UINT_MAX if the name is not there */
 };
 
-/* Lists and streams are mostly used at their ends, so those are compared first. */
-static struct spot spot_of(const struct ranked *order, struct bytes name) {
-    struct spot spot = {.rank = order->count, .place = UINT_MAX};
-    struct run_probe probe = run_probe(name);
-    if (!order->count) return spot;
-    spot.near = ranked_end(order, true);
-    if (compare_last(spot.near.item, &probe) < 0) return spot;
-    spot.near = ranked_end(order, false);
-    spot.rank = 0;
-    if (compare_first(spot.near.item, &probe) > 0) return spot;
-    spot.rank = ranked_find(order, NAN, starts_upto, &probe);
+/* True if the name belongs before all elements or behind them. *spot is then that end. */
+static bool is_outside(const struct ranked *order, const struct run_probe *probe, struct spot *spot) {
+    *spot = (struct spot){.rank = order->count, .place = UINT_MAX};
+    if (!order->count) return true;
+    spot->near = ranked_end(order, true);
+    if (compare_last(spot->near.item, probe) < 0) return true;
+    spot->near = ranked_end(order, false);
+    spot->rank = 0;
+    return compare_first(spot->near.item, probe) > 0;
+}
+
+static struct spot spot_within(const struct ranked *order, const struct run_probe *probe) {
+    struct spot spot = {.rank = ranked_find(order, NAN, starts_upto, probe), .place = UINT_MAX};
     spot.near = ranked_run_at(order, spot.rank - 1);
     if (is_run(spot.near.item)) {
         const struct run *run = spot.near.item;
-        unsigned below = run_find(run, &probe, &spot.place);
+        unsigned below = run_find(run, probe, &spot.place);
         spot.inside = spot.place != UINT_MAX || below < run->live;
         if (spot.inside) spot.rank = spot.near.start + below;
-    } else if (bytes_equal(field_name(spot.near.item), name)) {
+    } else if (bytes_equal(field_name(spot.near.item), probe->name)) {
         spot.rank--;
     }
     return spot;
 }
 
+/* Lists and streams are mostly used at their ends, so those are compared first. */
+static struct spot spot_of(const struct ranked *order, struct bytes name) {
+    struct run_probe probe = run_probe(name);
+    struct spot spot;
+    return is_outside(order, &probe, &spot) ? spot : spot_within(order, &probe);
+}
+
+#define NOT_COMPARED INT_MIN
+
+/* Compares the element that has this rank with a name. NOT_COMPARED: it is in no run, or its run is not settled. */
+static int compare_at(const struct ranked *order, uint64_t rank, const struct run_probe *probe, struct in_run *out) {
+    struct ranked_run at = ranked_run_at(order, rank);
+    struct run *run = at.item;
+    if (!is_run(run) || run->live != at.weight) return NOT_COMPARED;
+    *out = in_run(run, run_place(run, (unsigned)(rank - at.start)));
+    return run_compare(run, out->place, probe);
+}
+
+/* Deltas name neighbours one after another. False: the name does not belong beside the last one. Else *is_there says whether it is there. */
+static bool find_beside(struct part *part, const struct run_probe *probe, struct in_run *out, bool *is_there) {
+    uint64_t last = part->order->count - 1, rank = part->last_rank < last ? part->last_rank : last;
+    int first = compare_at(part->order, rank, probe, out), second = first;
+    if (first == NOT_COMPARED) return false;
+    if (first) {
+        rank += first < 0 ? 1 : UINT64_MAX;
+        second = rank <= last ? compare_at(part->order, rank, probe, out) : NOT_COMPARED;
+        if (second == NOT_COMPARED || (second && (second < 0) == (first < 0))) return false;
+    }
+    part->last_rank = (uint32_t)rank;
+    *is_there = !second;
+    return true;
+}
+
 bool runs_find(const struct part *part, struct bytes name, struct in_run *out) {
-    struct spot spot = spot_of(part->order, name);
+    struct part *hinted = (struct part *)(uintptr_t)part;
+    struct run_probe probe = run_probe(name);
+    struct spot spot;
+    bool is_there;
+    if (is_outside(part->order, &probe, &spot)) return false;
+    if (find_beside(hinted, &probe, out, &is_there)) return is_there;
+    spot = spot_within(part->order, &probe);
+    hinted->last_rank = (uint32_t)spot.rank;
     if (spot.place == UINT_MAX) return false;
     *out = in_run(spot.near.item, spot.place);
     return true;

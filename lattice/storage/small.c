@@ -16,11 +16,14 @@ struct base {
     struct dot dot;
     uint64_t clock;
     const uint8_t *end; /* the end of the base */
+    const uint8_t *prefix; /* of the positions of pushed items; NULL: there is none */
 };
 
-static struct base base_at(const uint8_t *at) {
+static inline struct base base_at(const uint8_t *at) {
+    const uint8_t *prefix = *at ? NULL : at + 1;
+    if (prefix) at = prefix + POSITION_PREFIX_BYTES;
     uint32_t replica = (uint32_t)varint_take(&at);
-    struct base base = {.dot = dot_make(replica, varint_take(&at))};
+    struct base base = {.dot = dot_make(replica, varint_take(&at)), .prefix = prefix};
     memcpy(&base.clock, at, sizeof base.clock);
     base.end = at + sizeof base.clock;
     return base;
@@ -84,13 +87,47 @@ static void take_stamp(const uint8_t *element, const struct base *base, struct d
     *dot = dot_make(at < end ? (uint32_t)varint_take(&at) : dot_replica(base->dot), counter);
 }
 
+/* ------------------------------------------------------------ pushed items */
+
+static int64_t number_of(const uint8_t *pushed, const struct base *base) {
+    struct dot dot;
+    uint64_t clock;
+    take_stamp(pushed, base, &dot, &clock);
+    return *pushed == SMALL_PUSHED_FRONT ? -(int64_t)dot_counter(dot) : (int64_t)dot_counter(dot);
+}
+
+__attribute__((flatten)) struct bytes small_pushed_name(const void *element) {
+    static _Thread_local uint8_t shown[SMALL_NAMES_SHOWN][POSITION_PUSHED_BYTES_MAX];
+    static _Thread_local unsigned next;
+    const uint8_t *end = element;
+    while (*end) end += small_element_size(end);
+    struct base base = base_at(end);
+    return position_with_prefix(base.prefix, number_of(element, &base), shown[next++ % SMALL_NAMES_SHOWN]);
+}
+
+/* The first byte of a pushed item for this write, or 0 if its name must be stored. */
+static uint8_t pushed_form(const uint8_t *prefix, const struct small_write *w) {
+    int64_t number = prefix ? position_after_prefix(w->name, prefix) : 0, counter = (int64_t)dot_counter(w->dot);
+    return !number ? 0 : number == counter ? SMALL_PUSHED_BEHIND : number == -counter ? SMALL_PUSHED_FRONT : 0;
+}
+
+static __attribute__((flatten, noinline)) void *find_pushed(struct small_walk walk, struct bytes name) {
+    struct base base = base_at(walk.end);
+    int64_t number = position_after_prefix(name, base.prefix);
+    uint8_t form = number < 0 ? SMALL_PUSHED_FRONT : SMALL_PUSHED_BEHIND;
+    for (uint8_t *element; number && (element = small_next(&walk));)
+        if (*element == form && number_of(element, &base) == number) return element;
+    return NULL;
+}
+
 /* ----------------------------------------------------------------- reading */
 
 /* Compares the last byte first, because names such as field1 and field2 differ there. (Before an empty name is the byte of
  * its hash.) */
 static inline void *find(const void *small, struct bytes name, bool (*also)(const void *element)) {
     struct small_walk walk = small_walk(small);
-    if (name.len > SMALL_NAME_MAX) return NULL;
+    void *pushed = *walk.end ? NULL : find_pushed(walk, name);
+    if (pushed || name.len > SMALL_NAME_MAX) return pushed;
     uint8_t first = (uint8_t)(2 * (name.len + 1)), last = name.len ? name.data[name.len - 1] : 0;
     for (const uint8_t *at = walk.at; at < walk.end; at += small_element_size(at)) {
         if (*at != first || (name.len && (at[2 + name.len] != last || memcmp(at + 3, name.data, name.len) != 0))) continue;
@@ -171,25 +208,28 @@ bool small_takes_next(size_t *bytes, size_t count, const struct small_write *w) 
 struct stamp {
     uint8_t bytes[STAMP_BYTES_MAX];
     size_t len;
+    uint8_t pushed_form; /* not 0: the stamp also stands for the name */
 };
 
 static bool writes_live(const struct small_write *w) { return !w->is_counted || counted_live(w->value.data); }
 
 static void make_stamp(struct stamp *stamp, const struct base *base, const struct small_write *w) {
     stamp->bytes[0] = writes_live(w) ? STAMP_LONG : STAMP_LONG | STAMP_GONE;
+    stamp->pushed_form = pushed_form(base->prefix, w);
     stamp->len = w->is_counted ? 1 : put_stamp(stamp->bytes, base, w->dot, w->clock);
 }
 
-static size_t size_with(const struct stamp *stamp, const struct small_write *w) { return 3 + w->name.len + w->value.len + stamp->len; }
+static size_t size_with(const struct stamp *stamp, const struct small_write *w) { return 2 + (stamp->pushed_form ? 0 : 1 + w->name.len) + w->value.len + stamp->len; }
 
 /* Returns its end. */
 static uint8_t *put_element(uint8_t *at, const struct stamp *stamp, const struct small_write *w) {
-    at[0] = (uint8_t)(2 * (w->name.len + 1));
-    at[1] = (uint8_t)size_with(stamp, w);
-    at[2] = (uint8_t)(w->hash >> 56);
-    at += 3;
-    if (w->name.len) memcpy(at, w->name.data, w->name.len);
-    at += w->name.len;
+    *at++ = stamp->pushed_form ? stamp->pushed_form : (uint8_t)(2 * (w->name.len + 1));
+    *at++ = (uint8_t)size_with(stamp, w);
+    if (!stamp->pushed_form) {
+        *at++ = (uint8_t)(w->hash >> 56);
+        if (w->name.len) memcpy(at, w->name.data, w->name.len);
+        at += w->name.len;
+    }
     if (w->value.len) memcpy(at, w->value.data, w->value.len);
     memcpy(at + w->value.len, stamp->bytes, stamp->len);
     return at + w->value.len + stamp->len;
@@ -205,20 +245,25 @@ static uint8_t *assemble(struct bytes key_name, const struct element *expiry, en
                          const struct base *base, struct mem_account *account) {
     uint32_t replica = dot_replica(base->dot);
     uint64_t counter = dot_counter(base->dot);
-    size_t base_bytes = varint_len(replica) + varint_len(counter) + sizeof base->clock;
+    size_t base_bytes = (base->prefix ? 1 + POSITION_PREFIX_BYTES : 0) + varint_len(replica) + varint_len(counter) + sizeof base->clock;
     uint8_t *small = mem_take(account, packed_head_size(key_name, expiry) + SMALL_KIND_AT + varint_len(kind) + elements.len + base_bytes);
     uint8_t *at = packed_put_head(small, FORM_WRITTEN, key_name, expiry);
     set_bytes(at, elements.len);
     set_count(small, count);
     at = varint_put(at + SMALL_KIND_AT, kind);
     memcpy(at, elements.data, elements.len);
-    at = varint_put(varint_put(at + elements.len, replica), counter);
+    at += elements.len;
+    if (base->prefix) {
+        *at++ = 0;
+        at = (uint8_t *)memcpy(at, base->prefix, POSITION_PREFIX_BYTES) + POSITION_PREFIX_BYTES;
+    }
+    at = varint_put(varint_put(at, replica), counter);
     memcpy(at, &base->clock, sizeof base->clock);
     return small;
 }
 
 void *small_new(struct bytes key_name, const struct element *expiry, enum kind kind, const struct small_write *w, struct mem_account *account) {
-    const struct base base = {.dot = w->dot, .clock = w->clock};
+    const struct base base = {.dot = w->dot, .clock = w->clock, .prefix = kind == KIND_ITEM && pushed_form(w->name.data, w) ? w->name.data : NULL};
     struct stamp stamp;
     uint8_t element[SMALL_ELEMENT_SIZE_MAX];
     make_stamp(&stamp, &base, w);
@@ -269,7 +314,7 @@ static bool all_are_written(const void *small, const struct base *base, const ui
 
 /* The first write with the same clock as `w`: it becomes the base. */
 static struct base first_of(const void *small, const struct base *base, const struct small_write *w) {
-    struct base first = {.dot = w->dot, .clock = w->clock};
+    struct base first = {.dot = w->dot, .clock = w->clock, .prefix = base->prefix};
     struct small_walk walk = small_walk(small);
     for (const void *element; (element = small_next(&walk));) {
         struct dot dot;
@@ -289,7 +334,7 @@ static void *rebase(void **small, const uint8_t *element, const struct base *old
         struct small_write w = {.name = small_name(one), .value = small_value(one), .hash = (uint64_t)one[2] << 56};
         struct stamp stamp;
         take_stamp(one, old, &w.dot, &w.clock);
-        stamp.len = put_stamp(stamp.bytes, base, w.dot, w.clock);
+        make_stamp(&stamp, base, &w);
         if (one == element) moved_to = (size_t)(to - elements);
         to = put_element(to, &stamp, &w);
     }

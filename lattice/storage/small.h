@@ -1,9 +1,10 @@
 /* A small hash, set, sorted set or list in a single allocation, such as a session or a cart. It begins like a packed key
  * (packed.h); its elements are where that has the string's value.
  *
- *   small   := form | name length | name | expiry | bytes of elements (2) | count | kind | element* | base
+ *   small   := form | name length | name | expiry | bytes of elements (2) | count | kind | element* | [0 | prefix] | base
  *   base    := replica | counter | clock (8)                      of one write
  *   element := 2 * (name length + 1) | size of the element | high byte of the field's hash | name | value | stamp
+ *              or SMALL_PUSHED_... | size of the element | value | stamp: an item whose position is the prefix and its dot's counter
  *   stamp   := 0 to 63: the dot's counter is so much greater than the base's; replica and clock are equal
  *              or n bytes that say how dot and clock differ from the base's, and then 64 + n. One byte says it for 64 to 127
  *              or 64 alone: the element has increments, and its value says all (counted.h)
@@ -27,6 +28,7 @@
 #define ANNEAL_LATTICE_SMALL_H
 
 #include "lattice/storage/counted.h"
+#include "lattice/values/position.h"
 #include "lattice/values/type.h"
 
 #define SMALL_COUNT_MAX 32u /* live elements; a search reads all of them */
@@ -35,7 +37,7 @@
 #define SMALL_SET_BYTES_MAX 2048u
 static inline size_t small_count_max(enum kind kind) { return kind == KIND_MEMBER ? SMALL_SET_COUNT_MAX : SMALL_COUNT_MAX; }
 static inline size_t small_bytes_max(enum kind kind) { return kind == KIND_MEMBER ? SMALL_SET_BYTES_MAX : SMALL_BYTES_MAX; }
-#define SMALL_NAME_MAX 126u
+#define SMALL_NAME_MAX 124u
 #define SMALL_ELEMENT_MAX 224u /* bytes of name and value */
 
 /* For a key: true if it is a small collection. For a field: true if it is in one. */
@@ -61,16 +63,22 @@ void small_free(void *small, struct mem_account *account);
 enum small_stamp { STAMP_LONG = 64, STAMP_GONE = 128, STAMP_NESTED = 128 };
 
 static inline size_t small_element_size(const void *element) { return ((const uint8_t *)element)[1]; }
-static inline struct bytes small_name(const void *element) { return bytes_of((const uint8_t *)element + 3, *(const uint8_t *)element / 2u - 1); }
+enum small_pushed { SMALL_PUSHED_FRONT = 2 * (SMALL_NAME_MAX + 2), SMALL_PUSHED_BEHIND = SMALL_PUSHED_FRONT + 2 };
+static inline bool small_is_pushed(const void *element) { return form_of(element) >= SMALL_PUSHED_FRONT; }
+/* The name of a pushed item is computed. It stays valid for SMALL_NAMES_SHOWN more calls of this thread. */
+#define SMALL_NAMES_SHOWN (4 * SMALL_COUNT_MAX)
+struct bytes small_pushed_name(const void *element);
+static inline struct bytes small_name(const void *element) {
+    return small_is_pushed(element) ? small_pushed_name(element) : bytes_of((const uint8_t *)element + 3, form_of(element) / 2u - 1);
+}
 /* The last byte of the stamp. It says how many bytes are before it. */
 static inline const uint8_t *small_stamp(const void *element) { return (const uint8_t *)element + small_element_size(element) - 1; }
 static inline struct bytes small_value(const void *element) {
-    struct bytes name = small_name(element);
-    const uint8_t *from = name.data + name.len, *stamp = small_stamp(element);
+    const uint8_t *from = (const uint8_t *)element + 2 + (small_is_pushed(element) ? 0 : form_of(element) / 2u), *stamp = small_stamp(element);
     return bytes_of(from, (size_t)(stamp - from) - (*stamp & STAMP_LONG ? *stamp & (STAMP_LONG - 1u) : 0));
 }
 static inline bool small_live(const void *element) { return !(*small_stamp(element) & STAMP_GONE); }
-static inline bool small_may_have_hash(const void *element, uint64_t hash) { return ((const uint8_t *)element)[2] == hash >> 56; }
+static inline bool small_may_have_hash(const void *element, uint64_t hash) { return small_is_pushed(element) || ((const uint8_t *)element)[2] == hash >> 56; }
 
 /* Goes through the elements, without removed ones. The caller may remove them on the way. */
 struct small_walk {

@@ -21,7 +21,6 @@ struct age {
  * reads all elements. */
 #define TYPE_AGES_MAX 4u
 struct type_ages {
-    bool there;
     uint64_t key_hash;
     struct type_age {
         enum kind kind; /* KIND_FLUSH: the entry is free */
@@ -78,6 +77,7 @@ struct shard {
     bool slow;            /* atomic: see shard_set_slow */
     _Atomic uint8_t loan; /* loans.h */
     bool tells_all;       /* the hooks want every change, with its hash */
+    bool has_ages;        /* `type_ages` has a key */
     bool may_repair;      /* false: no merge has queued repairs (shard_has_void) */
     uint64_t told_quick;  /* the quick estimate of the memory when `told_bytes` was reported */
     struct base *bases;   /* one for each other database that has had keys here */
@@ -324,6 +324,7 @@ int element_name_compare(const struct element_name *a, const struct element_name
 
 int age_compare(struct age a, struct age b);
 struct age shard_age(const struct shard *shard, const struct element *e);
+static inline bool ages_are_of(const struct shard *shard, uint64_t key_hash) { return shard->has_ages && shard->type_ages->key_hash == key_hash; }
 /* Called before and after an element changes, to update `type_ages`. */
 void ages_begin_change(struct shard *shard, const struct handle *handle);
 void ages_end_change(struct shard *shard, const struct handle *handle);

@@ -93,6 +93,21 @@ uint64_t position_writer_id(struct replica_id replica) {
     return hash_content(bytes_of(words, sizeof words), 0) >> (64 - 8 * ID_BYTES);
 }
 
+_Static_assert(POSITION_PREFIX_BYTES == 1 + ID_BYTES, "a small place and a writer");
+
+struct bytes position_with_prefix(const uint8_t *prefix, int64_t number, uint8_t out[POSITION_PUSHED_BYTES_MAX]) {
+    memcpy(out, prefix, POSITION_PREFIX_BYTES);
+    return bytes_of(out, (size_t)(put_number(out + POSITION_PREFIX_BYTES, number) - out));
+}
+
+int64_t position_after_prefix(struct bytes position, const uint8_t *prefix) {
+    uint8_t again[POSITION_PUSHED_BYTES_MAX];
+    int64_t number;
+    if (position.len <= POSITION_PREFIX_BYTES) return 0;
+    struct bytes rest = bytes_of(position.data + POSITION_PREFIX_BYTES, position.len - POSITION_PREFIX_BYTES);
+    return take_number(&rest, &number) && bytes_equal(position_with_prefix(prefix, number, again), position) ? number : 0;
+}
+
 /* Tries the first `shared` bytes of `left` with another step behind them. */
 static bool fits(struct bytes left, size_t shared, struct step step, struct bytes right, struct buf *out) {
     out->len = 0;

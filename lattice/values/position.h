@@ -41,4 +41,10 @@ uint64_t position_writer_id(struct replica_id replica);
  * other nodes: if they are malformed, so that nothing fits between them, the result is behind `left`. */
 void position_between(struct bytes left, struct bytes right, struct position_writer writer, struct buf *out);
 
+/* One writer's pushes mostly get positions that differ only in their last number: the write's counter, negative at the front. */
+#define POSITION_PREFIX_BYTES 6u
+#define POSITION_PUSHED_BYTES_MAX 16u
+struct bytes position_with_prefix(const uint8_t *prefix, int64_t number, uint8_t out[POSITION_PUSHED_BYTES_MAX]);
+int64_t position_after_prefix(struct bytes position, const uint8_t *prefix); /* the reverse; 0 if no number gives this position */
+
 #endif

@@ -1,5 +1,6 @@
 #include "lattice/values/wire.h"
 
+#include <endian.h>
 #include <msgpack.h>
 #include <stdlib.h>
 
@@ -26,12 +27,8 @@ static msgpack_packer packer_of(struct buf *buf) {
     return packer;
 }
 
-/* Numbers below 128 are one byte in msgpack. Most are, so this saves a call. */
-static void put_u64(struct buf *buf, uint64_t value) {
-    if (value < 0x80) {
-        buf_put_byte(buf, (uint8_t)value);
-        return;
-    }
+/* Flattened, so that the packer's callback becomes a store. */
+__attribute__((flatten)) void wire_put_long(struct buf *buf, uint64_t value) {
     msgpack_packer packer = packer_of(buf);
     msgpack_pack_uint64(&packer, value);
 }
@@ -61,8 +58,6 @@ void wire_fini(struct wire_writer *w) {
     mem_free(w->places);
     *w = (struct wire_writer){0};
 }
-
-void wire_u64(struct wire_writer *w, uint64_t value) { put_u64(&w->body, value); }
 
 /* A body that is above its limit is never used. So a value of 100 MB is copied only as far as it takes to pass the limit. */
 void wire_bytes(struct wire_writer *w, struct bytes bytes) {
@@ -149,7 +144,7 @@ void wire_context(struct wire_writer *w, const struct context *c) {
 
 void wire_finish(struct wire_writer *w, struct buf *out) {
     buf_reserve(out, U64_BYTES_MAX + w->id_count * ID_BYTES + w->body.len);
-    put_u64(out, w->id_count);
+    wire_put_long(out, w->id_count);
     for (uint32_t i = 0; i < w->id_count; i++) {
         struct replica_id id = replicas_id(w->replicas, w->ids[i]);
         struct dot heir = replicas_heir(w->replicas, w->ids[i]);
@@ -198,17 +193,20 @@ static uint64_t spoil(struct wire_reader *r) {
     return 0;
 }
 
-static uint64_t read_be(struct wire_reader *r, size_t len) {
-    if ((size_t)(r->end - r->at) < len) return spoil(r);
-    uint64_t value = 0;
-    while (len--) value = value << 8 | *r->at++;
-    return value;
+/* `len` is 1, 2, 4 or 8. */
+static inline uint64_t read_be(struct wire_reader *r, size_t len) {
+    size_t left = (size_t)(r->end - r->at);
+    uint64_t word;
+    if (left < len) return spoil(r);
+    r->at += len;
+    if (left < sizeof word) return take_big_endian(r->at - len, (unsigned)len);
+    memcpy(&word, r->at - len, sizeof word);
+    return be64toh(word) >> 8 * (sizeof word - len);
 }
 
-uint64_t wire_read_u64(struct wire_reader *r) {
+uint64_t wire_read_long(struct wire_reader *r) {
     if (r->at == r->end) return spoil(r);
     uint8_t tag = *r->at++;
-    if (tag < 0x80) return tag;
     if (tag < 0xcc || tag > 0xcf) return spoil(r);
     return read_be(r, (size_t)1 << (tag - 0xcc));
 }

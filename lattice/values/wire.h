@@ -27,7 +27,12 @@ struct wire_writer {
 void wire_init(struct wire_writer *writer, const struct replicas *replicas);
 void wire_fini(struct wire_writer *writer);
 static inline bool wire_has_room(const struct wire_writer *w, size_t more) { return !w->body_bytes_max || w->body.len + more <= w->body_bytes_max; }
-void wire_u64(struct wire_writer *writer, uint64_t value);
+void wire_put_long(struct buf *buf, uint64_t value);
+/* Numbers below 128 are one byte in msgpack. Most are, so this saves a call. */
+static inline void wire_u64(struct wire_writer *writer, uint64_t value) {
+    if (value < 0x80) buf_put_byte(&writer->body, (uint8_t)value);
+    else wire_put_long(&writer->body, value);
+}
 void wire_bytes(struct wire_writer *writer, struct bytes bytes);
 void wire_fixed(struct wire_writer *writer, __int128 value);
 void wire_dot(struct wire_writer *writer, struct dot dot);
@@ -69,7 +74,8 @@ enum status wire_open_stored(struct wire_reader *reader, struct bytes message, s
 enum status wire_open_from(struct wire_reader *reader, struct bytes message, struct replicas *replicas, enum wire_source source) MUST_CHECK;
 void wire_close(struct wire_reader *reader);
 /* These return 0 or nothing, and set `bad`, if the next item is not of this type. */
-uint64_t wire_read_u64(struct wire_reader *reader);
+uint64_t wire_read_long(struct wire_reader *reader); /* a number of more than one byte */
+static inline uint64_t wire_read_u64(struct wire_reader *r) { return r->at != r->end && *r->at < 0x80 ? *r->at++ : wire_read_long(r); }
 struct bytes wire_read_bytes(struct wire_reader *reader);
 __int128 wire_read_fixed(struct wire_reader *reader);
 struct dot wire_read_dot(struct wire_reader *reader); /* never of replica 0 */

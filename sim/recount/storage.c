@@ -57,7 +57,7 @@ static void check_increments(struct recount *r, const struct handle *handle) {
 static void check_age(struct recount *r, const struct handle *handle) {
     struct type_ages *c = r->shard->type_ages;
     enum kind kind = kind_of(handle->field_hash);
-    if (!c->there || c->key_hash != handle->key_hash || !kind_has_field(kind)) return;
+    if (!ages_are_of(r->shard, handle->key_hash) || !kind_has_field(kind)) return;
     for (unsigned i = 0; i < TYPE_AGES_MAX; i++) {
         if (c->ages[i].kind != kind) continue;
         int order = age_compare(shard_age(r->shard, handle->element), c->ages[i].age);
@@ -86,7 +86,9 @@ static void check_element(struct shard *shard, struct handle *handle, void *arg)
     struct recount *r = arg;
     const struct element *e = handle->element;
     bool live = element_live(e);
-    r->cells[cell_index(handle->key_hash, handle->field_hash)] += handle_hash(shard, handle);
+    uint64_t hash = element_hash(e, shard->config.replicas, handle->key_hash, handle->field_hash);
+    r->cells[cell_index(handle->key_hash, handle->field_hash)] += hash;
+    must(r, handle_hash(shard, handle) == hash, "the hash that a long value keeps");
     r->elements += live;
     r->counted_bytes += field_counted_bytes(handle);
     r->parts_live += live && handle->field;
@@ -149,8 +151,8 @@ static void check_small(struct recount *r, const struct key *key) {
     enum kind kind = small_kind(key);
     const struct ranked *order = small_order(key);
     add_piece(r, small_size(key));
-    must(r, order->count && order->count == small_count(key), "the count of elements in a small collection");
-    must(r, order->count + r->inline_terms == r->parts_live, "what is gone is still in a small collection");
+    must(r, small_has_elements(key) && order->count == small_count(key), "the count of elements in a small collection");
+    must(r, !small_has_slack(key) && order->count + r->inline_terms == r->parts_live, "what is gone is still in a small collection");
     for (uint64_t i = 0; i < order->count && kind_has_order(kind); i++) {
         struct view view;
         const struct field *field = ranked_at(order, i);
@@ -206,11 +208,13 @@ static void check_key(struct recount *r, struct key *key) {
     r->live += key_live(key);
     r->timed += lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
     struct type_ages ages = *shard->type_ages; /* they are being checked, so they must not change */
+    bool has_ages = shard->has_ages;
     must(r, key_verdict(key) == lifetime_verdict(shard, key), "which expiry of a key counts");
     *shard->type_ages = ages;
+    shard->has_ages = has_ages;
     if (form_of(key) != FORM_LOOSE) {
         bool expiring = form_of(key) & FORM_EXPIRY;
-        must(r, !packed_has_slack(key), "a packed key keeps a place for what is gone");
+        must(r, is_small(key) || !packed_has_slack(key), "a packed key keeps a place for what is gone");
         if (is_small(key)) check_small(r, key);
         else add_packed(r, key);
         r->expiring += expiring;
@@ -236,7 +240,7 @@ static void check_key(struct recount *r, struct key *key) {
 static void check_type_ages(struct recount *r) {
     const struct type_ages *c = r->shard->type_ages;
     static const struct age nothing;
-    for (unsigned i = 0; c->there && i < TYPE_AGES_MAX; i++)
+    for (unsigned i = 0; r->shard->has_ages && i < TYPE_AGES_MAX; i++)
         must(r, !c->ages[i].known || r->newest_seen[i] || age_compare(c->ages[i].age, nothing) == 0, "the newest of a type");
 }
 

@@ -38,7 +38,7 @@ static size_t dot_bytes(struct dot dot) { return varint_len(dot_replica(dot)) + 
 
 static size_t expiry_bytes(const struct sibling *s) {
     uint64_t lead = ((uint64_t)expiry_time(s->data) - clock_of(s->clock) / 65536) % (UINT64_C(1) << 48);
-    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead) + varint_len(s->clock % 65536 * 4 + (s->clock >> 62));
+    return EXPIRY_BYTES + 1 + (dot_replica(s->dot) < 8 ? 0 : varint_len(dot_replica(s->dot))) + varint_len(dot_counter(s->dot)) + varint_len(lead) + varint_len(s->clock % 65536 * 4 + (s->clock >> 62));
 }
 
 static size_t number_bytes(__int128 number) {
@@ -78,7 +78,7 @@ static void count_packed(struct count *c, const void *packed, struct bytes name)
     e = packed_view(packed, &view);
     CHECK(!(form & FORM_COUNTED) == !e->increment_count && !(form & FORM_WRITE) == !e->sibling_count);
     CHECK(!(form & FORM_COUNT) == !element_has_increments(e));
-    if (e->sibling_count) bytes += varint_len(e->siblings->len) + dot_bytes(e->siblings->dot) + e->siblings->len;
+    if (e->sibling_count) bytes += varint_len(e->siblings->len) + dot_bytes(e->siblings->dot) + (e->siblings->len < 1024 ? 0 : 8) + e->siblings->len;
     for (uint32_t i = 0; i < e->increment_count; i++) counts += count_bytes(&e->increments[i]);
     if (counts) bytes += varint_len(counts) + counts;
     if (packed_is_noted(packed)) bytes += note_bytes((const uint8_t *)packed + bytes);
@@ -144,23 +144,24 @@ static void count_small(struct shard *shard, struct count *c, const struct key *
     const uint8_t *first = walk.at;
     uint32_t count = 0;
     size_t before = 1 + varint_len(name.len) + name.len + 3 + varint_len(kind);
-    CHECK(!packed_has_slack(key) && key_live(key));
+    CHECK(!small_has_slack(key) && small_has_elements(key) && key_live(key) == (small_count(key) > 0));
     const struct element *expiry = packed_view_expiry(key, &view);
     if (expiry->sibling_count) before += expiry_bytes(expiry->siblings);
     CHECK((size_t)(first - (const uint8_t *)key) == before);
-    for (struct field *field; (field = small_next(&walk)); count++) {
+    for (struct field *field; (field = small_next_stored(&walk)); count += small_live(field)) {
         struct bytes of = field_name(field);
         CHECK(small_may_have_hash(field, shard_field_hash(shard, kind, of)));
-        CHECK(small_find(key, of) == field);
+        CHECK(small_find_stored(key, of) == field);
         CHECK(of.len <= SMALL_NAME_MAX && of.len + small_value(field).len <= SMALL_ELEMENT_MAX);
     }
-    CHECK(count && count == small_count(key) && count <= SMALL_COUNT_MAX);
-    CHECK((size_t)(walk.end - first) <= SMALL_BYTES_MAX);
+    CHECK(count == small_count(key) && count <= small_count_max(kind));
+    CHECK((size_t)(walk.end - first) <= small_bytes_max(kind));
     size_t base = small_size(key) - (size_t)(walk.end - (const uint8_t *)key);
     if (small_has_agenda(key)) {
         base -= sizeof(void *);
         add_piece(c, sizeof(struct agenda));
     }
+    if (!*walk.end) base -= 1 + POSITION_PREFIX_BYTES;
     CHECK(base >= 1 + 1 + 8 && base <= 3 + 7 + 8);
     c->expiring += expiry->sibling_count;
     add_piece(c, small_size(key));

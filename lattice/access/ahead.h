@@ -1,0 +1,19 @@
+/* Parses the deltas of a message some way ahead of their turn, and prefetches their keys. A delta has few writes, so its own cache misses
+ * would not overlap.
+ *
+ * Threads: one thread uses a `struct ahead`. */
+#ifndef ANNEAL_LATTICE_ACCESS_AHEAD_H
+#define ANNEAL_LATTICE_ACCESS_AHEAD_H
+
+#include "lattice/shard.h"
+
+struct ahead;
+struct ahead *ahead_new(struct shard *const *shards, uint32_t shard_count);
+void ahead_free(struct ahead *a); /* NULL is allowed */
+
+/* `r` is at a delta for this shard, in a list of (shard + 1, delta)* 0. Hold no shard's lock. */
+void ahead_look(struct ahead *a, struct wire_reader r, uint32_t shard);
+/* shard_offer_delta, which need not parse the delta again. `a` may be NULL. */
+enum status ahead_offer_delta(struct ahead *a, struct shard *shard, struct wire_reader *r, int64_t now_ms) MUST_CHECK;
+
+#endif
