@@ -71,6 +71,7 @@ struct mem_total {
     _Atomic uint64_t reserved;              /* keys on which a command works in slices */
     _Atomic int64_t filled_until_ms;        /* no key is being filled after this time */
     _Atomic uint64_t missed_ballot;         /* of a slot migration without this node (lattice/cache/tombstones.h), until its map is here */
+    uint64_t log_bytes_max;                 /* up to this `log_bytes`, a shard's replication log may exceed its share; never changes */
     LINE_GAP(before_sums); /* each command reads the members above */
     _Atomic uint64_t bytes, most; /* now; the most that it ever was */
     _Atomic uint64_t ghosts, learned; /* evicted values now; how many ever came from a peer without their bytes */

@@ -266,6 +266,7 @@ static void add_item(struct shard *shard, struct key_ref ref, struct key *key, u
     handle_make_new(shard, ref, key, hash, name, &handle);
     handle.rank = rank;
     shard->own_bytes += value.len;
+    shard->own_added += value.len;
     bool was_live = handle.key && key_live(handle.key);
     handle_begin_change(shard, &handle);
     handle_add(shard, &handle, dot_make(self_of(shard), n), marked_clock(shard, ref.hash), value);

@@ -14,6 +14,7 @@
  * Deltas of different nodes may be applied in any order, but not before a reset that their sender had (lattice/replication/resets.h).
  * One that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
+#include "core/minmax.h"
 #include "gossip/members/bundles.h"
 #include "gossip/replication/grace.h"
 #include "gossip/replication/pull_slices.h"
@@ -26,7 +27,8 @@
 #define BATCH_BYTES (64u << 10)
 
 /* A large value that changes often is not sent for each change. After a delta of so many bytes, the next one of that shard waits for as long as
- * the first one takes at PACE_BYTES_US. Many small writes do not wait, since their next delta would only be longer. */
+ * the first one takes at PACE_BYTES_US. Many small writes do not wait, and neither do new items of a queue, since their
+ * next delta would only be longer. */
 #define SMALL_WRITE_BYTES 256u
 #define LARGE_BYTES (64u << 10)
 #define PACE_BYTES_US 10 /* 10 MB/s */
@@ -197,7 +199,7 @@ static void add_delta(struct pass *p, uint32_t index, enum tie tie) {
     }
     g->stats.deltas_sent += status == STATUS_OK;
     if (has_patches) bundles_note_patches(g, w->body.len - before);
-    pace(g, v, w == &apart ? 0 : w->body.len - before, writes);
+    pace(g, v, w == &apart ? 0 : sub_or_zero(w->body.len - before, shard_added_bytes(shard) - v->added_bytes), writes);
     if (w == &apart && status == STATUS_OK) send_after(g, index, shard_applied(shard), w);
     if (w == &apart) wire_fini(w);
     if (status == STATUS_ERR_TOO_LARGE) pull_slices_expect(g, index);
@@ -214,6 +216,7 @@ static void publish_locked(struct pass *p, uint32_t index, enum tie tie) {
     else if (own > before) feed_skip(shard, FEED_PEERS);
     if (tie) shard_untie(shard, FEED_PEERS, NULL);
     v->published = own;
+    v->added_bytes = shard_added_bytes(shard);
     v->held = false;
     v->tied_since_us = 0;
     if (is_alone(g)) shard_stable(shard, shard_applied(shard));

@@ -33,6 +33,7 @@ struct pull {
 /* One shard, as gossip sees it. */
 struct shard_view {
     uint64_t published;                 /* own writes up to this counter were sent to peers */
+    uint64_t added_bytes;               /* shard_added_bytes at that time */
     uint64_t shared;                    /* own writes up to here were stable (resync.c) */
     uint64_t changed;                   /* number of the shard's last change (digests.changes) */
     struct vclock applied;              /* the shard's vector at the last shard_view_look */

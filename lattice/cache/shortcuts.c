@@ -202,6 +202,7 @@ __attribute__((flatten, noinline)) static bool push(struct shard *shard, struct 
     if ((end->behind ? order <= 0 : order >= 0) || !plain_can_push(w->name, w->value)) return false;
     w->hash = shard_field_hash(shard, type_kind(type), w->name);
     take_dot(shard, ref.hash, w, now_ms);
+    shard->own_added += w->value.len;
     plain_push(shard, end->key, end->behind, w);
     tell_added(shard, ref.hash, type);
     return true;

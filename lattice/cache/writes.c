@@ -192,6 +192,7 @@ static void write_dotted(struct shard *shard, struct key_ref ref, struct key *ke
         handle_change_again(shard, &handle);
     } else {
         handle_begin_change(shard, &handle);
+        shard->own_added += kind_has_field(kind_of(field_hash)) ? value.len : 0;
     }
     if (patch) value = patch_value(shard, &handle, value, patch, n);
     if (patch && patch->is_patchable) clock |= MARK_PATCHABLE;

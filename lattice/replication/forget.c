@@ -296,16 +296,23 @@ void forget_fini(struct shard *shard) {
     vclock_fini(&r->stuck_among);
 }
 
+struct unneeded {
+    const struct vclock *stable;
+    struct dot read; /* the last own write that all readers of the feed have */
+};
+
+static bool is_unneeded(struct dot dot, const void *arg) {
+    const struct unneeded *u = arg;
+    return (dot_replica(dot) != dot_replica(u->read) || dot.v <= u->read.v) && vclock_get(u->stable, dot_replica(dot)) >= dot_counter(dot);
+}
+
 bool forget_stable(struct shard *shard, const struct vclock *stable, const struct vclock *among) {
     uint64_t upto = feed_read_by_all(shard);
-    struct dot dot;
     bool confirmed = vclock_covers(stable, &replication_of(shard)->dead_waiting_at);
     if (confirmed) forget_dead(shard, among, false);
     if (image_is_under_way(shard)) return confirmed;
     if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&replication_of(shard)->log))
         vclock_join(&replication_of(shard)->forgotten, &shard->context.applied);
-    while (records_peek(&replication_of(shard)->log, &dot) && (dot_replica(dot) != self_of(shard) || dot_counter(dot) <= upto) &&
-           vclock_get(stable, dot_replica(dot)) >= dot_counter(dot))
-        shard_log_drop(shard);
+    shard_log_drop_while(shard, is_unneeded, &(struct unneeded){stable, dot_make(self_of(shard), upto < DOT_COUNTER_MAX ? upto : DOT_COUNTER_MAX)});
     return confirmed;
 }

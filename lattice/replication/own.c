@@ -110,9 +110,19 @@ void remove_element(struct shard *shard, struct handle *handle, struct bytes nam
 
 #define IMAGE_LOG_SHARE 8U /* the share while an image is in progress, which could not be sliced otherwise */
 
+#define BUSY_LOG_SHARE 4U /* of the node's replication log, for one shard */
+
+/* A queue gets all its writes in one shard, whose share would last a few milliseconds. A peer that misses more must compare the whole queue. */
+static uint64_t spare_log_bytes(const struct shard *shard) {
+    const struct mem_total *total = shard->config.total;
+    uint64_t most = total ? total->log_bytes_max : 0;
+    return most && atomic_load_explicit(&total->log_bytes, memory_order_relaxed) <= most ? most / BUSY_LOG_SHARE : 0;
+}
+
 static bool log_is_long(const struct shard *shard) {
-    return replication_of(shard)->log.bytes > shard->config.log_bytes_max &&
-           replication_of(shard)->log.bytes > shard->account.bytes / (image_is_under_way(shard) ? IMAGE_LOG_SHARE : LOG_SHARE);
+    uint64_t bytes = replication_of(shard)->log.bytes;
+    return bytes > shard->config.log_bytes_max && bytes > spare_log_bytes(shard) &&
+           bytes > shard->account.bytes / (image_is_under_way(shard) ? IMAGE_LOG_SHARE : LOG_SHARE);
 }
 
 void shard_log_drop(struct shard *shard) {
@@ -122,6 +132,19 @@ void shard_log_drop(struct shard *shard) {
     if (!oldest.flush) return;
     context_fini(&oldest.flush->seen);
     mem_free(oldest.flush);
+}
+
+void shard_log_drop_while(struct shard *shard, bool (*may_go)(struct dot dot, const void *arg), const void *arg) {
+    struct shard_replication *r = replication_of(shard);
+    for (struct dot dot; records_peek(&r->log, &dot) && may_go(dot, arg);) {
+        dot = records_peek_chunk(&r->log);
+        if (dot.v && may_go(dot, arg)) {
+            vclock_raise(&r->forgotten, dot_replica(dot), dot_counter(dot));
+            records_drop_chunk(&r->log);
+        } else {
+            shard_log_drop(shard);
+        }
+    }
 }
 
 static bool is_unread(const struct shard *shard, struct dot dot) {

@@ -12,7 +12,8 @@ enum { HEAD_NEXT = 8, HEAD_REMOVED = 16, HEAD_LATER = 32, HEAD_NAMED = 64, HEAD_
 struct chunk {
     struct chunk *newer, *older;
     uint64_t own_last; /* counter of the last own record in this chunk or an older one */
-    uint32_t used, cap;
+    struct dot greatest; /* of its records; {0}: they are of several replicas, or one is a FLUSHALL */
+    uint32_t used, cap, count; /* `count` is without the records that were removed */
     uint8_t data[];
 };
 
@@ -125,7 +126,10 @@ void records_add(struct records *r, const struct record *record, uint32_t self) 
     struct chunk *chunk = r->newest;
     size_t len = write_record(chunk->data + chunk->used, record, r->last);
     assert(len <= most);
+    if (record->flush || (chunk->used && dot_replica(chunk->greatest) != dot_replica(record->dot))) chunk->greatest.v = 0;
+    else if (record->dot.v > chunk->greatest.v) chunk->greatest = record->dot;
     chunk->used += (uint32_t)len;
+    chunk->count++;
     if (dot_replica(record->dot) == self) chunk->own_last = dot_counter(record->dot);
     r->last = record->dot;
     r->end = chunk->data + chunk->used;
@@ -161,6 +165,15 @@ bool records_drop_all(struct records *r) {
     return true;
 }
 
+struct dot records_peek_chunk(const struct records *r) { return r->count ? r->oldest->greatest : (struct dot){0}; }
+
+void records_drop_chunk(struct records *r) {
+    assert(records_peek_chunk(r).v);
+    r->bytes -= r->oldest->used - r->oldest_at;
+    r->count -= r->oldest->count;
+    drop_chunk(r);
+}
+
 bool records_peek(const struct records *r, struct dot *out) {
     struct records_at at = records_first(r);
     struct record record;
@@ -180,6 +193,7 @@ bool records_pop(struct records *r, struct record *out) {
     r->oldest_at += len;
     r->bytes -= len + bytes_held(out);
     r->count--;
+    r->oldest->count--;
     r->flushes -= out->flush != NULL;
     if (r->oldest_at == r->oldest->used) drop_chunk(r);
     return true;

@@ -88,6 +88,9 @@ void records_add_bare(struct records *r, struct dot dot, uint64_t key_hash, enum
 /* Removes the oldest record and returns it without `removed`. The caller frees its `flush`. False if there is none. */
 bool records_pop(struct records *r, struct record *out);
 bool records_peek(const struct records *r, struct dot *out);
+/* The greatest dot of the oldest chunk, if that can be removed without reading it: all its records are of one replica. Else {0}. */
+struct dot records_peek_chunk(const struct records *r);
+void records_drop_chunk(struct records *r);
 
 struct records_at records_first(const struct records *r);
 /* A position from which records_next finds all own records after `after`. A few earlier ones may come first. */

@@ -133,6 +133,8 @@ void begin_clearing(struct shard *shard, struct handle *handle); /* clear_elemen
 void remove_element(struct shard *shard, struct handle *handle, struct bytes name, int64_t now_ms);
 void shard_log_add(struct shard *shard, const struct record *record);
 void shard_log_drop(struct shard *shard); /* drops the oldest record */
+/* Drops the oldest records, up to one that must stay. If a dot may go, so may all earlier ones of its replica. */
+void shard_log_drop_while(struct shard *shard, bool (*may_go)(struct dot dot, const void *arg), const void *arg);
 
 static inline void log_own(struct shard *shard, struct record *record) {
     if (replication_of(shard)->removed) {

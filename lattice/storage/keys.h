@@ -147,6 +147,8 @@ uint64_t shard_write_count(const struct shard *shard); /* applied writes of all 
 uint32_t shard_self(const struct shard *shard);
 /* The counter of this node's last write. */
 uint64_t shard_own(const struct shard *shard);
+/* The bytes of all values that this node has written to new elements of collections, such as the items of a queue. */
+uint64_t shard_added_bytes(const struct shard *shard);
 /* Marks the current position, to find out later whether this node has written to the shard since. */
 void shard_mark_own(struct shard *shard);
 bool shard_wrote_since_mark(const struct shard *shard);

@@ -34,6 +34,8 @@ unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard-
 void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELEASE); }
 uint32_t shard_self(const struct shard *shard) { return shard->config.self; }
 uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->context.applied, shard->config.self); }
+uint64_t shard_added_bytes(const struct shard *shard) { return shard->own_added; }
+
 void shard_mark_own(struct shard *shard) {
     shard->own_marked = shard_own(shard);
     shard->own_bytes = 0;

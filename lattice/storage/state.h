@@ -72,6 +72,7 @@ struct shard {
     uint64_t last_read;   /* atomic: see shard_is_hot */
     uint64_t own_marked;  /* see shard_mark_own */
     uint64_t own_bytes;   /* see shard_bytes_since_mark */
+    uint64_t own_added;   /* see shard_added_bytes */
     struct latch latch;   /* readers.h */
     unsigned level;       /* atomic: see level.h */
     bool slow;            /* atomic: see shard_set_slow */

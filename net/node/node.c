@@ -311,6 +311,7 @@ static struct node *make(const struct node_config *config) {
     node->seed = cluster_seed(bytes_str(config->cluster_name));
     node->shard_count = config->shards;
     node->memory.step = MEM_STEP;
+    node->memory.log_bytes_max = config->log_bytes_max;
     node->queues.memory = &node->memory;
     node->budget.least_bytes = config->log_bytes_max > BUDGET_LEAST_BYTES ? config->log_bytes_max : BUDGET_LEAST_BYTES;
     room_init(&node->room);
