@@ -132,10 +132,7 @@ void *mem_retake(struct mem_account *account, void *old, size_t was, size_t size
     account->bytes += size - (old ? was : 0);
     account->held += mem_held(size) - (old ? mem_held(was) : 0);
     account->pieces += old == NULL;
-    if (!old || size > MEM_PAGE) return mem_realloc(old, room_for(size));
-    void *fresh = memcpy(mem_alloc(room_for(size)), old, was < size ? was : size); /* realloc has no fast path */
-    mem_free(old);
-    return fresh;
+    return mem_realloc(old, room_for(size));
 }
 
 void mem_give(struct mem_account *account, void *old, size_t size) {

@@ -313,12 +313,6 @@ static bool reaches(const struct ranked_child *child, const struct search *s) {
 
 static size_t child_of(const struct ranked *node, const struct search *s) {
     size_t from = 1, end = node->width;
-    for (size_t left = end - 1; left;) { /* skips smaller keys without branches, which the CPU could not predict */
-        size_t half = (left + 1) / 2;
-        from += children(node)[from + half - 1].key < s->key ? half : 0;
-        left -= half;
-    }
-    if (from == end || children(node)[from].key > s->key) return from - 1;
     while (from < end) {
         size_t middle = (from + end) / 2;
         if (reaches(&children(node)[middle], s)) from = middle + 1;

@@ -83,6 +83,7 @@ $(BUILD)/contention: $(CONTENTION) $(call obj,$(NODE))
 
 $(BUILD)/test/unit/persist_crc32c: LDLIBS += -Wl,--wrap=pthread_once,--wrap=getauxval
 $(BUILD)/test/unit/net_vm: LDLIBS += -Wl,--wrap=memcmp
+$(BUILD)/test/unit/lattice_compact: LDLIBS += -Wl,--wrap=unit_replace,--wrap=xxh3
 $(BUILD)/test/unit/lattice_held_work: LDLIBS += -Wl,--wrap=evicted_due,--wrap=ghosts_next
 
 # The simulator and unit tests always check the order of locks. In a checked build, the server does so too.

@@ -31,20 +31,9 @@ static void sort_names(struct element_names *g) {
     g->count = kept;
 }
 
-#define LISTED_BYTES 24u   /* a name in a list, with its share of the free places */
-#define SLOT_BYTES 12u     /* in a table */
-#define ENTRY_BYTES 28u    /* in the packed form */
-#define LOOSE_KEY_BYTES 208u /* a key with a part and its table */
+#define LISTED_BYTES 24u /* a name in a list, with its share of the free places */
 
-/* About the memory that the element takes only because of its dead increments. */
-static uint64_t dead_weight(const struct handle *handle) {
-    const struct element *e = handle->element;
-    if (element_live(e)) return LISTED_BYTES + ENTRY_BYTES;
-    uint64_t name = key_name(handle->key).len, around = handle->field && !key_live(handle->key) ? LOOSE_KEY_BYTES + name : 0;
-    if (handle->field) name = field_name(handle->field).len;
-    uint64_t entries = e->increment_count * (e->increment_count > PACKED_COUNTS_MAX ? sizeof *e->increments : ENTRY_BYTES);
-    return LISTED_BYTES + SLOT_BYTES + around + mem_held(4 + name + entries);
-}
+static uint64_t dead_weight(const struct handle *handle) { return LISTED_BYTES + element_dead_bytes(handle); }
 
 static void add_name(struct element_names *g, struct element_name name, uint64_t bytes) {
     /* Removing repeats first keeps the list about as short as the number of such elements, however long a member is down. */

@@ -101,6 +101,7 @@ double order_number(const struct order_key *key, const struct element *e);
 const struct ranked *small_order(const void *small);
 /* The element of a small collection before which a new one belongs; NULL: at the end. */
 const void *small_place(const struct shard *shard, const void *small, const struct element *e, struct bytes name);
+void small_sort(const struct shard *shard, void *small); /* puts elements back in order after removals; they move within the key */
 uint64_t order_rank(const struct shard *shard, enum kind kind, const struct ranked *order, const struct element *e, struct bytes name);
 uint64_t part_rank(const struct shard *shard, const struct part *part, const struct field *field);
 struct ranked_place part_place(const struct shard *shard, const struct part *part, const struct field *field); /* not for lists and streams */
@@ -118,6 +119,7 @@ struct field *field_loosen(struct shard *shard, struct table *table, struct fiel
 void field_settle(struct shard *shard, struct key *key, struct field *field, uint64_t hash);
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
 void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live); /* key_shape that neither moves nor frees it */
+uint64_t loose_counted_bytes(enum kind kind, struct bytes name, const struct element *e); /* field_counted_bytes, in a loose key */
 void field_free(struct shard *shard, struct field *field);
 void key_free(struct shard *shard, struct key *key);
 

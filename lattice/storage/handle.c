@@ -240,6 +240,7 @@ static void loosen_key(struct shard *shard, struct handle *handle) {
     handle_refresh(handle);
     part->live += (uint32_t)handle->was_live - element_live(handle->element);
     part->timed += (uint32_t)handle->was_timed - element_is_timed(handle->element);
+    shard->counted_bytes -= field_counted_bytes(handle);
     if (key_agenda(handle->key)) field_ttl_loosened(shard, handle);
 }
 
@@ -448,9 +449,9 @@ void handle_begin_change(struct shard *shard, struct handle *handle) {
     if (is_put_off(shard, handle)) shard->put_off = (struct element_name){0};
     *cell_of(shard, handle) -= handle->was_hash;
     ages_begin_change(shard, handle);
-    if (handle->element->increment_count) shard->counted_bytes -= field_counted_bytes(handle);
     if (!handle->field || !has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
+    if (handle->element->increment_count) shard->counted_bytes -= field_counted_bytes(handle);
     if (part->tally) tally_leave(part->tally, handle, handle->was_hash);
     if (!handle->was_live || !kind_has_order(part->kind) || is_in_run(handle->field)) return;
     if (kind_has_runs(part->kind)) part_leave_order(shard, part, handle->field);
@@ -458,7 +459,7 @@ void handle_begin_change(struct shard *shard, struct handle *handle) {
 }
 
 void handle_change_again(struct shard *shard, struct handle *handle) {
-    if (!shard->tells_all) return;
+    if (!shard->tells_all || element_live(handle->element)) return;
     handle_end_change(shard, handle);
     handle_begin_change(shard, handle);
 }
@@ -480,9 +481,9 @@ static void count_expiry(struct shard *shard, struct handle *handle) {
 static void count_field(struct shard *shard, struct handle *handle, bool live, uint64_t hash) {
     ages_end_change(shard, handle);
     if (small_has_agenda(handle->key)) field_ttl_end_change(shard, handle);
-    if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
     if (!has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
+    if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
     part->timed += (uint32_t)element_is_timed(handle->element) - handle->was_timed;
     if (live && !handle->was_live) part->live++;
     if (!live && handle->was_live) {

@@ -282,6 +282,7 @@ static void unpack_small(struct shard *shard, struct key *small, struct key *key
         void *item = packed_new(small_name(element), small_view(small, element, &view), NULL, &shard->account);
         table_insert(&part->elements, shard_field_hash(shard, part->kind, small_name(element)), item, &shard->account);
         if (small_live(element)) items[part->live++] = item;
+        shard->counted_bytes += loose_counted_bytes(part->kind, small_name(element), &view.element);
         part->timed += element_is_timed(&view.element);
     }
     if (kind_has_order(part->kind)) ranked_build(part->order, items, part->live, &(struct ranked_key){rank_key, &by}, &shard->account);
@@ -299,6 +300,7 @@ static void unpack_note(struct shard *shard, const struct key *noted, struct key
 
 struct key *key_loosen(struct shard *shard, struct key *old, struct key_ref ref) {
     if (old && form_of(old) == FORM_LOOSE) return old;
+    if (old && is_small(old)) small_sort(shard, old);
     struct key *key = mem_take(&shard->account, sizeof *key + ref.name.len);
     *key = (struct key){.form = FORM_LOOSE, .hash = ref.hash, .name_len = (uint32_t)ref.name.len};
     if (ref.name.len) memcpy(key->name, ref.name.data, ref.name.len);
@@ -307,6 +309,7 @@ struct key *key_loosen(struct shard *shard, struct key *old, struct key_ref ref)
         return key;
     }
     struct view view;
+    key->lighter = !key_live(old); /* such as a key with only an expiry, which may get the field of a small hash */
     if (is_small(old) && small_has_elements(old)) unpack_small(shard, old, key);
     if (small_has_agenda(old)) inline_loosen(shard, old, key);
     if (packed_is_noted(old) && !noted_is_gone(old)) unpack_note(shard, old, key);
@@ -465,6 +468,19 @@ const void *small_place(const struct shard *shard, const void *small, const stru
     return ranked_at(order, rank);
 }
 
+void small_sort(const struct shard *shard, void *small) {
+    if (!(form_of(small) & FORM_UNSORTED)) return;
+    *(uint8_t *)small &= (uint8_t)~FORM_UNSORTED;
+    for (uint32_t i = 1; i < small_count(small); i++) {
+        struct ranked sorted = *small_order(small);
+        struct field *field = ranked_at(&sorted, i);
+        struct view view;
+        sorted.count = sorted.width = i & 0xff;
+        uint64_t rank = order_rank(shard, small_kind(small), &sorted, field_element(field, &view), field_name(field));
+        if (rank < i) small_move(field, ranked_at(&sorted, rank));
+    }
+}
+
 void part_leave_order(struct shard *shard, struct part *part, const struct field *field) {
     const void *left = ranked_remove(part->order, part_rank(shard, part, field), &shard->account);
     assert(left == field);
@@ -591,11 +607,15 @@ static bool add_to_small(struct shard *shard, const struct key *key, const struc
 static void *small_from(struct shard *shard, const struct key *key) {
     struct part_walk walk = {.part = key->parts};
     void *small = NULL;
-    for (const struct field *field; (field = part_next(&walk));) {
+    const struct field *field;
+    while ((field = part_next(&walk))) {
         if (add_to_small(shard, key, field, &small)) continue;
         if (small) small_free(small, &shard->account);
         return NULL;
     }
+    struct view view;
+    for (struct small_walk all = small_walk(small); (field = small_next(&all));)
+        shard->counted_bytes -= loose_counted_bytes(key->parts->kind, small_name(field), small_view(NULL, field, &view));
     if (key->parts->next) inline_pack(shard, key, &small);
     return small;
 }
@@ -678,6 +698,7 @@ void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_liv
         key = key_loosen(shard, key, (struct key_ref){key_name(key), hash});
     key_recount(shard, key, hash, was_live);
     if (is_small(key) && small_has_elements(key)) {
+        small_sort(shard, key);
         struct key *trimmed = small_has_slack(key) ? small_trim(key, &shard->account) : key;
         if (trimmed != key) table_replace(shard_table(shard, key_name(trimmed)), hash, key, trimmed);
         return;

@@ -170,12 +170,14 @@ bool may_remove_in_write(const struct shard *shard, struct key_ref ref, const st
     if (!key) return true;
     if (!key_live(key) || key_has_usual_note(key)) return false;
     bool may_end = kind != KIND_EXPIRY && key_live_elements(key) == 1;
-    return !may_end || !(shard->tells_all || shard_table(shard, ref.name)->notes); /* a key that is freed loses its count of uses */
+    if (!may_end) return true;
+    /* A key that is freed begins anew in the smallest form, and loses its count of uses. One with an expiry is due at once. */
+    return form_of(key) != FORM_LOOSE && !key_has_expiry(key) && !shard->tells_all && !shard_table(shard, ref.name)->notes;
 }
 
 void remove_in_write(struct shard *shard, struct handle *handle, const struct removal *removal, bool *key_was_live) {
     begin_removal(shard, handle, removal);
-    if (!shard->tells_all && !shard->tells_keys) {
+    if (!element_live(handle->element) && !shard->tells_all && !shard->tells_keys) {
         if (!key_live(handle->key)) shard->hooks->removed(shard, handle->key, handle->key_hash, false);
         return;
     }

@@ -20,14 +20,33 @@ static uint64_t field_bytes(const struct field *field) {
     return mem_held(sizeof *field + field->name_len) + element_bytes(&field->element);
 }
 
-/* It must not depend on the form or on dead entries, since these change without handle_begin_change. */
-uint64_t field_counted_bytes(const struct handle *handle) {
-    const struct element *e = handle->element;
+/* It must not depend on the field's form or on dead entries, since these change without handle_begin_change. */
+uint64_t loose_counted_bytes(enum kind kind, struct bytes name, const struct element *e) {
     uint64_t live = 0;
     for (uint32_t i = 0; i < e->increment_count; i++) live += increment_live(&e->increments[i]);
-    if (!live || !handle->field) return 0;
+    if (!live) return 0;
     uint64_t entries = live > PACKED_COUNTS_MAX ? sizeof(struct field) + live * sizeof *e->increments : (live + e->sibling_count) * ENTRY_BYTES;
-    return SLOT_BYTES + (kind_has_order(kind_of(handle->field_hash)) ? RANK_BYTES : 0) + mem_held(4 + field_name(handle->field).len + entries);
+    return SLOT_BYTES + (kind_has_order(kind) ? RANK_BYTES : 0) + mem_held(4 + name.len + entries);
+}
+
+uint64_t field_counted_bytes(const struct handle *handle) {
+    if (!handle->element->increment_count || !handle->field || form_of(handle->key) != FORM_LOOSE) return 0;
+    return loose_counted_bytes(kind_of(handle->field_hash), field_name(handle->field), handle->element);
+}
+
+#define DEAD_ENTRY_BYTES 28u /* in the packed form */
+#define LOOSE_KEY_BYTES 208u /* a key with a part and its table */
+#define SMALL_KEY_BYTES 36u  /* its slot, head and base */
+
+uint64_t element_dead_bytes(const struct handle *handle) {
+    const struct element *e = handle->element;
+    if (element_live(e)) return DEAD_ENTRY_BYTES;
+    uint64_t name = key_name(handle->key).len, around = is_small(handle->key) ? SMALL_KEY_BYTES + name : LOOSE_KEY_BYTES + name;
+    if (!handle->field || key_live(handle->key)) around = 0;
+    if (is_small(handle->key)) return around + small_element_size(handle->field);
+    if (handle->field) name = field_name(handle->field).len;
+    uint64_t entries = e->increment_count * (e->increment_count > PACKED_COUNTS_MAX ? sizeof *e->increments : DEAD_ENTRY_BYTES);
+    return SLOT_BYTES + around + mem_held(4 + name + entries);
 }
 
 static uint64_t part_bytes(const struct part *part, uint64_t samples) {

@@ -237,7 +237,7 @@ static uint8_t *put_element(uint8_t *at, const struct stamp *stamp, const struct
 
 static void set_count(void *small, size_t count) {
     content_of(small)[SMALL_COUNT_AT] = (uint8_t)count;
-    *(uint8_t *)small = (uint8_t)(count ? form_of(small) | FORM_WRITE : form_of(small) & ~(unsigned)FORM_WRITE);
+    *(uint8_t *)small = (uint8_t)(count ? form_of(small) | FORM_WRITE : form_of(small) & ~(unsigned)(FORM_WRITE | FORM_UNSORTED));
 }
 
 /* Builds a collection from elements that are encoded already. */
@@ -291,6 +291,13 @@ static uint8_t *move_place(uint8_t *place, size_t len, uint8_t *before) {
     }
     memmove(place, place + len, (size_t)(before - place) - len);
     return before - len;
+}
+
+void small_move(void *element, const void *before) {
+    uint8_t copy[UINT8_MAX];
+    size_t size = small_element_size(element);
+    memcpy(copy, element, size);
+    memcpy(move_place(element, size, (uint8_t *)(uintptr_t)before), copy, size);
 }
 
 static uint8_t *resize(void **small, const uint8_t *place, size_t was, size_t len, const uint8_t *end, struct mem_account *account) {
@@ -413,6 +420,7 @@ static void note_removal(void *small, void *element) {
         *(uint8_t *)(uintptr_t)small_stamp(element) |= STAMP_GONE;
         set_count(small, small_count(small) - 1);
     }
+    if (small_live(element) && kind_has_order(small_kind(small))) *(uint8_t *)small |= FORM_UNSORTED;
     if (!is_stored(element) && !is_host(element)) *(uint8_t *)small |= FORM_HOLES;
 }
 

@@ -52,6 +52,7 @@ static inline enum kind small_kind(const void *small) { /* all elements are of t
 }
 #define FORM_AGENDA FORM_COUNTED /* the counts of a small collection are in its elements */
 static inline bool small_has_agenda(const void *key) { return (form_of(key) & (FORM_PACKED | FORM_AGENDA)) == FORM_AGENDA; }
+#define FORM_UNSORTED FORM_COUNT /* a removal has changed the score of a live element, which may be out of place now */
 struct agenda *small_agenda(const void *small); /* it must have one. small_free does not free it, and small_copy shares it */
 bool small_has_counts(const void *small); /* live or dead */
 static inline bool small_has_elements(const void *small) { return form_of(small) & FORM_WRITE || small_has_counts(small); }
@@ -140,6 +141,7 @@ void *small_put(void **small, void *old, const void *before, const struct small_
 void small_drop(void *small, void *element);
 void small_reset(void *small, void *element);
 void small_drop_counts_if(void *small, void *element, bool (*gone)(const struct increment *i, const void *arg), const void *arg);
+void small_move(void *element, const void *before); /* to an earlier place */
 #define SMALL_TRAILER_MAX 41u
 /* True if the element has room for a value and a trailer of these lengths. */
 bool small_takes_trailer(const void *small, const void *element, size_t value_len, size_t trailer_len);

@@ -254,7 +254,7 @@ void handle_note(const struct shard *shard, struct key *noted, uint64_t key_hash
 /* Every change of an element stands between these two calls. They update the sums and counts that the element is part of. */
 void handle_begin_change(struct shard *shard, struct handle *handle);
 void handle_end_change(struct shard *shard, struct handle *handle);
-/* Call it between a removal and the write that replaces it. They are one change, except for hooks that want every change. */
+/* Call it between a removal and the write that replaces it. They are one change, but hooks that want every change see the element end. */
 void handle_change_again(struct shard *shard, struct handle *handle);
 /* The expiry of a key has changed from one time to another: updates `timed` of the shard and the database. */
 void count_timed(struct shard *shard, struct bytes key_name, int64_t was_ms, int64_t is_ms);
@@ -266,7 +266,9 @@ void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool 
 /* Drops dead increments. They are in no checksum, so handle_begin_change is not needed. */
 void handle_forget_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg),
                       const void *arg);
-uint64_t field_counted_bytes(const struct handle *handle); /* the approximate memory of a field or member with live increments; else 0 */
+/* The approximate memory of a field or member with live increments that has an allocation of its own; else 0. */
+uint64_t field_counted_bytes(const struct handle *handle);
+uint64_t element_dead_bytes(const struct handle *handle); /* about what the element takes only because of its dead increments */
 void handle_reset_increments(struct handle *handle);
 /* Pads a dropped string with zeros, and returns its bytes for handle_add with `dot`. Requires key_changes_in_place. */
 struct bytes handle_lengthen(struct shard *shard, struct handle *handle, size_t len, struct dot dot);

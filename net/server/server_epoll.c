@@ -344,7 +344,7 @@ static bool is_full(const struct connection *c) {
 /* Keeps the requests that are left for a later turn, and empties the thread's buffer if they came in it. */
 static void keep_query(struct connection *c, struct buf *query, struct bytes left) {
     if (likely(query != &c->query)) {
-        bool has_more = query->len == query->cap && left.len && !is_limited(c);
+        bool has_more = query->len == query->cap && left.len && !c->held && !is_limited(c);
         if (unlikely(has_more)) buf_reserve(&c->query, left.len + 2 * READ_BYTES); /* so that the next reads are long, too */
         buf_put_bytes(&c->query, left);
         buf_empty(query, 2 * READ_BYTES);

@@ -1,4 +1,5 @@
 /* Messages between two nodes, and when they are sent: confirmations, long messages, questions, audits, and the numbers that operators see. */
+#include "gossip/replication/replication.h"
 #include "gossip/services/services.h"
 #include "test/unit/gossip_pair.h"
 
@@ -248,6 +249,49 @@ static void each_shard_waits_only_for_its_own_large_value(void **state) {
     assert_false(has(&b, 0, "small"));
 }
 
+static void push_job(size_t len) {
+    static const char job[20000];
+    shard_lock(a.shards[0]);
+    shard_push_items(a.shards[0], shard_ref(a.shards[0], bytes_str("queue")), true, &(struct bytes){(const uint8_t *)job, len}, 1, now(NULL).wall_ms);
+    shard_unlock(a.shards[0]);
+    gossip_dirty(a.gossip, 0);
+}
+
+/* A wait for the first 200 kB would make each further delta twice as long, until one fits into no message. */
+static void large_items_of_a_queue_do_not_wait(void **state) {
+    (void)state;
+    for (int ms = 0; ms < 200; ms++) {
+        for (int i = 0; i < (ms ? 1 : 10); i++) push_job(20000);
+        run(&a, &b, 1);
+        if (ms % 50 == 49) assert_in_range(run_until_equal(&a, &b), 0, 3);
+    }
+    assert_int_equal(stats_of(&b).pulls_sent, 0);
+}
+
+/* Digests go at once, and deltas in batches. So each digest has more than the peer. */
+static void a_peer_that_keeps_up_with_a_queue_does_not_pull(void **state) {
+    (void)state;
+    for (int ms = 0; ms < 1000; ms++) {
+        for (int i = 0; i < 100; i++) push_job(10);
+        shard_view_changed(a.gossip, 0);
+        atomic_store(&a.gossip->replication->digests.ask_acks, true);
+        run(&a, &b, 1);
+    }
+    run_until_equal(&a, &b);
+    assert_true(are_equal(&a, &b));
+    assert_int_equal(stats_of(&b).pulls_sent, 0);
+}
+
+static void a_lost_last_delta_of_a_queue_is_pulled(void **state) {
+    a_peer_that_keeps_up_with_a_queue_does_not_pull(state);
+    cut = true;
+    push_job(10);
+    run(&a, &b, 5);
+    cut = false;
+    assert_in_range(run_until_equal(&a, &b), 1, 1500);
+    assert_int_equal(stats_of(&b).pulls_sent, 1);
+}
+
 static void as_many_addresses_to_join_as_fit_are_dialled(void **state) {
     struct buf join = {0};
     int dialled = 0;
@@ -285,6 +329,9 @@ int main(void) {
         TEST(a_small_write_overtakes_a_long_answer),
         TEST(a_peer_whose_long_answer_comes_slowly_is_not_suspected),
         TEST(each_shard_waits_only_for_its_own_large_value),
+        TEST(large_items_of_a_queue_do_not_wait),
+        TEST(a_peer_that_keeps_up_with_a_queue_does_not_pull),
+        TEST(a_lost_last_delta_of_a_queue_is_pulled),
         TEST(as_many_addresses_to_join_as_fit_are_dialled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

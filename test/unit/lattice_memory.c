@@ -11,7 +11,7 @@ static void a_collection_is_small_up_to_its_limits(void **state) {
     static const struct {
         int count, name, value;
         bool small;
-    } rows[] = {{32, 2, 1, true},   {33, 2, 1, false},   {1, 126, 1, true}, {1, 127, 1, false},
+    } rows[] = {{32, 2, 1, true},   {33, 2, 1, false},   {1, 124, 1, true}, {1, 125, 1, false},
                 {1, 4, 220, true}, {1, 4, 221, false}, {7, 2, 137, true}, {7, 2, 138, false}}; /* 7 * 143 bytes, and 23 for a long stamp */
     for (size_t i = 0; i < COUNT(rows); i++, start_again()) {
         shard_write_at(node[A], CLOCK(now));
@@ -27,7 +27,7 @@ static void a_collection_becomes_small_again_well_below_its_limits(void **state)
         enum key_type type;
         int count, name, value; /* a field takes 13 bytes more, or 14 with a long value; an item is taken for 15 */
         bool small;
-    } rows[] = {{KEY_HASH, 16, 2, 1, true},  {KEY_HASH, 17, 2, 1, false},  {KEY_HASH, 1, 126, 1, true}, {KEY_HASH, 1, 127, 1, false},
+    } rows[] = {{KEY_HASH, 16, 2, 1, true},  {KEY_HASH, 17, 2, 1, false},  {KEY_HASH, 1, 124, 1, true}, {KEY_HASH, 1, 125, 1, false},
                 {KEY_HASH, 1, 2, 208, true}, {KEY_HASH, 1, 2, 209, false}, {KEY_HASH, 8, 2, 49, true},  {KEY_HASH, 8, 2, 50, false},
                 {KEY_LIST, 16, 2, 15, true}, {KEY_LIST, 16, 2, 16, false}, {KEY_LIST, 17, 2, 1, false}, {KEY_ZSET, 16, 2, 1, true}};
     for (size_t i = 0; i < COUNT(rows); i++, start_again()) {
@@ -206,11 +206,11 @@ static void an_item_between_others_joins_their_run_unless_that_is_nearly_full(vo
 
 static void only_the_last_long_string_waits_for_its_hash(void **state) {
     (void)state;
-    set(A, "short", zeros(1023));
+    shard_edit(node[A], named("short"), bytes_str(zeros(1023)), now);
     hset(A, "h", "f", zeros(1024));
     assert_int_equal(node[A]->put_off.field_hash, 0);
-    set(A, "first", zeros(1024));
-    set(A, "last", zeros(1024));
+    shard_edit(node[A], named("first"), bytes_str(zeros(1024)), now);
+    shard_edit(node[A], named("last"), bytes_str(zeros(1024)), now);
     assert_int_equal(node[A]->put_off.key_hash, named("last").hash);
 }
 
@@ -302,6 +302,40 @@ static void the_log_is_cut_at_its_limit_or_at_a_part_of_the_data(void **state) {
     assert_int_equal(shard_log_bytes(node[A]), 45);
     assert_int_equal(shard_paths(node[A])->records_cut, 15);
     assert_int_equal(shard_log_bytes(node[B]), 27);
+}
+
+static void a_busy_shard_uses_the_log_that_others_leave_free(void **state) {
+    (void)state;
+    node[A]->config.log_bytes_max = 45;
+    totals[A].log_bytes_max = 4 * 900;
+    for (int i = 0; i < 200; i++) set(A, "k", "v");
+    assert_in_range(shard_log_bytes(node[A]), 890, 900);
+    totals[A].log_bytes += 4 * 900 + 1; /* of other shards */
+    set(A, "k", "v");
+    assert_in_range(shard_log_bytes(node[A]), 36, 45);
+    totals[A].log_bytes -= 4 * 900 + 1;
+}
+
+/* Whole chunks go at once, and those with several writers record by record. */
+static void stable_records_go_up_to_the_first_that_is_needed(void **state) {
+    (void)state;
+    for (uint64_t upto = 1; upto < 900; upto += 37, start_again()) {
+        struct vclock stable = {0};
+        for (int i = 0; i < 900; i++) {
+            set(A, "k", "v");
+            if (i % 300 == 150) set(B, "other", "v"), push(B, A);
+        }
+        vclock_join(&stable, shard_applied(node[A]));
+        vclock_drop(&stable, shard_self(node[A]));
+        vclock_raise(&stable, shard_self(node[A]), upto);
+        shard_stable(node[A], &stable);
+        vclock_fini(&stable);
+        const struct shard_replication *r = replication_of(node[A]);
+        assert_int_equal(vclock_get(&r->forgotten, shard_self(node[A])), upto);
+        assert_int_equal(r->log.count, 900 - upto + (upto < 151) + (upto < 451) + (upto < 751));
+        while (r->log.count) shard_log_drop(node[A]);
+        assert_int_equal(r->log.bytes, 0);
+    }
 }
 
 static void the_log_keeps_what_a_member_or_the_disk_lacks(void **state) {
@@ -722,6 +756,8 @@ int main(void) {
         CASE(the_memory_usage_of_a_long_key_is_estimated_from_samples),
         CASE(the_node_hears_of_memory_in_steps),
         CASE(the_log_is_cut_at_its_limit_or_at_a_part_of_the_data),
+        CASE(a_busy_shard_uses_the_log_that_others_leave_free),
+        CASE(stable_records_go_up_to_the_first_that_is_needed),
         CASE(the_log_keeps_what_a_member_or_the_disk_lacks),
         CASE(a_reset_is_forgotten_once_its_increment_has_come),
         CASE(a_reset_does_not_wait_for_a_reader_that_needs_an_image_anyway),

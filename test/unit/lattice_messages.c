@@ -6,6 +6,7 @@
 
 #include "lattice/replication/conflicts.h"
 #include "test/unit/exchange.h"
+#include "lattice/access/ahead.h"
 #include "test/unit/lattice_nodes.h"
 
 static uint64_t number_of(const char *word) {
@@ -47,10 +48,21 @@ static struct buf message_of(const char *words) {
 
 /* --------------------------------------------------------------- refusals */
 
+static bool is_read_ahead(struct wire_reader r) {
+    struct ahead *ahead = ahead_new(node, 1);
+    shard_unlock(node[A]);
+    ahead_look(ahead, r, 0);
+    shard_lock(node[A]);
+    enum status status = ahead_offer_delta(ahead, node[A], &r, now);
+    ahead_free(ahead);
+    return status != STATUS_ERR_MALFORMED;
+}
+
 enum sort { DELTA, SKIPPED, ANSWER, PIECE, VALUE, HELD, SHOWN, SUMMARY, REFINEMENT, REST };
 
 static bool is_read(enum sort sort, struct wire_reader *r) {
     struct shard *other = NULL;
+    struct wire_reader again = *r;
     struct shard_summary summary = {0};
     enum status status = STATUS_ERR_MALFORMED;
     if (sort == DELTA) status = shard_read_delta(node[A], r, now);
@@ -62,6 +74,7 @@ static bool is_read(enum sort sort, struct wire_reader *r) {
     if (sort == SHOWN && (other = shard_shown(node[A], r, NULL))) status = STATUS_OK;
     if (sort == REFINEMENT && shard_read_refinement(r, &summary.refinement)) status = STATUS_OK;
     if (sort == SUMMARY && shard_read_summary(r, &summary)) status = STATUS_OK;
+    if (sort == DELTA) assert_int_equal(is_read_ahead(again), status == STATUS_OK);
     if (status == STATUS_OK) shard_summary_fini(&summary);
     else assert_int_equal(status, STATUS_ERR_MALFORMED);
     if (other) shard_free(other);

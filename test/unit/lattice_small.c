@@ -84,7 +84,7 @@ static struct one *some_one(struct rng *rng, const struct held *h) {
     struct one *one = test_malloc(sizeof *one);
     size_t len = some_len(rng, SMALL_NAME_MAX);
     for (size_t i = 0; i < len; i++) one->name[i] = (uint8_t)('a' + rng_below(rng, 3));
-    one->write = (struct small_write){.name = bytes_of(one->name, len), .hash = rng_next(rng)};
+    one->write = (struct small_write){.name = bytes_of(one->name, len), .hash = rng_next(rng) << 10 | KIND_SCORED};
     some_value(rng, one);
     if (!h->small || !small_find(h->small, one->write.name)) return one;
     test_free(one);
@@ -136,12 +136,9 @@ static void write_again(struct rng *rng, struct held *h, uint32_t from, bool sta
 }
 
 static void copy(struct held *h) {
-    struct view view;
-    struct element expiry = {.siblings = &h->time, .sibling_count = h->time.data != NULL};
-    void *old = h->small;
-    assert_true(!h->time.data || packed_view_expiry(old, &view));
-    h->small = small_copy(old, &expiry, &h->account);
-    small_free(old, &h->account);
+    if (h->time.data) h->small = packed_with_expiry(h->small, &h->time, &h->account);
+    else packed_drop_expiry(h->small);
+    h->small = small_trim(h->small, &h->account);
 }
 
 static void drop_some(struct rng *rng, struct held *h) {

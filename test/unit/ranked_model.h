@@ -70,6 +70,9 @@ static inline void ranked_model_check_rank(const struct ranked_model *m, uint64_
     const struct ranked *r = &m->ranked;
     const struct ranked_item *item = m->items[rank], behind = {.number = item->number + 1};
     assert(ranked_rank(r, item->key, ranked_item_below, item) == rank);
+    struct ranked_place place = ranked_place_of(r, item, item->key, ranked_item_below, item);
+    assert(place.rank == rank);
+    assert(!place.slot || (*place.slot == item && place.slot[-1] == m->items[rank - 1] && place.slot[1] == m->items[rank + 1]));
     assert(ranked_find(r, item->key, ranked_item_upto, item) == rank + 1);
     assert(ranked_find(r, item->key, ranked_item_below, &behind) == rank + 1);
     assert(ranked_find(r, NAN, ranked_item_below, &behind) == rank + 1);
