@@ -47,14 +47,16 @@ void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us) {
     v->awaits_deltas = awaits;
 }
 
-/* True if writes of each replica that the shard lacks have come during the wait. */
+#define BUSY_WRITES 32U /* in one wait. With fewer, the peer's replication log still has what a pull asks for */
+
+/* True if many writes of each replica that the shard lacks have come during the wait. */
 static bool gets_deltas(const struct gossip *g, uint32_t s) {
     const struct shard_view *v = &g->replication->shards[s];
     for (uint32_t i = 0; i < g->member_count; i++) {
         if (!member_counts(g->members[i])) continue;
         VCLOCK_EACH(e, &g->members[i]->replication->digests.latest[s]) {
             uint64_t applied = vclock_get(&v->applied, e->replica);
-            if (e->counter > applied && applied == vclock_get(&v->had, e->replica)) return false;
+            if (e->counter > applied && applied < vclock_get(&v->had, e->replica) + BUSY_WRITES) return false;
         }
     }
     return true;
