@@ -241,6 +241,7 @@ void bundles_send(struct gossip *g, struct member *const *targets, uint32_t coun
     struct packing whole = {.parts = parts, .budget = &g->relay.compression};
     for (uint32_t i = 0; i < count; i++)
         if (flow_needs_compression(g, targets[i])) whole.budget = NULL;
+    g->relay.links_have_room = whole.budget;
     for (uint32_t i = 0; i < count; i++) {
         struct sifting s = {.g = g, .to = targets[i], .has_deltas = !must_pull(g, targets[i])};
         s.large_bytes = flow_queued(s.to, TRAFFIC_NEWS) && !flow_is_fast(g, s.to, 0) ? MIDDLE_VALUE_BYTES : LARGE_VALUE_BYTES;

@@ -21,6 +21,7 @@
 #include "lattice/replication/missed_patches.h"
 
 #define BUNDLE_BYTES (192u << 10)    /* a bundle is sent at once when it has so many */
+#define SHORT_BUNDLE_BYTES (6u << 10) /* the same while links have room: clients wait while a long one is compressed and applied */
 #define KEPT_BYTES (512u << 10)     /* of a buffer that is empty */
 #define BUNDLE_BYTES_MAX (16u << 20) /* longer ones are refused */
 #define LENGTH_BYTES BUNDLE_LENGTH_BYTES
@@ -183,7 +184,8 @@ struct buf *relay_take(struct gossip *g, size_t len) {
     uint8_t length[LENGTH_BYTES] = {(uint8_t)(len >> 24), (uint8_t)(len >> 16), (uint8_t)(len >> 8), (uint8_t)len};
     buf_put(&g->relay.bundle, length, sizeof length);
     if (!g->relay.due_us) g->relay.due_us = g->relay.sent_us + g->config.region_batch_us;
-    if (g->relay.due_us < g->now.mono_us || g->relay.bundle.len + len >= BUNDLE_BYTES) g->relay.due_us = g->now.mono_us;
+    size_t enough = g->relay.links_have_room ? SHORT_BUNDLE_BYTES : BUNDLE_BYTES;
+    if (g->relay.due_us < g->now.mono_us || g->relay.bundle.len + len >= enough) g->relay.due_us = g->now.mono_us;
     return &g->relay.bundle;
 }
 

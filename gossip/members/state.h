@@ -326,6 +326,7 @@ struct gossip {
         bool active;        /* this node is the relay to at least one of them */
         bool hashes_patches; /* the shards were told that other regions may have ghosts of their strings */
         bool has_long_patches; /* in the next bundle */
+        bool links_have_room;  /* no link needed the last bundle to be compressed */
         struct compress_budget compression;
         bool reading;       /* a bundle is being read */
         struct buf bundle;  /* parts that wait to be forwarded, each behind its length */

@@ -47,9 +47,9 @@ struct shard_view {
     int64_t catches_up_until_us;        /* until then, tied deltas of peers do not wait for this shard */
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* when to pull writes that a peer has and this shard lacks; 0: none */
-    bool awaits_deltas;                 /* only digests of this region have shown that, so the deltas may be on their way */
     struct vclock had;                  /* `applied` when that wait began */
     int64_t resets_us;                  /* since when resets wait for members under memory pressure; 0: they do not */
+    bool awaits_deltas;                 /* only digests of this region have shown missing writes, whose deltas may be on their way */
     bool has_deferred;                  /* deltas of peers wait in deferred.c */
     bool wants_cells;                   /* the next pull compares cells: the peer's replication log is too short */
     bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
@@ -355,7 +355,7 @@ node_listener receipts_init, receipts_on_resync, receipts_free;
 
 /* agree.c: digests and audits. Ticks return when they must be called again. */
 void shard_view_changed(struct gossip *g, uint32_t shard);
-void shard_view_look(struct gossip *g, uint32_t index);                  /* brings the view up to date */
+void shard_view_look(struct gossip *g, uint32_t index); /* brings the view up to date */
 #define BEHIND_GRACE_MS 150
 bool is_ahead(struct gossip *g, const struct member *m, uint32_t shard); /* the member has writes that are missing here */
 uint64_t count_waiting(const struct gossip *g, uint32_t shard);

@@ -104,7 +104,8 @@ const void *small_place(const struct shard *shard, const void *small, const stru
 void small_sort(const struct shard *shard, void *small); /* puts elements back in order after removals; they move within the key */
 uint64_t order_rank(const struct shard *shard, enum kind kind, const struct ranked *order, const struct element *e, struct bytes name);
 uint64_t part_rank(const struct shard *shard, const struct part *part, const struct field *field);
-struct ranked_place part_place(const struct shard *shard, const struct part *part, const struct field *field); /* not for lists and streams */
+struct ranked_place part_place(const struct shard *shard, const struct part *part,
+                               const struct field *field); /* not for lists and streams */
 /* After a change of the field that had this place. True if it still belongs there. Else it is taken out of the order. */
 bool part_stay_or_leave(struct shard *shard, struct part *part, struct ranked_place place, struct field *field, const struct element *e);
 void part_leave_order(struct shard *shard, struct part *part, const struct field *field);
@@ -118,7 +119,7 @@ struct field *field_loosen(struct shard *shard, struct table *table, struct fiel
  * key and all of its fields. */
 void field_settle(struct shard *shard, struct key *key, struct field *field, uint64_t hash);
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
-void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live); /* key_shape that neither moves nor frees it */
+void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live);     /* key_shape that neither moves nor frees it */
 uint64_t loose_counted_bytes(enum kind kind, struct bytes name, const struct element *e); /* field_counted_bytes, in a loose key */
 void field_free(struct shard *shard, struct field *field);
 void key_free(struct shard *shard, struct key *key);

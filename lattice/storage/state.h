@@ -137,13 +137,13 @@ struct handle {
     const struct element *element;
     struct element *loose; /* the element itself if it has the loose form; else NULL */
     struct view view;
-    struct in_run in;        /* `field` points here if the element is in a run */
-    struct noted_field note; /* `field` points here for the note of a packed key */
-    struct shown_ttl ttl;    /* `field` points here for an inline field TTL */
-    uint64_t rank;           /* the rank of a new list item, or RANK_UNKNOWN */
-    bool keeps_place;        /* the field was live when the handle was made, so a write keeps its place in a small hash */
+    struct in_run in;             /* `field` points here if the element is in a run */
+    struct noted_field note;      /* `field` points here for the note of a packed key */
+    struct shown_ttl ttl;         /* `field` points here for an inline field TTL */
+    uint64_t rank;                /* the rank of a new list item, or RANK_UNKNOWN */
+    bool keeps_place;             /* the field was live when the handle was made, so a write keeps its place in a small hash */
     struct ranked_place in_order; /* the field's place in its part's order before the change; RANK_UNKNOWN: it has none */
-    uint64_t was_hash;       /* `was_` fields: the state before the change */
+    uint64_t was_hash;            /* `was_` fields: the state before the change */
     bool was_live, was_expiring, was_timed;
     bool is_same;    /* the change surely had no effect, as when a pull repeats a write */
     bool is_unseen;  /* clients cannot see the change: the field has expired, or its expiry is the same (field_ttl.h) */
@@ -327,7 +327,9 @@ int element_name_compare(const struct element_name *a, const struct element_name
 
 int age_compare(struct age a, struct age b);
 struct age shard_age(const struct shard *shard, const struct element *e);
-static inline bool ages_are_of(const struct shard *shard, uint64_t key_hash) { return shard->has_ages && shard->type_ages->key_hash == key_hash; }
+static inline bool ages_are_of(const struct shard *shard, uint64_t key_hash) {
+    return shard->has_ages && shard->type_ages->key_hash == key_hash;
+}
 /* Called before and after an element changes, to update `type_ages`. */
 void ages_begin_change(struct shard *shard, const struct handle *handle);
 void ages_end_change(struct shard *shard, const struct handle *handle);

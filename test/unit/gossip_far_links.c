@@ -176,6 +176,24 @@ static void a_page_takes_one_trip_on_an_idle_link(void **state) {
     assert_int_equal(EAST->gossip->stats.fetches_sent, 0);
 }
 
+/* For one second, with 20 sessions in each step. */
+static uint64_t bundles_of_a_busy_writer(void **state, int64_t mbit) {
+    begin(2, mbit);
+    for (uint32_t key = 0; key < 20 * 1000 / STEP_MS; key++) {
+        set(key, SESSION);
+        if (key % 20 == 19) pass(STEP_MS);
+    }
+    uint64_t bundles = WEST->gossip->stats.bundles_sent;
+    assert_within(20000, all_have_all());
+    end(state);
+    return bundles;
+}
+
+static void bundles_are_short_unless_the_link_needs_compression(void **state) {
+    assert_in_range(bundles_of_a_busy_writer(state, 1000), 200, 501); /* the timer alone sends 100 */
+    assert_in_range(bundles_of_a_busy_writer(state, 10), 1, 150);     /* it takes a round trip to see that the link is full */
+}
+
 static void values_fill_a_link_of_any_rate_and_leave_its_queue_short(void **state) {
     for (int64_t mbit = 2; mbit <= 50; mbit *= 5) {
         begin(2, mbit);
@@ -668,6 +686,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_delayed_answer_is_not_asked_for_again, end),
         cmocka_unit_test_teardown(repeated_requests_cause_no_further_ones, end),
         cmocka_unit_test_teardown(a_lost_request_or_answer_is_made_up_for, end),
+        cmocka_unit_test(bundles_are_short_unless_the_link_needs_compression),
         cmocka_unit_test_teardown(only_the_missing_field_of_a_hash_is_fetched, end),
         cmocka_unit_test_teardown(a_hash_of_many_small_fields_holds_up_no_other_shard, end),
         cmocka_unit_test_teardown(a_hash_of_many_middle_fields_does_not_hold_up_its_own_shard, end),
