@@ -42,24 +42,25 @@ void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us) {
     if (!v->behind_since_us) {
         vclock_fini(&v->had);
         vclock_copy(&v->had, &v->applied);
+        v->had_bytes = g->stats.bytes_received;
     }
     shard_view_behind(g, shard, grace_us);
     v->awaits_deltas = awaits;
 }
 
-#define BUSY_WRITES 32U /* in one wait. With fewer, the peer's replication log still has what a pull asks for */
+#define BUSY_BYTES (64U << 10) /* received in one wait. With less traffic, a pull costs little */
 
-/* True if many writes of each replica that the shard lacks have come during the wait. */
+/* True if the node is busy, and writes of each replica that the shard lacks have come during the wait. */
 static bool gets_deltas(const struct gossip *g, uint32_t s) {
     const struct shard_view *v = &g->replication->shards[s];
     for (uint32_t i = 0; i < g->member_count; i++) {
         if (!member_counts(g->members[i])) continue;
         VCLOCK_EACH(e, &g->members[i]->replication->digests.latest[s]) {
             uint64_t applied = vclock_get(&v->applied, e->replica);
-            if (e->counter > applied && applied < vclock_get(&v->had, e->replica) + BUSY_WRITES) return false;
+            if (e->counter > applied && applied == vclock_get(&v->had, e->replica)) return false;
         }
     }
-    return true;
+    return g->stats.bytes_received - v->had_bytes >= BUSY_BYTES;
 }
 
 /* A busy shard is a little behind the latest digest at any time. A pull would get the same writes twice, or compare a whole collection. */

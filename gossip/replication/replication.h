@@ -48,6 +48,7 @@ struct shard_view {
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* when to pull writes that a peer has and this shard lacks; 0: none */
     struct vclock had;                  /* `applied` when that wait began */
+    uint64_t had_bytes;                 /* and all that the node had received */
     int64_t resets_us;                  /* since when resets wait for members under memory pressure; 0: they do not */
     bool awaits_deltas;                 /* only digests of this region have shown missing writes, whose deltas may be on their way */
     bool has_deferred;                  /* deltas of peers wait in deferred.c */
