@@ -368,6 +368,7 @@ void *small_put(void **small, void *old, const void *before, const struct small_
     place = resize(small, place, was, size_with(&stamp, w), base.end + agenda_bytes(*small), account);
     put_element(place, &stamp, w);
     if (stamp.len <= 2 || small_has_agenda(*small) || !all_are_written(*small, &base, place, w->clock)) return place;
+    base = base_at(small_walk(*small).end); /* its prefix has moved */
     struct base first = first_of(*small, &base, w);
     return rebase(small, place, &base, &first, account);
 }
