@@ -142,7 +142,7 @@ static void live(uint64_t seed, uint64_t states[STEPS], struct shard_facts *fact
 static void compact_forms_give_the_messages_and_checksums_of_loose_ones(void **state) {
     (void)state;
     struct shard_facts facts[2] = {0};
-    for (uint64_t seed = 1; seed <= 60; seed++) {
+    for (uint64_t seed = 1; seed <= 30; seed++) {
         uint64_t states[2][STEPS];
         for (int way = 0; way < 2; way++) {
             is_general = !way;

@@ -35,7 +35,7 @@ static void write_key(int at, int key) {
     else if (dice > 80 && key % 4)
         shard_set_field_until(node[at], named(name), bytes_str(field), bytes_str("8"), now + 1000000, now);
     else
-        hset(at, name, field, "7");
+        hset(at, name, field, key < LARGE_KEYS && dice % 8 == 1 ? zeros(230) : "7"); /* only a loose hash is merged in slices */
     end_command(at);
 }
 
