@@ -11,9 +11,9 @@
 enum { HEAD = 1, PART, BATCH };
 
 /* Each PART is one chunk of the spool. */
-static enum status read_from_file(const struct raft_log_file *f, struct spool *data, size_t head_bytes) {
+static enum status read_from_file(const struct raft_log_file *f, const char *name, struct spool *data, size_t head_bytes) {
     if (spool_bytes(data) <= f->memory_bytes) return STATUS_OK;
-    return spool_use_file(data, RAFT_LOG_FILE, JOURNAL_HEADER_BYTES + head_bytes + JOURNAL_HEADER_BYTES, JOURNAL_HEADER_BYTES);
+    return spool_use_file(data, name, JOURNAL_HEADER_BYTES + head_bytes + JOURNAL_HEADER_BYTES, JOURNAL_HEADER_BYTES);
 }
 
 /* ------------------------------------------------------------------ reading */
@@ -118,7 +118,7 @@ enum status raft_log_file_read(struct raft_log_file *f, struct raft_log *out) {
     r.data = spool_new(&(struct spool_config){f->disk, .memory_bytes = SIZE_MAX});
     status = journal_read(&f->disk, RAFT_LOG_FILE, read_record, note_damage, &r, &report);
     if (status == STATUS_OK && r.status == STATUS_OK && r.last == BATCH && report.torn_bytes) status = read_tail(&r, &report);
-    if (status == STATUS_OK && r.last == BATCH) status = read_from_file(f, r.data, r.head_bytes);
+    if (status == STATUS_OK && r.last == BATCH) status = read_from_file(f, RAFT_LOG_FILE, r.data, r.head_bytes);
     spool_drop(r.data);
     if (r.last != BATCH) { /* the snapshot is incomplete */
         struct lineage lineage = out->lineage;
@@ -212,12 +212,13 @@ enum status raft_log_file_write_batch(struct raft_log_file *f, struct bytes batc
 
 enum status raft_log_file_end(struct raft_log_file *f, struct bytes batch) {
     enum status status = append(f->next.journal, BATCH, batch);
+    /* Before the rename: if the file were removed after it, this would create an empty one. After an error the spool keeps its own copy. */
+    if (status == STATUS_OK) (void)read_from_file(f, NEXT_FILE, f->next.data, f->next.head.len);
     if (status == STATUS_OK) status = f->disk.rename(f->disk.self, NEXT_FILE, RAFT_LOG_FILE);
     if (status != STATUS_OK) return give_up(f, status);
     if (f->journal) journal_free(f->journal);
     f->journal = f->next.journal;
     f->next.journal = NULL;
-    (void)read_from_file(f, f->next.data, f->next.head.len); /* after an error the spool keeps its own copy */
     forget_next(f);
     return STATUS_OK;
 }

@@ -360,6 +360,22 @@ static void a_large_snapshot_is_kept_once_on_the_disk_and_its_damage_is_noticed(
     assert_true(spool_is_damaged(raft_log.snapshot.data));
 }
 
+static enum status rename_and_remove(void *self, const char *from, const char *to) {
+    struct disk_port port = disk_sim_port(disk);
+    assert_int_equal(port.rename(self, from, to), STATUS_OK);
+    return port.remove(self, to);
+}
+
+static void a_file_that_is_removed_just_after_its_rename_is_missed_and_keeps_its_snapshot(void **state) {
+    (void)state;
+    write_sample();
+    struct bytes data = take_large_snapshot();
+    file.disk.rename = rename_and_remove;
+    assert_int_equal(replace_file(), STATUS_OK);
+    assert_true(raft_log_file_is_removed(&file));
+    assert_snapshot(data);
+}
+
 static void a_snapshot_stays_in_memory_while_the_disk_has_no_room_for_it(void **state) {
     (void)state;
     for (int fits_once = 0; fits_once < 2; fits_once++) {
@@ -444,6 +460,7 @@ int main(void) {
         CASE(a_batch_ends_near_its_limit_but_has_at_least_one_entry),
         CASE(the_old_file_counts_until_a_large_snapshot_is_whole),
         CASE(a_large_snapshot_is_kept_once_on_the_disk_and_its_damage_is_noticed),
+        CASE(a_file_that_is_removed_just_after_its_rename_is_missed_and_keeps_its_snapshot),
         CASE(a_snapshot_stays_in_memory_while_the_disk_has_no_room_for_it),
         CASE(no_confirmed_entry_is_lost_on_a_disk_that_fails),
         CASE(a_replacement_that_finds_no_room_leaves_the_old_file_in_use),
