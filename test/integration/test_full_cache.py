@@ -283,12 +283,12 @@ def test_cold_keys_go_before_hot_ones_whatever_their_type_and_database(hot_db, c
         if swapped:
             hot.swapdb(hot_db, cold_db)
             hot, cold = cold, hot
-        for turn, write in enumerate(10 * list(COLD.values())):
+        for turn, write in enumerate(20 * list(COLD.values())):
             assert not lost_pages(hot, range(100), "hot"), f"in turn {turn}"
             for_each(cold, range(200 * turn, 200 * turn + 200), write)
             cold.wait(1, PATIENT_MS)
         hot.config_set("evicted-reads-ms", 0)  # only values in memory are found
-        assert not lost_pages(hot, range(100), "hot") and hot.dbsize() == 100 and cold.dbsize() < 10_000
+        assert not lost_pages(hot, range(100), "hot") and hot.dbsize() == 100 and cold.dbsize() < 20_000
         keeps_limit(hot)
 
 
