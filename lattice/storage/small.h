@@ -53,7 +53,7 @@ static inline enum kind small_kind(const void *small) { /* all elements are of t
 #define FORM_AGENDA FORM_COUNTED /* the counts of a small collection are in its elements */
 static inline bool small_has_agenda(const void *key) { return (form_of(key) & (FORM_PACKED | FORM_AGENDA)) == FORM_AGENDA; }
 #define FORM_UNSORTED FORM_COUNT /* a removal has changed the score of a live element, which may be out of place now */
-struct agenda *small_agenda(const void *small); /* it must have one. small_free does not free it, and small_copy shares it */
+struct agenda *small_agenda(const void *small); /* it must have one. small_free does not free it */
 bool small_has_counts(const void *small); /* live or dead */
 static inline bool small_has_elements(const void *small) { return form_of(small) & FORM_WRITE || small_has_counts(small); }
 size_t small_size(const void *small);
