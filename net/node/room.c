@@ -481,6 +481,12 @@ static bool is_full_of_index(const struct node *node, uint64_t most) {
     return !atomic_load(&node->room.spill.is_refused) && spill_index_bytes(&node->memory) > most / 4;
 }
 
+/* Before a larger member, a key that leaves the SSD keeps its ghosts, and the values in memory can go as soon as that member confirms them. */
+static unsigned culls_of(const struct node *node, uint64_t most, enum company company) {
+    if (!node->tier) return 0;
+    return is_full_of_index(node, most) ? WARM_USES : company == COMPANY_HEARD ? 0 : HEAT_COUNT_HOT;
+}
+
 /* A spilled key frees few bytes. So the next values must spill without a pause, or each of them would cost dozens of keys. */
 static void shrink_index(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     if (evict_until(node, most - min_u64(most / AHEAD_PART, AHEAD_BYTES), how, rng).is_done) atomic_store(&node->room.spill.again_us, 0);
@@ -492,7 +498,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     struct eviction how = eviction_of(node, policy, company);
     struct rng rng;
     if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
-    how.culls = !node->tier ? 0 : is_full_of_index(node, most) ? WARM_USES : HEAT_COUNT_HOT;
+    how.culls = culls_of(node, most, company);
     how.culls_first = how.culls == WARM_USES && atomic_load(&node->memory.records) > atomic_load(&node->room.heat.keys);
     how.own_only = company != COMPANY_ALONE && now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));

@@ -276,6 +276,14 @@ def test_keys_that_cannot_move_do_not_empty_the_files(tmp_path):
         assert number(a, "evicted_keys") > 0 and a.exists(*values) == len(values)
 
 
+def test_writes_that_await_a_larger_peer_do_not_empty_the_files(tmp_path):
+    with nodes([], ssd(tmp_path) + EDGE) as (_, _, edge):
+        values = write(edge, pages(SOME))
+        cool(edge)
+        ask(edge, (["HSETEX", key, "EX", 100000, "FIELDS", 1, "field", value] for key, value in pages(SOME, "stays").items()))
+        assert number(edge, "evicted_keys") > 0 and number(edge, "ssd_keys") >= len(values)
+
+
 @pytest.mark.long
 def test_reads_keep_to_maxmemory_while_room_is_made_in_the_files(tmp_path):
     with nodes(ssd(tmp_path, FILES), options=["--maxmemory-policy", "volatile-lru"]) as (_, a):
