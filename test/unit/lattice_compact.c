@@ -139,6 +139,8 @@ static void live(uint64_t seed, uint64_t states[STEPS], struct shard_facts *fact
     }
 }
 
+/* A delta lists the resets of a deleted key in the order of its form. Where they meet a concurrent EXPIRE, that order decides whether the
+ * receiver removes the leftover expiry. So about one in 60 further seeds differs, such as 43. */
 static void compact_forms_give_the_messages_and_checksums_of_loose_ones(void **state) {
     (void)state;
     struct shard_facts facts[2] = {0};
