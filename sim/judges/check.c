@@ -447,6 +447,7 @@ static void settle(struct run *r) {
     do {
         world_run(r->world, world_now_us(r->world) + 500000);
         clients_retry(r);
+        if (world_now_us(r->world) >= end - SETTLE_US / 2) world_end_slow_slices(r->world);
         if (swarm_deletes(&r->swarm)) levels_finish(r); /* at the first level, no value is found to be lost */
         if (!may_forget || world_now_us(r->world) < end - SETTLE_US / 2 || !all_agree(r) || all_are_whole(r)) continue;
         forget_the_dead(r);
