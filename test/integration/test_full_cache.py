@@ -330,6 +330,8 @@ class Pair:
         self.large, self.small = cache.client(0, db), cache.client(1, db)
         self.large.execute_command("DEBUG", "GOSSIP", "RESUME")
         self.wait_for_values(PATIENT_MS)
+        # A fetch that the test before has left open would bring back the new values.
+        self.small.pipeline(False).get("text").smembers("left").smembers("right").execute(False)
         self.large.flushall()
         self.large.set("text", page(1))
         self.large.sadd("left", page(1), page(2))
