@@ -27,6 +27,7 @@ PYTEST_DOTS = r"^[.sFEx]+ +(?=\[)"
 SUMMARY = re.compile(r"(?:[a-z ]+: )?\d+ (?:passed|failed|skipped|seeds)\b")
 # Containers deny mounts, namespaces or IPv6, and no installation changes that.
 DENIED = re.compile(r"SKIPPED \[(\d+)\] \S+ this machine allows no ")
+ALWAYS_SHOWN = re.compile(r"SKIPPED|\d{3,}\.\d+s (?:setup|call|teardown) ")
 Result = collections.namedtuple("Result", "name passed failed skipped last_lines")
 
 
@@ -55,13 +56,13 @@ def show_progress(name, lines, command, every_s):
 
 
 def run_part(name, text, in_background):
-    """The output is printed if the part fails, or with V=1. Else only the reasons of skipped tests are."""
+    """The output is printed if the part fails, or with V=1. Else only skipped tests are, and those that took 100 s or more."""
     lines, began = [], time.monotonic()
     command = Command(text, HANG_S, low_priority=in_background)
     threading.Thread(target=show_progress, args=(name, lines, command, PROGRESS_S * (4 if in_background else 1)), daemon=True).start()
     command.wait(lines.append)
     result = Result(name, *counts(command.code, lines, bool(os.environ.get("STRICT"))), lines[-25:])
-    shown = [line for line in lines if result.failed or os.environ.get("V") or line.startswith("SKIPPED")]
+    shown = [line for line in lines if result.failed or os.environ.get("V") or ALWAYS_SHOWN.match(line)]
     say("".join(shown) + f"== {name}: {result.passed} passed, {result.failed} failed, "
         f"{time.monotonic() - began:.0f} s, {command.cpu_s:.0f} s of CPU time")
     return result
