@@ -1,8 +1,10 @@
 """Keyspace events and invalidations while keys move, and while the node that sends them changes."""
+import collections
 import concurrent.futures
 import contextlib
 import itertools
 import os
+import re
 import signal
 import threading
 
@@ -111,6 +113,14 @@ def test_a_node_gets_the_events_that_the_raft_log_has_dropped(connect):
         assert [key for key in listener.messages() if key in keys] == keys
 
 
+def repeats_at_most_one_batch(listener, heard_before, keys):
+    """A serving node may stop between a batch of events and their cursor. The manual allows that batch to come again, but no other."""
+    until(lambda: set(keys) <= set(listener.messages()), 10)
+    heard = collections.Counter(listener.messages()[heard_before:])
+    assert set(heard) == set(keys)
+    assert re.fullmatch("1*2*1*", "".join(str(heard[key]) for key in keys))
+
+
 def test_a_rolling_restart_of_another_group_loses_no_event(connect):
     with grouped("abb", "--notify-keyspace-events", "E$", "--appendonly", "yes") as (cluster, clients):
         tag, numbers = "{%s}" % key_in(1, 2), itertools.count()
@@ -123,8 +133,10 @@ def test_a_rolling_restart_of_another_group_loses_no_event(connect):
                 assert c("SET", keys[-1], 1) == "OK"
             return keys
 
-        written = []
         for stopped, other in (1, 2), (2, 1), (1, 2):
+            first = f"{tag}{next(numbers)}"
+            assert clients[other].set(first, 1)
+            until(lambda: first in listener.messages())
             stops, heard = threading.Event(), len(listener.messages())
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 writes = pool.submit(write, connect(cluster.ports[other]), stops)
@@ -133,10 +145,9 @@ def test_a_rolling_restart_of_another_group_loses_no_event(connect):
                     cluster.nodes[stopped].stop()
                 finally:
                     stops.set()
-            written += writes.result()
             cluster.start(stopped, *PATIENT)
             serve(clients, cluster.names)
-            hears_each_once(listener, written)
+            repeats_at_most_one_batch(listener, heard, writes.result())
 
 
 def test_an_invalidation_follows_the_reply_that_it_outdates(connect):
