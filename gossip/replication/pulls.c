@@ -48,18 +48,22 @@ void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us) {
     v->awaits_deltas = awaits;
 }
 
+/* True if the shard lacks wanted writes of some replica, and none of its writes has come since `before`. */
+static bool has_stalled(const struct shard_view *v, const struct vclock *wanted, const struct vclock *before) {
+    VCLOCK_EACH(e, wanted) {
+        uint64_t have = vclock_get(&v->applied, e->replica);
+        if (have < e->counter && have == vclock_get(before, e->replica)) return true;
+    }
+    return false;
+}
+
 #define BUSY_BYTES (64U << 10) /* received in one wait. With less traffic, a pull costs little */
 
 /* True if the node is busy, and writes of each replica that the shard lacks have come during the wait. */
 static bool gets_deltas(const struct gossip *g, uint32_t s) {
     const struct shard_view *v = &g->replication->shards[s];
-    for (uint32_t i = 0; i < g->member_count; i++) {
-        if (!member_counts(g->members[i])) continue;
-        VCLOCK_EACH(e, &g->members[i]->replication->digests.latest[s]) {
-            uint64_t applied = vclock_get(&v->applied, e->replica);
-            if (e->counter > applied && applied == vclock_get(&v->had, e->replica)) return false;
-        }
-    }
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (member_counts(g->members[i]) && has_stalled(v, &g->members[i]->replication->digests.latest[s], &v->had)) return false;
     return g->stats.bytes_received - v->had_bytes >= BUSY_BYTES;
 }
 
@@ -537,11 +541,7 @@ static bool is_stuck(struct gossip *g, uint32_t s) {
     struct shard_view *v = &g->replication->shards[s];
     early_apply(g, s);
     shard_view_look(g, s);
-    VCLOCK_EACH(e, &v->pull.wanted) {
-        uint64_t have = vclock_get(&v->applied, e->replica);
-        if (have < e->counter && have == vclock_get(&v->pull.asked.context.applied, e->replica)) return true;
-    }
-    return v->wants_everything;
+    return has_stalled(v, &v->pull.wanted, &v->pull.asked.context.applied) || v->wants_everything;
 }
 
 void pull_merged(struct gossip *g, uint32_t shard, bool is_far) {
