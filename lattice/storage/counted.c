@@ -18,18 +18,9 @@ static __int128 take_number(const uint8_t **at) {
     return number;
 }
 
-static uint8_t *put_clock(uint8_t *at, uint64_t clock, uint64_t base) {
-    return varint_put(varint_put(at, zigzag((uint64_t)(clock_high(clock) - clock_high(base)))), clock_rest(clock));
-}
-
-static uint64_t take_clock(const uint8_t **at, uint64_t base) {
-    uint64_t ms = (uint64_t)clock_high(base) + unzigzag(varint_take(at));
-    return clock_from(ms, varint_take(at));
-}
-
 static uint8_t *put_count(uint8_t *at, const struct increment *i, uint64_t base_clock) {
     at = varint_put(varint_put(varint_put(at, i->replica), i->gen), i->n - i->gen);
-    at = varint_put(put_number(put_clock(at, i->clock, base_clock), i->total), i->floor_n);
+    at = varint_put(put_number(clock_put(at, i->clock, base_clock), i->total), i->floor_n);
     return i->floor_n ? put_number(at, i->floor) : at;
 }
 
@@ -37,7 +28,7 @@ static void take_count(const uint8_t **at, unsigned state, uint64_t base_clock, 
     out->replica = (uint32_t)varint_take(at);
     out->gen = varint_take(at);
     out->n = out->gen + varint_take(at);
-    out->clock = take_clock(at, base_clock);
+    out->clock = clock_take(at, base_clock);
     out->total = take_number(at);
     out->floor_n = varint_take(at);
     out->floor = out->floor_n ? take_number(at) : 0;
@@ -51,7 +42,7 @@ uint8_t *counted_put(uint8_t *to, const struct element *e, uint64_t base_clock) 
                       (e->sibling_count ? COUNTED_WRITTEN | COUNTED_WRITE : 0));
     for (uint32_t i = 0; i < e->increment_count; i++) to = put_count(to, &e->increments[i], base_clock);
     if (!e->sibling_count) return to;
-    to = put_clock(varint_put(varint_put(to, dot_replica(s->dot)), dot_counter(s->dot)), s->clock, base_clock);
+    to = clock_put(varint_put(varint_put(to, dot_replica(s->dot)), dot_counter(s->dot)), s->clock, base_clock);
     if (s->len) memcpy(to, s->data, s->len);
     return to + s->len;
 }
@@ -69,7 +60,7 @@ __attribute__((flatten)) void counted_view(struct bytes counted, uint64_t base_c
     if (!(state & COUNTED_WRITTEN)) return;
     uint32_t replica = (uint32_t)varint_take(&at);
     view->one.dot = dot_make(replica, varint_take(&at));
-    view->one.clock = take_clock(&at, base_clock);
+    view->one.clock = clock_take(&at, base_clock);
     view->one.data = (uint8_t *)(uintptr_t)at;
     view->one.len = (uint32_t)(counted.data + counted.len - at);
 }

@@ -58,8 +58,7 @@ static size_t put_stamp(uint8_t *to, const struct base *base, struct dot dot, ui
         return 2;
     }
     at = varint_put(at, zigzag(dot_counter(dot) - dot_counter(base->dot)));
-    at = varint_put(at, zigzag((uint64_t)(clock_high(clock) - clock_high(base->clock))));
-    at = varint_put(at, clock_rest(clock));
+    at = clock_put(at, clock, base->clock);
     if (dot_replica(dot) != dot_replica(base->dot)) at = varint_put(at, dot_replica(dot));
     *at = (uint8_t)(STAMP_LONG | (at - to));
     return (size_t)(at - to) + 1;
@@ -73,6 +72,7 @@ static bool is_counted(const void *element) { return (*own_stamp(element) & ~STA
 static uint8_t *counted_of(const void *element) { return (uint8_t *)(uintptr_t)small_value(element).data; }
 static bool has_counts(const void *element) { return is_counted(element) && counted_has_counts(counted_of(element)); }
 static bool is_stored(const void *element) { return small_live(element) || has_counts(element); }
+static bool is_hole(const void *element) { return !is_stored(element) && !is_host(element); }
 
 static void take_stamp(const uint8_t *element, const struct base *base, struct dot *dot, uint64_t *clock) {
     const uint8_t *end = own_stamp(element), *at = end - (*end & (STAMP_LONG - 1));
@@ -82,8 +82,7 @@ static void take_stamp(const uint8_t *element, const struct base *base, struct d
         return;
     }
     uint64_t counter = dot_counter(base->dot) + unzigzag(varint_take(&at));
-    uint64_t ms = (base->clock >> 16) + unzigzag(varint_take(&at));
-    *clock = clock_from(ms, varint_take(&at));
+    *clock = clock_take(&at, base->clock);
     *dot = dot_make(at < end ? (uint32_t)varint_take(&at) : dot_replica(base->dot), counter);
 }
 
@@ -283,7 +282,7 @@ void *small_new_all(struct bytes key_name, enum kind kind, const struct small_wr
     return assemble(key_name, NULL, kind, bytes_of(elements, (size_t)(at - elements)), count, &base, account);
 }
 
-/* Moves the room of a replaced element to the place before `before`. Returns where they are then. */
+/* Moves the room of a replaced element to the place before `before`. Returns where it is then. */
 static uint8_t *move_place(uint8_t *place, size_t len, uint8_t *before) {
     if (before <= place) {
         memmove(before + len, before, (size_t)(place - before));
@@ -422,7 +421,7 @@ static void note_removal(void *small, void *element) {
         set_count(small, small_count(small) - 1);
     }
     if (small_live(element) && kind_has_order(small_kind(small))) *(uint8_t *)small |= FORM_UNSORTED;
-    if (!is_stored(element) && !is_host(element)) *(uint8_t *)small |= FORM_HOLES;
+    if (is_hole(element)) *(uint8_t *)small |= FORM_HOLES;
 }
 
 void small_drop(void *small, void *element) {
@@ -442,8 +441,6 @@ void small_drop_counts_if(void *small, void *element, bool (*gone)(const struct 
     counted_drop_if(counted_of(element), base_at(small_walk(small).end).clock, gone, arg);
     note_removal(small, element);
 }
-
-static bool is_hole(const void *element) { return !is_stored(element) && !is_host(element); }
 
 void *small_trim(void *small, struct mem_account *account) {
     if (!(form_of(small) & FORM_EXPIRY)) small = packed_with_expiry(small, NULL, account);

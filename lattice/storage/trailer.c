@@ -50,10 +50,7 @@ static const uint8_t *take_ttl(const uint8_t *at, const struct sibling *value, u
     uint64_t counter = dot_counter(value->dot) + unzigzag(varint_take(&at)), lead = unzigzag(varint_take(&at));
     out->dot = dot_make(flags & HAS_REPLICA ? (uint32_t)varint_take(&at) : dot_replica(value->dot), counter);
     out->clock = clock_of(value->clock);
-    if (flags & HAS_CLOCK) {
-        uint64_t ms = (uint64_t)clock_high(value->clock) + unzigzag(varint_take(&at));
-        out->clock = clock_from(ms, varint_take(&at));
-    }
+    if (flags & HAS_CLOCK) out->clock = clock_take(&at, value->clock);
     if (flags & HAS_ROOT) root = take_tie(&at);
     put_big_endian(out->text, (uint64_t)clock_high(out->clock) + lead, FIELD_TTL_TIME_BYTES);
     put_big_endian(out->text + ROOT_AT, root, FIELD_TTL_TIE_BYTES);
@@ -83,10 +80,7 @@ static uint8_t *put_ttl(uint8_t *at, unsigned flags, const struct inline_ttl *t,
     at = varint_put(at, zigzag(dot_counter(t->dot) - dot_counter(value->dot)));
     at = varint_put(at, zigzag(take_big_endian(t->text, FIELD_TTL_TIME_BYTES) - (uint64_t)clock_high(t->clock)));
     if (flags & HAS_REPLICA) at = varint_put(at, dot_replica(t->dot));
-    if (flags & HAS_CLOCK) {
-        at = varint_put(at, zigzag((uint64_t)(clock_high(t->clock) - clock_high(value->clock))));
-        at = varint_put(at, clock_rest(t->clock));
-    }
+    if (flags & HAS_CLOCK) at = clock_put(at, t->clock, value->clock);
     if (flags & HAS_ROOT) at = put_tie(at, t->text + ROOT_AT);
     return flags & HAS_TIE ? put_tie(at, t->text + TIE_AT) : at;
 }

@@ -8,6 +8,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "lattice/values/varint.h"
+
 #define MARKS_SHIFT 62U
 #define MARKS_BITS 2U
 #define MARKS_MASK (UINT64_C(3) << MARKS_SHIFT)
@@ -45,6 +47,14 @@ static inline int64_t clock_high(uint64_t marked) { return (int64_t)((marked & ~
 static inline uint64_t clock_rest(uint64_t marked) { return (marked & UINT16_MAX) << MARKS_BITS | marked >> MARKS_SHIFT; }
 static inline uint64_t clock_from(uint64_t ms, uint64_t rest) {
     return (ms << 16 & ~MARKS_MASK) | rest >> MARKS_BITS | rest << MARKS_SHIFT;
+}
+/* Stores a clock as two varints: the milliseconds since `base`, and the rest. */
+static inline uint8_t *clock_put(uint8_t *at, uint64_t marked, uint64_t base) {
+    return varint_put(varint_put(at, zigzag((uint64_t)(clock_high(marked) - clock_high(base)))), clock_rest(marked));
+}
+static inline uint64_t clock_take(const uint8_t **at, uint64_t base) {
+    uint64_t ms = (uint64_t)clock_high(base) + unzigzag(varint_take(at));
+    return clock_from(ms, varint_take(at));
 }
 
 #endif
