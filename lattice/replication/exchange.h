@@ -18,6 +18,7 @@ uint64_t shard_own_to_keep(const struct shard *shard); /* shard_own, without tra
 uint64_t shard_log_bytes(const struct shard *shard); /* the replication log's share of shard_mem_bytes */
 /* Trims the replication log to `bytes`, oldest records first. Own writes stay until all readers of the feed have them. */
 void shard_trim_log(struct shard *shard, uint64_t bytes);
+void shard_cut_log(struct shard *shard, uint64_t bytes); /* also drops those. Their readers then need the whole shard */
 /* The writes that members must have applied before the next resets are forgotten. NULL: there are no resets. */
 const struct vclock *shard_resets_await(const struct shard *shard);
 bool shard_has_many_resets(const struct shard *shard); /* forgetting more at once would stall clients */

@@ -6,6 +6,7 @@
 #include <assert.h>
 
 #include "core/hlc.h"
+#include "core/minmax.h"
 #include "lattice/replication/state.h"
 
 uint64_t shard_tick(struct shard *shard, int64_t now_ms) {
@@ -119,10 +120,13 @@ static uint64_t spare_log_bytes(const struct shard *shard) {
     return most && atomic_load_explicit(&total->log_bytes, memory_order_relaxed) <= most ? most / BUSY_LOG_SHARE : 0;
 }
 
+static uint64_t least_log_bytes(const struct shard *shard) {
+    return shard->account.bytes / (image_is_under_way(shard) ? IMAGE_LOG_SHARE : LOG_SHARE);
+}
+
 static bool log_is_long(const struct shard *shard) {
     uint64_t bytes = replication_of(shard)->log.bytes;
-    return bytes > shard->config.log_bytes_max && bytes > spare_log_bytes(shard) &&
-           bytes > shard->account.bytes / (image_is_under_way(shard) ? IMAGE_LOG_SHARE : LOG_SHARE);
+    return bytes > shard->config.log_bytes_max && bytes > spare_log_bytes(shard) && bytes > least_log_bytes(shard);
 }
 
 void shard_log_drop(struct shard *shard) {
@@ -191,6 +195,13 @@ void shard_trim_log(struct shard *shard, uint64_t bytes) {
         if (is_unread(shard, dot)) return;
         shard_log_drop(shard);
     }
+}
+
+void shard_cut_log(struct shard *shard, uint64_t bytes) {
+    shard_trim_log(shard, bytes);
+    const struct records *log = &replication_of(shard)->log;
+    bytes = max_u64(bytes, least_log_bytes(shard));
+    for (; log->count && log->bytes > bytes; shard->paths.records_cut++) shard_log_drop(shard);
 }
 
 uint64_t shard_last_patch(const struct shard *shard) { return replication_of(shard)->last_patch; }

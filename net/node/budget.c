@@ -75,23 +75,33 @@ uint64_t budget_moving_bytes(const struct node *node) {
     return sub_or_zero(s.resets, s.stuck);
 }
 
+static uint64_t budget_for_log(const struct shares *s, uint64_t budget) {
+    return max_u64(sub_or_zero(budget, sum_of(s) - s->log), budget / 8);
+}
+
+/* Records pile up while the thread that sends or stores them is late. So many would cost keys. */
+static uint64_t log_overrun(const struct node *node, const struct shares *s, uint64_t budget) {
+    return sub_or_zero(s->log, budget_for_log(s, budget) + budget_slack(node));
+}
+
 uint64_t budget_excess(const struct node *node) {
     struct shares s = shares_of(node);
     uint64_t budget = budget_with(node, &s);
     uint64_t fixed = s.stuck + s.revoked + (is_smaller(node) ? s.held : 0);
     uint64_t moving = sub_or_zero(s.resets, s.stuck); /* else a deleted counter would free nothing, and many would go at once */
+    moving += log_overrun(node, &s, budget);          /* the next pass over the logs cuts it */
     uint64_t rest = sub_or_zero(sum_of(&s) - moving, max_u64(budget, min_u64(fixed, load(&node->room.most) / 2)));
     return moving + (rest ? min_u64(rest, budget_slack(node) + (s.stuck ? load(&node->room.oom.granted) : 0)) : 0);
 }
 
 /* Each shard keeps the same fraction of its replication log. */
-static void trim_logs(struct node *node, uint64_t bytes, uint64_t aim) {
+static void trim_logs(struct node *node, uint64_t bytes, uint64_t aim, void (*trim)(struct shard *shard, uint64_t bytes)) {
     int64_t now_us = node_now(node).mono_us, last_us = atomic_load(&node->budget.trimmed_us);
     if (now_us - last_us < TRIM_US || !atomic_compare_exchange_strong(&node->budget.trimmed_us, &last_us, now_us)) return;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct shard *shard = node->shards[i];
         if (!shard_try_lock(shard)) continue;
-        shard_trim_log(shard, (uint64_t)((unsigned __int128)shard_log_bytes(shard) * aim / bytes));
+        trim(shard, (uint64_t)((unsigned __int128)shard_log_bytes(shard) * aim / bytes));
         shard_unlock(shard);
     }
 }
@@ -108,9 +118,10 @@ static unsigned press_of(const struct node *node, const struct shares *s, uint64
 
 void budget_keep(struct node *node) {
     struct shares s = shares_of(node);
-    uint64_t budget = budget_with(node, &s), for_log = max_u64(sub_or_zero(budget, sum_of(&s) - s.log), budget / 8);
+    uint64_t budget = budget_with(node, &s), for_log = budget_for_log(&s, budget), most = load(&node->room.most);
+    bool cuts = most && node_mem_about(node) > most && log_overrun(node, &s, budget);
     if (load(&node->memory.unread_log_bytes_max) != for_log) atomic_store(&node->memory.unread_log_bytes_max, for_log);
-    if (s.log > for_log) trim_logs(node, s.log, for_log / 4 * 3);
+    if (s.log > for_log) trim_logs(node, s.log, for_log / 4 * 3, cuts ? shard_cut_log : shard_trim_log);
     gossip_press(node->gossip, press_of(node, &s, budget));
 }
 

@@ -42,7 +42,8 @@ uint64_t budget_held_bytes(const struct node *node);
 /* Bookkeeping may exceed maxmemory by this much: a 32nd, or on a small node an eighth up to 2 MB. */
 uint64_t budget_slack(const struct node *node);
 uint64_t budget_moving_bytes(const struct node *node); /* resets that are not stuck */
-/* Bytes of bookkeeping that cause no ordinary eviction: resets that are not stuck (see oom.h), and other bookkeeping up to budget_slack. */
+/* Bytes of bookkeeping that cause no ordinary eviction: resets that are not stuck (see oom.h), records that budget_keep is about to cut,
+ * and other bookkeeping up to budget_slack. */
 uint64_t budget_excess(const struct node *node);
 /* Gives up replication logs, resets and members until the budget holds. Cheap while it does. */
 void budget_keep(struct node *node);

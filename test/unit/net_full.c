@@ -63,6 +63,20 @@ TEST(the_log_for_a_member_that_is_away_stays_within_the_budget_and_evicts_nothin
     close_all();
 }
 
+/* Nothing is sent during a pipeline's turn. The second SET comes too soon for another pass over the logs. */
+TEST(records_that_are_yet_to_be_sent_evict_nothing_and_keep_to_the_budget) {
+    const char *burst = "EVAL \"for i = 1, 100000 do redis.call('SET', 'k' .. i % 100, i) end\" 0";
+    open_all(LIMITED, LIMITED, NULL);
+    for (int i = 0; i < 1000; i++) assert_string_equal(ask(a, "SET page%d %0200d", i, i), "+OK\r\n");
+    live_ms(2000);
+    const char *used = strstr(ask(a, "%s\nSET k1 v\nINFO memory\n%s\nSET k1 last", burst, burst), "used_memory:");
+    assert_in_range(strtoll(used + strlen("used_memory:"), NULL, 10), MOST / 2, MOST);
+    live_ms(5000);
+    assert_true(agree(a, b));
+    assert_string_equal(ask(b, "DBSIZE\nGET k1\nGET k0"), ":1100\r\n$4\r\nlast\r\n$6\r\n100000\r\n");
+    close_all();
+}
+
 TEST(counters_push_out_cold_counters_only_also_while_a_member_is_away) {
     for (int away = 0; away < 2; away++) {
         open_all(LIMITED, LIMITED, LIMITED);
@@ -277,6 +291,7 @@ int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_log_for_a_member_that_is_away_stays_within_the_budget_and_evicts_nothing),
+        cmocka_unit_test(records_that_are_yet_to_be_sent_evict_nothing_and_keep_to_the_budget),
         cmocka_unit_test(counters_push_out_cold_counters_only_also_while_a_member_is_away),
         cmocka_unit_test(full_nodes_make_stuck_resets_compact_and_give_up_no_member_for_them),
         cmocka_unit_test(revocations_beyond_their_share_are_refused_and_delete_nothing),
