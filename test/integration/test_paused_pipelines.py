@@ -15,6 +15,7 @@ OPTIONS = "--maxmemory-clients", "16mb", "--threads", "1"
 VALUE = b"x" * 200_000
 COUNT = 120  # far more than the sockets hold
 ROUNDS = b"GET a\r\nINCR {a}n\r\n" * COUNT  # "a" belongs to the last group
+TRIES = 50
 
 
 @contextlib.contextmanager
@@ -44,16 +45,26 @@ def groups(names="ab", **more):
         yield cluster, clients
 
 
-def unblock(c, *how):
-    until(lambda: any(c.execute_command("CLIENT", "UNBLOCK", other["id"], *how) for other in c.client_list()))
+@contextlib.contextmanager
+def unblocked(c, port, pop, *how):
+    """A paused pipeline whose last command got CLIENT UNBLOCK, and the name of its counter.
+
+    A node that is preempted ends the client's turn early. It then reads `pop` only after the replies, so nobody is blocked, and we try again."""
+    for number in range(TRIES):
+        counter = b"{a}n%d" % number
+        with paused(port, ROUNDS.replace(b"{a}n", counter) + pop) as (s, replies):
+            if any(c.execute_command("CLIENT", "UNBLOCK", other["id"], *how) for other in c.client_list()):
+                yield s, replies, counter
+                return
+        until(lambda: c.info()["connected_clients"] == 1)
+    pytest.fail("CLIENT UNBLOCK never found the client")
 
 
 @pytest.mark.parametrize("group, how, reply", [(2, "TIMEOUT", b"*-1"), (2, "ERROR", b"-UNBLOCKED"), (1, "TIMEOUT", b"*-1")])
 def test_client_unblock_reaches_a_command_that_has_not_begun(group, how, reply):
     key = key_in(group, 3)
     pop = f"BLPOP {key} 0\r\n".encode()
-    with groups("abc") as (cluster, clients), paused(cluster.ports[0], ROUNDS + pop) as (s, replies):
-        unblock(clients[0], how)
+    with groups("abc") as (cluster, clients), unblocked(clients[0], cluster.ports[0], pop, how) as (s, replies, _):
         read_rounds(replies)
         assert replies.readline().startswith(reply)
         s.sendall(pop)
@@ -66,9 +77,8 @@ def test_client_unblock_reaches_a_command_that_has_not_begun(group, how, reply):
 def test_a_pipeline_and_its_unblock_outlast_an_election(end):
     with voting(4, 3, *OPTIONS, rule=["--decided-keys", "a {a}"]) as (cluster, clients):
         retried(clients[3].set, "a", VALUE)
-        with paused(cluster.ports[3], ROUNDS + b"BLPOP {a}q 0\r\n") as (_, replies):
-            assert int(clients[3].get("{a}n") or 0) < COUNT
-            unblock(clients[3])
+        with unblocked(clients[3], cluster.ports[3], b"BLPOP {a}q 0\r\n") as (_, replies, counter):
+            assert int(clients[3].get(counter) or 0) < COUNT
             getattr(cluster.nodes[leader_of(clients)], end)()
             read_rounds(replies)
             assert replies.readline() == b"*-1\r\n"
