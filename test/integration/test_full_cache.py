@@ -105,21 +105,30 @@ def evict_all(small):
 HOT = range(1000)  # pages that take half of a node of 2 MB
 
 
-def overwrite_small_keys(client):
+def await_peers(clients):
+    """Resets also wait for the members that are there. At 2 MB, those of a busy machine's lag would take the room of keys."""
+    agree(clients)
+    until(lambda: all(field(c, "bookkeeping_resets_bytes") <= field(c, "bookkeeping_budget_bytes") for c in clients))
+
+
+def overwrite_small_keys(client, *_):
     for_each(client, range(2500), "for k = 1, 100 do redis.call('SET', 'state:' .. k, i) end")
 
 
-def delete_counters(client):
-    for_each(client, range(30_000), "redis.call('INCR', 'tries:' .. i) redis.call('DEL', 'tries:' .. i)")
+def delete_counters(client, *peers):
+    for first in range(0, 30_000, 3000):
+        for_each(client, range(first, first + 3000), "redis.call('INCR', 'tries:' .. i) redis.call('DEL', 'tries:' .. i)")
+        await_peers([client, *peers])
 
 
-def let_counters_expire(client):
-    for turn in range(10):
-        for_each(client, range(3000), "redis.call('INCR', ARGV[1] .. i) redis.call('PEXPIRE', ARGV[1] .. i, 1)", f"tries:{turn}:")
+def let_counters_expire(client, *peers):
+    for turn in range(20):
+        for_each(client, range(1500), "redis.call('INCR', ARGV[1] .. i) redis.call('PEXPIRE', ARGV[1] .. i, 1)", f"tries:{turn}:")
         until(lambda: client.dbsize() <= len(HOT))
+        await_peers([client, *peers])
 
 
-def let_pages_expire(client):
+def let_pages_expire(client, *_):
     for turn in range(15):
         for_each(client, range(200), "redis.call('SET', ARGV[1] .. i, ARGV[2], 'PX', 1)", f"brief:{turn}:", page(0))
         until(lambda: client.dbsize() <= len(HOT))
@@ -134,7 +143,7 @@ def test_what_is_kept_for_an_absent_member_takes_no_key_and_refuses_no_write(mem
         store_pages(a, HOT)
         agree(cache.clients)
         cache.nodes[2].kill() if member == "down" else cache.replace(2)
-        work(a)
+        work(*cache.clients[:2 if member == "down" else 3])
         for client in a, b:
             assert client.set("more", page(0))
             assert not lost_pages(client, HOT)
