@@ -176,7 +176,8 @@ static bool admits(void *listener, size_t len, size_t waiting_bytes) {
     struct listener *l = listener;
     const struct host *h = l->all->host;
     size_t limit = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS), used = l->outbox_bytes + len;
-    size_t share = limit / 8 * (waiting_bytes + len > OUTBOX_BYTES_MIN ? 6 : 7); /* an eighth is kept for quiet subscriptions */
+    /* An eighth is kept for quiet subscriptions. Backlogs reach the quota only later, through the thread of their connection. */
+    size_t share = waiting_bytes + len > OUTBOX_BYTES_MIN ? sub_or_zero(limit / 8 * 6, l->all->totals->backlog_bytes) : limit / 8 * 7;
     size_t room = min_u64(sub_or_zero(OUTBOX_BYTES_MAX / 2, used), limit ? sub_or_zero(share, h->quota.bytes) : SIZE_MAX);
     if (used > OUTBOX_BYTES_MIN && waiting_bytes >= room) return false;
     l->outbox_bytes += len;
