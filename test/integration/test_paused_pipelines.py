@@ -49,7 +49,8 @@ def groups(names="ab", **more):
 def unblocked(c, port, pop, *how):
     """A paused pipeline whose last command got CLIENT UNBLOCK, and the name of its counter.
 
-    A node that is preempted ends the client's turn early. It then reads `pop` only after the replies, so nobody is blocked, and we try again."""
+    A node that is preempted ends the client's turn early. It then reads `pop` only after the replies, so nobody is blocked,
+    and we try again."""
     for number in range(TRIES):
         counter = b"{a}n%d" % number
         with paused(port, ROUNDS.replace(b"{a}n", counter) + pop) as (s, replies):
