@@ -59,10 +59,15 @@ class Command:
             self.kill()
 
     def kill(self):
-        for pid in [int(name) for name in os.listdir("/proc") if name.isdigit()]:
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                if os.getsid(pid) == self.process.pid:
-                    os.kill(pid, signal.SIGKILL)
+        """A process may fork after /proc was listed, so the list is read until it has no new member of the session."""
+        killed, count = set(), None
+        while count != len(killed):
+            count = len(killed)
+            for pid in [int(name) for name in os.listdir("/proc") if name.isdigit()]:
+                with contextlib.suppress(ProcessLookupError, PermissionError):
+                    if os.getsid(pid) == self.process.pid:
+                        killed.add(pid)
+                        os.kill(pid, signal.SIGKILL)
 
 
 def end_commands_on_signals():
