@@ -28,6 +28,7 @@ RANK(LOCK_MESH_GOSSIP) /* gossip/gossip.c */
 RANK(LOCK_GOSSIP)      /* gossip/gossip.c */
 
 /* Held while one shard after the other is locked. */
+RANK(LOCK_DECIDED_NODE)       /* net/node/node.c */
 RANK(LOCK_EVENTS_SWITCHING)   /* net/clients/events.c */
 RANK(LOCK_TRACKING_SWITCHING) /* net/clients/tracking.c */
 RANK(LOCK_ROOM_LOADING)       /* net/node/room_loading.c */
@@ -127,6 +128,7 @@ RANK(LOCK_RAFT_BACKUP_ERROR) /* net/consensus/destination.c */
 RANK(LOCK_LEAF_ORDER)        /* net/leaf/order.c */
 RANK(LOCK_IMPORTER)          /* net/import/importer_posix.c */
 RANK(LOCK_USERS)             /* net/users/users.c */
+RANK(LOCK_AUDIT_LOG)         /* net/clients/audit_log.c */
 RANK(LOCK_DENIALS)           /* net/users/denials.c */
 RANK(LOCK_GUESSES)           /* net/users/guesses.c */
 RANK(LOCK_COUNTS)            /* net/clients/counts.c */

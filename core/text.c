@@ -1,6 +1,9 @@
 #define _GNU_SOURCE /* memmem */
 #include "core/text.h"
 
+#include <stdio.h>
+#include <time.h>
+
 bool text_starts_with(struct bytes text, const char *prefix) {
     return text.len >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
 }
@@ -53,4 +56,31 @@ struct bytes text_take_until(struct bytes *text, char end) {
     len += len < text->len;
     *text = bytes_of(text->data + len, text->len - len);
     return part;
+}
+
+void text_put_quoted(struct buf *out, struct bytes text) {
+    static const char letters[] = "\a\b\t\n\v\f\r", names[] = "abtnvfr";
+    buf_put_byte(out, '"');
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        const char *letter = c ? strchr(letters, c) : NULL;
+        if (c == '"' || c == '\\') buf_printf(out, "\\%c", c);
+        else if (letter && c != '\v' && c != '\f') buf_printf(out, "\\%c", names[letter - letters]);
+        else if (c < ' ' || c > '~') buf_printf(out, "\\x%02x", c);
+        else buf_put_byte(out, c);
+    }
+    buf_put_byte(out, '"');
+}
+
+struct time_text text_of_time(int64_t unix_ms) {
+    struct time_text out;
+    int64_t ms = (unix_ms % 1000 + 1000) % 1000;
+    time_t seconds = (time_t)((unix_ms - ms) / 1000);
+    struct tm tm;
+    size_t len = gmtime_r(&seconds, &tm) ? strftime(out.text, sizeof out.text, "%Y-%m-%dT%H:%M:%S", &tm) : 0;
+    if (len && len + 6 <= sizeof out.text)
+        snprintf(out.text + len, sizeof out.text - len, ".%03dZ", (int)ms);
+    else
+        snprintf(out.text, sizeof out.text, "%lld ms", (long long)unix_ms); /* the year is out of range */
+    return out;
 }

@@ -16,6 +16,11 @@ bool text_starts_with(struct bytes text, const char *prefix);
 /* These strip a prefix or suffix. They return false, and change nothing, if the text lacks it. */
 bool text_take_prefix(struct bytes *text, struct bytes prefix);
 bool text_take_suffix(struct bytes *text, struct bytes suffix);
+void text_put_quoted(struct buf *out, struct bytes text); /* in double quotes and printable ASCII, as MONITOR shows it */
+struct time_text {
+    char text[32];
+};
+struct time_text text_of_time(int64_t unix_ms); /* 2026-11-21T11:12:13.456Z */
 static inline struct bytes text_from(struct bytes text, size_t at) { return bytes_of(text.data + at, text.len - at); }
 
 #endif

@@ -136,6 +136,7 @@ struct gossip_config {
     /* Stores what this node tells of itself to those who look at the cluster (gossip_look), and returns how many numbers that are. Their meaning
      * is up to the caller. */
     size_t (*report)(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]);
+    void (*answer)(void *self, struct bytes question, struct buf *out); /* for services/inquiries.h; may be NULL */
 
     /* For a node that spills. Both get applied.self. `seeks` may be NULL, and is true if the node may yet find values that the shard lacks. */
     void (*pin)(void *self, uint64_t key_hash, bool pins);

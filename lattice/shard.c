@@ -87,6 +87,7 @@ void shard_free(struct shard *shard) {
     if (shard->config.total) tell_shares(shard, (struct shares){0});
     watched_free(shard);
     spill_free(shard);
+    removal_log_free(shard);
     buf_fini(&replication_of(shard)->reserved);
     shard_end_load(shard);
     for (struct base *next; shard->bases; shard->bases = next) {

@@ -22,7 +22,7 @@ static struct key *key_for_set(struct shard *shard, struct key_ref ref, int64_t 
     struct key *key = key_for_write(shard, ref, now_ms);
     choose_marks(shard, INT64_MIN, now_ms);
     if (!set_clears(key)) return key;
-    key_clear(shard, key, now_ms);
+    key_clear(shard, key, REMOVAL_NONE, now_ms);
     return shard_key_by_ref(shard, ref);
 }
 
@@ -42,7 +42,7 @@ static void set_keeping_expiry(struct shard *shard, struct key_ref ref, struct b
     if (evicted) choose_marks(shard, at_ms, now_ms);
     else at_ms = is_visible ? key_expiry(key) : EXPIRY_NEVER;
     if (key && key_has_fields(key)) {
-        key_clear(shard, key, now_ms);
+        key_clear(shard, key, REMOVAL_NONE, now_ms);
         key = shard_key_by_ref(shard, ref);
     }
     write_patched(shard, ref, key, KIND_STRING, (struct bytes){0}, value, patch, now_ms);
@@ -228,7 +228,7 @@ void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes na
 static void remove_field(struct shard *shard, struct key_ref ref, struct key *key, struct field *field, uint64_t hash, int64_t now_ms) {
     /* Removing the last element removes the key and its expiry, as in Redis. */
     if (key_live_elements(key) == 1 && !key_is_partial(shard, ref.hash)) {
-        key_end(shard, key, ref.hash, now_ms);
+        key_end(shard, key, ref.hash, REMOVAL_EMPTIED, now_ms);
         return;
     }
     struct handle handle;

@@ -287,6 +287,7 @@ struct snapshot {
     struct import_status import;
     struct route_counts route;
     struct doctor_counts doctor;
+    struct removal_stats removals;
     struct health_counts health;
     struct voter_status raft_status;
     struct group_metrics groups;
@@ -618,6 +619,7 @@ static void take_health(struct host *h, struct snapshot *s) {
     s->health = health_count(host_front(h));
 }
 
+static void take_removals(struct host *h, struct snapshot *s) { s->removals = removal_stats(&host_front(h)->node->removals); }
 static void take_doctor(struct host *h, struct snapshot *s) { s->doctor = doctor_count(host_front(h)); }
 
 static void take_gossip(struct host *h, struct snapshot *s) {
@@ -787,6 +789,7 @@ static const struct section {
         {LOOKED_UP(OBJECT_STORE), .is_there = has_object_store},
         {COUNTED(archive, archive_metrics), .is_there = has_object_store}}},
     {"Stats", take_stats, .sources = {{LOOKED_UP(HOST_COUNTERS)}, {LOOKED_UP(THREADS)}, {LOOKED_UP(TRAFFIC)}, {LOOKED_UP(CONNECTIONS)}}},
+    {"Removals", take_removals, .sources = {{COUNTED(removals, removal_metrics)}}},
     {"Replication", take_replication, .sources = {{LOOKED_UP(REPLICATION)}, {COUNTED(import, import_metrics)}}, put_peers,
      "`peer0`, `peer1` ...: a line for each peer, with what `ANNEAL NODES` and `ANNEAL LAG` say of it. "
      "`region0`, `region1` ...: a line for [each other region](monitoring.md#other-regions)"},

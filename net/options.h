@@ -70,6 +70,9 @@
       "the least CPU time for defragmentation in the background, in percent of one thread")                                                          \
     X("active-defrag-cycle-max", ACTIVE_DEFRAG_CYCLE_MAX, CONFIG_INTEGER, CONFIG_LIVE, "25", 1, 99, "",                                              \
       "the most CPU time for defragmentation in the background, in percent of one thread")                                                           \
+    X("removal-log-bytes", REMOVAL_LOG_BYTES, CONFIG_BYTES, 0, "0", 0, INT64_C(16) << 30, "",                                                         \
+      "memory beside maxmemory for the recent removals that ANNEAL KEY reports, at 48 bytes each; 0: a 128th of maxmemory, at most 64 MB, or "       \
+      "8 MB without maxmemory")                                                                                                                      \
     X("disable-thp", DISABLE_THP, CONFIG_BOOL, 0, "yes", 0, 0, "",                                                                                   \
       "turn transparent huge pages off for this process; with them, it can take much more memory than maxmemory")                                    \
     /* SSD */                                                                                                                                        \

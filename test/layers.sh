@@ -60,7 +60,7 @@ net/leaf: core net/dial net/peers/address.h net/tls/client_openssl.h lattice/ go
 
 net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h net/leaf/copies/copies.h net/leaf/order.h net/leaf/status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
 net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
-net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/signs.h
+net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/doctor/signs.h
 net/commands: net/commands/engine
 net/slots/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/server net/routing net/slots net/options.h
 
@@ -71,7 +71,7 @@ net/import: core net/dial net/tls/client_openssl.h lattice/ persist/disk net/cli
 net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h gossip/replication/file_loads.h
 net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/locating/slots.h net/import net/reply.h
 net/peers: core net/dial net/node/
-net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/leaf/
+net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/
 net/package: net/options.h

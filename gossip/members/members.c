@@ -291,6 +291,7 @@ void members_start_over(struct gossip *g, const char *why) {
     if (g->config.applied.resetting) g->config.applied.resetting(g->config.applied.self);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         shard_lock(g->config.shards[s]);
+        removal_note_database(g->config.shards[s], DATABASES_MAX, REMOVAL_RESYNC, g->now.wall_ms);
         shard_reset(g->config.shards[s], index);
         shard_unlock(g->config.shards[s]);
     }

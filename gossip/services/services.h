@@ -175,6 +175,7 @@ struct services {
         struct fifo caches;  /* name_cache.c: those that no command has, oldest first; the lock of `polls` guards them */
         _Atomic uint64_t cache_count, cached_bytes;
     } key_names;
+    struct requests inquiries;   /* inquiries.c; guarded like `censuses` */
     struct requests censuses;    /* census.c; the lock of gossip guards them instead of their own */
     struct {                     /* tokens.c */
         int64_t resynced_us;     /* when this node last resynced; 0: never */
@@ -271,7 +272,11 @@ void name_caches_expire(struct gossip *g, int64_t now_us);
 message_reader key_names_read_question, key_names_read_answer;
 
 /* census.c: subscribers of channels on all nodes. */
+uint32_t census_members(struct gossip *g, struct member **members, struct buf *nodes); /* lists whom to ask, and returns how many */
 message_reader census_read, census_answer_read;
+
+/* inquiries.c: questions of operators. */
+message_reader inquiry_read, response_read;
 
 /* tokens.c: clients that change nodes. */
 bool tokens_reach(struct gossip *g, const struct gossip_token *token, int64_t until_us); /* gossip_reaches, with the lock held */

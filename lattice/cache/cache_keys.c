@@ -90,7 +90,7 @@ void cache_keys_delete_stale(struct shard *shard, int64_t now_ms) {
         if ((unmerged && unmerged_has(unmerged, hash)) || shard_reserver(shard, hash)) {
             delete_later(shard, hash, all[i].counter);
         } else if (is_entry(shard, key, hash) && !key_is_unfinished(shard, key) && !is_settled(shard, key, &all[i])) {
-            key_clear_all(shard, key, hash, now_ms);
+            key_clear_all(shard, key, hash, REMOVAL_STALE_FILL, now_ms);
             atomic_fetch_add(all[i].counter, 1);
         }
     }

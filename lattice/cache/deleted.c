@@ -84,7 +84,7 @@ void deleted_repeat(const struct deleted *d, struct shard *shard, int64_t now_ms
     struct buf hashes = d->applied.count ? list_keys(shard) : (struct buf){0};
     for (size_t i = hashes.len / sizeof(uint64_t); i--;) {
         uint64_t hash = hash_at(&hashes, i);
-        if (was_deleted(d, shard, hash)) key_clear_all(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+        if (was_deleted(d, shard, hash)) key_clear_all(shard, shard_key_by_hash(shard, hash), hash, REMOVAL_REPEATED, now_ms);
     }
     buf_fini(&hashes);
 }

@@ -239,7 +239,7 @@ static bool end_lease(struct shard *shard, const struct eviction *how, struct ke
     uint32_t origin;
     if (!key_is_only_note(key) || !key_is_whole(shard, hash) || !notes_may_go(shard, key, &origin)) return false;
     if (origin != self_of(shard) && how->how != EVICT_KEYS && how->how != EVICT_SHARED) return false;
-    key_clear(shard, key, now_ms);
+    key_clear(shard, key, REMOVAL_NONE, now_ms);
     return true;
 }
 
@@ -362,7 +362,7 @@ static bool make_go_hashed(struct shard *shard, const struct eviction *how, stru
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
     bool is_cold = fate == FATE_GHOSTS && is_known_cold(shard, how, key);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
-    else key_evict(shard, key, hash, now_ms);
+    else key_evict(shard, key, hash, how->is_crowded ? REMOVAL_CROWDED_OUT : REMOVAL_EVICTED, now_ms);
     if (is_cold) ghosts_set_wanted(shard, hash, false);
     return true;
 }
@@ -417,7 +417,7 @@ bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
 bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
     shard_assert_held(shard);
     if (key_is_whole(shard, key_hash) || (sum && shard_evicted_sum(shard, key_hash) != sum)) return false;
-    key_evict(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
+    key_evict(shard, shard_key_by_hash(shard, key_hash), key_hash, REMOVAL_LOST, now_ms);
     return true;
 }
 
@@ -441,7 +441,7 @@ static size_t delete_unused(struct shard *shard, const struct eviction *how, boo
     int64_t expiry;
     for (uint64_t hash; !(hurries && (deleted || looked++ == SAMPLES)) && uses_next_cold(shard, hurries, &hash);) {
         if (!may_delete_ghosts(shard, how, hash, &expiry)) continue;
-        key_evict(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+        key_evict(shard, shard_key_by_hash(shard, hash), hash, REMOVAL_EVICTED, now_ms);
         deleted++;
     }
     return deleted;
@@ -468,7 +468,7 @@ static bool delete_ghosts(struct shard *shard, const struct eviction *how, struc
         best = hashes[i];
     }
     if (least == UINT64_MAX) return false;
-    key_evict(shard, shard_key_by_hash(shard, best), best, now_ms);
+    key_evict(shard, shard_key_by_hash(shard, best), best, REMOVAL_EVICTED, now_ms);
     return true;
 }
 
@@ -488,8 +488,8 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
         count++;
     }
     if (oldest.key && how->gives_up) how->gives_up(how->owner, shard, oldest.hash);
-    if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS, .takes_watched = how->takes_watched}, oldest.key, now_ms);
-    if (oldest.is_found) key_evict(shard, NULL, oldest.hash, now_ms);
+    if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS, .takes_watched = how->takes_watched, .is_crowded = true}, oldest.key, now_ms);
+    if (oldest.is_found) key_evict(shard, NULL, oldest.hash, REMOVAL_CROWDED_OUT, now_ms);
     return oldest.is_found;
 }
 

@@ -21,7 +21,8 @@ static void finish(struct pass *p, struct key *key, uint64_t hash) {
     bool is_copy = key && database_of(key_name(key)) == DATABASE_EXPIRED;
     if (stays) key_clear_expiry(p->shard, key, p->now_ms);
     else if (key_is_thick(p->shard, key)) reclaim_later(p->shard, hash, p->is_early ? LEAVES_EVICTED : LEAVES_EXPIRED);
-    else (p->is_early ? key_evict : key_end)(p->shard, key, hash, p->now_ms);
+    else if (p->is_early) key_evict(p->shard, key, hash, REMOVAL_EXPIRED_EARLY, p->now_ms);
+    else key_end(p->shard, key, hash, key_is_unfinished(p->shard, key) ? REMOVAL_UNFINISHED : REMOVAL_EXPIRED, p->now_ms);
     held_changed(p->shard, held_find(p->shard, hash) ? shard_key_by_hash(p->shard, hash) : NULL, hash); /* ghosts go without a word to held.c */
     p->removed += !stays && !is_copy;
     p->steps++;

@@ -3,13 +3,17 @@
 #define ANNEAL_LATTICE_CACHE_FEATURES_H
 
 #include "lattice/replication/exchange.h"
+#include "lattice/storage/removal_log.h"
 
 /* NULL if the key does not exist, was removed, or has expired. */
 struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms);
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms); /* shard_find without counting a use */
 struct key *shard_peek_hash(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 /* True if the key was visible. An invisible key may have leftovers, such as an expiry; they are removed as well. */
-bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms);
+bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason reason, int64_t now_ms);
+static inline bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) { /* for a client's command */
+    return shard_remove(shard, ref, REMOVAL_DELETED, now_ms);
+}
 /* The process memory taken by the shard's data and replication log. */
 uint64_t shard_mem_bytes(const struct shard *shard);
 
@@ -75,6 +79,7 @@ struct eviction {
     bool own_only;               /* for EVICT_UNSHARED: only writes of this node count */
     bool takes_watched;          /* also keys under WATCH, whose transactions then fail */
     unsigned notes_cold;         /* below this use count, a key's ghosts count as unused at once */
+    bool is_crowded;             /* the removals count as REMOVAL_CROWDED_OUT */
     bool keeps_counters;         /* keys with increments are not deleted */
     bool *finds_unconfirmed;     /* if not NULL, it is set when a value stays only for lack of a confirmation */
     bool heard;                  /* for EVICT_SHARED: peers are reachable, so they have all that was sent to them */
@@ -138,7 +143,10 @@ int shard_key_uses(struct shard *shard, const struct key *key);
  * A revoked key stays absent until a given time: writes that were made before it are removed, however late they arrive (revoked.h). */
 
 /* Deletes the key and revokes it until at least `until_ms`. True if the key was visible. For `owner`, see quotas.h. */
-bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, unsigned owner, int64_t now_ms);
+bool shard_revoke_as(struct shard *shard, struct key_ref ref, int64_t until_ms, unsigned owner, enum removal_reason reason, int64_t now_ms);
+static inline bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, unsigned owner, int64_t now_ms) {
+    return shard_revoke_as(shard, ref, until_ms, owner, REMOVAL_REVOKED, now_ms);
+}
 /* Until when the key is revoked. A time that has passed, or INT64_MIN, if it is not. Clients may not write it before then. */
 int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
 /* A shard limits each owner's revocations, more tightly for unknown keys. TOO_LARGE: the owner's memory quota on the node is used up.

@@ -235,10 +235,12 @@ static bool find_held(struct shard *shard, struct held_field one, int64_t now_ms
 
 static void finish(struct shard *shard, struct held_field one, const struct found *found, int64_t now_ms) {
     struct key_ref ref = {buf_bytes(&found->key), one.key_hash};
+    bool was_live = key_live(shard_key_by_hash(shard, ref.hash)) && !database_is_hidden(database_of(ref.name));
     if (found->life.has_end)
         field_drop(shard, ref, buf_bytes(&found->name), now_ms);
     else
         field_drop_ttls(shard, ref, buf_bytes(&found->name), now_ms);
+    if (was_live) key_may_be_gone(shard, ref.hash, REMOVAL_EXPIRED, now_ms);
     release(shard, one.id);
 }
 

@@ -177,6 +177,6 @@ void unfinished_disown(struct shard *shard, struct key_ref ref, int64_t now_ms) 
 }
 
 void unfinished_remove(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
-    key_clear_all(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
+    key_clear_all(shard, shard_key_by_hash(shard, key_hash), key_hash, REMOVAL_UNFINISHED, now_ms);
     shard_begin_filling(shard);
 }

@@ -142,6 +142,11 @@ static void folds(struct shard *shard, bool begins) {
     if (cache_of(shard)->watched) watched_pause(shard, begins);
 }
 
+static void merge_ends(struct shard *shard) {
+    removal_merge_ends(shard, 0, shard->clock, false);
+    repair_merge_ends(shard);
+}
+
 const struct hooks cache_hooks = {
     .element_changed = element_changed,
     .key_changed = key_changed,
@@ -163,5 +168,5 @@ const struct hooks cache_hooks = {
     .ghosts_removed = evicted_removed,
     .folds = folds,
     .merges_timed = shortcut_merge,
-    .merge_ends = repair_merge_ends,
+    .merge_ends = merge_ends,
 };

@@ -39,7 +39,7 @@ static void hide(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
 }
 
 /* Avoids a final whole-key delete while large collections have dead counters: its delta would repeat their floors. */
-bool shard_thin(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+bool shard_thin(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
     hide(shard, key_hash, now_ms);
     struct key *key = shard_key_by_hash(shard, key_hash);
     shard_assert_held(shard);
@@ -53,8 +53,9 @@ bool shard_thin(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
         key_each_live(shard, key, remove_one, &now_ms);
         key_settle_small(shard, key, key_hash, was_live);
     } else if ((key && (key_live(key) || key_has_leftovers(key))) || !key_is_whole(shard, key_hash)) {
-        key_clear_all(shard, key, key_hash, now_ms);
+        key_clear_all(shard, key, key_hash, REMOVAL_NONE, now_ms);
     }
+    removal_note(shard, key_hash, reason, now_ms);
     return false;
 }
 
@@ -108,9 +109,9 @@ void reclaim_fini(struct shard *shard) {
 }
 
 /* A write may have recreated the key meanwhile. Its expiry is removed last, so a key that still has one in the past is the old one. */
-static bool thin_expired(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+static bool thin_expired(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    if (key && key_expiry(key) <= now_ms) return shard_thin(shard, key_hash, now_ms);
+    if (key && key_expiry(key) <= now_ms) return shard_thin(shard, key_hash, reason, now_ms);
     if (key) expiry_note_due(shard, key, key_hash);
     return false;
 }
@@ -118,15 +119,16 @@ static bool thin_expired(struct shard *shard, uint64_t key_hash, int64_t now_ms)
 /* Another node may refresh the key while it shrinks. Then the rest is removed at once, unless it was recreated. */
 static bool thin_evicted(struct shard *shard, const struct leaver *one, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, one->key_hash);
-    if (key && key_expiry(key) <= now_ms && key_live_elements(key) > shard_slice(shard)) return shard_thin(shard, one->key_hash, now_ms);
-    if (!key || !key_live(key) || key_begun_ms(key) > one->since_ms) return thin_expired(shard, one->key_hash, now_ms);
-    key_evict(shard, key, one->key_hash, now_ms);
+    if (key && key_expiry(key) <= now_ms && key_live_elements(key) > shard_slice(shard))
+        return shard_thin(shard, one->key_hash, REMOVAL_EVICTED, now_ms);
+    if (!key || !key_live(key) || key_begun_ms(key) > one->since_ms) return thin_expired(shard, one->key_hash, REMOVAL_EVICTED, now_ms);
+    key_evict(shard, key, one->key_hash, REMOVAL_EVICTED, now_ms);
     return false;
 }
 
 static bool leave(struct shard *shard, const struct leaver *one, int64_t now_ms) {
     if (one->how == LEAVES_GHOSTS) return evict_slice(shard, one->key_hash);
-    return one->how == LEAVES_EVICTED ? thin_evicted(shard, one, now_ms) : thin_expired(shard, one->key_hash, now_ms);
+    return one->how == LEAVES_EVICTED ? thin_evicted(shard, one, now_ms) : thin_expired(shard, one->key_hash, REMOVAL_EXPIRED, now_ms);
 }
 
 bool shard_reclaim(struct shard *shard, bool hurries, int64_t now_ms) {

@@ -6,14 +6,14 @@
 #ifndef ANNEAL_LATTICE_CACHE_RECLAIM_H
 #define ANNEAL_LATTICE_CACHE_RECLAIM_H
 
-#include "lattice/storage/keys.h"
+#include "lattice/storage/removal_log.h"
 
 bool shard_has_large(const struct shard *shard);
 /* True if shard_delete would take long. `key` may be NULL. */
 bool key_is_thick(const struct shard *shard, const struct key *key);
 const struct key *shard_any_thick(const struct shard *shard, bool (*is_meant)(const struct key *key, const void *arg), const void *arg);
 /* Removes a slice of a thick key, whether clients see it or not. False: that was the last one. */
-bool shard_thin(struct shard *shard, uint64_t key_hash, int64_t now_ms);
+bool shard_thin(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms);
 /* True if own writes are sent, and peers have applied all but a few slices. The next slice waits for that: otherwise the replication log
  * would lose writes that a peer lacks, and the peer would have to compare cells. */
 bool shard_peers_keep_up(const struct shard *shard);

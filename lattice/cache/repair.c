@@ -430,6 +430,7 @@ static void key_clear_expired_part(struct shard *shard, struct key *key, const s
         at += sizeof field_hash + sizeof len;
         clear_mixed(shard, ref, field_hash, bytes_of(part.mixed.data + at, len), &part);
     }
+    key_may_be_gone(shard, ref.hash, REMOVAL_EXPIRED, end_ms);
     buf_fini(&part.mixed);
     buf_fini(&name);
 }

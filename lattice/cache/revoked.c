@@ -169,7 +169,7 @@ static void remove_cancelled(struct shard *shard, const struct revocation *one, 
     struct buf name = {0};
     if (!left.any_cancelled) return;
     if (left.any) write_stamped(shard, name_revocation(shard, database_shown(key_name(key)), &name), left, now_ms);
-    else key_clear_all(shard, key, one->own_hash, now_ms);
+    else key_clear_all(shard, key, one->own_hash, REMOVAL_NONE, now_ms);
     buf_fini(&name);
 }
 
@@ -243,7 +243,7 @@ static void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock,
     if (!key || !key_live(key)) return;
     key_each_live(shard, key, count_by_age, &ages);
     if (ages.before && !ages.later && !key_is_partial(shard, hash)) {
-        key_clear_all(shard, key, hash, now_ms);
+        key_clear_all(shard, key, hash, REMOVAL_REVOKED_WRITE, now_ms);
     } else if (ages.before) {
         key_each_live(shard, key, clear_if_before, &ages);
         repair_removed(shard, key, hash);
@@ -263,7 +263,7 @@ static void remove_void(struct shard *shard, struct key_until *at, int64_t now_m
     struct key *key = shard_key_by_hash(shard, at->key_hash);
     bool evicted = !key_is_whole(shard, at->key_hash);
     if (!sure || now_ms >= at->until_ms) key_clear_before(shard, at->key_hash, (uint64_t)at->until_ms << 16, now_ms);
-    else if (evicted || (key && key_live(key))) key_clear_all(shard, key, at->key_hash, now_ms);
+    else if (evicted || (key && key_live(key))) key_clear_all(shard, key, at->key_hash, REMOVAL_REVOKED_WRITE, now_ms);
 }
 
 /* It does not matter whether the revocation is still there: each node that has got a void value removes it. */
@@ -314,12 +314,12 @@ static uint64_t new_stamp(const struct revocation *before, unsigned owner, int64
 }
 
 /* A revocation that is no longer than the present one is written, too: another node may have lifted that one. */
-bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, unsigned owner, int64_t now_ms) {
+bool shard_revoke_as(struct shard *shard, struct key_ref ref, int64_t until_ms, unsigned owner, enum removal_reason reason, int64_t now_ms) {
     shard_assert_held(shard);
     struct buf name = {0};
     const struct revocation *before = revoked_find(shard, ref.hash);
     int64_t ahead_ms = (int64_t)(shard->clock >> 16) - now_ms;
-    bool existed = shard_delete(shard, ref, now_ms);
+    bool existed = shard_remove(shard, ref, reason, now_ms);
     if (ahead_ms > 0) until_ms += ahead_ms; /* clocks of writes may be ahead of the time, and decide what is void */
     bool is_longer = !before || until_ms > before->until_ms;
     struct said said = {.until_ms = is_longer ? until_ms : before->until_ms, .stamp = new_stamp(before, owner, now_ms)};

@@ -23,11 +23,11 @@ size_t shard_shed(struct shard *shard, uint32_t kept, bool is_last, int64_t now_
     size_t count = hashes.len / sizeof hash;
     for (size_t i = count; i--;) { /* backwards, since the keys are sorted: see core/table.h */
         memcpy(&hash, hashes.data + i * sizeof hash, sizeof hash);
-        key_end(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+        key_end(shard, shard_key_by_hash(shard, hash), hash, REMOVAL_NOT_LOADED, now_ms);
     }
     buf_fini(&hashes);
     for (hash = 0; is_last && shard_lacked_keys(shard, hash, &hash, 1); count++)
-        key_end(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+        key_end(shard, shard_key_by_hash(shard, hash), hash, REMOVAL_NOT_LOADED, now_ms);
     if (count) shard_forget_shed(shard);
     return count;
 }

@@ -78,7 +78,7 @@ enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const st
 
 void shard_end_purged(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     struct key *here = shard_key_by_hash(shard, key_hash);
-    if (here && key_live(here) && key_is_whole(shard, key_hash) && key_is_purged(shard, here)) key_clear(shard, here, now_ms);
+    if (here && key_live(here) && key_is_whole(shard, key_hash) && key_is_purged(shard, here)) key_clear(shard, here, REMOVAL_PURGED, now_ms);
 }
 
 bool spill_delays_expiry(struct shard *shard, const struct key *key, uint64_t key_hash) {
@@ -160,7 +160,7 @@ static void delete_spilled(struct shard *shard, struct spilled_key key, const st
         shard_unspill(shard, key, record);
     else if (watched_wants_evictions(shard))
         spill_read_now(shard, key.key_hash);
-    key_evict(shard, shard_key_by_hash(shard, key.key_hash), key.key_hash, now_ms);
+    key_evict(shard, shard_key_by_hash(shard, key.key_hash), key.key_hash, REMOVAL_EVICTED_SSD, now_ms);
 }
 
 /* True if the key may be dropped. A key that was read is spared once. */

@@ -391,7 +391,7 @@ void tombstones_drop_slots(struct shard *shard, struct bytes slots, int64_t now_
 
 static void drop_hash(struct shard *shard, enum tombstone_hash which, int64_t now_ms) {
     struct key *key = hash_of(shard, which);
-    if (key) key_end(shard, key, key_hash(shard, key), now_ms);
+    if (key) key_end(shard, key, key_hash(shard, key), REMOVAL_NONE, now_ms);
 }
 
 void tombstones_drop_all(struct shard *shard, int64_t now_ms) {

@@ -34,7 +34,25 @@ static bool may_be_tagged_collection(const struct shard *shard, const struct key
     return shard_may_be_purged(shard, hash) || (key && key_has_notes(key) && !(key_live(key) && key_type(shard, key) == KEY_STRING));
 }
 
-static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum record_cause cause, bool is_del, int64_t now_ms) {
+bool key_has_value(const struct shard *shard, const struct key *key, uint64_t hash) {
+    if (key && key_live(key)) return !database_is_hidden(database_of(key_name(key)));
+    return !shard_is_whole(shard) && lacked_any(shard, hash, (struct dot){0});
+}
+
+void key_may_be_gone(struct shard *shard, uint64_t hash, enum removal_reason reason, int64_t now_ms) {
+    if (!key_has_value(shard, shard_key_by_hash(shard, hash), hash)) removal_note(shard, hash, reason, now_ms);
+}
+
+/* Clients lose a key when it expires, which may be long before its removal. */
+static void note_removal(struct shard *shard, const struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms) {
+    if (!reason || !key_has_value(shard, key, hash)) return;
+    int64_t due_ms = reason == REMOVAL_EXPIRED ? expiry_due(shard, key, hash, NULL) : 0;
+    removal_note(shard, hash, reason, due_ms > 0 && due_ms < now_ms ? due_ms : now_ms);
+}
+
+static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause cause, bool is_del,
+                       int64_t now_ms) {
+    note_removal(shard, key, hash, reason, now_ms);
     if (cache_of(shard)->sweep.has_tags && may_be_tagged_collection(shard, key, hash)) cache_of(shard)->sweep.untagged = true;
     bool was_live = key && key_live(key), unseen = key && cache_of(shard)->watched && !key_visible(key, now_ms);
     uint64_t n = next_dot(shard, now_ms);
@@ -52,13 +70,13 @@ static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum
     shard_tell_gone(shard, hash);
 }
 
-void key_end(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
-    remove_all(shard, key, hash, CAUSE_NONE, false, now_ms);
+void key_end(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms) {
+    remove_all(shard, key, hash, reason, CAUSE_NONE, false, now_ms);
 }
 
-void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms) {
     revival_key_deleted(shard, hash, now_ms);
-    remove_all(shard, key, hash, CAUSE_NONE, false, now_ms);
+    remove_all(shard, key, hash, reason, CAUSE_NONE, false, now_ms);
 }
 
 static bool is_string(enum kind kind, struct dot dot, const void *arg) { return (void)dot, (void)arg, kind == KIND_STRING; }
@@ -72,22 +90,24 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
     return !e->sibling_count || e->increment_count || e->siblings->len <= FIXED_TEXT_MAX;
 }
 
-static void evict(struct shard *shard, struct key *key, uint64_t hash, enum record_cause if_untimed, int64_t now_ms) {
+static void evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause if_untimed, int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
     if (shard_level(shard) >= LEVEL_FAR_LINKS &&
         (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers choose their keyspace event by the cause */
         cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? if_untimed : CAUSE_EVICTED_TIMED;
     watched_evicts(shard, hash);
     revival_key_deleted(shard, hash, now_ms);
-    remove_all(shard, key, hash, cause, false, now_ms);
+    remove_all(shard, key, hash, reason, cause, false, now_ms);
 }
 
-void key_evict(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) { evict(shard, key, hash, CAUSE_EVICTED, now_ms); }
+void key_evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms) {
+    evict(shard, key, hash, reason, CAUSE_EVICTED, now_ms);
+}
 
 /* The expiry of a remainder may have gone with its key. Peers must not conclude that keys without one are evicted, too. */
 void key_evict_remainder(struct shard *shard, uint64_t hash, int64_t now_ms) {
     enum record_cause cause = replication_of(shard)->remainders.cause;
-    evict(shard, shard_key_by_hash(shard, hash), hash, cause ? cause : CAUSE_EVICTED_TIMED, now_ms);
+    evict(shard, shard_key_by_hash(shard, hash), hash, REMOVAL_REMAINDER, cause ? cause : CAUSE_EVICTED_TIMED, now_ms);
 }
 
 #define ORPHAN_MS 5000
@@ -133,7 +153,7 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms))
         watched_ends(shard, ref); /* so the key is not reported as new */
     revival_key_begins(shard, ref, key, type, now_ms);
-    key_end(shard, key, ref.hash, now_ms);
+    key_end(shard, key, ref.hash, expiry_due(shard, key, ref.hash, NULL) <= now_ms ? REMOVAL_EXPIRED : REMOVAL_NONE, now_ms);
     return shard_key_by_ref(shard, ref);
 }
 
@@ -286,7 +306,7 @@ void write_increase(struct shard *shard, struct key_ref ref, struct key *key, en
     handle_settle(shard, &handle, was_live);
 }
 
-bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason reason, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t expiry;
@@ -297,6 +317,6 @@ bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     if (!visible && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
     if (visible || evicted || key_has_leftovers(key))
-        remove_all(shard, key, ref.hash, CAUSE_NONE, visible && shard_level(shard) >= LEVEL_FAR_LINKS, now_ms);
+        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE, visible && shard_level(shard) >= LEVEL_FAR_LINKS, now_ms);
     return visible;
 }

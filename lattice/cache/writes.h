@@ -47,15 +47,18 @@ static inline void key_written(struct shard *shard, struct key_ref ref, bool onl
 
 /* One write that removes everything that this node has seen of the key, also what is evicted. `key` is NULL if nothing else is here. The
  * key may be freed. */
-void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
+void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms);
 /* key_clear_all for eviction, or after a part was lost. It also removes concurrent writes to parts (remainders.h). */
-void key_evict(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
+void key_evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms);
 void key_evict_remainder(struct shard *shard, uint64_t hash, int64_t now_ms);
 /* key_clear_all for expired or empty keys, and FLUSHALL. An earlier copy may still be revived (revival.h). */
-void key_end(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
-static inline void key_clear(struct shard *shard, struct key *key, int64_t now_ms) {
-    key_clear_all(shard, key, key_hash(shard, key), now_ms);
+void key_end(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms);
+static inline void key_clear(struct shard *shard, struct key *key, enum removal_reason reason, int64_t now_ms) {
+    key_clear_all(shard, key, key_hash(shard, key), reason, now_ms);
 }
+bool key_has_value(const struct shard *shard, const struct key *key, uint64_t hash); /* of a client, even if expired or evicted */
+/* Call it after elements of a live key were removed one by one. It records the key's removal if none is left. */
+void key_may_be_gone(struct shard *shard, uint64_t hash, enum removal_reason reason, int64_t now_ms);
 
 /* Prepares a write to one element of this type. */
 struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type type, int64_t now_ms);

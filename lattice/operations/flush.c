@@ -13,7 +13,7 @@ static void flush_context(struct shard *shard, int64_t now_ms) {
     if (cache_of(shard)->watched) watched_flush(shard, true);
     for (size_t i = 0; i < count; i++)
         if (key_has_increments(keys[i])) { /* including dead increments: a member may not know of their reset yet */
-            key_end(shard, keys[i], key_hash(shard, keys[i]), now_ms);
+            key_end(shard, keys[i], key_hash(shard, keys[i]), REMOVAL_NONE, now_ms);
             keys[i] = NULL;
             shard->paths.flush_resets++;
         }
@@ -42,7 +42,7 @@ static void delete_each(struct shard *shard, unsigned database, int64_t now_ms) 
     while ((key = table_next(table, &at))) keys[count++] = key;
     while (count--)
         if ((key_live(keys[count]) || key_has_leftovers(keys[count])) && !key_is_unfinished(shard, keys[count]))
-            key_clear(shard, keys[count], now_ms);
+            key_clear(shard, keys[count], REMOVAL_NONE, now_ms);
     mem_free(keys);
 }
 
@@ -52,7 +52,7 @@ static void delete_databases(struct shard *shard, unsigned first, unsigned last,
     for (uint64_t hash = 0; evicted_next_of(shard, first, last, &hash);) {
         struct key *key = shard_key_by_hash(shard, hash);
         if (!key_is_unfinished(shard, key))
-            key_clear_all(shard, key, hash, now_ms);
+            key_clear_all(shard, key, hash, REMOVAL_NONE, now_ms);
         else if (!++hash)
             break;
     }
@@ -61,12 +61,17 @@ static void delete_databases(struct shard *shard, unsigned first, unsigned last,
 }
 
 /* A context cannot leave out an unfinished copy (filling.h): a peer may still hide that by an expiry which this node has forgotten. */
-void shard_flush(struct shard *shard, int64_t now_ms) {
-    shard_finish_merge(shard);
+static void flush_all(struct shard *shard, int64_t now_ms) {
     if (shard_has_unfinished(shard))
         delete_databases(shard, 0, DATABASES_MAX - 1, now_ms);
     else
         flush_context(shard, now_ms);
+}
+
+void shard_flush(struct shard *shard, int64_t now_ms) {
+    shard_finish_merge(shard);
+    removal_note_database(shard, DATABASES_MAX, REMOVAL_FLUSHED, now_ms);
+    flush_all(shard, now_ms);
 }
 
 /* All databases share the shard's context, so a context cannot select one of them. A flush by context is right only if no other database
@@ -75,8 +80,9 @@ void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms
     shard_finish_merge(shard);
     size_t count = base_keys(shard, database)->count;
     if (database && !count && !evicted_next_of(shard, database, database, &(uint64_t){0})) return;
+    removal_note_database(shard, database, REMOVAL_FLUSHED, now_ms);
     if (count + revoked_keys(shard) == shard_key_total(shard) && evicted_are_all_of(shard, database))
-        shard_flush(shard, now_ms);
+        flush_all(shard, now_ms);
     else
         delete_databases(shard, database, database, now_ms);
 }

@@ -105,7 +105,7 @@ static void remove_if_purged(struct shard *shard, struct key *key, int64_t now_m
     if (!key || !key_has_notes(key)) return;
     bool is_whole = shard_is_whole(shard) || key_is_whole(shard, key_hash(shard, key));
     if (is_whole ? key_live(key) && key_is_purged(shard, key) : shard_lacked_purged(shard, key_hash(shard, key)) == PURGED_SURELY)
-        key_clear(shard, key, now_ms);
+        key_clear(shard, key, REMOVAL_PURGED, now_ms);
 }
 
 void shard_remove_purged(struct shard *shard, struct key_ref ref, int64_t now_ms) {

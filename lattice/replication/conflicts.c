@@ -101,11 +101,15 @@ static bool may_keep(struct conflicts *c, uint64_t now_ms) {
     return c->recent++ < KEPT_AT_ONCE;
 }
 
+bool conflict_is_in(const struct handle *handle) {
+    const struct type *type = &type_table[type_of_kind(kind_of(handle->field_hash))];
+    return type->read && !type->within && handle->element->sibling_count > 1 && !is_settled(handle->element);
+}
+
 void conflict_met(const struct shard *shard, const struct handle *handle) {
     struct conflicts *c = shard->config.conflicts;
     enum key_type type = type_of_kind(kind_of(handle->field_hash));
-    bool is_seen = type_table[type].read && !type_table[type].within && !database_is_hidden(database_of(handle->key_name)); /* by clients */
-    if (!c || !is_seen || is_settled(handle->element)) return;
+    if (!c || database_is_hidden(database_of(handle->key_name)) || !conflict_is_in(handle)) return;
     uint64_t number = atomic_fetch_add_explicit(&c->count, 1, memory_order_relaxed) + 1;
     pthread_mutex_lock(&c->lock);
     if (may_keep(c, shard->clock >> 16)) {

@@ -45,6 +45,8 @@ uint64_t conflicts_count(const struct conflicts *c); /* so far, with those that 
 size_t conflicts_last(struct conflicts *c, struct conflict *out, size_t max);
 /* `hear` gets each key that has outlived a peer's delete because of a concurrent value of this node. Its shard is locked. NULL ends that. */
 void conflicts_hear_undone(struct conflicts *c, void (*hear)(void *arg, struct shard *shard, struct key_ref key), void *arg);
+struct handle;
+bool conflict_is_in(const struct handle *handle); /* the element has concurrent values, and clients see only one of them */
 
 static inline struct bytes conflict_text_bytes(const struct conflict_text *text) {
     return bytes_of(text->data, text->len < CONFLICT_BYTES_MAX ? (size_t)text->len : CONFLICT_BYTES_MAX);

@@ -326,6 +326,7 @@ static void remove_key(struct shard *shard, struct parsed *p, struct unit *u, st
     p->deleted_hash = u->key_hash;
     if (u->cause) shard->hooks->eviction_comes(shard, u->key_hash);
     if (remove_from_key(shard, u->key_hash, KIND_KEY, u->field, removal) && u->flags & FLAG_DEL) p->has_survivors = u->is_survived = true;
+    if (u->flags & FLAG_DEL) removal_is_delete(shard, u->key_hash);
     remainders_key_removed(shard, u->key_hash, u->cause && (counts || elements_and_ghosts(shard) < before));
 }
 
@@ -446,6 +447,7 @@ static enum status apply_delta(struct shard *shard, const struct wire_reader *re
         if (d->parsed.units[i].n > applied) log_unit(shard, d, &d->parsed.units[i]);
     }
     remove_with_notes(shard);
+    removal_merge_ends(shard, d->origin, d->clock, reader->source == WIRE_STORED);
     shard->hooks->merge_ends(shard);
     remainders_merge_ends(shard, NULL);
     if (d->parsed.has_survivors) note_undone_deletes(shard, &d->parsed, applied);

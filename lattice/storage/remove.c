@@ -140,6 +140,11 @@ static void remove_from_all_of(struct shard *shard, struct key *key, uint64_t ke
     key_each(shard, key, remove_from_element, removal);
 }
 
+static void tell_removed(struct shard *shard, const struct key *key, uint64_t key_hash, bool was_live, bool by_delete) {
+    if (was_live && !key_live(key) && !database_is_hidden(database_of(key_name(key)))) removal_suspect(shard, key_hash);
+    shard->hooks->removed(shard, key, key_hash, by_delete);
+}
+
 bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal) {
     if (ghosts_count(&shard->ghosts) && (field_hash == KIND_KEY || kind_of(field_hash) == KIND_NOTE))
         evicted_notes_may_be_removed(shard, ghosts_of(shard, key_hash), removal);
@@ -147,19 +152,21 @@ bool remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash
     if (shard->ghosts.timed && (field_hash == KIND_KEY || field_hash == KIND_EXPIRY))
         for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, KIND_EXPIRY, &ghost);)
             evicted_expiry_may_be_lost(shard, &ghost, &(struct scoped_removal){.removal = removal}, field_hash == KIND_EXPIRY);
+    uint64_t ghosts = ghosts_count(&shard->ghosts);
     ghosts_drop_if(shard, key_hash, field_hash, removal->gone, removal->arg);
+    if (ghosts_count(&shard->ghosts) < ghosts && field_hash != KIND_EXPIRY) removal_suspect(shard, key_hash);
     struct key *key = shard_key_by_hash(shard, key_hash);
     if (!key) return false;
     bool was_live = key_live(key), survives = false;
     struct handle handle;
     if (kind_of(field_hash) == KIND_KEY) {
         remove_from_all_of(shard, key, key_hash, removal);
-        shard->hooks->removed(shard, key, key_hash, true);
+        tell_removed(shard, key, key_hash, was_live, true);
         survives = key_live(key);
         key_settle(shard, key, key_hash, was_live);
     } else if (handle_find(shard, key, key_hash, field_hash, field, &handle)) {
         remove_from_element(shard, &handle, removal);
-        shard->hooks->removed(shard, key, key_hash, false);
+        tell_removed(shard, key, key_hash, was_live, false);
         handle_settle(shard, &handle, was_live);
     }
     return survives;
@@ -200,7 +207,7 @@ static void remove_from_listed(struct shard *shard, struct key *key, struct scop
         key_each(shard, key, remove_in_scope, j);
     else
         remove_from_all_of(shard, key, hash, j->removal);
-    shard->hooks->removed(shard, key, hash, false);
+    tell_removed(shard, key, hash, was_live, false);
     key_settle(shard, key, hash, was_live);
 }
 

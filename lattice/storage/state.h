@@ -10,6 +10,7 @@
 #include "lattice/storage/graves.h"
 #include "lattice/storage/hooks.h"
 #include "lattice/storage/level.h"
+#include "lattice/storage/removal_log.h"
 
 /* When something was written: clock, then replica id. {0}: never. */
 struct age {
@@ -95,6 +96,7 @@ struct shard {
     uint32_t index;
     uint32_t reclaims; /* atomic: see shard_count_reclaims */
     void *allocation;  /* the block that contains the shard */
+    struct removal_log *removal_log; /* NULL: removals are not recorded */
     const struct hooks *hooks;
     struct type_ages *type_ages;
     uint64_t own_logged; /* see shard_note_logged */

@@ -190,7 +190,7 @@ static bool make_way(const struct target *t, int64_t written_ms, int64_t listed_
         bool is_copy = listed_ms && each_write(key, is_copied, NULL); /* a copy loses if a wrong clock has dated it in the future */
         if (is_copy ? written_ms < listed_ms && listed_ms <= t->now_ms : written_ms < clock_ms(latest)) return false;
     }
-    shard_delete(t->shard, t->ref, t->now_ms);
+    shard_remove(t->shard, t->ref, REMOVAL_REPEATED, t->now_ms);
     return true;
 }
 
@@ -277,7 +277,7 @@ static void remove_copy(const struct target *t, const struct late_removal *r) {
     else if (!is_expiry && kind_may_count(type_kind(t->type)) && (r->kept || element_has_increments(e)))
         keep_count(t, name, fixed_add(r->kept, element_sum(e)));
     else if (t->type == KEY_STRING)
-        shard_delete(t->shard, t->ref, t->now_ms);
+        shard_remove(t->shard, t->ref, REMOVAL_REPEATED, t->now_ms);
     else
         shard_remove_field(t->shard, t->ref, t->type, name, t->now_ms);
     buf_fini(&copy);
@@ -319,7 +319,7 @@ static void change_end(const struct target *t, int64_t old_ms, int64_t new_ms) {
     if (end_ms > t->now_ms)
         shard_expire(t->shard, t->ref, end_ms, t->now_ms);
     else if (each_write(key, is_copied_or_before, &end_ms))
-        shard_delete(t->shard, t->ref, t->now_ms);
+        shard_remove(t->shard, t->ref, REMOVAL_REPEATED, t->now_ms);
 }
 
 /* A stream without entries still has its state, whose name is empty. */
@@ -342,7 +342,7 @@ bool late_changes_remove(struct shard *shard, struct bytes removals, int64_t now
     if (old_ms != new_ms) change_end(&t, old_ms, new_ms);
     if (t.type == KEY_LIST) remove_items(&t, &u, flags);
     for (struct late_removal r; next_removal(&t, &u, &r);) remove_copy(&t, &r);
-    if (flags & REMOVALS_END_KEY && is_emptied_stream(&t)) shard_delete(shard, t.ref, now_ms);
+    if (flags & REMOVALS_END_KEY && is_emptied_stream(&t)) shard_remove(shard, t.ref, REMOVAL_REPEATED, now_ms);
     buf_fini(&name);
     return !u.bad;
 }

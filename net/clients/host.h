@@ -136,6 +136,7 @@ struct host {
     _Atomic uint64_t writes_saved; /* node_write_count, at the last good checkpoint */
     const char *config_file; /* NULL: none */
     struct slowlog *slowlog;
+    struct audit_log *audit_log; /* NULL in the host of the decided keys */
     struct scripts *scripts;
     struct trackers *trackers; /* clients that cache keys */
     struct channels *channels; /* pub/sub */

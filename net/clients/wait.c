@@ -115,7 +115,7 @@ void wait_end(struct session *s) {
     w->argv = NULL;
     w->worked_us = w->missed_us = 0;
     w->reason = NULL;
-    w->parked = w->begun = w->hurries = w->is_early = w->is_routed = false;
+    w->parked = w->begun = w->hurries = w->is_early = w->is_routed = w->is_audited = false;
 }
 
 bool wait_unblock(struct session *s, bool error) {

@@ -58,11 +58,13 @@ static void apply_piece(void *arg, struct bytes piece) {
 
 static void load_snapshot(struct decider *d) {
     struct spool *snapshot = voter_snapshot(d->config.voter, &d->epoch, &d->applied);
+    node_show_decided(d->replica.front, NULL);
     replica_reset(&d->replica);
     purge_before(spool_bytes(snapshot));
     struct batch_reader reader = replica_reader(&d->replica);
     if (!d->is_broken && !batch_apply_spool(&reader, snapshot)) fail(d, "the snapshot");
     spool_drop(snapshot);
+    node_show_decided(d->replica.front, d->replica.node);
 }
 
 /* Applies entries only up to the view's commit index, so that steady writes do not postpone the next snapshot. */
@@ -121,6 +123,7 @@ static bool restore(struct decider *d, bool *is_restored) {
     *is_restored = restored.bytes;
     if (!*is_restored) return true;
     if (restored.replica.time_ms < d->replica.time_ms) restored.replica.time_ms = d->replica.time_ms;
+    node_show_decided(d->replica.front, restored.replica.node);
     replica_fini(&d->replica);
     d->replica = restored.replica;
     if (restored.is_invalid) fail(d, "the object store");
@@ -243,6 +246,7 @@ void decider_free(struct decider *d) {
     event_backlog_clear(&d->events.backlog, d->events.node);
     mailbox_fini(&d->mail);
     node_set_beside(d->config.host->node, 0);
+    node_show_decided(d->replica.front, NULL);
     replica_fini(&d->replica);
     mem_free(d);
 }

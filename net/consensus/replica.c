@@ -31,6 +31,8 @@ void replica_reset(struct replica *r) {
                                              .cluster_name = r->front->cluster_name,
                                              .node_id = READER.node,
                                              .large = r->front->large,
+                                             .removal_bytes = r->front->removal_bytes / 4,
+                                             .front = r->front,
                                              .log_bytes_max = UINT64_C(1) << 40,
                                              .gossip = gossip});
     r->replay = (struct replay){r->node->shards, 1, .replicas = r->node->replicas};

@@ -11,7 +11,7 @@
 
 /* Set `front`, zero the rest, and call replica_reset. */
 struct replica {
-    const struct node *front; /* the node of the merged keys */
+    struct node *front; /* the node of the merged keys */
     struct node *node;
     int64_t time_ms; /* the last batch's time */
     struct buf rule;

@@ -7,8 +7,11 @@
 #include "core/text.h"
 #include "lattice/replication/conflicts.h"
 #include "lattice/values/hash.h"
+#include "net/clients/audit_log.h"
+#include "net/commands/engine/gate.h"
 #include "net/doctor/checks.h"
 #include "net/doctor/health.h"
+#include "net/doctor/key_report.h"
 #include "net/options.h"
 
 #define TICK_US 900000 /* under a second, so that a call once a second is never skipped */
@@ -135,6 +138,7 @@ void doctor_tick(struct host *h) {
     struct doctor *d = h->doctor;
     int64_t now_us = node_now(h->node).mono_us;
     health_tick(h);
+    audit_log_tick(h->audit_log, now_us);
     pthread_mutex_lock(&d->examining);
     if (now_us >= d->tick_us) {
         d->tick_us = now_us + TICK_US;
@@ -166,6 +170,13 @@ struct evidence *host_evidence(const struct host *h) {
 
 void doctor_forget(struct host *h) { evidence_clear(host_evidence(host_front(h))); }
 
+static void answer_inquiries(struct host *h, void (*answer)(void *host, struct bytes question, struct buf *out)) {
+    for (struct node *node = h->node; node; node = node->mesh) {
+        node->inquiries.arg = h;
+        atomic_store(&node->inquiries.answer, answer);
+    }
+}
+
 void doctor_open(struct host *h) {
     struct doctor *d = h->doctor = mem_zero(1, sizeof *d);
     d->facts.config = h->config;
@@ -174,11 +185,16 @@ void doctor_open(struct host *h) {
     lock_init(&d->examining, LOCK_DOCTOR_EXAMINING);
     lock_init(&d->lock, LOCK_DOCTOR_FINDINGS);
     conflicts_hear_undone(h->node->conflicts, on_undone_delete, h);
+    h->audit_log = audit_log_new();
+    h->node->removals.sign = gate_sign_removal;
+    answer_inquiries(h, key_answer_write);
 }
 
 void doctor_close(struct host *h) {
     struct doctor *d = h->doctor;
     conflicts_hear_undone(h->node->conflicts, NULL, NULL);
+    answer_inquiries(h, NULL);
+    audit_log_free(h->audit_log);
     health_free(h->health);
     free_findings(d->findings);
     pthread_mutex_destroy(&d->evidence.lock);

@@ -94,9 +94,19 @@ static void finish_exec(struct call *exec) {
 
 /* ------------------------------------------------------------------ running */
 
+static void run_on_both(struct call *call) {
+    struct session *s = call->session;
+    if (routing_has_pending(s) || upstream_stage(s->host->upstream) == UPSTREAM_OFFLINE)
+        gate_run(call);
+    else if (requests_forward(call, true))
+        forward_park(s, call->argv, call->argc);
+}
+
 static __attribute__((noinline)) void dispatch(struct call *call, enum on_leaf where) {
     struct session *s = call->session;
-    if (routing_has_pending(s) && s->routing->is_alone)
+    if (where == ON_LEAF_BOTH)
+        run_on_both(call);
+    else if (routing_has_pending(s) && s->routing->is_alone)
         finish_exec(call);
     else if (call_is_exec(call))
         begin_exec(call);

@@ -3,6 +3,7 @@
 #include "net/leaf/requests.h"
 
 #include "net/clients/tracking.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/timed.h"
 #include "net/leaf/blocking.h"
@@ -330,6 +331,7 @@ void requests_add(struct call *call, bool is_alone) {
     bool writes = false, is_barrier = blocks || c->watches;
     for (struct call_walk w = call_walk(call); call_walk_next(&w);) {
         tell_services(&w.call, false);
+        if (w.call.command->audit) audit_note(&w.call, ", sent upstream");
         writes |= command_has_effects(w.call.command);
         is_barrier |= !note_keys(b, &w.call, command_has_effects(w.call.command));
     }

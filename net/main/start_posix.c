@@ -6,6 +6,7 @@
 #include "core/config_posix.h"
 #include "core/cores_posix.h"
 #include "core/log.h"
+#include "core/minmax.h"
 #include "core/os_posix.h"
 #include "net/node/defrag.h"
 
@@ -115,6 +116,11 @@ static uint64_t hash_of_store(struct app *a, int option) {
     return hash;
 }
 
+static uint64_t removal_log_bytes(const struct app *a) {
+    int64_t wanted = config_integer(a->config, OPTION_REMOVAL_LOG_BYTES), maxmemory = config_integer(a->config, OPTION_MAXMEMORY);
+    return (uint64_t)(wanted ? wanted : maxmemory ? min_i64(1 + maxmemory / 128, 64 << 20) : 8 << 20);
+}
+
 bool start_node(struct app *a) {
     uint64_t given, id;
     char *dir = option_text(a, OPTION_DIR);
@@ -128,6 +134,7 @@ bool start_node(struct app *a) {
     config.shards = (uint32_t)config_integer(a->config, OPTION_SHARDS);
     config.cluster_name = a->cluster_name;
     config.node_id = id;
+    config.removal_bytes = removal_log_bytes(a);
     config.log_bytes_max = (uint64_t)config_integer(a->config, OPTION_GOSSIP_LOG_BYTES);
     config.gossip.transport = replicator_port(a->replicator);
     config.gossip.address = a->address;

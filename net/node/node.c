@@ -51,6 +51,11 @@ static size_t on_report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) {
     struct node *node = self;
     return node->report.write ? node->report.write(node->report.arg, numbers) : 0;
 }
+static void on_inquiry(void *self, struct bytes question, struct buf *out) {
+    struct node *node = self;
+    void (*answer)(void *, struct bytes, struct buf *) = atomic_load(&node->inquiries.answer);
+    if (answer) answer(node->inquiries.arg, question, out);
+}
 static void end_lost(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum) {
     struct node *node = self;
     if (!node_enter(node, shard)) return;
@@ -276,6 +281,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.posted = on_posted;
     gossip.subscribers = subscribers_of;
     gossip.report = on_report;
+    gossip.answer = on_inquiry;
     gossip.is_durable = is_sure;
     gossip.has_disk = node_has_disk;
     gossip.stored = stored;
@@ -330,6 +336,11 @@ static struct node *make(const struct node_config *config) {
                                  &node->purges, config->large, &node->new_keys, &node->room.heat, node->ties, &node->cache_keys};
     node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
+    lanes_init(&node->removals.lanes, REMOVAL_END);
+    node->removal_bytes = config->removal_bytes;
+    for (uint32_t i = 0; config->removal_bytes && i < config->shards; i++)
+        shard_log_removals(node->shards[i], &(config->front ? config->front : node)->removals, config->removal_bytes / config->shards);
+    lock_init(&node->decided.lock, LOCK_DECIDED_NODE);
     node->threads = config->threads ? config->threads : 1;
     if (node->threads > 1) lanes_init(&node->seats, config->shards);
     for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_set_reader_slots(node->shards[i], &node->seats);
@@ -347,6 +358,7 @@ static struct node *make(const struct node_config *config) {
 static struct node *make_mesh(const struct node_config *of_group, struct queues *queues) {
     struct node_config config = *of_group;
     config.shards = config.threads = 1;
+    config.removal_bytes = 0;
     config.gossip.is_mesh = true;
     config.gossip.queues = queues;
     config.gossip.transport = of_group->mesh_transport;
@@ -374,6 +386,8 @@ static void unmake(struct node *node) {
     ties_free(node->ties);
     if (node->tier) tier_free(node->tier);
     lanes_fini(&node->seats);
+    lanes_fini(&node->removals.lanes);
+    pthread_mutex_destroy(&node->decided.lock);
     mem_free((void *)node->writes_seen);
     salvage_free(node->salvage);
     conflicts_free(node->conflicts);
@@ -390,6 +404,12 @@ static void unmake(struct node *node) {
 void node_free(struct node *node) {
     if (node->mesh) unmake(node->mesh);
     unmake(node);
+}
+
+void node_show_decided(struct node *node, struct node *decided) {
+    pthread_mutex_lock(&node->decided.lock);
+    node->decided.node = decided;
+    pthread_mutex_unlock(&node->decided.lock);
 }
 
 void node_flush(struct node *node) {

@@ -29,6 +29,8 @@ struct node_config {
     uint32_t threads;         /* that will serve clients; 0 counts as 1 */
     uint64_t node_id;         /* stays the same when the node starts again */
     uint32_t large;           /* as in struct shard_config; the simulator makes it small */
+    uint64_t removal_bytes;   /* memory for the log of recent removals; 0: they are neither logged nor counted */
+    struct node *front;       /* for the decided keys: the node that counts their removals */
     uint64_t log_bytes_max;   /* memory for the logs of recent writes, of all shards together */
     /* node_new fills in the clock, replicas, shards, self and the keyring's tag. Without keys, frames are encrypted with a key that is no
      * secret. */
@@ -106,6 +108,16 @@ struct node {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */
         void *arg;
     } report; /* set it before the first step of gossip */
+    struct {
+        void (*_Atomic answer)(void *arg, struct bytes question, struct buf *out); /* see gossip_config.answer; may be NULL */
+        void *arg;
+    } inquiries;
+    struct {
+        pthread_mutex_t lock;
+        struct node *node; /* a voter's copy of the decided keys, for inquiries; else NULL */
+    } decided;
+    struct removal_counts removals;
+    uint64_t removal_bytes;
     struct node_prefetch { /* for a table beside the shards in which each read looks its key up; as shard_expect and shard_guess */
         void (*expect)(const void *arg, uint32_t shard, uint64_t key_hash);
         const void *(*guess)(const void *arg, uint32_t shard, uint64_t key_hash);
@@ -158,6 +170,7 @@ struct database_counts node_database_counts(const struct node *node, unsigned da
 struct database_ttls node_database_ttls(const struct node *node, unsigned database); /* no shard may be locked */
 /* The memory of all shards, which are locked one after the other. *logs is the part of it that remembers writes for peers; may be NULL. */
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs);
+void node_show_decided(struct node *node, struct node *decided); /* sets decided.node; pass NULL before that is freed */
 void node_set_beside(struct node *node, uint64_t bytes); /* sets beside_bytes. One thread calls it */
 /* The same, but at once and less exact (struct mem_total); and the most that it ever was. */
 static inline uint64_t node_mem_about(const struct node *node) { return atomic_load_explicit(&node->memory.bytes, memory_order_relaxed); }

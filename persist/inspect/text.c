@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "core/mem.h"
+#include "core/text.h"
 #include "persist/inspect/inspect.h"
 
 void inspect_print(const struct inspect *i, const char *format, ...) {
@@ -65,16 +66,7 @@ json_t *inspect_json_vclock(const struct replicas *replicas, const struct vclock
     return object;
 }
 
-void inspect_time(char out[INSPECT_TIME_BYTES], int64_t unix_ms) {
-    int64_t ms = (unix_ms % 1000 + 1000) % 1000;
-    time_t seconds = (time_t)((unix_ms - ms) / 1000);
-    struct tm tm;
-    size_t len = gmtime_r(&seconds, &tm) ? strftime(out, INSPECT_TIME_BYTES, "%Y-%m-%dT%H:%M:%S", &tm) : 0;
-    if (len && len + 6 <= INSPECT_TIME_BYTES)
-        snprintf(out + len, INSPECT_TIME_BYTES - len, ".%03dZ", (int)ms);
-    else
-        snprintf(out, INSPECT_TIME_BYTES, "%" PRId64 " ms", unix_ms); /* the year is out of range */
-}
+void inspect_time(char out[INSPECT_TIME_BYTES], int64_t unix_ms) { snprintf(out, INSPECT_TIME_BYTES, "%s", text_of_time(unix_ms).text); }
 
 json_t *inspect_json_time(int64_t unix_ms) {
     char text[INSPECT_TIME_BYTES];

@@ -4,6 +4,7 @@
 
 #include "net/clients/session.h"
 #include "net/clients/user_files.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
 #include "net/commands/engine/secrets.h"
@@ -318,20 +319,23 @@ static const struct command rows[] = {
     {"acl|cat", acl_cat, -2, ANYBODY, NO_KEYS, "stale", "[categoryname]", "6.0.0", "O(N) for N commands",
      "List the categories of commands, or the commands of one"},
     {"acl|deluser", acl_deluser, -3, ADMIN | COMMAND_ALONE, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
-     "username [username ...]", "6.0.0", "O(N) for N connections", "Delete users, and close their connections", .is_secret = secret_arguments},
+     "username [username ...]", "6.0.0", "O(N) for N connections", "Delete users, and close their connections", .is_secret = secret_arguments,
+     .audit = audit_user_rules},
     {"acl|dryrun", acl_dryrun, -4, ADMIN, NO_KEYS, "stale", "username command [arg [arg ...]]", "7.0.0", "O(1)",
      "Check whether a user may run a command", .is_secret = secret_inner_command},
     {"acl|genpass", acl_genpass, -2, ANYBODY, NO_KEYS, "stale", "[bits]", "6.0.0", "O(1)", "Make a random password"},
     {"acl|getuser", acl_getuser, 3, ADMIN, NO_KEYS, "stale", "username", "6.0.0", "O(N) for N rules", "Describe a user",
      .is_secret = secret_arguments},
     {"acl|list", acl_list, 2, ADMIN, NO_KEYS, "stale", "", "6.0.0", "O(N) for N users", "List the users and what they may do"},
-    {"acl|load", acl_load, 2, ADMIN | COMMAND_ALONE, NO_KEYS, "stale", "", "6.0.0", "O(N) for N users", "Replace the users by those of aclfile"},
+    {"acl|load", acl_load, 2, ADMIN | COMMAND_ALONE, NO_KEYS, "stale", "", "6.0.0", "O(N) for N users", "Replace the users by those of aclfile",
+     .audit = secret_hidden},
     {"acl|log", acl_log, -2, ADMIN, NO_KEYS, "stale", "[count | RESET]", "6.0.0", "O(N) for N entries",
      "List the logins and commands that this node has refused lately"},
     {"acl|save", acl_save, 2, ADMIN | COMMAND_ALONE, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded", "",
      "6.0.0", "O(N) for N users", "Write the users to aclfile"},
     {"acl|setuser", acl_setuser, -3, ADMIN | COMMAND_ALONE, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
-     "username [rule [rule ...]]", "6.0.0", "O(N) for N connections", "Make or change a user", .is_secret = secret_arguments},
+     "username [rule [rule ...]]", "6.0.0", "O(N) for N connections", "Make or change a user", .is_secret = secret_arguments,
+     .audit = audit_user_rules},
     {"acl|users", acl_users, 2, ADMIN, NO_KEYS, "stale", "", "6.0.0", "O(N) for N users", "List the names of users"},
     {"acl|whoami", acl_whoami, 2, ANYBODY, NO_KEYS, "stale", "", "6.0.0", "O(1)", "Get the name of the user of this connection"},
     COMMAND_HELP("acl", "stale"),

@@ -8,6 +8,7 @@
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
 #include "lattice/access/loans.h"
+#include "net/commands/engine/audit.h"
 #include "net/slots/group.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
@@ -403,20 +404,21 @@ static const struct command rows[] = {
     {"anneal|digest", anneal_digest, -2, CLUSTER, NO_KEYS, "", "[shard]", "1.0.0", "O(N) for N shards",
      "Get a hash that is equal on nodes that hold the same data", .on_leaf = ON_LEAF_REFUSED},
     {"anneal|forget", anneal_forget, -3, CLUSTER, NO_KEYS, CHANGES, "node [FINAL]", "1.0.0", "O(1)",
-     "Stop waiting for a node that is down; with FINAL, it starts empty if it comes back", .on_leaf = ON_LEAF_REFUSED},
+     "Stop waiting for a node that is down; with FINAL, it starts empty if it comes back", .on_leaf = ON_LEAF_REFUSED,
+     .audit = secret_hidden},
     {"anneal|hotkeys", anneal_hotkeys, -2, CLUSTER | COMMAND_CLIENT, NO_KEYS, "", "[count]", "1.0.0", "O(1)",
      "List the keys that clients of this node used most in the last minute; the numbers are estimates"},
     {"anneal|lag", anneal_lag, 2, CLUSTER, NO_KEYS, "", "", "1.0.0", "O(N) for N nodes",
      "Describe what each peer has not acknowledged, and what this node lacks of it", .on_leaf = ON_LEAF_REFUSED},
     {"anneal|leave", anneal_leave, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(N) for N nodes",
-     "Tell the peers that this node leaves; it serves reads until it is stopped", .on_leaf = ON_LEAF_REFUSED},
+     "Tell the peers that this node leaves; it serves reads until it is stopped", .on_leaf = ON_LEAF_REFUSED, .audit = secret_hidden},
     {"anneal|nodes", anneal_nodes, 2, CLUSTER, NO_KEYS, "", "", "1.0.0", "O(N) for N nodes", "List the members of the cluster, this node first",
      .on_leaf = ON_LEAF_REFUSED},
     {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "", "1.0.0", "O(1)",
      "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node", .fan_out = FAN_OUT_TOKEN},
     {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(N) for N nodes",
      "Raise the cluster to the highest format level that all members know; after that no node can go back to a release that lacks it",
-     .on_leaf = ON_LEAF_REFUSED},
+     .on_leaf = ON_LEAF_REFUSED, .audit = secret_hidden},
     COMMAND_HELP("anneal", ""),
 };
 COMMAND_TABLE(cluster_commands, "cluster", rows);

@@ -5,6 +5,7 @@
 #include "lattice/values/hash.h"
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/rdb/rdb_source.h"
 #include "net/commands/admin/script.h"
@@ -393,10 +394,10 @@ static const struct command rows[] = {
      "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function that does not write", .brings = fcall_brings},
     {"function", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "7.0.0", "Depends on subcommand.", "Load libraries of functions"},
     {"function|delete", function_delete, 3, WRITES, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded", "library-name",
-     "7.0.0", "O(1)", "Delete a library, on all nodes", .import = IMPORT_DELETES_LIBRARY},
+     "7.0.0", "O(1)", "Delete a library, on all nodes", .import = IMPORT_DELETES_LIBRARY, .audit = secret_hidden},
     {"function|dump", function_dump, 2, READS | COMMAND_NO_SCRIPT, NO_KEYS, "", "", "7.0.0", "O(N) for N functions", "Get all libraries as bytes, for RESTORE"},
     {"function|flush", function_flush, -2, WRITES, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded", "[ASYNC | SYNC]",
-     "7.0.0", "O(N) for N functions", "Delete all libraries, on all nodes"},
+     "7.0.0", "O(N) for N functions", "Delete all libraries, on all nodes", .audit = secret_hidden},
     {"function|kill", function_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS | COMMAND_NO_SCRIPT, NO_KEYS,
      "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "7.0.0", "O(1)", "Stop a slow function that has not written yet",
      .on_leaf = ON_LEAF_UPSTREAM},

@@ -2,6 +2,7 @@
 #include "core/log.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/survey.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/slots/group.h"
 #include "net/slots/sizing.h"
@@ -300,8 +301,9 @@ static const struct command rows[] = {
      "List the groups with their slots, and how far these have moved", .on_leaf = ON_LEAF_REFUSED},
     {"anneal|rebalance", anneal_rebalance, -2, GROUPS, NO_KEYS, OF_OPERATORS, "[CANCEL] [LIMIT bytes-per-second] [FORCE] [PREVIEW]",
      "1.0.0", "O(N) for N nodes", "Begin to spread the slots over all groups by their room, or cancel a plan; returns how many will move",
-     .on_leaf = ON_LEAF_REFUSED},
+     .on_leaf = ON_LEAF_REFUSED, .audit = secret_hidden},
     {"anneal|drain", anneal_drain, -3, GROUPS, NO_KEYS, OF_OPERATORS, "group [LIMIT bytes-per-second] [FORCE] [PREVIEW]", "1.0.0",
-     "O(N) for N nodes", "Begin to move all slots of a group to the others; returns how many will move", .on_leaf = ON_LEAF_REFUSED},
+     "O(N) for N nodes", "Begin to move all slots of a group to the others; returns how many will move", .on_leaf = ON_LEAF_REFUSED,
+     .audit = secret_hidden},
 };
 COMMAND_TABLE(groups_commands, "cluster", rows);

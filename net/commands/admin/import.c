@@ -1,6 +1,7 @@
 /* ANNEAL IMPORT: follows another server as its replica does. net/import does the work. */
 #include "net/clients/import_status.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 
@@ -55,6 +56,6 @@ static const struct command rows[] = {
      COMMAND_ADMIN | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_ANY_KEY, NO_KEYS, "",
      "(url [CLUSTER] | END)", "1.0.0", "O(1)",
      "Copy the data of a running Redis, Valkey or KeyDB, or of its whole cluster, and follow its writes, until END",
-     .is_secret = secret_arguments, .on_leaf = ON_LEAF_REFUSED},
+     .is_secret = secret_arguments, .on_leaf = ON_LEAF_REFUSED, .audit = secret_hidden},
 };
 COMMAND_TABLE(import_commands, "cluster", rows);

@@ -4,6 +4,7 @@
 #include "lattice/cache/revoked.h"
 #include "net/clients/accounts.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/owners.h"
 #include "net/commands/engine/permit.h"
@@ -165,6 +166,6 @@ static const struct command rows[] = {
      "cursor [MATCH pattern] [COUNT count] [USER username]", "1.0.0", "O(1) a call, O(N) for all N revocations",
      "List the revoked keys, some at a time, each with the seconds that are left and its user", .fan_out = FAN_OUT_CURSORS},
     {"unrevoke", cmd_unrevoke, -2, OF_ADMINS | COMMAND_WRITE, NO_KEYS, "", "pattern [USER username]", "1.0.0", "O(N) for all N revocations",
-     "End the revocations of the keys that match a pattern, on all nodes", .fan_out = FAN_OUT_SUM},
+     "End the revocations of the keys that match a pattern, on all nodes", .fan_out = FAN_OUT_SUM, .audit = audit_key_pattern},
 };
 COMMAND_TABLE(revocation_commands, "server", rows);

@@ -8,6 +8,7 @@
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/dry_run.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/fitting.h"
@@ -746,7 +747,8 @@ static const struct command rows[] = {
     {"script|exists", script_exists, -3, ADMINISTERS, NO_KEYS, "request_policy:all_shards response_policy:agg_logical_and",
      "sha1 [sha1 ...]", "2.6.0", "O(N) for N scripts", "Check which scripts are known"},
     {"script|flush", script_flush, -2, ADMINISTERS | COMMAND_WRITE, NO_KEYS,
-     "-write request_policy:all_nodes response_policy:all_succeeded", "[ASYNC | SYNC]", "2.6.0", "O(N) for N scripts", "Forget all scripts, on all nodes"},
+     "-write request_policy:all_nodes response_policy:all_succeeded", "[ASYNC | SYNC]", "2.6.0", "O(N) for N scripts", "Forget all scripts, on all nodes",
+     .audit = secret_hidden},
     {"script|kill", script_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS | COMMAND_NO_SCRIPT, NO_KEYS,
      "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "2.6.0", "O(1)", "Stop a slow script that has not written yet",
      .on_leaf = ON_LEAF_UPSTREAM},

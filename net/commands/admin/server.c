@@ -9,6 +9,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/role.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 #include "core/glob.h"
@@ -321,16 +322,18 @@ static const struct command rows[] = {
     {"time", cmd_time, 1, COMMAND_READ, NO_KEYS, "loading stale fast -readonly nondeterministic_output", "", "2.6.0", "O(1)",
      "Get this node's clock, in seconds and microseconds"},
     {"shutdown", cmd_shutdown, -1, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT, NO_KEYS,
-     "stale allow_busy", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "1.0.0", "O(N) for N keys, if it saves", "Stop this node"},
+     "stale allow_busy", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "1.0.0", "O(N) for N keys, if it saves", "Stop this node",
+     .audit = secret_hidden},
     {"config", NULL, -2, CONFIG | COMMAND_FAMILY, NO_KEYS, "", "", "2.0.0", "Depends on subcommand.", "Read and change options"},
     {"config|get", config_get, -3, CONFIG, NO_KEYS, "stale", "parameter [parameter ...]", "2.0.0", "O(N) for N options",
      "Get options that match patterns"},
     {"config|resetstat", config_resetstat, 2, CONFIG, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
      "", "2.0.0", "O(1)", "Set the counters of INFO to zero"},
     {"config|rewrite", config_rewrite_command, 2, CONFIG, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
-     "", "2.8.0", "O(1)", "Write the options to the file that the server was started with"},
+     "", "2.8.0", "O(1)", "Write the options to the file that the server was started with", .audit = secret_hidden},
     {"config|set", config_set_command, -4, CONFIG | COMMAND_ALONE, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
-     "parameter value [parameter value ...]", "2.0.0", "O(N) for N options", "Change options: all of them or none", .is_secret = secret_options},
+     "parameter value [parameter value ...]", "2.0.0", "O(N) for N options", "Change options: all of them or none", .is_secret = secret_options,
+     .audit = secret_hidden},
     COMMAND_HELP("config", "stale"),
     {"debug", NULL, -2, DEBUG | COMMAND_FAMILY | COMMAND_NO_SCRIPT, NO_KEYS, "admin noscript loading stale", "", "1.0.0", "Depends on subcommand.",
      "Tools for tests"},

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "net/commands/engine/audit.h"
 #include "net/consensus/destination.h"
 #include "net/consensus/raft/voter_status.h"
 #include "net/routing/forwarding/forward_call.h"
@@ -97,7 +98,7 @@ static void anneal_voter(struct call *call) {
 static const struct command rows[] = {
     {"anneal|voter", anneal_voter, -3, VOTERS | COMMAND_NO_MULTI, NO_KEYS, "-readonly @admin @dangerous",
      "(RECOVER [FORCE] | ADD added | REMOVE removed | REPLACE old new)", "1.0.0", "O(N) for N decided keys",
-     "Change the voters of the decided keys, or go on after their majority is lost", .on_leaf = ON_LEAF_REFUSED},
+     "Change the voters of the decided keys, or go on after their majority is lost", .on_leaf = ON_LEAF_REFUSED, .audit = secret_hidden},
     {"anneal|voters", anneal_voters, 2, VOTERS, NO_KEYS, "", "", "1.0.0", "O(N) for N voters",
      "List the voters of the decided keys, and the nodes that can become voters", .on_leaf = ON_LEAF_REFUSED},
 };

@@ -11,6 +11,7 @@
 #include "core/hot.h"
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/invalidating.h"
 #include "net/commands/engine/renames.h"
@@ -51,6 +52,8 @@ static const struct command *add(const struct command *row, const char *group) {
     assert(all_count < COUNTED_COMMANDS); /* also: lookups would be slow in a table of names that is more than half full */
     struct command *c = &all[all_count].command;
     *c = *row;
+    all[all_count].own_handler = row->handler;
+    if (row->audit) c->handler = audit_run;
     all[all_count].number = all[all_count].right = all_count;
     if (c->flags & COMMAND_READ && !(c->flags & COMMAND_QUICK)) c->flags |= COMMAND_LOOKS;
     key_specs_read(c->keys, &all[all_count].specs);

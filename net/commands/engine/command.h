@@ -155,6 +155,7 @@ enum on_leaf {
     ON_LEAF_HERE,     /* it concerns the connection, or the leaf itself */
     ON_LEAF_COPY,     /* on the copies of its keys, if they can answer */
     ON_LEAF_UPSTREAM,
+    ON_LEAF_BOTH,     /* upstream, and then the handler here, which finds that reply by forward_take_reply. Only here while offline */
     ON_LEAF_REFUSED,  /* only a member can run it */
 };
 /* How a write removes data, if its key specifications do not say so. A leaf that refuses it drops its copies (net/leaf/copies). */
@@ -188,6 +189,7 @@ struct command {
     /* The rest is optional. */
     void (*describe)(const struct call *call, struct description *d); /* adds what depends on options. The arity is right; nothing else need be */
     bool (*is_secret)(const struct call *call, size_t i); /* a rule of secrets.h */
+    struct bytes (*audit)(const struct call *call, size_t i); /* the log file gets the calls: audit.h */
     struct event_names events;
     struct partial_use partial;
     enum fan_out fan_out;
@@ -252,7 +254,9 @@ struct numbered_command {
     struct command command;
     size_t number, right;
     struct key_specs specs;
+    void (*own_handler)(struct call *call); /* the row's, also if `command` has audit_run */
 };
+#define command_own_handler(c) (((const struct numbered_command *)(const void *)(c))->own_handler)
 uint32_t command_shard_of_one(struct call *call); /* of a call with one key. It sets first_ref */
 static inline const struct key_specs *command_specs(const struct command *c) { return &((const struct numbered_command *)(const void *)c)->specs; }
 static inline size_t command_number(const struct command *c) { return ((const struct numbered_command *)(const void *)c)->number; }

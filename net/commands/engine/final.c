@@ -29,7 +29,7 @@ bool call_may_delete_more(struct call *call, struct bytes key, uint64_t *pending
 
 bool call_delete(const struct call *call, struct bytes key, const struct place *place) {
     int64_t lasts_ms = call_final_ms(call, key);
-    return lasts_ms ? place_revoke(call, place, lasts_ms) : shard_delete(place->shard, place->ref, call->now_ms);
+    return lasts_ms ? place_revoke(call, place, lasts_ms, REMOVAL_REVOKED) : shard_delete(place->shard, place->ref, call->now_ms);
 }
 
 bool place_peek(const struct call *call, const struct place *place) {
@@ -101,7 +101,7 @@ static void revoke_if_ended(struct call *call, const struct final_key *key, cons
     /* A shard allows fewer revocations of absent keys, and this key must not count as absent. No client sees the empty value, since the
      * shard stays locked. */
     if (key->existed) shard_set(place->shard, place->ref, bytes_str(""), false, call->now_ms);
-    place_revoke(call, place, key->lasts_ms);
+    place_revoke(call, place, key->lasts_ms, REMOVAL_NONE);
     if (events_collected) command_notify_plainly(call);
 }
 

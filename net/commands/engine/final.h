@@ -33,6 +33,7 @@ static inline bool place_may_revoke(struct call *call, const struct place *place
 }
 /* Repeats a revocation from made_ms, so that an UNREVOKE since then cancels it. */
 void place_revoke_again(const struct call *call, const struct place *place, int64_t lasts_ms, int64_t made_ms);
-bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms); /* true if the key existed */
+/* True if the key existed. */
+bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms, enum removal_reason reason);
 
 #endif

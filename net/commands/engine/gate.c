@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/hot.h"
+#include "core/minmax.h"
 #include "gossip/replication/file_loads.h"
 #include "gossip/replication/joining.h"
 #include "gossip/services/holders.h"
@@ -359,12 +360,24 @@ static OUTLINED void finish_all(struct call *call) {
 #undef X
 }
 
+static _Thread_local const struct call *running;
+
+void gate_sign_removal(struct removed_key *one) {
+    const struct session *s = running ? running->session : NULL;
+    struct bytes user = !s ? bytes_str("") : s->import_mode ? bytes_str("(import)") : s->login.account->name;
+    if (running) one->command = (uint16_t)(1 + command_number(running->command));
+    memcpy(one->user, user.data, min_u64(user.len, sizeof one->user));
+    if (user.len > sizeof one->user) memset(one->user + sizeof one->user - 3, '.', 3);
+}
+
 /* Most calls need no step, so the steps stay out of this function. */
 static void pass(struct call *call) {
 #define X(is_active, ...) unlikely(is_active(call)) ||
     if ((PREPARATIONS(X) false) && !prepare_all(call)) return;
+    running = call;
     call->command->handler(call);
     if (FINISHES(X) false) finish_all(call);
+    running = NULL;
 #undef X
 }
 

@@ -336,7 +336,7 @@ static void repeat(struct call *call, const struct look *l, enum remedy remedy) 
     else if (l->has_newer)
         shard_remove_old_fields(p->shard, p->ref, was_applied, l, call->now_ms);
     else
-        shard_delete(p->shard, p->ref, call->now_ms);
+        shard_remove(p->shard, p->ref, REMOVAL_REPEATED, call->now_ms);
     if (events_collected) command_notify_plainly(call);
 }
 

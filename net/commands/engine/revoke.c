@@ -67,14 +67,14 @@ bool place_may_revoke_more(struct call *call, const struct place *place, uint64_
 
 void place_revoke_again(const struct call *call, const struct place *place, int64_t lasts_ms, int64_t made_ms) {
     uint64_t stamp = (uint64_t)made_ms << 16 | owner_of(call, place);
-    shard_delete(place->shard, place->ref, call->now_ms);
+    shard_remove(place->shard, place->ref, REMOVAL_REPEATED, call->now_ms);
     shard_join_revocation(place->shard, place->ref.name, call->now_ms + lasts_ms, stamp, call->now_ms);
     shard_remove_void(place->shard, call->now_ms, gossip_removes_expired(call->node->gossip));
 }
 
-bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms) {
+bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms, enum removal_reason reason) {
     int64_t had_ms = shard_revoked_until(place->shard, place->ref.hash);
-    bool existed = shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, owner_of(call, place), call->now_ms);
+    bool existed = shard_revoke_as(place->shard, place->ref, call_later_ms(call) + lasts_ms, owner_of(call, place), reason, call->now_ms);
     const struct revocation *one = revoked_find(place->shard, place->ref.hash);
     struct express_copy copy = {EXPRESS_REVOKE, node_shard_of(call->node, place->ref.name), place->ref.name, (uint64_t)one->until_ms, one->stamp};
     if (one->until_ms > had_ms) gossip_express(call->node->gossip, &copy);

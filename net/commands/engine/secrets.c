@@ -47,7 +47,7 @@ static bool is_secret(const struct call *call, size_t i) {
 }
 
 struct bytes secret_hidden(const struct call *call, size_t i) {
-    return is_secret(call, i) ? bytes_str("(redacted)") : call->argv[i];
+    return is_secret(call, i) ? bytes_str(SECRET_REDACTED) : call->argv[i];
 }
 
 bool secret_is_in(const struct call *call) {

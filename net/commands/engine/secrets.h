@@ -13,7 +13,8 @@ bool secret_options(const struct call *call, size_t i);      /* shows only optio
 bool secret_inner_command(const struct call *call,
                           size_t i); /* the arguments of a command that is only described, if it may have secrets */
 
-/* argv[i], or "(redacted)". */
+#define SECRET_REDACTED "(redacted)"
+/* argv[i], or SECRET_REDACTED. */
 struct bytes secret_hidden(const struct call *call, size_t i);
 /* True if any argument is hidden. An unknown command counts, since it may be a mistyped or renamed AUTH. */
 bool secret_is_in(const struct call *call);

@@ -161,7 +161,7 @@ bool call_thin_keys(struct call *call, uint64_t *removed) {
     if (!job) return true;
     if (slices_wait(job, call)) return false;
     for (uint64_t *next = &job->numbers[0]; *next < job->key_count;) {
-        *next += !shard_thin(job->keys[*next].shard, job->keys[*next].hash, call->now_ms);
+        *next += !shard_thin(job->keys[*next].shard, job->keys[*next].hash, REMOVAL_DELETED, call->now_ms);
         if (*next < job->key_count && !slices_hurry(call)) return slices_pause(job, call), false;
     }
     return true;

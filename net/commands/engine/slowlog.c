@@ -6,6 +6,7 @@
 #include "net/clients/slowlog.h"
 
 #include "core/hot.h"
+#include "core/text.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/traits.h"
@@ -51,20 +52,6 @@ static void add(struct session *s, struct slow_command *entry, int64_t took_us) 
     slowlog_add(s->host->slowlog, entry, (uint64_t)config_integer(s->host->config, OPTION_SLOWLOG_MAX_LEN));
 }
 
-static void put_quoted(struct buf *out, struct bytes text) {
-    static const char letters[] = "\a\b\t\n\v\f\r", names[] = "abtnvfr";
-    buf_put_byte(out, '"');
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        const char *letter = c ? strchr(letters, c) : NULL;
-        if (c == '"' || c == '\\') buf_printf(out, "\\%c", c);
-        else if (letter && c != '\v' && c != '\f') buf_printf(out, "\\%c", names[letter - letters]);
-        else if (c < ' ' || c > '~') buf_printf(out, "\\x%02x", c);
-        else buf_put_byte(out, c);
-    }
-    buf_put_byte(out, '"');
-}
-
 /* +1339518083.107412 [0 127.0.0.1:60866] "keys" "*" */
 static void put_line(const struct call *call, const char *from, struct buf *line) {
     if (traits_has_category(call->command, bytes_str("admin"))) return; /* as in Redis, since their arguments may be secret */
@@ -72,7 +59,7 @@ static void put_line(const struct call *call, const char *from, struct buf *line
                atomic_load(&call->session->database), from);
     for (size_t i = 0; i < call->argc; i++) {
         buf_put_byte(line, ' ');
-        put_quoted(line, secret_hidden(call, i));
+        text_put_quoted(line, secret_hidden(call, i));
     }
     buf_put_str(line, "\r\n");
 }

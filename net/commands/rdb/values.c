@@ -138,7 +138,7 @@ static void write_value(struct call *call, const struct place *to, const struct 
 }
 
 void restore_value(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms) {
-    if (place->key) shard_delete(place->shard, place->ref, call->now_ms);
+    if (place->key) shard_remove(place->shard, place->ref, REMOVAL_REPLACED, call->now_ms);
     if (at_ms > call->now_ms) {
         write_value(call, place, value);
         if (value->fields_expire) call_place_again(call, place); /* all fields may have expired */

@@ -69,7 +69,7 @@ static void copy_elements(struct call *call, const struct place *from, const str
     enum key_type type = from->type;
     size_t at = 0;
     for (struct field *field; (field = key_field_next(from->key, type, &at));) collect(field, &b);
-    if (to->key) shard_delete(to->shard, to->ref, call->now_ms);
+    if (to->key) shard_remove(to->shard, to->ref, REMOVAL_REPLACED, call->now_ms);
     write_batch(call, &b, type, to);
     /* A stream that was deleted while another node used a group may have only a consumer left, which is not copied. */
     if (type == KEY_STREAM && !b.count) write_state(call, &(struct stream){.place = *to}, &(struct stream_state){.removed_count = 0});
@@ -122,7 +122,7 @@ static bool is_disturbed(const struct slices *job, const struct call *call, cons
 static bool fill(struct slices *job, struct call *call, struct place *from, struct place *to) {
     struct key_transfer attributes;
     if (is_disturbed(job, call, from, to)) {
-        shard_delete(to->shard, to->ref, call->now_ms);
+        shard_remove(to->shard, to->ref, REMOVAL_UNFINISHED, call->now_ms);
         call_place_again(call, from);
         call_place_again(call, to);
         if (from->key && from->type != KEY_UNKNOWN) copy_at_once(call, from, to); /* if the source is gone, the copy is gone too */
@@ -142,10 +142,10 @@ static bool fill(struct slices *job, struct call *call, struct place *from, stru
 }
 
 /* Returns true if the key is too large for one step, and a hidden part of it remains to be deleted. */
-static bool begin_delete(const struct call *call, struct place *place) {
+static bool begin_delete(const struct call *call, struct place *place, enum removal_reason reason) {
     call_place_again(call, place);
-    if (key_is_thick(place->shard, place->key)) return shard_thin(place->shard, place->ref.hash, call->now_ms);
-    shard_delete(place->shard, place->ref, call->now_ms);
+    if (key_is_thick(place->shard, place->key)) return shard_thin(place->shard, place->ref.hash, reason, call->now_ms);
+    shard_remove(place->shard, place->ref, reason, call->now_ms);
     return false;
 }
 
@@ -155,15 +155,15 @@ static uint64_t do_slice(struct slices *job, struct call *call, struct place *fr
     struct intent intent = {replicas_id(call->node->replicas, shard_self(from->shard)), moves, from->ref.name, .target = to->ref.name};
     uint64_t stage = job->numbers[STAGE];
     if (stage == BEGINS && place_exists(call, to, NULL)) return intent_write(from->shard, &intent, call->now_ms), CLEARS;
-    if (stage == THINS_SOURCE) return shard_thin(from->shard, from->ref.hash, call->now_ms) ? THINS_SOURCE : DONE;
-    if (stage <= CLEARS && begin_delete(call, to)) return THINS_TARGET;
-    if (stage == THINS_TARGET && shard_thin(to->shard, to->ref.hash, call->now_ms)) return THINS_TARGET;
+    if (stage == THINS_SOURCE) return shard_thin(from->shard, from->ref.hash, REMOVAL_DELETED, call->now_ms) ? THINS_SOURCE : DONE;
+    if (stage <= CLEARS && begin_delete(call, to, REMOVAL_REPLACED)) return THINS_TARGET;
+    if (stage == THINS_TARGET && shard_thin(to->shard, to->ref.hash, REMOVAL_REPLACED, call->now_ms)) return THINS_TARGET;
     call_place_again(call, from);
     call_place_again(call, to);
     while (!fill(job, call, from, to))
         if (job->numbers[COPIED]) return FILLS;
     intent_remove(from->shard, &intent, call->now_ms);
-    return moves && begin_delete(call, from) ? THINS_SOURCE : DONE;
+    return moves && begin_delete(call, from, REMOVAL_DELETED) ? THINS_SOURCE : DONE;
 }
 
 static bool is_worth_slices(const struct place *from, const struct place *to) {

@@ -37,7 +37,7 @@ static bool thin(struct call *call, struct flush *f, struct shard *shard) {
         f->thinned = place.ref.hash;
     }
     if (!f->thinned) return false;
-    if (!slices_hurry(call) && shard_thin(shard, f->thinned, call->now_ms)) return true;
+    if (!slices_hurry(call) && shard_thin(shard, f->thinned, REMOVAL_DELETED, call->now_ms)) return true;
     f->thinned = 0;
     slices_release(f->job);
     return !slices_hurry(call);

@@ -1,5 +1,6 @@
 /* Commands on keys of any type. */
 #include "net/clients/session.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/slices.h"
@@ -162,7 +163,7 @@ static void cmd_revoke(struct call *call) {
     }
     for (size_t i = 1; i < last; i++) {
         struct place place = call_locate(call, call->argv[i]);
-        revoked += place_revoke(call, &place, lasts * unit_ms);
+        revoked += place_revoke(call, &place, lasts * unit_ms, REMOVAL_REVOKED);
     }
     resp_integer(call->out, revoked);
 }
@@ -228,11 +229,13 @@ static const struct command rows[] = {
     {"dbsize", cmd_dbsize, 1, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "fast request_policy:all_shards response_policy:agg_sum", "", "1.0.0", "O(1)",
      "Count the keys of this database", .fan_out = FAN_OUT_SUM},
     {"flushall", cmd_flushall, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards response_policy:all_succeeded",
-     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys that this node has seen, of all databases", .fan_out = FAN_OUT_DATABASES},
+     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys that this node has seen, of all databases", .fan_out = FAN_OUT_DATABASES,
+     .audit = secret_hidden},
     {"flushdb", cmd_flushdb, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards response_policy:all_succeeded",
-     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys of this database that this node has seen", .fan_out = FAN_OUT_DATABASE},
+     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys of this database that this node has seen", .fan_out = FAN_OUT_DATABASE,
+     .audit = secret_hidden},
     {"swapdb", cmd_swapdb, 3, COMMAND_SWAPS | COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "fast @dangerous", "index1 index2", "4.0.0", "O(1)",
-     "Exchange the keys of two databases", .fan_out = FAN_OUT_SWAP},
+     "Exchange the keys of two databases", .fan_out = FAN_OUT_SWAP, .audit = secret_hidden},
 };
 COMMAND_TABLE(key_commands, "generic", rows);
 

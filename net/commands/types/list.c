@@ -236,7 +236,7 @@ static void cmd_lset(struct call *call) {
 
 static void remove_items(struct call *call, const struct place *place, struct ranks r) {
     if (r.to - r.from == length_of(place) && r.to > 1 && !partial_is_open(place->shard, place->ref.hash, NULL)) {
-        shard_delete(place->shard, place->ref, call->now_ms);
+        shard_remove(place->shard, place->ref, REMOVAL_EMPTIED, call->now_ms);
         return;
     }
     if (r.to > r.from) shard_remove_items(place->shard, place->ref, KEY_LIST, r.from, r.to - r.from, call->now_ms);

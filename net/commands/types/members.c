@@ -72,7 +72,7 @@ bool members_fit(struct call *call, size_t *work, size_t count, size_t name_byte
 void store_members(struct call *call, struct bytes key, const struct members *m, enum key_type type) {
     struct place to = call_place(call, key);
     uint8_t packed[SCORE_BYTES_MAX];
-    if (to.key) shard_delete(to.shard, to.ref, call->now_ms);
+    if (to.key) shard_remove(to.shard, to.ref, REMOVAL_REPLACED, call->now_ms);
     for (size_t i = 0; i < m->count; i++) {
         struct bytes value = type == KEY_ZSET ? score_pack(m->at[i].score, packed) : (struct bytes){0};
         shard_write_field(to.shard, to.ref, type, m->at[i].name, value, call->now_ms);

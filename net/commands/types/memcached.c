@@ -1,6 +1,7 @@
 /* Items, and the classic commands of memcached on them. */
 #include "net/commands/types/memcached.h"
 
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/secrets.h"
 #include "net/commands/types/memcached_binary.h"
@@ -311,7 +312,7 @@ static void cmd_mn(struct call *call) { memcached_line(call->out, "MN"); }
 #define WRITES (COMMAND_WRITE | COMMAND_QUICK | COMMAND_SEES_REVOKED)
 #define ADDS (WRITES | COMMAND_ADDS)
 #define ROW(name, like, handler, flags, keys, ...) {"memcached|" name, handler, -1, flags, USES(keys), "", "", "", "", "", .as = (like), __VA_ARGS__}
-#define FLUSH(name, handler) {"memcached|" name, handler, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "", "", "", "", "", .fan_out = FAN_OUT_DATABASE, .as = "flushdb"}
+#define FLUSH(name, handler) {"memcached|" name, handler, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "", "", "", "", "", .fan_out = FAN_OUT_DATABASE, .as = "flushdb", .audit = secret_hidden}
 #define LOOKS "RO access 1"
 #define EDITS "RW access update 1"
 

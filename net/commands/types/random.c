@@ -182,7 +182,7 @@ static void pop_one(struct pick *p, struct buf *name) {
 
 static void pop_all(struct pick *p) {
     put_different(p, p->have);
-    if (p->have) shard_delete(p->place.shard, p->place.ref, p->call->now_ms);
+    if (p->have) shard_remove(p->place.shard, p->place.ref, REMOVAL_EMPTIED, p->call->now_ms);
 }
 
 static void pop_many(struct pick *p, uint64_t want) {

@@ -315,7 +315,7 @@ static void store(struct sort *s) {
     struct call *call = s->call;
     struct place to = call_place(call, s->destination);
     size_t at = 0;
-    if (to.key) shard_delete(to.shard, to.ref, call->now_ms);
+    if (to.key) shard_remove(to.shard, to.ref, REMOVAL_REPLACED, call->now_ms);
     for (size_t i = 0; i < s->stored_count; at += s->lens[i++])
         shard_insert_item(to.shard, to.ref, i, bytes_of(s->lens[i] ? s->stored.data + at : NULL, s->lens[i]), call->now_ms);
     resp_integer(call->out, (int64_t)s->stored_count);

@@ -443,7 +443,7 @@ static void cmd_zrangestore(struct call *call) {
 
 static void remove_ranks(struct call *call, struct place *place, struct ranks r) {
     if (r.to - r.from == count_of(place)) {
-        if (place->key) shard_delete(place->shard, place->ref, call->now_ms);
+        if (place->key) shard_remove(place->shard, place->ref, REMOVAL_EMPTIED, call->now_ms);
         return;
     }
     struct members gone = {0};

@@ -171,3 +171,17 @@ void copy_remove(struct copies *all, struct copy *c) {
     table_remove(&t->copies, c->hash, c, &t->account);
     mem_give(&t->account, c, copy_size(c));
 }
+
+void copies_describe(struct copies *all, struct bytes stored_name, struct buf *out) {
+    static const char *const states[] = {[STATE_VALID] = "valid", [STATE_SUSPECT] = "suspect", [STATE_INVALID] = "invalid"};
+    struct key_ref ref;
+    uint32_t shard = node_locate(all->node, stored_name, &ref);
+    copies_lock(all, shard);
+    const struct copy *c = copy_find(all, shard, ref.hash);
+    if (c && copy_has_content(c))
+        buf_printf(out, " state=%s copy=%s age-ms=%lld age-limit-ms=%u memory=%u", c->content == CONTENT_VALUE ? "present" : "absent",
+                   states[c->state], (long long)(age_now_us(all) - copy_vouched_us(all, c)) / 1000, c->stale_ms, c->value_bytes);
+    else
+        buf_put_str(out, " state=no-copy");
+    copies_unlock(all, shard);
+}

@@ -179,7 +179,7 @@ static void end_turn(struct call *call, struct reserved *r) {
 /* Removes a slice of a key that is too large for one step. True: more is left, and the call is parked. */
 static bool thins(struct call *call, struct reserved *r, struct place *place) {
     if (!r->is_thinning && !key_is_thick(place->shard, place->key)) return false;
-    r->is_thinning = shard_thin(place->shard, r->hash, call->now_ms);
+    r->is_thinning = shard_thin(place->shard, r->hash, REMOVAL_DELETED, call->now_ms);
     call_place_again(call, place);
     if (r->is_thinning) end_turn(call, r);
     return r->is_thinning;

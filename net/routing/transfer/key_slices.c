@@ -343,13 +343,13 @@ bool key_slices_write(struct call *call, struct place *to, const struct key_tran
     if (!call_may_expire_fields(call, to->shard)) return false;
     to->key = NULL;
     if (has_ended || (!t->slice.is_first && !has_earlier_slices(to->shard, key, t, call->now_ms))) {
-        if (is_part(key, t, call->now_ms)) shard_delete(to->shard, to->ref, call->now_ms);
+        if (is_part(key, t, call->now_ms)) shard_remove(to->shard, to->ref, REMOVAL_UNFINISHED, call->now_ms);
         if (!has_ended) resp_error(call->out, "TRYAGAIN the copy of a large key was changed or has timed out before it was complete");
         return has_ended;
     }
     if (t->slice.is_first) {
         shard_repeat_lift(to->shard, to->ref.hash, call->now_ms);
-        shard_delete(to->shard, to->ref, call->now_ms);
+        shard_remove(to->shard, to->ref, REMOVAL_REPLACED, call->now_ms);
         if (!t->is_hidden) shard_begin_filling(to->shard);
     }
     struct unpacker u = {t->value, false};

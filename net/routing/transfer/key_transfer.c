@@ -112,7 +112,7 @@ static bool write_dump(struct call *call, struct place *to, const struct key_tra
     if (!restore_read(call, t->value, &value, &work)) return false;
     bool may = !value.fields_expire || call_may_expire_fields(call, to->shard);
     if (may) {
-        if (!to->key) shard_delete(to->shard, to->ref, call->now_ms); /* it may be evicted, or not looked up */
+        if (!to->key) shard_remove(to->shard, to->ref, REMOVAL_REPLACED, call->now_ms); /* it may be evicted, or not looked up */
         restore_value(call, to, &value, until_ms);
     }
     rdb_value_fini(&value);

@@ -97,7 +97,7 @@ enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walk
 static void delete_at_once(const struct key_walk *w, const struct walked_key *k, int64_t now_ms) {
     struct buf name = {0}; /* a copy, since the delete frees the key */
     buf_put_bytes(&name, key_name(k->key));
-    shard_delete(shard_of(w), (struct key_ref){buf_bytes(&name), k->hash}, now_ms);
+    shard_remove(shard_of(w), (struct key_ref){buf_bytes(&name), k->hash}, REMOVAL_MOVED, now_ms);
     buf_fini(&name);
 }
 
@@ -118,7 +118,7 @@ enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_
 
 enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms) {
     if (w->is_thinning || (k->is_wanted && key_is_thick(shard_of(w), k->key)))
-        w->is_thinning = shard_thin(shard_of(w), k->hash, now_ms);
+        w->is_thinning = shard_thin(shard_of(w), k->hash, REMOVAL_MOVED, now_ms);
     else if (k->is_wanted)
         delete_at_once(w, k, now_ms);
     return w->is_thinning ? stay(w, KEY_SLICE_PART) : KEY_SLICE_DONE;

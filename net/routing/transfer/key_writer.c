@@ -45,7 +45,7 @@ void key_writer_fini(struct key_writer *w, struct node *node) {
         if (key_is_thick(shard, key))
             shard_expire(shard, ref, EXPIRY_OF_ABORTED_COPY, now_ms);
         else if (key)
-            shard_delete(shard, ref, now_ms);
+            shard_remove(shard, ref, REMOVAL_UNFINISHED, now_ms);
         node_unlock(node, index);
     }
     forget_part(w, node);

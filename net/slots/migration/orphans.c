@@ -318,7 +318,7 @@ static bool delete_if_unchanged(struct migrator *m, struct shard *shard, const s
     if (shard_has_ghosts(shard, k->hash)) return false;
     bool is_same = key && dump_value(&(struct rdb_key){shard, key, m->node->replicas, now_ms}, DUMP_FOR_REDIS, &dump) &&
                    bytes_equal(buf_bytes(&dump), buf_bytes(&k->dump));
-    if (is_same) shard_delete(shard, (struct key_ref){buf_bytes(&k->name), k->hash}, now_ms);
+    if (is_same) shard_remove(shard, (struct key_ref){buf_bytes(&k->name), k->hash}, REMOVAL_MOVED, now_ms);
     m->orphans->swept += is_same;
     m->orphans->sent += is_same && k->is_late;
     buf_fini(&dump);

@@ -171,7 +171,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
             continue;
         }
         if (step == KEY_WALK_UNREACHABLE && s->is_rewound) { /* it was packed, so its slot is known without its name */
-            if (shard_thin(shard_of(s), k.hash, now.wall_ms)) return s->steps++, end_slice(s, KEY_WALK_KEY);
+            if (shard_thin(shard_of(s), k.hash, REMOVAL_MOVED, now.wall_ms)) return s->steps++, end_slice(s, KEY_WALK_KEY);
             step = key_walk_next(w, now, &k);
         }
         if (step != KEY_WALK_KEY) break;
