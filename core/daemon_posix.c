@@ -61,8 +61,7 @@ bool daemon_is_supervised(void) {
 }
 
 /* The path of the socket is in the environment. One that begins with '@' is in the abstract namespace, where a zero byte stands for it. */
-enum status daemon_notify(struct buf *error) {
-    static const char ready[] = "READY=1";
+enum status daemon_notify(struct bytes message, struct buf *error) {
     struct sockaddr_un at = {.sun_family = AF_UNIX};
     const char *path = getenv("NOTIFY_SOCKET");
     size_t len = path ? strlen(path) : 0;
@@ -74,7 +73,7 @@ enum status daemon_notify(struct buf *error) {
     if (*path == '@') at.sun_path[0] = 0;
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
-    bool sent = fd >= 0 && sendto(fd, ready, sizeof ready - 1, MSG_NOSIGNAL, (struct sockaddr *)&at, size) >= 0;
+    bool sent = fd >= 0 && sendto(fd, message.data, message.len, MSG_NOSIGNAL, (struct sockaddr *)&at, size) >= 0;
     enum status status = sent ? STATUS_OK : failed(error, "tell systemd that the server is ready, at ", path);
     if (fd >= 0) close(fd);
     return status;

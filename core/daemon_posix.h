@@ -15,7 +15,7 @@ void daemon_ready(void);
 
 /* True if systemd waits for daemon_notify (Type=notify). */
 bool daemon_is_supervised(void);
-enum status daemon_notify(struct buf *error) MUST_CHECK;
+enum status daemon_notify(struct bytes message, struct buf *error) MUST_CHECK; /* such as READY=1 */
 
 /* Writes the id of this process. Everybody may read the file. */
 enum status daemon_write_pid(const char *path, struct buf *error) MUST_CHECK;

@@ -81,6 +81,17 @@ void keyring_log_change(const char *option, enum keyring_change change, uint32_t
                               "to undo that, add it as the last line and send SIGHUP again", option);
 }
 
+struct fingerprints keyring_fingerprints(const struct keyring *ring) {
+    struct fingerprints out = {""};
+    uint8_t hash[crypto_generichash_BYTES_MIN];
+    for (size_t i = 0; i < ring->count; i++) {
+        crypto_generichash(hash, sizeof hash, (const uint8_t *)"fingerprint", 11, ring->key[i], KEYRING_KEY_BYTES);
+        sodium_bin2hex(out.text + 9 * i, 9, hash, 4);
+        if (i) out.text[9 * i - 1] = ',';
+    }
+    return out;
+}
+
 void keyring_well_known(struct keyring *ring, const char *purpose) {
     int failed = sodium_init() < 0;
     assert(!failed);

@@ -29,6 +29,11 @@ enum status keyring_parse(struct keyring *ring, const char *purpose, struct byte
 enum keyring_change { KEYRING_SAME, KEYRING_CHANGED, KEYRING_LOST_FIRST };
 enum keyring_change keyring_take(struct keyring *ring, const struct keyring *fresh);
 void keyring_log_change(const char *option, enum keyring_change change, uint32_t count);
+/* Eight hex digits for each key, in the file's order and separated by commas. They reveal nothing of the keys. */
+struct fingerprints {
+    char text[KEYRING_MAX * 9];
+};
+struct fingerprints keyring_fingerprints(const struct keyring *ring);
 /* Fills the ring with a key that is no secret, for clusters without a key file. It encrypts nothing from an attacker. */
 void keyring_well_known(struct keyring *ring, const char *purpose);
 /* Sets the tag. */

@@ -389,6 +389,7 @@ enum keyring_change gossip_set_keys(struct gossip *g, const struct keyring *keys
     pthread_mutex_lock(&g->keys_lock);
     enum keyring_change change = keyring_take(&g->config.keys, keys);
     pthread_mutex_unlock(&g->keys_lock);
+    g->settings.has_news |= change != KEYRING_SAME;
     pthread_mutex_unlock(&g->lock);
     return change;
 }
@@ -554,6 +555,7 @@ static void fill_self(struct gossip *g, struct member_info *out) {
     out->level_highest = LEVEL_HIGHEST;
     out->too_small = atomic_load(&g->replication->elsewhere.too_small);
     time_info(g, NULL, out);
+    settings_info(g, NULL, out);
 }
 
 /* Stores only who they are: this node first, then the present members, then the absent ones. Returns how many there are in all. */

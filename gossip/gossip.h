@@ -38,7 +38,7 @@
 #define GOSSIP_GROUP_MAX 33    /* the name of a group, with its terminating 0 */
 #define GOSSIP_VOTER_ONLY "(voter-only)" /* the group of nodes with `voter only`. No group that can own slots has such a name */
 #define GOSSIP_REPORT_MAX 160  /* numbers that a node tells of itself; 16 below format level 3 */
-#define GOSSIP_SETTINGS_MAX 9  /* options that nodes compare */
+#define GOSSIP_SETTINGS_MAX 12 /* options that nodes compare */
 #define GOSSIP_SETTING_NAME_MAX 32
 
 /* How frames are sent. These functions are called with the lock of gossip held, and must not call gossip. */
@@ -159,7 +159,8 @@ struct gossip_config {
     void (*fetched)(void *arg); /* values for gossip_fetch have come, or will not come; may be NULL; the lock of gossip is held */
     uint64_t store; /* a hash of object-store; 0: there is none */
     bool restores;  /* restore-from is set */
-    /* Returns the name of an option that should be equal on all nodes, and appends its value; NULL: there are fewer. May be NULL. */
+    /* Returns the name of an option that should be equal on all nodes, and appends its value; NULL: there are fewer. May be NULL.
+     * Bytes after a zero byte are compared, but neither sent nor shown. */
     const char *(*setting)(void *arg, uint32_t index, struct buf *value);
     void (*note)(void *arg, const char *text); /* a line for the log */
     void *arg;
@@ -450,7 +451,9 @@ struct member_info {
     bool not_durable; /* see is_durable in gossip_config */
     bool too_small; /* see gossip_too_small */
     unsigned level_highest; /* the highest format level that it knows; 0: it has not told this node */
-    char differs[96];       /* the options that it has with other values than this node, separated by commas */
+    char version[16];       /* its release; "": one before 0.5.0, or it has not told this node, as with `keys` */
+    struct fingerprints keys;
+    char differs[192];      /* the options that it has with other values than this node, separated by commas */
 };
 /* Stores up to `max` members: this node first, then the present ones, then the absent ones. Returns how many there are in all. */
 size_t gossip_members(struct gossip *g, struct member_info *out, size_t max);
@@ -467,6 +470,8 @@ struct member_line {
 size_t gossip_roll(struct gossip *g, struct member_line *out, size_t max);
 /* gossip_roll without the members that have left or are gone. The caller frees *out. */
 size_t gossip_current_members(struct gossip *g, struct member_line **out);
+/* Visits this node and the members that are up, with the lock of gossip held. Only ids, addresses, clocks, options and keys are filled in. */
+void gossip_each_glance(struct gossip *g, void (*visit)(void *arg, const struct member_info *m), void *arg);
 /* For people who look at the cluster. gossip_look asks the other nodes for the next few seconds what they see, and gossip_views returns what they
  * have answered. While nobody looks, nothing is asked, and it costs nothing. */
 void gossip_look(struct gossip *g);

@@ -207,6 +207,7 @@
     X(stranded, GAUGE, YES, "whether this node is incompatible with the existing members, and so serves no clients") \
     X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id, group, gossip-advertise, refused; or no") \
     X(peers_differing, GAUGE, COUNT, "peers with other values of options that should be equal; ANNEAL NODES names them") \
+    X(cluster_keys, TEXT, NONE, "fingerprints of the keys in cluster-key-file; the first one encrypts") \
     X(time_from, TEXT, NONE, "which clocks decide expiry: majority, own (no other is known), or undecided") \
     X(clock_offset_ms, GAUGE, MILLISECONDS, "by how much this node's clock is ahead of the cluster's time")  \
     X(removes_expired, GAUGE, YES, "whether expired keys are removed; if not, too few clocks are known, and they are only hidden")
@@ -539,6 +540,7 @@ static void take_replication(struct host *h, struct snapshot *s) {
     enum unfit unfit = gossip_unfit(gossip);
     set_text(s->unfit, "%s", unfit_text(unfit == UNFIT_UNANSWERED ? UNFIT_NOT : unfit)->word);
     for (size_t i = 1; i < s->member_count; i++) s->peers_differing += *s->members[i].differs != 0;
+    set_text(s->cluster_keys, "%s", s->members[0].keys.text);
     set_text(s->time_from, "%s", time_from_text(gossip_time_from(gossip)));
     s->clock_offset_ms = s->members[0].clock_offset_ms;
     s->removes_expired = gossip_removes_expired(gossip);

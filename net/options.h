@@ -149,6 +149,8 @@
       "number of parts that the keys are divided into, the same on all nodes; it cannot be changed later")                                           \
     X("region", REGION, CONFIG_STRING, 0, "", 0, 0, "",                                                                                              \
       "region of this node, such as eu or us-east; between regions each write travels once, and not once for each node")                             \
+    X("may-differ", MAY_DIFFER, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST, "", 0, 0, "ask-peers|object-store|users",                                 \
+      "which of ask-peers, object-store and users differ on this node on purpose, so that no node reports it")                                       \
     X("gossip-gone-ms", GOSSIP_GONE_MS, CONFIG_INTEGER, 0, "86400000", 1000, INT64_MAX, "",                                                          \
       "a node that is unreachable for this many milliseconds is declared gone; if it comes back within its grace period, its data are merged")       \
     X("gossip-replaced-ms", GOSSIP_REPLACED_MS, CONFIG_INTEGER, 0, "60000", 1000, INT64_MAX, "",                                                     \

@@ -8,12 +8,16 @@
  * Only holders of the cluster's key are called. */
 #include <stdio.h>
 
+#include "core/version.h"
 #include "gossip/members/state.h"
 
 #define RUNNING_MS_MAX (UINT64_C(1) << 42)
 #define TIE_MS 250
 #define CALL_BEATS 3
-#define STORE_SETTING "object-store" /* is sent last among the options, where older releases skip it */
+/* These are sent last among the options, where older releases skip them. */
+#define STORE_SETTING "store-hash"
+#define VERSION_SETTING "version"
+#define KEYS_SETTING "cluster-keys"
 
 void card_text(struct bytes text, char *out, size_t size) {
     size_t len = text.len < size ? text.len : size - 1;
@@ -37,6 +41,12 @@ static void write_notice(struct wire_writer *w, const struct notice *notice) {
     wire_bytes(w, bytes_str(notice->address));
 }
 
+static void write_setting(struct wire_writer *w, const char *name, const char *value, uint64_t hash) {
+    wire_bytes(w, bytes_str(name));
+    wire_bytes(w, bytes_str(value));
+    wire_u64(w, hash);
+}
+
 void card_write(struct gossip *g, struct wire_writer *w, const struct notice *notice) {
     int64_t running_us = g->now.mono_us - duplicate_started_us(g);
     if (!g->config.home) return;
@@ -48,15 +58,11 @@ void card_write(struct gossip *g, struct wire_writer *w, const struct notice *no
     wire_u64(w, g->duplicate.rival);
     wire_u64(w, g->config.shard_count);
     wire_bytes(w, bytes_str(g->config.cluster_name));
-    wire_u64(w, g->settings.count + 1);
-    for (uint32_t i = 0; i < g->settings.count; i++) {
-        wire_bytes(w, bytes_str(g->settings.at[i].name));
-        wire_bytes(w, bytes_str(g->settings.at[i].value));
-        wire_u64(w, g->settings.at[i].hash);
-    }
-    wire_bytes(w, bytes_str(STORE_SETTING));
-    wire_bytes(w, (struct bytes){0});
-    wire_u64(w, g->config.store);
+    wire_u64(w, g->settings.count + (g->config.setting ? 3 : 1));
+    for (const struct setting *s = g->settings.at; s < g->settings.at + g->settings.count; s++) write_setting(w, s->name, s->value, s->hash);
+    write_setting(w, STORE_SETTING, "", g->config.store);
+    if (g->config.setting) write_setting(w, VERSION_SETTING, ANNEAL_VERSION, 0);
+    if (g->config.setting) write_setting(w, KEYS_SETTING, keyring_fingerprints(&g->config.keys).text, 0);
     write_notice(w, notice);
     label_write(g, w);
 }
@@ -82,6 +88,10 @@ static void read_settings(struct wire_reader *r, struct card *out) {
         if (strcmp(s.name, STORE_SETTING) == 0) {
             out->tells_store = true;
             out->store = s.hash;
+        } else if (strcmp(s.name, VERSION_SETTING) == 0) {
+            card_text(bytes_str(s.value), out->process.version, sizeof out->process.version);
+        } else if (strcmp(s.name, KEYS_SETTING) == 0) {
+            memcpy(out->process.keys, s.value, sizeof s.value);
         } else if (out->setting_count < GOSSIP_SETTINGS_MAX) {
             out->settings[out->setting_count++] = s;
         }

@@ -30,6 +30,7 @@ struct process {
     int64_t started_us; /* by this node's monotonic clock */
     uint64_t home;      /* see gossip_config.home */
     uint64_t flags;
+    char version[16], keys[CARD_TEXT_MAX]; /* see member_info */
 };
 
 struct card {

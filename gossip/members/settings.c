@@ -2,6 +2,8 @@
  * operator changes them on one node after the other. The log file and gossip_members report each difference. */
 #include <stdio.h>
 
+#include "core/text.h"
+#include "core/version.h"
 #include "gossip/members/state.h"
 #include "lattice/values/hash.h"
 
@@ -17,7 +19,7 @@ static bool read_own(struct gossip *g) {
         changed = true;
         s->hash = hash;
         snprintf(s->name, sizeof s->name, "%s", name);
-        card_text(buf_bytes(&value), s->value, sizeof s->value);
+        card_text(text_take_until(&(struct bytes){value.data, value.len}, 0), s->value, sizeof s->value);
         if (i == g->settings.count) g->settings.count++;
     }
     buf_fini(&value);
@@ -27,7 +29,8 @@ static bool read_own(struct gossip *g) {
 void settings_tick(struct gossip *g) {
     if (!g->config.setting || g->now.mono_us < g->settings.next_us) return;
     g->settings.next_us = g->now.mono_us + g->config.heartbeat_ms * MS / 2;
-    if (!read_own(g)) return;
+    if (!read_own(g) && !g->settings.has_news) return;
+    g->settings.has_news = false;
     for (uint32_t i = 0; i < g->member_count; i++) {
         members_note_change(g, g->members[i]); /* changes are resent for a while */
         if (g->members[i]->up) members_send(g, g->members[i], true);
@@ -39,7 +42,10 @@ static void compare(struct gossip *g, struct member *m, uint32_t at, const struc
     bool differs = ours->hash != theirs->hash, differed = m->differs >> at & 1;
     if (differs == differed) return;
     m->differs ^= 1U << at;
-    if (differs)
+    if (differs && strcmp(ours->value, theirs->value) == 0)
+        member_note(g, m, "member %s and this node differ in the details of %s \"%s\": they should be the same on all nodes",
+                    member_name(m).text, ours->name, ours->value);
+    else if (differs)
         member_note(g, m, "member %s has %s \"%s\", and this node has \"%s\": it should be the same on all nodes", member_name(m).text,
                     ours->name, theirs->value, ours->value);
     else
@@ -53,9 +59,24 @@ void settings_compare(struct gossip *g, struct member *m, const struct card *car
 }
 
 void settings_info(const struct gossip *g, const struct member *m, struct member_info *out) {
-    uint32_t differs = member_counts(m) ? m->differs : 0;
+    uint32_t differs = m && member_counts(m) ? m->differs : 0;
+    snprintf(out->version, sizeof out->version, "%s", m ? m->process.version : ANNEAL_VERSION);
+    snprintf(out->keys.text, sizeof out->keys.text, "%s", m ? m->process.keys : keyring_fingerprints(&g->config.keys).text);
     size_t len = 0;
     for (uint32_t i = 0; i < g->settings.count && len < sizeof out->differs; i++)
         if (differs >> i & 1)
             len += (size_t)snprintf(out->differs + len, sizeof out->differs - len, "%s%s", len ? "," : "", g->settings.at[i].name);
+}
+
+void gossip_each_glance(struct gossip *g, void (*visit)(void *arg, const struct member_info *m), void *arg) {
+    pthread_mutex_lock(&g->lock);
+    for (uint32_t i = 0; i <= g->member_count; i++) {
+        const struct member *m = i ? g->members[i - 1] : NULL;
+        struct member_info info = {.id = m ? m->id : g->config.self, .status = m ? member_status_of(g, m) : MEMBER_SELF};
+        address_show(m ? m->address : g->config.address, info.address);
+        time_info(g, m, &info);
+        settings_info(g, m, &info);
+        if (info.status <= MEMBER_UP) visit(arg, &info);
+    }
+    pthread_mutex_unlock(&g->lock);
 }

@@ -7,12 +7,13 @@
 struct settings {
     struct setting at[GOSSIP_SETTINGS_MAX];
     uint32_t count;
+    bool has_news; /* the cluster keys have changed */
     int64_t next_us;
 };
 
 struct member;
 void settings_tick(struct gossip *g);
 void settings_compare(struct gossip *g, struct member *m, const struct card *card);
-void settings_info(const struct gossip *g, const struct member *m, struct member_info *out);
+void settings_info(const struct gossip *g, const struct member *m, struct member_info *out); /* NULL: this node */
 
 #endif

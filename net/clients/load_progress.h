@@ -12,6 +12,7 @@ struct load_progress {
     _Atomic(const char *) source; /* NULL: nothing is being read */
     _Atomic uint64_t loaded_bytes, total_bytes;
     _Atomic int64_t began_us;
+    atomic_bool awaits_store; /* its requests fail */
     int64_t logged_us;
 };
 

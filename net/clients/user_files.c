@@ -150,13 +150,16 @@ static bool read_users(struct reading *r, struct buf *error) {
     return good;
 }
 
-bool user_files_load(struct host *h, struct session *by, struct buf *error) {
+static bool load(struct host *h, bool everywhere, struct session *by, struct buf *error) {
     struct reading r = {.host = h};
     bool good = read_users(&r, error);
-    if (good) accounts_replace(h, &r.users, by, by);
+    if (good) accounts_replace(h, &r.users, everywhere, by);
     users_fini(&r.users);
     return good;
 }
+
+bool user_files_load(struct host *h, struct session *by, struct buf *error) { return load(h, by, by, error); }
+bool user_files_reload(struct host *h, struct buf *error) { return load(h, true, NULL, error); }
 
 bool user_files_check(struct host *h, struct buf *error) {
     struct reading r = {.host = h};

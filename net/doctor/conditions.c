@@ -1,7 +1,9 @@
 #include "net/doctor/conditions.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
+#include "core/text.h"
 #include "gossip/members/node_name.h"
 #include "gossip/replication/behind.h"
 #include "gossip/replication/file_loads.h"
@@ -20,6 +22,7 @@
 
 #define REGION_LATE_MS 8000
 #define STORE_LATE_MS 5000
+#define CLOCK_WRONG_MS 1000
 #define MEMBERS_NAMED 5U
 
 /* ------------------------------------------------------------------- errors */
@@ -60,6 +63,29 @@ static uint64_t errors_of(const struct checkup *c, const char *code) {
 
 static bool reads_its_data(const struct host *h) { return atomic_load(&h->loading) && !atomic_load(&h->joining); }
 
+static void put_part(const char *before, struct buf *part, struct buf *out) {
+    if (part->len) buf_put_str(out, before);
+    buf_pour(part, out);
+}
+
+void health_put_progress(struct host *h, bool is_syncing, const char *before, struct buf *out) {
+    struct gossip *gossip = h->node->gossip;
+    struct buf part = {0};
+    if (atomic_load(&h->loading)) health_put_remark(h, REMARK_START_WAITS, &part);
+    if (!part.len) load_progress_describe(&h->load_progress, node_now(h->node).mono_us, &part);
+    put_part(before, &part, out);
+    if (is_syncing) buf_put_str(&part, gossip_first_copy(gossip).text);
+    struct join_state join = gossip_join_state(gossip);
+    if (part.len && join.given && !join.answered) buf_put_str(&part, "; no address of join has answered");
+    if (h->upstream) {
+        struct upstream_status upstream;
+        upstream_status(h->upstream, &upstream);
+        if (!upstream.online && upstream.failures) buf_printf(&part, "%s: %s", upstream.address, upstream.last_error);
+    }
+    put_part(before, &part, out);
+    buf_fini(&part);
+}
+
 void find_not_serving(struct checkup *c) {
     struct host *h = c->host;
     bool refuses = atomic_load(&h->loading) || atomic_load(&h->node->refused) || atomic_load(&h->node->leaves) || routing_why_unready(h);
@@ -68,9 +94,22 @@ void find_not_serving(struct checkup *c) {
     c->subject = (uintptr_t)why;
     bool joins = atomic_load(&h->joining) && !atomic_load(&h->node->refused);
     if (joins && gossip_describe_file_load(h->node->gossip, &c->text)) return;
-    struct first_copy copy = joins ? gossip_first_copy(h->node->gossip) : (struct first_copy){0};
-    buf_printf(&c->text, "/readyz says %s%s%s.", why, *copy.text ? ": " : "", copy.text);
+    buf_printf(&c->text, "/readyz says %s", why);
+    health_put_progress(h, joins, ": ", &c->text);
+    buf_put_byte(&c->text, '.');
 }
+
+void find_expired_certificate(struct checkup *c) {
+    int64_t now_s = node_now(c->host->node).wall_ms / 1000, own_s = atomic_load(&c->host->tls_expires_s);
+    int64_t ca_s = atomic_load(&c->host->tls_ca_expires_s);
+    bool is_own = own_s && own_s < now_s;
+    if (is_own || (ca_s && ca_s < now_s))
+        buf_printf(&c->text, "One in %s ended at %s, so new connections fail. Replace the file: anneal-server --init DIR --renew does so "
+                             "for a node's certificate that it has made.",
+                   is_own ? "tls-cert-file" : "tls-ca-cert-file", text_of_time((is_own ? own_s : ca_s) * 1000).text);
+}
+
+void find_unapplied_files(struct checkup *c) { health_put_remark(c->host, REMARK_RELOAD, &c->text); }
 
 static struct keeper_status disk_of(const struct host *h) {
     struct keeper_status status = {0};
@@ -183,6 +222,42 @@ void find_wrong_key(struct checkup *c) {
         buf_put_str(&c->text, "The other nodes reject this one. Give it their cluster-key-file.");
     else if (cannot_decrypt)
         buf_put_str(&c->text, "Another node sends gossip that this one cannot decrypt. Give all nodes the same cluster-key-file.");
+    if (c->text.len) buf_put_str(&c->text, " Compare cluster_keys in INFO.");
+}
+
+struct odd_nodes {
+    struct checkup *checkup;
+    size_t count;
+};
+
+static void note_options(void *arg, const struct member_info *m) {
+    struct odd_nodes *found = arg;
+    if (*m->differs && found->count++ < MEMBERS_NAMED)
+        buf_printf(&found->checkup->text, "The node %s has other %s. ", gossip_node_name(m->id.node, m->address).text, m->differs);
+}
+
+static void note_clock(void *arg, const struct member_info *m) {
+    struct odd_nodes *found = arg;
+    if (m->clock_known && llabs(m->clock_offset_ms) > CLOCK_WRONG_MS && found->count++ < MEMBERS_NAMED)
+        buf_printf(&found->checkup->text, "That of the node %s is %.1f s %s. ", gossip_node_name(m->id.node, m->address).text,
+                   (double)llabs(m->clock_offset_ms) / 1000, m->clock_offset_ms > 0 ? "ahead" : "behind");
+}
+
+static void find_among_nodes(struct checkup *c, void (*note)(void *arg, const struct member_info *m), const char *advice) {
+    struct node *node = c->host->node;
+    struct odd_nodes found = {c, 0};
+    if (gossips(c->host)) gossip_each_glance(node->gossip, note, &found);
+    if (gossips(c->host) && !found.count && node->mesh) gossip_each_glance(node->mesh->gossip, note, &found);
+    if (found.count > MEMBERS_NAMED) buf_printf(&c->text, "So it is on %zu more. ", found.count - MEMBERS_NAMED);
+    if (found.count) buf_put_str(&c->text, advice);
+}
+
+void find_differing_options(struct checkup *c) {
+    find_among_nodes(c, note_options, "Clients then get other results there. The log file has the values. Make them equal, or see may-differ.");
+}
+
+void find_wrong_clock(struct checkup *c) {
+    find_among_nodes(c, note_clock, "TTLs are right only while most clocks agree. Run NTP on all nodes.");
 }
 
 void find_failing_join(struct checkup *c) {

@@ -39,6 +39,7 @@ struct health {
         uint64_t subject;
         struct buf text; /* empty until the condition has lasted long enough */
     } states[KIND_COUNT];
+    struct buf remarks[REMARKS];
 };
 
 static void swap_text(struct health *health, struct state *s, struct buf *text) {
@@ -103,6 +104,18 @@ struct health_counts health_count(const struct host *h) {
     return counts;
 }
 
+void health_remark(const struct host *h, enum remark which, const char *text) {
+    pthread_mutex_lock(&h->health->lock);
+    buf_set(&h->health->remarks[which], bytes_str(text));
+    pthread_mutex_unlock(&h->health->lock);
+}
+
+void health_put_remark(const struct host *h, enum remark which, struct buf *out) {
+    pthread_mutex_lock(&h->health->lock);
+    buf_put_bytes(out, buf_bytes(&h->health->remarks[which]));
+    pthread_mutex_unlock(&h->health->lock);
+}
+
 struct health *health_new(void) {
     struct health *health = mem_zero(1, sizeof *health);
     lock_init(&health->ticking, LOCK_HEALTH_TICKING);
@@ -112,6 +125,7 @@ struct health *health_new(void) {
 
 void health_free(struct health *health) {
     for (size_t i = 0; i < KIND_COUNT; i++) buf_fini(&health->states[i].text);
+    for (size_t i = 0; i < REMARKS; i++) buf_fini(&health->remarks[i]);
     pthread_mutex_destroy(&health->ticking);
     pthread_mutex_destroy(&health->lock);
     mem_free(health);

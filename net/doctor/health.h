@@ -19,9 +19,13 @@
     X(failing_saves, CRITICAL, 2, "This node cannot save its data")                                                                        \
     X(failing_commands, CRITICAL, 0, "Commands keep failing")                                                                              \
     X(refused_clients, CRITICAL, 0, "This node refuses connections")                                                                       \
+    X(expired_certificate, CRITICAL, 0, "A TLS certificate has expired")                                                                   \
+    X(unapplied_files, WARNING, 0, "A reload has not applied all files")                                                                   \
     X(wrong_key, WARNING, 0, "Cluster keys differ")                                                                                        \
     X(failing_join, WARNING, 12, "No address of join leads to another node")                                                               \
     X(members_down, WARNING, 0, "Members are down")                                                                                        \
+    X(differing_options, WARNING, 10, "Options differ that should be equal")                                                               \
+    X(wrong_clock, WARNING, 10, "Clocks differ")                                                                                           \
     X(voters_down, WARNING, 12, "Voters are down")                                                                                         \
     X(waiting_rule, WARNING, 12, "This node's choice of decided keys is not in effect")                                                    \
     X(region_behind, WARNING, 5, "Writes of another region are late")                                                                      \
@@ -44,6 +48,13 @@ void health_free(struct health *health);
 /* Renews the conditions about once a second, and logs those that begin or end. No shard may be locked. Readers call it too, since the main
  * thread is busy while the node loads. */
 void health_tick(struct host *h);
+
+/* Causes that only the code which meets them knows. An empty text ends one. */
+enum remark { REMARK_START_WAITS, REMARK_RELOAD, REMARKS };
+void health_remark(const struct host *h, enum remark which, const char *text);
+void health_put_remark(const struct host *h, enum remark which, struct buf *out);
+/* Appends what a starting node is doing and what keeps it waiting, each with `before` in front. */
+void health_put_progress(struct host *h, bool is_syncing, const char *before, struct buf *out);
 
 struct condition {
     const char *name, *headline;

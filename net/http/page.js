@@ -70,6 +70,8 @@ const page_of = (address, port) => `http://${host(address)}:${port}/`;
 // The port is left out if each node has a host of its own.
 const node_name = (node, hosts, nodes) => (hosts === nodes && hosts > 1 ? host(node.address) : node.address.replace(/@\d+$/, ""));
 
+const version_of = (node) => node.version || "version unknown"; // releases before 0.5.0 do not tell theirs
+
 // Adds to each node what it says of itself, a name, and how it is.
 function describe() {
   state.regions ||= [];
@@ -121,6 +123,7 @@ function put_node(item, node) {
   put(button.children[0], node.name);
   put(button.children[1], condition(node));
   put(button.children[2], figures);
+  put(button.children[3], `${node.id} · ${version_of(node)}`);
   button.setAttribute("aria-label", `${node.name}: ${condition(node)}${figures && ". " + figures}`);
   button.setAttribute("aria-expanded", chosen === node.id);
   button.title = state.nodes.length > FEW ? `${node.name}: ${condition(node)}` : "";
@@ -129,7 +132,7 @@ function put_node(item, node) {
 const unheard_by_chosen = (node) => ((state.byId.get(chosen) || {}).unheard || []).includes(node.id);
 
 function make_node(node) {
-  const button = make("button", { type: "button", "aria-controls": "about" }, make("strong"), make("span", { class: "state" }), make("span"));
+  const button = make("button", { type: "button", "aria-controls": "about" }, make("strong"), make("span", { class: "state" }), make("span"), make("span"));
   button.addEventListener("click", () => {
     chosen = chosen === node.id ? null : node.id;
     show_nodes();
@@ -179,7 +182,8 @@ function show_chosen() {
   $("about").hidden = !node;
   if (!node) return;
   const unheard = node.self ? state.nodes.filter((other) => !other.heard).map((other) => other.name) : (node.unheard || []).map(name_of);
-  const facts = [["Node id", node.id], ["Gossip address", node.address], ["Region", node.region || "none"], ["State", condition(node)]];
+  const facts = [["Node id", node.id], ["Version", version_of(node)], ["Gossip address", node.address], ["Region", node.region || "none"], ["State", condition(node)]];
+  if (node.cluster_keys) facts.push(["Cluster keys", node.cluster_keys.replaceAll(",", ", ")]);
   if (node.port) facts.push(["Client port", node.port]);
   if (node.self || node.told) facts.push(["Reaches", unheard.length ? `all but ${list(unheard, 5)}` : "all others"]);
   if (node.lag_us) facts.push(["Round trip", time(node.lag_us / 1000)]);
@@ -594,14 +598,63 @@ function show_conflicts() {
   each($("conflict-list"), state.conflicts, (conflict) => conflict.number, make_conflict, put_conflict);
 }
 
+// A finding's first sentence names its keys, and the rest is advice. Findings with the same lines, or else the same advice, become one.
+function merge_findings(findings) {
+  const groups = new Map();
+  for (const finding of findings) {
+    const [subject, ...advice] = finding.text.split(/(?<=\.) /), key = finding.lines || advice.join(" ") || subject;
+    const group = groups.get(key) || { key, lines: finding.lines, subjects: [], advice: [] };
+    group.subjects.push(subject);
+    group.advice = [...group.advice.filter((sentence) => !advice.includes(sentence)), ...advice];
+    groups.set(key, group);
+  }
+  return [...groups.values()];
+}
+
 function show_findings() {
+  const merged = merge_findings(state.findings);
   $("doctor").hidden = !state.finding_count;
   if (!state.finding_count) return;
-  put($("finding-count"), `${several(state.finding_count, "finding")} of ANNEAL DOCTOR${state.findings.length ? "" : ", which your user may not run"}`);
-  each($("finding-list"), state.findings, (finding) => state.findings.indexOf(finding), () => make("li", {}, make("p"), make("code")), (item, finding) => {
-    put(item.children[0], finding.text);
+  put($("finding-count"), `${several(merged.length || state.finding_count, "finding")} of ANNEAL DOCTOR${merged.length ? "" : ", which your user may not run"}`);
+  each($("finding-list"), merged, (finding) => finding.key, () => make("li", {}, make("p"), make("code")), (item, finding) => {
+    put(item.children[0], [...finding.subjects, ...finding.advice].join(" "));
     put(item.children[1], finding.lines);
   });
+}
+
+function show_slow() {
+  const entries = state.slow || [];
+  put($("slow-none"), !state.slow ? "Your user needs +slowlog|get to see it." : entries.length ? "" : "No command has been slow.");
+  each($("slow-list"), entries, (entry) => entry.id, (entry) => make("li", {}, make("code", {}, entry.command), make("small")), (item, entry) =>
+    put(item.children[1], `${time(entry.took_us / 1000)} · ${time(Math.max(1000, state.now_ms - entry.at_ms))} ago · ${entry.client}`));
+}
+
+// The summary of ANNEAL KEY, and its lines of name=value fields.
+function show_lookup([summary, ...lines]) {
+  put($("lookup-summary"), summary);
+  $("lookup-nodes").replaceChildren(...lines.map((line) => {
+    const fields = line.split(" ").map((field) => field.split(/=(.*)/s, 2)), { node, address } = Object.fromEntries(fields);
+    const item = make("li", {}, make("strong", {}, address || "This leaf"), address ? make("small", {}, ` ${node}`) : "");
+    put_facts(item, fields.filter(([name]) => name !== "node" && name !== "address"));
+    return item;
+  }));
+}
+
+let lookups = 0;
+async function look_up(event) {
+  event.preventDefault();
+  const number = ++lookups, path = `key.json?name=${encodeURIComponent($("lookup-key").value)}&database=${$("lookup-database").valueAsNumber}`;
+  try {
+    for (let status = 202; status === 202; await new Promise((done) => setTimeout(done, 100))) {
+      const answer = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(5000) });
+      const texts = answer.headers.get("Content-Type") === "application/json" ? await answer.json() : [await answer.text()];
+      if (number !== lookups) return;
+      show_lookup(texts);
+      status = answer.status;
+    }
+  } catch (error) {
+    show_lookup(["This node has not answered. The key's name may be too long for an address: use ANNEAL KEY."]);
+  }
 }
 
 function show_storage() {
@@ -643,9 +696,11 @@ function show() {
   show_ssd();
   show_hot();
   show_conflicts();
+  show_slow();
   show_storage();
+  put($("cluster"), state.cluster ? `· ${state.cluster}` : "");
   put($("who"), state.leaf ? `leaf on port ${state.nodes[0].port}` : `as ${state.nodes[0].name} sees it`);
-  put($("clock"), `up for ${time(state.uptime_ms)}`);
+  put($("clock"), `version ${state.nodes[0].version}, up for ${time(state.uptime_ms)}`);
 }
 
 async function tick() {
@@ -670,6 +725,7 @@ async function watch() {
   }
 }
 
+$("lookup-form").addEventListener("submit", look_up);
 $("leaf-filter").addEventListener("input", show_leaves);
 document.addEventListener("visibilitychange", () => document.hidden || tick());
 watch();

@@ -3,14 +3,15 @@
 #include <sodium.h>
 #include <stdlib.h>
 
-#include "gossip/replication/joining.h"
 #include "net/clients/accounts.h"
 #include "net/clients/login.h"
 #include "net/clients/ready.h"
 #include "net/consensus/destination.h"
+#include "net/doctor/health.h"
 #include "net/http/failover.h"
 #include "net/http/files.h"
 #include "net/http/history.h"
+#include "net/http/lookup.h"
 #include "net/http/prometheus.h"
 #include "net/http/state.h"
 #include "net/options.h"
@@ -21,6 +22,7 @@
 struct site {
     struct host *host;
     struct history *history;
+    struct key_lookup lookup;
     struct buf body;
     struct buf state;
     int64_t state_us;       /* when it was made, */
@@ -36,6 +38,7 @@ struct site *site_new(struct host *h) {
 
 void site_free(struct site *site) {
     history_free(site->history);
+    lookup_fini(&site->lookup);
     buf_fini(&site->body);
     buf_fini(&site->state);
     user_drop(site->state_for);
@@ -67,13 +70,9 @@ static void answer_readiness(struct site *site, const struct site_request *reque
     if (!why) why = consensus_why_unready(site->host);
     if (!why && request->max_lag_ms) why = ready_why_lagging(site->host, max_lag_ms, &lag);
     if (why) out->status = 503;
-    buf_printf(&site->body, "%s\n", why ? why : "ok");
-    size_t before = site->body.len;
-    load_progress_describe(&site->host->load_progress, node_now(site->host->node).mono_us, &site->body);
-    if (site->body.len > before) buf_put_byte(&site->body, '\n');
-    if (!readiness.is_syncing) return;
-    struct first_copy copy = gossip_first_copy(site->host->node->gossip);
-    if (*copy.text) buf_printf(&site->body, "%s\n", copy.text);
+    buf_put_str(&site->body, why ? why : "ok");
+    if (why) health_put_progress(site->host, readiness.is_syncing, "\n", &site->body);
+    buf_put_byte(&site->body, '\n');
 }
 
 /* ------------------------------------------------------------------- pages */
@@ -181,6 +180,9 @@ static void answer_page(struct site *site, const struct site_request *request, s
         answer_state(site, user, out);
     } else if (strcmp(request->path, "/history.json") == 0) {
         answer_history(site, request, out);
+    } else if (strcmp(request->path, "/key.json") == 0) {
+        out->type = "application/json";
+        out->status = lookup_answer(&site->lookup, site->host, request, user, &site->body);
     } else if (strcmp(request->path, "/metrics") == 0) {
         answer_metrics(site, request, out);
     } else if (failover_has_path(request->path)) {

@@ -7,6 +7,7 @@
 #include "lattice/replication/conflicts.h"
 #include "net/clients/hotkeys.h"
 #include "net/clients/host.h"
+#include "net/clients/slowlog.h"
 #include "net/doctor/doctor.h"
 #include "net/doctor/health.h"
 #include "net/slots/group_metrics.h"
@@ -25,6 +26,7 @@
 #include "net/slots/group.h"
 
 #define HOT_SHOWN 10
+#define SLOW_SHOWN 10
 
 static void put_number(const char *name, int64_t value, struct buf *out) {
     json_put_name(name, out);
@@ -58,6 +60,8 @@ static void put_member(const struct member_info *m, struct buf *out) {
     put_text("address", m->address, out);
     put_text("region", m->region, out);
     put_text("state", member_status_text(m->status), out);
+    put_text("version", m->version, out);
+    put_text("cluster_keys", m->keys.text, out);
     if (*m->differs) put_text("differs", m->differs, out);
     put_yes("heard", m->heard, out);
     put_yes("same", m->same, out);
@@ -339,6 +343,30 @@ static void put_conflicts(struct host *h, const struct user *user, struct buf *o
     mem_free(last);
 }
 
+/* ---------------------------------------------------------------- slow log */
+
+static void begin_slow(void *out, uint64_t count) { (void)count, buf_put_str(out, ",\"slow\":["); }
+
+static void put_slow(void *out, const struct slow_command *entry) {
+    struct buf text = {0};
+    for (size_t i = 0; i < entry->arg_count; i++) buf_printf(&text, "%s%.*s", i ? " " : "", (int)entry->args[i].len, (char *)entry->args[i].data);
+    buf_put_byte(&text, 0);
+    begin_item("command", (char *)text.data, out);
+    json_put_name("client", out);
+    json_put_text(buf_bytes(&entry->peer), out);
+    put_number("id", (int64_t)entry->id, out);
+    put_number("at_ms", entry->at_s * 1000, out);
+    put_number("took_us", entry->took_us, out);
+    buf_put_byte(out, '}');
+    buf_fini(&text);
+}
+
+static void put_slow_log(struct host *h, const struct user *user, struct buf *out) {
+    if (!user_may(user, "slowlog|get", NULL, 0)) return;
+    slowlog_each(h->slowlog, SLOW_SHOWN, begin_slow, put_slow, out);
+    buf_put_byte(out, ']');
+}
+
 /* ---------------------------------------------------------------- findings */
 
 static void put_finding(void *out, const char *kind, struct bytes text, struct bytes lines) {
@@ -418,6 +446,7 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     buf_printf(out, "{\"now_ms\":%lld", (long long)now.wall_ms);
     put_number("at_ms", now.mono_us / 1000, out);
     put_number("uptime_ms", (now.mono_us - h->started.mono_us) / 1000, out);
+    if (!h->upstream) put_text("cluster", h->node->cluster_name, out);
     put_yes("loading", atomic_load(&h->loading), out);
     enum unfit unfit = gossip_unfit(h->node->gossip);
     if (unfit > UNFIT_UNANSWERED) put_text("unfit", unfit_text(unfit)->text, out);
@@ -436,6 +465,7 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     put_findings(h, user, out);
     put_hot_keys(h, user, out);
     put_conflicts(h, user, out);
+    put_slow_log(h, user, out);
     put_storage(h, out);
     if (h->node->tier) put_ssd(h->node->tier, out);
     buf_put_byte(out, '}');

@@ -7,6 +7,7 @@
 #include "core/config_posix.h"
 #include "core/log.h"
 #include "core/os_posix.h"
+#include "net/doctor/health.h"
 #include "net/options.h"
 #include "net/node/tier/tier.h"
 #include "net/node/tier/watchdog_posix.h"
@@ -39,6 +40,11 @@ bool archiver_wanted(const struct config *config) {
     return wanted;
 }
 
+void archiver_tell_wait(struct host *h, const char *why) {
+    atomic_store(&h->load_progress.awaits_store, *why);
+    health_remark(h, REMARK_START_WAITS, why);
+}
+
 static void say(void *arg, const char *text) {
     (void)arg;
     log_line(LOG_WARNING, "object store: %s", text);
@@ -54,12 +60,12 @@ bool archiver_read_keys(const struct host *h, const char *cluster, struct keyrin
     return status == STATUS_OK || status == STATUS_ERR_NOT_FOUND;
 }
 
+/* reload_posix.c reports a file that is invalid. */
 static void reread_keys(struct archiver *r) {
     struct keyring keys = {0};
     struct buf why = {0};
     if (config_read_keys(r->host->config, OPTION_OBJECT_STORE_KEY_FILE, KEYRING_OBJECTS, &keys, &why) == STATUS_OK)
         keyring_log_change("object-store-key-file", archive_set_keys(r->archive, &keys), keys.count);
-    if (why.len) log_line(LOG_WARNING, "SIGHUP: the keys of the object store stay as they are: %.*s", (int)why.len, (char *)why.data);
     explicit_bzero(&keys, sizeof keys);
     buf_fini(&why);
 }

@@ -12,6 +12,7 @@ struct archiver_folders {
 };
 
 /* True if the options name an object store. */
+void archiver_tell_wait(struct host *h, const char *why); /* the start waits because of this error; "": it does not */
 bool archiver_wanted(const struct config *config);
 /* `waker` is rung when the store has answered, by any thread. Returns NULL on failure, explained in *error. */
 struct archiver *archiver_open(struct host *host, const char *dir, const char *cluster, const struct archiver_folders *folders,

@@ -2,15 +2,20 @@
  * start gets from the kernel: a path that cannot be written, and a port that two options share. */
 #include "net/main/check_posix.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <limits.h>
 #include <netdb.h>
+#include <pwd.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "core/access_posix.h"
 #include "core/os_posix.h"
 #include "core/text.h"
+#include "lattice/storage/level.h"
 #include "net/clients/user_files.h"
 #include "net/leaf/driver_posix.h"
 #include "net/main/archiver_posix.h"
@@ -22,6 +27,9 @@
 #include "net/tls/client_openssl.h"
 #include "net/tls/context_openssl.h"
 #include "net/tls/tls.h"
+#include "persist/decided/raft_log_file.h"
+#include "persist/disk/journal.h"
+#include "persist/disk/keeper_files.h"
 
 static unsigned warnings, errors;
 
@@ -56,17 +64,60 @@ static bool check_path(struct app *a, int option, bool (*has_access)(const char 
     return good;
 }
 
-/* A start as root leaves files that the service's user cannot open. */
-static bool check_dir(struct app *a) {
-    struct buf path = {0};
-    config_string(a->config, OPTION_DIR, &path);
-    buf_printf(&path, "/node-id%c", 0);
-    bool good = check_path(a, OPTION_DIR, access_to_dir);
-    if (good && !access_to_file((char *)path.data, true))
-        good = BUF_FAIL(&a->error, "cannot open %s: %s", (char *)path.data, strerror(errno));
-    buf_fini(&path);
+/* --------------------------------------------------------------- stored data */
+
+static bool holds_data(const char *name) {
+    static const char *const beginnings[] = {"node-id", KEEPER_LOG, KEEPER_CHECKPOINT, RAFT_LOG_FILE, "anneal-ssd"};
+    for (size_t i = 0; i < sizeof beginnings / sizeof *beginnings; i++)
+        if (text_starts_with(bytes_str(name), beginnings[i])) return true;
+    return !strcmp(name, ".");
+}
+
+static bool each_data_file(struct app *a, int option, bool (*check)(struct app *a, const char *dir, const char *path)) {
+    char *dir = option_text(a, option), path[PATH_MAX];
+    DIR *entries = opendir(dir);
+    bool good = entries || errno != EACCES || check(a, dir, dir);
+    for (const struct dirent *entry; good && entries && (entry = readdir(entries));)
+        if (holds_data(entry->d_name) && snprintf(path, sizeof path, "%s/%s", dir, entry->d_name) < PATH_MAX) good = check(a, dir, path);
+    if (entries) closedir(entries);
+    mem_free(dir);
     return good;
 }
+
+/* A start as root leaves files that the service's user cannot open. */
+static bool check_owner(struct app *a, const char *dir, const char *path) {
+    struct stat file;
+    if (stat(path, &file) != 0 || access(path, R_OK | W_OK) == 0 || errno != EACCES) return true;
+    const struct passwd *self = getpwuid(geteuid());
+    buf_printf(&a->error, "cannot open %s: Permission denied. Its owner is uid %u, and its mode %03o. ", path, file.st_uid, file.st_mode & 0777);
+    if (file.st_uid == geteuid()) return BUF_FAIL(&a->error, "To fix that: chmod -R u+rwX %s", dir);
+    return self ? BUF_FAIL(&a->error, "To fix that: chown -R %s %s", self->pw_name, dir) : BUF_FAIL(&a->error, "To fix that: chown -R %u %s", geteuid(), dir);
+}
+
+bool check_owners(struct app *a) { return each_data_file(a, OPTION_DIR, check_owner) && each_data_file(a, OPTION_SSD_DIR, check_owner); }
+
+/* Reads the file's first record, which is nearly always its header. */
+static bool check_header(struct app *a, const char *dir, const char *path) {
+    char start[JOURNAL_HEADER_BYTES + 400] = {0}, *cluster = option_text(a, OPTION_CLUSTER_NAME);
+    const char *header = start + JOURNAL_HEADER_BYTES;
+    struct buf own = {0};
+    FILE *file = fopen(path, "re");
+    bool was_read = file && fread(start, 1, sizeof start - 1, file) && strchr(header, '\n') && text_has(bytes_str(header), " shards\n");
+    unsigned level = was_read ? keeper_header_level(bytes_str(header)) : 0;
+    buf_printf(&own, KEEPER_HEADER, level, cluster, (unsigned)config_integer(a->config, OPTION_SHARDS));
+    bool good = !level || (level <= LEVEL_HIGHEST && text_take_prefix(&(struct bytes){(const uint8_t *)header, strlen(header)}, buf_bytes(&own)));
+    if (level > LEVEL_HIGHEST)
+        buf_printf(&a->error, "%s has format level %u, which needs a newer release", path, level);
+    else if (!good)
+        buf_printf(&a->error, "the files in %s are of \"%.*s\": set cluster-name and shards to that, or use an empty dir", dir,
+                   (int)strcspn(header, "\n"), header);
+    if (file) fclose(file);
+    buf_fini(&own);
+    mem_free(cluster);
+    return good;
+}
+
+/* ------------------------------------------------------------- certificates */
 
 static bool check_certificates(struct app *a) {
     SSL_CTX *context = tls_context_new(a->config, &a->error);
@@ -140,7 +191,7 @@ static void check_member(struct app *a, struct peer_ports *gossip) {
     report(a, leaf_is_not_meant(a));
     report(a, peering_check(a, gossip));
     report(a, start_check(a));
-    report(a, check_dir(a));
+    report(a, check_owners(a) && check_path(a, OPTION_DIR, access_to_dir) && each_data_file(a, OPTION_DIR, check_header));
     report(a, ssd_check(a) && check_path(a, OPTION_SSD_DIR, access_to_dir));
     report(a, !archiver_wanted(a->config) || archiver_check(a->config, &a->error));
 }

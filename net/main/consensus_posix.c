@@ -47,19 +47,21 @@ static int64_t (*const steps[VOTING_PARTS])(void *) = {step_voter, step_decider,
 /* ------------------------------------------------------------------ opening */
 
 struct patience {
+    struct host *host;
     struct bell bell;
     bool (*is_interrupted)(void *arg);
     void *arg;
 };
 
-static bool waits(struct patience *p) {
+static bool waits(struct patience *p, const struct raft_backup *store) {
+    archiver_tell_wait(p->host, store->why);
     bell_sleep(&p->bell, SETTLE_US);
     return !p->is_interrupted(p->arg);
 }
 
 static bool put(struct raft_backup *home, uint32_t number, struct buf *body, struct patience *p) {
     while (!raft_backup_put(home, &(struct raft_backup_generation){0}, number, body))
-        if (!waits(p)) return false;
+        if (!waits(p, home)) return false;
     return true;
 }
 
@@ -73,7 +75,7 @@ static bool copy_objects(struct app *a, struct raft_backup *past, struct raft_ba
         r->allows_loss = config_bool(a->host.config, OPTION_RESTORE_ALLOW_LOSS);
         is_done = raft_backup_read(past, r);
         if (!r->batches.len) {
-            goes_on = is_done || waits(p);
+            goes_on = is_done || waits(p, past);
             continue;
         }
         bool can_join = raft_backup_has_batches(buf_bytes(&body)) && raft_backup_has_batches(buf_bytes(&r->batches));
@@ -114,10 +116,11 @@ static bool copy_past(struct app *a, struct patience *p) {
 }
 
 static bool restore_past(struct app *a, bool (*is_interrupted)(void *arg), void *arg) {
-    struct patience p = {.is_interrupted = is_interrupted, .arg = arg};
+    struct patience p = {&a->host, .is_interrupted = is_interrupted, .arg = arg};
     char *from = option_text(a, OPTION_RESTORE_FROM);
     bell_init(&p.bell);
     bool is_done = !*from || copy_past(a, &p);
+    archiver_tell_wait(&a->host, "");
     bell_fini(&p.bell);
     mem_free(from);
     return is_done;

@@ -229,6 +229,8 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
         archiver_follow_options(d->archiver);
         int64_t due_us = archive_step(archive, node_now(d->host->node)), now_us = node_now(d->host->node).mono_us;
         archive_status(archive, now_us, &status);
+        if (status.failures > before.failures || status.read_objects > before.read_objects)
+            archiver_tell_wait(d->host, status.failures > before.failures ? status.why : "");
         if (status.phase == ARCHIVE_STOPPED) {
             buf_printf(error, "object store: %s", status.why);
             return false;
@@ -332,6 +334,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
         node_finish_load(host->node, error)) {
         room_end_replay(&host->node->room);
         load_progress_end(&host->load_progress);
+        archiver_tell_wait(host, "");
         marker_files_end_warm(&config.disk, d->keeper, config.logs || config_integer(host->config, OPTION_SAVE));
         if (thread_start(&d->thread, run, d)) return d;
         buf_put_str(error, "cannot start a thread");

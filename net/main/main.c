@@ -23,10 +23,12 @@
 #include "net/clients/user_files.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/renames.h"
+#include "net/init/init_posix.h"
 #include "net/main/check_posix.h"
 #include "net/main/from_redis_posix.h"
 #include "net/doctor/doctor.h"
 #include "net/doctor/health.h"
+#include "net/main/status_posix.h"
 #include "net/node/defrag.h"
 #include "net/main/listeners_posix.h"
 #include "net/main/durable_posix.h"
@@ -64,6 +66,7 @@
 /* Prints the error and ends the process, without closing what is open. */
 static int complain(struct app *a) {
     logfile_last_error(buf_bytes(&a->error));
+    status_tell(buf_bytes(&a->error));
     _exit(1);
 }
 
@@ -101,6 +104,7 @@ static int help(struct app *a) {
            "  anneal-server                                             one node, for clients on this machine\n"
            "  anneal-server --port 6380 --dir b --join 127.0.0.1:16379  a second node, which joins the first\n"
            "  anneal-server --port 6381 --upstream 127.0.0.1:6379       a leaf, which keeps copies of what its clients read\n"
+           "  anneal-server --init DIR eu=HOST us=HOST ap=HOST          write the files of a secure cluster; see --init --help\n"
            "  anneal-server --backup FILE redis://host:port             back up the cluster of that node\n"
            "  anneal-server --restore FILE redis://host:port            write a backup into a cluster\n"
            "  anneal-server --check-config FILE [--name value ...]      check options and their files, without starting\n"
@@ -140,8 +144,9 @@ static int print_list(struct app *a, void (*write_list)(struct buf *out)) {
 static bool load_options(struct app *a, int argc, char **argv) {
     if (argc > 1 && strncmp(argv[1], "--", 2) != 0) a->config_file = argv[1];
     int first = a->config_file ? 2 : 1;
-    return config_load_all(a->config, a->config_file, argc - first, argv + first, &a->error) == STATUS_OK &&
-           renames_read(a->config, &a->renames, &a->error);
+    a->argc = argc - first;
+    a->argv = argv + first;
+    return config_load_all(a->config, a->config_file, a->argc, a->argv, &a->error) == STATUS_OK && renames_read(a->config, &a->renames, &a->error);
 }
 
 /* ---------------------------------------------------------------- running */
@@ -302,7 +307,7 @@ static bool announce(struct app *a, const char *pidfile) {
     bool written = *pidfile && daemon_write_pid(pidfile, &why) == STATUS_OK;
     if (why.len) log_line(LOG_WARNING, "%.*s", (int)why.len, (char *)why.data);
     why.len = 0;
-    if (is_supervised(a) && daemon_notify(&why) != STATUS_OK) log_line(LOG_WARNING, "%.*s", (int)why.len, (char *)why.data);
+    if (is_supervised(a) && daemon_notify(bytes_str("READY=1"), &why) != STATUS_OK) log_line(LOG_WARNING, "%.*s", (int)why.len, (char *)why.data);
     buf_fini(&why);
     if (config_bool(a->config, OPTION_DAEMONIZE)) logfile_flush();
     daemon_ready();
@@ -335,6 +340,7 @@ static int serve(struct app *a, int signals) {
         write_guards_count_peers(&a->host);
         doctor_tick(&a->host);
     }
+    status_thread_close(a->status);
     log_line(LOG_NOTICE, "stopping: disconnecting clients, then sending the last writes to peers");
     a->store_deadline_us = stop_store_deadline_us(a);
     if (a->web) web_close(a->web); /* first, so that load balancers send no more clients */
@@ -369,11 +375,12 @@ static void close_host(struct app *a) {
 
 static int run_member(struct app *a, int signals) {
     struct peering_names names;
-    if (!leaf_is_not_meant(a)) return complain(a);
+    if (!leaf_is_not_meant(a) || !check_owners(a)) return complain(a);
     if (!peering_open(a) || !start_node(a) || !ssd_threads_open(a) || !peering_names_open(a, &names)) return complain(a);
     if (!listeners_fit_clients(a) || !open_clients(a) || !open_web(a) || !ssd_threads_start(a)) return complain(a);
     struct reloader *reloader = reloader_open(a);
     if (!reloader) return complain(a);
+    if (is_supervised(a)) a->status = status_thread_open(&a->host);
     if (!load(a, signals)) return is_interrupted(&signals) ? give_up(a) : complain(a);
     int code = serve(a, signals);
     reloader_close(reloader);
@@ -393,6 +400,7 @@ static void serve_as_leaf(struct app *a, struct leaf_driver *driver, int signals
     log_tls_ports(a);
     bool has_pidfile = announce(a, pidfile);
     while (leaf_driver_run(driver, signals)) doctor_tick(&a->host);
+    status_thread_close(a->status);
     log_line(LOG_NOTICE, "stopping: waiting for the last replies, then disconnecting clients");
     if (a->web) web_close(a->web);
     int64_t end_us = node_now(a->node).mono_us + LAST_REPLIES_US;
@@ -411,6 +419,7 @@ static int run_leaf(struct app *a, int signals) {
     struct leaf_driver *driver = leaf_driver_open(&a->host, &a->error);
     struct reloader *reloader = driver ? reloader_open(a) : NULL;
     if (!reloader) return complain(a);
+    if (is_supervised(a)) a->status = status_thread_open(&a->host);
     serve_as_leaf(a, driver, signals);
     reloader_close(reloader);
     clients_free(a->clients);
@@ -429,6 +438,7 @@ static void disable_huge_pages(void) {
 }
 
 static int run_node(struct app *a) {
+    reloader_note_options(a);
     if (config_bool(a->config, OPTION_DAEMONIZE) && !is_supervised(a) && daemon_start(&a->error) != STATUS_OK) return complain(a);
     if (!logfile_open(a->config, &a->error)) return complain(a);
     options_log_doubts(a->config, a->config_file);
@@ -453,6 +463,7 @@ static int run_main(int argc, char **argv) {
     if (argc == 2 && !strcmp(argv[1], "--metrics")) return print_list(&a, metrics_list_markdown);
     if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return print_list(&a, put_version);
     config_know_memory(a.config, os_memory_bytes);
+    if (argc > 1 && !strcmp(argv[1], "--init")) init_run(a.config, argc - 2, argv + 2);
     if (backup_tool_is_meant(argc, argv)) return backup_tool_run(a.config, argc, argv);
     bool only_checks = check_take_flag(&argc, argv);
     if (!load_options(&a, argc, argv)) return complain(&a);

@@ -8,6 +8,7 @@
 struct reloader;
 
 /* SIGHUP must be blocked in all threads. Needs the node and the host. Returns NULL if no thread can be started. */
+void reloader_note_options(struct app *app); /* call it before any option is changed */
 struct reloader *reloader_open(struct app *app);
 void reloader_close(struct reloader *r);
 

@@ -88,6 +88,7 @@ static bool ask_once(struct caller *c, struct store_request *r) {
 static bool ask(void *self, struct store_request *r) {
     struct caller *c = self;
     while (ask_once(c, r)) {
+        archiver_tell_wait(c->site_watch->config.host, is_failure(r) ? r->why : "");
         if (!is_failure(r)) return true;
         if (c->give_up_us != INT64_MAX) return false;
         if (!c->has_complained)

@@ -8,7 +8,7 @@
 #include "net/main/archiver_posix.h"
 
 struct site_watch_config {
-    const struct host *host;
+    struct host *host;
     const char *dir;
     bool has_data; /* `dir` has data */
     bool (*is_interrupted)(void *arg);

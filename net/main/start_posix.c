@@ -8,6 +8,7 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "core/os_posix.h"
+#include "net/clients/accounts.h"
 #include "net/node/defrag.h"
 
 bool is_loopback(const char *host) {
@@ -41,13 +42,31 @@ static void on_note(void *arg, const char *text) {
     log_line(LOG_NOTICE, "%s", text);
 }
 
-static const char *setting(void *arg, uint32_t index, struct buf *value) {
-    static const enum option equal[] = {OPTION_DATABASES,          OPTION_FINAL_DELETES,     OPTION_GOSSIP_GONE_MS,
-                                        OPTION_GOSSIP_REPLACED_MS, OPTION_RETIRE_AFTER_MS,   OPTION_ACL_REPLICATE,
-                                        OPTION_DECIDED_KEYS,       OPTION_DECIDED_DATABASES, OPTION_CACHE_KEYS};
-    if (index >= sizeof equal / sizeof *equal) return NULL;
-    config_text(((struct app *)arg)->config, (int)equal[index], value);
-    return option_table[equal[index]].name;
+static void put_store(const struct app *a, int option, struct buf *out) {
+    config_text(a->config, option, out);
+    while (out->len && out->data[out->len - 1] == '/') out->len--;
+}
+
+static const char *setting(void *app, uint32_t index, struct buf *value) {
+    static const enum option equal[] = {OPTION_DATABASES,          OPTION_FINAL_DELETES,     OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS,
+                                        OPTION_RETIRE_AFTER_MS,    OPTION_ACL_REPLICATE,     OPTION_DECIDED_KEYS,   OPTION_DECIDED_DATABASES,
+                                        OPTION_CACHE_KEYS,         OPTION_ASK_PEERS,         OPTION_OBJECT_STORE,   OPTION_USER};
+    struct app *a = app;
+    char *spared = option_text(a, OPTION_MAY_DIFFER);
+    const char *name = NULL;
+    for (size_t i = 0; !name && i < sizeof equal / sizeof *equal; i++) {
+        const char *next = equal[i] == OPTION_USER ? "users" : option_table[equal[i]].name;
+        if (strstr(spared, next) || index--) continue;
+        name = next;
+        if (equal[i] == OPTION_USER)
+            users_put_summary(&a->host.accounts->users, value);
+        else if (equal[i] == OPTION_OBJECT_STORE)
+            put_store(a, OPTION_OBJECT_STORE, value);
+        else
+            config_text(a->config, (int)equal[i], value);
+    }
+    mem_free(spared);
+    return name;
 }
 
 /* If the system has no boot id, each process gets a different home. */
@@ -108,11 +127,10 @@ uint32_t start_thread_count(const struct app *a) {
 
 /* 0: the option is empty. */
 static uint64_t hash_of_store(struct app *a, int option) {
-    char *url = option_text(a, option);
-    size_t len = strlen(url);
-    while (len && url[len - 1] == '/') len--;
-    uint64_t hash = len ? hash_content(bytes_of(url, len), 0) | 1 : 0;
-    mem_free(url);
+    struct buf url = {0};
+    put_store(a, option, &url);
+    uint64_t hash = url.len ? hash_content(buf_bytes(&url), 0) | 1 : 0;
+    buf_fini(&url);
     return hash;
 }
 

@@ -12,6 +12,9 @@ struct app {
     struct config *config;
     struct renames *renames;
     const char *config_file; /* NULL: none */
+    int argc;                /* the options of the command line */
+    char **argv;
+    uint64_t loaded[OPTION_COUNT]; /* hashes of the options as they were read, for a reload */
     struct node *node;
     struct host host;
     struct replicator *replicator; /* NULL on a leaf */
@@ -22,6 +25,7 @@ struct app {
     struct durable *durable;
     struct ssd_threads *ssd; /* NULL: there is no ssd-dir */
     struct importer *importer;
+    struct status_thread *status;        /* NULL: systemd does not listen */
     struct slots_threads *slots;         /* NULL: this node is in no group */
     struct consensus_threads *consensus; /* NULL: this node is not a voter */
     struct stepper *rule_thread, *leaves_thread;

@@ -1,9 +1,12 @@
 #include "net/users/users.h"
 
 #include <assert.h>
+#include <sodium.h>
 
 #include "core/locks.h"
 #include "core/mem.h"
+
+#define SUMMARY_BYTES 100U
 
 struct account *account_keep(struct account *a) {
     atomic_fetch_add(&a->references, 1);
@@ -38,6 +41,7 @@ void users_init(struct users *u) {
 }
 
 void users_fini(struct users *u) {
+    buf_fini(&u->summary);
     account_drop(u->fallback);
     users_free_list(u->accounts, u->count);
     pthread_mutex_destroy(&u->lock);
@@ -84,6 +88,28 @@ void users_free_list(struct account **list, size_t count) {
     mem_free(list);
 }
 
+static void summarise(struct users *u) {
+    struct buf all = {0};
+    uint8_t hash[crypto_generichash_BYTES_MIN];
+    for (size_t i = 0; i < u->count; i++) {
+        struct bytes name = u->accounts[i]->name;
+        if (u->summary.len < SUMMARY_BYTES) buf_printf(&u->summary, "%s%.*s", i ? " " : "", (int)name.len, (const char *)name.data);
+        buf_printf(&all, "\n%.*s", (int)name.len, (const char *)name.data);
+        user_put(u->accounts[i]->user, USER_ALL_PARTS, &all);
+    }
+    crypto_generichash(hash, sizeof hash, all.data, all.len, NULL, 0);
+    buf_put_byte(&u->summary, 0);
+    buf_put(&u->summary, hash, sizeof hash);
+    buf_fini(&all);
+}
+
+void users_put_summary(struct users *u, struct buf *out) {
+    pthread_mutex_lock(&u->lock);
+    if (!u->summary.len) summarise(u);
+    buf_put_bytes(out, buf_bytes(&u->summary));
+    pthread_mutex_unlock(&u->lock);
+}
+
 /* A debt that was run up under another rate must not outlast a change of the limit. */
 static void refill(struct account *a, const struct user *before, const struct user *now) {
     if (before->limits[LIMIT_REQUESTS] != now->limits[LIMIT_REQUESTS]) atomic_store(&a->requests.full_ns, 0);
@@ -101,6 +127,7 @@ struct account *users_set(struct users *u, struct bytes name, struct user *user)
     struct account *a = account_keep(u->accounts[at]);
     struct user *before = atomic_exchange(&a->user, user);
     if (before) refill(a, before, user);
+    buf_fini(&u->summary);
     pthread_mutex_unlock(&u->lock);
     user_drop(before);
     return a;
@@ -111,6 +138,7 @@ void users_delete(struct users *u, struct account *a) {
     pthread_mutex_lock(&u->lock);
     if (a == u->fallback || !find(u, a->name, &at) || u->accounts[at] != a) assert(false);
     memmove(&u->accounts[at], &u->accounts[at + 1], (--u->count - at) * sizeof(struct account *));
+    buf_fini(&u->summary);
     atomic_store(&a->is_deleted, true);
     struct user *before = atomic_exchange(&a->user, user_new(false));
     pthread_mutex_unlock(&u->lock);

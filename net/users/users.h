@@ -30,6 +30,7 @@ struct users {
     struct account **accounts; /* in the order of their names */
     size_t count;
     struct account *fallback; /* "default", which is never deleted */
+    struct buf summary;       /* empty after a change */
 };
 
 /* There is one user at first, who needs no password and may do everything. */
@@ -45,6 +46,8 @@ struct account *users_find(struct users *u, struct bytes name); /* NULL: there i
 struct user *users_user(struct users *u, const struct account *a);
 struct account **users_list(struct users *u, size_t *count);
 void users_free_list(struct account **list, size_t count);
+/* Appends some names, a zero byte, and a hash of all names, rules and passwords. */
+void users_put_summary(struct users *u, struct buf *out);
 
 /* Gives an account its user, and makes the account if it is new. Takes the reference to `user`. Returns a reference to the account. */
 struct account *users_set(struct users *u, struct bytes name, struct user *user);

@@ -204,7 +204,7 @@ static void anneal_nodes(struct call *call) {
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
         const struct voter_status_line *voter = voter_status_find(&raft_status, m[i].id.node);
-        resp_map(call->out, raft_status.count ? 16 : 14);
+        resp_map(call->out, raft_status.count ? 18 : 16);
         put_text(call, "node", id);
         put_text(call, "incarnation", incarnation);
         put_text(call, "address", m[i].address);
@@ -225,6 +225,8 @@ static void anneal_nodes(struct call *call) {
         else resp_null(call->out);
         if (raft_status.count) put_text(call, "voter", voter ? voter->role : "no");
         if (raft_status.count) put_number(call, "voter-lag", voter ? (int64_t)voter->lag : 0);
+        put_text(call, "version", m[i].version);
+        put_text(call, "cluster-keys", m[i].keys.text);
     }
     mem_free(m);
 }

@@ -6,6 +6,7 @@
 #include "core/log.h"
 #include "core/os_posix.h"
 #include "gossip/replication/file_loads.h"
+#include "net/doctor/health.h"
 #include "net/options.h"
 #include "net/routing/destination.h"
 #include "net/routing/forwarding/route.h"
@@ -16,6 +17,11 @@
 #define WARN_US INT64_C(5000000)
 
 static struct gossip *gossip_of(const struct load_peers *p) { return p->host->node->gossip; }
+
+static void tell_wait(const struct load_peers *p, const char *why) {
+    log_line(LOG_WARNING, "%s", why);
+    health_remark(p->host, REMARK_START_WAITS, why);
+}
 
 bool load_peers_gossip(struct load_peers *p) {
     if (!p->is_stopped && !p->meanwhile(p->arg)) p->is_stopped = true;
@@ -68,7 +74,7 @@ static void await_members(struct load_peers *p, bool resumes) {
         if (os_mono_us() < due_us) continue;
         due_us += WARN_US;
         if (!resumes) gossip_tell_file_load(gossip_of(p), FILE_LOAD_NONE);
-        log_line(LOG_WARNING, "the load of Redis's files waits for all members (ANNEAL NODES); ANNEAL FORGET removes one that is lost");
+        tell_wait(p, "the load of Redis's files waits for all members (ANNEAL NODES); ANNEAL FORGET removes one that is lost");
     }
 }
 
@@ -87,7 +93,7 @@ static void await_announcements(struct load_peers *p) {
         if (os_mono_us() >= end_us) return;
         if (os_mono_us() < due_us) continue;
         due_us += WARN_US;
-        log_line(LOG_WARNING, "the load of Redis's files waits for a Raft leader (ANNEAL VOTERS); to skip it, restart without the files");
+        tell_wait(p, "the load of Redis's files waits for a Raft leader (ANNEAL VOTERS); to skip it, restart without the files");
     }
 }
 
