@@ -12,7 +12,8 @@ static inline enum on_leaf command_on_leaf(const struct command *c) {
 }
 
 static inline bool command_may_go_upstream(const struct command *c) {
-    return command_on_leaf(c) == ON_LEAF_COPY || command_on_leaf(c) == ON_LEAF_UPSTREAM;
+    enum on_leaf where = command_on_leaf(c);
+    return where == ON_LEAF_COPY || where == ON_LEAF_UPSTREAM || where == ON_LEAF_BOTH;
 }
 
 /* SUBSCRIBE and its variants run on the leaf, and the member only checks them (net/leaf/subscribing.h). */
