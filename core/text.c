@@ -64,10 +64,14 @@ void text_put_quoted(struct buf *out, struct bytes text) {
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
         const char *letter = c ? strchr(letters, c) : NULL;
-        if (c == '"' || c == '\\') buf_printf(out, "\\%c", c);
-        else if (letter && c != '\v' && c != '\f') buf_printf(out, "\\%c", names[letter - letters]);
-        else if (c < ' ' || c > '~') buf_printf(out, "\\x%02x", c);
-        else buf_put_byte(out, c);
+        if (c == '"' || c == '\\')
+            buf_printf(out, "\\%c", c);
+        else if (letter && c != '\v' && c != '\f')
+            buf_printf(out, "\\%c", names[letter - letters]);
+        else if (c < ' ' || c > '~')
+            buf_printf(out, "\\x%02x", c);
+        else
+            buf_put_byte(out, c);
     }
     buf_put_byte(out, '"');
 }

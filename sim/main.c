@@ -76,6 +76,7 @@ static void on_restart(void *arg, uint32_t node, enum world_change change) {
         return;
     }
     journal_note_end(node);
+    memset(r->watched_keys[node], 0, sizeof r->watched_keys[node]);
     if (r->swarm.stores) r->standings[node].behind = true;
     if (r->swarm.disks || r->swarm.stores) promises_lost(r, node, change);
     if (change != WORLD_DIED) collect(r, node);
@@ -122,6 +123,7 @@ static void run_seed(struct run *r) {
     for (int64_t i = 0; i < r->swarm.ops && !r->failed; i++) {
         levels_act(r, i);
         fitting_look(r);
+        reasons_look(r, (uint64_t)i);
         stopping_acts(r);
         reseating_acts(r);
         client_acts(r);

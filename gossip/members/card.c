@@ -59,7 +59,8 @@ void card_write(struct gossip *g, struct wire_writer *w, const struct notice *no
     wire_u64(w, g->config.shard_count);
     wire_bytes(w, bytes_str(g->config.cluster_name));
     wire_u64(w, g->settings.count + (g->config.setting ? 3 : 1));
-    for (const struct setting *s = g->settings.at; s < g->settings.at + g->settings.count; s++) write_setting(w, s->name, s->value, s->hash);
+    for (const struct setting *s = g->settings.at; s < g->settings.at + g->settings.count; s++)
+        write_setting(w, s->name, s->value, s->hash);
     write_setting(w, STORE_SETTING, "", g->config.store);
     if (g->config.setting) write_setting(w, VERSION_SETTING, ANNEAL_VERSION, 0);
     if (g->config.setting) write_setting(w, KEYS_SETTING, keyring_fingerprints(&g->config.keys).text, 0);

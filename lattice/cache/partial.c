@@ -69,7 +69,8 @@ bool partial_remove(struct shard *shard, struct key_ref ref, enum key_type type,
     if (!partial_is_open(shard, ref.hash, NULL) || !partial_lacks(shard, ref.hash, type, name)) return false;
     lacked_remove(shard, ref.hash, shard_field_hash(shard, type_kind(type), name), name, now_ms);
     struct key *key = shard_key_by_ref(shard, ref);
-    if (key && !key_live(key) && key_is_whole(shard, ref.hash)) key_clear(shard, key, REMOVAL_NONE, now_ms); /* removes the leftover expiry */
+    if (key && !key_live(key) && key_is_whole(shard, ref.hash))
+        key_clear(shard, key, REMOVAL_NONE, now_ms); /* removes the leftover expiry */
     key_may_be_gone(shard, ref.hash, REMOVAL_EMPTIED, now_ms);
     return true;
 }

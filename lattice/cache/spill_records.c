@@ -78,7 +78,8 @@ enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const st
 
 void shard_end_purged(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     struct key *here = shard_key_by_hash(shard, key_hash);
-    if (here && key_live(here) && key_is_whole(shard, key_hash) && key_is_purged(shard, here)) key_clear(shard, here, REMOVAL_PURGED, now_ms);
+    if (here && key_live(here) && key_is_whole(shard, key_hash) && key_is_purged(shard, here))
+        key_clear(shard, here, REMOVAL_PURGED, now_ms);
 }
 
 bool spill_delays_expiry(struct shard *shard, const struct key *key, uint64_t key_hash) {

@@ -50,8 +50,8 @@ static void note_removal(struct shard *shard, const struct key *key, uint64_t ha
     removal_note(shard, hash, reason, due_ms > 0 && due_ms < now_ms ? due_ms : now_ms);
 }
 
-static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause cause, bool is_del,
-                       int64_t now_ms) {
+static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause cause,
+                       bool is_del, int64_t now_ms) {
     note_removal(shard, key, hash, reason, now_ms);
     if (cache_of(shard)->sweep.has_tags && may_be_tagged_collection(shard, key, hash)) cache_of(shard)->sweep.untagged = true;
     bool was_live = key && key_live(key), unseen = key && cache_of(shard)->watched && !key_visible(key, now_ms);
@@ -90,7 +90,8 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
     return !e->sibling_count || e->increment_count || e->siblings->len <= FIXED_TEXT_MAX;
 }
 
-static void evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause if_untimed, int64_t now_ms) {
+static void evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause if_untimed,
+                  int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
     if (shard_level(shard) >= LEVEL_FAR_LINKS &&
         (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers choose their keyspace event by the cause */
@@ -317,6 +318,7 @@ bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason r
     if (!visible && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
     if (visible || evicted || key_has_leftovers(key))
-        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE, visible && shard_level(shard) >= LEVEL_FAR_LINKS, now_ms);
+        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE, visible && shard_level(shard) >= LEVEL_FAR_LINKS,
+                   now_ms);
     return visible;
 }

@@ -47,7 +47,8 @@ void removal_log_free(struct shard *shard) {
 struct removal_stats removal_stats(const struct removal_counts *counts) {
     struct removal_stats stats = {0};
     for (unsigned lane = 0; lane < counts->lanes.count; lane++)
-        for (size_t i = 0; i < REMOVAL_END; i++) stats.of[i] += atomic_load_explicit(lanes_at(&counts->lanes, lane) + i, memory_order_relaxed);
+        for (size_t i = 0; i < REMOVAL_END; i++)
+            stats.of[i] += atomic_load_explicit(lanes_at(&counts->lanes, lane) + i, memory_order_relaxed);
     return stats;
 }
 
@@ -68,14 +69,16 @@ static void add(struct removal_log *log, unsigned class, struct removed_key one,
 }
 
 void removal_note(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms) {
-    if (shard->removal_log && reason) add(shard->removal_log, removal_table[reason].class, (struct removed_key){key_hash, at_ms, .reason = (uint8_t)reason}, 1);
+    if (shard->removal_log && reason)
+        add(shard->removal_log, removal_table[reason].class, (struct removed_key){key_hash, at_ms, .reason = (uint8_t)reason}, 1);
 }
 
 void removal_note_database(struct shard *shard, unsigned database, enum removal_reason reason, int64_t at_ms) {
     uint64_t keys = shard_database_counts(shard, database % DATABASES_MAX).keys;
     for (const struct base *base = shard->bases; database == DATABASES_MAX && base; base = base->next)
         if (!database_is_hidden(base->database)) keys += shard_database_counts(shard, base->database).keys;
-    if (shard->removal_log && keys) add(shard->removal_log, removal_table[reason].class, (struct removed_key){database, at_ms, .reason = (uint8_t)reason}, keys);
+    if (shard->removal_log && keys)
+        add(shard->removal_log, removal_table[reason].class, (struct removed_key){database, at_ms, .reason = (uint8_t)reason}, keys);
 }
 
 /* ------------------------------------------------------------------- merges */

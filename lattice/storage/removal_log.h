@@ -13,12 +13,12 @@
 
 /* X(REASON, name, class, text). HAS_USER reasons also get the command and the user. Each has a metric removed_name. */
 #define REMOVAL_REASONS(X)                                                                                                                 \
-    X(DELETED, deleted, RING_DELETES | HAS_USER, "a command deleted or renamed the key, or gave it a TTL in the past")                    \
-    X(REVOKED, revoked, RING_DELETES | HAS_USER, "a command revoked the key, or deleted it under final-deletes")                          \
-    X(FLUSHED, flushed, RING_DELETES | HAS_USER | OF_DATABASE, "a command flushed the key's database")                                    \
+    X(DELETED, deleted, RING_DELETES | HAS_USER, "a command deleted or renamed the key, or gave it a TTL in the past")                     \
+    X(REVOKED, revoked, RING_DELETES | HAS_USER, "a command revoked the key, or deleted it under final-deletes")                           \
+    X(FLUSHED, flushed, RING_DELETES | HAS_USER | OF_DATABASE, "a command flushed the key's database")                                     \
     X(PURGED, purged, RING_DELETES, "a tag of the key was purged")                                                                         \
-    X(EMPTIED, emptied, RING_ROUTINE | HAS_USER, "a command removed the key's last element")                                              \
-    X(REPLACED, replaced, RING_ROUTINE | HAS_USER, "a command such as COPY or ZUNIONSTORE replaced the key with its result")              \
+    X(EMPTIED, emptied, RING_ROUTINE | HAS_USER, "a command removed the key's last element")                                               \
+    X(REPLACED, replaced, RING_ROUTINE | HAS_USER, "a command such as COPY or ZUNIONSTORE replaced the key with its result")               \
     X(EXPIRED, expired, RING_ROUTINE, "the key's TTL ended, or that of its last field")                                                    \
     X(EXPIRED_EARLY, expired_early, RING_ROUTINE, "the key's TTL ended, and memory was too short to await a peer's refresh")               \
     X(EVICTED, evicted, RING_ROUTINE, "maxmemory-policy evicted the key")                                                                  \
@@ -85,8 +85,8 @@ void removal_is_delete(struct shard *shard, uint64_t key_hash);
 void removal_merge_ends(struct shard *shard, uint32_t origin, uint64_t clock, bool is_replay);
 
 struct removal_history {
-    struct removed_key last;          /* of the key or its database. REMOVAL_NONE: the log has none */
-    int64_t deletes_ms, expiries_ms;  /* the log has forgotten rare removals and deletes, and routine ones, up to these times; or 0 */
+    struct removed_key last;         /* of the key or its database. REMOVAL_NONE: the log has none */
+    int64_t deletes_ms, expiries_ms; /* the log has forgotten rare removals and deletes, and routine ones, up to these times; or 0 */
 };
 struct removal_history removal_history(const struct shard *shard, unsigned database, uint64_t key_hash);
 

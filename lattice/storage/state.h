@@ -94,8 +94,8 @@ struct shard {
     uint64_t lock_count;
 #endif
     uint32_t index;
-    uint32_t reclaims; /* atomic: see shard_count_reclaims */
-    void *allocation;  /* the block that contains the shard */
+    uint32_t reclaims;               /* atomic: see shard_count_reclaims */
+    void *allocation;                /* the block that contains the shard */
     struct removal_log *removal_log; /* NULL: removals are not recorded */
     const struct hooks *hooks;
     struct type_ages *type_ages;

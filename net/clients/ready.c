@@ -31,7 +31,8 @@ static const char *why_unable(struct host *h) {
     if (h->upstream) return ready_silent_ms(h) >= READY_SILENT_MS ? SILENT : upstream_why_unready(h->upstream);
     struct keeper *keeper = h->node->keeper;
     if (atomic_load(&h->loading) && !atomic_load(&h->joining))
-        return atomic_load(&h->load_progress.awaits_store) ? "loading: the node waits for the object store" : "loading: the node is reading the data that it had";
+        return atomic_load(&h->load_progress.awaits_store) ? "loading: the node waits for the object store"
+                                                           : "loading: the node is reading the data that it had";
     enum unfit unfit = gossip_unfit(h->node->gossip);
     if (unfit) return unfit_texts[unfit];
     if (atomic_load(&h->node->refused)) return "refused: the cluster has no place for this node";

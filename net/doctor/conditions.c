@@ -104,8 +104,9 @@ void find_expired_certificate(struct checkup *c) {
     int64_t ca_s = atomic_load(&c->host->tls_ca_expires_s);
     bool is_own = own_s && own_s < now_s;
     if (is_own || (ca_s && ca_s < now_s))
-        buf_printf(&c->text, "One in %s ended at %s, so new connections fail. Replace the file: anneal-server --init DIR --renew does so "
-                             "for a node's certificate that it has made.",
+        buf_printf(&c->text,
+                   "One in %s ended at %s, so new connections fail. Replace the file: anneal-server --init DIR --renew does so "
+                   "for a node's certificate that it has made.",
                    is_own ? "tls-cert-file" : "tls-ca-cert-file", text_of_time((is_own ? own_s : ca_s) * 1000).text);
 }
 
@@ -253,7 +254,8 @@ static void find_among_nodes(struct checkup *c, void (*note)(void *arg, const st
 }
 
 void find_differing_options(struct checkup *c) {
-    find_among_nodes(c, note_options, "Clients then get other results there. The log file has the values. Make them equal, or see may-differ.");
+    find_among_nodes(c, note_options,
+                     "Clients then get other results there. The log file has the values. Make them equal, or see may-differ.");
 }
 
 void find_wrong_clock(struct checkup *c) {

@@ -46,7 +46,8 @@ static bool look(struct lookup *l, bool *belongs) {
     struct node *node = h->node;
     l->is_decided = host_rule(h) && rule_stored_kind(host_rule(h), l->database, l->key) == KEYS_DECIDED;
     pthread_mutex_lock(&node->decided.lock);
-    *belongs = l->is_decided ? node->decided.node != NULL : !options_voter_only(h->config) && slot_map_shows(host_slot_map(h), stored_name(l, node));
+    *belongs = l->is_decided ? node->decided.node != NULL
+                             : !options_voter_only(h->config) && slot_map_shows(host_slot_map(h), stored_name(l, node));
     bool has_read = read_facts(l, l->is_decided && *belongs ? node->decided.node : node, &l->facts);
     pthread_mutex_unlock(&node->decided.lock);
     return has_read;

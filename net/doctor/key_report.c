@@ -41,7 +41,8 @@ struct key_report *key_report_begin(struct host *h, unsigned database, struct by
 
 bool key_report_is_done(struct key_report *r) {
     bool has_all = true;
-    for (size_t i = 0; i < 2 && r->asked[i].gossip; i++) has_all &= gossip_inquiry_collect(r->asked[i].gossip, r->asked[i].inquiry, &r->answers);
+    for (size_t i = 0; i < 2 && r->asked[i].gossip; i++)
+        has_all &= gossip_inquiry_collect(r->asked[i].gossip, r->asked[i].inquiry, &r->answers);
     return has_all || node_now(r->host->node).mono_us >= r->deadline_us;
 }
 

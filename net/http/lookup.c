@@ -22,13 +22,15 @@ unsigned lookup_answer(struct key_lookup *l, struct host *h, const struct site_r
     int64_t database = 0;
     if (request->database && (!bytes_to_i64(bytes_str(request->database), &database) || database < 0)) database = INT64_MAX;
     if (database >= config_integer(h->config, OPTION_DATABASES)) return say(400, "There is no database with this number.", out);
-    if (!user_may_in(user, "anneal|key", (unsigned)database, key, MAY_READ)) return say(403, "Your user needs +anneal|key, and the right to read this key.", out);
+    if (!user_may_in(user, "anneal|key", (unsigned)database, key, MAY_READ))
+        return say(403, "Your user needs +anneal|key, and the right to read this key.", out);
     if (l->report && node_now(h->node).mono_us > key_report_deadline_us(l->report) + KEPT_US) lookup_fini(l);
     if (!l->report) {
         *l = (struct key_lookup){key_report_begin(h, (unsigned)database, key), .database = database};
         buf_put_bytes(&l->key, key);
     }
-    if (l->database != database || !bytes_equal(buf_bytes(&l->key), key) || !key_report_is_done(l->report)) return say(202, "Asking the nodes.", out);
+    if (l->database != database || !bytes_equal(buf_bytes(&l->key), key) || !key_report_is_done(l->report))
+        return say(202, "Asking the nodes.", out);
     key_report_put(l->report, &texts);
     for (struct unpacker u = {buf_bytes(&texts), false}; unpack_more(&u);) {
         buf_put_byte(out, u.rest.len == texts.len ? '[' : ',');

@@ -44,7 +44,8 @@ static bool extend(X509 *certificate, X509 *issuer, int kind, const char *value)
 static bool fill(X509 *c, X509 *issuer, const struct certificate_request *r) {
     bool is_ca = c == issuer;
     BIGNUM *serial = BN_new();
-    bool good = serial && BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) && BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(c));
+    bool good =
+        serial && BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) && BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(c));
     BN_free(serial);
     return good && X509_set_version(c, X509_VERSION_3) &&
            X509_NAME_add_entry_by_txt(X509_get_subject_name(c), "CN", MBSTRING_UTF8, (const unsigned char *)r->name, -1, -1, 0) &&
@@ -53,8 +54,9 @@ static bool fill(X509 *c, X509 *issuer, const struct certificate_request *r) {
            extend(c, issuer, NID_basic_constraints, is_ca ? "critical,CA:TRUE,pathlen:0" : "critical,CA:FALSE") &&
            extend(c, issuer, NID_key_usage, is_ca ? "critical,keyCertSign,cRLSign" : "critical,digitalSignature") &&
            extend(c, issuer, NID_subject_key_identifier, "hash") &&
-           (is_ca || (extend(c, issuer, NID_authority_key_identifier, "keyid") && extend(c, issuer, NID_ext_key_usage, "serverAuth,clientAuth") &&
-                      extend(c, issuer, NID_subject_alt_name, r->alternative_names)));
+           (is_ca ||
+            (extend(c, issuer, NID_authority_key_identifier, "keyid") && extend(c, issuer, NID_ext_key_usage, "serverAuth,clientAuth") &&
+             extend(c, issuer, NID_subject_alt_name, r->alternative_names)));
 }
 
 bool certificate_make(const struct certificate_request *r, struct buf *out) {
@@ -62,8 +64,8 @@ bool certificate_make(const struct certificate_request *r, struct buf *out) {
     BIO *ca_pem = r->ca.len ? BIO_new_mem_buf(r->ca.data, (int)r->ca.len) : NULL, *pem = BIO_new(BIO_s_mem());
     X509 *certificate = X509_new(), *ca = ca_pem ? PEM_read_bio_X509(ca_pem, NULL, NULL, NULL) : NULL;
     X509 *issuer = r->alternative_names ? ca : certificate;
-    bool is_signed = key && ca_key && certificate && issuer && X509_set_pubkey(certificate, key) && X509_check_private_key(issuer, ca_key) &&
-                     fill(certificate, issuer, r) && X509_sign(certificate, ca_key, EVP_sha256());
+    bool is_signed = key && ca_key && certificate && issuer && X509_set_pubkey(certificate, key) &&
+                     X509_check_private_key(issuer, ca_key) && fill(certificate, issuer, r) && X509_sign(certificate, ca_key, EVP_sha256());
     bool made = take_pem(pem, is_signed && PEM_write_bio_X509(pem, certificate), out);
     X509_free(certificate);
     X509_free(ca);

@@ -17,7 +17,8 @@
 #include "net/users/user.h"
 
 #define FILE_BYTES_MAX (1U << 20)
-#define CONNECTING " +ping +echo +info +command +select +wait +client|setname +client|setinfo" /* what client libraries send by themselves */
+#define CONNECTING                                                                                                                         \
+    " +ping +echo +info +command +select +wait +client|setname +client|setinfo" /* what client libraries send by themselves */
 
 static const char USAGE[] =
     "Usage: anneal-server --init DIR REGION=HOST[,HOST...] ... [flags]\n\n"
@@ -93,7 +94,8 @@ static struct bytes rules_in(struct bytes acl, struct bytes name) {
     for (text_take_prefix(&acl, bytes_str("\xef\xbb\xbf")); acl.len;) {
         struct bytes line = text_take_line(&acl);
         if (!bytes_is(bytes_take_word(&line), "user") || !bytes_equal(bytes_take_word(&line), name)) continue;
-        for (struct bytes rest = line, word; (word = bytes_take_word(&rest)).len && (bytes_is(word, "on") || strchr("#>", word.data[0]));) line = rest;
+        for (struct bytes rest = line, word; (word = bytes_take_word(&rest)).len && (bytes_is(word, "on") || strchr("#>", word.data[0]));)
+            line = rest;
         return line;
     }
     return (struct bytes){0};
@@ -133,7 +135,9 @@ static bool is_taken(struct bytes name) {
     static const char *const built_in[] = {"default", "admin", "app", "prometheus", "leaf-admin"};
     bool is = exists(path_of("", "users.acl")) && rules_in(content(path_of("", "users.acl")), name).data;
     for (size_t i = 0; i < sizeof built_in / sizeof *built_in; i++) is |= bytes_is(name, built_in[i]);
-    if (is) buf_printf(&plan.error, "a user is named %.*s already. Choose another name, or edit users.acl", (int)name.len, (const char *)name.data);
+    if (is)
+        buf_printf(&plan.error, "a user is named %.*s already. Choose another name, or edit users.acl", (int)name.len,
+                   (const char *)name.data);
     return is;
 }
 
@@ -163,7 +167,8 @@ static void write_users(void) {
 
 static void certify(const char *path, const struct certificate_request *request) {
     struct buf text = {0};
-    need(certificate_make(request, &text) || BUF_FAIL(&plan.error, "cannot make %s: a key or ca.crt is damaged, or ca.key is not that of ca.crt", path));
+    need(certificate_make(request, &text) ||
+         BUF_FAIL(&plan.error, "cannot make %s: a key or ca.crt is damaged, or ca.key is not that of ca.crt", path));
     put(path, buf_bytes(&text));
 }
 
@@ -178,7 +183,8 @@ static void certify_node(struct planned *node) {
     }
     if (!is_due) return;
     buf_printf(&names, "IP:127.0.0.1,DNS:localhost%c", 0);
-    struct certificate_request request = {node->name, (char *)names.data, .ca_key = content(path_of("", "ca.key")), content(path_of("", "ca.crt"))};
+    struct certificate_request request = {node->name, (char *)names.data, .ca_key = content(path_of("", "ca.key")),
+                                          content(path_of("", "ca.crt"))};
     request.key = secret(path_of(node->host, "node.key"), certificate_make_key);
     certify(path_of(node->host, "node.crt"), &request);
     node->has_changed = true;
@@ -220,14 +226,16 @@ static const char *new_cluster_name(void) {
 }
 
 /* Later runs make no key, since the nodes would then not have it. */
-static void write_cluster(struct buf shared[2], const char *name) {
+static void write_cluster(struct bytes members, const char *name) {
+    struct buf leaves = {0};
+    texts_put_leaves(&plan, &leaves);
     if (!exists(path_of("", "nodes"))) put(path_of("", "nodes"), bytes_str(""));
     secret(path_of("", "cluster.key"), make_random);
     secret(path_of("", "store.key"), make_random);
     struct bytes key = secret(path_of("", "ca.key"), certificate_make_key);
     if (!exists(path_of("", "ca.crt"))) certify(path_of("", "ca.crt"), &(struct certificate_request){name, .key = key, .ca_key = key});
-    put(path_of("", "members.conf"), buf_bytes(&shared[ROLE_MEMBER]));
-    put(path_of("", "leaves.conf"), buf_bytes(&shared[ROLE_LEAF]));
+    put(path_of("", "members.conf"), members);
+    put(path_of("", "leaves.conf"), buf_bytes(&leaves));
 }
 
 /* The folder is made only after all checks, so its path is made absolute without it. */
@@ -239,12 +247,13 @@ static void open_folder(const char *dir) {
     plan.dir = (char *)path.data;
     struct dirent **entries;
     bool is_ours = exists(path_of("", "nodes"));
-    need(is_ours || scandir(plan.dir, &entries, NULL, NULL) <= 2 || BUF_FAIL(&plan.error, "%s has other files. Name a new or empty folder", dir));
+    need(is_ours || scandir(plan.dir, &entries, NULL, NULL) <= 2 ||
+         BUF_FAIL(&plan.error, "%s has other files. Name a new or empty folder", dir));
     need(plan_read_list(&plan, is_ours ? content(path_of("", "nodes")) : bytes_str("")));
 }
 
 void init_run(struct config *config, int argc, char **argv) {
-    struct buf shared[2] = {{0}}, list = {0}, steps = {0};
+    struct buf members = {0}, list = {0}, steps = {0};
     if (!argc || *argv[0] == '-' || strchr(argv[0], '=')) {
         bool is_asked = argc && !strcmp(argv[0], "--help");
         fputs(USAGE, is_asked ? stdout : stderr);
@@ -257,12 +266,12 @@ void init_run(struct config *config, int argc, char **argv) {
     need(plan_read_arguments(&plan, argc - 1, argv + 1) && plan_read_options(&plan, "the command line", buf_bytes(&plan.options)));
     check_users();
     const char *name = new_cluster_name();
-    for (enum role role = ROLE_MEMBER; plan.is_first && role <= ROLE_LEAF; role++) texts_put_shared(&plan, role, name, &shared[role]);
-    need(plan_read_options(&plan, "members.conf", plan.is_first ? buf_bytes(&shared[ROLE_MEMBER]) : content(path_of("", "members.conf"))));
+    if (plan.is_first) texts_put_members(&plan, name, &members);
+    need(plan_read_options(&plan, "members.conf", plan.is_first ? buf_bytes(&members) : content(path_of("", "members.conf"))));
     plan_choose_voters(&plan);
     make_folder(plan.dir);
     need(chmod(plan.dir, 0700) == 0 || BUF_FAIL(&plan.error, "cannot make %s private: %s", plan.dir, strerror(errno)));
-    if (plan.is_first) write_cluster(shared, name);
+    if (plan.is_first) write_cluster(buf_bytes(&members), name);
     write_users();
     for (struct planned *n = plan.nodes; n < plan.nodes + plan.count; n++)
         if (n->role != ROLE_ALIAS) write_host(n);

@@ -33,14 +33,18 @@ static bool add_node(struct plan *p, enum role role, struct bytes name, struct b
     if (name.len >= sizeof n.name || !is_name(n.name))
         return BUF_FAIL(&p->error, "'%s' is not a name of at most 32 letters, digits, dots and dashes", n.name);
     if (host.len >= sizeof n.host || !is_host(n.host))
-        return BUF_FAIL(&p->error, "'%s' is not the IP address or DNS name of a host. Give no port: --tls-port and --gossip-port set those", n.host);
+        return BUF_FAIL(&p->error, "'%s' is not the IP address or DNS name of a host. Give no port: --tls-port and --gossip-port set those",
+                        n.host);
     for (const struct planned *other = p->nodes; other < p->nodes + p->count; other++) {
         bool is_same = other->role == role && !strcmp(other->name, n.name);
         if (!strcasecmp(other->host, n.host))
-            return is_same || BUF_FAIL(&p->error, "%s is listed already, as: %s %s. A host runs one node", n.host, ROLE_WORDS[other->role], other->name);
-        if (is_same && role == ROLE_LEAF) return BUF_FAIL(&p->error, "the leaf %s is at %s already. Give each leaf a name of its own", n.name, other->host);
+            return is_same || BUF_FAIL(&p->error, "%s is listed already, as: %s %s. A host runs one node", n.host, ROLE_WORDS[other->role],
+                                       other->name);
+        if (is_same && role == ROLE_LEAF)
+            return BUF_FAIL(&p->error, "the leaf %s is at %s already. Give each leaf a name of its own", n.name, other->host);
         if (role != ROLE_ALIAS && other->role != ROLE_ALIAS && host_is_local(other->host) != host_is_local(n.host))
-            return BUF_FAIL(&p->error, "%s and %s cannot reach each other, since only one of them is a loopback address", other->host, n.host);
+            return BUF_FAIL(&p->error, "%s and %s cannot reach each other, since only one of them is a loopback address", other->host,
+                            n.host);
     }
     if (p->count == PLAN_NODES_MAX) return BUF_FAIL(&p->error, "there are more than %u hosts", PLAN_NODES_MAX);
     p->nodes[p->count++] = n;
@@ -63,21 +67,24 @@ bool plan_read_list(struct plan *p, struct bytes list) {
 
 void plan_put_list(const struct plan *p, struct buf *out) {
     buf_put_str(out, "# anneal-server --init has written the folders of these hosts. Delete the line of a host that is gone.\n");
-    for (const struct planned *n = p->nodes; n < p->nodes + p->count; n++) buf_printf(out, "%s %s %s\n", ROLE_WORDS[n->role], n->name, n->host);
+    for (const struct planned *n = p->nodes; n < p->nodes + p->count; n++)
+        buf_printf(out, "%s %s %s\n", ROLE_WORDS[n->role], n->name, n->host);
 }
 
 /* ---------------------------------------------------------- the command line */
 
 static bool add_nodes(struct plan *p, enum role role, const char *argument) {
     struct bytes hosts = bytes_str(argument), name = text_take_until(&hosts, '=');
-    if (!hosts.len) return BUF_FAIL(&p->error, "'%s' is not %s", argument, role == ROLE_LEAF ? "NAME=HOST" : "REGION=HOST, as in eu=10.0.0.1");
+    if (!hosts.len)
+        return BUF_FAIL(&p->error, "'%s' is not %s", argument, role == ROLE_LEAF ? "NAME=HOST" : "REGION=HOST, as in eu=10.0.0.1");
     while (hosts.len)
         if (!add_node(p, role, name, text_take_until(&hosts, ','), true)) return false;
     return true;
 }
 
 static bool choose_library(struct plan *p, const char *purpose, const char *name) {
-    if (p->library != libraries) return BUF_FAIL(&p->error, "a cluster has one purpose, since sessions and caches need other eviction policies");
+    if (p->library != libraries)
+        return BUF_FAIL(&p->error, "a cluster has one purpose, since sessions and caches need other eviction policies");
     for (p->library = libraries + 1; p->library->name; p->library++)
         if (!strcmp(p->library->purpose, purpose) && !strcasecmp(p->library->name, name)) return true;
     buf_printf(&p->error, "%s knows no library '%s'. It knows:", purpose, name);
@@ -126,8 +133,9 @@ bool plan_read_arguments(struct plan *p, int argc, char **argv) {
     for (size_t i = 0; i < p->count; i++) has_member |= p->nodes[i].role == ROLE_MEMBER;
     if (good && !has_member) return BUF_FAIL(&p->error, "name the members, as in: anneal-server --init DIR eu=10.0.0.1 us=10.1.0.1");
     if (good && !p->is_first && (p->options.len || p->library != libraries))
-        return BUF_FAIL(&p->error, "this cluster has its purpose and options. To change them, edit members.conf or users.acl in its folder, "
-                                   "and run this command without them");
+        return BUF_FAIL(&p->error,
+                        "this cluster has its purpose and options. To change them, edit members.conf or users.acl in its folder, "
+                        "and run this command without them");
     return good;
 }
 
@@ -137,12 +145,17 @@ bool plan_read_arguments(struct plan *p, int argc, char **argv) {
 static enum status read_nothing(const char *path, struct buf *out, struct buf *error) {
     return (void)path, (void)error, buf_put_str(out, "#"), STATUS_OK;
 }
-static enum status list_nothing(const char *pattern, struct buf *out, struct buf *error) { return (void)pattern, (void)out, (void)error, STATUS_OK; }
+static enum status list_nothing(const char *pattern, struct buf *out, struct buf *error) {
+    return (void)pattern, (void)out, (void)error, STATUS_OK;
+}
 
 bool plan_read_options(struct plan *p, const char *source, struct bytes text) {
     static const struct config_files files = {.read = read_nothing, .list = list_nothing};
     config_know_files(p->config, &files);
-    return config_load_text(p->config, source, text, &p->error) == STATUS_OK;
+    if (config_load_text(p->config, source, text, &p->error) != STATUS_OK) return false;
+    const char *store = config_c_string(p->config, OPTION_OBJECT_STORE);
+    return !*store || (!strncmp(store, "s3://", 5) && store[5]) || !strncmp(store, "file:///", 8) ||
+           BUF_FAIL(&p->error, "object-store must be s3://BUCKET/PREFIX or file:///PATH");
 }
 
 static bool region_has_voter(const struct plan *p, const char *region) {
@@ -156,7 +169,8 @@ void plan_choose_voters(struct plan *p) {
     if (!p->is_first || (!config_is_set(p->config, OPTION_DECIDED_KEYS) && !config_is_set(p->config, OPTION_DECIDED_DATABASES))) return;
     for (int round = 0; round < 2; round++)
         for (struct planned *n = p->nodes; n < p->nodes + p->count; n++) {
-            bool is_wanted = round ? p->voters < VOTERS_WANTED : !region_has_voter(p, n->name) && p->voters < (size_t)option_table[OPTION_VOTERS].most;
+            bool is_wanted =
+                round ? p->voters < VOTERS_WANTED : !region_has_voter(p, n->name) && p->voters < (size_t)option_table[OPTION_VOTERS].most;
             if (n->role != ROLE_MEMBER || n->is_voter || !is_wanted) continue;
             n->is_voter = true;
             p->voters++;

@@ -40,7 +40,8 @@ bool host_is_local(const char *host); /* such a node runs from its folder, witho
 
 /* ------------------------------------------------------------------ texts.c */
 
-void texts_put_shared(const struct plan *p, enum role role, const char *cluster_name, struct buf *out);
+void texts_put_members(const struct plan *p, const char *cluster_name, struct buf *out);
+void texts_put_leaves(const struct plan *p, struct buf *out);
 void texts_put_node(const struct plan *p, const struct planned *node, struct buf *out);
 void texts_put_steps(const struct plan *p, struct buf *out);
 

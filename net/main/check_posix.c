@@ -89,9 +89,11 @@ static bool check_owner(struct app *a, const char *dir, const char *path) {
     struct stat file;
     if (stat(path, &file) != 0 || access(path, R_OK | W_OK) == 0 || errno != EACCES) return true;
     const struct passwd *self = getpwuid(geteuid());
-    buf_printf(&a->error, "cannot open %s: Permission denied. Its owner is uid %u, and its mode %03o. ", path, file.st_uid, file.st_mode & 0777);
+    buf_printf(&a->error, "cannot open %s: Permission denied. Its owner is uid %u, and its mode %03o. ", path, file.st_uid,
+               file.st_mode & 0777);
     if (file.st_uid == geteuid()) return BUF_FAIL(&a->error, "To fix that: chmod -R u+rwX %s", dir);
-    return self ? BUF_FAIL(&a->error, "To fix that: chown -R %s %s", self->pw_name, dir) : BUF_FAIL(&a->error, "To fix that: chown -R %u %s", geteuid(), dir);
+    return self ? BUF_FAIL(&a->error, "To fix that: chown -R %s %s", self->pw_name, dir)
+                : BUF_FAIL(&a->error, "To fix that: chown -R %u %s", geteuid(), dir);
 }
 
 bool check_owners(struct app *a) { return each_data_file(a, OPTION_DIR, check_owner) && each_data_file(a, OPTION_SSD_DIR, check_owner); }
@@ -105,7 +107,8 @@ static bool check_header(struct app *a, const char *dir, const char *path) {
     bool was_read = file && fread(start, 1, sizeof start - 1, file) && strchr(header, '\n') && text_has(bytes_str(header), " shards\n");
     unsigned level = was_read ? keeper_header_level(bytes_str(header)) : 0;
     buf_printf(&own, KEEPER_HEADER, level, cluster, (unsigned)config_integer(a->config, OPTION_SHARDS));
-    bool good = !level || (level <= LEVEL_HIGHEST && text_take_prefix(&(struct bytes){(const uint8_t *)header, strlen(header)}, buf_bytes(&own)));
+    bool good =
+        !level || (level <= LEVEL_HIGHEST && text_take_prefix(&(struct bytes){(const uint8_t *)header, strlen(header)}, buf_bytes(&own)));
     if (level > LEVEL_HIGHEST)
         buf_printf(&a->error, "%s has format level %u, which needs a newer release", path, level);
     else if (!good)

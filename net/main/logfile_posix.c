@@ -168,7 +168,8 @@ void logfile_flush(void) {
 }
 
 void logfile_last_error(struct bytes why) {
-    if (output.path && *output.path) log_line(LOG_WARNING, "the node cannot start: %.*s", (int)why.len, why.len ? (const char *)why.data : "");
+    if (output.path && *output.path)
+        log_line(LOG_WARNING, "the node cannot start: %.*s", (int)why.len, why.len ? (const char *)why.data : "");
     logfile_flush();
     if (has_room(STDERR_FILENO)) fprintf(stderr, "anneal-server: %.*s\n", (int)why.len, why.len ? (const char *)why.data : "");
 }

@@ -20,8 +20,8 @@ struct reloader {
     pthread_t thread;
     atomic_bool stopping;
     bool ends_with_terminal;
-    uint64_t files[OPTION_COUNT];   /* hashes of the content in use, for some options that name a file */
-    struct buf refusals;            /* of the current reload */
+    uint64_t files[OPTION_COUNT]; /* hashes of the content in use, for some options that name a file */
+    struct buf refusals;          /* of the current reload */
 };
 
 /* Logs `why` and frees it, unless it is empty. */
@@ -74,7 +74,8 @@ static void reread_secrets(struct reloader *r) {
         if (result == CONFIG_REREAD_CHANGED) log_line(LOG_NOTICE, "%s has changed", option_table[i].name);
         if (result == CONFIG_REREAD_CHANGED) options_warn(a->config, &name);
         if (result == CONFIG_REREAD_CHANGED && i == OPTION_REQUIREPASS) accounts_follow_password(&a->host, NULL);
-        if (names_file_of_start(i) && hash_of_file(a->config, i) != r->files[i]) buf_put_str(&why, "it has changed, and is read at the next start");
+        if (names_file_of_start(i) && hash_of_file(a->config, i) != r->files[i])
+            buf_put_str(&why, "it has changed, and is read at the next start");
         snprintf(what, sizeof what, "%s stays as it is", option_table[i].name);
         refuse(r, what, &why);
     }
@@ -127,7 +128,8 @@ static void reload(struct reloader *r) {
     buf_printf(&r->refusals, "%s%c", is_whole ? "" : ". The log file says why. Reload again when that is fixed, or restart.", 0);
     health_remark(&r->app->host, REMARK_RELOAD, (char *)r->refusals.data);
     buf_fini(&r->refusals);
-    log_line(LOG_NOTICE, "SIGHUP: the log file was reopened, and %s", is_whole ? "the files of keys and secrets were read" : "some files were not applied");
+    log_line(LOG_NOTICE, "SIGHUP: the log file was reopened, and %s",
+             is_whole ? "the files of keys and secrets were read" : "some files were not applied");
 }
 
 static void *run(void *arg) {

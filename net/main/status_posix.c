@@ -19,7 +19,8 @@ struct status_thread {
 void status_tell(struct bytes text) {
     struct buf message = {0}, ignored = {0};
     buf_put_str(&message, "STATUS=");
-    for (size_t i = 0; i < text.len && i < TEXT_BYTES_MAX; i++) buf_put_byte(&message, text.data[i] < ' ' || text.data[i] > '~' ? ' ' : text.data[i]);
+    for (size_t i = 0; i < text.len && i < TEXT_BYTES_MAX; i++)
+        buf_put_byte(&message, text.data[i] < ' ' || text.data[i] > '~' ? ' ' : text.data[i]);
     if (daemon_notify(buf_bytes(&message), &ignored) != STATUS_OK) buf_fini(&ignored);
     buf_fini(&message);
 }

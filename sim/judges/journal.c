@@ -81,6 +81,11 @@ static uint64_t applied_on(const struct node *node, uint32_t shard, struct repli
     return retired_counter(node->replicas, shard, shard_applied(node->shards[shard]), by);
 }
 
+struct bytes journal_name(const struct mutation *m, const struct node *node) {
+    const struct key *key = m->shard < node->shard_count ? shard_key_by_hash(node->shards[m->shard], m->key) : NULL;
+    return key ? key_name(key) : (struct bytes){0};
+}
+
 bool journal_is_applied(const struct mutation *m, const struct node *node) { return applied_on(node, m->shard, m->by) >= m->counter; }
 
 bool journal_has_all(const struct node *node, uint64_t key) {

@@ -34,6 +34,7 @@ uint32_t journal_count(void);
 const struct mutation *journal_at(uint32_t number);
 const struct mutation *journal_last(uint64_t key);
 #define JOURNAL_EACH(m, key) for (const struct mutation *(m) = journal_last(key); (m); (m) = journal_at((m)->earlier))
+struct bytes journal_name(const struct mutation *m, const struct node *node); /* of its key; empty: this node lacks it */
 bool journal_is_applied(const struct mutation *m, const struct node *node);
 bool journal_has_all(const struct node *node, uint64_t key);
 

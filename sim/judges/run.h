@@ -31,6 +31,7 @@
     X(listings, "lists of keys that were checked on a node with evicted ones")                         \
     X(hot_keys, "keys that stayed because they were used all the time")                                \
     X(expired, "keys removed because they expired")                                                    \
+    X(reasons, "keys that were gone, and whose node knew why")                                         \
     X(flushes, "FLUSHALLs")                                                                            \
     X(bulk, "commands that added to a large collection")                                               \
     X(waits, "WAIT replies checked")                                                                   \
@@ -233,6 +234,14 @@ struct full {
     bool was_crowded; /* the node that evicted a hot key, at that moment */
 };
 
+/* See reasons.c. */
+#define WATCHED_KEYS 8u
+struct watched_key {
+    char name[64];
+    size_t len;     /* 0: none */
+    unsigned looks; /* at which the node had the key */
+};
+
 struct run {
     uint64_t seed;
     struct swarm swarm;
@@ -272,6 +281,7 @@ struct run {
     struct user_story users;
     uint32_t edition_names; /* that publishers have taken */
     struct full full;
+    struct watched_key watched_keys[WORLD_NODES_MAX][WATCHED_KEYS];
     struct traveller traveller;
     uint64_t posted; /* messages of channels */
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
@@ -337,6 +347,9 @@ void name_key(char *out, size_t size, char space, uint64_t number);
 /* Puts the command into argv that reads a whole key of this type, for example GET for "string". Returns the number of its words, or 0
  * if the type is "none". */
 int words_to_read(const char *type, const char *key, const char *argv[5]);
+
+/* reasons.c */
+void reasons_look(struct run *r, uint64_t step);
 
 /* removals.c. Keys are in the database that the node's client has selected. */
 void removals_note(struct run *r, const struct node *node, const struct mutation *m);

@@ -213,6 +213,7 @@ struct node_config node_config_of(struct sim_node *n) {
         .cluster_name = "sim",
         .node_id = n->id,
         .large = (uint32_t)s->large,
+        .removal_bytes = 1 << 20,
         .log_bytes_max = (uint64_t)(s->log_bytes * s->shards),
         .gossip = {GOSSIP_CONFIG_DEFAULT, .transport = links_port(n), .wake = wake, .note = note, .arg = n},
     };

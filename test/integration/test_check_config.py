@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import redis
 
-from servers import SERVER, free_port
+from servers import SERVER, Server, free_port, until
 from test_configuration import client, hang_up, log_of, running
 
 S3 = "object-store s3://bucket\nobject-store-endpoint http://127.0.0.1:{port}\n"
@@ -131,3 +131,19 @@ def test_help_searches_names_texts_and_the_options_of_redis():
     assert "gossip-log-bytes" in run("--help", "repl-backlog-size").stdout
     done = run("--help", "maxmemroy")
     assert done.returncode == 1 and "did you mean maxmemory?" in done.stderr
+
+
+def test_the_check_looks_into_dir(tmp_path):
+    as_user = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.getuid() == 0 else []
+    options = ["--dir", str(tmp_path), "--port", str(port := free_port()), "--shards", "2", "--appendonly", "yes"]
+    node = Server([SERVER, *options], port, tmp_path)
+    until(node.has_loaded)
+    assert redis.Redis(port=port).set("k", 1) and node.stop() == 0 and run("--check-config", *options).returncode == 0
+    for other in ["--shards", "4"], ["--cluster-name", "other"]:
+        done = run("--check-config", *options, *other)
+        assert done.returncode == 1 and "set cluster-name and shards to that" in done.stderr
+    (log,) = tmp_path.glob("anneal-log*")
+    log.chmod(0o400)
+    for flags in ["--check-config"], []:
+        done = run(*flags, *options, before=as_user)
+        assert done.returncode == 1 and f"{log}: Permission denied" in done.stderr and "chmod -R" in done.stderr

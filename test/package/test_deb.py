@@ -3,10 +3,14 @@ import gzip
 import re
 import shutil
 import subprocess
+import sys
 
 import pytest
 
 import bare
+
+sys.path.append(str(bare.ROOT / "test/manual"))
+import pages  # noqa: E402
 
 
 def output(*command):
@@ -36,6 +40,13 @@ def test_the_package_has_the_version_of_its_server(root):
 def test_the_package_has_the_alerts_and_the_grafana_dashboard(root):
     for name in "alerts.yml", "grafana.json":
         assert (root / "usr/share/anneal" / name).read_text() == (bare.ROOT / "net/http" / name).read_text()
+
+
+def test_the_packaged_manual_has_no_dead_link(root):
+    manual = sorted(root.glob("usr/share/doc/anneal/manual/*.md"))
+    assert [path.name for path in manual] == [path.name for path in pages.DOCS]
+    assert [f"{path.name}: {link}" for path in manual for link in pages.broken_links(path)] == []
+    assert "](../../../anneal/alerts.yml)" in manual[0].with_name("monitoring.md").read_text()
 
 
 def test_the_sample_and_the_manual_page_have_each_option(root):

@@ -86,7 +86,7 @@ class Cluster:
         behind = self.late.get(i, 60 if i in self.cut else 0)
         return {"id": self.id(i), "address": f"10.{i % self.regions}.0.{i // self.regions + 1}:16379", "region": PLACES[i % self.regions] if self.regions > 1 else "",
                 "state": "self" if not i else "down" if i in self.down else "up", "heard": i not in self.cut, "same": not behind, "behind": behind,
-                "missing": 0, "lag_us": 900 + 40000 * (i % self.regions > 0), "silent_ms": 95000 if i in self.down else 400, "clock_offset_ms": i % 3}
+                "version": "0.5.0" if i != 2 else "", "missing": 0, "lag_us": 900 + 40000 * (i % self.regions > 0), "silent_ms": 95000 if i in self.down else 400, "clock_offset_ms": i % 3}
 
     def report(self, i):
         return {"http_port": 8001, "port": 6379, "keys": 1200000 + i, "memory": 1500000000 + i * 1000000, "clients": 40 + i % 9,
@@ -107,6 +107,7 @@ class Cluster:
                     ("front-page", 812345, 60), ("session:{8841}", 240000, 11000), ("<img src=x onerror=document.title=1>", 90000, 1), ("rate:10.0.0.7", 0, 64000)]],
                 "conflicts": [conflict(2, "greeting", "string", "", "hallo", "hello"), conflict(1, "user:77", "hash", "city", "Paris", "Rome", "Oslo")],
                 "rss": 2100000000, "buffers": 4000000, "log": True, "log_well": True, "log_bytes": 900000000, "store": "streaming", "store_behind_ms": 430,
+                "cluster": "shop", "slow": [{"id": 1, "command": "KEYS <img src=x> " + "long" * 40, "took_us": 48000, "at_ms": 1797529990000, "client": "10.0.0.7:40112"}],
                 "store_error": "", "health": [], **self.more}
 
 

@@ -62,6 +62,47 @@ def test_a_finding_shows_with_its_lines_until_it_ends():
         browser.until("return !document.body.innerText.includes('ANNEAL DOCTOR')")
 
 
+def test_findings_with_the_same_advice_are_one():
+    with Web(2) as cluster, Browser() as browser:
+        clients = [redis.Redis(port=port) for port in cluster.ports]
+        connected(clients)
+        for prefix in "lock", "mutex", "job:lock":
+            clients[0].set(f"{prefix}:7", "anna", nx=True, ex=600)
+        until(lambda: clients[0].info("doctor")["doctor_findings"] > 1)
+        browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
+        browser.until("return document.getElementById('finding-list').innerText.includes('mutex:')")
+        assert browser.run("return document.querySelectorAll('#finding-list li').length") == 1
+        assert browser.text("#finding-list").count("decided-keys") == 1 and " lock:*" in browser.text("#finding-list")
+        picture(browser, "findings")
+
+
+@pytest.mark.parametrize("name, window", [("lookup", {}), ("lookup-phone", {"width": 360, "height": 740, "phone": True})])
+def test_names_versions_the_slow_log_and_the_lookup_of_a_key(name, window):
+    def look_up(summary):
+        browser.run("const key = document.getElementById('lookup-key'); key.value = arguments[0]; key.focus()", key)
+        browser.press(ENTER)
+        browser.until(f"return document.getElementById('lookup-summary').innerText.includes({summary!r})")
+
+    key = "cart:<img src=x> & é+%" + "x" * 80
+    with Web(2, "--cluster-name", "shop", "--slowlog-log-slower-than", "0") as cluster, Browser(**window) as browser:
+        clients = [redis.Redis(port=port, decode_responses=True) for port in cluster.ports]
+        connected(clients)
+        clients[0].set(key, "apples")
+        browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
+        browser.until("return document.getElementById('slow-list').innerText.includes('<img src=x>')")
+        assert "shop" in browser.text("header") and "version unknown" not in browser.text("#nodes")
+        for node in clients[0].execute_command("ANNEAL", "NODES"):
+            assert f"{node[1]} · {clients[0].info()['anneal_version']}" in browser.text("#nodes")
+        agree(clients)
+        look_up("exists on 2 of 2 nodes")
+        clients[1].delete(key)
+        agree(clients)
+        look_up("(del, by the user default)")
+        assert browser.run("return [document.querySelectorAll('#lookup-nodes > li').length, document.images.length]") == [2, 0]
+        is_shown(browser)
+        picture(browser, name)
+
+
 def test_nodes_separate_differ_and_agree_again():
     with Web(3) as cluster, Browser() as browser:
         clients = [redis.Redis(port=port) for port in cluster.ports]

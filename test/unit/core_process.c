@@ -139,17 +139,17 @@ static void systemd_is_told_at_a_path_or_an_abstract_name(void **state) {
         char said[16];
         int len = sprintf(at.sun_path, "%s%s/file", abstract ? "@" : "", directory), fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0);
         setenv("NOTIFY_SOCKET", at.sun_path, 1);
-        fails(daemon_notify(&error), "cannot tell systemd that the server is ready, at ");
+        fails(daemon_notify(bytes_str("READY=1"), &error), "cannot tell systemd that the server is ready, at ");
         if (abstract) at.sun_path[0] = 0;
         assert_int_equal(bind(fd, (struct sockaddr *)&at, (socklen_t)(offsetof(struct sockaddr_un, sun_path) + (size_t)len)), 0);
-        assert_int_equal(daemon_notify(&error), STATUS_OK);
+        assert_int_equal(daemon_notify(bytes_str("READY=1"), &error), STATUS_OK);
         assert_int_equal(read(fd, said, sizeof said), 7);
         assert_memory_equal(said, "READY=1", 7);
         close(fd);
     }
     buf_printf(&text, "%0108d", 0);
     setenv("NOTIFY_SOCKET", taken(&text), 1);
-    fails(daemon_notify(&error), "NOTIFY_SOCKET has no path of a socket");
+    fails(daemon_notify(bytes_str("READY=1"), &error), "NOTIFY_SOCKET has no path of a socket");
 }
 
 static int report[2];

@@ -100,7 +100,7 @@ static void a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices(
     assert_true(shard_evicted_count(evicts) > 7000);
     assert_int_equal(shard_digest(evicts), shard_digest(deletes));
     before = data_bytes(deletes);
-    while (shard_thin(deletes, hash().hash, now_ms)) assert_in_range(data_bytes(deletes), 0, before);
+    while (shard_thin(deletes, hash().hash, REMOVAL_DELETED, now_ms)) assert_in_range(data_bytes(deletes), 0, before);
     assert_int_equal(shard_key_count(deletes), 0);
     cast_fini(&cast);
 }

@@ -115,7 +115,7 @@ static void counters_are_thinned_and_keep_concurrent_increments(void **state) {
     assert_true(key_is_thick(node[A], stored(A, "h")));
     hincr(B, "h", nth(7));
     int slices = 1;
-    while (shard_thin(node[A], named("h").hash, now)) slices++;
+    while (shard_thin(node[A], named("h").hash, REMOVAL_DELETED, now)) slices++;
     assert_true(slices >= 4);
     assert_false(exists(A, "h"));
     push(A, B);

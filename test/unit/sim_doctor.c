@@ -44,7 +44,8 @@ static void remove_unasked(unsigned index, bool evicts) {
     struct shard *shard = node->shards[node_locate(node, selected ? database_store(selected, bytes_str(key), name) : bytes_str(key), &ref)];
     shard_lock(shard);
     assert_non_null(shard_key_by_ref(shard, ref));
-    (evicts ? key_evict : key_end)(shard, shard_key_by_ref(shard, ref), ref.hash, node_now(node).wall_ms);
+    (evicts ? key_evict : key_end)(shard, shard_key_by_ref(shard, ref), ref.hash, evicts ? REMOVAL_EVICTED : REMOVAL_DELETED,
+                                   node_now(node).wall_ms);
     shard_unlock(shard);
 }
 

@@ -53,6 +53,9 @@ void audit_run(struct call *call) {
     command_own_handler(call->command)(call);
     if (!s) return;
     if (!s->wait.is_audited && (call->out->len == before || call->out->data[before] != '-'))
-        audit_note(call, call->in_script ? ", in a script" : s->for_leaf ? ", for a leaf's client" : s->host->front ? ", on the decided keys" : "");
+        audit_note(call, call->in_script  ? ", in a script"
+                         : s->for_leaf    ? ", for a leaf's client"
+                         : s->host->front ? ", on the decided keys"
+                                          : "");
     s->wait.is_audited = s->wait.parked;
 }

@@ -5,8 +5,9 @@
 
 #include "net/commands/engine/secrets.h"
 
-struct bytes audit_user_rules(const struct call *call, size_t i);  /* hides passwords and their hashes */
-struct bytes audit_key_pattern(const struct call *call, size_t i); /* hides a first argument without a final *, which may be a session's id */
+struct bytes audit_user_rules(const struct call *call, size_t i); /* hides passwords and their hashes */
+struct bytes audit_key_pattern(const struct call *call,
+                               size_t i); /* hides a first argument without a final *, which may be a session's id */
 
 /* command.c puts this function in place of the row's handler, so that other commands pay nothing. It logs a call when that has replied or
  * first waits, unless the reply is an error. */

@@ -33,8 +33,8 @@ extern const struct local_commands copies_commands;
 struct copies;
 static inline struct copies *host_copies(const struct host *h) { return upstream_state(h->upstream, LEAF_COPIES); }
 
-void copies_stats(const struct copies *all, struct copies_stats *out); /* any thread, with any locks held */
-void copies_follow_options(struct copies *all);                        /* any thread, with no shard locked */
+void copies_stats(const struct copies *all, struct copies_stats *out);               /* any thread, with any locks held */
+void copies_follow_options(struct copies *all);                                      /* any thread, with no shard locked */
 void copies_describe(struct copies *all, struct bytes stored_name, struct buf *out); /* for ANNEAL KEY; any thread, with no lock held */
 /* True if a copy is likely to answer this write, by leaf-defer-refresh. It then counts as a read. The client's thread, with no lock held. */
 bool copies_may_refresh(struct copies *all, const struct call *call);

@@ -69,6 +69,13 @@ licence_of() {
     exit 1
 }
 
+# A link to a file that the package lacks becomes its path in the source.
+relink() {
+    sed -E -e 's|\(\.\./http/page\.png\)|(page.png)|g; s,\(\.\./http/(alerts\.yml|grafana\.json)\),(%SHARE%/\1),g' \
+        -e 's|\[([^][]*)\]\(\.\./\.\./([^)#]*)[^)]*\)|\1 (`\2` in the source)|g' \
+        -e 's|\[([^][]*)\]\(\.\./([^)#]*)[^)]*\)|\1 (`net/\2` in the source)|g; s|%SHARE%|../../../anneal|g'
+}
+
 add_documents() {
     put "$doc/copyright" <LICENSE
     {
@@ -81,7 +88,8 @@ add_documents() {
     printf 'anneal (%s) unstable; urgency=medium\n\n  * Release %s. The git history lists its changes.\n\n -- %s  %s\n' \
         "$VERSION" "$VERSION" "$maintainer" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$doc/changelog.gz"
     for file in alerts.yml grafana.json; do put "$root/usr/share/anneal/$file" <"net/http/$file"; done
-    for file in net/docs/*; do put "$doc/manual/${file##*/}" <"$file"; done
+    for file in net/docs/*.png net/http/page.png; do put "$doc/manual/${file##*/}" <"$file"; done
+    for file in net/docs/*.md; do relink <"$file" | put "$doc/manual/${file##*/}"; done
 }
 
 # dpkg-shlibdeps wants to run in a source package.

@@ -115,7 +115,8 @@ static void put_head(struct session *s, const struct forward_options *kind, stru
     const struct command *c = kind->command;
     bool reports = kind->is_reported || forward_gets_reports(s);
     struct bytes renames = reports && c && c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES) ? renames_packed(s) : (struct bytes){0};
-    struct bytes address = s->timing.is_seen || (c && c->audit) ? bytes_str(s->peer) : (struct bytes){0}, rules, user = user_to_send(s, &rules);
+    struct bytes address = s->timing.is_seen || (c && c->audit) ? bytes_str(s->peer) : (struct bytes){0}, rules,
+                 user = user_to_send(s, &rules);
     unsigned flags = flags_of(s, kind, e->tracks) | (renames.len ? FORWARDED_RENAMES : 0U) | (is_untimed(s, kind) ? FORWARDED_UNTIMED : 0U);
     uint8_t *at = pack_at_begin(&e->bytes, 14, address.len + renames.len + user.len + rules.len);
     at = pack_number_at(at, e->sender->number);

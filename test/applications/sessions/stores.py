@@ -2,15 +2,17 @@
 web servers of each region. A machine is a network namespace."""
 import concurrent.futures
 import contextlib
+import functools
 import hashlib
 import http.client
 import pathlib
 import re
 import secrets
 import socket
+import subprocess
+import tempfile
 
 import far
-import pages
 from nodes import Broken, servers, until
 from certificates import Authority
 
@@ -18,8 +20,14 @@ from .libraries import options
 
 REGIONS, MBIT = ("eu", "us", "ap"), 200
 TLS_PORT, HTTPS_PORT = 6380, 8443
-RECIPE = {block.marks["file"]: "\n".join(block.lines) + "\n"
-          for block in pages.split((pages.ROOT / "net/docs/recipe-sessions.md").read_text())[1] if "file" in block.marks}
+
+
+@functools.cache
+def recipe(name):
+    """A file that the recipe's command writes."""
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([servers.SERVER, "--init", folder, "eu=127.0.0.11", "--sessions"], check=True, capture_output=True, timeout=60)
+        return re.sub(r"#\w{64}", "#HASH", pathlib.Path(folder, name).read_text())
 
 
 class Store(far.Regions):
@@ -32,7 +40,7 @@ class Store(far.Regions):
         self.serving, self.password = set(), secrets.token_hex(16)
         self.files = Authority(self.dir)
         self.tls = self.files.context(None)
-        users = RECIPE["users.acl"] + "".join(f"user {library.name} on #HASH {library.acl}\n" for library in libraries)
+        users = recipe("users.acl") + "".join(f"user {library.name} on #HASH {library.acl}\n" for library in libraries)
         self.write("users.acl", users.replace("HASH", hashlib.sha256(self.password.encode()).hexdigest()))
 
     def write(self, name, text):
@@ -76,9 +84,7 @@ class Store(far.Regions):
 class Anneal(Store):
     def __init__(self, libraries, per_region):
         super().__init__(libraries, REGIONS * per_region)
-        self.write("sessions.conf", RECIPE["sessions.conf"])
-        self.write("store.conf", f"object-store file://{self.dir}/store\n")
-        self.write("node.conf", re.sub(r"(?m)^(logfile|pidfile) .*\n", "", RECIPE["eu.conf"]))
+        self.write("node.conf", recipe("members.conf") + f"object-store file://{self.dir}/store\n")
         for name in "cluster.key", "store.key":
             self.write(name, secrets.token_hex(32))
 
@@ -86,6 +92,7 @@ class Anneal(Store):
         host = self.network.host
         own = {"region": self.regions[i], "dir": f"n{i}", "bind": f"127.0.0.1 {host(i)}", "http-bind": host(i), "gossip-bind": host(i),
                "join": ",".join(map(host, self.nodes)), "tls-cert-file": "server.crt", "tls-key-file": "server.key",
+               "aclfile": "users.acl", "cluster-key-file": "cluster.key", "object-store-key-file": "store.key",
                "ask-peers": "", "final-deletes": "", **self.options,
                "voter": "yes" if "decided-keys" in self.options and i < len(REGIONS) else "no"}
         words = [word for name, value in own.items() for word in ("--" + name, value)]

@@ -1,0 +1,160 @@
+"""anneal-server --init: its files make a secure cluster, later runs add to it, and bad input writes nothing."""
+import contextlib
+import os
+import pathlib
+import re
+import signal
+import subprocess
+
+import pytest
+import redis
+from servers import PATIENCE, ROOT, SERVER, free_port, until
+
+EU, US, AP, SITE = (f"127.0.0.{n}" for n in (11, 12, 13, 21))
+
+
+def init(folder, *words, code=0):
+    done = subprocess.run([SERVER, "--init", folder, *map(str, words)], capture_output=True, text=True, timeout=60)
+    assert done.returncode == code, done.stderr
+    return done.stderr if code else done.stdout
+
+
+def contents(folder):
+    return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def changed(before, after):
+    return {name for name in before if before[name] != after.get(name)}
+
+
+class Written(contextlib.ExitStack):
+    """A cluster on this machine, whose nodes start by the commands that --init prints."""
+
+    def __init__(self, folder, *words):
+        super().__init__()
+        self.folder, self.port = folder, free_port()
+        self.steps = init(folder, *words, "--tls-port", self.port, "--http-tls-port", free_port(), "--gossip-port", free_port(),
+                          "--threads", 1, "--shards", 8)
+
+    def follow(self, steps):
+        for host, path in ((match[2], match[1]) for match in re.finditer(r"(?m)^ +anneal-server (\S+/([\d.]+)/anneal.conf) &$", steps)):
+            process = self.enter_context(subprocess.Popen(["timeout", "-k", "5", "600", SERVER, path]))
+            self.callback(process.send_signal, signal.SIGINT)
+            self.callback(lambda host=host: print((self.folder / host / "anneal.log").read_text()))
+        for path in re.findall(r"kill -HUP \$\(cat (\S+)\)", steps):
+            os.kill(int(pathlib.Path(path).read_text()), signal.SIGHUP)
+
+    def client(self, host, user="admin"):
+        def answers():
+            with contextlib.suppress(redis.RedisError):
+                return client.ping() and client.info().get("upstream_state", "online") == "online"
+
+        client = redis.Redis(host, self.port, username=user, password=(self.folder / f"{user}.password").read_text(), ssl=True,
+                             ssl_ca_certs=str(self.folder / "ca.crt"), decode_responses=True, socket_timeout=20 * PATIENCE)
+        until(answers, 60)
+        return client
+
+
+@pytest.mark.long
+def test_a_cluster_starts_grows_and_gets_new_certificates(tmp_path):
+    def certificate(client):
+        client.connection_pool.disconnect()
+        connection = client.connection_pool.get_connection("PING")
+        client.connection_pool.release(connection)
+        return connection._sock.getpeercert()["serialNumber"]
+
+    with Written(tmp_path / "shop", f"eu={EU}", f"us={US}", "--sessions", "express", "--object-store", f"file://{tmp_path}/s3") as shop:
+        shop.follow(shop.steps)
+        assert f"rediss://app:$(cat {shop.folder}/app.password)@{US}:{shop.port}" in shop.steps
+        eu, us = shop.client(EU, "app"), shop.client(US, "app")
+        assert eu.set("sess:1", "anna", ex=600) and eu.set("sess:2", "ben", ex=600) and eu.delete("sess:2")
+        until(lambda: us.get("sess:1") == "anna" and not us.get("sess:2"))
+        for refused in eu.flushall, lambda: eu.get("orders:1"):
+            with pytest.raises(redis.exceptions.NoPermissionError):
+                refused()
+        with pytest.raises(redis.AuthenticationError):
+            redis.Redis(EU, shop.port, ssl=True, ssl_ca_certs=str(shop.folder / "ca.crt")).get("sess:1")
+
+        shop.follow(init(shop.folder, f"ap={AP}", "--leaf", f"site={SITE}", "--user", "reader %R~* +get"))
+        assert shop.client(SITE, "app").get("sess:1") == shop.client(AP, "app").get("sess:1") == "anna"
+        assert shop.client(EU, "reader").get("sess:1") == "anna" and not shop.client(AP, "app").set("sess:2", "ben")
+        admin = shop.client(AP)
+        until(lambda: admin.info()["peers_up"] == 2 and admin.info()["peers_differing"] == 0)
+        assert "no findings" in admin.execute_command("ANNEAL", "DOCTOR")
+
+        old = certificate(eu)
+        shop.follow(init(shop.folder, "--renew"))
+        until(lambda: certificate(eu) != old)
+
+
+@pytest.mark.long
+def test_a_library_with_locks_gets_its_voters(tmp_path):
+    with Written(tmp_path / "shop", f"eu={EU},{US}", f"ap={AP}", "--cache", "rails") as shop:
+        shop.follow(shop.steps)
+        admin = shop.client(EU)
+        until(lambda: admin.info("decided")["decided_voters_up"] == 3 and admin.info("decided")["decided_available"], 60)
+        assert "rules=decided" in admin.execute_command("ANNEAL", "KEY", "rails:lock:1")[1]
+
+
+def test_secrets_are_private_and_stay_where_they_belong(tmp_path):
+    steps = init(tmp_path, "eu=10.0.0.1", "us=node.example.org", "ap=[2001:db8::1]", "--leaf", "site=10.9.0.1", "--alias", "lb.example.org")
+    files = contents(tmp_path)
+    assert {path.stat().st_mode & 0o077 for path in [tmp_path, *tmp_path.rglob("*")]} == {0}
+    assert "[2001:db8::1]:6380" in steps and "scp -r" in steps
+    for name in "ca.key", "admin.password", "app.password":
+        assert [other for other in files if files[name] in files[other]] == [name] and files[name].decode() not in steps
+    for name in "cluster.key", "store.key":
+        assert files[name] == files[f"10.0.0.1/{name}"] and f"10.9.0.1/{name}" not in files
+    for host, flag in ("10.0.0.1", "-verify_ip"), ("node.example.org", "-verify_hostname"), ("2001:db8::1", "-verify_ip"):
+        for check in (flag, host), ("-verify_hostname", "lb.example.org"):
+            subprocess.run(["openssl", "verify", "-x509_strict", "-purpose", "sslserver", *check, "-CAfile", tmp_path / "ca.crt",
+                            tmp_path / host / "node.crt"], check=True, timeout=60)
+
+
+def test_later_runs_overwrite_no_secret_and_no_edit(tmp_path):
+    init(tmp_path, "eu=10.0.0.1", "us=10.1.0.1")
+    with open(tmp_path / "10.0.0.1/anneal.conf", "a") as file:
+        file.write("maxmemory 1gb\n")
+    before = contents(tmp_path)
+    assert "No file has changed" in init(tmp_path, "eu=10.0.0.1") and contents(tmp_path) == before
+    steps = init(tmp_path, "eu=10.0.0.2")
+    assert changed(before, contents(tmp_path)) == {"nodes"} and re.findall(r"scp -r \S+ (\S+):", steps) == ["10.0.0.2"]
+    before = contents(tmp_path)
+    init(tmp_path, "--renew")
+    assert changed(before, contents(tmp_path)) == {f"{host}/node.crt" for host in ("10.0.0.1", "10.0.0.2", "10.1.0.1")}
+    (tmp_path / "members.conf").write_bytes(b"\xef\xbb\xbf" + before["members.conf"].replace(b"\n", b"\r\n") + b"timeout 60")
+    assert init(tmp_path).count("scp -r") == 3 and (tmp_path / "10.1.0.1/members.conf").read_text().endswith("timeout 60")
+    assert "has its purpose" in init(tmp_path, "--cache", code=1)
+    (tmp_path / "cluster.key").unlink()
+    assert "cluster.key" in init(tmp_path, "ap=10.2.0.1", code=1) and not (tmp_path / "cluster.key").exists()
+
+
+@pytest.mark.parametrize("words, complaint", [
+    ([], "name the members"), (["10.0.0.1"], "REGION=HOST"), (["eu=10.0.0.1:6379"], "Give no port"), (["eu=../x"], "DNS name"),
+    (["e u=10.0.0.1"], "not a name"), (["eu=10.0.0.1", "us=10.0.0.1"], "one node"), (["eu=10.0.0.1", "us=localhost"], "cannot reach"),
+    (["eu=10.0.0.1", "--sessions", "expres"], "express django"), (["eu=10.0.0.1", "--sessions", "--cache"], "one purpose"),
+    (["eu=10.0.0.1", "--maxmemroy", "1gb"], "did you mean"), (["eu=10.0.0.1", "--object-store"], "needs a value"),
+    (["eu=10.0.0.1", "--object-store", "my-bucket"], "s3://"), (["eu=10.0.0.1", "--user", "x +nothing"], "nothing"),
+    (["eu=10.0.0.1", "--leaf", "app=10.0.0.2"], "named app"),
+])
+def test_bad_input_gets_an_error_and_writes_nothing(tmp_path, words, complaint):
+    assert complaint in init(tmp_path / "new", *words, code=1)
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_folder_with_other_files_is_refused(tmp_path):
+    (tmp_path / "cluster.key").write_text("mine")
+    assert "has other files" in init(tmp_path, "eu=10.0.0.1", code=1) and contents(tmp_path) == {"cluster.key": b"mine"}
+
+
+@pytest.mark.parametrize("flag, page", [("--sessions", "sessions"), ("--cache", "cache-libraries")])
+def test_each_library_gets_its_row_of_the_manual(tmp_path, flag, page):
+    text = pathlib.Path(ROOT, f"net/docs/{page}.md").read_text()
+    names = re.findall(r"`([\w-]+)`", re.search(r"\[`--init`\]\(.*", text)[0])[1:]
+    rows = [[re.findall(r"`(.+?)`", cell.replace("\\|", "|")) for cell in line.split(" | ")] for line in re.findall(r"(?m)^\| \*\*.*", text)]
+    assert len(names) == len(rows) > 8
+    for name, (_, options, *rest) in zip(names, rows):
+        init(tmp_path / name, "eu=10.0.0.1", flag, name)
+        options += [f"maxmemory-policy {rest.pop(0)[0]}"] if flag == "--cache" else []
+        assert (tmp_path / name / "members.conf").read_text().split("object-store\n")[1].splitlines() == options
+        assert re.search(r"user app on #\w+ (.*) \+ping \+echo", (tmp_path / name / "users.acl").read_text())[1] == rest[0][0]
