@@ -34,6 +34,7 @@ void strays_remove(struct shard *shard, int64_t now_ms) {
         if (!key || !key_is_whole(shard, hash) || !lacks_stream(key) || !has_only_consumers(key)) continue;
         key_each_live(shard, key, remove_consumer, &now_ms);
         key_settle(shard, key, hash, true);
+        key_may_be_gone(shard, hash, REMOVAL_REMAINDER, now_ms);
     }
     buf_fini(noted);
 }

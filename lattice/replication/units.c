@@ -5,6 +5,7 @@
 
 #include "core/hlc.h"
 #include "core/recent.h"
+#include "lattice/storage/removal_log.h"
 
 bool dot_is_our_future(const struct shard *shard, struct dot dot) {
     uint32_t self = shard->config.self;
@@ -239,6 +240,7 @@ static void join(struct shard *shard, const struct parsed *p, const struct unit 
     handle_end_change(shard, &handle);
     if (folds) shard->hooks->folds(shard, false);
     if (handle.element->sibling_count > 1 && u->dots_count) conflict_met(shard, &handle);
+    if (u->increments_count && was_live && !key_live(handle.key)) removal_suspect(shard, u->key_hash); /* a counter was reset */
     shard->hooks->joined(shard, &handle, u->flags & FLAG_UNTIL ? &u->until_ms : NULL);
     handle_settle(shard, &handle, was_live);
     if (made) key_note_partial(shard, u->key_hash);

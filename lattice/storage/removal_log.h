@@ -25,7 +25,7 @@
     X(EVICTED_SSD, evicted_ssd, RING_ROUTINE, "maxmemory-policy evicted the key from the SSD")                                             \
     X(CROWDED_OUT, crowded_out, RING_ROUTINE, "the key was among the oldest when names and counters filled a smaller node")                \
     X(LOST, lost, RING_RARE, "the key's value was evicted here, and no node had it any more")                                              \
-    X(REMAINDER, remainder, RING_RARE, "a concurrent write had left only a part of the evicted key")                                       \
+    X(REMAINDER, remainder, RING_RARE, "a concurrent write had left only a part of the removed key")                                       \
     X(NOT_LOADED, not_loaded, RING_RARE, "the stored data exceeded maxmemory at the start, so the key was dropped")                        \
     X(STALE_FILL, stale_fill, RING_RARE, "cache-keys dropped the key, since its write came late or conflicted with a SET NX")              \
     X(REVOKED_WRITE, revoked_write, RING_RARE, "the key was revoked, so a write that arrived from a peer was removed")                     \

@@ -222,7 +222,10 @@ void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal 
     if (shard_is_whole(shard)) return;
     struct ghost_walk w = only ? ghosts_of(shard, *only) : ghosts_all();
     evicted_notes_may_be_removed(shard, w, removal);
-    for (struct ghost ghost; shard->ghosts.timed && ghosts_next(shard, &w, &ghost);) evicted_expiry_may_be_lost(shard, &ghost, &j, false);
+    for (struct ghost ghost; ghosts_next(shard, &w, &ghost);) {
+        evicted_expiry_may_be_lost(shard, &ghost, &j, false);
+        if (ghost_is_value(&ghost) && ghost_goes(&ghost, &j)) removal_suspect(shard, ghost.key_hash);
+    }
     ghosts_drop_all_if(shard, only, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
 }
 

@@ -21,6 +21,7 @@ struct notices {
     struct reader {
         struct replica_id self; /* of the node */
         uint64_t time_steps;    /* of the node, too */
+        int64_t ticked_ms;      /* when the node last looked for expired keys */
         struct reading {
             uint64_t number; /* 0: the key in this slot was not read */
             uint32_t events, invalidations;
@@ -131,6 +132,9 @@ void notices_act(struct run *r, struct notices *n, uint32_t index, int64_t life_
 void notices_judge(struct run *r, struct notices *n, uint32_t index) {
     if (!world_node(r->world, index) || !r->clients[index].noticer || !visit_reader(r, n, index, 0)) return;
     int64_t now_ms = node_now(world_node(r->world, index)).wall_ms;
+    /* No node ticks while the simulator's client waits. The first tick after that may only begin to read a key's name from the SSD. */
+    bool has_paused = now_ms - n->readers[index].ticked_ms >= PATIENCE_MS;
+    n->readers[index].ticked_ms = now_ms;
     for (uint32_t i = 0; i < NOTICES; i++) {
         struct reading *reading = &n->readers[index].of[i];
         unsigned long long number = reading->number;
@@ -139,7 +143,7 @@ void notices_judge(struct run *r, struct notices *n, uint32_t index) {
         if (reading->events > 1) run_fail(r, index, "a subscriber has heard twice that note:%llu has expired", number);
         if (reading->events && late_ms < 0 && !excuse(EXCUSE_CLOCK_TOLERANCE, late_ms >= -2 * CLOCKS_AGREE_MS))
             run_fail(r, index, "a subscriber has heard early that note:%llu has expired", number);
-        if (reading->judged || late_ms < PATIENCE_MS) continue;
+        if (reading->judged || late_ms < PATIENCE_MS || (has_paused && world_has_ssd(r->world, index))) continue;
         char key[32];
         (void)snprintf(key, sizeof key, "note:%llu", number);
         bool was_evicted = journal_evicted(journal_key(world_node(r->world, index), 0, key));
