@@ -612,9 +612,9 @@ function merge_findings(findings) {
 }
 
 function show_findings() {
-  const merged = merge_findings(state.findings);
   $("doctor").hidden = !state.finding_count;
   if (!state.finding_count) return;
+  const merged = merge_findings(state.findings);
   put($("finding-count"), `${several(merged.length || state.finding_count, "finding")} of ANNEAL DOCTOR${merged.length ? "" : ", which your user may not run"}`);
   each($("finding-list"), merged, (finding) => finding.key, () => make("li", {}, make("p"), make("code")), (item, finding) => {
     put(item.children[0], [...finding.subjects, ...finding.advice].join(" "));
@@ -698,7 +698,7 @@ function show() {
   show_conflicts();
   show_slow();
   show_storage();
-  put($("cluster"), state.cluster ? `· ${state.cluster}` : "");
+  put($("cluster"), state.cluster ? `· cluster ${state.cluster}` : "");
   put($("who"), state.leaf ? `leaf on port ${state.nodes[0].port}` : `as ${state.nodes[0].name} sees it`);
   put($("clock"), `version ${state.nodes[0].version}, up for ${time(state.uptime_ms)}`);
 }

@@ -148,8 +148,7 @@ void texts_put_steps(const struct plan *p, struct buf *out) {
     if (!put_hosts(p, true, out) && !has_changes) buf_put_str(out, "\nNo file has changed.\n");
     if (!host_is_local(first->host))
         buf_printf(out, "\nOpen the port %lld between the members, %lld to applications and leaves, and %lld to monitoring. Run NTP.\n",
-                   port_of(p, OPTION_GOSSIP_PORT), port_of(p, OPTION_TLS_PORT),
-                   port_of(p, OPTION_HTTP_TLS_PORT));
+                   port_of(p, OPTION_GOSSIP_PORT), port_of(p, OPTION_TLS_PORT), port_of(p, OPTION_HTTP_TLS_PORT));
     buf_put_str(out, "\nApplications trust ca.crt, and connect to the nearest node:\n");
     for (const struct planned *n = p->nodes; n < p->nodes + p->count; n++) {
         if (n->role == ROLE_ALIAS) continue;
