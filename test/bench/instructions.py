@@ -106,7 +106,7 @@ def commands_of(binary, name, ports, folder):
 
 def instructions(binary, name, count):
     ports = [servers.free_port() for _ in range(1 + name.endswith(("-PEER", "-LEAF")))]
-    counted = "shard_offer_delta" if name.endswith("-PEER") else "resp_client_data"
+    counted = "read_deltas" if name.endswith("-PEER") else "resp_client_data"
     with tempfile.TemporaryDirectory() as folder:
         commands = commands_of(binary, name, ports, folder)
         commands[0][:0] = ["valgrind", "--tool=callgrind", "--toggle-collect=" + counted, "--callgrind-out-file=build/callgrind." + name]
@@ -118,7 +118,7 @@ def instructions(binary, name, count):
             for process in processes:
                 process.terminate()
         outputs = [process.communicate()[1] for process in processes]
-        return int(re.search(r"Collected : (\d+)", outputs[0])[1])
+        return int(re.search(r"Collected : (\d+)", outputs[0])[1]) or sys.exit(f"{binary} does not call {counted}")
 
 
 for server in sys.argv[1:]:

@@ -1,6 +1,7 @@
 """A leaf of an earlier release on a member of today's program, and the other way round."""
 import groups
 import pytest
+import redis
 from leaves import Leaf, Wire
 from nodes import FIRST_AT_LEVEL_3, LAST, Mixed, release
 from servers import SERVER, agree, connected, until
@@ -87,3 +88,10 @@ def test_a_leaf_keeps_its_copies_and_logouts_on_an_upstream_of_the_other_release
                 assert c.mget("same", session) == [b"%d" % i, None]
                 members[i].execute_command("DEBUG", "GOSSIP", "RESUME")
                 agree(members)
+
+
+def test_an_old_upstream_refuses_anneal_key_and_the_link_stays():
+    with Mixed([release(LAST)]) as cluster, Leaf(cluster.ports) as leaf:
+        with pytest.raises(redis.ResponseError, match="upgrade it"):
+            leaf.client.execute_command("ANNEAL", "KEY", "k")
+        assert leaf.client.set("k", 1)

@@ -75,3 +75,11 @@ def test_wait_and_tokens_cover_the_nodes_of_both_releases(clients):
         assert reader.execute_command("ANNEAL", "AWAIT", writer.execute_command("ANNEAL", "TOKEN"), 0) == 1
         assert int(reader.get("step")) == n
         agree(clients)
+
+
+def test_anneal_key_counts_the_old_nodes_as_silent_and_no_option_seems_to_differ(clients):
+    new = clients[-1]
+    assert clients[0].set("cart", 1)
+    until(lambda: new.execute_command("ANNEAL", "KEY", "cart")[0] == b"The key exists on 2 of 2 nodes. Nodes without an answer: 2.")
+    assert new.delete("cart") and b"(del, by the user default)" in new.execute_command("ANNEAL", "KEY", "cart")[0]
+    assert [client.info("replication")["peers_differing"] for client in clients] == [0] * 4
