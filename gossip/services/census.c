@@ -26,17 +26,6 @@ static void ask(struct gossip *g, const struct census *c, struct member *const *
     transfer_send_some(g, members, (uint32_t)(c->awaited.len / sizeof(uint64_t)), &w);
 }
 
-uint32_t census_members(struct gossip *g, struct member **members, struct buf *nodes) {
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < g->member_count && !atomic_load(&g->paused); i++) {
-        struct member *m = g->members[i];
-        if (!member_is_reached(g, m) || !posts_concern(g, m)) continue;
-        members[count++] = m;
-        node_list_add(nodes, m->id.node);
-    }
-    return count;
-}
-
 enum status gossip_census(struct gossip *g, bool sharded, const struct bytes *channels, size_t count, struct census **out) {
     size_t bytes = count * sizeof *channels;
     for (size_t i = 0; i < count; i++) bytes += channels[i].len;
@@ -45,7 +34,12 @@ enum status gossip_census(struct gossip *g, bool sharded, const struct bytes *ch
     struct member *members[MEMBERS_MAX];
     *c = (struct census){.subscribers = mem_zero(count, sizeof *c->subscribers), .count = count};
     pthread_mutex_lock(&g->lock);
-    census_members(g, members, &c->awaited);
+    for (uint32_t i = 0, asked = 0; i < g->member_count && !atomic_load(&g->paused); i++) {
+        struct member *m = g->members[i];
+        if (!member_is_reached(g, m) || !posts_concern(g, m)) continue;
+        members[asked++] = m;
+        node_list_add(&c->awaited, m->id.node);
+    }
     c->number = rng_next(&g->rng);
     requests_add(&g->services->censuses, c);
     if (c->awaited.len) ask(g, c, members, sharded, channels);

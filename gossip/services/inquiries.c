@@ -20,8 +20,14 @@ struct inquiry *gossip_inquire(struct gossip *g, struct bytes question) {
     struct inquiry *q = mem_zero(1, sizeof *q);
     struct member *members[MEMBERS_MAX];
     struct wire_writer w;
+    uint32_t count = 0;
     pthread_mutex_lock(&g->lock);
-    uint32_t count = census_members(g, members, &q->awaited);
+    for (uint32_t i = 0; i < g->member_count && !atomic_load(&g->paused); i++) {
+        struct member *m = g->members[i];
+        if (!member_is_reached(g, m) || !posts_concern(g, m) || !*m->process.version) continue;
+        members[count++] = m;
+        node_list_add(&q->awaited, m->id.node);
+    }
     q->number = rng_next(&g->rng);
     requests_add(&g->services->inquiries, q);
     if (count) begin(g, &w, MESSAGE_INQUIRY, q->number, question);

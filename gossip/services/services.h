@@ -272,7 +272,6 @@ void name_caches_expire(struct gossip *g, int64_t now_us);
 message_reader key_names_read_question, key_names_read_answer;
 
 /* census.c: subscribers of channels on all nodes. */
-uint32_t census_members(struct gossip *g, struct member **members, struct buf *nodes); /* lists whom to ask, and returns how many */
 message_reader census_read, census_answer_read;
 
 /* inquiries.c: questions of operators. */

@@ -223,7 +223,7 @@ def test_hits_by_tier_add_up_and_only_a_node_with_an_ssd_has_them(tmp_path):
         assert [state(port).get("ssd", {}).get("keys") for port in cluster.http] == [1, None]
         assert ["ssd_hits" in get(port, "/history.json")[2] for port in cluster.http] == [True, False]
         assert [name for name in metrics(cluster.http[1])[0] if "ssd" in name] == ["anneal_mem_queues_ssd_bytes", "anneal_ssd_enabled",
-                                                                                    "anneal_health_failing_ssd"]
+                                                                                    "anneal_removed_evicted_ssd_total", "anneal_health_failing_ssd"]
 
 
 def listed():

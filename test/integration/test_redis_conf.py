@@ -93,7 +93,8 @@ def test_systemd_is_told_when_the_server_is_ready(tmp_path):
         file, port = write(tmp_path, daemonize="yes")  # has no effect under systemd, as in Redis
         p = subprocess.Popen([SERVER, str(file), "--supervised", "systemd"], env={**os.environ, "NOTIFY_SOCKET": str(tmp_path / "notify")})
         try:
-            assert systemd.recv(100) == b"READY=1"
+            while (said := systemd.recv(2000)) != b"READY=1":
+                assert said.startswith(b"STATUS=")
             assert redis.Redis("127.0.0.1", port=port).info("server")["process_id"] == p.pid
         finally:
             p.terminate()

@@ -15,8 +15,8 @@ NEED_NO_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
 CHANGE_ALL_KEYS = {b"flushall", b"flushdb", b"swapdb"}
 TELL_OF_ALL_KEYS = {b"keys", b"scan", b"randomkey", b"dbsize", b"cluster|countkeysinslot", b"cluster|getkeysinslot",
                     b"client|tracking", b"info", b"memory|stats", b"memory|doctor", b"anneal|digest", b"anneal|groups"}
-# These ask for the rights to keys themselves; test/unit/net_users.c shows it.
-ASK_THEMSELVES = {b"purge", b"anneal|hotkeys", b"exec"}
+# These ask for the rights to keys themselves; test/unit/net_users.c and test_key_reports.py show it.
+ASK_THEMSELVES = {b"purge", b"anneal|hotkeys", b"anneal|key", b"exec"}
 CHANGE_THE_NODE = set(b"function|delete function|flush function|kill function|load function|restore script|flush script|kill script|load "
                       b"memory|purge".split())
 USE_NO_KEYS = set(b"""acl|cat acl|genpass acl|whoami anneal|await anneal|lag anneal|nodes anneal|token anneal|voters asking auth

@@ -1,5 +1,6 @@
 /* The monitoring of a node: INFO, /metrics, /state.json and /history.json after known stories, and the limits of the HTTP port. */
 #define _GNU_SOURCE
+#include "core/version.h"
 #include "net/http/json.h"
 #include "net/http/site.h"
 #include "net/http/web.h"
@@ -157,7 +158,8 @@ TEST(peers_are_shown_until_they_have_left) {
     a->ahead_ms = 7000;
     talk_ms(5000);
     assert_like(fields(a, "replication"), "role:master connected_slaves:0 master_repl_offset:0 peers:2 peers_up:2 missing_values:0 conflicts:0 refused:0 "
-                                          "format_level:3 format_level_highest:3 stranded:0 unfit:no peers_differing:0 time_from:majority clock_offset_ms:7000 "
+                                          "format_level:3 format_level_highest:3 stranded:0 unfit:no peers_differing:0 cluster_keys:8bd05ccc "
+                                          "time_from:majority clock_offset_ms:7000 "
                 "removes_expired:1 import_state:none ~ peer0:node=0000000000000002,address=n2,state=up,link=up,ack_us=#,unacked=0,missing=0,region=eu,clock_offset_ms=0 "
                 "peer1:node=0000000000000003,~,clock_offset_ms=0 ");
     assert_true(info(a, "gossip_frames_sent") > 0);
@@ -192,14 +194,14 @@ TEST(the_state_has_all_members_and_what_they_say) {
     talk_ms(4000);
     page("/state.json");
     talk_ms(2000);
-    assert_like(page("/state.json"), "{'now_ms':1700001011000,'at_ms':1011000,'uptime_ms':11000,'loading':false,'paused':false,'missing_values':0,'nodes':["
-        MEMBER(1, "'self','heard':true,'same':true,'behind':0,'missing':0,'lag_us':0,'silent_ms':0,'clock_offset_ms':0,"
+    assert_like(page("/state.json"), "{'now_ms':1700001011000,'at_ms':1011000,'uptime_ms':11000,'cluster':'c','loading':false,'paused':false,'missing_values':0,'nodes':["
+        MEMBER(1, "'self','version':'" ANNEAL_VERSION "','cluster_keys':'8bd05ccc','heard':true,'same':true,'behind':0,'missing':0,'lag_us':0,'silent_ms':0,'clock_offset_ms':0,"
                   "'http_port':0,'port':0,'keys':2,'memory':#,'clients':0,'commands':0,'conflicts':0") ","
-        MEMBER(2, "'up','heard':true,'same':true,'behind':0,'missing':0,'lag_us':#,'silent_ms':#,'clock_offset_ms':0") ","
-        MEMBER(3, "'suspect','heard':false,'same':true,'behind':0,'missing':0,'lag_us':#,'silent_ms':#,'clock_offset_ms':0") "],'views':["
+        MEMBER(2, "'up','version':'','cluster_keys':'','heard':true,'same':true,'behind':0,'missing':0,'lag_us':#,'silent_ms':#,'clock_offset_ms':0") ","
+        MEMBER(3, "'suspect','version':'','cluster_keys':'','heard':false,'same':true,'behind':0,'missing':0,'lag_us':#,'silent_ms':#,'clock_offset_ms':0") "],'views':["
         "{'id':" ID(2) ",'age_ms':#,'http_port':8080,'port':6380,'keys':2,'memory':#,'clients':1,'commands':0,'conflicts':0,'unheard':[" ID(3) "]},"
         "{'id':" ID(3) ",'age_ms':#,'http_port':0,'port':0,'keys':2,'memory':#,'clients':0,'commands':0,'conflicts':0,'unheard':[]}],"
-        "'health':[],'finding_count':0,'findings':[],'hot':[],'conflicts':[],'rss':1572864,'buffers':5}");
+        "'health':[],'finding_count':0,'findings':[],'hot':[],'conflicts':[],'slow':[],'rss':1572864,'buffers':5}");
     clock_us += 499000;
     assert_like(page("/state.json"), "{'now_ms':1700001011000,~");
     clock_us += 1000;
@@ -227,7 +229,7 @@ TEST(the_state_has_conflicts_and_hot_keys) {
     assert_int_equal(info(a, "conflicts"), 2);
     assert_like(page("/state.json"), "~,'conflicts':[{'number':2,'database':3,'type':'string','key':'s','field':'','shown':'short','count':2,'values':["
         "{'node':" ID(2) ",'value':'short','written_ms':1700001002100},{'node':" ID(1) ",'value':'#\xe2\x80\xa6 (121 bytes)','written_ms':1700001002000}]},"
-        "{'number':1,'database':3,'type':'hash','key':'h','field':'f','shown':'new','count':2,'values':[~,'value':'old','written_ms':#}]}],'rss'~");
+        "{'number':1,'database':3,'type':'hash','key':'h','field':'f','shown':'new','count':2,'values':[~,'value':'old','written_ms':#}]}],'slow'~");
     worker_tick(&a->worker);
     for (int i = 0; i < 300; i++) ask(a, "STRLEN s\nSTRLEN s\nHLEN h");
     clock_us += 1000000;
