@@ -90,7 +90,7 @@ static void read_settings(struct wire_reader *r, struct card *out) {
             out->tells_store = true;
             out->store = s.hash;
         } else if (strcmp(s.name, VERSION_SETTING) == 0) {
-            card_text(bytes_str(s.value), out->process.version, sizeof out->process.version);
+            snprintf(out->process.version, sizeof out->process.version, "%.15s", s.value);
         } else if (strcmp(s.name, KEYS_SETTING) == 0) {
             memcpy(out->process.keys, s.value, sizeof s.value);
         } else if (out->setting_count < GOSSIP_SETTINGS_MAX) {

@@ -4,8 +4,9 @@
 #ifndef ANNEAL_GOSSIP_SERVICES_INQUIRIES_H
 #define ANNEAL_GOSSIP_SERVICES_INQUIRIES_H
 
-#include "gossip/gossip.h"
+#include "core/bytes.h"
 
+struct gossip;
 struct inquiry;
 struct inquiry *gossip_inquire(struct gossip *g, struct bytes question);
 /* Moves the new answers to *answers, each as a node id and a text (core/pack.h). Returns true if all nodes have answered. */

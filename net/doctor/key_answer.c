@@ -20,14 +20,15 @@ struct lookup {
     struct bytes key;
     bool is_decided;
     struct key_facts facts;
-    struct buf name, fields, why;
+    uint8_t *name;
+    struct buf fields, why;
 };
 
 static struct bytes stored_name(struct lookup *l, struct node *node) {
     unsigned stored = databases_stored(&node->databases, l->database);
     if (!stored && !database_has_head(l->key)) return l->key;
-    buf_reserve(&l->name, DATABASE_HEAD_BYTES + l->key.len);
-    return database_store(stored, l->key, l->name.data);
+    if (!l->name) l->name = mem_alloc(DATABASE_HEAD_BYTES + l->key.len);
+    return database_store(stored, l->key, l->name);
 }
 
 /* False: a slow script has the shard. */
@@ -143,7 +144,7 @@ void key_answer_write(void *host, struct bytes question, struct buf *out) {
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) pack_number(out, (uint64_t)numbers[i]);
     pack_text(out, buf_bytes(&l.fields));
     pack_text(out, buf_bytes(&l.why));
-    buf_fini(&l.name);
+    mem_free(l.name);
     buf_fini(&l.fields);
     buf_fini(&l.why);
 }

@@ -254,15 +254,16 @@ static void open_folder(const char *dir) {
 
 void init_run(struct config *config, int argc, char **argv) {
     struct buf members = {0}, list = {0}, steps = {0};
-    if (!argc || *argv[0] == '-' || strchr(argv[0], '=')) {
-        bool is_asked = argc && !strcmp(argv[0], "--help");
+    const char *dir = argc ? *argv : "";
+    if (!*dir || *dir == '-' || strchr(dir, '=')) {
+        bool is_asked = !strcmp(dir, "--help");
         fputs(USAGE, is_asked ? stdout : stderr);
         end(!is_asked);
     }
     need(sodium_init() >= 0);
     plan.config = config;
     plan.library = libraries;
-    open_folder(argv[0]);
+    open_folder(dir);
     need(plan_read_arguments(&plan, argc - 1, argv + 1) && plan_read_options(&plan, "the command line", buf_bytes(&plan.options)));
     check_users();
     const char *name = new_cluster_name();

@@ -151,7 +151,7 @@ def test_a_folder_with_other_files_is_refused(tmp_path):
 def test_each_library_gets_its_row_of_the_manual(tmp_path, flag, page):
     text = pathlib.Path(ROOT, f"net/docs/{page}.md").read_text()
     names = re.findall(r"`([\w-]+)`", re.search(r"\[`--init`\]\(.*", text)[0])[1:]
-    rows = [[re.findall(r"`(.+?)`", cell.replace("\\|", "|")) for cell in line.split(" | ")] for line in re.findall(r"(?m)^\| \*\*.*", text)]
+    rows = [[re.findall(r"`(.+?)`", cell.replace("\\|", "|")) for cell in row.split(" | ")] for row in re.findall(r"(?m)^\| \*\*.*", text)]
     assert len(names) == len(rows) > 8
     for name, (_, options, *rest) in zip(names, rows):
         init(tmp_path / name, "eu=10.0.0.1", flag, name)

@@ -38,7 +38,8 @@ def three():
 @pytest.mark.parametrize("commands, reason, command", [
     ("SET k v; DEL k", "deleted", "del"), ("SET k v; GETDEL k", "deleted", "getdel"), ("SET k v; RENAME k other", "deleted", "rename"),
     ("SET k v; EXPIRE k -1", "deleted", "expire"), ("SET k v; MOVE k 5", "deleted", "move"), ("SET k v; REVOKE k EX 60", "revoked", "revoke"),
-    ("SET k v; FLUSHDB", "flushed", "flushdb"), ("HSET k f v; FLUSHALL", "flushed", "flushall"), ("SET k v TAG t; PURGE t", "purged", None),
+    ("SET k v; FLUSHDB", "flushed", "flushdb"), ("HSET k f v; FLUSHALL", "flushed", "flushall"),
+    ("SET k v TAG t; PURGE t", "purged", None), ("INCR k; DEL k", "deleted", "del"),
     ("HSET k f v; HDEL k f", "emptied", "hdel"), ("RPUSH k v; LPOP k", "emptied", "lpop"), ("SADD k v; SPOP k", "emptied", "spop"),
     ("ZADD k 1 v; ZPOPMIN k", "emptied", "zpopmin"), ("SADD k v; SUNIONSTORE k none", "replaced", "sunionstore"),
     ("SET k v PX 300", "expired", None), ("HSET k f v; HPEXPIRE k 300 FIELDS 1 f", "expired", None),
@@ -64,7 +65,8 @@ def test_a_key_that_differs_and_a_logout_with_its_user(three):
     agree([a, b, c])
     summary, nodes = report(b, "cart:1")
     assert summary == "The key exists on 3 of 3 nodes."
-    assert {(n["type"], n["size"], n["writer"], n["where"], n["conflicts"]) for n in nodes.values()} == {("string", "5", id_of(a), "memory", "0")}
+    for n in nodes.values():
+        assert (n["type"], n["size"], n["writer"], n["where"], n["conflicts"]) == ("string", "5", id_of(a), "memory", "0")
     c.execute_command("DEBUG", "GOSSIP", "PAUSE")
     a.set("cart:1", "second")
     c.set("cart:1", "third")

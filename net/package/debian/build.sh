@@ -70,6 +70,7 @@ licence_of() {
 }
 
 # A link to a file that the package lacks becomes its path in the source.
+# shellcheck disable=SC2016 # the backticks are Markdown
 relink() {
     sed -E -e 's|\(\.\./http/page\.png\)|(page.png)|g; s,\(\.\./http/(alerts\.yml|grafana\.json)\),(%SHARE%/\1),g' \
         -e 's|\[([^][]*)\]\(\.\./\.\./([^)#]*)[^)]*\)|\1 (`\2` in the source)|g' \
