@@ -37,9 +37,9 @@ def three():
 
 @pytest.mark.parametrize("commands, reason, command", [
     ("SET k v; DEL k", "deleted", "del"), ("SET k v; GETDEL k", "deleted", "getdel"), ("SET k v; RENAME k other", "deleted", "rename"),
-    ("SET k v; EXPIRE k -1", "deleted", "expire"), ("SET k v; MOVE k 5", "deleted", "move"), ("SET k v; REVOKE k EX 60", "revoked", "revoke"),
-    ("SET k v; FLUSHDB", "flushed", "flushdb"), ("HSET k f v; FLUSHALL", "flushed", "flushall"),
-    ("SET k v TAG t; PURGE t", "purged", None), ("INCR k; DEL k", "deleted", "del"),
+    ("SET k v; EXPIRE k -1", "deleted", "expire"), ("SET k v; MOVE k 5", "deleted", "move"),
+    ("SET k v; REVOKE k EX 60", "revoked", "revoke"), ("SET k v; FLUSHDB", "flushed", "flushdb"),
+    ("HSET k f v; FLUSHALL", "flushed", "flushall"), ("SET k v TAG t; PURGE t", "purged", None), ("INCR k; DEL k", "deleted", "del"),
     ("HSET k f v; HDEL k f", "emptied", "hdel"), ("RPUSH k v; LPOP k", "emptied", "lpop"), ("SADD k v; SPOP k", "emptied", "spop"),
     ("ZADD k 1 v; ZPOPMIN k", "emptied", "zpopmin"), ("SADD k v; SUNIONSTORE k none", "replaced", "sunionstore"),
     ("SET k v PX 300", "expired", None), ("HSET k f v; HPEXPIRE k 300 FIELDS 1 f", "expired", None),
