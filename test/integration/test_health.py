@@ -164,7 +164,7 @@ def test_a_reload_applies_each_changed_file_or_says_that_it_has_not(tmp_path):
 
     users, options, port, http = tmp_path / "users.acl", tmp_path / "anneal.conf", free_port(), free_port()
     users.write_text("user app on >old +ping\n")
-    options.write_text(lines := f"port {port}\nhttp-port {http}\ndir {tmp_path}\naclfile {users}\n")
+    options.write_text(lines := f"port {port}\ngossip-port {free_port()}\nhttp-port {http}\ndir {tmp_path}\naclfile {users}\n")
     node, c = Server([SERVER, str(options)], port, tmp_path), redis.Redis("127.0.0.1", port)
     try:
         until(lambda: "on HTTP port" in node.output() and node.has_loaded())

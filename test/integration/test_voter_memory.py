@@ -63,9 +63,10 @@ def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts():
 
 
 @pytest.mark.long
-def test_a_full_voter_keeps_the_bound_while_it_stores_and_restores(tmp_path):
+@pytest.mark.parametrize("share", [pytest.param(1 / 4, id="promised"), pytest.param(SHARE, id="beyond", marks=pytest.mark.hunt)])
+def test_a_full_voter_keeps_the_bound_while_it_stores_and_restores(tmp_path, share):
     with voting(1, 1, *OPTIONS, *in_store(tmp_path)) as (cluster, (c,)):
-        count = fill(c, SHARE)
+        count = fill(c, share)
         for _ in range(4):
             write(c, "q:", count)
         check(cluster, "storing")

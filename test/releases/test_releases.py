@@ -67,8 +67,8 @@ def test_a_cluster_goes_forth_and_back_and_forth_under_load_and_is_upgraded(old,
         for client in clients:
             load.check(client)
             assert is_upgraded(client) and client.info("gossip")["gossip_audit_mismatches"] == 0
-            highest = [b"format-level-highest", level(client)]
-            until(lambda: [member[-2:] for member in client.execute_command("ANNEAL", "NODES")] == [highest] * 3)
+            highest = [level(client)] * 3
+            until(lambda: [m[m.index(b"format-level-highest") + 1] for m in client.execute_command("ANNEAL", "NODES")] == highest)
 
 
 @pytest.mark.parametrize("place", ["log", "checkpoint", "segments", "manifest"])
