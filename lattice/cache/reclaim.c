@@ -39,6 +39,16 @@ static void hide(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
 }
 
 /* Avoids a final whole-key delete while large collections have dead counters: its delta would repeat their floors. */
+static void remove_rest(struct shard *shard, struct key *key, uint64_t key_hash, int64_t now_ms) {
+    if (key && tally_next(key, NULL) && key_is_whole(shard, key_hash)) {
+        bool was_live = key_live(key);
+        key_each_live(shard, key, remove_one, &now_ms);
+        key_settle_small(shard, key, key_hash, was_live);
+    } else if ((key && (key_live(key) || key_has_leftovers(key))) || !key_is_whole(shard, key_hash)) {
+        key_clear_all(shard, key, key_hash, REMOVAL_NONE, now_ms);
+    }
+}
+
 bool shard_thin(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
     hide(shard, key_hash, now_ms);
     struct key *key = shard_key_by_hash(shard, key_hash);
@@ -47,16 +57,11 @@ bool shard_thin(struct shard *shard, uint64_t key_hash, enum removal_reason reas
     if (cache_of(shard)->watched && reclaim_evicts(shard, key_hash)) watched_expired(shard, key, key_hash);
     size_t most = (shard_slice(shard) + 1) / 2; /* floors make a delta twice as long */
     shard->paths.slices++;
-    if (key && key_each_some(shard, key, key_hash, most, remove_one, &now_ms)) return true;
-    if (key && tally_next(key, NULL) && key_is_whole(shard, key_hash)) {
-        bool was_live = key_live(key);
-        key_each_live(shard, key, remove_one, &now_ms);
-        key_settle_small(shard, key, key_hash, was_live);
-    } else if ((key && (key_live(key) || key_has_leftovers(key))) || !key_is_whole(shard, key_hash)) {
-        key_clear_all(shard, key, key_hash, REMOVAL_NONE, now_ms);
-    }
-    removal_note(shard, key_hash, reason, now_ms);
-    return false;
+    bool had_value = key_has_value(shard, key, key_hash);
+    bool goes_on = key && key_each_some(shard, key, key_hash, most, remove_one, &now_ms);
+    if (!goes_on) remove_rest(shard, key, key_hash, now_ms);
+    if (had_value) key_may_be_gone(shard, key_hash, reason, now_ms);
+    return goes_on;
 }
 
 #define SLICES_AHEAD 6U

@@ -22,7 +22,7 @@ struct audit_log {
 static void write_if_allowed(struct pair_limit *p, int64_t now_us) {
     if (!p->unlogged || p->rested_us - now_us > (BURST_LINES - 1) * LINE_US) return;
     if (p->unlogged > 1) buf_printf(&p->last, " (and %llu before it that were not logged)", (unsigned long long)p->unlogged - 1);
-    log_line(LOG_NOTICE, "audit: %.*s", (int)p->last.len, (const char *)p->last.data);
+    log_line(LOG_NOTICE, "audit log: %.*s", (int)p->last.len, (const char *)p->last.data);
     p->rested_us = max_i64(p->rested_us, now_us) + LINE_US;
     p->unlogged = 0;
     buf_fini(&p->last);

@@ -90,7 +90,7 @@ static void reread_users(struct reloader *r) {
         buf_put_str(&why, "replicated users cannot change before the node is ready; reload again then");
     } else if (user_files_reload(&r->app->host, &why)) {
         r->files[OPTION_ACLFILE] = hash;
-        log_line(LOG_NOTICE, "audit: SIGHUP has replaced the users by those of the aclfile");
+        log_line(LOG_NOTICE, "audit log: SIGHUP has replaced the users by those of the aclfile");
     }
     refuse(r, "the users of the aclfile stay as they are", &why);
 }

@@ -155,7 +155,7 @@ def test_the_dashboards_lookup_obeys_the_acl():
 
 
 def audited(node):
-    return re.findall(r'audit: [\d:.TZ-]+ user "(\w+)" at 127\.0\.0\.1:\d+, database (\d+)(.*)', node.output())
+    return re.findall(r'audit log: [\d:.TZ-]+ user "(\w+)" at 127\.0\.0\.1:\d+, database (\d+)(.*)', node.output())
 
 
 def test_commands_that_change_much_are_logged_without_their_secrets():

@@ -278,7 +278,7 @@ static void a_prefix_with_a_star_gets_a_warning(void **state) {
     (void)state;
     capture_log(LOG_WARNING);
     talk(&a, "CONFIG SET final-deletes 'sess:* 5'; CONFIG SET ask-peers 'match sess:* 5'", "+OK +OK");
-    expect("the log", logged(), "# final-deletes: 'sess:*' is a prefix...'except PATTERN'\naudit: ...\"sess:* 5\"\naudit: ...\n");
+    expect("the log", logged(), "# final-deletes: 'sess:*' is a prefix...'except PATTERN'\naudit log: ...\"sess:* 5\"\naudit log: ...\n");
     talk(&a, "CONFIG SET ask-peers ''", "+OK");
     assert_null(strstr(logged(), "is a prefix"));
     talk(&a, "DEL sess:1 sess:*1; SET sess:1 v; SET sess:*1 v", ":0 +OK nil");
