@@ -320,6 +320,7 @@ bool shard_revoke_as(struct shard *shard, struct key_ref ref, int64_t until_ms, 
     const struct revocation *before = revoked_find(shard, ref.hash);
     int64_t ahead_ms = (int64_t)(shard->clock >> 16) - now_ms;
     bool existed = shard_remove(shard, ref, reason, now_ms);
+    if (!existed && !before && reason == REMOVAL_REVOKED) removal_note_absent(shard, ref.hash, reason, now_ms);
     if (ahead_ms > 0) until_ms += ahead_ms; /* clocks of writes may be ahead of the time, and decide what is void */
     bool is_longer = !before || until_ms > before->until_ms;
     struct said said = {.until_ms = is_longer ? until_ms : before->until_ms, .stamp = new_stamp(before, owner, now_ms)};

@@ -68,17 +68,24 @@ static void add(struct removal_log *log, unsigned class, struct removed_key one,
     atomic_fetch_add_explicit(lanes_at(lanes, lanes_own(lanes)) + one.reason, keys, memory_order_relaxed);
 }
 
-void removal_note(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms) {
+static void note(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms, uint64_t keys) {
     if (shard->removal_log && reason)
-        add(shard->removal_log, removal_table[reason].class, (struct removed_key){key_hash, at_ms, .reason = (uint8_t)reason}, 1);
+        add(shard->removal_log, removal_table[reason].class, (struct removed_key){key_hash, at_ms, .reason = (uint8_t)reason}, keys);
+}
+
+void removal_note(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms) {
+    note(shard, key_hash, reason, at_ms, 1);
+}
+
+void removal_note_absent(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms) {
+    note(shard, key_hash, reason, at_ms, 0);
 }
 
 void removal_note_database(struct shard *shard, unsigned database, enum removal_reason reason, int64_t at_ms) {
     uint64_t keys = shard_database_counts(shard, database % DATABASES_MAX).keys;
     for (const struct base *base = shard->bases; database == DATABASES_MAX && base; base = base->next)
         if (!database_is_hidden(base->database)) keys += shard_database_counts(shard, base->database).keys;
-    if (shard->removal_log && keys)
-        add(shard->removal_log, removal_table[reason].class, (struct removed_key){database, at_ms, .reason = (uint8_t)reason}, keys);
+    if (keys) note(shard, database, reason, at_ms, keys);
 }
 
 /* ------------------------------------------------------------------- merges */

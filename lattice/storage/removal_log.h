@@ -28,7 +28,7 @@
     X(REMAINDER, remainder, RING_RARE, "a concurrent write had left only a part of the removed key")                                       \
     X(NOT_LOADED, not_loaded, RING_RARE, "the stored data exceeded maxmemory at the start, so the key was dropped")                        \
     X(STALE_FILL, stale_fill, RING_RARE, "cache-keys dropped the key, since its write came late or conflicted with a SET NX")              \
-    X(REVOKED_WRITE, revoked_write, RING_RARE, "the key was revoked, so a write that arrived from a peer was removed")                     \
+    X(REVOKED_WRITE, revoked_write, RING_RARE, "the key was revoked, so a concurrent or later write was removed")                          \
     X(UNFINISHED, unfinished, RING_RARE, "a large copy to the key was interrupted")                                                        \
     X(MOVED, moved, RING_RARE, "the key moved to another group, or to or from the voters")                                                 \
     X(REPEATED, repeated, RING_RARE, "the node repeated an earlier delete, after a resync or a migration, or for a leaf")                  \
@@ -75,6 +75,8 @@ void shard_log_removals(struct shard *shard, struct removal_counts *counts, size
 void removal_log_free(struct shard *shard);
 
 void removal_note(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms);
+/* For a key that only other nodes may have. It is not counted. */
+void removal_note_absent(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t at_ms);
 /* Call it before all keys of a stored database are removed. DATABASES_MAX: of all databases. */
 void removal_note_database(struct shard *shard, unsigned database, enum removal_reason reason, int64_t at_ms);
 

@@ -85,6 +85,15 @@ def test_a_key_that_differs_and_a_logout_with_its_user(three):
     assert "no node remembers" in report(client(cluster, 0, db=3), "cart:2")[0]
 
 
+def test_a_logout_on_a_node_that_lacks_the_session_has_its_user(three):
+    cluster, (a, b, c) = three
+    b.execute_command("DEBUG", "GOSSIP", "PAUSE")
+    assert a.set("sess:2", "ben") and client(cluster, 1, username="shop", password="pw").delete("sess:2") == 0
+    b.execute_command("DEBUG", "GOSSIP", "RESUME")
+    agree([a, b, c])
+    until(lambda: re.search(rf"absent.* node {id_of(b)} .*\(del, by the user shop\)", report(a, "sess:2")[0]))
+
+
 def test_the_history_has_a_fixed_size_and_eviction_does_not_push_out_a_logout():
     with Cluster(1, "--shards", "1", "--removal-log-bytes", "16kb", "--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru") as cluster:
         c = client(cluster, 0)
