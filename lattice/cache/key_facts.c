@@ -61,13 +61,17 @@ static uint64_t read_tags(const struct shard *shard, const struct key *key, stru
 }
 
 struct key_facts shard_key_facts(struct shard *shard, struct key_ref ref, int64_t now_ms) {
-    struct key_facts f = {.history = removal_history(shard, database_of(ref.name), ref.hash)};
+    bool is_revoked = shard_revoked_until(shard, ref.hash) > now_ms;
+    struct key_facts f = {.history = removal_history(shard, database_of(ref.name), ref.hash, is_revoked)};
     struct scan s = {&f, {{0}, 0}};
     struct key *stored = shard_key_by_ref(shard, ref), *key = shard_peek(shard, ref, now_ms);
     uint64_t purged = read_tags(shard, stored, &f);
     int64_t due_ms = expiry_due(shard, stored, ref.hash, NULL);
-    if (shard_revoked_until(shard, ref.hash) > now_ms) f.revoked_until_ms = shard_revoked_until(shard, ref.hash);
-    if (purged) {
+    if (is_revoked) f.revoked_until_ms = shard_revoked_until(shard, ref.hash);
+    if (is_revoked && key_has_value(shard, stored, ref.hash)) { /* a void write, which no client sees */
+        if (f.history.last.reason != REMOVAL_REVOKED)
+            f.history.last = (struct removed_key){ref.hash, now_ms, .reason = REMOVAL_REVOKED_WRITE};
+    } else if (purged) {
         f.history.last = (struct removed_key){ref.hash, clock_ms(purged), .reason = REMOVAL_PURGED};
     } else if (key) {
         read_value(shard, key, &s);

@@ -18,7 +18,7 @@ struct key_facts {
     uint32_t tags;
     bool is_stale;
     int64_t revoked_until_ms;       /* 0: the key is not revoked */
-    struct removal_history history; /* a key that has expired or is purged counts as removed */
+    struct removal_history history; /* a key that has expired, or is purged or revoked, counts as removed */
 };
 struct key_facts shard_key_facts(struct shard *shard, struct key_ref ref, int64_t now_ms);
 

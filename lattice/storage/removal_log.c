@@ -126,12 +126,13 @@ static bool concerns(const struct removed_key *one, unsigned database, uint64_t 
     return one->key_hash == database || one->key_hash == DATABASES_MAX;
 }
 
-/* A revocation says more than the removal of a write that it has made void. */
-static bool supersedes(const struct removed_key *one, const struct removed_key *last) {
-    return one->at_ms >= last->at_ms && !(one->reason == REMOVAL_REVOKED_WRITE && last->reason == REMOVAL_REVOKED);
+/* A revocation says more than the removal of a write that it has made void, by this node or a peer. */
+static bool supersedes(const struct removed_key *one, const struct removed_key *last, bool is_revoked) {
+    bool is_void = is_revoked && (one->reason == REMOVAL_REVOKED_WRITE || one->reason == REMOVAL_PEER);
+    return one->at_ms >= last->at_ms && !(is_void && last->reason == REMOVAL_REVOKED);
 }
 
-struct removal_history removal_history(const struct shard *shard, unsigned database, uint64_t key_hash) {
+struct removal_history removal_history(const struct shard *shard, unsigned database, uint64_t key_hash, bool is_revoked) {
     const struct removal_log *log = shard->removal_log;
     if (!log) return (struct removal_history){0};
     struct removal_history history = {.deletes_ms = max_i64(log->rings[RING_DELETES].forgotten_ms, log->rings[RING_RARE].forgotten_ms),
@@ -139,7 +140,7 @@ struct removal_history removal_history(const struct shard *shard, unsigned datab
     for (const struct ring *ring = log->rings; ring < log->rings + REMOVAL_RINGS; ring++)
         for (uint32_t i = 0; i < ring->count; i++) {
             const struct removed_key *one = &ring->at[(ring->next + i) % ring->count];
-            if (concerns(one, database, key_hash) && supersedes(one, &history.last)) history.last = *one;
+            if (concerns(one, database, key_hash) && supersedes(one, &history.last, is_revoked)) history.last = *one;
         }
     return history;
 }

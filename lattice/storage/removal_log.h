@@ -90,6 +90,6 @@ struct removal_history {
     struct removed_key last;         /* of the key or its database. REMOVAL_NONE: the log has none */
     int64_t deletes_ms, expiries_ms; /* the log has forgotten rare removals and deletes, and routine ones, up to these times; or 0 */
 };
-struct removal_history removal_history(const struct shard *shard, unsigned database, uint64_t key_hash);
+struct removal_history removal_history(const struct shard *shard, unsigned database, uint64_t key_hash, bool is_revoked);
 
 #endif

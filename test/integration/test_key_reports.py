@@ -91,7 +91,8 @@ def test_a_logout_on_a_node_that_lacks_the_session_has_its_user(three):
     assert a.set("sess:2", "ben") and client(cluster, 1, username="shop", password="pw").delete("sess:2") == 0
     b.execute_command("DEBUG", "GOSSIP", "RESUME")
     agree([a, b, c])
-    until(lambda: re.search(rf"absent.* node {id_of(b)} .*\(del, by the user shop\)", report(a, "sess:2")[0]))
+    until(lambda: "without an answer" not in report(a, "sess:2")[0])
+    assert re.search(rf"absent.* node {id_of(b)} .*\(del, by the user shop\)", report(a, "sess:2")[0])
 
 
 def test_the_history_has_a_fixed_size_and_eviction_does_not_push_out_a_logout():
