@@ -76,7 +76,9 @@ def test_a_lone_node_deletes_keys_by_the_policy(lone, policy):
             if i % 100 == 0:
                 p.get("stays")
         p.execute()
-    assert used(lone) <= 1.03 * (3 << 20)
+    memory = lone.info("memory")  # records that a late gossip thread has yet to take evict no keys
+    assert memory["used_memory"] - max(0, memory["bookkeeping_log_bytes"] - memory["bookkeeping_budget_bytes"]) <= 1.03 * (3 << 20)
+    until(lambda: used(lone) <= 1.03 * (3 << 20))
     assert 5000 < lone.dbsize() < 15000 and evicted(lone) > 10000
     if policy != "allkeys-random":
         assert lone.get("stays") == VALUE.encode()
