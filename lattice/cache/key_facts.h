@@ -1,4 +1,4 @@
-/* What a shard has of one key, for ANNEAL KEY. It changes nothing, and does not count as a use. Hold the shard's lock. */
+/* The state of one key in a shard, for ANNEAL KEY. Reading it changes nothing, and is no use of the key. Hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_KEY_FACTS_H
 #define ANNEAL_LATTICE_CACHE_KEY_FACTS_H
 

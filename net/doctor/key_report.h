@@ -1,4 +1,4 @@
-/* What each reachable node has of one key, or why the key is gone: for ANNEAL KEY and the dashboard.
+/* The key report of ANNEAL KEY and the dashboard. It gives the state of one key on each reachable node, or why the key is gone.
  *
  * The report is a summary, and a line of name=value fields for each node (net/docs/monitoring.md). It is not routed. So it also works
  * while the key's group or the Raft leader is down, and finds a removal that happened before the key's slot moved.
