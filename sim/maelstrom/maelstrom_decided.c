@@ -57,6 +57,7 @@ void decided_open(struct maelstrom *m) {
     worker_init(&d->worker, &d->host);
     if (m->self >= voters) return;
     d->disk = disk_sim_new(0);
+    bootstrap_voter(m, voters, d->config, disk_sim_port(d->disk));
     struct voting_config config = {.host = &d->host, .disk = disk_sim_port(d->disk)};
     for (enum voting_part part = 0; part < VOTING_PARTS; part++) config.wakers[part] = (struct waker){wake, d};
     d->voting = voting_open(&config, &error);

@@ -8,8 +8,8 @@
  *   hello   means "I had lost you". The receiver takes its own link down and up again, because its messages were lost as well
  *
  * Maelstrom starts nodes one after the other. If a node sends a message to one that Maelstrom has not started yet, Maelstrom stops
- * reading from the sender, and the test fails. So a node sends no hello until it gets a request other than init, since clients begin when
- * all nodes have started. After QUIET_MS it does so anyway. */
+ * reading from the sender, and the test fails. So a node sends no hello until it gets one, or a request other than init, since clients
+ * begin when all nodes have started. After QUIET_MS it does so anyway. */
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -113,6 +113,7 @@ static void heard(struct maelstrom *m, int peer) {
 }
 
 void peers_hello(struct maelstrom *m, int peer) {
+    peers_known(m);
     set_up(m, peer, false);
     heard(m, peer);
 }

@@ -6,6 +6,7 @@
 
 #include "net/commands/engine/command.h"
 #include "net/node/node.h"
+#include "persist/disk/disk.h"
 #include "sim/maelstrom/maelstrom.h"
 
 /* The error codes of Maelstrom that the node uses. All but CRASH say that the request had no effect, and never will have. */
@@ -131,6 +132,7 @@ enum maelstrom_kind store_kind(struct maelstrom *m);
 /* maelstrom_decided.c: registers in decided keys. */
 enum register_use { REGISTER_READ, REGISTER_WRITE, REGISTER_CAS, REGISTER_TXN };
 void decided_open(struct maelstrom *m);
+void bootstrap_voter(const struct maelstrom *m, unsigned voters, const struct config *options, struct disk_port disk);
 void decided_close(struct maelstrom *m);
 void decided_ask(struct request *r, enum register_use use); /* the request has all its fields; a later tick replies */
 int64_t decided_tick(struct maelstrom *m, struct now now);

@@ -158,6 +158,12 @@ class Cluster:
 
     # -- the nemesis
 
+    def halve(self):
+        """Returns the larger side."""
+        side = self.rng.sample(self.names, len(self.names) // 2 + 1)
+        self.cut = {(a, b) for a in self.names for b in self.names if (a in side) != (b in side)}
+        return side
+
     def partition(self):
         """One of: a minority, one alone, one that hears but is not heard, a ring of neighbours."""
         nodes = self.names[:]
@@ -167,8 +173,7 @@ class Cluster:
             self.rng.shuffle(self.kinds)
         kind = self.kinds.pop()
         if kind == 'halves':
-            side = set(nodes[:len(nodes) // 2])
-            self.cut = {(a, b) for a in nodes for b in nodes if (a in side) != (b in side)}
+            self.halve()
         elif kind == 'alone':
             self.cut = {(a, b) for a in nodes for b in nodes if a != b and nodes[0] in (a, b)}
         elif kind == 'mute':

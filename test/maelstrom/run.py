@@ -1,6 +1,6 @@
 """Runs Maelstrom's workloads against a node, under partitions, and judges them at least as strictly.
 
-  init -> load, while the nemesis cuts and heals -> heal -> until all nodes show the same -> final reads
+  init -> a partition -> load, while the nemesis cuts and heals -> heal -> until all nodes show the same -> final reads
 
 Then the judges are judged: each must fail nodes that are broken on purpose, for what is broken (broken.py),
 and pass the same nodes when they are not. Ends with one line: N passed, N failed."""
@@ -39,6 +39,7 @@ class Run:
         self.weight = count
         self.healed = self.settled_s = None
         self.done = False
+        self.cuts_early = count > 2 and options.cut and argv[0] == options.binary
         if workload.decided and argv[0] == options.binary:
             longer = {'seconds': DECIDED_TIMES * options.seconds, 'cut': DECIDED_TIMES * options.cut}
             waits = {'answer': DECIDED_WAIT_S, 'settle': DECIDED_WAIT_S}
@@ -108,16 +109,9 @@ class Run:
 
     def init_answered(self, op):
         if self.workload.setup:
-            self.ask(op.node, self.workload.setup(), self.setup_answered)
+            self.ask(op.node, self.workload.setup(), lambda op: self.all_done(op, self.begin))
         else:
-            self.all_done(op, self.load)
-
-    def setup_answered(self, op):
-        """The first voters must all meet, so the nemesis waits for them."""
-        if self.workload.decided and not workloads.is_served(op) and time.monotonic() < self.started + DECIDED_WAIT_S:
-            self.loop.after(PROBE_S, lambda: self.init_answered(op))
-        else:
-            self.all_done(op, self.load)
+            self.all_done(op, self.begin)
 
     def load(self):
         self.load_ends = time.monotonic() + self.options.seconds
@@ -126,6 +120,27 @@ class Run:
             self.next_op(name)
         if self.count > 1 and self.options.cut:
             self.loop.after(self.rng.random() * self.options.cut / 2, self.nemesis)
+
+    def begin(self):
+        """The first partition comes before any client, and on decided keys it lasts until its majority has served a request."""
+        if not self.cuts_early:
+            self.load()
+        elif self.workload.decided:
+            self.ask_majority(self.rng.choice(self.cluster.halve()))
+        else:
+            self.cluster.halve()
+            self.load()
+
+    def ask_majority(self, name):
+        def answered(op):
+            if workloads.is_served(op):
+                self.load()
+            elif time.monotonic() < self.started + DECIDED_WAIT_S:
+                self.loop.after(PROBE_S, lambda: self.ask_majority(name))
+            else:
+                self.faults.append(('unavailable', f'{name} serves nothing, although it has reached a majority since init'))
+                self.load()
+        self.ask(name, self.workload.finals()[0], answered)
 
     def has_enough(self, overtime_s):
         if self.workload.decided and sum(op.ok for op in self.history) < DECIDED_LEAST:

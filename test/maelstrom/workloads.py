@@ -230,9 +230,6 @@ def is_served(op):
 class Decided(Workload):
     decided = True
 
-    def setup(self):
-        return self.finals()[0]
-
     def may_be_done(self, _history, answers):
         return all(is_served(op) for ops in answers.values() for op in ops)
 
