@@ -12,8 +12,8 @@ endif
 OPT     ?= -O2 -g1
 SAN     ?=
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror$(if $(QUICK_BUILD),=implicit-function-declaration)
-# Debian packages to build and run the server; test/deps/headers.sh adds to them. Of "a,b" the first that Debian has is taken.
-SERVER_PACKAGES := gcc make pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
+# Debian packages to build and run the server; test/deps/headers.sh and parsers.sh add to them. Of "a,b" the first that Debian has is taken.
+SERVER_PACKAGES := gcc make xz-utils pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
             libssl3t64,libssl3 libcurl4t64,libcurl4 libmicrohttpd12t64,libmicrohttpd12 libjemalloc2
 VERSION := $(shell sed -n 's/^.define ANNEAL_VERSION "\(.*\)"/\1/p' core/version.h)
 comma   := ,
@@ -39,10 +39,11 @@ once     = $(eval $(1) := $$(2))$(2)
 in_system = $(filter /%,$(shell $(CC) -print-file-name=$(1)))
 MSGPACK  = $(call once,MSGPACK,$(call known,msgpack-c msgpack))
 LUA      = $(call once,LUA,$(call known,lua5.1 lua-5.1 lua51 lua))
-PKGS     = $(MSGPACK) libsodium libxxhash liblz4 libzstd libcrypto expat jansson
+PKGS     = $(MSGPACK) libsodium libxxhash liblz4 libzstd libcrypto expat jansson libllhttp yyjson
 # What the server needs, each with its Debian package.
 LIBRARIES = "$(MSGPACK):libmsgpack-c-dev, in Debian 12 libmsgpack-dev" libsodium:libsodium-dev libxxhash:libxxhash-dev liblz4:liblz4-dev \
             libzstd:libzstd-dev liblzf:liblzf-dev "libssl >= 3:libssl-dev" libcrypto:libssl-dev expat:libexpat1-dev jansson:libjansson-dev "libcurl >= 7.81:libcurl4-openssl-dev" libmicrohttpd:libmicrohttpd-dev \
+            "libllhttp >= 9:libllhttp-dev of Debian 13" "yyjson >= 0.8:libyyjson-dev of Debian 13" \
             "$(LUA) >= 5.1, $(LUA) < 5.2:liblua5.1-0-dev" $(if $(SAN)$(filter-out file,$(origin MALLOC)),,jemalloc:libjemalloc-dev)
 # libcurl is for object stores, libmicrohttpd for http-port, libssl for tls-port.
 CURL_LIBS = $(call libs,libcurl)
@@ -99,7 +100,7 @@ NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main/main.c net/package/
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(IS_CHECKED)$(findstring clang,$(CC)),,-flto=auto)
-SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands memcached node resp routing script server) net/reply.c \
+SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands memcached node resp rest routing script server) net/reply.c \
            gossip/gossip.c gossip/members/time.c gossip/services/acks.c gossip/services/written.c persist/disk/keeper.c persist/disk/wal.c
 # On x86-64, gcc clears a struct with rep stos, which takes longer to start than vector stores take in all.
 CLEARING = $(call once,CLEARING,$(if $(findstring x86_64,$(shell $(CC) -dumpmachine)),-mmemset-strategy=vector_loop:512:noalign$(comma)libcall:-1:noalign))
@@ -129,7 +130,7 @@ programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the tuned serv
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
 provide = mkdir -p build && sh test/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh test/deps/headers.sh $(HEADERS) && sh test/deps/nng.sh $(NNG) && \
-    rm -f build/apt-cache.bin
+    sh test/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
 
 program-deps: # only what the server and the inspector need, and MORE_PACKAGES
 	@$(call provide,$(MORE_PACKAGES))

@@ -76,6 +76,20 @@ void text_put_quoted(struct buf *out, struct bytes text) {
     buf_put_byte(out, '"');
 }
 
+size_t text_read_utf8(struct bytes text, uint32_t *out) {
+    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+    uint8_t first = text.data[0];
+    size_t len = first < 0x80 ? 1 : first < 0xc0 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf8 ? 4 : 0;
+    uint32_t code = len == 1 ? first : first & (0x7fU >> len);
+    if (!len || len > text.len) return 0;
+    for (size_t i = 1; i < len; i++) {
+        if ((text.data[i] & 0xc0) != 0x80) return 0;
+        code = code << 6 | (text.data[i] & 0x3f);
+    }
+    if (out) *out = code;
+    return code < least[len] || (code >= 0xd800 && code < 0xe000) || code > 0x10ffff ? 0 : len;
+}
+
 struct time_text text_of_time(int64_t unix_ms) {
     struct time_text out;
     int64_t ms = (unix_ms % 1000 + 1000) % 1000;

@@ -17,6 +17,8 @@ bool text_starts_with(struct bytes text, const char *prefix);
 bool text_take_prefix(struct bytes *text, struct bytes prefix);
 bool text_take_suffix(struct bytes *text, struct bytes suffix);
 void text_put_quoted(struct buf *out, struct bytes text); /* in double quotes and printable ASCII, as MONITOR shows it */
+/* Returns the length of the UTF-8 character at the front of a text that is not empty, or 0 if it is malformed. `out` may be NULL. */
+size_t text_read_utf8(struct bytes text, uint32_t *out);
 struct time_text {
     char text[32];
 };

@@ -324,7 +324,12 @@
     X("memcached-port", MEMCACHED_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                        \
       "TCP port for memcached clients, on the addresses of bind; they use the strings of database 0; 0: none")                                       \
     X("memcached-max-item-size", MEMCACHED_MAX_ITEM_SIZE, CONFIG_BYTES, CONFIG_LIVE, "1mb", 1 << 10, 512 << 20, "",                                  \
-      "largest item that memcached clients may store")
+      "largest item that memcached clients may store")                                                                                               \
+    /* HTTP clients */                                                                                                                               \
+    X("rest-port", REST_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                                  \
+      "TCP port for commands over HTTP, as Upstash's clients send them, on the addresses of bind; 0: none")                                          \
+    X("rest-sync-timeout-ms", REST_SYNC_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE, "2000", 1, 60000, "",                                               \
+      "how long a request over HTTP waits for the writes that its client has made on another node; it then runs without them")
 
 /* The topics, each with its first option. */
 #define OPTION_SECTIONS(X)                          \
@@ -350,7 +355,8 @@
     X("Running as a service", DAEMONIZE)            \
     X("Sentinel clients", SENTINEL_NAMES)           \
     X("Redis Cluster clients", CLUSTER_CLIENT_PORT) \
-    X("Memcached clients", MEMCACHED_PORT)
+    X("Memcached clients", MEMCACHED_PORT)          \
+    X("HTTP clients", REST_PORT)
 
 /* --help, the manual and the sample configuration list these options before the topics. */
 #define COMMON_OPTIONS_HEADING "Common options"

@@ -187,7 +187,7 @@ QEMU    := qemu-aarch64 -cpu neoverse-n1 -L $(ARM64_ROOT)
 test-arm64: program-deps ## cross-build for arm64, and run the unit tests under qemu-user; ONLY=core_%,persist_crc32c
 	@sh test/deps/arm64.sh $(ARM64_ROOT)
 	@$(MAKE) --no-print-directory -j$(JOBS) BUILD=build/arm64 SAN= LTO= CC="$(ARM64_CC) --sysroot=$(ARM64_ROOT)" NNG=$(ARM64_ROOT)/nng \
-	    PKG_CONFIG="PKG_CONFIG_PATH= PKG_CONFIG_SYSROOT_DIR=$(ARM64_ROOT) PKG_CONFIG_LIBDIR=$(ARM64_ROOT)/usr/lib/aarch64-linux-gnu/pkgconfig pkg-config" \
+	    PKG_CONFIG="PKG_CONFIG_PATH= PKG_CONFIG_SYSROOT_DIR=$(ARM64_ROOT) PKG_CONFIG_LIBDIR=$(ARM64_ROOT)/usr/lib/aarch64-linux-gnu/pkgconfig:$(ARM64_ROOT)/headers/pkgconfig pkg-config" \
 	    programs $(ARM64_TESTS)
 	@$(QEMU) build/arm64/anneal-server --version
 	@EMULATOR="$(QEMU)" sh test/unit/run.sh $(ARM64_TESTS)

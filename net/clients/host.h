@@ -61,6 +61,7 @@ struct host_ports {
     X(key_waits, COUNTER, COUNT, "commands that waited for a key, and forwarded batches that took 1 ms or more")                 \
     X(key_wait_time, COUNTER, MICROSECONDS, "total duration of key_waits")                                                       \
     X(protocol_errors, COUNTER, COUNT, "clients disconnected because their requests could not be read")                          \
+    X(rest_syncs_missed, COUNTER, COUNT, "requests over HTTP that ran without the writes of their sync token")                   \
     X(acl_access_denied_auth, COUNTER, COUNT, "attempts to log in with a wrong user or password")                                \
     X(acl_access_denied_cmd, COUNTER, COUNT, "commands refused because the user may not run them")                               \
     X(acl_access_denied_key, COUNTER, COUNT, "commands refused because the user may not use a key")                              \

@@ -163,6 +163,8 @@ static bool check_ports(struct app *a, struct peer_ports gossip) {
         {OPTION_SENTINEL_TLS_PORT, OPTION_BIND},
         {OPTION_MEMCACHED_PORT, OPTION_BIND},
         {OPTION_MEMCACHED_TLS_PORT, OPTION_BIND},
+        {OPTION_REST_PORT, OPTION_BIND},
+        {OPTION_REST_TLS_PORT, OPTION_BIND},
         {OPTION_HTTP_PORT, OPTION_HTTP_BIND},
         {OPTION_HTTP_TLS_PORT, OPTION_HTTP_BIND},
     };

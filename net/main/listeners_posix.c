@@ -10,6 +10,7 @@
 #include "net/http/web.h"
 #include "net/memcached/client.h"
 #include "net/resp/client.h"
+#include "net/rest/client.h"
 #include "net/server/greeter.h"
 #include "net/server/sockets_posix.h"
 #include "net/tls/tls.h"
@@ -86,6 +87,8 @@ static const struct {
     {OPTION_SENTINEL_TLS_PORT, &resp_sentinel_tls_protocol, &tls_kind},
     {OPTION_MEMCACHED_PORT, &memcached_protocol, &tcp_kind},
     {OPTION_MEMCACHED_TLS_PORT, &memcached_protocol, &tls_kind},
+    {OPTION_REST_PORT, &rest_protocol, &tcp_kind},
+    {OPTION_REST_TLS_PORT, &rest_protocol, &tls_kind},
 };
 #define ENDPOINTS (sizeof endpoints / sizeof *endpoints)
 

@@ -16,7 +16,7 @@
 #define DUE_AT_ONCE 256 /* clients whose time is over; then the others get a turn */
 
 struct client {
-    struct deadline due; /* set while it is in the list `waiting`. It comes first, so it leads to its client */
+    struct deadline due; /* set while it is in the list `waiting`, or for protocol.due_us. It comes first, so it leads to its client */
     struct thread *thread;
     struct session *session;
     const struct protocol *protocol;
@@ -184,6 +184,18 @@ static INLINED size_t kept_bytes(const struct client *client) {
     return bytes + (client->protocol->bytes ? client->protocol->bytes(client->protocol_client) : 0);
 }
 
+/* The buffer for the replies of a parked session. */
+static struct buf *replies_of(const struct client *client) {
+    return client->protocol->replies ? client->protocol->replies(client->protocol_client) : connection_out(client->connection);
+}
+
+static OUTLINED void follow_due_time(struct client *client) {
+    int64_t due_us = client->protocol->due_us(client->protocol_client);
+    connection_has_work(client->connection, due_us != INT64_MAX);
+    if (due_us && due_us != INT64_MAX) deadlines_set(&client->thread->deadlines, &client->due, due_us);
+    else if (!client->parked_at) deadlines_clear(&client->thread->deadlines, &client->due);
+}
+
 static bool on_data(void *session, struct connection *connection, struct bytes *query, struct buf *out) {
     struct client *client = session;
     if (unlikely(!client->has_spoken) && begins_with_tls(client, *query)) return false;
@@ -191,6 +203,7 @@ static bool on_data(void *session, struct connection *connection, struct bytes *
     if (unlikely(client->aside)) come_back(client);
     set_limit(client);
     connection_keeps(connection, kept_bytes(client));
+    if (unlikely(client->protocol->due_us)) follow_due_time(client);
     if (unlikely(client->session->yields)) connection_yield(connection);
     if (unlikely(stays && client->session->wait.parked)) {
         if (routing_has_pending(client->session)) connection_read_ahead(connection, routing_batch_bytes(client->session->host));
@@ -204,6 +217,7 @@ static void on_close(void *session, enum connection_end why) {
     struct client *client = session;
     struct host *h = client->session->host;
     if (client->parked_at) list_drop(client);
+    deadlines_clear(&client->thread->deadlines, &client->due);
     request_finish(client->session);
     client->protocol->close(client->protocol_client);
     session_free(client->session);
@@ -218,7 +232,7 @@ static void on_message(void *session, struct bytes message) {
     /* A blocking command holds no message back, and an invalidation must not overtake its reply. */
     if (client->session->tracking) routing_collect(client->session, connection_out(client->connection));
     client->protocol->message(client->protocol_client, message, connection_out(client->connection));
-    if (client->session->next_protocol) { /* its messages do the work of replies */
+    if (client->session->next_protocol || client->protocol->replies) { /* its messages do the work of replies */
         connection_keeps(client->connection, kept_bytes(client));
         if (client->session->closing) connection_close_after_reply(client->connection);
     }
@@ -232,20 +246,20 @@ static const struct outbox_receiver RECEIVER = {.message = on_message, .full = o
 /* A batch holds its client's messages back. They must pass before the next one begins, or a client that never pauses would get none. */
 static void deliver_behind_batch(const struct client *client) {
     struct session *s = client->session;
-    if (routing_has_pending(s) && routing_collect(s, connection_out(client->connection))) outboxes_deliver(&s->worker->outboxes, &RECEIVER);
+    if (routing_has_pending(s) && routing_collect(s, replies_of(client))) outboxes_deliver(&s->worker->outboxes, &RECEIVER);
 }
 
 /* Returns false if other clients were served meanwhile, and may be gone. */
 static bool retry(struct client *client) {
     if (client->session->tracking || client->session->subscriber) deliver_behind_batch(client);
-    bool replied = request_retry(client->session, connection_out(client->connection)), was_aside = client->aside;
+    bool replied = request_retry(client->session, replies_of(client)), was_aside = client->aside;
     if (was_aside) come_back(client);
     connection_keeps(client->connection, kept_bytes(client));
     connection_count(client->connection);
     if (replied) {
         if (client->parked_at) list_drop(client);
         connection_resume(client->connection);
-        if (client->session->closing) connection_close_after_reply(client->connection);
+        if (client->session->closing && !client->protocol->replies) connection_close_after_reply(client->connection);
     } else {
         keep_parked(client);
     }
@@ -278,10 +292,18 @@ static void retry_ready(struct thread *t) {
 }
 
 static void end_waiting(struct thread *t) {
-    int64_t now_us = t->waiting ? node_now(t->clients->host->node).mono_us : 0;
+    int64_t now_us = deadlines_first(&t->deadlines) ? node_now(t->clients->host->node).mono_us : 0;
     struct deadline *first;
-    for (int i = 0; (first = deadlines_first(&t->deadlines)) && first->at_us <= now_us && i < DUE_AT_ONCE; i++) retry((struct client *)first);
-    if (first) tick_when_due((struct client *)first);
+    for (int i = 0; (first = deadlines_first(&t->deadlines)) && first->at_us <= now_us && i < DUE_AT_ONCE; i++) {
+        struct client *client = (struct client *)first;
+        if (client->parked_at) {
+            retry(client);
+        } else {
+            deadlines_clear(&t->deadlines, first);
+            connection_yield(client->connection);
+        }
+    }
+    if (first) connection_tick_within(((struct client *)first)->connection, first->at_us > now_us ? (first->at_us - now_us) / 1000 + 1 : 0);
 }
 
 static void on_woken(void *app, int thread) {

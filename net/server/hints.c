@@ -18,6 +18,6 @@ bool hint_if_tls(struct bytes first, int64_t now_us, const struct link *link) {
     static const uint8_t HANDSHAKE[] = {22, 3}; /* the type of the record, and the major version */
     if (first.len < sizeof HANDSHAKE || memcmp(first.data, HANDSHAKE, sizeof HANDSHAKE) != 0) return false;
     hint_log(HINT_TLS_ON_PLAIN_PORT, now_us, link,
-             "it speaks TLS, and this port does not; see tls-port, memcached-tls-port and http-tls-port");
+             "it speaks TLS, and this port does not; see tls-port, memcached-tls-port, rest-tls-port and http-tls-port");
     return true;
 }

@@ -127,6 +127,8 @@ bool connection_turn_over(const struct connection *c);
 void connection_read_ahead(struct connection *c, uint32_t bytes);
 /* For ops.data, before it returns: there are requests left, which shall be run after the other connections had their turns. */
 void connection_yield(struct connection *c);
+/* If `has_work` is true, a connection that has yielded or was resumed gets ops.data even without input. */
+void connection_has_work(struct connection *c, bool has_work);
 /* Stops reading from a connection, and calling ops.data for it, until connection_resume. ops.data must return as soon as it has paused its
  * connection. If the client closes its side meanwhile, the connection closes after it was resumed. A reset closes it at once. */
 void connection_pause(struct connection *c);

@@ -85,6 +85,7 @@ struct connection {
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
     uint32_t peek_bytes; /* see connection_peek */
+    bool has_work;  /* see connection_has_work */
     bool has_input; /* some has come during this pause */
     bool ended; /* the client has closed its side */
     bool awaits_reader; /* it is paused and held, and its requests are read */
@@ -681,7 +682,8 @@ static void resume(struct connection *c) {
     c->resumed = false;
     make_dirty(c);
     if (c->doomed || c->closing || is_halted(c)) return;
-    if (c->query.len && !c->held) handle(c, &c->query);
+    if (unlikely(c->has_work)) buf_reserve(&c->query, 1);
+    if ((c->query.len || c->has_work) && !c->held) handle(c, &c->query);
     if (c->ended) end_of_input(c);
     if (has_pending(c)) receive(c);
 }
@@ -1043,6 +1045,7 @@ void connection_never_idle(struct connection *c, bool never) { c->never_idle = n
 void connection_keeps(struct connection *c, size_t bytes) { c->kept = bytes + c->link.listener->kind->state_bytes; }
 bool connection_turn_over(const struct connection *c) { return c->out.len > c->turn_end; }
 void connection_read_ahead(struct connection *c, uint32_t bytes) { c->read_ahead = bytes; }
+void connection_has_work(struct connection *c, bool has_work) { c->has_work = has_work; }
 void connection_yield(struct connection *c) { resume_later(c); }
 
 void connection_close_after_reply(struct connection *c) {

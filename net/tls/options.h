@@ -10,6 +10,7 @@
       "like cluster-client-port, with TLS; 0: none")                                                                                       \
     X("sentinel-tls-port", SENTINEL_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like sentinel-port, with TLS; 0: none")               \
     X("memcached-tls-port", MEMCACHED_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like memcached-port, with TLS; 0: none")            \
+    X("rest-tls-port", REST_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like rest-port, with TLS; 0: none")                           \
     X("http-tls-port", HTTP_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like http-port, with TLS; 0: none")                           \
     X("tls-cert-file", TLS_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                            \
       "PEM file with the certificate of this node, followed by its intermediate certificates")                                             \

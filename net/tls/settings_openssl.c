@@ -97,7 +97,7 @@ static int64_t check_files(void *arg) {
 bool tls_is_wanted(const struct config *config) {
     return config_integer(config, OPTION_TLS_PORT) || config_integer(config, OPTION_MEMCACHED_TLS_PORT) ||
            config_integer(config, OPTION_HTTP_TLS_PORT) || config_integer(config, OPTION_CLUSTER_CLIENT_TLS_PORT) ||
-           config_integer(config, OPTION_SENTINEL_TLS_PORT);
+           config_integer(config, OPTION_SENTINEL_TLS_PORT) || config_integer(config, OPTION_REST_TLS_PORT);
 }
 
 struct tls *tls_open(struct host *host, struct buf *error) {

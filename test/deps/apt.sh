@@ -71,3 +71,22 @@ private_apt() (
         -o Dir::State="$folder" -o Dir::State::Lists="$folder/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$folder/cache" \
         -o Dir::Cache::pkgcache=pkgcache.bin -o Debug::NoLocking=1 -o APT::Sandbox::User=root "$@"
 )
+
+# debian_13_apt FOLDER ARCHITECTURE ARGUMENT...: private_apt with the packages and sources of Debian 13. An empty ARCHITECTURE is the system's.
+debian_13_apt() (
+    folder=$1 architecture=${2:-$(dpkg --print-architecture)} keys=/usr/share/keyrings/debian-archive-keyring.gpg
+    shift 2
+    if [ ! -f "$folder/sources.list" ]; then
+        mirror=$(debian_mirror)
+        [ -n "$mirror" ] || { echo "libraries of Debian 13 are missing, and apt knows no Debian mirror: see net/docs/install.md" >&2; exit 1; }
+        [ -f $keys ] || { echo "missing $keys (package debian-archive-keyring)" >&2; exit 1; }
+        for kind in deb deb-src; do echo "$kind [signed-by=$keys] $mirror trixie main"; done >"$folder/sources.list"
+    fi
+    private_apt "$folder" "$architecture" -o Dir::Etc::SourceList="$folder/sources.list" -o Dir::Etc::SourceParts=/dev/null "$@"
+)
+
+# describe PREFIX NAME DEB CFLAGS LIBS: writes PREFIX/pkgconfig/NAME.pc, with the version of the package.
+describe() {
+    printf 'Name: %s\nDescription: from %s\nVersion: %s\nCflags: %s\nLibs: %s\n' "$2" "${3##*/}" \
+        "$(dpkg-deb -f "$3" Version | sed 's/^[0-9]*://; s/[-+~].*//')" "$4" "$5" >"$1/pkgconfig/$2.pc"
+}

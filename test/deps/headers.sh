@@ -27,18 +27,11 @@ provide() {
     rm -rf "$to"
     mkdir -p "$to" "$prefix/pkgconfig"
     download "$to" "$2"
-    version=$(dpkg-deb -f "$to"/*.deb Version | sed 's/^[0-9]*://; s/[-+~].*//')
     unpack "$to" "$to"/*.deb
-    rm "$to"/*.deb
     find "$to" -name '*.a' ! -name "$4" -delete
     static=$(find "$to" -name "$4")
-    cat >"$prefix/pkgconfig/$1.pc" <<END
-Name: $1
-Description: headers of $2
-Version: $version
-Cflags: -I$to/usr/$3 -I$to/usr/include/$(gcc -print-multiarch)
-Libs: ${static:--l:$4}
-END
+    describe "$prefix" "$1" "$to"/*.deb "-I$to/usr/$3 -I$to/usr/include/$(gcc -print-multiarch)" "${static:--l:$4}"
+    rm "$to"/*.deb
 }
 
 libraries | while read -r name packages headers library; do

@@ -10,8 +10,6 @@ prefix=$1
 foreign=${2:-}
 nng=1.10.1
 raft=0.22.1
-suite=trixie
-keys=/usr/share/keyrings/debian-archive-keyring.gpg
 
 # Debian's own revisions do not count: 0.22.1-1+deb13u1 is 0.22.1. A snapshot such as 0.22.1+git2025-1 is not.
 upstream() { sed -E 's/^[0-9]+://; s/-[^-]*$//; s/[+~](dfsg|ds)[.0-9]*$//'; }
@@ -28,20 +26,13 @@ is_installed libmbedtls-dev && are_pinned installed_version && exit 0
 mkdir -p "$prefix/apt/debs"
 apt=$(cd "$prefix/apt" && pwd)
 trap 'rm -rf "$apt"' EXIT
-private() {
-    private_apt "$apt" "${foreign:-$(dpkg --print-architecture)}" -o Dir::Etc::SourceList="$apt/sources.list" -o Dir::Etc::SourceParts=/dev/null "$@"
-}
 if are_pinned offered_version; then
     echo "unpacking nng and raft into $prefix"
     download "$apt/debs" libnng-dev libmbedtls-dev libraft-dev
 else
-    mirror=$(debian_mirror)
-    [ -n "$mirror" ] || { echo "nng $nng or raft $raft is missing, and apt knows no Debian mirror: build them, and run make NNG=their-prefix" >&2; exit 1; }
-    [ -f "$keys" ] || { echo "missing $keys (package debian-archive-keyring)" >&2; exit 1; }
-    echo "unpacking nng and raft of Debian $suite into $prefix"
-    echo "deb [signed-by=$keys] $mirror $suite main" >"$apt/sources.list"
-    private update
-    (cd "$apt/debs" && private download libnng-dev libmbedtls-dev libraft-dev >/dev/null)
+    echo "unpacking nng and raft of Debian 13 into $prefix"
+    debian_13_apt "$apt" "$foreign" update
+    (cd "$apt/debs" && debian_13_apt "$apt" "$foreign" download libnng-dev libmbedtls-dev libraft-dev >/dev/null)
 fi
 # Another nng still builds, and make says what it lacks.
 found=$(dpkg-deb -f "$apt"/debs/libraft-dev_*.deb Version | upstream)

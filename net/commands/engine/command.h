@@ -202,6 +202,7 @@ struct command {
     /* Adds the code that another node needs to run the call (routing/protocol.h). Nothing is locked. */
     void (*brings)(struct call *call, struct attached *to);
     bool (*declares_no_writes)(struct call *call); /* its script has the flag no-writes. Nothing is locked */
+    bool takes_connection; /* MONITOR, SYNC: it changes what the connection carries from then on */
     bool is_independent; /* PING, MULTI: it need not wait for the forwarded commands before it */
     enum removes removes : 8;
     enum invalidates invalidates : 8;
@@ -433,8 +434,10 @@ struct scan_options {
     struct bytes match, type;
     bool has_match, has_type;
     bool names_only; /* NOVALUES of HSCAN, NOSCORES of ZSCAN */
+    bool with_types; /* WITHTYPE of SCAN: each key is followed by its type */
     size_t count;
 };
+static inline bool scan_needs_types(const struct scan_options *o) { return o->has_type || o->with_types; }
 bool call_scan_options(struct call *call, size_t at, enum key_type type, struct scan_options *out); /* KEY_NONE: SCAN */
 bool call_scan_cursor(struct call *call, struct bytes text, uint64_t most, uint64_t *out);
 /* Runs SSCAN, HSCAN and ZSCAN. */

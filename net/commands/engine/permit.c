@@ -95,10 +95,13 @@ static struct permit check_rights(const struct rights *r, const struct call *cal
     return r->lists_databases ? check_databases(r, call) : (struct permit){DENIED_NOT, 0};
 }
 
+/* Tokens only order the commands that a user may run anyway, and HTTP clients send them with every request. */
+static bool is_about_tokens(const struct command *c) { return c->fan_out == FAN_OUT_TOKEN || c->fan_out == FAN_OUT_AWAIT; }
+
 /* If no selector allows the call, the one that came furthest gives the reason. */
 struct permit permit_check(const struct user *user, const struct call *call) {
     struct permit furthest = {DENIED_NOT, 0};
-    for (size_t i = 0; i <= user->selector_count && !(call->command->flags & COMMAND_NO_AUTH); i++) {
+    for (size_t i = 0; i <= user->selector_count && !(call->command->flags & COMMAND_NO_AUTH) && !is_about_tokens(call->command); i++) {
         struct permit p = check_rights(user_rights(user, i), call);
         if (!p.denied) return p;
         if (p.denied > furthest.denied || (p.denied == furthest.denied && p.at > furthest.at)) furthest = p;
@@ -206,7 +209,7 @@ static enum verdict admit_rate(struct call *call, unsigned flags) {
     enum user_limit limit;
     uint64_t bytes = 0;
     char when[48];
-    if (call->in_script || (s->wait.reason && !s->wait.is_early)) return GATE_RUN;
+    if (call->in_script || (s->wait.reason && !s->wait.is_early) || is_about_tokens(call->command)) return GATE_RUN;
     s->wait.is_early = false;
     for (size_t i = 0; i < call->argc; i++) bytes += call->argv[i].len;
     int64_t wait_us = account_admit(s->login.account, s->login.user, bytes, call->mono_us, &limit);

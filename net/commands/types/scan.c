@@ -54,6 +54,9 @@ bool call_scan_options(struct call *call, size_t at, enum key_type type, struct 
         } else if (valued && type == KEY_NONE && bytes_is(call->argv[at], "type")) {
             o->type = call->argv[at + 1];
             o->has_type = true;
+        } else if (type == KEY_NONE && bytes_is(call->argv[at], "withtype")) { /* Upstash's */
+            o->with_types = true;
+            at--;
         } else if ((type == KEY_HASH && bytes_is(call->argv[at], "novalues")) || (type == KEY_ZSET && bytes_is(call->argv[at], "noscores"))) {
             o->names_only = true;
             at--; /* it has no argument */
@@ -101,11 +104,12 @@ static void list_name(struct bytes stored_name, enum key_type type, void *arg) {
     if (!matches(f->options, name) || !is_shown(f->call, stored_name)) return;
     if (f->options->has_type && !bytes_is(f->options->type, type_table[type].name)) return;
     add_found(f, name);
-    f->count++;
+    if (f->options->with_types) add_found(f, bytes_str(type_table[type].name));
+    f->count += 1U + f->options->with_types;
 }
 
 static void list_key(struct shard *shard, struct key *key, void *arg) {
-    list_name(key_name(key), ((struct found *)arg)->options->has_type ? key_type(shard, key) : KEY_NONE, arg);
+    list_name(key_name(key), scan_needs_types(((struct found *)arg)->options) ? key_type(shard, key) : KEY_NONE, arg);
 }
 
 static void visit_key(struct shard *shard, struct key *key, void *arg) {
@@ -352,7 +356,8 @@ static const struct command rows[] = {
     {"keys", cmd_keys, 2, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards nondeterministic_output_order", "pattern",
      "1.0.0", "O(N) for N keys", "List the keys that match a pattern", .fan_out = FAN_OUT_LIST},
     {"scan", cmd_scan, -2, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "nondeterministic_output request_policy:special response_policy:special",
-     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "O(1) a call, O(N) for all N keys", "List the keys, some at a time", .fan_out = FAN_OUT_CURSORS},
+     "cursor [MATCH pattern] [COUNT count] [TYPE type] [WITHTYPE]", "2.8.0", "O(1) a call, O(N) for all N keys",
+     "List the keys, some at a time", .fan_out = FAN_OUT_CURSORS},
     {"randomkey", cmd_randomkey, 1, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS,
      "request_policy:all_shards response_policy:special nondeterministic_output", "", "1.0.0", "O(1)",
      "Get a random key", .fan_out = FAN_OUT_ANY},

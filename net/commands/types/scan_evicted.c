@@ -46,7 +46,7 @@ static bool needs_name(const struct call *call, struct shard *shard, uint64_t ha
 
 /* A write may change a key's type. So for SCAN with TYPE, it changes the id too. */
 static struct key_name key_at(const struct unnamed_keys *u, const struct call *call, uint32_t index, uint64_t hash) {
-    uint64_t version = u->options->has_type ? shard_evicted_sum(call->node->shards[index], hash) : 0;
+    uint64_t version = scan_needs_types(u->options) ? shard_evicted_sum(call->node->shards[index], hash) : 0;
     return (struct key_name){.hash = hash, .id = hash + rng_mix(&version), .shard = index};
 }
 

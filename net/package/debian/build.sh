@@ -85,6 +85,7 @@ add_documents() {
         licence_of Lua liblua5.1-0-dev
         licence_of msgpack-c libmsgpack-c-dev libmsgpack-dev
         licence_of xxHash libxxhash-dev
+        [ ! -d "$HEADERS/parsers" ] || { licence_of llhttp libllhttp-dev && licence_of yyjson libyyjson-dev; }
     } >>"$doc/copyright"
     printf 'anneal (%s) unstable; urgency=medium\n\n  * Release %s. The git history lists its changes.\n\n -- %s  %s\n' \
         "$VERSION" "$VERSION" "$maintainer" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$doc/changelog.gz"

@@ -9,8 +9,8 @@
 {{- if or (lt . 1024) (gt . 65535) (eq . $taken) }}{{ fail "the ports of tls must be from 1024 to 65535, and differ from service.port" }}{{ end }}
 {{- end }}
 {{- end }}
-{{- if and .tls.only (or (int .clusterClientPort) (int (get .options "memcached-port")) (int (get .options "sentinel-port"))) }}
-{{- fail "tls.only allows no port without TLS: use tls.clusterClientPort, options.memcached-tls-port and options.sentinel-tls-port" }}
+{{- if and .tls.only (or (int .clusterClientPort) (int (get .options "memcached-port")) (int (get .options "rest-port")) (int (get .options "sentinel-port"))) }}
+{{- fail "tls.only allows no port without TLS: use tls.clusterClientPort, options.memcached-tls-port, options.rest-tls-port and options.sentinel-tls-port" }}
 {{- end }}
 {{- end }}
 
@@ -42,6 +42,7 @@
     "port" "redis" "tls-port" "redis-tls"
     "cluster-client-port" "cluster" "cluster-client-tls-port" "cluster-tls"
     "memcached-port" "memcached" "memcached-tls-port" "memcached-tls"
+    "rest-port" "rest" "rest-tls-port" "rest-tls"
     "sentinel-port" "sentinel" "sentinel-tls-port" "sentinel-tls"
     "http-port" "http" "http-tls-port" "https"
     "gossip-port" "gossip" }}
