@@ -1,0 +1,94 @@
+"""Commands over HTTP on several nodes: sync tokens, leaves, groups, decided keys and asking peers."""
+import contextlib
+
+import pytest
+import redis
+
+import groups
+import voters
+from leaves import Leaf, Wire
+from rest import USER, Rest, serving, subscriber
+from servers import connected, free_port, until
+
+PATIENT = ("--rest-sync-timeout-ms", "60000")
+
+
+@contextlib.contextmanager
+def leaf_of(port, *options):
+    rest_port = free_port()
+    with Leaf([port], "--rest-port", rest_port, *USER, *options) as leaf:
+        leaf.rest = rest_port
+        yield leaf
+
+
+def roam(ports, keys, token="app:secret"):
+    """One client writes at each node in turn, and reads at all, also before it writes, so that leaves have copies."""
+    clients, tokens = [Rest(port, token) for port in ports], set()
+    for i in range(20 * len(ports)):
+        writer = clients[i % len(ports)]
+        assert writer.pipeline(*(["SET", key, i] for key in keys)) == ["OK"] * len(keys)
+        tokens.add(writer.sync_token)
+        for reader in clients:
+            reader.sync_token = writer.sync_token
+            assert reader.pipeline(*(["GET", key] for key in keys)) == [str(i)] * len(keys)
+            assert reader.sync_token == writer.sync_token and "anneal-sync" not in reader.headers
+    assert len(tokens) == 20 * len(ports)
+
+
+def test_a_client_reads_its_writes_on_members_and_leaves():
+    plain = ("--user", "plain on >p ~* +get +set")
+    with serving(2, *PATIENT, *plain, "--gossip-batch-us", "20000") as cluster, Wire(cluster.ports[1], delay_s=0.005) as wire:
+        connected([redis.Redis(port=port) for port in cluster.ports])
+        with leaf_of(wire.port, *PATIENT, *plain) as leaf:
+            roam([*cluster.rest, leaf.rest], ["a", "b"], "plain:p")
+
+
+def test_a_client_reads_its_writes_with_groups_and_decided_keys():
+    own = {i: ["--group", name] for i, name in enumerate("aab")}
+    with serving(3, *PATIENT, "--voter", "yes", "--decided-keys", "lock:", own=own) as cluster:
+        clients = [groups.client(cluster, i) for i in range(3)]
+        groups.serve(clients, list("aab"))
+        voters.settled(clients, 3)
+        until(lambda: all(Rest(port).ask("/get/lock:1")[0] == 200 for port in cluster.rest))
+        roam(cluster.rest, [groups.key_in(0, 2), "lock:1", groups.key_in(1, 2)])
+        assert [Rest(port)("SET", "lock:2", port, "NX") for port in cluster.rest] == ["OK", None, None]
+        for i, port in enumerate(cluster.rest):
+            assert Rest(port).pipeline("INCR lock:n", "INCR lock:n", path="/multi-exec") == [2 * i + 1, 2 * i + 2]
+
+
+def test_a_lost_write_delays_one_request_and_is_reported():
+    with serving(2, "--rest-sync-timeout-ms", "100") as cluster:
+        admins = [redis.Redis(port=port) for port in cluster.ports]
+        connected(admins)
+        admins[0].execute_command("DEBUG GOSSIP PAUSE")
+        here, there = Rest(cluster.rest[0]), Rest(cluster.rest[1])
+        here("SET", "k", 1)
+        cluster.nodes[0].kill()
+        there.sync_token = here.sync_token
+        assert there("GET", "k") is None and there.headers["anneal-sync"] == "missed"
+        assert there("GET", "k") is None and "anneal-sync" not in there.headers
+        assert admins[1].info()["rest_syncs_missed"] == 1
+
+
+def test_a_leaf_serves_copies_and_events_also_to_new_connections():
+    with serving(1) as cluster, Wire(cluster.ports[0]) as wire, leaf_of(wire.port, *PATIENT) as leaf:
+        member, edge = Rest(cluster.rest[0]), Rest(leaf.rest)
+        stream = subscriber(leaf.rest, "/subscribe/news")
+        assert stream.event() == [b"data: subscribe,news,1"]
+        member("PUBLISH", "news", "hello")
+        assert stream.event() == [b"data: message,news,hello"]
+        assert edge.pipeline("SET page 1", "INCR hits", path="/multi-exec") == ["OK", 1]
+        until(lambda: edge("GET", "page") == "1" and leaf.client.info()["keyspace_hits"])
+        wire.stall()
+        other = Rest(leaf.rest)
+        other.sync_token = edge.sync_token
+        assert other("GET", "page") == "1" and "anneal-sync" not in other.headers
+        wire.heal()
+
+
+@pytest.mark.parametrize("path", ["/pipeline", "/multi-exec"])
+def test_a_read_asks_peers(path):
+    with serving(2, "--ask-peers", "sess: 60000", "--gossip-batch-us", "500000") as cluster:
+        connected([redis.Redis(port=port) for port in cluster.ports])
+        Rest(cluster.rest[0]).pipeline(*(f"SET sess:{i} {i}" for i in range(40)))
+        assert Rest(cluster.rest[1]).pipeline(*(f"GET sess:{i}" for i in range(40)), path=path) == [str(i) for i in range(40)]
