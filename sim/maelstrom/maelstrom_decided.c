@@ -13,7 +13,7 @@
 #include "sim/devices/disk.h"
 #include "sim/maelstrom/maelstrom_state.h"
 
-#define VOTERS_MAX 5U
+#define VOTERS_MAX 9U
 #define ASKED_MAX 10000U
 #define TICK_US 100000
 #define SETTINGS "decided-databases 0\ndecided-timeout-ms 1000\nvoter %s\nvoters %u\n"

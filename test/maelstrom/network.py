@@ -11,6 +11,7 @@ import subprocess
 import time
 
 LINE_BYTES_MAX = 4 << 20
+VOTERS_MAX = 9
 
 
 class Loop:
@@ -159,8 +160,9 @@ class Cluster:
     # -- the nemesis
 
     def halve(self):
-        """Returns the larger side."""
-        side = self.rng.sample(self.names, len(self.names) // 2 + 1)
+        """Returns the side that has a majority of the voters."""
+        voters, others = self.names[:VOTERS_MAX], self.names[VOTERS_MAX:]
+        side = self.rng.sample(voters, len(voters) // 2 + 1) + self.rng.sample(others, len(others) // 2)
         self.cut = {(a, b) for a in self.names for b in self.names if (a in side) != (b in side)}
         return side
 
