@@ -194,7 +194,8 @@ void redis_open(lua_State *L) {
 
 /* ---------------------------------------------------------- register_function */
 
-const char *const script_flag_names[SCRIPT_FLAGS] = {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"};
+const char *const script_flag_names[SCRIPT_FLAGS] = {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys",
+                                                     "allow-key-locking"};
 
 unsigned script_flag_of(struct bytes name) {
     for (unsigned i = 0; i < SCRIPT_FLAGS; i++)

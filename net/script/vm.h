@@ -66,8 +66,9 @@ enum script_flag {
     SCRIPT_ALLOW_STALE = 4,
     SCRIPT_NO_CLUSTER = 8,
     SCRIPT_CROSS_SLOT = 16,
+    SCRIPT_KEY_LOCKING = 32, /* Upstash's: the server may lock only the script's keys, as anneal always does */
 };
-#define SCRIPT_FLAGS 5
+#define SCRIPT_FLAGS 6
 extern const char *const script_flag_names[SCRIPT_FLAGS]; /* in the order of enum script_flag */
 /* Returns 0 if there is no such flag. */
 unsigned script_flag_of(struct bytes name);
