@@ -24,6 +24,7 @@
 #include "net/commands/engine/slices.h"
 #include "net/commands/engine/steps.h"
 #include "net/commands/engine/touching.h"
+#include "net/commands/engine/traits.h"
 #include "net/options.h"
 #include "net/routing/routing.h"
 #include "persist/disk/keeper.h"
@@ -160,8 +161,9 @@ static const struct wait_reason PAUSE = {.name = "client pause"};
 /* True for the commands that Redis may replicate. */
 static bool may_write(struct call *call) {
     const struct command *c = call->command;
-    if (!c->declares_no_writes) return c->flags & (COMMAND_WRITE | COMMAND_PUBLISHES) || c->import == IMPORT_AS_WRITE;
-    return !c->declares_no_writes(call);
+    if (c->declares_no_writes) return !c->declares_no_writes(call);
+    if (c->flags & COMMAND_WRITE) return traits_has_category(c, bytes_str("write")); /* not SCRIPT LOAD */
+    return c->flags & COMMAND_PUBLISHES || c->import == IMPORT_AS_WRITE;
 }
 
 static OUTLINED bool waits_in_write_pause(struct call *call) {
