@@ -66,7 +66,7 @@ net/slots/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/co
 
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server net/commands/engine/renames.h
-net/memcached: core net/clients net/commands/ net/server
+net/memcached: core net/clients net/commands/ net/server net/routing/routing.h
 net/rest: core net/clients net/commands/engine net/server net/options.h net/reply.h net/leaf/blocking.h net/routing/cross_group/merge_replies.h
 net/import: core net/dial net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/locating/slots.h
 net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h net/doctor/health.h gossip/replication/file_loads.h

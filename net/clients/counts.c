@@ -67,6 +67,7 @@ static OUTLINED void clear_all(struct counts *counts, uint64_t epoch) {
     for (size_t i = 0; i < COUNTED_COMMANDS; i++)
         for (int fate = 0; fate < CROSS_SLOT_FATES; fate++) atomic_store_explicit(&counts->cross_slot[i][fate], 0, memory_order_relaxed);
     for (int i = 0; i < 2; i++) atomic_store_explicit(&counts->looked[i], 0, memory_order_relaxed);
+    for (int i = 0; i < ITEM_COUNTERS; i++) atomic_store_explicit(&counts->items[i], 0, memory_order_relaxed);
     atomic_store_explicit(&counts->epoch, epoch, memory_order_release);
 }
 
@@ -115,6 +116,15 @@ void counted_cross_slot(const struct host *h, struct cross_slot_totals *out) {
             for (int fate = 0; fate < CROSS_SLOT_FATES; fate++)
                 out->of[i][fate] += atomic_load_explicit(&one->cross_slot[i][fate], memory_order_relaxed);
     pthread_mutex_unlock(&c->lock);
+}
+
+uint64_t counted_items(struct host *h, enum item_counter which) {
+    struct host_counts *c = &h->counts;
+    uint64_t sum = 0;
+    pthread_mutex_lock(&c->lock);
+    for (struct counts *one = fresh(c, c->first); one; one = fresh(c, one->next)) sum += atomic_load_explicit(&one->items[which], memory_order_relaxed);
+    pthread_mutex_unlock(&c->lock);
+    return sum;
 }
 
 void counted_lookups(struct host_counts *c, uint64_t *hits, uint64_t *misses) {

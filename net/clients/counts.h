@@ -48,6 +48,15 @@ struct cross_slot_totals {
 };
 void counted_cross_slot(const struct host *h, struct cross_slot_totals *out);
 
+/* The outcomes of memcached's commands, by their names in `stats`. Each hit is followed by its miss. */
+#define ITEM_COUNTS(X) \
+    X(total_items) X(cas_badval) X(cas_hits) X(cas_misses) X(delete_hits) X(delete_misses) X(incr_hits) X(incr_misses) X(decr_hits) \
+    X(decr_misses) X(touch_hits) X(touch_misses)
+#define X(name) ITEMS_##name,
+enum item_counter { ITEM_COUNTS(X) ITEM_COUNTERS };
+#undef X
+uint64_t counted_items(struct host *h, enum item_counter which);
+
 /* ------------------------------------------------------- for the threads that count */
 
 /* The calls of one command in one thread. Only this thread writes it. */
@@ -68,6 +77,7 @@ struct counts {
     uint64_t random;
     struct counts *next; /* in the host's list */
     _Atomic uint64_t cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
+    _Atomic uint64_t items[ITEM_COUNTERS];
 };
 
 /* One thread writes, so no atomic addition is needed. */

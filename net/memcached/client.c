@@ -4,8 +4,11 @@
  * many keys never needs much memory for its reply. The rest of its line stays in the query meanwhile. */
 #include "net/memcached/client.h"
 
+#include "core/text.h"
 #include "net/memcached/binary.h"
 #include "net/memcached/line.h"
+#include "net/memcached/listing.h"
+#include "net/routing/routing.h"
 #include "net/server/pipeline.h"
 #include "net/server/request.h"
 
@@ -17,6 +20,7 @@ struct client {
     const struct command *commands[MC_COMMANDS];
     bool has_spoken;
     struct binary_client binary;
+    struct listing *listing; /* not NULL while one runs. The end of its line stays in the query meanwhile */
     size_t searched; /* so many bytes at the front of the query have no line end */
     uint64_t skips;  /* bytes of a value that was refused, which are still to come */
     struct retrieval {
@@ -199,6 +203,27 @@ static const uint8_t *find_line_end(struct serving *v) {
     return c->session->closing ? NULL : end;
 }
 
+/* Returns false, since the turn ends. Replies of other nodes to earlier commands must come first, or the listing would take them. */
+static bool begin_listing(struct serving *v, const struct line *l, size_t next) {
+    struct session *s = v->client->session;
+    if (routing_has_pending(s)) return false;
+    v->client->listing = listing_new(s, l);
+    v->at = next - 1;
+    s->yields = true;
+    return false;
+}
+
+static void continue_listing(struct client *c, struct bytes *query, struct buf *out) {
+    if (c->session->wait.parked) return;
+    if (listing_step(c->listing, out)) {
+        listing_free(c->listing);
+        c->listing = NULL;
+        *query = text_from(*query, 1);
+        c->taken++;
+    }
+    c->session->yields = !c->session->wait.parked;
+}
+
 /* Returns false if the next request has not arrived completely. */
 static bool serve_line(struct serving *v) {
     struct line l;
@@ -214,6 +239,7 @@ static bool serve_line(struct serving *v) {
     else if (l.kind == LINE_QUIT) v->client->session->closing = true;
     else if (refuses(v, &l)) v->at = next;
     else if (l.has_value) return store(v, &l, next);
+    else if (l.kind == LINE_LISTING) return begin_listing(v, &l, next);
     else if (l.kind == LINE_RETRIEVAL) begin_retrieval(v, &l, next);
     else v->at = next, run(v, l.command, l.argv, l.argc, l.noreply);
     return true;
@@ -270,6 +296,7 @@ static bool take_data(void *client, struct bytes *query, struct buf *out) {
         if (query->data[0] == PACKET_REQUEST) binary_init(&c->binary, s, c->commands);
     }
     if (c->binary.session) return binary_take_data(&c->binary, query, out);
+    if (c->listing) return continue_listing(c, query, out), !s->closing;
     pipeline_init(&v.pipeline);
     turn_begin(&v.turn, s, out);
     while (v.at < v.query.len && turn_goes_on(&v.turn)) {
@@ -297,5 +324,15 @@ static void *open_client(struct session *s) {
 /* A Redis client can send the messages of its CLIENT TRACKING to any connection. */
 static void drop_message(void *client, struct bytes message, struct buf *out) { (void)client, (void)message, (void)out; }
 
-const struct protocol memcached_protocol = {.open = open_client, .close = mem_free, .data = take_data, .message = drop_message,
-                                            .too_many = "ERROR Too many open connections\r\n"};
+static void close_client(void *client) {
+    listing_free(((struct client *)client)->listing);
+    mem_free(client);
+}
+
+static struct buf *replies_of(void *client) {
+    struct listing *listing = ((struct client *)client)->listing;
+    return listing ? listing_replies(listing) : NULL;
+}
+
+const struct protocol memcached_protocol = {.open = open_client, .close = close_client, .data = take_data, .message = drop_message,
+                                            .replies = replies_of, .too_many = "ERROR Too many open connections\r\n"};

@@ -2,6 +2,8 @@
 
 #include <sodium.h>
 
+#include "core/text.h"
+
 #define META_WORDS_MAX 19u
 #define BAD_EXPTIME "CLIENT_ERROR invalid exptime argument"
 
@@ -48,6 +50,25 @@ static const char *check_delete(struct line *l) {
     l->noreply = l->noreply && l->argc > 2;
     size_t words = l->argc - l->noreply;
     return words == 2 || (words == 3 && is_word(l->argv[2], "0")) ? NULL : MEMCACHED_BAD_FORMAT ".  Usage: delete <key> [noreply]";
+}
+
+/* stats cachedump class limit. All items are in class 1, and a limit of 0 is none. */
+static const char *check_stats(struct line *l) {
+    if (l->argc < 2 || !is_word(l->argv[1], "cachedump")) return NULL;
+    if (l->argc < 4 || !is_unsigned(l->argv[2]) || !memcached_unsigned(l->argv[3], &l->listed_max)) return MEMCACHED_BAD_FORMAT;
+    l->listed_max = !is_word(l->argv[2], "1") ? 0 : l->listed_max ? l->listed_max : UINT64_MAX;
+    l->kind = LINE_LISTING;
+    return NULL;
+}
+
+/* lru_crawler metadump all|hash|class,class... */
+static const char *check_crawler(struct line *l) {
+    for (struct bytes classes = l->argv[2]; classes.len;) {
+        struct bytes one = text_take_until(&classes, ',');
+        if (is_word(one, "all") || is_word(one, "hash") || is_word(one, "1")) l->listed_max = UINT64_MAX;
+    }
+    l->kind = LINE_LISTING;
+    return is_word(l->argv[1], "metadump") ? NULL : "ERROR";
 }
 
 static bool decode_key(struct line *l) {
@@ -105,7 +126,8 @@ static const struct form {
     {NAME("mn"), LINE_CALL, MC_MN, 1, ANY, 0, NULL},
     {NAME("me"), LINE_CALL, MC_ME, 2, ANY, KEYED, check_meta},
     {NAME("flush_all"), LINE_CALL, MC_FLUSH_ALL, 1, 3, NOREPLY, check_flush},
-    {NAME("stats"), LINE_CALL, MC_STATS, 1, ANY, 0, NULL},
+    {NAME("stats"), LINE_CALL, MC_STATS, 1, ANY, 0, check_stats},
+    {NAME("lru_crawler"), LINE_CALL, MC_COMMANDS, 3, 3, 0, check_crawler},
     {NAME("version"), LINE_CALL, MC_VERSION, 1, ANY, 0, NULL},
     {NAME("verbosity"), LINE_CALL, MC_VERBOSITY, 2, 3, NOREPLY, check_verbosity},
     {NAME("quit"), LINE_QUIT, MC_COMMANDS, 1, ANY, 0, NULL},

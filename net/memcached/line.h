@@ -8,7 +8,7 @@
 
 /* Points into the text, and into itself, so it must not be copied. */
 struct line {
-    enum line_kind { LINE_CALL, LINE_RETRIEVAL, LINE_QUIT } kind;
+    enum line_kind { LINE_CALL, LINE_RETRIEVAL, LINE_LISTING, LINE_QUIT } kind;
     enum memcached_command command;
     const char *error; /* the reply, if the request is wrong; else NULL */
     bool noreply;
@@ -18,6 +18,7 @@ struct line {
     uint64_t value_bytes;
     struct bytes keys; /* LINE_RETRIEVAL: the part of the text that has them */
     int64_t exptime;   /* of gat and gats */
+    uint64_t listed_max; /* LINE_LISTING: the most items to list */
     size_t argc;
     struct bytes argv[LINE_WORDS_MAX + 1];
     uint8_t key[MEMCACHED_KEY_BYTES_MAX]; /* if it came in base64 */

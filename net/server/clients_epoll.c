@@ -186,7 +186,8 @@ static INLINED size_t kept_bytes(const struct client *client) {
 
 /* The buffer for the replies of a parked session. */
 static struct buf *replies_of(const struct client *client) {
-    return client->protocol->replies ? client->protocol->replies(client->protocol_client) : connection_out(client->connection);
+    struct buf *own = client->protocol->replies ? client->protocol->replies(client->protocol_client) : NULL;
+    return own ? own : connection_out(client->connection);
 }
 
 static OUTLINED void follow_due_time(struct client *client) {
@@ -232,7 +233,7 @@ static void on_message(void *session, struct bytes message) {
     /* A blocking command holds no message back, and an invalidation must not overtake its reply. */
     if (client->session->tracking) routing_collect(client->session, connection_out(client->connection));
     client->protocol->message(client->protocol_client, message, connection_out(client->connection));
-    if (client->session->next_protocol || client->protocol->replies) { /* its messages do the work of replies */
+    if (client->session->next_protocol || client->protocol->due_us) { /* its messages do the work of replies */
         connection_keeps(client->connection, kept_bytes(client));
         if (client->session->closing) connection_close_after_reply(client->connection);
     }
@@ -259,7 +260,7 @@ static bool retry(struct client *client) {
     if (replied) {
         if (client->parked_at) list_drop(client);
         connection_resume(client->connection);
-        if (client->session->closing && !client->protocol->replies) connection_close_after_reply(client->connection);
+        if (client->session->closing && !client->protocol->due_us) connection_close_after_reply(client->connection);
     } else {
         keep_parked(client);
     }

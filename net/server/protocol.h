@@ -16,10 +16,10 @@ struct protocol {
     void (*message)(void *client, struct bytes message, struct buf *out);
     const char *too_many; /* the reply to a client that is refused because of maxclients; may be NULL */
     size_t (*bytes)(const void *client); /* memory of a request that has arrived in part; may be NULL */
-    /* The next two are for a protocol that converts whole replies, and are NULL for the others. A parked command appends its reply to
-     * this buffer instead of the connection's. `data` is then called, also if session->closing is set. */
+    /* For a protocol that converts replies: returns the buffer for those of a parked session, or NULL for the connection's. May be NULL. */
     struct buf *(*replies)(void *client);
-    /* Returns when `data` must be called even without input. 0: after the session has yielded or was parked. INT64_MAX: never. */
+    /* Returns when `data` must be called even without input. 0: once the session has yielded or waited, also if it is closing. INT64_MAX:
+     * never. May be NULL. */
     int64_t (*due_us)(const void *client);
 };
 

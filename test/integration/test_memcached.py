@@ -9,6 +9,8 @@ import pymemcache
 import pytest
 import redis
 
+import groups
+from leaves import Leaf
 from servers import Cluster, Server, agree, connected, free_port, until
 
 
@@ -230,3 +232,53 @@ def test_a_purge_outlives_a_restart():
 def test_verbosity_sets_the_level_of_the_log(lone):
     assert Connection(lone.memcached[0]).line("verbosity 1") == "OK"
     assert redis.Redis(port=lone.ports[0], decode_responses=True).config_get("loglevel") == {"loglevel": "verbose"}
+
+
+# ------------------------------------------------------------------- tools
+
+TOOL = "/usr/share/memcached/scripts/memcached-tool"
+OUTCOMES = ["total_items", "cas_badval", "cmd_set"] + [f"{command}_{outcome}" for command in ("cas", "delete", "incr", "decr", "touch")
+                                                       for outcome in ("hits", "misses")]
+
+
+def outcomes(c):
+    stats = dict(line.split()[1:3] for line in c.ask("stats").splitlines()[:-1])
+    return {name: int(stats[name]) for name in OUTCOMES}
+
+
+def test_stats_count_outcomes_as_memcached_does(lone, real):
+    ours = Connection(lone.memcached[0])
+    for c in ours, real:
+        c.ask("set a 0 0 2\r\n10\r\nadd a 0 0 1\r\nx\r\nadd b 0 0 1 noreply\r\nx")
+        version = c.version_of("a")
+        for key in "a", "a", "none", "none", "none":
+            c.ask(f"cas {key} 0 0 2 {version}\r\n20\r\nincr {key} 1\r\ndecr {key} 1\r\ndecr {key} 1\r\ntouch {key} 99\r\ngat 99 {key}")
+        c.ask("delete a\r\ndelete a\r\ndelete b noreply")
+    assert outcomes(ours) == outcomes(real)
+    assert ours.ask("stats reset") == "RESET" and not any(outcomes(ours).values())
+
+
+def output_of(*command):
+    return subprocess.run(command, capture_output=True, timeout=300, check=True).stdout
+
+
+@pytest.mark.parametrize("where", ["member", "leaf"])
+def test_tools_list_and_copy_the_items_of_all_groups(where, real):
+    own = {0: ["--group", "a"], 1: ["--group", "b"]}
+    with Cluster(2, "--shards", "8", memcached=True, own=own) as cluster, Leaf(cluster.ports[:1], memcached=True) as leaf:
+        groups.serve([groups.client(cluster, i) for i in range(2)], ["a", "b"])
+        port, client = cluster.memcached[0] if where == "member" else leaf.memcached, redis.Redis(port=cluster.ports[0])
+        items = {f"page/{i}%": str(i) for i in range(2000)}
+        assert client.mset(items) and client.expireat("page/7%", 2000000000) and client.sadd("set", 1) and client.set("a b", 1)
+        assert sorted(output_of("memcdump", f"--servers=127.0.0.1:{port}").decode().split()) == sorted(items)
+        dump = output_of("perl", TOOL, f"127.0.0.1:{port}", "dump").decode()
+        assert "add page/7% 0 2000000000 1\r\n7\r\n" in dump and real.ask(dump.strip()).split() == ["STORED"] * len(items)
+        lines = Connection(port).ask("get page/1% page/2%\r\nstats cachedump 1 3\r\nstats cachedump 2 0\r\nversion").split("\r\n")
+        assert [line.split()[0] for line in lines] == ["VALUE", "1", "VALUE", "2", "END", "ITEM", "ITEM", "ITEM", "END", "END", "VERSION"]
+
+
+def test_listing_needs_the_rights_to_scan():
+    with Cluster(1, "--user", "web on >p ~* +get +set +ping", "--requirepass", "secret", memcached=True) as cluster:
+        c = Connection(cluster.memcached[0])
+        assert c.line("set x 0 0 5\r\nweb p") == "STORED"
+        assert c.ask("lru_crawler metadump all").startswith("CLIENT_ERROR NOPERM")

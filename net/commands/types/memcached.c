@@ -67,6 +67,13 @@ int64_t item_time(const struct call *call, int64_t exptime) {
     return exptime * 1000 + (exptime > RELATIVE_SECONDS_MAX ? 0 : call_later_ms(call));
 }
 
+bool item_note(const struct call *call, enum item_counter hits, bool is_hit) {
+    struct session *s = call->session;
+    if (s->report) counts_renew(s->host, s->counts); /* a remote session has no turn that would do so */
+    count_up(&s->counts->items[hits + !is_hit], 1);
+    return is_hit;
+}
+
 /* place.type still tells of a key of another type, which only set may replace. */
 void item_at(const struct call *call, struct place place, struct cached *out) {
     if (place.type != KEY_STRING) place.key = NULL;
@@ -100,7 +107,7 @@ bool item_delete(struct call *call) {
     struct place place = call_locate(call, call->argv[1]);
     struct lease lease;
     bool leased = shard_read_lease(place.shard, place.ref, call->now_ms, &lease);
-    return call_delete(call, call->argv[1], &place) || leased;
+    return item_note(call, ITEMS_delete_hits, call_delete(call, call->argv[1], &place) || leased);
 }
 
 static void write_note(const struct call *call, const struct place *place, const struct note *note) {
@@ -184,6 +191,9 @@ enum item_outcome item_store(struct call *call, const struct item_store *store) 
     enum item_outcome outcome = try_store(call, store);
     if (store->how == MC_ADD && outcome == ITEM_STORED) call_claims(call, &store->value, store->at_ms);
     call_note_write(call, call->argv[1], outcome == ITEM_STORED);
+    if (outcome == ITEM_STORED) item_note(call, ITEMS_total_items, true);
+    if (store->compares && outcome == ITEM_EXISTS) item_note(call, ITEMS_cas_badval, true);
+    else if (store->compares && store->how == MC_SET) item_note(call, ITEMS_cas_hits, outcome == ITEM_STORED);
     return outcome;
 }
 
@@ -243,6 +253,7 @@ static void retrieve(struct call *call, struct place place, bool with_version) {
     struct cached item;
     if (call->argc > 2 && !item_may_expire(call, time_at(call, 2), ENDS_ANYWAY)) return;
     item_at(call, place, &item);
+    if (call->argc > 2) item_note(call, ITEMS_touch_hits, item_exists(&item));
     if (!item_exists(&item)) return;
     reply_value(call, &item.place, item.note.flags, with_version ? &(uint64_t){item_cas(&item)} : NULL);
     if (call->argc > 2) item_touch(call, &item, time_at(call, 2));
@@ -281,7 +292,7 @@ static void count(struct call *call, bool up) {
     struct cached item;
     uint64_t result;
     item_find(call, &item);
-    if (!item_exists(&item)) {
+    if (!item_note(call, up ? ITEMS_incr_hits : ITEMS_decr_hits, item_exists(&item))) {
         memcached_line(call->out, "NOT_FOUND");
     } else if (item_count(call, &item, up, number_at(call, 2), &result)) {
         memcached_put_number(call->out, result);
@@ -297,7 +308,7 @@ static void cmd_touch(struct call *call) {
     struct cached item;
     if (!item_may_expire(call, time_at(call, 2), ENDS_ANYWAY)) return;
     item_find(call, &item);
-    memcached_line(call->out, item_exists(&item) ? "TOUCHED" : "NOT_FOUND");
+    memcached_line(call->out, item_note(call, ITEMS_touch_hits, item_exists(&item)) ? "TOUCHED" : "NOT_FOUND");
     if (item_exists(&item)) item_touch(call, &item, time_at(call, 2));
 }
 

@@ -65,6 +65,7 @@ const char *meta_read(enum memcached_command which, const struct bytes *words, s
 /* ------------------------------------------------ for the files memcached*.c
  * An **item** is a string. A key without a value, for which a client has a lease, is an empty item, as in memcached. Keys of other types look absent. */
 
+bool item_note(const struct call *call, enum item_counter hits, bool is_hit); /* counts an outcome for `stats`, and returns is_hit */
 void item_at(const struct call *call, struct place place, struct cached *out);
 void item_find(const struct call *call, struct cached *out); /* at the key of the call */
 void item_peek(const struct call *call, struct cached *out); /* item_find that counts as no use, which would keep the item from being evicted */

@@ -111,6 +111,7 @@ void packet_get(struct call *call) {
     uint8_t flags[4];
     if (has_extras(call) && !item_may_expire(call, time_at(call, 0), ENDS_ANYWAY)) return;
     item_find(call, &item);
+    if (has_extras(call)) item_note(call, ITEMS_touch_hits, item_exists(&item));
     if (!item_exists(&item)) {
         packet.status = PACKET_NOT_FOUND;
         if (is_quiet(call)) return;
@@ -158,7 +159,7 @@ static enum packet_status count(struct call *call, uint64_t *result) {
     uint64_t cas = packet_cas(header_of(call));
     struct cached item;
     item_find(call, &item);
-    if (!item_exists(&item)) {
+    if (!item_note(call, form_of(call)->command == MC_BINARY_INCR ? ITEMS_incr_hits : ITEMS_decr_hits, item_exists(&item))) {
         *result = extra(call, 8, 8);
         if (extra(call, 16, 4) == UINT32_MAX) return PACKET_NOT_FOUND;
         return item_begin_counter(call, *result, time_at(call, 16)) == ITEM_STORED ? PACKET_OK : PACKET_NOT_STORED;

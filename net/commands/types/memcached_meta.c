@@ -286,7 +286,7 @@ void meta_count(struct call *call) {
     enum item_outcome outcome = ITEM_STORED;
     if (!may_choose_cas(&r) || !may_touch(&r, ENDS_IF_HERE)) return;
     item_find(call, &item);
-    bool existed = item_exists(&item);
+    bool existed = item_note(call, is_one_of(r.meta.mode, "D-") ? ITEMS_decr_hits : ITEMS_incr_hits, item_exists(&item));
     if (!existed) outcome = has(&r, 'N') ? item_begin_counter(call, r.meta.initial, item_time(call, r.meta.vivify_ttl)) : ITEM_NOT_FOUND;
     else if (has(&r, 'C') && r.meta.cas != item_cas(&item) && !item_is_empty(&item)) outcome = ITEM_EXISTS;
     else if (!item_count(call, &item, !is_one_of(r.meta.mode, "D-"), r.meta.delta, &result)) {

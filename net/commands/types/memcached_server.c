@@ -92,6 +92,9 @@ static void put_general(struct listing *out) {
     put_stat(out, "cmd_set", calls_of(h, MC_SET, MC_CAS) + calls_of(h, MC_MS, MC_MS_READS) + calls_of(h, MC_BINARY_SET, MC_BINARY_CAS));
     put_stat(out, "cmd_touch", calls_of(h, MC_TOUCH, MC_TOUCH) + calls_of(h, MC_GAT, MC_GATS) + calls_of(h, MC_BINARY_GAT, MC_BINARY_TOUCH));
     put_stat(out, "cmd_flush", calls_of(h, MC_FLUSH_ALL, MC_FLUSH_ALL) + calls_of(h, MC_BINARY_FLUSH, MC_BINARY_FLUSH));
+#define X(name) put_stat(out, #name, counted_items(h, ITEMS_##name));
+    ITEM_COUNTS(X)
+#undef X
     metrics_free(snapshot);
 }
 
@@ -121,7 +124,7 @@ void memcached_login(struct call *call) {
     if (result == LOG_IN_WRONG) resp_error(call->out, "CLIENT_ERROR authentication failure");
 }
 
-/* `stats items` and `stats slabs` list the classes of slabs, of which there are none here. */
+/* There are no slabs. Tools that list keys look for a class in `stats items`, so all items are in class 1. */
 bool memcached_list_stats(struct call *call, struct bytes group, memcached_put_stat *put) {
     struct listing out = {.call = call, .put = put};
     if (!group.len) {
@@ -131,8 +134,12 @@ bool memcached_list_stats(struct call *call, struct bytes group, memcached_put_s
     } else if (bytes_is(group, "reset")) {
         host_reset_stats(call->session->host);
         counts_renew(call->session->host, call->session->counts);
+    } else if (bytes_is(group, "items")) {
+        struct snapshot *snapshot = metrics_take(call->session->host);
+        if (metrics_databases(snapshot)->keys) put_stat(&out, "items:1:number", metrics_databases(snapshot)->keys);
+        metrics_free(snapshot);
     } else {
-        return bytes_is(group, "items") || bytes_is(group, "slabs");
+        return bytes_is(group, "slabs");
     }
     buf_fini(&out.value);
     return true;
