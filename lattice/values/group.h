@@ -102,6 +102,10 @@ struct group_pending {
     struct bytes consumer;
     uint64_t writer, counter; /* the entry's dot. 0: the entry was written together with this, or before it by the same node */
 };
+/* After XNACK, an entry belongs to no consumer, and any may claim it at once. */
+static inline bool group_is_released(const struct group_pending *p) { return !p->time_ms && !p->consumer.len; }
+/* The count stays at its maximum, which XNACK FATAL sets. */
+static inline uint64_t group_count_delivery(uint64_t deliveries) { return deliveries + (deliveries != INT64_MAX); }
 void group_put_pending(struct buf *out, const struct group_pending *pending);
 struct group_pending group_read_pending(struct bytes value);
 

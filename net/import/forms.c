@@ -155,23 +155,6 @@ static void trim_options(struct form *f, unsigned from) {
     }
 }
 
-/* XNACK key group mode IDS count id... [RETRYCOUNT n] [FORCE]. The entries go to the consumer without a name, as in a snapshot. */
-static void release(struct form *f, unsigned ids) {
-    bool has_count = find_option(f, ids, "retrycount") < f->argc, is_fatal = is_any(f, 3, "fatal");
-    if (!is_any(f, 4, "ids") || (is_any(f, 3, "silent") && !has_count)) return;
-    f->kind = FORM_COMMAND;
-    drop(f, 5, 1);
-    *f->argv = bytes_str("xclaim");
-    f->argv[3] = bytes_str("");
-    f->argv[4] = bytes_str("0");
-    append(f, "justid");
-    append(f, "time");
-    append(f, "0");
-    if (!is_fatal || has_count) return;
-    append(f, "retrycount");
-    append(f, "9223372036854775807");
-}
-
 /* ------------------------------------------------------------ other commands */
 
 /* Each primary of a cluster sends the same libraries. */
@@ -216,7 +199,6 @@ static const struct rewrite {
     {"restore", NULL, 4, restore, 4, FORM_COMMAND},
     {"xadd", NULL, 5, trim_options, 2, FORM_COMMAND},
     {"xtrim", NULL, 4, trim_options, 2, FORM_COMMAND},
-    {"xnack", NULL, 7, release, 6, FORM_FOREIGN},
     {"xidmprecord", NULL, 1, NULL, 0, FORM_NOTHING},
     {"pfdebug", NULL, 1, NULL, 0, FORM_NOTHING},
     {"function", NULL, 3, function, 2, FORM_COMMAND},

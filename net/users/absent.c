@@ -6,10 +6,10 @@ static const char PATTERNS[] =
     /* Redis */
     "@array arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring "
     "arscan arseek arset cluster|migration cluster|slot-stats cluster|syncslots debug|?* host: hotkeys hotkeys|?* pfdebug pfselftest "
-    "post restore-asking sflush stralgo stralgo|lcs trimslots xidmprecord xnack vadd vcard vdim vemb vgetattr vinfo vismember vlinks "
+    "post restore-asking sflush stralgo stralgo|lcs trimslots xidmprecord vadd vcard vdim vemb vgetattr vinfo vismember vlinks "
     "vrandmember vrange vrem vsetattr vsim "
     /* Valkey */
-    "client|capa client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations "
+    "client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations "
     "cluster|migrateslots commandlog commandlog|?* script|show "
     /* KeyDB */
     "expiremember expirememberat pexpirememberat lfence replping rreplay "

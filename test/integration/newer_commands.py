@@ -12,6 +12,7 @@ POOLS = {
     "nid": [b"1-*", b"1-*", b"1-*", b"2-*"],
     "rg": [b"g1", b"g2"],
     "refs": [b"KEEPREF", b"DELREF", b"ACKED", b"acked"],
+    "nack": [b"SILENT", b"FAIL", b"FATAL", b"fail", b"x"],
     "never": [b"5000000", b"5000000", b"-1", b"x"],
 }
 COMPARED = "IFEQ few|IFNE few|IFDEQ dig|IFDNE dig"
@@ -70,6 +71,11 @@ XDELEX k IDS 1 rid
 XACKDEL kr rg refs IDS two rid rid
 XACKDEL kr rg IDS 3 rid rid rid [refs]
 XACKDEL k gr IDS 1 rid
+XNACK kr rg nack IDS two rid rid [RETRYCOUNT bound|FORCE]
+XNACK k gr nack IDS 1 rid
+XAUTOCLAIM kr rg co never 0
+XCLAIM kr rg co never rid
+XPENDING kr rg IDLE 5000000 - + 10
 XPENDING kr rg
 XCFGSET kr [IDMP-DURATION bound|IDMP-MAXSIZE bound]
 XADD kr IDMP few few 1-1 m v
@@ -77,6 +83,10 @@ XADD kr IDMP few few 1-1 m v
 VALKEY = """
 SET ks few
 DELIFEQ ks few
+HSETEX kh NX FIELDS 1 m v
+HSETEX kh XX FNX FIELDS 2 m v m v
+HSETEX kh XX EX 100000 FIELDS 1 m v
+CLIENT CAPA few
 ZSCAN kz 0 COUNT many [NOSCORES|MATCH m]
 """
 

@@ -21,7 +21,7 @@ CHANGE_THE_NODE = set(b"function|delete function|flush function|kill function|lo
                       b"memory|purge".split())
 USE_NO_KEYS = set(b"""acl|cat acl|genpass acl|whoami anneal|await anneal|lag anneal|nodes anneal|token anneal|voters asking auth
     client|no-touch client|setinfo memory|malloc-stats sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|myid
-    client|caching sentinel|replicas sentinel|sentinels sentinel|slaves
+    client|caching client|capa sentinel|replicas sentinel|sentinels sentinel|slaves
     client|getname client|getredir client|id client|info client|reply client|setname client|trackinginfo cluster|info cluster|keyslot
     cluster|links cluster|myid cluster|myshardid cluster|nodes cluster|shards cluster|slots command|count command|docs command|getkeys
     command|getkeysandflags command|info command|list discard echo function|dump function|list function|stats hello lolwut multi ping
@@ -42,6 +42,7 @@ MSETEX two ks v ks v [NX|XX]
 INCREX ks [BYINT n|EX sec]
 XDELEX kx DELREF IDS 1 id
 XACKDEL kx gr IDS 1 id
+XNACK kx gr FAIL IDS 1 id FORCE
 XCFGSET kx IDMP-MAXSIZE two
 HEXPIRE kh 100000 FIELDS 1 m
 HPEXPIRE kh 100000000 FIELDS 1 m

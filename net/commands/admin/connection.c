@@ -391,6 +391,9 @@ static void client_info(struct call *call) {
     buf_fini(&text);
 }
 
+/* Valkey's only capability, "redirect", concerns replicas. It ignores unknown ones. */
+static void client_capa(struct call *call) { resp_status(call->out, "OK"); }
+
 static void client_setinfo(struct call *call) {
     struct session *s = call->session;
     bool is_version = bytes_is(call->argv[2], "lib-ver"), is_known = is_version || bytes_is(call->argv[2], "lib-name");
@@ -459,6 +462,8 @@ static const struct command rows[] = {
     {"select", cmd_select, 2, COMMAND_SELECTS | COMMAND_READ | COMMAND_LOADING | COMMAND_CLIENT, NO_KEYS, "stale fast -readonly", "index", "1.0.0", "O(1)",
      "Select a database, whose keys are used from now on"},
     {"client", NULL, -2, CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "2.4.0", "Depends on subcommand.", "Manage connections"},
+    {"client|capa", client_capa, -3, CLIENT, NO_KEYS, "stale allow_busy", "capability [capability ...]", "8.0.0", "O(1)",
+     "Tell what the client can do, as for Valkey; no node redirects it, since all take writes"},
     {"client|getname", client_getname, 2, CLIENT, NO_KEYS, "stale", "", "2.6.9", "O(1)",
      "Get the name of this connection"},
     {"client|id", client_id, 2, CLIENT, NO_KEYS, "stale", "", "5.0.0", "O(1)", "Get the id of this connection"},

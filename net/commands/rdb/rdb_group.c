@@ -65,15 +65,10 @@ static uint64_t read_ids(struct rdb_source *s, struct group_content *c, size_t c
     return s->bad ? 0 : count;
 }
 
-/* Each pending entry has a consumer here, so those that XNACK has released get one with an empty name. Others can claim them from it. */
+/* Entries that XNACK has released. They get the unused element behind the last consumer, which has no name. */
 static uint64_t read_released(struct rdb_source *s, struct group_content *c) {
-    size_t at = 0;
-    while (at < c->consumer_count && c->consumers[at].name.len) at++;
-    if (at == c->consumer_count) c->consumers[at].name = bytes_of("", 0);
-    uint64_t count = read_ids(s, c, at);
-    c->consumers[at].pending += count;
-    if (count && at == c->consumer_count) c->consumer_count++;
-    return count;
+    c->consumers[c->consumer_count].name = bytes_of("", 0);
+    return read_ids(s, c, c->consumer_count);
 }
 
 static void read_consumers(struct rdb_source *s, struct group_content *c, enum stream_form form) {

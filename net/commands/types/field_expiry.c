@@ -13,7 +13,7 @@ struct request {
     struct place place;
     const struct bytes *fields; /* with HSETEX, each is followed by its value */
     size_t count;
-    enum condition condition;
+    enum condition condition, key_condition; /* key_condition: Valkey's NX or XX of HSETEX */
     bool has_time; /* an option sets or keeps the expiry */
     int64_t at_ms;
 };
@@ -90,6 +90,12 @@ static bool read_option(struct call *call, size_t *at, bool sets, struct request
     if (sets && (bytes_is(word, "fnx") || bytes_is(word, "fxx"))) {
         if (r->condition) return call_fail(call, "ERR Only one of FXX or FNX arguments can be specified");
         r->condition = bytes_is(word, "fnx") ? IF_NONE : IF_ANY;
+        return true;
+    }
+    if (sets && (bytes_is(word, "nx") || bytes_is(word, "xx"))) {
+        enum condition wanted = bytes_is(word, "nx") ? IF_NONE : IF_ANY;
+        if (r->key_condition && r->key_condition != wanted) return reply_syntax(call), false;
+        r->key_condition = wanted;
         return true;
     }
     if (!unit && !bytes_is(word, sets ? "keepttl" : "persist")) return refuse_with(call, "ERR unknown argument: ", word, "");
@@ -241,7 +247,7 @@ static void cmd_hgetdel(struct call *call) {
 static bool may_set_all(const struct request *r) {
     for (size_t i = 0; r->condition && i < r->count; i++)
         if ((field_named(r, r->fields[2 * i]) != NULL) != (r->condition == IF_ANY)) return false;
-    return true;
+    return !r->key_condition || (r->place.key != NULL) == (r->key_condition == IF_ANY);
 }
 
 static void cmd_hsetex(struct call *call) {
@@ -283,7 +289,7 @@ static const struct command rows[] = {
      "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] " FIELDS, "8.0.0", EACH,
      "Get the values of fields, and change their expiries", TELLS_TAKING(NULL), .asks = true, .removes = REMOVES_BY_OPTION},
     {"hsetex", cmd_hsetex, -6, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "fast",
-     "key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] "
+     "key [NX|XX] [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] "
      "FIELDS numfields field value [field value ...]", "8.0.0", EACH, "Set fields and their expiries", TELLS_TAKING(NULL),
      .expiry = {"pxat", .from = 2}},
     {"hgetdel", cmd_hgetdel, -5, WRITES, USES("RW access delete 1"), "fast", "key " FIELDS, "8.0.0", "O(N) for N fields",

@@ -1,5 +1,5 @@
 /* Pending entries, which were delivered and are not acknowledged yet: XPENDING shows them, XCLAIM and XAUTOCLAIM give them to another
- * consumer. */
+ * consumer, and XNACK releases them. */
 #include "net/commands/types/group.h"
 
 /* Opens the stream argv[1] and the group argv[2]. Returns false after an error. */
@@ -42,12 +42,13 @@ static void list_pending(struct call *call, const struct stream *s, uint64_t gro
     int64_t count = 0;
     while (count < a->count && next_pending(s, &walk, &id, &pending) && stream_id_compare(id, a->end) <= 0) {
         int64_t idle = call->now_ms - pending.time_ms;
-        if ((a->idle_ms && idle < a->idle_ms) || (a->consumer && !bytes_equal(*a->consumer, pending.consumer))) continue;
+        bool is_released = group_is_released(&pending);
+        if ((a->idle_ms && idle < a->idle_ms && !is_released) || (a->consumer && !bytes_equal(*a->consumer, pending.consumer))) continue;
         count++;
         resp_array(&entries, 4);
         reply_id(&entries, id);
         resp_bulk(&entries, pending.consumer);
-        resp_integer(&entries, idle < 0 ? 0 : idle);
+        resp_integer(&entries, is_released ? -1 : idle < 0 ? 0 : idle);
         resp_integer(&entries, (int64_t)pending.deliveries);
     }
     resp_array(call->out, (size_t)count);
@@ -166,7 +167,7 @@ static void put_claimed(struct call *call, const struct stream *s, struct stream
 
 /* `pending`: NULL if the entry is not pending. */
 static bool is_due(const struct call *call, const struct claim *c, const struct group_pending *pending) {
-    return pending ? c->idle_ms <= 0 || call->now_ms - pending->time_ms >= c->idle_ms : c->force;
+    return pending ? c->idle_ms <= 0 || group_is_released(pending) || call->now_ms - pending->time_ms >= c->idle_ms : c->force;
 }
 
 /* Gives one entry to the consumer, and appends it to `claimed`. Returns false if it is not in the stream, or not pending for long enough. */
@@ -181,7 +182,7 @@ static bool claim_one(struct call *call, struct stream *s, struct group *g, cons
     put_claimed(call, s, id, c->just_id, claimed);
     struct group_entry entry = entry_for_group(call, s, entries_below(s, id));
     if (c->deliveries >= 0) pending.deliveries = (uint64_t)c->deliveries;
-    else if (!c->just_id) pending.deliveries++;
+    else if (!c->just_id) pending.deliveries = group_count_delivery(pending.deliveries);
     pending.time_ms = c->time_ms;
     pending.consumer = c->consumer;
     pending.writer = entry.writer;
@@ -256,7 +257,7 @@ static void find_idle(const struct call *call, const struct stream *s, uint64_t 
     struct stream_id id;
     for (int64_t looks = count * LOOKS; looks && count && next_pending(s, &walk, &id, &pending); looks--) {
         bool exists = has_entry(s, id);
-        if (exists ? idle_ms > 0 && call->now_ms - pending.time_ms < idle_ms : may_arrive(call, s, &pending)) continue;
+        if (exists ? idle_ms > 0 && !group_is_released(&pending) && call->now_ms - pending.time_ms < idle_ms : may_arrive(call, s, &pending)) continue;
         add_found(exists ? idle : gone, id);
         count--;
     }
@@ -321,6 +322,72 @@ static void cmd_xautoclaim(struct call *call) {
     close_group(&g);
 }
 
+/* --------------------------------------------------------------------- XNACK */
+
+struct release {
+    size_t first, count; /* the ids' position in argv */
+    int64_t deliveries;  /* the new number of deliveries; -1: as before, or one less if `is_silent` */
+    bool is_silent, force;
+};
+
+/* mode IDS numids id ... [RETRYCOUNT count] [FORCE]. Returns false after an error. */
+static bool read_release(struct call *call, struct release *r) {
+    *r = (struct release){.deliveries = bytes_is(call->argv[3], "fatal") ? INT64_MAX : -1, .is_silent = bytes_is(call->argv[3], "silent")};
+    if (r->deliveries < 0 && !r->is_silent && !bytes_is(call->argv[3], "fail")) return call_fail(call, "ERR mode must be SILENT, FAIL, or FATAL");
+    for (size_t at = 4; at < call->argc; at++) {
+        bool more = at + 1 < call->argc;
+        int64_t count;
+        if (bytes_is(call->argv[at], "ids") && more) {
+            if (!bytes_to_i64(call->argv[++at], &count) || count < 1) return call_fail(call, "ERR numids must be a positive integer");
+            if ((uint64_t)count >= call->argc - at) return call_fail(call, "ERR number of IDs doesn't match numids");
+            r->first = at + 1;
+            at += r->count = (size_t)count;
+        } else if (bytes_is(call->argv[at], "retrycount") && more) {
+            if (!bytes_to_i64(call->argv[++at], &r->deliveries)) return reply_not_integer(call), false;
+            if (r->deliveries < 0) return call_fail(call, "ERR Invalid RETRYCOUNT value, must be >= 0");
+        } else if (bytes_is(call->argv[at], "force")) {
+            r->force = true;
+        } else {
+            return reply_names(call, "ERR Unrecognized XNACK option '%.*s'%.*s", call->argv[at], (struct bytes){0}), false;
+        }
+    }
+    for (size_t i = 0; i < r->count; i++)
+        if (!read_id(call, call->argv[r->first + i], 0, ID_STRICT, &(struct stream_id){0}, NULL)) return false;
+    return r->count || call_fail(call, "ERR syntax error, expected IDS keyword");
+}
+
+static bool release_one(struct call *call, struct stream *s, struct group *g, const struct release *r, struct stream_id id) {
+    struct group_pending pending = {0};
+    if (!find_pending(s, g->hash, id, &pending) && !(r->force && has_entry(s, id))) return false;
+    if (has_entry(s, id)) {
+        struct group_entry entry = entry_for_group(call, s, entries_below(s, id));
+        pending.writer = entry.writer;
+        pending.counter = entry.counter;
+    }
+    pending.deliveries = r->deliveries >= 0 ? (uint64_t)r->deliveries : pending.deliveries - (r->is_silent && pending.deliveries);
+    pending.time_ms = 0;
+    pending.consumer = bytes_str("");
+    if (!g->has_own) write_position(call, s, g, call->argv[2]);
+    write_pending(call, s, g->hash, id, &pending);
+    open_again(call, s);
+    return true;
+}
+
+static void cmd_xnack(struct call *call) {
+    struct stream s;
+    struct group g;
+    struct release r;
+    struct stream_id id;
+    int64_t count = 0;
+    if (!open_both(call, &s, &g)) return;
+    if (read_release(call, &r)) {
+        for (size_t i = 0; i < r.count; i++)
+            if (read_id(call, call->argv[r.first + i], 0, ID_STRICT, &id, NULL)) count += release_one(call, &s, &g, &r, id);
+        resp_integer(call->out, count);
+    }
+    close_group(&g);
+}
+
 static const struct command rows[] = {
     {"xpending", cmd_xpending, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key group [[IDLE min-idle-time] start end count [consumer]]",
      "5.0.0", "O(N) for N pending entries, and O(log(N)+M) for M entries returned", "Get the entries that were delivered and are not acknowledged",
@@ -331,5 +398,8 @@ static const struct command rows[] = {
     {"xautoclaim", cmd_xautoclaim, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW delete 1"), "fast nondeterministic_output",
      "key group consumer min-idle-time start [COUNT count] [JUSTID]", "6.2.0", "O(log(N)) for each entry",
      "Give entries to another consumer that have been pending for long"},
+    {"xnack", cmd_xnack, -7, COMMAND_WRITE, USES("RW update 1"), "fast",
+     "key group (SILENT | FAIL | FATAL) IDS numids id [id ...] [RETRYCOUNT count] [FORCE]", "8.8.0", "O(log(N)) for each id",
+     "Release pending entries, so that any consumer can claim them at once"},
 };
 COMMAND_TABLE(group_claim_commands, "stream", rows);

@@ -100,11 +100,12 @@ static void count_pending(const struct stream *s, uint64_t group, struct group_c
     struct group_pending pending;
     struct stream_id id;
     for (size_t at = 0; next_pending(s, &walk, &id, &pending); c->pending_count++) {
+        if (!c->pending_count) c->first = id;
+        c->last = id;
+        if (group_is_released(&pending)) continue;
         if (!is_at(c, at, pending.consumer)) at = place_of(c, pending.consumer);
         if (!is_at(c, at, pending.consumer)) insert(c, at, pending.consumer, (struct group_times){pending.time_ms, pending.time_ms});
         c->consumers[at].pending++;
-        if (!c->pending_count) c->first = id;
-        c->last = id;
     }
 }
 
@@ -115,6 +116,7 @@ static void list_pending(const struct stream *s, uint64_t group, struct group_co
         struct pending_entry *entry = &c->pending[i];
         entry->next = SIZE_MAX;
         next_pending(s, &walk, &entry->id, &entry->pending);
+        if (group_is_released(&entry->pending)) continue;
         if (!is_at(c, at, entry->pending.consumer)) at = place_of(c, entry->pending.consumer);
         list_for_consumer(c, at, i);
     }

@@ -164,6 +164,7 @@ static bool is_full(const struct reading *r, const struct delivery *d) {
     return (r->most && d->count == (uint64_t)r->most) || d->entries.len >= r->bytes_max;
 }
 
+/* `deliveries`: how often the entry was delivered before. */
 static void add_entry(struct call *call, struct delivery *d, const struct stream *s, uint64_t index, uint64_t deliveries, int64_t idle_ms) {
     const struct field *entry = entry_at(s, index);
     resp_array(&d->entries, d->tells_history ? 4 : 2);
@@ -171,13 +172,13 @@ static void add_entry(struct call *call, struct delivery *d, const struct stream
     reply_fields(&d->entries, s, entry);
     if (d->tells_history) {
         resp_integer(&d->entries, idle_ms);
-        resp_integer(&d->entries, (int64_t)(deliveries - 1));
+        resp_integer(&d->entries, (int64_t)deliveries);
     }
     if (d->pending_count == d->pending_cap) {
         d->pending_cap = d->pending_cap ? 2 * d->pending_cap : 8;
         d->pending = mem_realloc(d->pending, d->pending_cap * sizeof *d->pending);
     }
-    d->pending[d->pending_count++] = (struct delivered){entry_for_group(call, s, index), deliveries};
+    d->pending[d->pending_count++] = (struct delivered){entry_for_group(call, s, index), group_count_delivery(deliveries)};
     d->count++;
 }
 
@@ -210,7 +211,7 @@ static bool pass_others(const struct call *call, struct search *search, uint64_t
 static void collect(struct call *call, const struct reading *r, struct search *search, bool own, struct group *g, struct delivery *d) {
     while (!is_full(r, d) && find_next(call, search)) {
         if (own && search->entry.writer != own_writer(call, search->stream)) break;
-        add_entry(call, d, search->stream, search->index, 1, 0);
+        add_entry(call, d, search->stream, search->index, 0, 0);
         count_read(search->stream, &g->position, search->entry.id);
         group_deliver(&g->position, &search->entry);
         search->index++;
@@ -258,7 +259,7 @@ static void deliver_again(struct call *call, const struct reading *r, const stru
     while (!is_full(r, d) && next_pending(s, &walk, &id, &pending)) {
         if (!bytes_equal(pending.consumer, r->consumer)) continue;
         if (has_entry(s, id)) {
-            add_entry(call, d, s, entries_below(s, id), pending.deliveries + 1, 0);
+            add_entry(call, d, s, entries_below(s, id), pending.deliveries, 0);
             continue;
         }
         if (may_arrive(call, s, &pending)) continue;
@@ -308,7 +309,7 @@ static void deliver_idle(struct call *call, const struct reading *r, const struc
     }
     count = keep_longest_idle(r, idle, count);
     for (size_t i = 0; i < count && !is_full(r, d); i++)
-        add_entry(call, d, s, entries_below(s, idle[i].id), idle[i].deliveries + 1, idle[i].idle_ms);
+        add_entry(call, d, s, entries_below(s, idle[i].id), idle[i].deliveries, idle[i].idle_ms);
     if (call->mono_us + soonest_ms * 1000 < *retry_us) *retry_us = call->mono_us + soonest_ms * 1000;
     mem_free(idle);
 }
