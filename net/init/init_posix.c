@@ -28,6 +28,7 @@ static const char USAGE[] =
     "  --sessions [LIBRARY]   a session store, as for express, django, php, laravel, rack or spring\n"
     "  --cache [LIBRARY]      a cache, as for wordpress, laravel, symfony, rails, django or nextjs\n"
     "  --object-store URL     a bucket, as s3://BUCKET/PREFIX. The first run takes any other option of the members, too\n"
+    "  --rest-tls-port PORT   commands over HTTP on members and leaves, with a token for Upstash's clients\n"
     "  --leaf NAME=HOST       a leaf\n"
     "  --user 'NAME RULES'    a further user of the members, which gets a password\n"
     "  --alias NAME           a further name or address in all certificates, such as a load balancer's\n"

@@ -53,6 +53,7 @@ void texts_put_members(const struct plan *p, const char *cluster_name, struct bu
 void texts_put_leaves(const struct plan *p, struct buf *out) {
     buf_printf(out, "# The options of all leaves. " EDIT_HERE "port 0\ntls-port %lld\nhttp-tls-port %lld\n" NO_CLIENT_CERTIFICATES "%s",
                port_of(p, OPTION_TLS_PORT), port_of(p, OPTION_HTTP_TLS_PORT), memory_lines(p));
+    if (port_of(p, OPTION_REST_TLS_PORT)) buf_printf(out, "rest-tls-port %lld\n", port_of(p, OPTION_REST_TLS_PORT));
     buf_put_str(out, "upstream-tls yes\n");
 }
 
@@ -138,6 +139,18 @@ static bool put_hosts(const struct plan *p, bool are_new, struct buf *out) {
     return has_any;
 }
 
+static void put_rest_steps(const struct plan *p, struct buf *out) {
+    buf_printf(out, "Clients over HTTP need the port %lld open, this token, and one of these URLs:\n    UPSTASH_REDIS_REST_TOKEN=app:$(cat ",
+               port_of(p, OPTION_REST_TLS_PORT));
+    put_dir(p, out);
+    buf_put_str(out, "/app.password)\n");
+    for (const struct planned *n = p->nodes; n < p->nodes + p->count; n++) {
+        buf_put_str(out, "    UPSTASH_REDIS_REST_URL=https://");
+        put_address(p, n->host, OPTION_REST_TLS_PORT, out);
+        buf_printf(out, "    # %s\n", n->name);
+    }
+}
+
 void texts_put_steps(const struct plan *p, struct buf *out) {
     const struct planned *first = first_member(p);
     buf_printf(out,
@@ -158,6 +171,7 @@ void texts_put_steps(const struct plan *p, struct buf *out) {
         put_address(p, n->host, OPTION_TLS_PORT, out);
         buf_printf(out, "    # %s\n", n->name);
     }
+    if (port_of(p, OPTION_REST_TLS_PORT)) put_rest_steps(p, out);
     buf_put_str(out, "The dashboard is at https://");
     put_address(p, first->host, OPTION_HTTP_TLS_PORT, out);
     buf_put_str(out, "/, for the user admin with admin.password.\n");

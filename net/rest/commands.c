@@ -119,6 +119,7 @@ static unsigned parse_json(struct rest_commands *c, struct buf *body, const stru
 }
 
 static unsigned read_json(struct rest_commands *c, struct buf *body, struct session *s, struct buf *error) {
+    if (!body->len) return FAIL(400, "ERR the request has no body; POST a JSON array, such as [\"GET\",\"key\"]");
     if (body->len <= SHORT_BODY_BYTES) return parse_json(c, body, s, error);
     size_t values = count_values(buf_bytes(body)), work = 0;
     if (values == SIZE_MAX) return FAIL(400, "ERR the JSON is nested too deeply");

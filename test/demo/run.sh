@@ -16,9 +16,9 @@ is_taken() { grep -qsE "^ *[0-9]+: [0-9A-F]+:$(printf %04X "$1") [0-9A-F:]+ 0A "
 all_alive() { for pid in $pids; do kill -0 "$pid" 2>/dev/null || return 1; done; }
 is_ready() { [ "$(cli "$1" info | grep -cxE 'peers_up:2|loading:0')" = 2 ]; }
 
-# The port of a node's page: 1000 above its port for clients, or a higher one if that is taken.
-http_port() {
-    wanted=$(($1 + 1000))
+# Prints this port, or a higher one if it is taken.
+free_port() {
+    wanted=$1
     while is_taken "$wanted"; do wanted=$((wanted + 3)); done
     echo "$wanted"
 }
@@ -30,7 +30,8 @@ start() {
     done
     for port in $a $b $c; do
         mkdir -p "$base/$port"
-        setsid "$server" --port "$port" --http-port "$(http_port "$port")" --dir "$base/$port" --logfile "$base/$port/log" \
+        setsid "$server" --port "$port" --http-port "$(free_port $((port + 1000)))" --rest-port "$(free_port $((port + 2000)))" \
+            --dir "$base/$port" --logfile "$base/$port/log" \
             --join "127.0.0.1:$((a + 10000)),127.0.0.1:$((b + 10000)),127.0.0.1:$((c + 10000))" \
             --enable-debug-command local --appendonly yes --object-store "file://$base/store" &
         pids="$pids $!"
@@ -57,6 +58,7 @@ Three nodes of one cluster answer on ports $a, $b and $c. In another terminal:
     redis-cli -p $c GET greeting
     redis-cli -p $b ANNEAL NODES
 In a browser, http://127.0.0.1:$(cli "$a" config get http-port | tail -n 1)/ shows the dashboard.
+Edge runtimes send commands to http://127.0.0.1:$(cli "$a" config get rest-port | tail -n 1)/, with a token: see net/docs/rest.md.
 \`make demo\` shows what happens in a network partition. Ctrl-C stops the nodes.
 Their data is kept in $base: it is there again after the next \`make run\`, even if you kill -9 them all,
 or remove the folders of all nodes: then it comes back from the object store in the folder store.

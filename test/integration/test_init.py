@@ -4,7 +4,9 @@ import os
 import pathlib
 import re
 import signal
+import ssl
 import subprocess
+import urllib.request
 
 import pytest
 import redis
@@ -94,6 +96,18 @@ def test_a_library_with_locks_gets_its_voters(tmp_path):
         admin = shop.client(EU)
         until(lambda: admin.info("decided")["decided_voters_up"] == 3 and admin.info("decided")["decided_available"], 60)
         assert "rules=decided" in admin.execute_command("ANNEAL", "KEY", "rails:lock:1")[1]
+
+
+@pytest.mark.long
+def test_the_printed_token_works_on_members_and_leaves(tmp_path):
+    with Written(tmp_path / "shop", f"eu={EU}", "--leaf", f"site={SITE}", "--rest-tls-port", free_port()) as shop:
+        shop.follow(shop.steps)
+        token = subprocess.check_output(["sh", "-c", "echo " + re.search("REST_TOKEN=(.*)", shop.steps)[1]], text=True).strip()
+        context = ssl.create_default_context(cafile=shop.folder / "ca.crt")
+        assert shop.client(EU, "app") and shop.client(SITE, "app")
+        replies = [urllib.request.urlopen(urllib.request.Request(url, b'["INCR", "n"]', {"Authorization": f"Bearer {token}"}),
+                                          context=context).read() for url in re.findall(r"REST_URL=(\S+)", shop.steps)]
+        assert replies == [b'{"result":1}', b'{"result":2}']
 
 
 def test_secrets_are_private_and_stay_where_they_belong(tmp_path):

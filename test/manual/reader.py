@@ -85,7 +85,8 @@ class Reader:
         join = ",".join(f"127.0.0.1:{port + 10000}" for port in self.cluster)
         for port in self.cluster:
             (self.folder / f"run/{port}").mkdir(parents=True)
-            self.start(f"anneal-server --port {port} --http-port {port + 1000} --dir '{self.folder}/run/{port}' --join {join} "
+            self.start(f"anneal-server --port {port} --http-port {port + 1000} --rest-port {port + 2000} --join {join} "
+                       f"--dir '{self.folder}/run/{port}' "
                        f"--enable-debug-command local --appendonly yes --object-store 'file://{self.folder}/run/store' &")
         ready = {"peers_up:2", "loading:0", "format_level:3"}
         if not self.until(lambda: all(ready <= set(ask(port, "INFO").split()) for port in self.cluster)):
