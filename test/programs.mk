@@ -19,7 +19,7 @@ TESTS   := $(CORE_TESTS) $(LATTICE_TESTS) $(GOSSIP_TESTS) $(PERSIST_TESTS) $(NET
 FUZZ    := build/fuzz
 FUZZ_CC := clang
 FUZZ_SAN := -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
-FUZZ_TARGETS := numbers glob script texts rules table ranked records resp rdb rdb_file s3 session memcached commands wire liar settle keeper raft_log objects gossip leaf maelstrom
+FUZZ_TARGETS := numbers glob script texts rules table ranked records resp rdb rdb_file s3 session memcached rest commands wire liar settle keeper raft_log objects gossip leaf maelstrom
 FUZZ_SHARED := $(filter-out $(patsubst %,test/fuzz/%.c,$(FUZZ_TARGETS)),$(wildcard test/fuzz/*.c))
 FUZZ_SOURCES := $(filter-out $(OS_FILES),$(NODE)) $(FUZZ_SHARED)
 FUZZ_BINARIES := $(patsubst %,$(FUZZ)/%,$(FUZZ_TARGETS))

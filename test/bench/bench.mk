@@ -1,8 +1,8 @@
 # Benchmarks. The Makefile includes this file.
-BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux valgrind
+BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux valgrind webdis wrk
 
 ##@ Benchmarks of one node
-bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/bench/users ## measure CPU time, latency and memory beside Redis, Valkey and memcached; ROUNDS=5 ONLY=set,get,seen,users PEERS=redis BESIDE=another anneal-server RATE=10000 TIME=2 NODES=1 INSTRUCTIONS=no
+bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/bench/users ## measure CPU time, latency and memory beside Redis, Valkey and memcached; ROUNDS=5 ONLY=set,get,seen,users,rest PEERS=redis BESIDE=another anneal-server RATE=10000 TIME=2 NODES=1 INSTRUCTIONS=no
 	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) PEERS=$(PEERS) BESIDE=$(BESIDE) RATE=$(RATE) TIME=$(TIME) NODES=$(NODES) INSTRUCTIONS=$(INSTRUCTIONS) $(PYTHON) -B test/bench/bench.py
 
 bench-instructions: $(BUILD)/anneal-server ## instructions of common commands, with and without an expiry; BESIDE=another anneal-server

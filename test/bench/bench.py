@@ -9,6 +9,7 @@ import time
 
 import counted
 import loads
+import over_http
 import report
 import servers
 import spread
@@ -16,7 +17,7 @@ import uses
 from report import progress
 
 ONLY = [*{**loads.RESP, **loads.OWN, **loads.MEMCACHE}, "mix", "ttl", "memory", "counters", "lists", "streams", "start", "replication",
-        "flags", "tags", "seen", *uses.LOADS]
+        "flags", "tags", "seen", "rest", *uses.LOADS]
 SETS = {"commands": ["set", "get", "incr", "lpush", "hset", "zadd", "xadd"], "keys": ["memory", "flags", "tags"], "users": list(uses.LOADS)}
 FILLED = {*loads.RESP, *loads.OWN, *loads.MEMCACHE, "mix", "memory", "start"}  # these need servers with a million keys
 OPS = {1: 60000, 16: 480000}
@@ -42,6 +43,7 @@ NOTES = [
     " run on any core, or the servers share one core; busy: that, while another client sends 20 SETs each millisecond",
     "ycsb, sessions, limiter: Zipf keys, 100,000 values of 1,000 bytes, at a fixed rate; times count from when an operation was due;"
     " cpu is that of all servers for an operation",
+    "HTTP: driven by wrk, with the headers of Upstash's client; cpu is that of a request; webdis shares its core with Redis, and both count",
     "burst: from before the first of 100,000 pipelined SETs until DBSIZE elsewhere counts all; lag: the part after their last ack",
     "ratio: the median of the ratios of single turns; spread: the least and greatest of them; more ROUNDS narrow the interval",
     "instructions: of the whole process outside the kernel, by callgrind, in one more turn on a server of its own",
@@ -306,6 +308,8 @@ def main():
             attempt(figures, "servers with peers", measure_groups, peers)
         if {"seen", "replication"} & set(only):
             attempt(figures, "writes to a peer", uses.measure_seen, speaking_resp(peers))
+        if "rest" in only:
+            attempt(figures, "commands over HTTP", over_http.measure)
         if set(uses.LOADS) & set(only):
             attempt(figures, "loads of users", uses.measure_users, speaking_resp(peers), only, rate, seconds, sizes)
     if os.environ.get("INSTRUCTIONS") != "no":

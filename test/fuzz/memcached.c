@@ -39,7 +39,7 @@ static void talk(struct bytes text, uint8_t flags, size_t piece, struct buf *rep
         buf_put_bytes(&query, input_bytes(&in, piece));
         struct bytes exact = fuzz_exact(buf_bytes(&query)), left = exact;
         memcached_protocol.data(client, &left, &out);
-        moves = left.len < query.len;
+        moves = left.len < query.len || s->yields;
         buf_drop_front(&query, query.len - left.len);
         fuzz_exact_free(exact);
         buf_put_bytes(replies, buf_bytes(&out));
@@ -103,6 +103,7 @@ void fuzz_seeds(void) {
         "set a 1 0 3\r\nu x\r\nset a 1 9 1\r\n7\r\nincr a 2\r\ndecr a 99 noreply\r\ngets a b a\r\ngat 5 a\r\nappend a 0 0 1\r\nx\r\ndelete a\r\n",
         "mg a N9 v c t\r\nms a 1 C1 I T5 F3\r\n1\r\nmd a I T9\r\nmg a R99 k s f Ox\r\nma a N1 J5 D2 MD v\r\nme a\r\nmg YQ== b k u\r\nmn\r\n",
         "ms a 1 MA N9 E4 s c\r\n1\r\nma a C4 E5\r\nmg a h l u\r\nmd a x I E6 T9\r\nmg b N9 E7 c h\r\nme a\r\n",
+        "set a%b 0 9 1\r\nx\r\nlru_crawler metadump all\r\nstats cachedump 1 1\r\nstats items\r\n",
         "add s 0 0 0\r\n\r\ncas s 0 0 1 5\r\nx\r\ntouch s -1\r\nmd s q\r\nflush_all 1\r\nstats\r\nstats settings\r\nversion\r\nset a 0 0 999\r\nquit\r\n"};
     for (uint8_t flags = 0; flags < 4; flags++)
         for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
