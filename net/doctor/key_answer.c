@@ -83,7 +83,7 @@ static void put_removal(struct lookup *l, const struct removed_key *last) {
 }
 
 static void put_rules(struct lookup *l) {
-    static const enum option options[] = {OPTION_FINAL_DELETES, OPTION_ASK_PEERS, OPTION_CACHE_KEYS};
+    static const int options[] = {OPTION_FINAL_DELETES, OPTION_ASK_PEERS, OPTION_CACHE_KEYS};
     struct config *config = l->host->config;
     buf_printf(&l->fields, " rules=%s", l->is_decided ? "decided" : "merged");
     for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
@@ -128,7 +128,7 @@ static struct key_answer describe(struct lookup *l, bool belongs) {
 void key_answer_write(void *host, struct bytes question, struct buf *out) {
     struct unpacker u = {question, false};
     struct lookup l = {host, .database = (unsigned)unpack_at_most(&u, DATABASES_MAX - 1)};
-    struct key_answer a = {ANSWER_NONE};
+    struct key_answer a = {.state = ANSWER_NONE};
     bool belongs;
     l.key = unpack_text(&u);
     if (u.bad) return;
@@ -152,12 +152,12 @@ void key_answer_write(void *host, struct bytes question, struct buf *out) {
 struct key_answer key_answer_read(struct bytes answer) {
     struct unpacker u = {answer, false};
     struct key_answer a;
-    a.state = unpack_at_most(&u, ANSWER_PRESENT);
-    a.cause = unpack_at_most(&u, REMOVED_HERE);
+    a.state = (unsigned)unpack_at_most(&u, ANSWER_PRESENT);
+    a.cause = (unsigned)unpack_at_most(&u, REMOVED_HERE);
     a.digest = unpack_number(&u);
     int64_t *times[] = {&a.removed_ms, &a.revoked_until_ms, &a.deletes_ms, &a.expiries_ms};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++) *times[i] = (int64_t)unpack_at_most(&u, INT64_MAX);
     a.fields = unpack_text(&u);
     a.why = unpack_text(&u);
-    return u.bad ? (struct key_answer){ANSWER_NONE} : a;
+    return u.bad ? (struct key_answer){.state = ANSWER_NONE} : a;
 }

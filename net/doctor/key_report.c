@@ -89,7 +89,7 @@ static struct key_answer answer_of(const struct key_report *r, uint64_t node) {
         struct bytes answer = unpack_text(&u);
         if (is_meant) return key_answer_read(answer);
     }
-    return (struct key_answer){ANSWER_NONE};
+    return (struct key_answer){.state = ANSWER_NONE};
 }
 
 static void add_node(struct summary *s, const struct key_report *r, const struct member_line *m) {

@@ -49,5 +49,5 @@ const struct library libraries[] = {
      "~keyv:* +get +mget +set +unlink +exists +scan +multi +exec +client|setinfo"},
     {"--cache", "nextjs", "cache-keys next: except next:__*\nmaxmemory-policy volatile-lru\n",
      "~next:* +get +set +unlink +hset +hmget +hscan +hdel +client|setinfo"},
-    {NULL},
+    {0},
 };

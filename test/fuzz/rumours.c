@@ -396,6 +396,8 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_WANT: put_want(&r); break;
     case MESSAGE_SUFFIX: put_number(&r), put_number(&r), put_sums(&r, some(&r)), put_sums(&r, some(&r)); break;
     case MESSAGE_UNSENT: put(&r, some(&r)), put_number(&r); break;
+    case MESSAGE_INQUIRY:
+    case MESSAGE_RESPONSE: put_number(&r), wire_bytes(&r.w, input_bytes(in, input_below(in, 32))); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);
