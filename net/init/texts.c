@@ -140,7 +140,8 @@ static bool put_hosts(const struct plan *p, bool are_new, struct buf *out) {
 }
 
 static void put_rest_steps(const struct plan *p, struct buf *out) {
-    buf_printf(out, "Clients over HTTP need the port %lld open, this token, and one of these URLs:\n    UPSTASH_REDIS_REST_TOKEN=app:$(cat ",
+    buf_printf(out,
+               "Clients over HTTP need the port %lld open, this token, and one of these URLs:\n    UPSTASH_REDIS_REST_TOKEN=app:$(cat ",
                port_of(p, OPTION_REST_TLS_PORT));
     put_dir(p, out);
     buf_put_str(out, "/app.password)\n");

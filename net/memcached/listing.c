@@ -31,7 +31,9 @@ void listing_free(struct listing *listing) {
     mem_free(listing);
 }
 
-struct buf *listing_replies(struct listing *listing) { return &listing->replies; }
+struct buf *listing_replies(struct listing *listing) {
+    return &listing->replies;
+}
 
 static void run(struct listing *listing, struct turn *turn, const struct bytes *argv, size_t argc) {
     listing->session->reply_number++;

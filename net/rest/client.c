@@ -41,8 +41,8 @@ struct client {
     uint32_t sync_tokens;       /* how many it has got */
     char timeout[24];           /* the argument of ANNEAL AWAIT */
     const struct command *ping; /* stands for the conversion of replies in fitting.h */
-    struct buf token;   /* of the last login */
-    struct user *valid; /* the version of the user that has accepted it; NULL: not logged in */
+    struct buf token;           /* of the last login */
+    struct user *valid;         /* the version of the user that has accepted it; NULL: not logged in */
 };
 
 /* ---------------------------------------------------------------- responses */
@@ -135,7 +135,8 @@ static void run_next(struct client *c, struct turn *turn, struct pipeline *p) {
 static void start_misses(struct client *c) {
     for (c->seen = max_u64(c->seen, c->next); c->seen < rest_commands_count(&c->commands) && lookahead_is_wanted(c->session); c->seen++) {
         const struct rest_command *one = rest_command_at(&c->commands, c->seen);
-        if (!one->refusal) gate_look_ahead(c->session, one->row, rest_command_argv(&c->commands, one), one->argc, c->position + c->seen + 1);
+        if (!one->refusal)
+            gate_look_ahead(c->session, one->row, rest_command_argv(&c->commands, one), one->argc, c->position + c->seen + 1);
     }
 }
 
@@ -408,14 +409,22 @@ static bool read_request(struct client *c, struct bytes *query, struct buf *out)
     case REST_MORE:
         if (is_due(c)) hang_up(c, out, 408, "the request has not arrived in time", "");
         return false;
-    case REST_HEAD: begin_login(c, out); break;
+    case REST_HEAD:
+        begin_login(c, out);
+        break;
     case REST_END:
         if (c->stage == DISCARDS) c->stage = CLOSES;
         if (c->stage == READS_BODY) begin_sync(c, out);
         break;
-    case REST_LONG_BODY: refuse_long_body(c, out); break;
-    case REST_LONG_HEAD: hang_up(c, out, 431, "the request line and the headers are too long; send long commands in the body", ""); break;
-    case REST_BROKEN: hang_up(c, out, 400, "this port speaks HTTP/1.1: ", llhttp_get_error_reason(&c->request.parser)); break;
+    case REST_LONG_BODY:
+        refuse_long_body(c, out);
+        break;
+    case REST_LONG_HEAD:
+        hang_up(c, out, 431, "the request line and the headers are too long; send long commands in the body", "");
+        break;
+    case REST_BROKEN:
+        hang_up(c, out, 400, "this port speaks HTTP/1.1: ", llhttp_get_error_reason(&c->request.parser));
+        break;
     }
     return true;
 }
@@ -432,12 +441,18 @@ static bool keep_streaming(struct client *c, struct bytes *query, struct buf *ou
 /* Returns false if the client must wait. */
 static bool step(struct client *c, struct bytes *query, struct buf *out) {
     switch (c->stage) {
-    case LOGS_IN: return run_commands(c) && (end_login(c, out), true);
-    case AWAITS_SYNC: return run_commands(c) && (end_sync(c, out), true);
-    case RUNS: return run_request(c, out);
-    case STREAMS: return keep_streaming(c, query, out);
-    case CLOSES: return false;
-    default: return read_request(c, query, out);
+    case LOGS_IN:
+        return run_commands(c) && (end_login(c, out), true);
+    case AWAITS_SYNC:
+        return run_commands(c) && (end_sync(c, out), true);
+    case RUNS:
+        return run_request(c, out);
+    case STREAMS:
+        return keep_streaming(c, query, out);
+    case CLOSES:
+        return false;
+    default:
+        return read_request(c, query, out);
     }
 }
 

@@ -171,7 +171,10 @@ static unsigned read_path(struct rest_commands *c, struct bytes path, struct byt
 static enum rest_route route_of(struct bytes path) {
     struct bytes first = text_take_until(&path, '/');
     if (bytes_is(first, "subscribe") || bytes_is(first, "psubscribe")) return REST_SUBSCRIPTION;
-    return path.len ? REST_COMMAND : bytes_is(first, "pipeline") ? REST_PIPELINE : bytes_is(first, "multi-exec") ? REST_TRANSACTION : REST_COMMAND;
+    return path.len                        ? REST_COMMAND
+           : bytes_is(first, "pipeline")   ? REST_PIPELINE
+           : bytes_is(first, "multi-exec") ? REST_TRANSACTION
+                                           : REST_COMMAND;
 }
 
 unsigned rest_commands_read(struct rest_commands *c, struct rest_request *r, struct session *s, struct buf *error) {

@@ -2,10 +2,13 @@
 
 #include "core/minmax.h"
 
-#define NAME(text) {(const uint8_t *)(text), sizeof(text) - 1}
+#define NAME(text)                                                                                                                         \
+    { (const uint8_t *)(text), sizeof(text) - 1 }
 static const struct bytes HEADERS[FIELDS] = {
-    [FIELD_AUTHORIZATION] = NAME("authorization"), [FIELD_SYNC_TOKEN] = NAME("upstash-sync-token"),
-    [FIELD_ENCODING] = NAME("upstash-encoding"),   [FIELD_FORMAT] = NAME("upstash-response-format"),
+    [FIELD_AUTHORIZATION] = NAME("authorization"),
+    [FIELD_SYNC_TOKEN] = NAME("upstash-sync-token"),
+    [FIELD_ENCODING] = NAME("upstash-encoding"),
+    [FIELD_FORMAT] = NAME("upstash-response-format"),
     [FIELD_EXPECT] = NAME("expect"),
 };
 

@@ -21,7 +21,8 @@ void sync_token_note_reached(const struct host *h, struct bytes token) {
 }
 
 struct bytes sync_token_awaited(struct bytes token) {
-    while (token.len && token.data[--token.len] != '.') {}
+    while (token.len && token.data[--token.len] != '.') {
+    }
     return token;
 }
 

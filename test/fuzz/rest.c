@@ -109,7 +109,8 @@ void fuzz_seeds(void) {
     } seeds[] = {
         {0, "POST /incr/n HTTP/1.1\r\n" LOGIN "Upstash-Sync-Token: 1-2-3.4\r\n\r\nGET /get/n HTTP/1.0\r\n" LOGIN "\r\n"},
         {0, "PUT /set/k?EX=1 HTTP/1.1\r\n" LOGIN "Expect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n1;a\r\nv\r\n0\r\nA: b\r\n\r\n"},
-        {0, "POST /get/k HTTP/1.1\r\n" LOGIN "Upstash-Response-Format: resp2\r\nUpgrade: h2c\r\nConnection: Upgrade\r\n\r\nHEAD / HTTP/1.1\r\n\r\n"},
+        {0, "POST /get/k HTTP/1.1\r\n" LOGIN
+            "Upstash-Response-Format: resp2\r\nUpgrade: h2c\r\nConnection: Upgrade\r\n\r\nHEAD / HTTP/1.1\r\n\r\n"},
         {0, "POST / HTTP/1.1\r\nAuthorization: Bearer a:b\r\nContent-Length: 2\r\n\r\n[]"},
         {1, "[\"ECHO\",\"\\u0000\\ud83d\\ude00\\n\"]"},
         {5, "[[\"HSET\",\"h\",true,-1.5e3],[\"HGETALL\",\"h\"],[],[null],{\"a\":[]},[\"SELECT\",1],[\"GET\",\"h\"]]"},

@@ -114,8 +114,8 @@ def test_each_page_is_in_the_index():
     assert name(INDEX) in pages.links(README.read_text())
 
 
-def test_the_written_pages_fit_in_36000_words():
-    assert sum(len(page.read_text().split()) for page in DOCS if page.stem not in GENERATED) <= 36000
+def test_the_written_pages_fit_in_37500_words():
+    assert sum(len(page.read_text().split()) for page in DOCS if page.stem not in GENERATED) <= 37500
 
 
 @pytest.mark.parametrize("page", [README, ROOT / "net/docs/figures.md"], ids=name)

@@ -14,7 +14,7 @@ struct request {
     const struct bytes *fields; /* with HSETEX, each is followed by its value */
     size_t count;
     enum condition condition, key_condition; /* key_condition: Valkey's NX or XX of HSETEX */
-    bool has_time; /* an option sets or keeps the expiry */
+    bool has_time;                           /* an option sets or keeps the expiry */
     int64_t at_ms;
 };
 
