@@ -129,6 +129,13 @@ def test_a_hot_copy_does_not_overtake_another_read_of_its_key(nodes, wires, conn
         assert seen == sorted(seen)
 
 
+def test_a_frequent_xinfo_shows_each_new_consumer_group(wires):
+    client, key = wires[0], THERE + "stream"
+    for n in range(1, 20):
+        client("XGROUP", "CREATE", key, f"g{n}", "$", "MKSTREAM")
+        assert {len(client("XINFO", "GROUPS", key)) for _ in range(100)} == {n}
+
+
 def test_a_script_that_reads_too_many_tracked_keys_invalidates_all(wires):
     reader, key = wires[0], THERE + "x" * 10000
     script = "for i = 1, ARGV[1] do redis.call('EXISTS', KEYS[1]) end"

@@ -76,11 +76,11 @@ void forward_part(struct call *call, unsigned destination, const struct bytes *a
 
 /* --------------------------------------------------------------- hot copies */
 
-/* Of memcached's commands, only get and gets tell nothing that changes with time. */
+/* Of memcached's commands, only get and gets tell nothing that changes with time. A change of a consumer group invalidates no copy. */
 static bool depends_on_value_alone(const void *command) {
     const struct command *c = command;
     if (command_number(c) >= command_count()) return c->shares;
-    return !c->only_looks && !traits_has(c, "nondeterministic_output");
+    return !c->only_looks && c->on_leaf != ON_LEAF_UPSTREAM && !traits_has(c, "nondeterministic_output");
 }
 
 /* A copy would hide the read from WATCH and CLIENT TRACKING, and could overtake a write or an MGET of the batch, or be older than a leaf's. */
