@@ -87,7 +87,7 @@ static void put_item(const struct listing *listing, struct bytes key, long long 
 }
 
 /* Passes on the first reply if it lacks this type. It is then an error, in memcached's words already. */
-static bool has_failed(struct bytes replies, char type, struct buf *out) {
+static bool has_failed(struct bytes replies, uint8_t type, struct buf *out) {
     struct bytes rest = replies;
     if (replies.len && replies.data[0] == type) return false;
     reply_take_line(&rest);

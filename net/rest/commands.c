@@ -31,8 +31,8 @@ void rest_commands_clear(struct rest_commands *c, size_t kept_bytes) {
 
 /* A proxy passes the requests of many clients over one connection, so none may leave a state there. */
 static bool changes_connection(const struct command *row) {
-    if (row->flags & COMMAND_KEEPS_CACHING) return row != command_named(bytes_str("client|setinfo"));
-    return row->flags & (COMMAND_NO_AUTH | COMMAND_AT_ONCE | COMMAND_SELECTS) || row->takes_connection ||
+    if (row->on_http) return row->on_http == ON_HTTP_REFUSED;
+    return row->flags & (COMMAND_NO_AUTH | COMMAND_AT_ONCE | COMMAND_SELECTS | COMMAND_KEEPS_CACHING) ||
            (row->flags & COMMAND_SUBSCRIBED && row->flags & COMMAND_PUBSUB);
 }
 

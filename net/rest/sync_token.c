@@ -1,5 +1,7 @@
 #include "net/rest/sync_token.h"
 
+#include <inttypes.h>
+
 #include "core/xxh3.h"
 #include "net/reply.h"
 
@@ -28,6 +30,6 @@ struct bytes sync_token_awaited(struct bytes token) {
 
 void sync_token_make(const struct session *s, struct bytes reply, uint32_t number, struct buf *out) {
     if (!reply_is_error(reply)) buf_put_bytes(out, reply_take_text(&reply));
-    buf_printf(out, ".%llx", (unsigned long long)(s->host->run_id[0] + (s->id << 32) + number));
+    buf_printf(out, ".%" PRIx64, s->host->run_id[0] + (s->id << 32) + number);
     sync_token_note_reached(s->host, buf_bytes(out));
 }

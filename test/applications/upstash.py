@@ -19,7 +19,7 @@ from rest import with_ports  # noqa: E402
 from servers import Cluster, Server, free_port, until  # noqa: E402
 from slow_links import Links, spawn  # noqa: E402
 
-DELAY_S = 0.03
+REGIONS, DELAY_S = ("eu", "us", "ap"), 0.03
 MODULES, PAGE = pathlib.Path(os.environ["NODE_PATH"]), pathlib.Path(ROOT, "net/docs/rest.md").read_text()
 USERS = "--user", "app on >secret ~* &* +@all -@dangerous", "--user", "worker on >change-me ~sess:* ~limit:* +@all -@dangerous"
 OPTIONS = ("--voter", "yes", "--decided-keys", "lock: bucket:", "--ask-peers", "user:",
@@ -49,7 +49,7 @@ def launch(stack, name, port, *command):
 def start_regions(stack):
     """Returns the nodes' rest-ports, and a client of each node."""
     links = Links(3)
-    ports, own = with_ports(3, {i: ["--region", name, "--gossip-advertise", links.addresses[i]] for i, name in enumerate(("eu", "us", "ap"))})
+    ports, own = with_ports(3, {i: ["--region", name, "--gossip-advertise", links.addresses[i]] for i, name in enumerate(REGIONS)})
     cluster = stack.enter_context(Cluster(3, *USERS, *OPTIONS, "--join", ",".join(links.addresses), own=own, awaits_level=False))
     for door, port in zip(links.doors, cluster.gossip):
         spawn(links.relay, door, port)
@@ -76,7 +76,8 @@ def start_workers(stack, urls):
     subprocess.run([MODULES / ".bin/esbuild", "worker.js", "--bundle", "--format=esm", "--outfile=bundle.js"], check=True)
     for i, url in enumerate(urls):
         port = free_port()
-        pathlib.Path(f"worker{i}.capnp").write_text(files["worker.capnp"].replace(":8787", f":{port}").replace("http://127.0.0.1:9001", url))
+        config = files["worker.capnp"].replace(":8787", f":{port}").replace("http://127.0.0.1:9001", url)
+        pathlib.Path(f"worker{i}.capnp").write_text(config)
         yield launch(stack, f"worker{i}", port, "node", MODULES / ".bin/workerd", "serve", f"worker{i}.capnp")
 
 

@@ -84,13 +84,13 @@ def measure(figures: report.Figures) -> None:
         loads.fill(redis)
         token = re.findall(r"Sync-Token: (\S+)", post(port, ["SET", "written", "1"]).decode())[0]
         keys = [loads.any_key() for _ in range(200_000)]
-        gets = [f'["get","{key}"]' for key in keys]
+        gets, paths = [f'["get","{key}"]' for key in keys], [f"GET/{key}" for key in keys]
         batches = [f"[{','.join(gets[at:at + PIPELINE])}]" for at in range(0, len(gets), PIPELINE)]
         ours = [node.process.pid]
         with webdis(folder, redis.port) as (their_port, pid):
             contestants = [("HTTP GET", "anneal", ours, wrk(folder, port, "/", gets, token)),
                            ("HTTP GET", "anneal over RESP", ours, over_resp(node, 1)),
-                           ("HTTP GET", "webdis", [pid, redis.process.pid], wrk(folder, their_port, "/", [f"GET/{k}" for k in keys], token)),
+                           ("HTTP GET", "webdis", [pid, redis.process.pid], wrk(folder, their_port, "/", paths, token)),
                            (f"HTTP pipeline of {PIPELINE}", "anneal", ours, wrk(folder, port, "/pipeline", batches, token)),
                            (f"HTTP pipeline of {PIPELINE}", "anneal over RESP", ours, over_resp(node, PIPELINE))]
             for figure, system, pids, run in spread.in_turns(contestants, TURNS):

@@ -34,12 +34,11 @@ XADD kx MINID ~ id LIMIT lim * m v
 XTRIM kx MAXLEN ~ lim [LIMIT lim]
 XADD kx IDMP m m * m v
 XADD kx IDMPAUTO m * m v
-XNACK kr rg nack IDS 2 rid rid [RETRYCOUNT lim|FORCE]
 FUNCTION LOAD library
 FUNCTION DELETE name
 SCRIPT LOAD script
 """
-POOLS = {**newer_commands.POOLS, **newer_fields.POOLS, "nack": [b"SILENT", b"FAIL", b"FATAL"], "name": [b"one", b"two"],
+POOLS = {**newer_commands.POOLS, **newer_fields.POOLS, "name": [b"one", b"two"],
          "library": [LIBRARY.format(name).encode() for name in ("one", "two")], "script": grammar.SCRIPTS}
 READS = {b"+string": b"GET key", b"+list": b"LRANGE key 0 -1", b"+set": b"SMEMBERS key", b"+hash": b"HGETALL key",
          b"+zset": b"ZRANGE key 0 -1 WITHSCORES", b"+stream": b"XINFO STREAM key FULL COUNT 0"}
@@ -61,7 +60,7 @@ def named(reply):
 
 
 def stream_of(info, has_counts):
-    """Released entries belong to a consumer without a name here. A claim drops the pending id of a deleted entry, except in Redis 6.2."""
+    """A DUMP gives released entries a consumer without a name. A claim drops the pending id of a deleted entry, except in Redis 6.2."""
     ids = {entry[0] for entry in info[b"entries"]}
     groups = [(g[b"name"], g[b"last-delivered-id"], has_counts and g[b"entries-read"],
                [(p[0], p[1], p[3]) for p in g[b"pending"] if has_counts or p[0] in ids],

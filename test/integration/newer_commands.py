@@ -95,6 +95,12 @@ def has(command, *words):
     return any(word.upper() in words for word in command)
 
 
+def without_idle_times(reply):
+    return [[key, [entry[:2] + entry[3:] for entry in entries]] for key, entries in reply]
+
+
+ACCEPTED = [("two clocks, for entries that XNACK has released", False, lambda c, a, b: c[0] == b"XREADGROUP" and has(c, b"CLAIM")
+             and isinstance(a, list) and isinstance(b, list) and without_idle_times(a) == without_idle_times(b))]
 LEFT_OUT = [
     # Redis replies twice, with the old value and with an error.
     lambda c: has(c, b"GET") and any(has([word], b"IFDEQ", b"IFDNE") and len(text) != 16 for word, text in zip(c, c[1:])),

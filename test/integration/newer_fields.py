@@ -1,5 +1,6 @@
 """Expiries of fields, for differential_newer.py. Times lie far ahead or have passed, so that no reply depends on the moment."""
 from differential import is_error, lag, none_is_error
+from servers import REDIS_VERSION
 
 POOLS = {
     "fsec": [b"100000", b"5000000", b"0", b"-1", b"x", b"99999999999999"],
@@ -57,5 +58,14 @@ ACCEPTED = [
     ("two clocks, for fields", False, times_are_near),
     ("a line end that ends an error is dropped there, and becomes spaces here", False,
      lambda c, a, b: is_error(a, b) and a.startswith(b"ERR unknown argument") and bytes(a) == b + b"  "),
+    ("the errors of HSETEX have Redis's words", False, lambda c, a, b: REDIS_VERSION == "valkey" and c[0] == b"HSETEX" and is_error(a, b)),
+    ("HSETEX has Redis's key flags", False, lambda c, a, b: REDIS_VERSION == "valkey" and c[1:3] == [b"GETKEYSANDFLAGS", b"HSETEX"]),
 ]
-LEFT_OUT = [ends_soon, depends_on_the_moment, has_condition_last]
+
+
+def has_key_condition(command):
+    """Only Valkey knows these."""
+    return REDIS_VERSION != "valkey" and command[0].upper() == b"HSETEX" and any(word.upper() in (b"NX", b"XX") for word in command[2:])
+
+
+LEFT_OUT = [ends_soon, depends_on_the_moment, has_condition_last, has_key_condition]

@@ -483,7 +483,7 @@ static const struct command rows[] = {
     {"client|reply", client_reply, 3, CLIENT | COMMAND_NO_MULTI, NO_KEYS, "stale -no_multi", "(ON | OFF | SKIP)",
      "3.2.0", "O(1)", "Choose whether this connection gets replies"},
     {"client|setinfo", client_setinfo, 4, CLIENT, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
-     "(LIB-NAME libname | LIB-VER libver)", "7.2.0", "O(1)", "Tell which library this connection belongs to"},
+     "(LIB-NAME libname | LIB-VER libver)", "7.2.0", "O(1)", "Tell which library this connection belongs to", .on_http = ON_HTTP_OFFERED},
     {"client|setname", client_setname, 3, CLIENT, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
      "connection-name", "2.6.9", "O(1)", "Name this connection"},
     {"client|unblock", client_unblock, -3, CLIENT, NO_KEYS, "admin stale", "client-id [TIMEOUT | ERROR]", "5.0.0",

@@ -215,7 +215,7 @@ static void latency_histogram(struct call *call) {
 
 static const struct command rows[] = {
     {"monitor", cmd_monitor, 1, LATENCY, NO_KEYS, "stale", "", "1.0.0", "O(1)",
-     "Get a line for each command that clients of this node run", .takes_connection = true},
+     "Get a line for each command that clients of this node run", .on_http = ON_HTTP_REFUSED},
     {"latency", NULL, -2, LATENCY | COMMAND_FAMILY, NO_KEYS, "", "", "2.8.13", "Depends on subcommand.", "See what took long, and when"},
     {"latency|doctor", latency_doctor, 2, LATENCY, NO_KEYS,
      "stale nondeterministic_output request_policy:all_nodes response_policy:special", "", "2.8.13", "O(1)", "Explain what took long"},

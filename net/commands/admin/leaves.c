@@ -62,7 +62,7 @@ static void anneal_leaves(struct call *call) {
 static const struct command rows[] = {
     {"anneal|leaf", anneal_leaf, -4, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_NO_MULTI,
      NO_KEYS, "", "version name [username]", "1.0.0", "O(1)", "Make this connection a leaf's; anneal-server --upstream sends it",
-     .on_leaf = ON_LEAF_HERE, .takes_connection = true},
+     .on_leaf = ON_LEAF_HERE, .on_http = ON_HTTP_REFUSED},
     {"anneal|leaves", anneal_leaves, 2, COMMAND_ADMIN | COMMAND_ALONE | COMMAND_CLIENT | COMMAND_NO_SCRIPT, NO_KEYS, "", "", "1.0.0",
      "O(N log N) for N leaves", "List the leaves of this member", .on_leaf = ON_LEAF_HERE},
 };

@@ -311,10 +311,10 @@ static void cmd_sync(struct call *call) {
 
 static const struct command rows[] = {
     {"replconf", cmd_replconf, -1, OF_ADMINS | COMMAND_LOADING, NO_KEYS, "stale allow_busy syscmd", "", "3.0.0", "O(1)",
-     "Say what SYNC is to send, as redis-cli --rdb does", .import = IMPORT_IGNORED, .takes_connection = true},
+     "Say what SYNC is to send, as redis-cli --rdb does", .import = IMPORT_IGNORED, .on_http = ON_HTTP_REFUSED},
     {"sync", cmd_sync, 1, OF_ADMINS | COMMAND_NO_MULTI, NO_KEYS, "no_async_loading", "", "1.0.0", "O(N) for N elements of all keys",
      "Get all data as a file that Redis loads, for redis-cli --rdb", .fan_out = FAN_OUT_EXPORT, .on_leaf = ON_LEAF_REFUSED,
-     .takes_connection = true},
+     .on_http = ON_HTTP_REFUSED},
     {"psync", no_replicas, -3, OF_ADMINS | COMMAND_LOADING, NO_KEYS, "no_async_loading no_multi -loading", "replicationid offset [arg ...]",
      "2.8.0", "O(1)", "Always an error: Redis cannot be a replica of this node", .on_leaf = ON_LEAF_REFUSED},
 };

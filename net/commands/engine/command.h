@@ -202,7 +202,7 @@ struct command {
     /* Adds the code that another node needs to run the call (routing/protocol.h). Nothing is locked. */
     void (*brings)(struct call *call, struct attached *to);
     bool (*declares_no_writes)(struct call *call); /* its script has the flag no-writes. Nothing is locked */
-    bool takes_connection; /* MONITOR, SYNC: it changes what the connection carries from then on */
+    enum { ON_HTTP_BY_FLAGS, ON_HTTP_OFFERED, ON_HTTP_REFUSED } on_http : 8; /* net/rest refuses commands about the connection */
     bool is_independent; /* PING, MULTI: it need not wait for the forwarded commands before it */
     enum removes removes : 8;
     enum invalidates invalidates : 8;

@@ -338,7 +338,8 @@ static bool read_release(struct call *call, struct release *r) {
         bool more = at + 1 < call->argc;
         int64_t count;
         if (bytes_is(call->argv[at], "ids") && more) {
-            if (!bytes_to_i64(call->argv[++at], &count) || count < 1) return call_fail(call, "ERR numids must be a positive integer");
+            if (!bytes_to_i64(call->argv[++at], &count) || count < 1 || count > INT32_MAX)
+                return call_fail(call, "ERR numids must be a positive integer");
             if ((uint64_t)count >= call->argc - at) return call_fail(call, "ERR number of IDs doesn't match numids");
             r->first = at + 1;
             at += r->count = (size_t)count;
