@@ -104,6 +104,9 @@ struct group_pending {
 };
 /* After XNACK, an entry belongs to no consumer, and any may claim it at once. */
 static inline bool group_is_released(const struct group_pending *p) { return !p->time_ms && !p->consumer.len; }
+static inline bool group_is_pending_for(struct group_pending p, struct bytes consumer) {
+    return bytes_equal(p.consumer, consumer) && !group_is_released(&p);
+}
 /* The count stays at its maximum, which XNACK FATAL sets. */
 static inline uint64_t group_count_delivery(uint64_t deliveries) { return deliveries + (deliveries != INT64_MAX); }
 void group_put_pending(struct buf *out, const struct group_pending *pending);

@@ -58,7 +58,8 @@ ACCEPTED = [
     ("two clocks, for fields", False, times_are_near),
     ("a line end that ends an error is dropped there, and becomes spaces here", False,
      lambda c, a, b: is_error(a, b) and a.startswith(b"ERR unknown argument") and bytes(a) == b + b"  "),
-    ("the errors of HSETEX have Redis's words", False, lambda c, a, b: REDIS_VERSION == "valkey" and c[0] == b"HSETEX" and is_error(a, b)),
+    ("the errors of HSETEX have Redis's words, and come before its conditions", False,
+     lambda c, a, b: REDIS_VERSION == "valkey" and c[0] == b"HSETEX" and is_error(a) and (is_error(b) or b == b":0")),
     ("HSETEX has Redis's key flags", False, lambda c, a, b: REDIS_VERSION == "valkey" and c[1:3] == [b"GETKEYSANDFLAGS", b"HSETEX"]),
 ]
 

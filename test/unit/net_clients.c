@@ -185,7 +185,7 @@ static void line_message(void *client, struct bytes message, struct buf *out) {
 
 static void another_protocol_takes_a_parser_and_no_more(void **state) {
     (void)state;
-    static const struct protocol lines = {line_open, line_close, line_data, line_message, NULL, NULL};
+    static const struct protocol lines = {.open = line_open, .close = line_close, .data = line_data, .message = line_message};
     struct home p;
     serve_protocol(&p, &lines);
     int fd = dial(&p);

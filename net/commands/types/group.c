@@ -115,7 +115,7 @@ static uint64_t remove_all(const struct call *call, struct stream *s, uint64_t g
     struct bytes rest;
     uint64_t count = 0;
     for (const struct field *field; (field = next_of_group(&walk, &rest));) {
-        if (consumer && !bytes_equal(group_read_pending(group_value(s, field)).consumer, *consumer)) continue;
+        if (consumer && !group_is_pending_for(group_read_pending(group_value(s, field)), *consumer)) continue;
         struct bytes name = field_name(field);
         buf_put(&names, &name.len, sizeof name.len);
         buf_put_bytes(&names, name);

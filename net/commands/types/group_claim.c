@@ -43,7 +43,7 @@ static void list_pending(struct call *call, const struct stream *s, uint64_t gro
     while (count < a->count && next_pending(s, &walk, &id, &pending) && stream_id_compare(id, a->end) <= 0) {
         int64_t idle = call->now_ms - pending.time_ms;
         bool is_released = group_is_released(&pending);
-        if ((a->idle_ms && idle < a->idle_ms && !is_released) || (a->consumer && !bytes_equal(*a->consumer, pending.consumer))) continue;
+        if ((a->idle_ms && idle < a->idle_ms && !is_released) || (a->consumer && !group_is_pending_for(pending, *a->consumer))) continue;
         count++;
         resp_array(&entries, 4);
         reply_id(&entries, id);

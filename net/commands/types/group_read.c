@@ -257,7 +257,7 @@ static void deliver_again(struct call *call, const struct reading *r, const stru
     next_id(&after);
     struct group_walk walk = walk_pending(s, group, after);
     while (!is_full(r, d) && next_pending(s, &walk, &id, &pending)) {
-        if (!bytes_equal(pending.consumer, r->consumer)) continue;
+        if (!group_is_pending_for(pending, r->consumer)) continue;
         if (has_entry(s, id)) {
             add_entry(call, d, s, entries_below(s, id), pending.deliveries, 0);
             continue;
