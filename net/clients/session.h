@@ -41,6 +41,7 @@ struct session {
     bool authenticated; /* login.c sets it */
     struct login login;
     atomic_bool resp3; /* after HELLO 3; CLIENT LIST shows it */
+    bool has_sync_tokens; /* it has come by rest-port */
     bool has_awaited; /* ANNEAL AWAIT */
     bool closing; /* the connection closes once the replies are sent */
     /* Returns true when this client has had enough replies for one turn. NULL: there is no limit. */

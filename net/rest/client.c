@@ -488,6 +488,7 @@ static void deny(struct buf *out, size_t at, uint64_t request_tag) {
 static void *open_client(struct session *s) {
     struct client *c = mem_zero(1, sizeof *c);
     c->session = s;
+    s->has_sync_tokens = true;
     c->ping = command_named(bytes_str("ping"));
     rest_request_init(&c->request);
     if (s->closing) s->reword_error = deny;

@@ -11,19 +11,20 @@ from rest import USER, Rest, serving, subscriber
 from servers import connected, free_port, until
 
 PATIENT = ("--rest-sync-timeout-ms", "60000")
+PLAIN = ("--user", "plain on >p ~* +get +set +anneal|leaf")  # it lacks ANNEAL TOKEN and AWAIT
 
 
 @contextlib.contextmanager
-def leaf_of(port, *options):
+def leaf_of(port, *options, **more):
     rest_port = free_port()
-    with Leaf([port], "--rest-port", rest_port, *USER, *options) as leaf:
+    with Leaf([port], "--rest-port", rest_port, *USER, *options, **more) as leaf:
         leaf.rest = rest_port
         yield leaf
 
 
-def roam(ports, keys, token="app:secret"):
+def roam(ports, keys):
     """One client writes at each node in turn, and reads at all, also before it writes, so that leaves have copies."""
-    clients, tokens = [Rest(port, token) for port in ports], set()
+    clients, tokens = [Rest(port, "plain:p") for port in ports], set()
     for i in range(20 * len(ports)):
         writer = clients[i % len(ports)]
         assert writer.pipeline(*(["SET", key, i] for key in keys)) == ["OK"] * len(keys)
@@ -36,16 +37,15 @@ def roam(ports, keys, token="app:secret"):
 
 
 def test_a_client_reads_its_writes_on_members_and_leaves():
-    plain = ("--user", "plain on >p ~* +get +set")
-    with serving(2, *PATIENT, *plain, "--gossip-batch-us", "20000") as cluster, Wire(cluster.ports[1], delay_s=0.005) as wire:
+    with serving(2, *PATIENT, *PLAIN, "--gossip-batch-us", "20000") as cluster, Wire(cluster.ports[1], delay_s=0.005) as wire:
         connected([redis.Redis(port=port) for port in cluster.ports])
-        with leaf_of(wire.port, *PATIENT, *plain) as leaf:
-            roam([*cluster.rest, leaf.rest], ["a", "b"], "plain:p")
+        with leaf_of(wire.port, *PATIENT, *PLAIN, user="plain", password="p") as leaf:
+            roam([*cluster.rest, leaf.rest], ["a", "b"])
 
 
 def test_a_client_reads_its_writes_with_groups_and_decided_keys():
     own = {i: ["--group", name] for i, name in enumerate("aab")}
-    with serving(3, *PATIENT, "--voter", "yes", "--decided-keys", "lock:", own=own) as cluster:
+    with serving(3, *PATIENT, *PLAIN, "--voter", "yes", "--decided-keys", "lock:", own=own) as cluster:
         clients = [groups.client(cluster, i) for i in range(3)]
         groups.serve(clients, list("aab"))
         voters.settled(clients, 3)

@@ -95,13 +95,10 @@ static struct permit check_rights(const struct rights *r, const struct call *cal
     return r->lists_databases ? check_databases(r, call) : (struct permit){DENIED_NOT, 0};
 }
 
-/* Tokens only order the commands that a user may run anyway, and HTTP clients send them with every request. */
-static bool is_about_tokens(const struct command *c) { return c->fan_out == FAN_OUT_TOKEN || c->fan_out == FAN_OUT_AWAIT; }
-
 /* If no selector allows the call, the one that came furthest gives the reason. */
 struct permit permit_check(const struct user *user, const struct call *call) {
     struct permit furthest = {DENIED_NOT, 0};
-    for (size_t i = 0; i <= user->selector_count && !(call->command->flags & COMMAND_NO_AUTH) && !is_about_tokens(call->command); i++) {
+    for (size_t i = 0; i <= user->selector_count && !(call->command->flags & COMMAND_NO_AUTH); i++) {
         struct permit p = check_rights(user_rights(user, i), call);
         if (!p.denied) return p;
         if (p.denied > furthest.denied || (p.denied == furthest.denied && p.at > furthest.at)) furthest = p;
@@ -209,7 +206,7 @@ static enum verdict admit_rate(struct call *call, unsigned flags) {
     enum user_limit limit;
     uint64_t bytes = 0;
     char when[48];
-    if (call->in_script || (s->wait.reason && !s->wait.is_early) || is_about_tokens(call->command)) return GATE_RUN;
+    if (call->in_script || (s->wait.reason && !s->wait.is_early)) return GATE_RUN;
     s->wait.is_early = false;
     for (size_t i = 0; i < call->argc; i++) bytes += call->argv[i].len;
     int64_t wait_us = account_admit(s->login.account, s->login.user, bytes, call->mono_us, &limit);
@@ -241,12 +238,20 @@ static bool is_left_to_others(const struct call *call, unsigned flags) {
     return (flags & COMMAND_NO_MULTI && transaction_is_open(s->transaction)) || (s->wait.begun && flags & COMMAND_SCRIPT);
 }
 
+/* Over HTTP, the protocol itself sends ANNEAL TOKEN and AWAIT, for any user. The node that forwards one has checked its client. */
+static bool is_sync_of_protocol(const struct call *call) {
+    const struct session *s = call->session;
+    if (call->command->fan_out != FAN_OUT_TOKEN && call->command->fan_out != FAN_OUT_AWAIT) return false;
+    return s->has_sync_tokens || s->for_leaf || routing_is_remote_session(s, NULL);
+}
+
 enum verdict permit_admit(struct call *call, unsigned flags) {
     struct session *s = call->session;
     struct login *l = &s->login;
     if (flags & COMMAND_NO_AUTH) return GATE_RUN;
     if (!s->authenticated && !admit_stranger(call)) return GATE_REFUSE;
     if (!login_is_current(l) || l->has_all) login_look(s);
+    if (is_sync_of_protocol(call)) return GATE_RUN;
     if (flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI) && is_left_to_others(call, flags)) return GATE_RUN;
     enum verdict verdict = check(call, l->user, call->in_script ? IN_SCRIPT : AT_TOP);
     return verdict == GATE_RUN && l->has_rates ? admit_rate(call, flags) : verdict;
