@@ -37,12 +37,11 @@ struct client {
     size_t next, seen; /* the command to run, and the first one that gate_look_ahead has not got */
     uint64_t position; /* of command 0 (lookahead.h) */
     struct buf replies;
-    bool has_missed_sync, has_yielded;
-    uint32_t sync_tokens;       /* how many it has got */
-    char timeout[24];           /* the argument of ANNEAL AWAIT */
-    const struct command *ping; /* stands for the conversion of replies in fitting.h */
-    struct buf token;           /* of the last login */
-    struct user *valid;         /* the version of the user that has accepted it; NULL: not logged in */
+    bool has_missed_sync, has_yielded, has_repeated_token;
+    uint32_t sync_tokens; /* how many it has got */
+    char timeout[24];     /* the argument of ANNEAL AWAIT */
+    struct buf token;     /* of the last login */
+    struct user *valid;   /* the version of the user that has accepted it; NULL: not logged in */
 };
 
 /* ---------------------------------------------------------------- responses */
@@ -68,7 +67,7 @@ static void forget_commands(struct client *c) {
 /* If the connection closed while the body arrives, a reset could overtake the response. */
 static void end_request(struct client *c, const struct rest_head *head) {
     c->stage = !c->request.has_end ? DISCARDS : head->closes ? CLOSES : READS_HEAD;
-    c->has_missed_sync = c->has_yielded = false;
+    c->has_missed_sync = c->has_yielded = c->has_repeated_token = false;
     forget_commands(c);
     buf_empty(&c->request.body, REST_KEPT_BYTES);
     c->request.discards = true;
@@ -321,14 +320,25 @@ static void refuse_long_replies(struct client *c, struct buf *out) {
                                  : "ERR the replies exceed maxmemory-clients or client-output-buffer-limit; ask for less at once");
 }
 
+/* A RESP client would lose its connection here, as when a forwarded write gets no reply. An HTTP client would then repeat the request. */
+static void refuse_unfinished(struct client *c, struct buf *out) {
+    struct bytes replies = buf_bytes(&c->replies), last = take_last(&replies);
+    struct bytes why = reply_is_error(last) ? error_text(last) : bytes_str("");
+    char error[256];
+    snprintf(error, sizeof error, "ERR the request has not finished, and may have written%s%.*s", why.len ? ". Its last error: " : "",
+             (int)why.len, (const char *)why.data);
+    refuse(c, out, 500, error);
+}
+
 static void respond(struct client *c, struct buf *out) {
+    static const struct command conversion = {.name = "conversion"}; /* fitting.h limits the output of a call */
     struct rest_head head = head_of(c, 200);
     struct bytes replies = buf_bytes(&c->replies);
     struct buf sync_token = {0};
-    struct call call = {.session = c->session, .command = c->ping, .out = out};
+    struct call call = {.session = c->session, .command = &conversion, .out = out};
     size_t at = out->len;
     if (c->commands.may_write) {
-        sync_token_make(c->session, take_last(&replies), ++c->sync_tokens, &sync_token);
+        sync_token_make(c->session, take_last(&replies), head.sync_token, ++c->sync_tokens, &sync_token);
         head.sync_token = buf_bytes(&sync_token);
     }
     fitting_begin(&call);
@@ -369,16 +379,29 @@ static bool is_settled(struct client *c) {
     return true;
 }
 
+/* ANNEAL TOKEN fails once if earlier writes of the connection may be lost, as after a leaf has reconnected. Those were other requests'. */
+static bool repeats_token(struct client *c) {
+    struct bytes replies = buf_bytes(&c->replies);
+    if (!c->commands.may_write || c->has_repeated_token || c->session->closing || c->next < rest_commands_count(&c->commands)) return false;
+    c->has_repeated_token = true;
+    if (!reply_is_error(take_last(&replies))) return false;
+    c->replies.len = replies.len;
+    c->next--;
+    return true;
+}
+
 static bool run_request(struct client *c, struct buf *out) {
     bool is_long = has_long_replies(c);
     if (!(is_long || run_commands(c)) || !is_settled(c)) return false;
+    if (!is_long && repeats_token(c)) return true;
     struct bytes replies = buf_bytes(&c->replies);
     if (is_long) {
         transaction_discard(c->session);
         refuse_long_replies(c, out);
-    } else if (c->next < rest_commands_count(&c->commands)) { /* the last error has ended the request */
-        struct bytes last = take_last(&replies);
-        refuse_with(c, out, 400, reply_is_error(last) ? error_text(last) : bytes_str("ERR the connection was closed during the request"));
+    } else if (c->session->closing) {
+        refuse_unfinished(c, out);
+    } else if (c->next < rest_commands_count(&c->commands)) { /* MULTI was refused */
+        refuse_with(c, out, 400, error_text(replies));
     } else if (c->commands.route == REST_SUBSCRIPTION && !reply_is_error(replies)) {
         begin_stream(c, out);
     } else {
@@ -489,7 +512,6 @@ static void *open_client(struct session *s) {
     struct client *c = mem_zero(1, sizeof *c);
     c->session = s;
     s->has_sync_tokens = true;
-    c->ping = command_named(bytes_str("ping"));
     rest_request_init(&c->request);
     if (s->closing) s->reword_error = deny;
     login_out(s);

@@ -11,8 +11,8 @@
 
 /* Returns the argument for ANNEAL AWAIT. Empty: the header is no token of anneal. */
 struct bytes sync_token_awaited(struct bytes token);
-/* Makes a token from the reply to ANNEAL TOKEN. `number` counts the tokens of the session. */
-void sync_token_make(const struct session *s, struct bytes reply, uint32_t number, struct buf *out);
+/* Makes a token from the reply to ANNEAL TOKEN, and the token that the request has brought. `number` counts the tokens of the session. */
+void sync_token_make(const struct session *s, struct bytes reply, struct bytes brought, uint32_t number, struct buf *out);
 
 bool sync_token_is_reached(const struct host *h, struct bytes token);
 void sync_token_note_reached(const struct host *h, struct bytes token);

@@ -1,5 +1,6 @@
 """Commands over HTTP on several nodes: sync tokens, leaves, groups, decided keys and asking peers."""
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -54,6 +55,42 @@ def test_a_client_reads_its_writes_with_groups_and_decided_keys():
         assert [Rest(port)("SET", "lock:2", port, "NX") for port in cluster.rest] == ["OK", None, None]
         for i, port in enumerate(cluster.rest):
             assert Rest(port).pipeline("INCR lock:n", "INCR lock:n", path="/multi-exec") == [2 * i + 1, 2 * i + 2]
+
+
+def test_a_token_covers_the_groups_that_other_connections_have_written_to():
+    with serving(2, own={0: ["--group", "a"], 1: ["--group", "b"]}) as cluster:
+        groups.serve([groups.client(cluster, i) for i in range(2)], ["a", "b"])
+        first, second = Rest(cluster.rest[0]), Rest(cluster.rest[0])
+        first("SET", groups.key_in(1, 2), 1)
+        second.sync_token = first.sync_token
+        for _ in range(2):
+            second("SET", groups.key_in(0, 2), 1)
+            assert sorted(part[:2] for part in second.sync_token.split(",")) == ["a:", "b:"]
+
+
+def test_the_first_write_after_a_leaf_has_reconnected_gets_a_token():
+    with serving(1) as cluster, Wire(cluster.ports[0]) as wire, leaf_of(wire.port) as leaf:
+        edge = Rest(leaf.rest)
+        edge("SET", "k", 1)
+        wire.cut()
+        leaf.await_state("offline")
+        wire.heal()
+        leaf.await_state("online")
+        edge.sync_token = ""
+        assert edge("SET", "k", 2) == "OK"
+        assert redis.Redis(port=cluster.ports[0]).execute_command("ANNEAL", "AWAIT", edge.sync_token.rpartition(".")[0], 1) == 1
+
+
+def test_a_write_whose_reply_is_lost_gets_an_error_and_runs_once():
+    with serving(1) as cluster, Wire(cluster.ports[0]) as wire, leaf_of(wire.port) as leaf, ThreadPoolExecutor() as pool:
+        member, edge = Rest(cluster.rest[0]), Rest(leaf.rest)
+        wire.stall("down")
+        answer = pool.submit(edge.ask, "/pipeline", [["ECHO", "a\r\nForged: 1"], ["INCR", "n"]])
+        until(lambda: member("GET", "n"))
+        wire.cut()
+        status, reply = answer.result()
+        assert (status, list(reply)) == (500, ["error"]) and "may have written" in reply["error"] and "forged" not in edge.headers
+        assert member("GET", "n") == "1"
 
 
 def test_a_lost_write_delays_one_request_and_is_reported():

@@ -222,7 +222,8 @@ static void stats_count_since_their_reset(void **state) {
     (void)state;
     asks("get k;stats reset;flush_all;ms k 0;;add l 0 0 0;;cas l 0 0 0 1;;touch k 0;gats 0 x;mg k;mg x u;",
          "END;RESET;OK;HD;STORED;EXISTS;TOUCHED;END;HD;EN;");
-    asks("stats;", "...;STAT version 1.6...;STAT time 1;STAT curr_items 2;STAT cmd_get 3;STAT cmd_set 3;STAT cmd_touch 2;STAT cmd_flush 1;STAT total_items ...;END;");
+    asks("stats;", "...;STAT version 1.6...;STAT time 1;STAT curr_items 2;STAT cmd_get 3;STAT cmd_set 3;STAT cmd_touch 2;STAT cmd_flush 1;"
+                   "STAT total_items 2;STAT cas_badval 1;STAT cas_hits 0;...STAT touch_hits 1;STAT touch_misses 1;END;");
     asks("stats;", "STAT ...;STAT curr_connections 3;...STAT get_hits 1;STAT get_misses 2;...");
     assert_int_equal(lanes_sum(&p->host.commands), 12);
     asks("stats settings;", "STAT maxbytes 0;STAT maxconns ...;STAT item_size_max 1048576;STAT idle_timeout 0;END;");
