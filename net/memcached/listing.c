@@ -9,7 +9,7 @@
 struct listing {
     struct session *session;
     bool is_cachedump;
-    uint64_t left;       /* so many more items are wanted */
+    uint64_t left;       /* so many more items are wanted; 0 also after the last page */
     struct buf page;     /* the last reply to SCAN; empty while the next is awaited */
     struct bytes unread; /* the keys of the page whose commands have not run */
     struct buf cursor, replies;
@@ -113,6 +113,7 @@ static bool put_page(struct listing *listing, struct buf *out) {
 }
 
 bool listing_step(struct listing *listing, struct buf *out) {
+    if (!listing->left) return memcached_line(out, "END"), true;
     if (!run_commands(listing)) return false;
     if (!listing->page.len) {
         if (has_failed(buf_bytes(&listing->replies), '*', out)) return true;
@@ -124,7 +125,6 @@ bool listing_step(struct listing *listing, struct buf *out) {
     if (!put_page(listing, out)) return true;
     listing->page.len = listing->replies.len = 0;
     listing->has_scanned = false;
-    if (listing->left && !bytes_equal(buf_bytes(&listing->cursor), bytes_str("0"))) return false;
-    memcached_line(out, "END");
-    return true;
+    if (bytes_equal(buf_bytes(&listing->cursor), bytes_str("0"))) listing->left = 0;
+    return false;
 }
