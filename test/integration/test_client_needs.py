@@ -1,4 +1,5 @@
 """Details of Redis on which applications and their tools rely: consumers' times, functions' names, pauses, INFO and the order of hashes."""
+import hashlib
 import random
 
 import pytest
@@ -96,6 +97,14 @@ def test_functions_are_found_whatever_their_capitals(alone):
     assert [c.fcall(name, 0) for name in ("cartTotal", "carttotal")] == ["shop", "old"]
 
 
+def test_scripts_and_functions_may_have_the_flag_allow_key_locking(alone):
+    _, c = alone
+    script = "#!lua flags=allow-key-locking\nreturn redis.call('INCR', KEYS[1])"
+    assert c.eval(script, 1, "n") == 1 and c.evalsha(hashlib.sha1(script.encode()).hexdigest(), 1, "n") == 2
+    c.function_load(library("shop", "total", "'allow-key-locking', 'no-writes'"))
+    assert c.fcall_ro("total", 0) == "shop"
+
+
 def test_a_write_pause_holds_what_redis_holds():
     reads = "#!lua flags=no-writes\nreturn 1"
     with Cluster(1, "--shards", "4", redis=True) as cluster:
@@ -104,7 +113,8 @@ def test_a_write_pause_holds_what_redis_holds():
             c.function_load(library("a", "reads", "'no-writes'"))
             c.function_load(library("b", "writes"))
             held = ["PUBLISH c m", "SPUBLISH c m", "PFCOUNT k", "EVAL return 0", f"EVALSHA {c.script_load('return')} 0", "FCALL writes 0"]
-            free = [("EVAL", reads, 0), ("EVALSHA", c.script_load(reads), 0), ("EVAL_RO", "return 1", 0), ("FCALL", "reads", 0)]
+            free = [("EVAL", reads, 0), ("EVALSHA", c.script_load(reads), 0), ("EVAL_RO", "return 1", 0), ("FCALL", "reads", 0),
+                    ("SCRIPT", "FLUSH"), ("SCRIPT", "LOAD", "return")]
             waiting = [(Connection(port), line.encode().split()) for line in held + ["EXEC"] * len(held)]
             for (other, _), line in zip(waiting[len(held):], held):
                 assert (other.ask(b"MULTI"), other.ask(*line.encode().split())) == (b"+OK", b"+QUEUED")
