@@ -27,5 +27,8 @@ unpack "$to" "$apt"/debs/*.deb
 tar -xf "$apt"/debs/yyjson_*.orig.tar.* -C "$apt" --strip-components 1
 ${CC:-gcc} -O2 -fPIC -DYYJSON_DISABLE_WRITER -DYYJSON_DISABLE_UTILS -DYYJSON_DISABLE_FAST_FP_CONV -c "$apt/src/yyjson.c" -o "$apt/yyjson.o"
 ar rcs "$to/libyyjson.a" "$apt/yyjson.o"
-describe "$prefix" libllhttp "$apt"/debs/libllhttp-dev_*.deb "-I$to/usr/include" "$(find "$to" -name libllhttp.a)"
-describe "$prefix" yyjson "$apt"/debs/libyyjson-dev_*.deb "-I$to/usr/include" "$to/libyyjson.a"
+mv "$to"/usr/lib/*/libllhttp.a "$to"
+# These paths also hold for a copy of the sources that is built with HEADERS=PREFIX.
+found="\${pcfiledir}/../parsers"
+describe "$prefix" libllhttp "$apt"/debs/libllhttp-dev_*.deb "-I$found/usr/include" "$found/libllhttp.a"
+describe "$prefix" yyjson "$apt"/debs/libyyjson-dev_*.deb "-I$found/usr/include" "$found/libyyjson.a"

@@ -24,7 +24,9 @@ trap 'rm -rf "$source"' EXIT
 echo "  building release $1"
 git archive "$commit" | tar -x -C "$source"
 mkdir -p "$source/build"
-if [ -d build/nng ]; then ln -s "$PWD/build/nng" "$source/build/nng"; fi
+for unpacked in nng headers; do
+    if [ -d "build/$unpacked" ]; then ln -s "$PWD/build/$unpacked" "$source/build/$unpacked"; fi
+done
 # Releases ask pkg-config for msgpack, which is msgpack-c on Debian 13.
 if ! pkg-config --exists msgpack; then
     printf 'Name: msgpack\nDescription: msgpack-c\nVersion: 0\nRequires: msgpack-c\n' >"$source/msgpack.pc"

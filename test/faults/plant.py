@@ -106,7 +106,7 @@ class Tree:
     def build(self, targets, jobs=1):
         env = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
         command = ["make", "-s", "-j%d" % jobs, "-C", self.path, "BUILD=build", "SAN=" + self.sanitizer, "LTO=", "OPT=-DLOCKS_CHECKED", "SANFLAGS=" + self.options,
-                   "WARN=" + self.warnings, "NNG=%s" % (ROOT / "build/nng")]
+                   "WARN=" + self.warnings, "NNG=%s" % (ROOT / "build/nng"), "HEADERS=%s" % (ROOT / "build/headers")]
         made = subprocess.run(command + ["build/" + target for target in targets], env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if made.returncode:
             raise DoesNotCompile(made.stdout[-1000:])

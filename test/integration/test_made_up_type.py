@@ -57,7 +57,7 @@ def build():
             path.write_text(text)
     env = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "BUILD", "SAN")}
     subprocess.run(["make", "-s", f"-j{os.cpu_count()}", "-C", tree, "BUILD=build", "OPT=-O0", "LTO=", f"NNG={ROOT}/build/nng",
-                    "build/anneal-server", "build/anneal-sim"], env=env, check=True)
+                    f"HEADERS={ROOT}/build/headers", "build/anneal-server", "build/anneal-sim"], env=env, check=True)
     return tree / "build"
 
 

@@ -75,5 +75,5 @@ def test_each_library_has_its_licence(image):
     listed = {line.rsplit("/", 1)[-1] for line in run("dpkg-query", "-L", *notes).splitlines()}
     libraries = {path.name for path in image.root.glob("**/*.so*")}
     assert "libc.so.6" in libraries and libraries <= listed
-    for name in "anneal", "libnng-dev", "libraft-dev", "liblua5.1-0-dev", *notes:
+    for name in "anneal", "libnng-dev", "libraft-dev", "liblua5.1-0-dev", "libllhttp-dev", "libyyjson-dev", *notes:
         assert (image.root / "usr/share/doc" / name / "copyright").stat().st_size
