@@ -26,7 +26,7 @@ struct visitor {
     struct visitor *next, **at; /* in a list, the last one to connect first */
     int fd;
     int64_t since_us;
-    bool ended;
+    bool ended, is_local;
     char peer[56];
     struct MHD_Connection *connection;
     struct MHD_Response *response; /* an answer with a delay */
@@ -50,11 +50,19 @@ static int64_t now_us(const struct web *web) { return node_now(web->host->node).
 
 /* ---------------------------------------------------------------- visitors */
 
+static bool is_local(const struct sockaddr *from) {
+    if (from->sa_family == AF_INET) return ntohl(((const struct sockaddr_in *)(const void *)from)->sin_addr.s_addr) >> 24 == 127;
+    const struct in6_addr *v6 = &((const struct sockaddr_in6 *)(const void *)from)->sin6_addr;
+    return from->sa_family == AF_INET6 && (IN6_IS_ADDR_LOOPBACK(v6) || (IN6_IS_ADDR_V4MAPPED(v6) && v6->s6_addr[12] == 127));
+}
+
+/* The library overwrites the result of MHD_get_connection_info in the next call. */
 static void name_peer(struct visitor *v) {
     const union MHD_ConnectionInfo *from = MHD_get_connection_info(v->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
     struct sockaddr_storage at = {0};
     if (from) memcpy(&at, from->client_addr, from->client_addr->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in));
     tcp_format_address(&at, v->peer, sizeof v->peer);
+    v->is_local = from && is_local(from->client_addr);
 }
 
 static void on_connection(void *arg, struct MHD_Connection *connection, void **context, enum MHD_ConnectionNotificationCode what) {
@@ -139,12 +147,6 @@ static int64_t release_due(struct web *web, int64_t at_us, int64_t next_us) {
 
 /* ----------------------------------------------------------------- answers */
 
-static bool is_local(const struct sockaddr *from) {
-    if (from->sa_family == AF_INET) return ntohl(((const struct sockaddr_in *)(const void *)from)->sin_addr.s_addr) >> 24 == 127;
-    const struct in6_addr *v6 = &((const struct sockaddr_in6 *)(const void *)from)->sin6_addr;
-    return from->sa_family == AF_INET6 && (IN6_IS_ADDR_LOOPBACK(v6) || (IN6_IS_ADDR_V4MAPPED(v6) && v6->s6_addr[12] == 127));
-}
-
 /* The page loads nothing from elsewhere, and no other page may show it in a frame. */
 static const char *const headers[][2] = {
     {"Cache-Control", "no-store"},
@@ -187,7 +189,6 @@ static const char *argument(struct MHD_Connection *connection, const char *name)
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version,
                                   const char *data, size_t *data_len, void **context) {
     struct web *web = arg;
-    const union MHD_ConnectionInfo *from = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
     (void)version, (void)data, (void)data_len, (void)context;
     struct visitor *v = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
     if (v->ended) return MHD_NO;
@@ -205,7 +206,7 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
         .authorization = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Authorization"),
         .host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host"),
         .peer = v->peer,
-        .local = from && is_local(from->client_addr),
+        .local = v->is_local,
     };
     struct site_answer answer = {0};
     site_answer(web->site, &request, &answer);
