@@ -2,7 +2,7 @@
 
 # Debian packages for make test. netbase gives a minimal system the name localhost.
 TEST_PACKAGES := git netbase libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
-            memcached libmemcached-tools python3-pymemcache
+            memcached liburi-perl libmemcached-tools python3-pymemcache
 # And for the other tests, some of which build copies of the tree.
 PACKAGES := $(TEST_PACKAGES) curl nginx-light libmsgpack-c-dev,libmsgpack-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
 # test/deps/reference.sh says what lies here.

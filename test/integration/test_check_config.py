@@ -135,7 +135,8 @@ def test_help_searches_names_texts_and_the_options_of_redis():
 
 def test_the_check_looks_into_dir(tmp_path):
     as_user = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.getuid() == 0 else []
-    options = ["--dir", str(tmp_path), "--port", str(port := free_port()), "--shards", "2", "--appendonly", "yes"]
+    options = ["--dir", str(tmp_path), "--port", str(port := free_port()), "--gossip-port", str(free_port()), "--shards", "2",
+               "--appendonly", "yes"]
     node = Server([SERVER, *options], port, tmp_path)
     until(node.has_loaded)
     assert redis.Redis(port=port).set("k", 1) and node.stop() == 0 and run("--check-config", *options).returncode == 0

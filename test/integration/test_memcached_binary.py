@@ -82,8 +82,9 @@ def real(tmp_path):
 
 
 def comparable(replies):
-    """Each server numbers its versions in its own way."""
-    return [reply and reply._replace(cas=reply.cas != 0) for reply in replies]
+    """Each server numbers the versions of items in its own way. Debian 12 and 13 have different releases of memcached 1.6."""
+    return [reply and reply._replace(cas=reply.cas != 0, value=reply.value[:4] if reply.opcode == VERSION else reply.value)
+            for reply in replies]
 
 
 def random_request(r):
