@@ -26,8 +26,8 @@ struct visitor {
     struct visitor *next, **at; /* in a list, the last one to connect first */
     int fd;
     int64_t since_us;
-    bool ended, is_local;
-    char peer[56];
+    bool ended;
+    char peer[56]; /* a copy, since each call of MHD_get_connection_info overwrites its last result */
     struct MHD_Connection *connection;
     struct MHD_Response *response; /* an answer with a delay */
     unsigned status;
@@ -50,19 +50,11 @@ static int64_t now_us(const struct web *web) { return node_now(web->host->node).
 
 /* ---------------------------------------------------------------- visitors */
 
-static bool is_local(const struct sockaddr *from) {
-    if (from->sa_family == AF_INET) return ntohl(((const struct sockaddr_in *)(const void *)from)->sin_addr.s_addr) >> 24 == 127;
-    const struct in6_addr *v6 = &((const struct sockaddr_in6 *)(const void *)from)->sin6_addr;
-    return from->sa_family == AF_INET6 && (IN6_IS_ADDR_LOOPBACK(v6) || (IN6_IS_ADDR_V4MAPPED(v6) && v6->s6_addr[12] == 127));
-}
-
-/* The library overwrites the result of MHD_get_connection_info in the next call. */
 static void name_peer(struct visitor *v) {
     const union MHD_ConnectionInfo *from = MHD_get_connection_info(v->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
     struct sockaddr_storage at = {0};
     if (from) memcpy(&at, from->client_addr, from->client_addr->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in));
     tcp_format_address(&at, v->peer, sizeof v->peer);
-    v->is_local = from && is_local(from->client_addr);
 }
 
 static void on_connection(void *arg, struct MHD_Connection *connection, void **context, enum MHD_ConnectionNotificationCode what) {
@@ -206,7 +198,7 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
         .authorization = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Authorization"),
         .host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host"),
         .peer = v->peer,
-        .local = v->is_local,
+        .local = tcp_is_local(v->peer),
     };
     struct site_answer answer = {0};
     site_answer(web->site, &request, &answer);

@@ -100,7 +100,7 @@ void tcp_format_address(const struct sockaddr_storage *from, char *out, size_t s
     }
 }
 
-static bool is_local(const char *peer) {
+bool tcp_is_local(const char *peer) {
     static const char *const prefixes[] = {"127.", "[::1]:", "[::ffff:127."};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (strncmp(peer, prefixes[i], strlen(prefixes[i])) == 0) return true;
@@ -114,7 +114,7 @@ static void tcp_open(struct link *link, const struct sockaddr_storage *peer) {
     (void)!getsockname(fd, (struct sockaddr *)&local, &len); /* fails if the client is gone already: the address is 0.0.0.0:0 then */
     tcp_format_address(peer, link->peer, sizeof link->peer);
     tcp_format_address(&local, link->local, sizeof link->local);
-    link->is_local = is_local(link->peer);
+    link->is_local = tcp_is_local(link->peer);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
     if (seconds <= 0) return;
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);

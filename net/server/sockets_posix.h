@@ -16,6 +16,7 @@ extern const struct connection_kind unix_kind;
 
 /* Writes "10.0.0.1:4711" or "[::1]:4711". */
 void tcp_format_address(const struct sockaddr_storage *from, char *out, size_t size);
+bool tcp_is_local(const char *peer); /* true if an address from tcp_format_address is a loopback address */
 /* Checks a list of addresses. Returns false if one is not numeric, or if there are none or too many, and explains it in *error. */
 MUST_CHECK bool tcp_is_host(const char *host, struct buf *error);
 
