@@ -196,8 +196,9 @@ def test_a_start_that_waits_for_its_store_says_so_everywhere(tmp_path, monkeypat
         assert "onnect" in status and "waits for the object store" in get(cluster.http[0], "/readyz")[2]
         expect(redis.Redis("127.0.0.1", cluster.ports[0]), cluster.http[0], node, {"not_serving": "waits for the object store"})
         node.kill()
-        subprocess.run([SERVER, "--dir", tmp_path, "--port", str(free_port()), "--aclfile", tmp_path / "none",
-                        "--logfile", tmp_path / "log"], capture_output=True, timeout=60)
+        subprocess.run([SERVER, "--dir", tmp_path, "--port", str(free_port()), "--gossip-port", str(free_port()),
+                        "--aclfile", tmp_path / "none", "--logfile", tmp_path / "log"], capture_output=True, timeout=60)
+        assert "none: No such file" in (tmp_path / "log").read_text()
         while "none" not in (status := systemd.recv(2000).decode()):
             pass
         assert status.removeprefix("STATUS=") in (tmp_path / "log").read_text()
