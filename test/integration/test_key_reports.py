@@ -101,7 +101,8 @@ def test_the_history_has_a_fixed_size_and_eviction_does_not_push_out_a_logout():
         assert c.set("logout", 1) and c.delete("logout")
         for n in range(40):
             c.mset({f"page:{n}:{i}": "x" * 4000 for i in range(50)})
-        assert c.info("removals")["removed_evicted"] == c.info()["evicted_keys"] > 500
+        # The timer may still make room for the last MSET, between the two calls.
+        until(lambda: c.info("removals")["removed_evicted"] == c.info()["evicted_keys"] > 500)
         absent = [key for n in range(40) for i in range(0, 50, 5) if not c.exists(key := f"page:{n}:{i}")]
         assert {own(c, key).get("removed") for key in absent} == {"evicted", None}
         assert own(c, "logout")["removed"] == "deleted"
