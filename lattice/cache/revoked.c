@@ -324,7 +324,7 @@ bool shard_revoke_as(struct shard *shard, struct key_ref ref, int64_t until_ms, 
     if (ahead_ms > 0) until_ms += ahead_ms; /* clocks of writes may be ahead of the time, and decide what is void */
     bool is_longer = !before || until_ms > before->until_ms;
     struct said said = {.until_ms = is_longer ? until_ms : before->until_ms, .stamp = new_stamp(before, owner, now_ms)};
-    if (!is_longer && (said.stamp == before->stamp || shard_level(shard) < LEVEL_FAR_LINKS)) return existed;
+    if (!is_longer && said.stamp == before->stamp) return existed;
     struct key_ref own = name_revocation(shard, ref.name, &name);
     shard_repeat_lift(shard, ref.hash, now_ms);
     (is_longer ? write_stamped : write_beside)(shard, own, said, now_ms);

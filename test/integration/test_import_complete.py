@@ -85,6 +85,19 @@ def test_a_logout_on_both_sides_holds(tmp_path, spread, first):
         assert not any(run(node, f"exists {k}") for k in PLACES)
 
 
+def test_a_logout_holds_although_the_import_has_revoked_the_key_for_longer(tmp_path, spread):
+    with source(tmp_path) as port:
+        origin, node = plain(port), plain(spread)
+        run(origin, *[f"set {k} 1" for k in PLACES])
+        follow(node, origin, f"redis://127.0.0.1:{port}")
+        run(origin, *[f"del {k}" for k in PLACES])
+        caught_up(node, origin)
+        run(node, *[f"revoke {k} ex 900" for k in PLACES])
+        run(origin, *[f"set {k} 2" for k in PLACES])
+        end_with(node, "revoked=3$")
+        assert not any(run(node, f"exists {k}") for k in PLACES)
+
+
 def test_a_session_that_is_made_anew_takes_writes_close_to_its_expiry(tmp_path, spread):
     with source(tmp_path) as port:
         origin, node, valve = plain(port), plain(spread), Valve(port)
