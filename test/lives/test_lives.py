@@ -977,6 +977,32 @@ def test_a_leaf_shows_no_outdated_price(name, steps, fault):
     assert leaf_tale(f'price:{name}:1', steps).faults() == {fault} - {None}
 
 
+SHOWN_IN_TURN = [(2, 'a', 'set', '2'), (4, 'b', 'set', '3'), (4.2, 'leaf at a', 'view', '2'), (4.4, 'leaf at a', 'view', '3')]
+
+
+@pytest.mark.parametrize('steps, faults', [
+    ([*SHOWN_IN_TURN, (5, 'b', 'del', 1), (6, 'leaf at a', 'view', '2')], set()),
+    ([*SHOWN_IN_TURN, (6, 'leaf at a', 'view', '2'), (7, 'b', 'del', 1)], {'leaf goes back'}),
+    ([*SHOWN_IN_TURN, (5, 'a', 'del', 1), (6, 'leaf at a', 'view', '2')], {'leaf goes back'}),
+    ([*SHOWN_IN_TURN, (5, 'b', 'del', 1), (6, 'leaf at a', 'view', '1')], {'leaf goes back'}),
+    ([*SHOWN_IN_TURN, (5, 'b', 'revoke', 1), (6, 'leaf at a', 'view', '2')], {'leaf goes back'}),
+    ([*SHOWN_IN_TURN, (5, 'leaf at b', 'del', 1), (6, 'leaf at b', 'view', '2')], {'leaf goes back', 'invalidation late'}),
+    ([*SHOWN_IN_TURN, (5, 'b', 'del', 1), (5.5, 'leaf at a', 'view', None), (6, 'leaf at a', 'view', '2')], {'leaf goes back'}),
+    ([*SHOWN_IN_TURN[:3], (5, 'b', 'del', 1), (5.5, 'leaf at b', 'view', None), (6, 'leaf at b', 'view', '2')], set()),
+    ([(2, 'a', 'set', '2'), (4, 'leaf at b', 'set', '3'), (5, 'leaf at b', 'del', 1), (6, 'leaf at b', 'view', '2')], set()),
+    ([(2, 'a', 'set', '2'), (4, 'leaf at b', 'set', '3'), (6, 'leaf at b', 'view', '2')], {'own write not shown'})])
+def test_an_earlier_set_wins_again_only_if_a_removal_has_missed_it(steps, faults):
+    assert leaf_tale('price:page:1', steps).faults() == faults
+
+
+@pytest.mark.parametrize('writer, faults', [('b', set()), ('a', {'leaf goes back'})])
+def test_an_eviction_uncovers_only_a_concurrent_set(writer, faults):
+    steps = [(2, writer, 'set', '2'), (4, 'a', 'set', '3'), (5, 'leaf at a', 'view', '3'), (6, 'leaf at a', 'view', '2')]
+    tale = leaf_tale('price:page:1', steps)
+    tale.limit({'a': 1 << 20, 'b': 1 << 20})
+    assert tale.faults() == faults
+
+
 @pytest.mark.parametrize('error, troubles, is_due', [('TRYAGAIN', [[4, 6]], True), ('TRYAGAIN', [[0, 1]], False), ('OOM', [[4, 6]], False)])
 def test_a_leaf_refuses_requests_only_during_a_fault(error, troubles, is_due):
     faults = leaf_tale('price:other:1', [(5, 'leaf at a', 'view', Error(error))], troubles).faults()

@@ -51,14 +51,16 @@ class Prices(Application):
             if change.kind == 'del':  # it leaves the writes that its leaf has given up
                 late = {write.value for write in history.given_up(change, ops)}
                 outdated = {other: values - late for other, values in outdated.items()}
+        rivals = {value: rivals_of(history, write, ops) for value, write in sets.items()}
         for _, views in by(lambda op: op.leaf, [op for op in ops if op.kind == 'view' and op.answered]):
             hidden = {view for view in views if not view.reply and history.given_up(view, ops)}
-            judge_order(history, views, hidden, {value: outdated[write] for value, write in sets.items()}, verdict)
+            judge_order(history, views, hidden, {write: outdated[write] for write in sets.values()}, rivals, verdict)
             for view in views:
                 verdict.check('a price was stored', view.reply in (None, *sets), 'price invented', view)
                 if history.promises_expiry(ops) and outlives(history, view, sets.values()):
                     verdict.check('a copy expires', not view.reply, 'copy outlives its time', view)
-                for change in changes:
+                removed = may_be_removed(history, view, rivals.get(view.reply, []))
+                for change in (change for change in changes if change not in removed):
                     for promise, fault in reasons_to_show(history, view, change):
                         is_old = view.reply in outdated[change] if view.reply else must_be_there(history, view, change, changes)
                         verdict.check(promise, not is_old or view in hidden, fault, view, 'after', change)
@@ -71,21 +73,53 @@ def outdates(history: Any, change: Any, write: Any) -> bool:
     return change.kind != 'del' and write.ran_by + write.lag_s + change.lag_s + history.slack_s < change.sent
 
 
-def judge_order(history: Any, views: list[Any], hidden: set[Any], outdated: dict[str, set[str]], verdict: Any) -> None:
-    """`views` are those of one process. A miss ends the values before it, unless a full member may have missed an evicted value.
-    The misses of `hidden` may last only until a missing write arrives."""
-    shown: set[str] = set()
-    gone: set[str] = set()
+def has_one_source(history: Any, view: Any, later: Any) -> bool:
+    """Whether one member's data has answered a view and a later request."""
+    return view.upstreams == later.upstreams == {later.start} and not (view.has_moved or later.has_moved) and history.is_steady(view, later)
+
+
+def rivals_of(history: Any, write: Any, ops: list[Any]) -> list[Any]:
+    """The later SETs and DELs that may have run without a write, and so have left it in place.
+
+    A member has the values that its leaves have shown. A leaf's DEL waits for those that the leaf has shown or written on any member."""
+    sights = [op for op in ops if op.answered and (op is write or (op.kind == 'view' and op.reply == write.value))]
+
+    def has_write(change: Any) -> bool:
+        earlier = [op for op in sights if op.done <= change.sent]
+        if change.kind == 'del' and change.leaf and any(op.leaf is change.leaf for op in earlier):
+            return write not in history.given_up(change, ops)
+        return history.knows(change, write) or any(has_one_source(history, op, change) for op in earlier if op is not write)
+
+    later = [op for op in ops if op.kind == 'del' or (op.kind == 'set' and op is not write and not outdates(history, write, op))]
+    return [op for op in later if not op.refused and not has_write(op)]
+
+
+def may_be_removed(history: Any, view: Any, rivals: list[Any]) -> list[Any]:
+    """The SETs among the `rivals` of a value that a DEL or an eviction may have removed without it. The value then wins again."""
+    begun = [op for op in rivals if op.sent <= view.done]
+    has_removal = history.limits.hold_for(view) or any(op.kind == 'del' for op in begun)
+    return [op for op in begun if op.kind == 'set' and has_removal]
+
+
+def judge_order(history: Any, views: list[Any], hidden: set[Any], outdated: dict[Any, set[str]], rivals: dict[str, list[Any]],
+                verdict: Any) -> None:
+    """`views` are those of one process. A miss ends the values before it, unless a full member may have missed an evicted value,
+    or a new upstream has deleted only their rivals. The misses of `hidden` may last only until a missing write arrives."""
+    shown: dict[str, Any] = {}  # the last view of each value
+    passed: set[Any] = set()
+    ended: set[str] = set()
     for view in views:
-        if gone:
+        removed = may_be_removed(history, view, rivals.get(view.reply, []))
+        if gone := ended.union(*(outdated[write] for write in passed if write not in removed)):
             verdict.check('a leaf does not go back', view.reply not in gone, 'leaf goes back', view, 'was past', sorted(gone))
         if view.reply:
-            shown.add(view.reply)
-            gone |= outdated.get(view.reply, set())
+            shown[view.reply] = view
+            passed |= {write for write in outdated if write.value == view.reply}
         elif view in hidden:
             shown.clear()
         elif not history.limits.hold_for(view):
-            gone |= shown
+            ended |= {value for value, last in shown.items()
+                      if has_one_source(history, last, view) or not may_be_removed(history, view, rivals.get(value, []))}
 
 
 def reasons_to_show(history: Any, view: Any, change: Any) -> list[tuple[str, str]]:
