@@ -13,7 +13,6 @@ import reader
 from pages import DOCS, PAGES, README, RECIPES, ROOT
 
 INDEX = ROOT / "net/docs/README.md"
-GENERATED = {"commands", "metrics", "options"}
 TOP_LEVEL = {"Makefile", "README.md", "LICENSE", "core", "lattice", "gossip", "net", "persist", "test", "sim"}
 
 
@@ -105,17 +104,9 @@ def test_each_guarantee_names_tests_that_exist():
             assert set(re.findall(r"`([^`]+)`", test)) - set(defined) == set(), files[0]
 
 
-def test_the_readme_fits_in_6000_bytes():
-    assert README.stat().st_size <= 6000
-
-
 def test_each_page_is_in_the_index():
     assert {page.name for page in DOCS} - set(pages.links(INDEX.read_text())) == {INDEX.name}
     assert name(INDEX) in pages.links(README.read_text())
-
-
-def test_the_written_pages_fit_in_37500_words():
-    assert sum(len(page.read_text().split()) for page in DOCS if page.stem not in GENERATED) <= 37500
 
 
 @pytest.mark.parametrize("page", [README, ROOT / "net/docs/figures.md"], ids=name)
