@@ -34,7 +34,7 @@ RANK(LOCK_TRACKING_SWITCHING) /* net/clients/tracking.c */
 RANK(LOCK_ROOM_LOADING)       /* net/node/room_loading.c */
 RANK(LOCK_ROOM_SHEDDING)      /* net/node/room_shedding.c */
 RANK(LOCK_DEFRAG)             /* net/node/defrag.c */
-RANK(LOCK_SALVAGE_DIR)        /* net/node/salvage.c */
+RANK(LOCK_DROPPED_DATA_DIR)   /* net/node/dropped_data.c */
 
 /* The write-ahead log reads its records from the shards. */
 RANK(LOCK_WAL_COMMITS)   /* persist/disk/batches.c */
@@ -68,21 +68,21 @@ RANK(LOCK_MEMBER_LEAVES)   /* net/leaf/member/leaves.c */
 RANK(LOCK_DEPENDENCIES)    /* net/commands/engine/dependencies.c */
 
 /* Persistence. */
-RANK(LOCK_WAL_GATHERED)    /* persist/disk/batches.c */
-RANK(LOCK_SALVAGE_COUNTS)  /* net/node/salvage.c */
-RANK(LOCK_ARCHIVE_STREAM)  /* persist/archive/archive.c */
-RANK(LOCK_ARCHIVE)         /* persist/archive/archive.c */
-RANK(LOCK_KEEPER)          /* persist/disk/keeper.c */
-RANK(LOCK_BACKLOG)         /* persist/disk/backlog.c */
-RANK(LOCK_JOURNAL_APPENDS) /* persist/disk/journal.c */
-RANK(LOCK_JOURNAL)         /* persist/disk/journal.c */
-RANK(LOCK_RAFT_SPOOL)      /* persist/decided/spool.c */
-RANK(LOCK_TIER)            /* net/node/tier/tier.c */
-RANK(LOCK_SSD_WRITING)     /* persist/ssd/ssd.c */
-RANK(LOCK_SSD)             /* persist/ssd/ssd.c */
-RANK(LOCK_SSD_WATCHDOG)    /* net/node/tier/watchdog_posix.c */
-RANK(LOCK_INSPECTOR)       /* persist/inspect/remote.c */
-RANK(LOCK_STORE_QUEUE)     /* persist/store/work_queue.c */
+RANK(LOCK_WAL_GATHERED)        /* persist/disk/batches.c */
+RANK(LOCK_DROPPED_DATA_COUNTS) /* net/node/dropped_data.c */
+RANK(LOCK_ARCHIVE_STREAM)      /* persist/archive/archive.c */
+RANK(LOCK_ARCHIVE)             /* persist/archive/archive.c */
+RANK(LOCK_KEEPER)              /* persist/disk/keeper.c */
+RANK(LOCK_BACKLOG)             /* persist/disk/backlog.c */
+RANK(LOCK_JOURNAL_APPENDS)     /* persist/disk/journal.c */
+RANK(LOCK_JOURNAL)             /* persist/disk/journal.c */
+RANK(LOCK_RAFT_SPOOL)          /* persist/decided/spool.c */
+RANK(LOCK_TIER)                /* net/node/tier/tier.c */
+RANK(LOCK_SSD_WRITING)         /* persist/ssd/ssd.c */
+RANK(LOCK_SSD)                 /* persist/ssd/ssd.c */
+RANK(LOCK_SSD_WATCHDOG)        /* net/node/tier/watchdog_posix.c */
+RANK(LOCK_INSPECTOR)           /* persist/inspect/remote.c */
+RANK(LOCK_STORE_QUEUE)         /* persist/store/work_queue.c */
 
 /* Clients, and the notices that they get. */
 RANK(LOCK_HOST)               /* net/clients/host.c */

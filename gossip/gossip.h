@@ -78,7 +78,7 @@ struct gossip_config {
     struct keyring keys;
     const char *cluster_name; /* from which the tag of the keys was made */
     /* Stands for the directory and the boot of the machine, so processes with one home never run at the same time. 0: this node tells nothing of
-     * itself (card.c), as release b70f733. */
+     * itself (sender_info.c), as release b70f733. */
     uint64_t home;
     const char *address; /* where peers reach this node */
     const char *region;  /* the name of this node's region; "": nodes without a region are one of their own (relay.c) */

@@ -103,12 +103,12 @@ enum status shard_add_integer(struct shard *shard, struct key_ref ref, struct ke
 
 /* ------------------------------------------------------------------ fields */
 
-/* Returns what the terms say of a field that is about to be written. One that has expired is removed first, so *key may change. */
+/* Returns what the field TTLs say of a field that is about to be written. One that has expired is removed first, so *key may change. */
 static struct field_life life_for_write(struct shard *shard, struct key_ref ref, struct key **key, struct bytes name, bool adds, int64_t now_ms) {
-    const struct agenda *agenda = *key ? key_agenda(*key) : NULL;
-    if (agenda) {
+    const struct ttl_index *ttl_index = *key ? key_ttl_index(*key) : NULL;
+    if (ttl_index) {
         struct field_life life = field_life(shard, *key, name);
-        if (!life.field_ttl_hash || (life.is_live && life.end_ms > agenda->now_ms)) return life;
+        if (!life.field_ttl_hash || (life.is_live && life.end_ms > ttl_index->now_ms)) return life;
         if (adds) revival_field_begins(shard, ref, *key, &life, now_ms);
         field_drop(shard, ref, name, now_ms);
         *key = shard_key_by_ref(shard, ref);
@@ -117,7 +117,7 @@ static struct field_life life_for_write(struct shard *shard, struct key_ref ref,
 }
 
 /* Clients that watch the key hear of the write that carries the expiry, and not of an expiry that it has only kept. */
-static void write_kept_term(struct shard *shard, struct key_ref ref, struct bytes name, struct buf *text, bool alone, int64_t now_ms) {
+static void write_kept_ttl(struct shard *shard, struct key_ref ref, struct bytes name, struct buf *text, bool alone, int64_t now_ms) {
     if (cache_of(shard)->watched) watched_pause(shard, true);
     field_write_ttl(shard, ref, name, FIELD_TTL_CARRIED, buf_bytes(text), alone, now_ms);
     if (cache_of(shard)->watched) watched_pause(shard, false);
@@ -131,21 +131,21 @@ static bool has_own_write(struct shard *shard, struct key_ref ref, struct key *k
     return false;
 }
 
-/* A peer may still have a value of this node that a third one has removed. This node's next carried term replaces the expiry of that value
+/* A peer may still have a value of this node that a third one has removed. This node's next carried field TTL replaces the expiry of that value
  * there. So an empty write removes the value, too. */
 static void remove_former_value(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t now_ms) {
-    struct buf term = {0};
-    field_ttl_name(&term, name, FIELD_TTL_CARRIED);
-    if (!has_own_write(shard, ref, key, KIND_TERM, buf_bytes(&term)) && !has_own_write(shard, ref, key, KIND_FIELD, name))
+    struct buf ttl_name = {0};
+    field_ttl_name(&ttl_name, name, FIELD_TTL_CARRIED);
+    if (!has_own_write(shard, ref, key, KIND_FIELD_TTL, buf_bytes(&ttl_name)) && !has_own_write(shard, ref, key, KIND_FIELD, name))
         log_mutation(shard, next_dot(shard, now_ms), ref.hash, shard_field_hash(shard, KIND_FIELD, name), name);
-    buf_fini(&term);
+    buf_fini(&ttl_name);
 }
 
-static void carry_term(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t at_ms, int64_t now_ms) {
+static void carry_ttl(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t at_ms, int64_t now_ms) {
     struct buf text = {0};
     if (cache_of(shard)->held.has_members) remove_former_value(shard, ref, key, name, now_ms);
     field_ttl_text(shard, key, name, FIELD_TTL_CARRIED, at_ms, &text);
-    write_kept_term(shard, ref, name, &text, false, now_ms);
+    write_kept_ttl(shard, ref, name, &text, false, now_ms);
     buf_fini(&text);
 }
 
@@ -153,7 +153,7 @@ void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type t
     struct key *key = key_for_part(shard, ref, type, now_ms);
     int64_t at_ms = type == KEY_HASH ? life_for_write(shard, ref, &key, name, true, now_ms).end_ms : EXPIRY_NEVER;
     if (at_ms != EXPIRY_NEVER) {
-        carry_term(shard, ref, key, name, at_ms, now_ms);
+        carry_ttl(shard, ref, key, name, at_ms, now_ms);
         key = shard_key_by_ref(shard, ref);
     }
     write_increase(shard, ref, key, kind_adding(type_kind(type)), name, by, now_ms);
@@ -170,7 +170,7 @@ static void write_timed_field(struct shard *shard, struct key_ref ref, struct ke
     if (was.field_ttl_hash && !keeps) field_drop_ttls(shard, ref, name, now_ms);
     if (at_ms == EXPIRY_NEVER) return;
     field_ttl_text_of_new(shard, shard_key_by_ref(shard, ref), name, keeps ? &was.root : NULL, at_ms, &text);
-    if (keeps) write_kept_term(shard, ref, name, &text, true, now_ms);
+    if (keeps) write_kept_ttl(shard, ref, name, &text, true, now_ms);
     else field_write_ttl(shard, ref, name, FIELD_TTL_CARRIED, buf_bytes(&text), true, now_ms);
     buf_fini(&text);
 }
@@ -188,7 +188,7 @@ void shard_write_field(struct shard *shard, struct key_ref ref, enum key_type ty
         return;
     }
     struct key *key = key_for_part(shard, ref, type, now_ms);
-    if (type == KEY_HASH && key && key_agenda(key)) write_timed_field(shard, ref, key, name, value, EXPIRY_NEVER, now_ms);
+    if (type == KEY_HASH && key && key_ttl_index(key)) write_timed_field(shard, ref, key, name, value, EXPIRY_NEVER, now_ms);
     else write_element(shard, ref, key, shard_field_hash(shard, type_kind(type), name), name, value, now_ms);
     part_written(shard, ref, now_ms);
 }
@@ -198,17 +198,17 @@ void shard_set_field_until(struct shard *shard, struct key_ref ref, struct bytes
     part_written(shard, ref, now_ms);
 }
 
-/* True if the field has only increments, and those of this node would never end once the given term is removed. */
-static bool counts_without_term(struct shard *shard, struct key_ref ref, struct bytes name) {
+/* True if the field has only increments, and those of this node would never end once the given field TTL is removed. */
+static bool counts_without_ttl(struct shard *shard, struct key_ref ref, struct bytes name) {
     struct key *key = shard_key_by_ref(shard, ref);
     struct handle handle;
-    struct buf term = {0};
+    struct buf ttl_name = {0};
     if (!handle_find(shard, key, ref.hash, shard_field_hash(shard, KIND_FIELD, name), name, &handle)) return false;
     const struct increment *own = element_increment(handle.element, self_of(shard));
     if (handle.element->sibling_count || !own || !increment_live(own)) return false;
-    field_ttl_name(&term, name, FIELD_TTL_CARRIED);
-    bool has_carried = has_own_write(shard, ref, key, KIND_TERM, buf_bytes(&term));
-    buf_fini(&term);
+    field_ttl_name(&ttl_name, name, FIELD_TTL_CARRIED);
+    bool has_carried = has_own_write(shard, ref, key, KIND_FIELD_TTL, buf_bytes(&ttl_name));
+    buf_fini(&ttl_name);
     return !has_carried;
 }
 
@@ -220,8 +220,8 @@ void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes na
     field_ttl_text(shard, key, name, FIELD_TTL_GIVEN, at_ms, &text);
     field_write_ttl(shard, ref, name, FIELD_TTL_GIVEN, buf_bytes(&text), true, now_ms);
     buf_fini(&text);
-    if (at_ms != EXPIRY_NEVER && cache_of(shard)->held.has_members && counts_without_term(shard, ref, name))
-        carry_term(shard, ref, shard_key_by_ref(shard, ref), name, at_ms, now_ms);
+    if (at_ms != EXPIRY_NEVER && cache_of(shard)->held.has_members && counts_without_ttl(shard, ref, name))
+        carry_ttl(shard, ref, shard_key_by_ref(shard, ref), name, at_ms, now_ms);
 }
 
 /* Removes a live field of a visible key. */
@@ -245,7 +245,7 @@ bool shard_remove_field(struct shard *shard, struct key_ref ref, enum key_type t
     struct key *key = shard_find(shard, ref, now_ms);
     struct field *field = key ? key_field(shard, key, type, name) : NULL;
     if (!field) return false;
-    if (type == KEY_HASH && key_agenda(key) && key_live_elements(key) > 1) field_drop(shard, ref, name, now_ms);
+    if (type == KEY_HASH && key_ttl_index(key) && key_live_elements(key) > 1) field_drop(shard, ref, name, now_ms);
     else remove_field(shard, ref, key, field, shard_field_hash(shard, type_kind(type), name), now_ms);
     return true;
 }

@@ -36,7 +36,7 @@
 #include "net/slots/group_metrics.h"
 #include "net/node/mesh.h"
 #include "net/options.h"
-#include "net/node/salvage.h"
+#include "net/node/dropped_data.h"
 #include "net/node/tier/tier.h"
 #include "net/consensus/raft/voter_status.h"
 #include "persist/archive/archive.h"
@@ -512,7 +512,7 @@ static void take_stats(struct host *h, struct snapshot *s) {
     s->evicted_keys_lost = atomic_load(&h->node->room.lost);
     s->expired_keys_early = atomic_load(&h->node->expire.early);
     s->members_in_grace = gossip_count_in_grace(h->node->gossip);
-    s->late_counts_dropped = salvage_dropped_count(h->node->salvage);
+    s->late_counts_dropped = dropped_data_count(h->node->dropped_data);
     s->pubsub_channels = (int64_t)pubsub_names(h->channels, SUBJECT_CHANNEL);
     s->pubsub_patterns = (int64_t)pubsub_names(h->channels, SUBJECT_PATTERN);
     s->pubsubshard_channels = (int64_t)pubsub_names(h->channels, SUBJECT_SHARD_CHANNEL);

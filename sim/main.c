@@ -97,7 +97,7 @@ static void on_step(void *arg, uint32_t node, const struct gossip_event *event) 
 
 static int64_t on_part(void *arg, uint32_t node, unsigned part) { return voters_step(arg, node, part); }
 
-static bool may_lose(void *arg, uint32_t node) { return reseating_allows_loss(arg, node); }
+static bool may_lose(void *arg, uint32_t node) { return voter_changes_allows_loss(arg, node); }
 
 static void on_mutation(void *arg, const struct node *node, const struct mutation *m) {
     struct run *r = arg;
@@ -125,7 +125,7 @@ static void run_seed(struct run *r) {
         fitting_look(r);
         reasons_look(r, (uint64_t)i);
         stopping_acts(r);
-        reseating_acts(r);
+        voter_changes_acts(r);
         client_acts(r);
         world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(world_rng(r->world), (uint64_t)r->swarm.pause_us));
     }

@@ -70,7 +70,7 @@ static void put_part(struct buf *parts, struct bytes front, struct bytes rest) {
 static bool region_takes_values(const struct gossip *g, const char *region) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (!m->stance.declines_values && member_counts(m) && strcmp(m->region, region) == 0) return true;
+        if (!m->far_state.declines_values && member_counts(m) && strcmp(m->region, region) == 0) return true;
     }
     return false;
 }

@@ -93,7 +93,7 @@ static bool is_due(const struct gossip *g, const struct member *m, int64_t about
 bool clocks_ask(struct gossip *g, struct member *m) {
     struct clock_heard *c = &m->clock;
     struct wire_writer w;
-    bool by_digest = gossip_level(g) < LEVEL_FAR_LINKS, by_table = by_digest || c->told_gap_ms > CLOCK_STEADY_MS;
+    bool by_digest = gossip_level(g) < LEVEL_CLOCK_TABLES, by_table = by_digest || c->told_gap_ms > CLOCK_STEADY_MS;
     if (!is_due(g, m, max_i64(c->told ? 0 : gap_ms(g, c), c->told_gap_ms), by_table) || !member_is_heard(g, m)) return false;
     c->asked_us = g->now.mono_us;
     uint64_t token = token_base(g) + (uint64_t)c->asked_us;
@@ -150,7 +150,7 @@ int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *
 void clock_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_writer w;
     uint64_t token = wire_read_u64(r);
-    if (r->bad || gossip_level(g) < LEVEL_FAR_LINKS) return;
+    if (r->bad || gossip_level(g) < LEVEL_CLOCK_TABLES) return;
     if (r->at < r->end) {
         int64_t least_ms = read_clock(g, r);
         if (!r->bad && take_token(g, &from->clock, token)) take_reading(g, &from->clock, least_ms, true);
@@ -200,6 +200,6 @@ void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered) {
         if (m) widest_ms = max_i64(widest_ms, hear_of(g, m, least_ms, asked_us));
     }
     if (from) from->clock.told_gap_ms = widest_ms;
-    if (from && asked_us) from->clock.owes_digest = gossip_level(g) < LEVEL_FAR_LINKS; /* at level 3, a table may overtake a digest */
+    if (from && asked_us) from->clock.owes_digest = gossip_level(g) < LEVEL_CLOCK_TABLES; /* at level 3, a table may overtake a digest */
     time_settle(g);
 }

@@ -66,20 +66,20 @@ static void read_notice(struct gossip *g, const struct notice *notice) {
     if (!g->duplicate.held) tell_all(g);
 }
 
-static void meet_own_duplicate(struct gossip *g, struct replica_id other, const struct card *card) {
-    const struct process *p = &card->process;
+static void meet_own_duplicate(struct gossip *g, struct replica_id other, const struct sender_info *info) {
+    const struct process *p = &info->process;
     if (p->told && p->home == g->config.home) return; /* a late frame of an earlier process */
     bool yields =
-        p->told && !(p->flags & CARD_HELD) &&
+        p->told && !(p->flags & SENDER_HELD) &&
         (g->duplicate.held || process_is_senior(p->started_us, other.incarnation, duplicate_started_us(g), g->config.self.incarnation));
     if (yields)
-        hold(g, card->address);
+        hold(g, info->address);
     else if (g->duplicate.held)
         return;
     else
-        hear_of_rival(g, other.incarnation, card->address);
+        hear_of_rival(g, other.incarnation, info->address);
     struct notice notice = notice_of(!yields, other.incarnation, g->config.self.incarnation, g->config.address);
-    calls_make(g, card->address, &notice);
+    calls_make(g, info->address, &notice);
 }
 
 /* Retiring this node's previous process needs this process's consent. If it happens without, another process had the node id. */
@@ -123,12 +123,12 @@ void duplicate_tick(struct gossip *g) {
 /* A connection that is newer than the member's last message may lead to its next process. */
 static bool is_alive(const struct gossip *g, const struct member *m) {
     return member_counts(m) && member_is_heard(g, m) && m->up && g->links.up_us[m->link] <= m->transfer.fresh_us &&
-           !(m->process.flags & CARD_HELD);
+           !(m->process.flags & SENDER_HELD);
 }
 
 static void tell_member(struct gossip *g, struct member *m, bool yields, struct replica_id other, const char *address) {
     struct notice notice = notice_of(yields, m->id.incarnation, other.incarnation, address);
-    card_send(g, m->link, &notice);
+    sender_info_send(g, m->link, &notice);
     if (is_time_to_note(g, &m->duplicate.noted_us))
         member_note(
             g, m,
@@ -149,72 +149,72 @@ static bool is_former(const struct member *m, struct replica_id id) {
  * since it need not win them. */
 static bool was_there_first(const struct gossip *g, const struct member *m, struct replica_id other, const struct process *p) {
     const struct process *before = &m->duplicate.former.process;
-    int64_t started_us = is_former(m, other) && before->told && before->started_us < p->started_us && !(before->flags & CARD_HELD)
+    int64_t started_us = is_former(m, other) && before->told && before->started_us < p->started_us && !(before->flags & SENDER_HELD)
                              ? before->started_us
                              : p->started_us;
-    if (!p->told || p->flags & CARD_HELD) return false;
+    if (!p->told || p->flags & SENDER_HELD) return false;
     if (!m->process.told) return is_former(m, other);
     return process_is_senior(started_us, is_alive(g, m) ? other.incarnation : UINT64_MAX, m->process.started_us, m->id.incarnation);
 }
 
-static bool admit_senior(struct gossip *g, struct member *m, struct replica_id other, const struct card *card) {
-    if (card->rival == m->id.incarnation) {
+static bool admit_senior(struct gossip *g, struct member *m, struct replica_id other, const struct sender_info *info) {
+    if (info->rival == m->id.incarnation) {
         bool alive = is_alive(g, m);
-        if (alive) tell_member(g, m, true, other, card->address);
+        if (alive) tell_member(g, m, true, other, info->address);
         if (m->duplicate.senior != other.incarnation) m->duplicate.senior_us = g->now.mono_us + g->config.heartbeat_ms * MS;
         if (!alive) m->duplicate.senior_us = 0;
         m->duplicate.senior = other.incarnation;
         if (duplicate_takes_over(g, m, other)) return true;
     }
-    call(g, m, false, other, card->address);
+    call(g, m, false, other, info->address);
     return false;
 }
 
-bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct card *card) {
-    const struct process *p = &card->process;
+bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
+    const struct process *p = &info->process;
     struct member *m = member_of_node(g, sender.node);
     if (!g->config.home) return true;
-    if (p->told && card->notice.kind) {
-        read_notice(g, &card->notice);
+    if (p->told && info->notice.kind) {
+        read_notice(g, &info->notice);
         return false;
     }
-    if (!*card->address) return true;
+    if (!*info->address) return true;
     if (sender.node == g->config.self.node) {
-        meet_own_duplicate(g, sender, card);
+        meet_own_duplicate(g, sender, info);
         return false;
     }
     if (m && m->id.incarnation == sender.incarnation) return true;
-    if (m && m->process.flags & CARD_HELD && !(p->flags & CARD_HELD)) {
+    if (m && m->process.flags & SENDER_HELD && !(p->flags & SENDER_HELD)) {
         m->duplicate.senior = sender.incarnation;
         m->duplicate.senior_us = 0;
         return true;
     }
-    bool shares_address = m && address_is_same(m->address, card->address);
+    bool shares_address = m && address_is_same(m->address, info->address);
     bool is_restart = m && (p->told && m->process.told ? p->home == m->process.home : shares_address);
-    if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, card);
-    if (!m || is_restart || !is_alive(g, m)) return !(p->flags & CARD_HELD);
-    tell_member(g, m, false, sender, card->address);
+    if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, info);
+    if (!m || is_restart || !is_alive(g, m)) return !(p->flags & SENDER_HELD);
+    tell_member(g, m, false, sender, info->address);
     /* A call to a shared address would reach only the process that listens there. */
-    if (!shares_address) call(g, m, true, sender, card->address);
+    if (!shares_address) call(g, m, true, sender, info->address);
     return false;
 }
 
 /* The rules of duplicate_admit, for a member known only through other nodes. */
-static bool has_former_yielded(const struct member *m, const struct card *card) {
+static bool has_former_yielded(const struct member *m, const struct sender_info *info) {
     const struct process *former = &m->duplicate.former.process;
-    if (!former->told || m->process.flags & CARD_HELD) return false;
-    return former->flags & CARD_HELD || (card->rival == m->duplicate.former.incarnation &&
-                                         process_is_senior(m->process.started_us, m->id.incarnation, former->started_us, card->rival));
+    if (!former->told || m->process.flags & SENDER_HELD) return false;
+    return former->flags & SENDER_HELD || (info->rival == m->duplicate.former.incarnation &&
+                                           process_is_senior(m->process.started_us, m->id.incarnation, former->started_us, info->rival));
 }
 
-void duplicate_heard(struct member *m, const struct card *card) {
+void duplicate_heard(struct member *m, const struct sender_info *info) {
     int64_t started_us = m->process.started_us;
-    bool is_late = m->process.told && started_us < card->process.started_us && !((m->process.flags | card->process.flags) & CARD_HELD);
-    if (!card->process.told) return;
-    m->process = card->process;
+    bool is_late = m->process.told && started_us < info->process.started_us && !((m->process.flags | info->process.flags) & SENDER_HELD);
+    if (!info->process.told) return;
+    m->process = info->process;
     if (is_late) m->process.started_us = started_us;
     if (m->duplicate.former.process.home == m->process.home) m->duplicate.former.incarnation = 0; /* the directory's lock was free */
-    if (has_former_yielded(m, card)) m->duplicate.former.until_us = 0;
+    if (has_former_yielded(m, info)) m->duplicate.former.until_us = 0;
 }
 
 void duplicate_stranger(struct gossip *g, struct replica_id sender) {
@@ -235,7 +235,7 @@ bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct
 /* A restart in the same directory clears `former` with the new process's first table. */
 bool duplicate_in_grace(const struct gossip *g, const struct member *m) {
     if (!m->duplicate.former.incarnation || !m->duplicate.former.until_us || g->now.mono_us < m->duplicate.former.until_us) return false;
-    return m->duplicate.former.process.told && m->process.told && !g->config.is_mesh && gossip_level(g) >= LEVEL_FAR_LINKS;
+    return m->duplicate.former.process.told && m->process.told && !g->config.is_mesh && gossip_level(g) >= LEVEL_GRACE;
 }
 
 bool duplicate_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {

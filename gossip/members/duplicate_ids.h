@@ -2,7 +2,7 @@
 #ifndef ANNEAL_GOSSIP_MEMBERS_DUPLICATE_IDS_H
 #define ANNEAL_GOSSIP_MEMBERS_DUPLICATE_IDS_H
 
-#include "gossip/members/card.h"
+#include "gossip/members/sender_info.h"
 
 /* State for each member. It survives a change of the member's process. */
 struct member_duplicate {
@@ -31,9 +31,10 @@ struct own_duplicate {
 
 struct member;
 int64_t duplicate_started_us(const struct gossip *g);
-bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct card *card) MUST_CHECK; /* false: drop the sender's table */
-void duplicate_heard(struct member *m, const struct card *card);                                      /* the member has sent its table */
-void duplicate_stranger(struct gossip *g, struct replica_id sender); /* a process that is not a member has sent a frame */
+bool duplicate_admit(struct gossip *g, struct replica_id sender,
+                     const struct sender_info *info) MUST_CHECK;        /* false: drop the sender's table */
+void duplicate_heard(struct member *m, const struct sender_info *info); /* the member has sent its table */
+void duplicate_stranger(struct gossip *g, struct replica_id sender);    /* a process that is not a member has sent a frame */
 bool duplicate_shield(const struct gossip *g, const struct member *m, struct bytes address); /* true: ignore gossip about this address */
 /* True: the process takes over the record, whatever its epoch. */
 bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct replica_id id);

@@ -110,13 +110,13 @@ void foreign_look(struct gossip *g) {
 /* ------------------------------------------------------------ turning away */
 
 /* Tells a node that it is refused, one node at a time, on a separate link. It must not become a member, or the others would wait for it. */
-static void turn_away(struct gossip *g, const struct card *card) {
+static void turn_away(struct gossip *g, const struct sender_info *info) {
     struct join *j = &g->foreign.knocker;
-    if (j->link >= 0 || !*card->address) return;
-    *j = (struct join){.link = members_dial(g, card->address, false)};
+    if (j->link >= 0 || !*info->address) return;
+    *j = (struct join){.link = members_dial(g, info->address, false)};
     if (j->link >= 0) g->links.join[j->link] = j;
-    g->foreign.token = card->token;
-    g->foreign.level = levels_highest_of(card->asks);
+    g->foreign.token = info->token;
+    g->foreign.level = levels_highest_of(info->asks);
     g->foreign.hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS;
 }
 
@@ -154,7 +154,7 @@ static struct foreigner *entry_of(struct gossip *g, struct replica_id id) {
 }
 
 /* A process with an unknown start time counts as older if its first frame arrives right after this node starts. */
-static void note_sender(struct gossip *g, struct replica_id id, unsigned version, const struct card *card) {
+static void note_sender(struct gossip *g, struct replica_id id, unsigned version, const struct sender_info *info) {
     struct foreigner *f = entry_of(g, id);
     struct buf text = {0};
     g->foreign.any = true;
@@ -165,45 +165,46 @@ static void note_sender(struct gossip *g, struct replica_id id, unsigned version
     }
     f->heard_us = g->now.mono_us;
     f->version = version;
-    if (card && card->epoch) {
+    if (info && info->epoch) {
         if (!*f->address) f->noted_us = 0;
-        f->epoch = card->epoch;
-        memcpy(f->address, card->address, sizeof f->address);
+        f->epoch = info->epoch;
+        memcpy(f->address, info->address, sizeof f->address);
     }
     if (!is_time_to_note(g, &f->noted_us)) return;
     describe(g, f, &text);
     buf_put_byte(&text, 0);
-    bool is_of_other_group = card && *card->label.name && strcmp(card->label.name, g->config.group) != 0; /* only the mesh reaches it */
+    bool is_of_other_group = info && *info->label.name && strcmp(info->label.name, g->config.group) != 0; /* only the mesh reaches it */
     if (g->config.note && (!g->config.is_mesh || is_of_other_group)) g->config.note(g->config.arg, (const char *)text.data);
     buf_fini(&text);
 }
 
 void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) {
-    struct card card;
-    bool has_card = card_of_message(g, message, &card);
-    if (has_card && version < seal_version(LEVEL_FIRST) && levels_are_told(card.asks)) return; /* a node of this release looks for 0.0.1 */
+    struct sender_info info;
+    bool has_sender_info = sender_info_of_message(g, message, &info);
+    if (has_sender_info && version < seal_version(LEVEL_FIRST) && levels_are_told(info.asks))
+        return; /* a node of this release looks for 0.0.1 */
     g->stats.frames_version++;
-    note_sender(g, sender, version, has_card ? &card : NULL);
+    note_sender(g, sender, version, has_sender_info ? &info : NULL);
 }
 
 bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes message) {
     const struct member *from = member_known(g, sender);
-    struct card card;
+    struct sender_info info;
     if ((from && from->levels.highest >= gossip_level(g)) || replica_id_compare(sender, g->config.self) == 0) return true;
-    bool has_card = card_of_message(g, message, &card);
-    if (has_card && levels_highest_of(card.asks) >= gossip_level(g)) return true;
-    if (!has_card) {
+    bool has_sender_info = sender_info_of_message(g, message, &info);
+    if (has_sender_info && levels_highest_of(info.asks) >= gossip_level(g)) return true;
+    if (!has_sender_info) {
         g->stats.frames_stranger++;
         return false;
     }
     g->stats.frames_version++;
-    note_sender(g, sender, seal_version(levels_highest_of(card.asks)), &card);
-    if (!foreign_strands(g, NULL)) turn_away(g, &card);
+    note_sender(g, sender, seal_version(levels_highest_of(info.asks)), &info);
+    if (!foreign_strands(g, NULL)) turn_away(g, &info);
     return false;
 }
 
 void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level) {
-    note_sender(g, sender, seal_version(level), &(struct card){.epoch = g->levels.started_ms - 1});
+    note_sender(g, sender, seal_version(level), &(struct sender_info){.epoch = g->levels.started_ms - 1});
 }
 
 #define UNANSWERED_MAX 10U

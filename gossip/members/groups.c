@@ -1,4 +1,4 @@
-/* Keeps the groups of a cluster apart. Their frames have one tag, since a cluster becomes a group one node after the other. So each card
+/* Keeps the groups of a cluster apart. Their frames have one tag, since a cluster becomes a group one node after the other. So each sender info
  * ends with a **label**, and a table with another label is not read. Other frames count only if they come from a member.
  *
  *   label := GROUP name flags      (a node without a group that knows of none writes no label)
@@ -62,7 +62,7 @@ void label_write(struct gossip *g, struct wire_writer *w) {
 
 void label_read(struct wire_reader *r, struct label *out) {
     if (!members_section(r, SECTION_GROUP)) return;
-    card_text(wire_read_bytes(r), out->name, sizeof out->name);
+    sender_info_text(wire_read_bytes(r), out->name, sizeof out->name);
     out->flags = wire_read_u64(r);
 }
 
@@ -130,10 +130,10 @@ static void describe(const char *name, bool is_named, struct buf *out) {
         buf_put_str(out, "has no group");
 }
 
-static void note_clash(struct gossip *g, struct replica_id sender, const struct card *card, const char *why) {
+static void note_clash(struct gossip *g, struct replica_id sender, const struct sender_info *info, const char *why) {
     struct buf text = {0};
-    buf_printf(&text, "node %s ", gossip_node_name(sender.node, card->address).text);
-    describe(card->label.name, card->label.flags & LABEL_NAMED, &text);
+    buf_printf(&text, "node %s ", gossip_node_name(sender.node, info->address).text);
+    describe(info->label.name, info->label.flags & LABEL_NAMED, &text);
     buf_put_str(&text, ", and this node ");
     describe(own_name(g, sender.node), *g->config.group, &text);
     gossip_note(g, "%.*s: %s", (int)text.len, (const char *)text.data, why);
@@ -141,25 +141,25 @@ static void note_clash(struct gossip *g, struct replica_id sender, const struct 
     g->groups.noted_us = g->now.mono_us;
 }
 
-/* One of the two nodes is misconfigured. It may be the sender, so it gets this node's card. */
-static void clash(struct gossip *g, struct replica_id sender, const struct card *card, bool is_wrong, const char *why) {
+/* One of the two nodes is misconfigured. It may be the sender, so it gets this node's sender info. */
+static void clash(struct gossip *g, struct replica_id sender, const struct sender_info *info, bool is_wrong, const char *why) {
     bool yields = is_wrong && is_newcomer(g);
-    if (yields || is_time_to_note(g, &g->groups.noted_us)) note_clash(g, sender, card, why);
+    if (yields || is_time_to_note(g, &g->groups.noted_us)) note_clash(g, sender, info, why);
     if (yields)
         give_way(g);
-    else if (card->process.told && card->asks & ASKS_ANSWER)
-        calls_make(g, card->address, &(struct notice){0});
+    else if (info->process.told && info->asks & ASKS_ANSWER)
+        calls_make(g, info->address, &(struct notice){0});
 }
 
-static void meet_other_group(struct gossip *g, struct replica_id sender, const struct card *card) {
+static void meet_other_group(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
     const struct member *m = member_of_node(g, sender.node);
     if (!m || !member_counts(m)) return;
-    bool came_later = process_is_senior(card->process.started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
-    clash(g, sender, card, g->groups.in_doubt && came_later, "the two were members of one cluster, which can only become one group");
+    bool came_later = process_is_senior(info->process.started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
+    clash(g, sender, info, g->groups.in_doubt && came_later, "the two were members of one cluster, which can only become one group");
 }
 
-bool groups_admit(struct gossip *g, struct replica_id sender, const struct card *card) {
-    const struct label *theirs = &card->label;
+bool groups_admit(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
+    const struct label *theirs = &info->label;
     bool is_named = *g->config.group, are_named = theirs->flags & LABEL_NAMED;
     if (g->config.is_mesh) return true;
     if (g->groups.refused || theirs->flags & LABEL_REFUSED) return false;
@@ -168,19 +168,19 @@ bool groups_admit(struct gossip *g, struct replica_id sender, const struct card 
     bool differs = *name && *theirs->name && strcmp(name, theirs->name) != 0;
     bool has_several = is_named ? g->groups.mesh.several : theirs->flags & LABEL_SEVERAL;
     if (is_named && are_named) {
-        if (differs) meet_other_group(g, sender, card);
+        if (differs) meet_other_group(g, sender, info);
         return !differs;
     }
     if (is_voter_only(g->config.group) || is_voter_only(theirs->name)) {
-        clash(g, sender, card, false,
+        clash(g, sender, info, false,
               "beside a node with voter only, all others need the option group; restart them one by one with the same name");
         return false;
     }
     if (has_several && !member_known(g, sender)) {
-        clash(g, sender, card, !is_named, "in a cluster of several groups, each node needs the option group");
+        clash(g, sender, info, !is_named, "in a cluster of several groups, each node needs the option group");
         return false;
     }
-    if (differs) clash(g, sender, card, is_named, "all its nodes must have that group before another group can join");
+    if (differs) clash(g, sender, info, is_named, "all its nodes must have that group before another group can join");
     return !differs;
 }
 

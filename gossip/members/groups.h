@@ -6,7 +6,7 @@
 
 #include "gossip/gossip.h"
 
-/* NAMED: the sender was started with the name; otherwise it has the name from a member. MESH: the card is of a mesh. SEVERAL: the sender's
+/* NAMED: the sender was started with the name; otherwise it has the name from a member. MESH: the sender info is of a mesh. SEVERAL: the sender's
  * cluster has other groups. REFUSED: the sender was refused, and does not serve. */
 enum { LABEL_NAMED = 1, LABEL_MESH = 2, LABEL_SEVERAL = 4, LABEL_REFUSED = 8 };
 
@@ -33,15 +33,15 @@ struct groups {
     } mesh;
 };
 
-struct card;
+struct sender_info;
 void groups_start(struct gossip *g);
 void groups_tick(struct gossip *g);
-void label_write(struct gossip *g, struct wire_writer *w); /* appends the label to a card */
+void label_write(struct gossip *g, struct wire_writer *w); /* appends the label to a sender info */
 void label_read(struct wire_reader *r, struct label *out);
 void groups_save(const struct gossip *g, struct wire_writer *w); /* appends the label to the stored member table */
 void groups_restore(struct gossip *g, struct wire_reader *r, bool is_own);
 /* False: the sender of this table must not be a member. */
-bool groups_admit(struct gossip *g, struct replica_id sender, const struct card *card) MUST_CHECK;
+bool groups_admit(struct gossip *g, struct replica_id sender, const struct sender_info *info) MUST_CHECK;
 /* True if a process that is not a member may belong to another group. Then only a table that groups_admit accepts may be read. */
 bool groups_suspect(struct gossip *g, struct replica_id sender);
 /* True while the mesh may still bring members of this node's group. */

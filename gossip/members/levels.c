@@ -185,7 +185,7 @@ static void look_whether_new(struct gossip *g, bool has_old_data) {
     if (cluster_origin(g) == ORIGIN_NEW) {
         bool joins_older = has_mesh(g) && g->levels.mesh_origin == ORIGIN_UNKNOWN;
         g->levels.founded = true;
-        raise_level(g, common_level(g, joins_older ? LEVEL_LIFETIMES : LEVEL_HIGHEST),
+        raise_level(g, common_level(g, joins_older ? LEVEL_SECOND : LEVEL_HIGHEST),
                     joins_older ? "this is a new group in a cluster that was not upgraded" : "this is a new cluster");
     } else if (g->levels.origin != before) {
         g->own.members_changed = g->own.members_changed || !g->known_count; /* see levels_save */
@@ -252,13 +252,13 @@ enum status gossip_upgrade_groups(struct gossip *group, struct gossip *mesh, str
     bool may = may_be_highest(mesh, is_first ? NULL : why);
     pthread_mutex_unlock(&mesh->lock);
     if (!may && !is_first) return STATUS_ERR_BUSY;
-    return upgrade(group, may ? LEVEL_HIGHEST : LEVEL_LIFETIMES, why);
+    return upgrade(group, may ? LEVEL_HIGHEST : LEVEL_SECOND, why);
 }
 
 static void hint(struct gossip *g) {
     struct levels *l = &g->levels;
     const char *silent = is_unfounded(g) ? joins_silent(g) : NULL;
-    unsigned level = common_level(g, !has_mesh(g) || l->mesh_may_upgrade ? LEVEL_HIGHEST : LEVEL_LIFETIMES);
+    unsigned level = common_level(g, !has_mesh(g) || l->mesh_may_upgrade ? LEVEL_HIGHEST : LEVEL_SECOND);
     bool may = level > gossip_level(g) && may_upgrade(g, level, NULL) && (!is_unfounded(g) || cluster_origin(g) == ORIGIN_UNKNOWN);
     if (!may)
         l->upgradable_us = l->hinted = 0;
@@ -320,7 +320,7 @@ void levels_teach_group(struct gossip *g, const struct level_outlook *mesh) {
 void levels_teach_mesh(struct gossip *g, const struct level_outlook *group) {
     bool is_news = g->levels.origin != group->origin;
     g->levels.origin = group->origin;
-    g->levels.founded = group->founded && group->level > LEVEL_LIFETIMES;
+    g->levels.founded = group->founded && group->level > LEVEL_SECOND;
     if (!heard_below(g, group->level)) raise_level(g, group->level, "its group has that level");
     if (is_news && gossip_level(g) < LEVEL_HIGHEST) tell_all(g);
 }

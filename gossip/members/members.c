@@ -3,7 +3,7 @@
  * Nodes send each other their tables, with a record for each member:
  *
  *   record  := id address epoch heartbeat flags  (if the node has a region, "/region" follows its address; in the mesh, "/region/group")
- *   MEMBERS := asks token answered-token record* clocks card places  (the sender's own record first; see time.c, card.c, places.c)
+ *   MEMBERS := asks token answered-token record* clocks sender info places  (the sender's own record first; see time.c, sender_info.c, places.c)
  *
  * Records are merged like other values, so tables may be sent in any order, and repeated. The heartbeat and the flags only grow. If a
  * node starts again, the record of its newer process (by epoch, then by incarnation) replaces the older one.
@@ -163,7 +163,7 @@ struct record {
  * its old data, it must start over. */
 static bool lacks_resets(const struct member *m) { return !member_counts(m) && !m->grace.runs; }
 
-static bool has_grace_periods(struct gossip *g) { return !g->config.is_mesh && gossip_level(g) >= LEVEL_FAR_LINKS; }
+static bool has_grace_periods(struct gossip *g) { return !g->config.is_mesh && gossip_level(g) >= LEVEL_GRACE; }
 static bool says_grace(const struct record *r) { return (r->flags & (FLAG_GONE | FLAG_GRACE | FLAG_LEFT)) == (FLAG_GONE | FLAG_GRACE); }
 
 /* A grace period that has ended does not begin again. */
@@ -194,7 +194,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     members_tell(g, MEMBER_BEGINS, m);
     if (r->address.len) memcpy(m->address, r->address.data, r->address.len);
     if (r->region.len) memcpy(m->region, r->region.data, r->region.len);
-    card_text(r->group, m->group, sizeof m->group);
+    sender_info_text(r->group, m->group, sizeof m->group);
     m->near = strcmp(m->region, g->config.region) == 0;
     m->left = says_left(g, r);
     if (r->flags & FLAG_GONE) mark_gone(g, m, says_grace(r));
@@ -456,7 +456,7 @@ static void write_members(struct gossip *g, struct wire_writer *w, enum named na
     wire_u64(w, answered);
     write_records(g, w, named);
     clocks_write(g, w);
-    card_write(g, w, NULL);
+    sender_info_write(g, w, NULL);
     places_write(g, w, named);
 }
 
@@ -570,8 +570,8 @@ static void look_whether_refused(struct gossip *g) {
 
 void members_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct replica_id sender = message_with(r)->sender;
-    struct card card;
-    bool has_card = card_of_table(g, *r, &card);
+    struct sender_info info;
+    bool has_sender_info = sender_info_of_table(g, *r, &info);
     uint64_t asks = wire_read_u64(r), token = wire_read_u64(r), answered = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     if (id_equal(sender, g->config.self)) { /* this node has dialled itself */
@@ -580,14 +580,14 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         return;
     }
     atomic_store(&g->groups.has_news, true);
-    if (has_card && (!copies_admit(g, sender, &card) || !groups_admit(g, sender, &card) || !duplicate_admit(g, sender, &card))) return;
+    if (has_sender_info && (!copies_admit(g, sender, &info) || !groups_admit(g, sender, &info) || !duplicate_admit(g, sender, &info))) return;
     if (count > KNOWN_MAX + 1) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         struct record record;
         if (parse_record(g, r, &record)) read_record(g, &record, sender);
     }
     clocks_read(g, r, answered);
-    card_read(g, r, &card);
+    sender_info_read(g, r, &info);
     places_read(g, r);
     if (r->bad) return;
     if (asks & ASKS_REFUSES && !count && levels_highest_of(asks) > LEVEL_HIGHEST) {
@@ -601,12 +601,12 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     }
     from = member_known(g, sender); /* its table may have made it a member */
     if (!from) return;
-    if (!g->config.is_mesh && card.label.flags & LABEL_NAMED) memcpy(from->group, card.label.name, sizeof from->group);
+    if (!g->config.is_mesh && info.label.flags & LABEL_NAMED) memcpy(from->group, info.label.name, sizeof from->group);
     levels_read(g, from, asks);
     bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
     if (speaks || !from->process.told) {
-        duplicate_heard(from, &card);
-        settings_compare(g, from, &card);
+        duplicate_heard(from, &info);
+        settings_compare(g, from, &info);
     }
     if (!from->present && !from->left && speaks) refuse(g, from);
     if (token) from->owed_token = token;

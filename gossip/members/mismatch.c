@@ -1,7 +1,7 @@
 /* Detects config mismatches: nodes with another cluster-name, another number of shards, or other keys. Both sides log the option. The
  * newcomer is not ready, or it would serve clients without the data, and a rolling update would go on.
  *
- * **Name and shards.** The key still decrypts such frames. So each side reads the card of the other one and answers with its own. The one
+ * **Name and shards.** The key still decrypts such frames. So each side reads the sender info of the other one and answers with its own. The one
  * that has run longer goes on, unless it is empty and still looks for its cluster. A node that has served for down_ms always goes on.
  *
  * **Keys.** Anybody can send frames that no key decrypts, so they are never answered, and never stop a node that has begun to serve. A
@@ -36,7 +36,7 @@ static bool has_data(struct gossip *g) {
 
 static bool seeks(struct gossip *g) { return !g->mismatch.accepted && members_are_joining(g) && !has_data(g); }
 
-uint64_t mismatch_flags(struct gossip *g) { return (has_other_options(g) ? CARD_UNFIT : 0U) | (seeks(g) ? CARD_SEEKS : 0U); }
+uint64_t mismatch_flags(struct gossip *g) { return (has_other_options(g) ? SENDER_UNFIT : 0U) | (seeks(g) ? SENDER_SEEKS : 0U); }
 
 /* ----------------------------------------------------------- name and shards */
 
@@ -50,36 +50,36 @@ static uint32_t shards_of(const struct gossip *g, struct bytes frame) {
     return 0;
 }
 
-static bool has_other_name(const struct gossip *g, struct bytes frame, const struct card *card) {
+static bool has_other_name(const struct gossip *g, struct bytes frame, const struct sender_info *info) {
     struct keyring ring = {0};
-    if (!card->process.told) return !shards_of(g, frame);
-    keyring_cluster(&ring, bytes_str(g->config.cluster_name), (uint32_t)card->shards);
+    if (!info->process.told) return !shards_of(g, frame);
+    keyring_cluster(&ring, bytes_str(g->config.cluster_name), (uint32_t)info->shards);
     return !frame_has_tag(&ring, frame);
 }
 
-static void note_mismatch(struct gossip *g, struct replica_id sender, struct bytes frame, const struct card *card) {
+static void note_mismatch(struct gossip *g, struct replica_id sender, struct bytes frame, const struct sender_info *info) {
     struct mismatched *entry = g->mismatch.noted;
     for (struct mismatched *e = entry; e < g->mismatch.noted + MISMATCHED_MAX && entry->node != sender.node; e++)
         if (e->node == sender.node || e->noted_us < entry->noted_us) entry = e;
     if (!is_time_to_note(g, &entry->noted_us)) return;
     entry->node = sender.node;
-    char name[CARD_TEXT_MAX];
-    uint64_t shards = card->process.told ? card->shards : shards_of(g, frame);
-    card_text(bytes_str(g->config.cluster_name), name, sizeof name);
-    if (has_other_name(g, frame, card))
+    char name[SENDER_TEXT_MAX];
+    uint64_t shards = info->process.told ? info->shards : shards_of(g, frame);
+    sender_info_text(bytes_str(g->config.cluster_name), name, sizeof name);
+    if (has_other_name(g, frame, info))
         gossip_note(g, "node %s has %s%s%s, and this node has \"%s\": they cannot be in one cluster",
-                    gossip_node_name(sender.node, card->address).text, card->process.told ? "cluster-name \"" : "another cluster-name",
-                    card->cluster, card->process.told ? "\"" : "", name);
+                    gossip_node_name(sender.node, info->address).text, info->process.told ? "cluster-name \"" : "another cluster-name",
+                    info->cluster, info->process.told ? "\"" : "", name);
     if (shards && shards != g->config.shard_count)
         gossip_note(g, "node %s has shards %llu, and this node has %u: they cannot be in one cluster",
-                    gossip_node_name(sender.node, card->address).text, (unsigned long long)shards, g->config.shard_count);
+                    gossip_node_name(sender.node, info->address).text, (unsigned long long)shards, g->config.shard_count);
 }
 
 /* True if a reachable, serving member started before `at_us`. */
 static bool has_member_from_before(const struct gossip *g, int64_t at_us) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (member_counts(m) && member_is_heard(g, m) && !(m->process.flags & CARD_UNFIT) &&
+        if (member_counts(m) && member_is_heard(g, m) && !(m->process.flags & SENDER_UNFIT) &&
             (!m->process.told || m->process.started_us < at_us))
             return true;
     }
@@ -87,36 +87,36 @@ static bool has_member_from_before(const struct gossip *g, int64_t at_us) {
 }
 
 /* Release 0.1.0 cannot yield, and sends only its epoch. */
-static bool must_yield(struct gossip *g, struct replica_id sender, const struct card *card) {
-    const struct process *p = &card->process;
+static bool must_yield(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
+    const struct process *p = &info->process;
     int64_t settled_us = g->now.mono_us - g->config.down_ms * MS;
     bool own_seeks = seeks(g);
-    if (p->told && own_seeks != !!(p->flags & CARD_SEEKS)) return own_seeks;
+    if (p->told && own_seeks != !!(p->flags & SENDER_SEEKS)) return own_seeks;
     if (!own_seeks && g->own.since_us < settled_us) return false;
     if (has_member_from_before(g, p->told && p->started_us > settled_us ? p->started_us : settled_us)) return false;
     return p->told ? process_is_senior(p->started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation)
-                   : card->epoch < g->levels.started_ms;
+                   : info->epoch < g->levels.started_ms;
 }
 
 void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
     struct mismatch *f = &g->mismatch;
-    struct card card;
-    if (!g->config.home || !card_of_message(g, message, &card) || !*card.address || card.label.flags & LABEL_MESH) return;
-    note_mismatch(g, sender, frame, &card);
-    if (card.process.flags & CARD_UNFIT) {
+    struct sender_info info;
+    if (!g->config.home || !sender_info_of_message(g, message, &info) || !*info.address || info.label.flags & LABEL_MESH) return;
+    note_mismatch(g, sender, frame, &info);
+    if (info.process.flags & SENDER_UNFIT) {
         if (has_other_options(g) && f->culprit == sender.incarnation && g->config.self.incarnation < sender.incarnation)
             become(g, UNFIT_NOT); /* both nodes have yielded */
     } else if (has_other_options(g)) {
         f->culprit_us = g->now.mono_us;
-    } else if (must_yield(g, sender, &card)) {
+    } else if (must_yield(g, sender, &info)) {
         f->culprit = sender.incarnation;
         f->culprit_us = g->now.mono_us;
-        become(g, has_other_name(g, frame, &card) ? UNFIT_NAME : UNFIT_SHARDS);
+        become(g, has_other_name(g, frame, &info) ? UNFIT_NAME : UNFIT_SHARDS);
     } else if (f->unfit == UNFIT_UNANSWERED) {
         become(g, UNFIT_NOT);
     }
     f->knocked_us = f->turned_away_us = 0; /* the mismatch explains the silence */
-    if (card.process.told && card.asks & ASKS_ANSWER) calls_make(g, card.address, &(struct notice){0});
+    if (info.process.told && info.asks & ASKS_ANSWER) calls_make(g, info.address, &(struct notice){0});
 }
 
 /* ---------------------------------------------------------------------- keys */

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_GOSSIP_MEMBERS_MISMATCH_H
 #define ANNEAL_GOSSIP_MEMBERS_MISMATCH_H
 
-#include "gossip/members/card.h"
+#include "gossip/members/sender_info.h"
 
 #define MISMATCHED_MAX 8U
 struct mismatch {
@@ -28,7 +28,7 @@ void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes fra
 void mismatch_undecryptable(struct gossip *g, struct bytes frame); /* handles a frame that no key decrypts */
 void mismatch_link(struct gossip *g, int link, bool up);
 void mismatch_tick(struct gossip *g);
-uint64_t mismatch_flags(struct gossip *g);              /* the flags for this node's card */
+uint64_t mismatch_flags(struct gossip *g);              /* the flags for this node's sender info */
 bool mismatch_explains_silence(const struct gossip *g); /* the log file explains why an address may not answer */
 
 #endif

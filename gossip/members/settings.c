@@ -19,7 +19,7 @@ static bool read_own(struct gossip *g) {
         changed = true;
         s->hash = hash;
         snprintf(s->name, sizeof s->name, "%s", name);
-        card_text(text_take_until(&(struct bytes){value.data, value.len}, 0), s->value, sizeof s->value);
+        sender_info_text(text_take_until(&(struct bytes){value.data, value.len}, 0), s->value, sizeof s->value);
         if (i == g->settings.count) g->settings.count++;
     }
     buf_fini(&value);
@@ -52,10 +52,10 @@ static void compare(struct gossip *g, struct member *m, uint32_t at, const struc
         member_note(g, m, "member %s has the same %s as this node again", member_name(m).text, ours->name);
 }
 
-void settings_compare(struct gossip *g, struct member *m, const struct card *card) {
+void settings_compare(struct gossip *g, struct member *m, const struct sender_info *info) {
     for (uint32_t i = 0; i < g->settings.count; i++)
-        for (uint32_t k = 0; k < card->setting_count && card->process.told; k++)
-            if (strcmp(g->settings.at[i].name, card->settings[k].name) == 0) compare(g, m, i, &card->settings[k]);
+        for (uint32_t k = 0; k < info->setting_count && info->process.told; k++)
+            if (strcmp(g->settings.at[i].name, info->settings[k].name) == 0) compare(g, m, i, &info->settings[k]);
 }
 
 void settings_info(const struct gossip *g, const struct member *m, struct member_info *out) {

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_GOSSIP_MEMBERS_SETTINGS_H
 #define ANNEAL_GOSSIP_MEMBERS_SETTINGS_H
 
-#include "gossip/members/card.h"
+#include "gossip/members/sender_info.h"
 
 struct settings {
     struct setting at[GOSSIP_SETTINGS_MAX];
@@ -13,7 +13,7 @@ struct settings {
 
 struct member;
 void settings_tick(struct gossip *g);
-void settings_compare(struct gossip *g, struct member *m, const struct card *card);
+void settings_compare(struct gossip *g, struct member *m, const struct sender_info *info);
 void settings_info(const struct gossip *g, const struct member *m, struct member_info *out); /* NULL: this node */
 
 #endif

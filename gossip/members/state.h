@@ -35,7 +35,7 @@ _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a l
 enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
 
 /* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
-enum section { SECTION_CARD = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577, SECTION_GROUP = 0x677270 };
+enum section { SECTION_SENDER = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577, SECTION_GROUP = 0x677270 };
 
 /* Whether a node takes its cluster for a new one (levels.c). */
 enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
@@ -91,7 +91,7 @@ enum way { DIRECT, BROADCAST, RELAYED, WAYS };
 #define MESSAGE_FRAMES_MAX 32u /* of one message to all */
 
 /* How a node deals with other regions. Its digests tell that, from format level 3 on. */
-struct stance {
+struct far_state {
     bool declines_values; /* it is full, and a larger member has the data. So it wants only the large values that its clients use */
     bool fills;           /* it has room, and fetches all values that it lacks */
     bool catches_up;      /* it is getting writes that it lacks */
@@ -101,7 +101,7 @@ struct member {
     struct replica_id id; /* the node, and the replica as which it writes now */
     uint32_t replica;     /* its index in g->config.replicas */
     char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX];
-    char group[GOSSIP_GROUP_MAX]; /* from its record in the mesh, and else from its card */
+    char group[GOSSIP_GROUP_MAX]; /* from its record in the mesh, and else from its sender info */
     bool near;          /* it is in this node's region */
     uint64_t epoch;     /* grows when the node starts again: of two records of a node, the one with the greater epoch is newer */
     uint64_t heartbeat; /* grows while the member lives */
@@ -184,7 +184,7 @@ struct member {
         int64_t fetches_until_us; /* its requests for the last ghosts have come by then */
         int64_t pulls_until_us; /* its region gets no deltas; 0: it does */
     } bundles;                  /* bundles.c */
-    struct stance stance;
+    struct far_state far_state;
     struct buf unreached; /* names of regions that it cannot reach, each with its terminating 0 (relay.c) */
     struct clock_heard clock;
     struct member_replication *replication; /* these two belong to the rooms above */
@@ -294,7 +294,7 @@ struct gossip {
         bool members_changed; /* since the table was last saved */
         uint32_t next_absent; /* tables tell of a few absent members at a time, from this one on */
         struct member_place place;
-        struct stance stance;
+        struct far_state far_state;
     } own; /* this node as a member (members.c) */
     struct {
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */

@@ -455,9 +455,9 @@ static bool is_admitted(struct gossip *g, unsigned level, struct replica_id send
 
 /* False: the frame may be of another group. Not even its format level or its replicas may be taken. */
 static bool is_of_group(struct gossip *g, struct replica_id sender, const struct part *part) {
-    struct card card;
+    struct sender_info info;
     if (!groups_suspect(g, sender)) return true;
-    if (card_of_message(g, whole_message(part), &card)) return groups_admit(g, sender, &card);
+    if (sender_info_of_message(g, whole_message(part), &info)) return groups_admit(g, sender, &info);
     duplicate_stranger(g, sender);
     g->stats.frames_stranger++;
     return false;

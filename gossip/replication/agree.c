@@ -19,7 +19,7 @@
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
  * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
  * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c.
- * The next three are the sender's `struct stance`. HAS_LOGGED: see logged.h.
+ * The next three are the sender's `struct far_state`. HAS_LOGGED: see logged.h.
  * MAY_WAIT, with regions at level 3: no WAIT depends on the answer. */
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
        HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, HAS_LOGGED = 8192,
@@ -109,7 +109,7 @@ static bool lacks_values(const struct gossip *g) {
     return false;
 }
 
-static uint64_t stance_flags(const struct stance *s) {
+static uint64_t far_state_flags(const struct far_state *s) {
     return (s->declines_values ? DECLINES_VALUES : 0u) | (s->fills ? FILLS : 0u) | (s->catches_up ? CATCHES_UP : 0u);
 }
 
@@ -125,8 +125,8 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (!applied_is_durable(g)) flags |= NOT_DURABLE;
     if (members_miss(g)) flags |= MISSES_MEMBERS;
     if (lacks_values(g)) flags |= LACKS_VALUES;
-    if (shard_level(g->config.shards[0]) >= LEVEL_LIFETIMES) flags |= HAS_TIME;
-    if (gossip_level(g) >= LEVEL_FAR_LINKS && g->relay.region_count) flags |= stance_flags(&g->own.stance);
+    if (shard_level(g->config.shards[0]) >= LEVEL_TIME_IN_DIGESTS) flags |= HAS_TIME;
+    if (gossip_level(g) >= LEVEL_FAR_GHOSTS && g->relay.region_count) flags |= far_state_flags(&g->own.far_state);
     uint64_t pass = flags & HAS_TIME && flags & LACKS_VALUES ? values_pass(g) : 0;
     if (pass) flags |= HAS_PASS;
     uint64_t history = history_sum(g);
@@ -409,7 +409,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (r->bad) return;
     window_confirmed(g, from, taken);
     g->stats.digests_received++;
-    if (heartbeat >= from->replication->digests.durable_heartbeat) from->stance = (struct stance){flags & DECLINES_VALUES, flags & FILLS, flags & CATCHES_UP};
+    if (heartbeat >= from->replication->digests.durable_heartbeat) from->far_state = (struct far_state){flags & DECLINES_VALUES, flags & FILLS, flags & CATCHES_UP};
     member_beats(g, from, heartbeat, flags & MISSES_MEMBERS);
     follow(g, from, since, number);
     from->replication->digests.root_sum = root_sum;

@@ -31,12 +31,12 @@ static void begin_round(struct gossip *g) {
     struct expired *e = &g->replication->expired;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct shard *shard = g->config.shards[s];
-        if (!shard_has_tickets(shard) || !shard_view_enter(g, s)) continue;
+        if (!shard_has_unconfirmed_expiries(shard) || !shard_view_enter(g, s)) continue;
         if (!e->shards) e->shards = mem_alloc(g->config.shard_count * sizeof *e->shards);
         struct noted_shard *noted = &e->shards[e->shard_count++];
         noted->shard = s;
         vclock_copy(&noted->applied, shard_applied(shard));
-        shard_ask_tickets(shard);
+        shard_ask_about_expiries(shard);
         shard_unlock(shard);
     }
     if (!e->shard_count) return;
@@ -69,7 +69,7 @@ static void end_round(struct gossip *g) {
     for (uint32_t i = 0; i < e->shard_count; i++) {
         if (!shard_view_enter(g, e->shards[i].shard)) continue; /* the next round asks again */
         shard_spare_expired(g->config.shards[e->shards[i].shard], grace_since_ms(g));
-        shard_confirm_tickets(g->config.shards[e->shards[i].shard]);
+        shard_confirm_expiries(g->config.shards[e->shards[i].shard]);
         shard_unlock(g->config.shards[e->shards[i].shard]);
     }
     expired_forget(g);

@@ -73,7 +73,7 @@ static bool revocations_press(const struct gossip *g, unsigned press) {
 
 bool grace_allows_giving_up(struct gossip *g) {
     const struct mem_total *memory = g->config.memory;
-    return gossip_level(g) >= LEVEL_FAR_LINKS || (memory && atomic_load(&memory->ended_bytes) > atomic_load(&memory->stuck_bytes));
+    return gossip_level(g) >= LEVEL_GRACE || (memory && atomic_load(&memory->ended_bytes) > atomic_load(&memory->stuck_bytes));
 }
 
 /* Returns why the grace period ends, or NULL. Total starts are limited too, since with constant crashes some grace period would always

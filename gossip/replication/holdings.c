@@ -60,7 +60,7 @@ bool ghosts_travel(const struct gossip *g) { return atomic_load_explicit(&g->rep
 
 /* Within one region, a node that evicts gets a ghost only for a value that it might have dropped at once. */
 static bool tells_values(const struct gossip *g, uint64_t room) {
-    return gossip_level(g) >= LEVEL_FAR_LINKS && (ghosts_travel(g) || room == UINT64_MAX);
+    return gossip_level(g) >= LEVEL_SAFE_EVICTION && (ghosts_travel(g) || room == UINT64_MAX);
 }
 
 bool holdings_are_partial(const struct gossip *g, const struct member *m) {
@@ -316,7 +316,7 @@ static int64_t survey(struct gossip *g, struct member *m, struct survey *v) {
 
 int64_t holdings_tick(struct gossip *g) {
     int64_t next_us = INT64_MAX;
-    for (uint32_t i = 0; i < g->member_count && gossip_level(g) >= LEVEL_FAR_LINKS; i++) {
+    for (uint32_t i = 0; i < g->member_count && gossip_level(g) >= LEVEL_SAFE_EVICTION; i++) {
         struct member *m = g->members[i];
         struct holdings *h = m->replication->holdings;
         if (!m->near && *m->address && !ghosts_travel(g)) atomic_store(&g->replication->ghosts_travel, true);
@@ -349,7 +349,7 @@ void had_add(struct gossip *g, struct had *had, const struct member *to, uint32_
 /* A client usually waits for its last few writes. So this answer spares it a QUERY, which could overtake these writes. */
 bool had_add_latest(struct gossip *g, struct had *had, const struct member *to, uint32_t shard) {
     if (!shard_lacks_values(g->config.shards[shard]) || (to->near && !tells_values(g, room_of_self(g))) ||
-        gossip_level(g) < LEVEL_FAR_LINKS)
+        gossip_level(g) < LEVEL_SAFE_EVICTION)
         return false;
     uint64_t applied = vclock_get(shard_applied(g->config.shards[shard]), to->replica);
     struct dot_range latest = dots_after(to->replica, applied > LATEST_WRITES ? applied - LATEST_WRITES : 0, applied);

@@ -15,7 +15,7 @@ static bool has_smaller_member(const struct gossip *g) {
 }
 
 bool logged_is_told(const struct gossip *g) {
-    return g->config.applied.flush && gossip_level(g) >= LEVEL_FAR_LINKS && has_smaller_member(g) &&
+    return g->config.applied.flush && gossip_level(g) >= LEVEL_SAFE_EVICTION && has_smaller_member(g) &&
            g->config.retire.logs(g->config.applied.self);
 }
 

@@ -115,7 +115,7 @@ void points_on_resync(struct gossip *g) {
 static unsigned file_load_bits(const struct gossip *g) {
     for (uint32_t i = 0; !g->own.joined && i < g->member_count; i++) {
         unsigned highest = g->members[i]->levels.highest;
-        if (highest && highest < LEVEL_FAR_LINKS) return 0;
+        if (highest && highest < LEVEL_FILE_LOADS) return 0;
     }
     return (unsigned)g->replication->copying.file_load << FILE_LOAD_AT;
 }
@@ -123,7 +123,7 @@ static unsigned file_load_bits(const struct gossip *g) {
 void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
     const struct expired *e = &g->replication->expired;
     int64_t from_ms = e->ticked_from_ms ? e->ticked_from_ms : atomic_load(&e->holds_from_ms);
-    bool holds = from_ms && gossip_level(g) >= LEVEL_FAR_LINKS;
+    bool holds = from_ms && gossip_level(g) >= LEVEL_FILE_LOADS;
     wire_u64(w, point);
     wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U) | file_load_bits(g));
     if (holds) wire_u64(w, (uint64_t)from_ms);

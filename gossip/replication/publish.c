@@ -91,7 +91,7 @@ static void send_after(struct gossip *g, uint32_t index, const struct vclock *ap
 
 static void send_unsent(struct gossip *g, uint32_t index) {
     struct wire_writer w;
-    if (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS) return;
+    if (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_GHOSTS) return;
     message_begin(g, &w, MESSAGE_UNSENT);
     wire_u64(&w, index);
     wire_u64(&w, shard_own(g->config.shards[index]));
@@ -157,7 +157,7 @@ void shard_view_prefetch(const struct gossip *g, uint32_t index) {
 /* Below format level 3, only their order keeps the messages of PUBLISH behind earlier writes. */
 static bool pass_must_stop(struct gossip *g) {
     if (window_opens_us(g)) return true;
-    return gossip_level(g) >= LEVEL_FAR_LINKS && g->config.clock.now(g->config.clock.self).mono_us >= g->now.mono_us + PASS_MS * MS;
+    return gossip_level(g) >= LEVEL_MESSAGE_ORDER && g->config.clock.now(g->config.clock.self).mono_us >= g->now.mono_us + PASS_MS * MS;
 }
 
 struct pass {
@@ -185,7 +185,7 @@ static void add_delta(struct pass *p, uint32_t index, enum tie tie) {
     struct wire_writer apart, *w = &p->w;
     bool in_order = shard_has_untagged(shard);
     call_before_send(g, index);
-    if (in_order && tie && gossip_level(g) >= LEVEL_FAR_LINKS) feed_follow_all(shard);
+    if (in_order && tie && gossip_level(g) >= LEVEL_MESSAGE_ORDER) feed_follow_all(shard);
     else if (in_order) batch_open(g, w = &apart);
     size_t before = w->body.len;
     uint64_t after = v->published, writes = shard_own(shard) - after;

@@ -266,7 +266,7 @@ static void check_behind(struct gossip *g, uint32_t s) {
 static int64_t far_patience_us(const struct gossip *g) {
     const struct member *first = first_near(g);
     if (!first) return 0;
-    return (first->stance.catches_up && !first->unreached.len ? FAR_PATIENCE_MS_MOST : FAR_PATIENCE_MS) * MS;
+    return (first->far_state.catches_up && !first->unreached.len ? FAR_PATIENCE_MS_MOST : FAR_PATIENCE_MS) * MS;
 }
 
 /* A small node would send ghosts for small values too, and these would be fetched behind all large ones. */
@@ -317,8 +317,9 @@ int64_t pulls_tick(struct gossip *g) {
         check_behind(g, s);
         waiting = waiting || g->replication->shards[s].behind_since_us;
     }
-    g->own.stance.catches_up = g->replication->pulls.running || (waiting && flows_news_delay_us(g));
-    if (g->own.stance.catches_up && cache_keys_are_set(g->config.cache_keys)) time_raise(&g->config.cache_keys->behind_ms, g->now.wall_ms);
+    g->own.far_state.catches_up = g->replication->pulls.running || (waiting && flows_news_delay_us(g));
+    if (g->own.far_state.catches_up && cache_keys_are_set(g->config.cache_keys))
+        time_raise(&g->config.cache_keys->behind_ms, g->now.wall_ms);
     if (!waiting) g->replication->pulls.turn = 0;
     g->replication->pulls.next_us = waiting ? g->now.mono_us + PULL_TICK_MS * MS : INT64_MAX;
     return g->replication->pulls.next_us;

@@ -336,8 +336,8 @@ static bool compact_resets(struct gossip *g) {
 
 /* Digests have priority over the answers to pulls. Too many would starve the writes that they should confirm. */
 static bool regions_catch_up(const struct gossip *g) {
-    bool any = g->own.stance.catches_up;
-    for (uint32_t i = 0; i < g->member_count; i++) any |= g->members[i]->up && g->members[i]->stance.catches_up;
+    bool any = g->own.far_state.catches_up;
+    for (uint32_t i = 0; i < g->member_count; i++) any |= g->members[i]->up && g->members[i]->far_state.catches_up;
     return any && g->relay.region_count;
 }
 

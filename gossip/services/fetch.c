@@ -290,7 +290,7 @@ static uint64_t spared_bytes(const struct gossip *g) {
 /* If a value was never here, its ghost is no sign of eviction. It may just not have crossed from another region yet. */
 static bool is_spared(const struct asking *a, const struct fetch *fetch, const struct member *m) {
     if (!member_may_hold(m)) return true;
-    if (!m->near && gossip_level(a->g) >= LEVEL_FAR_LINKS && !fetch->lacked.was_here) return false;
+    if (!m->near && gossip_level(a->g) >= LEVEL_FAR_GHOSTS && !fetch->lacked.was_here) return false;
     return (!m->up || member_is_away(a->g, m)) && room_of(m) <= a->spared_bytes;
 }
 
@@ -317,7 +317,7 @@ static void count_unlisted(const struct asking *a, const struct fetch *fetch, st
     struct gossip *g = a->g;
     if (!duplicate_needs_resets(g) && !(fetch->count && has_unknown_writer(g, fetch->shard))) return;
     r->may_return = true;
-    r->all_lack = a->spared_bytes && (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS || fetch->lacked.was_here);
+    r->all_lack = a->spared_bytes && (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_GHOSTS || fetch->lacked.was_here);
 }
 
 static struct replies count_replies(const struct asking *a, const struct fetch *fetch) {
@@ -549,7 +549,7 @@ static int64_t look(struct gossip *g, bool all) {
     struct lost_key lost;
     pthread_mutex_lock(&f->open.lock);
     if (f->open.table.count) a.spared_bytes = spared_bytes(g);
-    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) find_lacked(&a);
+    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_GHOSTS) find_lacked(&a);
     look_at_all(&a, all);
     bool more = f->open.table.count > 0;
     pthread_mutex_unlock(&f->open.lock);
@@ -648,7 +648,7 @@ static bool post_mail(struct fetches *f, const struct message *message, uint64_t
 /* The values are a piece of an answer, or a neighbour has passed them on. A full node takes only those that it is fetching. */
 static bool takes_passed_on(struct gossip *g, struct wire_reader ahead) {
     struct fetches *f = &g->services->fetches;
-    if (g->own.stance.fills) return true;
+    if (g->own.far_state.fills) return true;
     wire_read_u64(&ahead); /* the shard */
     pthread_mutex_lock(&f->open.lock);
     bool takes = requests_find(&f->open, wire_read_u64(&ahead));

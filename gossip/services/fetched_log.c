@@ -39,7 +39,7 @@ static bool take_fetched(const struct gossip *g, unsigned which) {
 /* A node with a limit does not log a value that it has evicted, or each read of a cold key would be a write. */
 void fetched_log(struct gossip *g, struct bytes message, bool is_mail) {
     bool keeps_all = room_of_self(g) == UINT64_MAX;
-    if (gossip_level(g) < LEVEL_FAR_LINKS) {
+    if (gossip_level(g) < LEVEL_SAFE_EVICTION) {
         if (keeps_all && g->config.applied.changed) log_images(g);
         return;
     }

@@ -76,7 +76,7 @@ static bool has_long_queue(const struct gossip *g) {
     return false;
 }
 
-static void take_stance(struct gossip *g) {
+static void update_far_state(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t ghosts = atomic_load(&g->config.memory->ghosts), learned = atomic_load(&g->config.memory->learned);
     bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
@@ -87,8 +87,8 @@ static void take_stance(struct gossip *g) {
     f->full_bytes = room_of_self(g);
     f->seen_ghosts = ghosts;
     f->seen_learned = learned;
-    g->own.stance.declines_values = g->now.mono_us < f->full_until_us;
-    g->own.stance.fills = fill_has_room(g) && !g->own.stance.declines_values;
+    g->own.far_state.declines_values = g->now.mono_us < f->full_until_us;
+    g->own.far_state.fills = fill_has_room(g) && !g->own.far_state.declines_values;
 }
 
 /* A node without a limit that has joined fills for the region: the first, by id, that reaches no fewer regions than this one. */
@@ -96,7 +96,7 @@ static bool neighbour_fills(const struct gossip *g) {
     bool could = room_of_self(g) == UINT64_MAX && g->own.joined;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (!m->near || !member_answers(g, m) || !m->stance.fills || room_of(m) < room_of_self(g)) continue;
+        if (!m->near || !member_answers(g, m) || !m->far_state.fills || room_of(m) < room_of_self(g)) continue;
         if (m->unreached.len > g->services->fill.unreached_len) continue;
         bool can = room_of(m) == UINT64_MAX && m->replication->told.joined;
         if (can != could ? can : room_of(m) > room_of_self(g) || m->id.node < g->config.self.node) return true;
@@ -107,8 +107,8 @@ static bool neighbour_fills(const struct gossip *g) {
 /* If no value comes for long, the neighbour may not reach the member that has them. */
 static bool may_stay_near(const struct gossip *g) {
     const struct fill *f = &g->services->fill;
-    if (gossip_level(g) < LEVEL_FAR_LINKS || !g->relay.region_count || f->hands_over) return false;
-    return g->own.stance.declines_values ||
+    if (gossip_level(g) < LEVEL_FAR_GHOSTS || !g->relay.region_count || f->hands_over) return false;
+    return g->own.far_state.declines_values ||
            (g->now.mono_us - f->changed_us < STALLED_BEATS * g->config.heartbeat_ms * MS && neighbour_fills(g));
 }
 
@@ -241,9 +241,9 @@ static void sweep(struct gossip *g) {
 static int64_t tick_pass(struct gossip *g) {
     struct fill *f = &g->services->fill;
     note_unreached(g);
-    bool declined = g->own.stance.declines_values;
-    take_stance(g);
-    if (f->runs && !declined && g->own.stance.declines_values && may_stay_near(g)) keep_pass_near(g);
+    bool declined = g->own.far_state.declines_values;
+    update_far_state(g);
+    if (f->runs && !declined && g->own.far_state.declines_values && may_stay_near(g)) keep_pass_near(g);
     bool wants = fill_has_room(g) && joining_has_writes(g);
     if (!f->runs && (!wants || !atomic_load(&g->config.memory->ghosts))) return INT64_MAX;
     if (!f->runs) {
@@ -313,7 +313,7 @@ static int64_t scan_due_us(const struct gossip *g, const struct persistent_scan 
 static int64_t tick_scan(struct gossip *g) {
     struct persistent_scan *s = &g->services->fill.persistent;
     if (!joining_has_writes(g)) return INT64_MAX;
-    if (!wants_persistent(g) || !atomic_load(&g->config.memory->ghosts) || (s->has_run && g->own.stance.fills)) {
+    if (!wants_persistent(g) || !atomic_load(&g->config.memory->ghosts) || (s->has_run && g->own.far_state.fills)) {
         s->has_run = true;
         return INT64_MAX;
     }
@@ -331,12 +331,12 @@ static int64_t tick_undated(struct gossip *g) {
     if (!c || !(s->runs || c->has_undated)) return INT64_MAX;
     if (g->now.mono_us < s->next_us) return s->next_us;
     if (!s->runs) *s = (struct undated_scan){.runs = atomic_exchange(&c->has_undated, false)};
-    uint64_t budget = g->own.stance.fills ? SCAN_KEYS : sub_or_zero(under_way_max(g) + far_under_way_max(g), fetches_persistent(g));
+    uint64_t budget = g->own.far_state.fills ? SCAN_KEYS : sub_or_zero(under_way_max(g) + far_under_way_max(g), fetches_persistent(g));
     while (budget && s->shard < g->config.shard_count && shard_view_enter(g, s->shard)) {
         bool is_found = shard_next_undated(g->config.shards[s->shard], &s->hash);
         shard_unlock(g->config.shards[s->shard]);
         if (is_found) c->has_undated = true;
-        if (is_found && !g->own.stance.fills) fetch_persistent(g, s->shard, s->hash);
+        if (is_found && !g->own.far_state.fills) fetch_persistent(g, s->shard, s->hash);
         budget -= is_found;
         s->hash = is_found ? s->hash + 1 : 0;
         s->shard += !s->hash;

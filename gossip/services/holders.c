@@ -23,7 +23,7 @@ void holders_tick(struct gossip *g) {
     }
     for (uint32_t i = 0; i < g->known_count; i++)
         if (!g->known[i]->near && member_may_hold(g->known[i]) && !member_answers(g, g->known[i])) traits |= PARTITIONED;
-    if (g->own.stance.fills && g->own.joined) traits |= FILLS;
+    if (g->own.far_state.fills && g->own.joined) traits |= FILLS;
     atomic_store(&h->count, g->member_count);
     atomic_store(&h->traits, traits);
     h->next_us = g->now.mono_us + LOOK_MS * MS;

@@ -147,7 +147,7 @@ static void join_close(const struct gossip *g, struct written *w, uint64_t gap) 
 static bool is_current(const struct gossip *g, const struct listed *l) { return dot_replica(l->dots.first) == g->config.self_index; }
 
 static bool would_be_evicted(const struct member *m, const struct written *w, const struct listed *l) {
-    return w && m->stance.declines_values && w->bytes - l->bytes >= room_of(m);
+    return w && m->far_state.declines_values && w->bytes - l->bytes >= room_of(m);
 }
 
 static bool is_held(const struct gossip *g, const struct member *m, const struct written *w, const struct listed *l) {

@@ -186,7 +186,7 @@ static void take_one(struct shard *shard, struct handle *handle, void *arg) {
     struct slice *slice = arg;
     const struct element *e = handle->element;
     struct look l = {.sent_is_enough = slice->trust == TRUST_SENT, .trust = slice->trust};
-    if (is_beside(handle) && kind_of(handle->field_hash) != KIND_TERM) return; /* a term comes after its field has gone */
+    if (is_beside(handle) && kind_of(handle->field_hash) != KIND_FIELD_TTL) return; /* a field TTL comes after its field has gone */
     look_at_element(shard, handle, &l);
     if (!l.count || l.unconfirmed || l.unfit) return;
     handle_begin_change(shard, handle);
@@ -215,7 +215,7 @@ bool evict_slice(struct shard *shard, uint64_t hash) {
     return take_slice(shard, key, hash, TRUST_NONE);
 }
 
-/* False if nothing has gone. A thick key is hidden by an expiry first, so that no node shows a part of it. */
+/* False if nothing has gone. A key that goes in slices is hidden by an expiry first, so that no node shows a part of it. */
 static bool begin_slices(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, bool to_ghosts, int64_t now_ms) {
     if (to_ghosts && !take_slice(shard, key, hash, how->trust)) return false;
     if (!to_ghosts && key_full_expiry(shard, key) > now_ms) {
@@ -280,7 +280,7 @@ static bool is_worth_spilling(uint64_t frees, uint64_t takes) { return 3 * (take
 /* Ghosts cannot tell when fields expire. A key that has expired stays until its end was told.
  * With an observer it stays for good: it would be read back at once, and expire again. */
 static bool may_spill(const struct shard *shard, const struct eviction *how, const struct key *key, uint64_t hash, int64_t now_ms) {
-    if ((how->news->is_full && !spill_has_copy(shard, hash)) || !may_have_ghosts(shard, key) || key_agenda(key)) return false;
+    if ((how->news->is_full && !spill_has_copy(shard, hash)) || !may_have_ghosts(shard, key) || key_ttl_index(key)) return false;
     if (key_mem_bytes(key, 2) > shard->spill->port->key_bytes_max) return false;
     if (key_full_expiry(shard, key) <= now_ms && cache_of(shard)->expired_ms && (!held_find(shard, hash) || watched_is_observed(shard))) return false;
     if (how->all_sizes || !key_is_whole(shard, hash)) return true;
@@ -359,7 +359,7 @@ static bool make_go_hashed(struct shard *shard, const struct eviction *how, stru
     if (fate == FATE_STAYS || (fate == FATE_DELETED && gets_first_use(shard, how, key, hash))) return false;
     note_eviction(shard, key, hash);
     if (how->gives_up && (fate == FATE_DELETED || how->trust == TRUST_SENT)) how->gives_up(how->owner, shard, hash);
-    if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
+    if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_needs_slices(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
     bool is_cold = fate == FATE_GHOSTS && is_known_cold(shard, how, key);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
     else key_evict(shard, key, hash, how->is_crowded ? REMOVAL_CROWDED_OUT : REMOVAL_EVICTED, now_ms);

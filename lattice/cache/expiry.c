@@ -20,7 +20,7 @@ static void finish(struct pass *p, struct key *key, uint64_t hash) {
     bool stays = key && key_verdict(key) == VERDICT_NEVER && key_is_whole(p->shard, hash);
     bool is_copy = key && database_of(key_name(key)) == DATABASE_EXPIRED;
     if (stays) key_clear_expiry(p->shard, key, p->now_ms);
-    else if (key_is_thick(p->shard, key)) reclaim_later(p->shard, hash, p->is_early ? LEAVES_EVICTED : LEAVES_EXPIRED);
+    else if (key_needs_slices(p->shard, key)) reclaim_later(p->shard, hash, p->is_early ? LEAVES_EVICTED : LEAVES_EXPIRED);
     else if (p->is_early) key_evict(p->shard, key, hash, REMOVAL_EXPIRED_EARLY, p->now_ms);
     else key_end(p->shard, key, hash, key_is_unfinished(p->shard, key) ? REMOVAL_UNFINISHED : REMOVAL_EXPIRED, p->now_ms);
     held_changed(p->shard, held_find(p->shard, hash) ? shard_key_by_hash(p->shard, hash) : NULL, hash); /* ghosts go without a word to held.c */
@@ -61,7 +61,7 @@ static void look_at(struct pass *p, uint64_t hash) {
     }
 }
 
-/* The ticket of a held key is confirmed. A node that has only ghosts of it never goes first: the expiry may be one that does not count,
+/* The sequence number of a held key is confirmed. A node that has only ghosts of it never goes first: the expiry may be one that does not count,
  * which a node with the value removes meanwhile. */
 static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     struct shard *shard = p->shard;
@@ -93,7 +93,7 @@ static bool next_ripe(struct shard *shard, int64_t until_ms, size_t *tries, uint
     for (struct due due; *tries && due_pop(&cache_of(shard)->held.ripe, until_ms, &due);) {
         --*tries;
         const struct held_key *one = held_find(shard, *hash = due.key_hash);
-        if (one && held_is_confirmed(&cache_of(shard)->held, one->ticket)) return true;
+        if (one && held_is_confirmed(&cache_of(shard)->held, one->seq)) return true;
     }
     return false;
 }
@@ -150,10 +150,10 @@ size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, s
         held_changed(shard, key, hash);
         if (!held_find(shard, hash)) continue;
         if (cache_of(shard)->held.has_members && lacked_may_last(shard, hash, now_ms)) {
-            unsure[unsure_count++] = (struct due){held_find(shard, hash)->ticket, hash};
+            unsure[unsure_count++] = (struct due){held_find(shard, hash)->seq, hash};
             continue;
         }
-        p.is_early = has_value && !held_is_confirmed(&cache_of(shard)->held, held_find(shard, hash)->ticket);
+        p.is_early = has_value && !held_is_confirmed(&cache_of(shard)->held, held_find(shard, hash)->seq);
         *unconfirmed += p.is_early;
         finish(&p, key, hash);
     }

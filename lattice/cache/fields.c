@@ -2,7 +2,7 @@
 
 #include "lattice/cache/writes.h"
 
-#define HELD_BYTES 112U /* a held field's overhead: its TTL, its entry in the agenda, and its ticket */
+#define HELD_BYTES 112U /* a held field's overhead: its TTL, its entry in the TTL index, and its sequence number */
 
 static struct expiring_fields *fields_of(const struct shard *shard) { return &cache_of(shard)->fields; }
 
@@ -17,7 +17,7 @@ static void drop_ttl(struct shard *shard, struct key_ref ref, struct bytes name,
     struct buf ttl = {0};
     struct handle handle;
     field_ttl_name(&ttl, name, sort);
-    if (find_live(shard, ref, KIND_TERM, buf_bytes(&ttl), &handle)) {
+    if (find_live(shard, ref, KIND_FIELD_TTL, buf_bytes(&ttl), &handle)) {
         bool was_live = key_live(handle.key);
         remove_element(shard, &handle, buf_bytes(&ttl), now_ms);
         handle_settle(shard, &handle, was_live);
@@ -44,7 +44,7 @@ void field_write_ttl(struct shard *shard, struct key_ref ref, struct bytes name,
     struct buf ttl = {0};
     struct handle handle;
     field_ttl_name(&ttl, name, sort);
-    uint64_t hash = shard_field_hash(shard, KIND_TERM, buf_bytes(&ttl)), n = next_dot(shard, now_ms);
+    uint64_t hash = shard_field_hash(shard, KIND_FIELD_TTL, buf_bytes(&ttl)), n = next_dot(shard, now_ms);
     handle_make(shard, ref, shard_key_by_ref(shard, ref), hash, buf_bytes(&ttl), &handle);
     handle_begin_change(shard, &handle);
     if (alone)
@@ -138,7 +138,8 @@ static void release(struct shard *shard, uint64_t id) {
 }
 
 static void hold(struct shard *shard, uint64_t key_hash, const struct field_life *life, uint64_t bytes) {
-    struct held_field one = {id_of(key_hash, life->field_hash), key_hash, life->field_ttl_hash, held_ticket(shard), 0, HELD_BYTES + bytes};
+    struct held_field one = {
+        id_of(key_hash, life->field_hash), key_hash, life->field_ttl_hash, held_next_seq(shard), 0, HELD_BYTES + bytes};
     release(shard, one.id);
     sorted_add(&fields_of(shard)->held, &one, &shard->aside);
     count_bytes(shard, one.bytes);
@@ -146,13 +147,13 @@ static void hold(struct shard *shard, uint64_t key_hash, const struct field_life
 
 static void schedule(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct pairs *all = &fields_of(shard)->schedule;
-    struct agenda *agenda = key_agenda(key);
-    int64_t next_ms = agenda_bound_after(key, agenda->told_ms);
+    struct ttl_index *ttl_index = key_ttl_index(key);
+    int64_t next_ms = ttl_index_bound_after(key, ttl_index->told_ms);
     if (next_ms == EXPIRY_NEVER) next_ms = 0;
-    if (next_ms == agenda->next_ms) return;
-    if (agenda->next_ms) pairs_remove(all, (struct pair){agenda->next_ms, key_hash}, &shard->aside);
+    if (next_ms == ttl_index->next_ms) return;
+    if (ttl_index->next_ms) pairs_remove(all, (struct pair){ttl_index->next_ms, key_hash}, &shard->aside);
     if (next_ms) pairs_add(all, (struct pair){next_ms, key_hash}, &shard->aside);
-    agenda->next_ms = next_ms;
+    ttl_index->next_ms = next_ms;
 }
 
 static bool is_due(const struct field_life *life, int64_t now_ms) {
@@ -161,7 +162,7 @@ static bool is_due(const struct field_life *life, int64_t now_ms) {
 
 void fields_life_changed(struct shard *shard, const struct key *key, uint64_t key_hash, const struct field_life *life) {
     note_lost_end(shard, key_hash, life);
-    if (is_due(life, key_agenda(key)->told_ms))
+    if (is_due(life, key_ttl_index(key)->told_ms))
         hold(shard, key_hash, life, 0);
     else
         release(shard, id_of(key_hash, life->field_hash));
@@ -178,12 +179,12 @@ struct holding {
 
 static bool hold_expired(const struct field *field, int64_t end_ms, void *arg) {
     struct holding *h = arg;
-    struct agenda *agenda = key_agenda(h->key);
+    struct ttl_index *ttl_index = key_ttl_index(h->key);
     struct view view;
-    if (end_ms > h->now_ms || (h->count >= h->max && end_ms > agenda->told_ms)) return false;
+    if (end_ms > h->now_ms || (h->count >= h->max && end_ms > ttl_index->told_ms)) return false;
     struct field_life life = field_life(h->shard, h->key, field_name(field));
     const struct element *value = field_element(field, &view);
-    agenda->told_ms = end_ms;
+    ttl_index->told_ms = end_ms;
     hold(h->shard, h->key_hash, &life, field_name(field).len + (value->sibling_count ? value->siblings->len : 0));
     h->count++;
     return true;
@@ -191,21 +192,21 @@ static bool hold_expired(const struct field *field, int64_t end_ms, void *arg) {
 
 /* Holds about `max` fields, and returns how many. Fields with equal times stay together. */
 static size_t hold_some(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms, size_t max) {
-    struct agenda *agenda = key_agenda(key);
+    struct ttl_index *ttl_index = key_ttl_index(key);
     struct holding h = {shard, key, key_hash, now_ms, 0, max};
-    if (now_ms < agenda->told_ms - STEP_BACK_MS) {
-        agenda->told_ms = now_ms;
+    if (now_ms < ttl_index->told_ms - STEP_BACK_MS) {
+        ttl_index->told_ms = now_ms;
         schedule(shard, key, key_hash);
     }
-    if (!agenda->next_ms || agenda->next_ms > now_ms) return 0;
-    agenda_each_after(key, agenda->told_ms, hold_expired, &h);
+    if (!ttl_index->next_ms || ttl_index->next_ms > now_ms) return 0;
+    ttl_index_each_after(key, ttl_index->told_ms, hold_expired, &h);
     schedule(shard, key, key_hash);
     if (h.count && cache_of(shard)->watched && key_expiry(key) > now_ms) watched_fields_expired(shard, key, key_hash);
     return h.count;
 }
 
 void fields_hold(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
-    if (key && key_agenda(key)) hold_some(shard, key, key_hash, now_ms, SIZE_MAX);
+    if (key && key_ttl_index(key)) hold_some(shard, key, key_hash, now_ms, SIZE_MAX);
 }
 
 /* ------------------------------------------------------------------ removing */
@@ -244,7 +245,7 @@ static void finish(struct shard *shard, struct held_field one, const struct foun
     release(shard, one.id);
 }
 
-/* When this node may remove a field whose ticket is confirmed. The node that wrote the TTL goes first. A node that lacks evicted values
+/* When this node may remove a field whose sequence number is confirmed. The node that wrote the TTL goes first. A node that lacks evicted values
  * of the key leaves it to the others. */
 static int64_t turn_ms(const struct shard *shard, const struct held_field *one, const struct field_life *life, int64_t now_ms,
                        int64_t grace_ms) {
@@ -268,7 +269,7 @@ static bool has_come(int64_t turn_ms, int64_t now_ms) { return turn_ms <= now_ms
 
 static void look_at_held(struct shard *shard, struct held_field *one, struct found *found, int64_t now_ms, int64_t grace_ms) {
     struct expiring_fields *f = fields_of(shard);
-    if (!held_is_confirmed(&cache_of(shard)->held, one->ticket)) return;
+    if (!held_is_confirmed(&cache_of(shard)->held, one->seq)) return;
     if (has_come(one->from_ms, now_ms)) {
         if (!find_held(shard, *one, now_ms, found)) return;
         int64_t from_ms = turn_ms(shard, one, &found->life, now_ms, grace_ms);
@@ -281,11 +282,11 @@ static void look_at_held(struct shard *shard, struct held_field *one, struct fou
         f->round.again_ms = one->from_ms;
 }
 
-/* A round begins when more tickets are confirmed, or a field has waited long enough. */
+/* A round begins when more sequence numbers are confirmed, or a field has waited long enough. */
 static void go_round(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max) {
     struct expiring_fields *f = fields_of(shard);
     const struct held_keys *h = &cache_of(shard)->held;
-    int64_t confirmed = h->has_members ? h->confirmed : h->ticket;
+    int64_t confirmed = h->has_members ? h->confirmed : h->seq;
     struct found found = {0};
     if (!f->round.runs) {
         if (confirmed == f->round.confirmed && !(f->round.again_ms && has_come(f->round.again_ms, now_ms))) return;
@@ -323,7 +324,7 @@ size_t fields_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, 
     for (const struct held_field *next; freed < bytes && (next = next_held(shard, id));) {
         struct held_field one = *next;
         if (key_is_whole(shard, one.key_hash) && find_held(shard, one, now_ms, &found) && is_due(&found.life, now_ms)) {
-            *unconfirmed += found.life.has_end && !held_is_confirmed(&cache_of(shard)->held, one.ticket);
+            *unconfirmed += found.life.has_end && !held_is_confirmed(&cache_of(shard)->held, one.seq);
             finish(shard, one, &found, now_ms);
             freed += one.bytes;
             removed++;

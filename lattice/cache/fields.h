@@ -1,6 +1,6 @@
 /* Writes field TTLs (storage/field_ttl.h), and removes fields that have expired.
  *
- * An expired field is hidden at once, and **held** as an expired key is (held.h): it gets a ticket, and is removed when gossip has
+ * An expired field is hidden at once, and **held** as an expired key is (held.h): it gets a sequence number, and is removed when gossip has
  * confirmed that no member can have extended its TTL. Field TTLs that apply to no value are held and removed in the same way, since their
  * value may be in flight. The **schedule** has one entry for each hash, no later than its next field's expiry. So no keys are scanned.
  *
@@ -15,8 +15,8 @@
 struct held_field {
     uint64_t id; /* derived from the key hash and the field hash */
     uint64_t key_hash, field_ttl_hash;
-    int64_t ticket;
-    int64_t from_ms; /* when this node may remove the field; 0: its ticket is not confirmed yet */
+    int64_t seq;
+    int64_t from_ms; /* when this node may remove the field; 0: its sequence number is not confirmed yet */
     uint64_t bytes;
 };
 
@@ -27,7 +27,7 @@ struct expiring_fields {
     struct {
         bool runs;
         uint64_t id;       /* the cursor */
-        int64_t confirmed; /* tickets up to this one were confirmed when the round began */
+        int64_t confirmed; /* sequence numbers up to this one were confirmed when the round began */
         int64_t again_ms;  /* when a skipped field may be removed; 0: none */
     } round;               /* a pass over the held fields */
     struct buf lost;       /* expiry times that values may have lost: see fields_restore_ends */

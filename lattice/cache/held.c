@@ -33,22 +33,22 @@ static void describe(struct held_key *one, const struct key *key, int64_t now_ms
     one->timed = (one->hidden || is_only_expiry) && lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
 }
 
-/* A retired writer removes nothing, and each step that retires others may give the key a new ticket. */
+/* A retired writer removes nothing, and each step that retires others may give the key a new sequence number. */
 bool held_goes_first(const struct shard *shard, uint32_t origin) {
     return origin == self_of(shard) || (origin && replica_is_retired(shard->config.replicas, origin));
 }
 
-int64_t held_ticket(struct shard *shard) {
-    __atomic_store_n(&cache_of(shard)->has_tickets, true, __ATOMIC_RELAXED);
-    return ++cache_of(shard)->held.ticket;
+int64_t held_next_seq(struct shard *shard) {
+    __atomic_store_n(&cache_of(shard)->has_unconfirmed, true, __ATOMIC_RELAXED);
+    return ++cache_of(shard)->held.seq;
 }
 
-static void give_ticket(struct shard *shard, struct held_key *one) {
-    one->ticket = held_ticket(shard);
-    due_push(&cache_of(shard)->held.waiting, (struct due){one->ticket, one->key_hash});
+static void renumber(struct shard *shard, struct held_key *one) {
+    one->seq = held_next_seq(shard);
+    due_push(&cache_of(shard)->held.waiting, (struct due){one->seq, one->key_hash});
 }
 
-void held_put_last(struct shard *shard, uint64_t key_hash) { give_ticket(shard, held_find(shard, key_hash)); }
+void held_put_last(struct shard *shard, uint64_t key_hash) { renumber(shard, held_find(shard, key_hash)); }
 
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     if (held_find(shard, key_hash)) return;
@@ -56,7 +56,7 @@ void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int
     describe(&one, key, now_ms);
     if (one.hidden && cache_of(shard)->watched) watched_hidden(shard, key, key_hash);
     if (cache_of(shard)->watched) watched_ghosts_expire(shard, key_hash);
-    give_ticket(shard, &one);
+    renumber(shard, &one);
     count(shard, &one, 1);
     sorted_add(&cache_of(shard)->held.keys, &one, &shard->aside);
     shard->tells_keys = true;
@@ -91,7 +91,7 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     bool touched = shard->touched;
     shard->touched = false;
     if (!one) return;
-    if (touched && one->ticket <= cache_of(shard)->held.asked) give_ticket(shard, one);
+    if (touched && one->seq <= cache_of(shard)->held.asked) renumber(shard, one);
     if (key && key_lacks_verdict(shard, key)) return; /* repair_merge_ends will change it again */
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
     int64_t now_ms = cache_of(shard)->expired_ms > one->since_ms ? cache_of(shard)->expired_ms : one->since_ms;
@@ -119,7 +119,7 @@ void held_part_changed(struct shard *shard, const struct key *key, uint64_t key_
         held_changed(shard, key, key_hash);
         return;
     }
-    if (shard->touched && one->ticket <= cache_of(shard)->held.asked) give_ticket(shard, one);
+    if (shard->touched && one->seq <= cache_of(shard)->held.asked) renumber(shard, one);
     shard->touched = false;
     count(shard, one, UINT64_MAX);
     describe(one, key, one->since_ms);
@@ -155,7 +155,7 @@ bool held_next(struct shard *shard, bool confirmed_only, size_t *tries, uint64_t
     for (struct due due; *tries && due_pop(&h->waiting, confirmed_only && h->has_members ? h->confirmed : INT64_MAX, &due);) {
         --*tries;
         const struct held_key *one = held_find(shard, due.key_hash);
-        if (!one || one->ticket != due.at_ms) continue;
+        if (!one || one->seq != due.at_ms) continue;
         *key_hash = due.key_hash;
         return true;
     }
@@ -167,14 +167,14 @@ bool held_is_spared(struct shard *shard, uint64_t key_hash) {
     if (!h->spared_ms || !h->has_members) return false;
     const struct key *key = shard_key_by_hash(shard, key_hash);
     bool is_spared = !key_is_whole(shard, key_hash) || (key && !each_write(key, write_is_after, &h->spared_ms));
-    if (is_spared) held_ticket(shard); /* so gossip asks again, and finds out when the member is back */
+    if (is_spared) held_next_seq(shard); /* so gossip asks again, and finds out when the member is back */
     return is_spared;
 }
 
 int64_t shard_first_end_ms(const struct shard *shard, uint64_t key_hash) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
     int64_t key_ms = expiry_due(shard, key, key_hash, NULL);
-    int64_t field_ms = key && key_agenda(key) ? agenda_first_after(key, INT64_MIN) : EXPIRY_NEVER;
+    int64_t field_ms = key && key_ttl_index(key) ? ttl_index_first_after(key, INT64_MIN) : EXPIRY_NEVER;
     return field_ms < key_ms ? field_ms : key_ms;
 }
 
@@ -203,17 +203,19 @@ void shard_spare_expired(struct shard *shard, int64_t written_before_ms) {
     cache_of(shard)->held.spared_ms = written_before_ms;
 }
 
-bool shard_has_tickets(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->has_tickets, __ATOMIC_RELAXED); }
-
-void shard_ask_tickets(struct shard *shard) {
-    shard_assert_held(shard);
-    cache_of(shard)->held.asked = cache_of(shard)->held.ticket;
+bool shard_has_unconfirmed_expiries(const struct shard *shard) {
+    return __atomic_load_n(&cache_of(shard)->has_unconfirmed, __ATOMIC_RELAXED);
 }
 
-void shard_confirm_tickets(struct shard *shard) {
+void shard_ask_about_expiries(struct shard *shard) {
+    shard_assert_held(shard);
+    cache_of(shard)->held.asked = cache_of(shard)->held.seq;
+}
+
+void shard_confirm_expiries(struct shard *shard) {
     shard_assert_held(shard);
     cache_of(shard)->held.confirmed = cache_of(shard)->held.asked;
     bool holds = cache_of(shard)->held.keys.count || cache_of(shard)->fields.held.count;
-    __atomic_store_n(&cache_of(shard)->has_tickets, holds && cache_of(shard)->held.ticket > cache_of(shard)->held.confirmed,
+    __atomic_store_n(&cache_of(shard)->has_unconfirmed, holds && cache_of(shard)->held.seq > cache_of(shard)->held.confirmed,
                      __ATOMIC_RELAXED);
 }

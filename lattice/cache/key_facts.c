@@ -25,7 +25,7 @@ static void scan_element(struct shard *shard, struct handle *handle, void *arg) 
     if (kind == KIND_NOTE) return; /* leases differ between nodes */
     s->facts->digest += handle_hash(shard, handle);
     s->facts->conflicts += conflict_is_in(handle);
-    if (kind != KIND_EXPIRY && kind != KIND_TERM) each_write_of(handle->element, take_if_newer, &s->newest);
+    if (kind != KIND_EXPIRY && kind != KIND_FIELD_TTL) each_write_of(handle->element, take_if_newer, &s->newest);
 }
 
 /* A ghost has no clock, so any of its writers will do. */

@@ -14,7 +14,7 @@ enum key_type partial_type(struct shard *shard, struct key_ref ref, int64_t now_
     enum key_type type = lacked_type(shard, ref.hash);
     const struct key *key = shard_key_by_ref(shard, ref);
     if (!key) return type;
-    if (key_agenda(key) || key_verdict(key) || shard_lacked_purged(shard, ref.hash) != PURGED_NOT) return KEY_NONE;
+    if (key_ttl_index(key) || key_verdict(key) || shard_lacked_purged(shard, ref.hash) != PURGED_NOT) return KEY_NONE;
     return !key_live(key) || key_type(shard, key) == type ? type : KEY_NONE;
 }
 

@@ -2,21 +2,22 @@
 
 #include "lattice/cache/writes.h"
 
-/* --------------------------------------------------------------- thick keys */
+/* ------------------------------------------------------- deleting in slices */
 
 bool shard_has_large(const struct shard *shard) { return shard->tallies; }
 
-bool key_is_thick(const struct shard *shard, const struct key *key) {
+bool key_needs_slices(const struct shard *shard, const struct key *key) {
     if (!key || !shard->tallies) return false;
     for (const struct tally *tally = tally_next(key, NULL); tally; tally = tally_next(key, tally))
-        if (!key_may_bury(key, tally)) return key_live_elements(key) > shard_step_most(shard);
+        if (!key_may_free_lazily(key, tally)) return key_live_elements(key) > shard_step_most(shard);
     return false;
 }
 
-const struct key *shard_any_thick(const struct shard *shard, bool (*is_meant)(const struct key *key, const void *arg), const void *arg) {
+const struct key *shard_any_needing_slices(const struct shard *shard, bool (*is_meant)(const struct key *key, const void *arg),
+                                           const void *arg) {
     for (const struct tally *tally = shard->tallies; tally; tally = tally->next) {
         const struct key *key = shard_key_by_hash(shard, tally->key_hash);
-        if (key_is_thick(shard, key) && is_meant(key, arg)) return key;
+        if (key_needs_slices(shard, key) && is_meant(key, arg)) return key;
     }
     return NULL;
 }
@@ -30,7 +31,7 @@ static void remove_one(struct shard *shard, struct handle *handle, void *now_ms)
 static void hide(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_peek_hash(shard, key_hash, now_ms);
     struct buf name = {0};
-    if (!key || shard_level(shard) < LEVEL_FAR_LINKS) return;
+    if (!key || shard_level(shard) < LEVEL_SLICES) return;
     buf_put_bytes(&name, key_name(key));
     if (cache_of(shard)->watched) watched_pause(shard, true);
     shard_keep_filling(shard, (struct key_ref){buf_bytes(&name), key_hash}, now_ms);
@@ -49,7 +50,7 @@ static void remove_rest(struct shard *shard, struct key *key, uint64_t key_hash,
     }
 }
 
-bool shard_thin(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
+bool shard_delete_slice(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
     hide(shard, key_hash, now_ms);
     struct key *key = shard_key_by_hash(shard, key_hash);
     shard_assert_held(shard);
@@ -114,31 +115,33 @@ void reclaim_fini(struct shard *shard) {
 }
 
 /* A write may have recreated the key meanwhile. Its expiry is removed last, so a key that still has one in the past is the old one. */
-static bool thin_expired(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
+static bool delete_expired_slice(struct shard *shard, uint64_t key_hash, enum removal_reason reason, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    if (key && key_expiry(key) <= now_ms) return shard_thin(shard, key_hash, reason, now_ms);
+    if (key && key_expiry(key) <= now_ms) return shard_delete_slice(shard, key_hash, reason, now_ms);
     if (key) expiry_note_due(shard, key, key_hash);
     return false;
 }
 
 /* Another node may refresh the key while it shrinks. Then the rest is removed at once, unless it was recreated. */
-static bool thin_evicted(struct shard *shard, const struct leaver *one, int64_t now_ms) {
+static bool delete_evicted_slice(struct shard *shard, const struct leaver *one, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, one->key_hash);
     if (key && key_expiry(key) <= now_ms && key_live_elements(key) > shard_slice(shard))
-        return shard_thin(shard, one->key_hash, REMOVAL_EVICTED, now_ms);
-    if (!key || !key_live(key) || key_begun_ms(key) > one->since_ms) return thin_expired(shard, one->key_hash, REMOVAL_EVICTED, now_ms);
+        return shard_delete_slice(shard, one->key_hash, REMOVAL_EVICTED, now_ms);
+    if (!key || !key_live(key) || key_begun_ms(key) > one->since_ms)
+        return delete_expired_slice(shard, one->key_hash, REMOVAL_EVICTED, now_ms);
     key_evict(shard, key, one->key_hash, REMOVAL_EVICTED, now_ms);
     return false;
 }
 
 static bool leave(struct shard *shard, const struct leaver *one, int64_t now_ms) {
     if (one->how == LEAVES_GHOSTS) return evict_slice(shard, one->key_hash);
-    return one->how == LEAVES_EVICTED ? thin_evicted(shard, one, now_ms) : thin_expired(shard, one->key_hash, REMOVAL_EXPIRED, now_ms);
+    return one->how == LEAVES_EVICTED ? delete_evicted_slice(shard, one, now_ms)
+                                      : delete_expired_slice(shard, one->key_hash, REMOVAL_EXPIRED, now_ms);
 }
 
 bool shard_reclaim(struct shard *shard, bool hurries, int64_t now_ms) {
     shard_assert_held(shard);
-    if (shard->graves.first) return shard_sweep(shard, shard_large(shard)), true;
+    if (shard->lazy_free.first) return shard_sweep(shard, shard_large(shard)), true;
     if (!leaver_count(shard)) return false;
     struct leaver last = leavers(shard)[leaver_count(shard) - 1];
     if (last.how != LEAVES_GHOSTS && !hurries && !shard_peers_keep_up(shard)) return false;

@@ -444,7 +444,7 @@ static struct key *whole_key(struct shard *shard, uint64_t hash) {
 }
 
 void repair_lacks_less(struct shard *shard, uint64_t key_hash) {
-    const struct key *key = shard_level(shard) >= LEVEL_FAR_LINKS ? whole_key(shard, key_hash) : NULL;
+    const struct key *key = shard_level(shard) >= LEVEL_FAR_GHOSTS ? whole_key(shard, key_hash) : NULL;
     if (key && key_has_expiry(key) && (any_has_passed_at(key, clock_ms(shard->clock)) || expiries_are_left_over(key)))
         doubt(shard, key_hash)->lives_meet = true;
 }

@@ -187,7 +187,7 @@ static bool goes_on(const struct shard *shard, struct key_ref ref, const struct 
     const struct key *key = shard_key_by_ref(shard, ref);
     if (revoked_find(shard, ref.hash) || (key && key_live(key) && key_type(shard, key) != head->type)) return false;
     if (copy_loses_tags(shard, key, ref.hash, head->type)) return false;
-    return (key && (is_field ? key_agenda(key) != NULL : key_has_expiry(key))) || !key_is_whole(shard, ref.hash);
+    return (key && (is_field ? key_ttl_index(key) != NULL : key_has_expiry(key))) || !key_is_whole(shard, ref.hash);
 }
 
 /* Notes go last, since their removal covers only earlier writes (note.h). */

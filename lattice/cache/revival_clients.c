@@ -25,14 +25,14 @@ static void make_room(struct shard *shard, struct copy_source of, int64_t now_ms
     key_settle(shard, key, key_hash(shard, key), true);
 }
 
-static bool makes_copies(const struct shard *shard) { return cache_of(shard)->held.has_members && shard_level(shard) >= LEVEL_FAR_LINKS; }
+static bool makes_copies(const struct shard *shard) { return cache_of(shard)->held.has_members && shard_level(shard) >= LEVEL_REVIVAL; }
 
 static bool may_be_extended(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     const struct held_keys *held = &cache_of(shard)->held;
     if (!makes_copies(shard)) return false;
     const struct held_key *one = held_find(shard, key_hash);
     int64_t end_ms = expiry_due(shard, key, key_hash, NULL);
-    return end_ms > EXPIRY_OF_ORPHAN && (one ? !held_is_confirmed(held, one->ticket) || held_is_spared(shard, key_hash) : end_ms <= now_ms);
+    return end_ms > EXPIRY_OF_ORPHAN && (one ? !held_is_confirmed(held, one->seq) || held_is_spared(shard, key_hash) : end_ms <= now_ms);
 }
 
 bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms) {

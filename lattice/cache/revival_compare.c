@@ -49,7 +49,7 @@ static void find_extension(struct comparing *c) {
 }
 
 static const struct element *given_ttl(const struct comparing *c, struct bytes field, struct handle *handle) {
-    bool found = c->key && key_agenda(c->key) &&
+    bool found = c->key && key_ttl_index(c->key) &&
                  handle_find(c->shard, c->key, c->key_hash, field_ttl_hash(c->shard, field, FIELD_TTL_GIVEN), IN_NO_RUN, handle);
     return found ? handle->element : &nothing;
 }
@@ -57,7 +57,7 @@ static const struct element *given_ttl(const struct comparing *c, struct bytes f
 /* Only HEXPIRE and HPERSIST refresh a field: other writes keep its expiry, or replace it. */
 static void find_field_extension(struct comparing *c, uint64_t field_hash) {
     struct handle field, given;
-    if (!c->key || !key_agenda(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
+    if (!c->key || !key_ttl_index(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
     if (each_write_of(field.element, is_after_end, c) || field_expiry(c->shard, c->key, field.field) <= c->head.begun_ms) return;
     bool is_new =
         !c->earlier.is_planned && c->earlier.begun_ms >= c->head.end_ms && each_write_of(field.element, is_not_revived, &c->head.type);
@@ -134,7 +134,7 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
         struct sibling value = *p.value;
         one = copied_from(c->shard, &handle, &(struct element){.siblings = &value, .sibling_count = 1}, &scratch);
     }
-    if (found && kind_of(field_hash) == KIND_FIELD && key_agenda(c->key) && (p.any_is_here || c->field_hash)) {
+    if (found && kind_of(field_hash) == KIND_FIELD && key_ttl_index(c->key) && (p.any_is_here || c->field_hash)) {
         struct field_life life = field_life(c->shard, c->key, field_name(handle.field));
         if (life.has_end && (one.end_ms == EXPIRY_NEVER || life.end_ms > one.end_ms)) one.end_ms = life.end_ms;
     }

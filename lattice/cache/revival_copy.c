@@ -62,7 +62,7 @@ struct copied copied_from(const struct shard *shard, const struct handle *handle
         c.value = type->read(e, shard->config.replicas, scratch);
     else if (newest)
         c.value = bytes_of(newest->data, newest->len);
-    if (kind == KIND_FIELD && key_agenda(handle->key)) c.end_ms = field_life(shard, handle->key, c.name).end_ms;
+    if (kind == KIND_FIELD && key_ttl_index(handle->key)) c.end_ms = field_life(shard, handle->key, c.name).end_ms;
     each_write_of(e, take_latest_clock, &c.clock);
     c.adds_from = newest ? 0 : c.clock;
     each_write_of(e, take_earliest, &c.adds_from);

@@ -46,7 +46,7 @@ struct shard_cache {
     uint64_t expiry_work; /* see shard_expiry_work */
     int64_t expired_ms;   /* when shard_expire_due was called last */
     struct expiring_fields fields;
-    bool has_tickets; /* atomic: see shard_has_tickets */
+    bool has_unconfirmed; /* atomic: see shard_has_unconfirmed_expiries */
     struct doubts doubts;
     struct revivals revivals;
     struct buf removals; /* removals that a merge has found, and that are not written yet (tombstones.h) */

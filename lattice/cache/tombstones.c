@@ -354,7 +354,7 @@ bool tombstones_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash
     struct tombstone seal;
     if (!ballot || !tombstone_open_seal(&seal, shard, ballot)) return false;
     struct key *key = shard_key_by_hash(shard, key_hash);
-    bool is_large = key && (tally_next(key, NULL) || key_is_unfinished(shard, key)); /* thinning writes an expiry */
+    bool is_large = key && (tally_next(key, NULL) || key_is_unfinished(shard, key)); /* the first slice writes an expiry */
     bool misses = is_large ? evicted_dots_exceed(shard, key_hash, &seal.applied) : key_dots_exceed(shard, key_hash, &seal.applied);
     for (enum key_type type = KEY_STRING; is_large && type < KEY_GROUP; type++)
         misses |= kind_exceeds(shard, key, type_kind(type), &seal.applied);

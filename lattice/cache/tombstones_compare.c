@@ -63,7 +63,7 @@ static bool is_removed(struct comparing *c, struct listed_element listed, const 
 /* Only HEXPIRE and HPERSIST count. Other writes of the field bring their own TTL. */
 static int64_t new_field_end(const struct comparing *c, const struct listed_element *listed, const struct handle *field) {
     struct handle ttl;
-    if (kind_of(listed->field_hash) != KIND_FIELD || !key_agenda(c->key)) return listed->end_ms;
+    if (kind_of(listed->field_hash) != KIND_FIELD || !key_ttl_index(c->key)) return listed->end_ms;
     bool is_new = has_late_value(c, element_here(c, field_ttl_hash(c->shard, field_name(field->field), FIELD_TTL_GIVEN), IN_NO_RUN, &ttl));
     struct listed_element writes = *listed;
     for (struct increment w; tombstone_next_write(&writes, &w);) is_new &= w.gen || element_find(field->element, dot_make(w.replica, w.n));

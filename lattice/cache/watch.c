@@ -172,7 +172,7 @@ void watched_changed(struct shard *shard, const struct handle *handle, uint64_t 
     if (handle->field_hash == KIND_EXPIRY)
         show(shard, (struct shard_change){.key = ref, .kind = CHANGE_EXPIRY, .was_due = handle->was_due, .by = by,
                                           .lives = expiry_latest(handle->element) != EXPIRY_NEVER});
-    else if (kind_of(handle->field_hash) == KIND_TERM)
+    else if (kind_of(handle->field_hash) == KIND_FIELD_TTL)
         show(shard, (struct shard_change){.key = ref, .kind = CHANGE_FIELD_EXPIRY, .by = by, .lives = handle->field_ends});
     else
         show(shard, (struct shard_change){.key = ref, .kind = CHANGE_ELEMENT, .type = type_of_kind(kind_of(handle->field_hash)), .by = by,

@@ -60,7 +60,7 @@ static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum
     if (cache_of(shard)->watched && watched_awaited(shard, hash) && expiry_due(shard, key, hash, NULL) <= now_ms)
         watched_ghosts_expire(shard, hash);
     if (unseen) watched_pause(shard, true); /* only leftovers are removed */
-    if (key && shard->tallies) key_bury_large(shard, key, may_bury_own);
+    if (key && shard->tallies) key_free_large_lazily(shard, key, may_free_own_lazily);
     key_drop_all(shard, key, hash, clear_element, see_and_remove, &shard);
     log_own(shard,
             &(struct record){
@@ -93,7 +93,7 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
 static void evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause if_untimed,
                   int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
-    if (shard_level(shard) >= LEVEL_FAR_LINKS &&
+    if (shard_level(shard) >= LEVEL_SAFE_EVICTION &&
         (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers choose their keyspace event by the cause */
         cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? if_untimed : CAUSE_EVICTED_TIMED;
     watched_evicts(shard, hash);
@@ -136,7 +136,7 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t at_ms = key && key_live(key) ? key_expiry(key) : INT64_MIN;
     bool keeps_ttls = false;
-    if (key && key_agenda(key)) {
+    if (key && key_ttl_index(key)) {
         fields_hold(shard, key, ref.hash, now_ms);
         if (type == KEY_HASH && at_ms > now_ms && end_expiry_with_fields(shard, ref, key, now_ms)) {
             choose_marks(shard, INT64_MIN, now_ms);
@@ -318,7 +318,7 @@ bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason r
     if (!visible && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
     if (visible || evicted || key_has_leftovers(key))
-        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE, visible && shard_level(shard) >= LEVEL_FAR_LINKS,
-                   now_ms);
+        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE,
+                   visible && shard_level(shard) >= LEVEL_MARKED_DELETES, now_ms);
     return visible;
 }

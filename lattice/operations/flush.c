@@ -23,7 +23,7 @@ static void flush_context(struct shard *shard, int64_t now_ms) {
         if (!keys[count]) continue;
         bool was_live = key_live(keys[count]);
         uint64_t hash = key_hash(shard, keys[count]);
-        if (shard->tallies) key_bury_large(shard, keys[count], NULL); /* the record has the context, so it needs no dots */
+        if (shard->tallies) key_free_large_lazily(shard, keys[count], NULL); /* the record has the context, so it needs no dots */
         key_each_live(shard, keys[count], clear_element, NULL);
         key_settle(shard, keys[count], hash, was_live);
     }

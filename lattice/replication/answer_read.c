@@ -488,7 +488,7 @@ enum status answer_admit(struct shard *shard, const struct wire_reader *reader, 
     if (context_claims_our_future(shard, &a->context)) return STATUS_ERR_MALFORMED;
     enum status status = shard_judge_steps(shard, reader, &a->context);
     if (status != STATUS_OK) return status;
-    bool may_refuse = a->asked->context.applied.count && shard_level(shard) < LEVEL_FAR_LINKS && !a->lacks_counters;
+    bool may_refuse = a->asked->context.applied.count && shard_level(shard) < LEVEL_GRACE && !a->lacks_counters;
     if (may_refuse && (a->gathered ? is_gathered_void(shard, a->gathered) : parsed_is_void(shard, &a->parsed, increment_misses_reset)))
         return STATUS_ERR_STALE;
     count_answer(shard, a);

@@ -485,7 +485,7 @@ static void write_head(const struct shard *shard, struct wire_writer *w, const s
     struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &(struct span){0}, &count) : NULL;
     if (all) records = all;
     if (r->marks) count = 0;
-    if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_FAR_LINKS) list_bases(shard, &r->first, records, count, &bases);
+    if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_DELTA_BASES) list_bases(shard, &r->first, records, count, &bases);
     remainders_list(shard, &bases);
     wire_u64(w, count + bases.len / sizeof *records);
     write_records(w, records, count);

@@ -61,7 +61,7 @@ static bool tells_expiry(struct delta_writer *d, const struct record *record, co
 }
 
 static struct dot base_for(const struct shard *shard, struct delta_writer *d, const struct record *record, const struct key *key) {
-    if (d->based_key == record->key_hash || shard_level(shard) < LEVEL_FAR_LINKS || database_is_hidden(database_of(key_name(key)))) return (struct dot){0};
+    if (d->based_key == record->key_hash || shard_level(shard) < LEVEL_DELTA_BASES || database_is_hidden(database_of(key_name(key)))) return (struct dot){0};
     d->based_key = record->key_hash;
     return remainders_base_of_delta(shard, key, record->key_hash, d->lo);
 }

@@ -11,7 +11,7 @@ bool shard_stable_among(struct shard *shard, const struct vclock *stable, const 
 
 /* A node that loads reads images in any order, so a later one may have the floor. */
 void drops_begin(struct shard *shard, bool is_pulled) {
-    replication_of(shard)->drops.sifts = shard_level(shard) >= LEVEL_FAR_LINKS && (is_pulled || shard->paths.resets_forgotten);
+    replication_of(shard)->drops.sifts = shard_level(shard) >= LEVEL_GRACE && (is_pulled || shard->paths.resets_forgotten);
 }
 
 struct increment drops_sift(struct shard *shard, const struct element *here, const struct arrived_increment *one) {

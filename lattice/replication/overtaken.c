@@ -39,8 +39,8 @@ void overtaken_keep(struct shard *shard, const struct handle *handle, const stru
     if (dot_counter(own->dot) > o->newest) o->newest = dot_counter(own->dot);
 }
 
-/* Burying reads no elements, so the replication log must name them. */
-void overtaken_keep_buried(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal) {
+/* A lazy free reads no elements, so the replication log must name them. */
+void overtaken_keep_freed(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal) {
     const struct writer *own = tally_writer(tally, self_of(shard));
     struct record r;
     struct handle handle;

@@ -31,8 +31,8 @@ struct overtaken {
     uint64_t newest;
 };
 
-void overtaken_keep(struct shard *shard, const struct handle *handle, const struct sibling *own);                           /* a hook */
-void overtaken_keep_buried(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal); /* a hook */
+void overtaken_keep(struct shard *shard, const struct handle *handle, const struct sibling *own);                          /* a hook */
+void overtaken_keep_freed(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal); /* a hook */
 const struct overtaken_value *overtaken_find(const struct shard *shard, const struct record *record);
 void overtaken_tidy(struct shard *shard); /* frees the copies once no reader needs any */
 void overtaken_drop(struct shard *shard); /* frees the copies. Readers that need one get no delta: they pull, or take an image */

@@ -88,7 +88,7 @@ void clear_element(struct shard *shard, struct handle *handle, void *arg) {
 
 /* Listing other replicas' dots means reading each element. So for a very large collection the readers of the feed get no delta: peers
  * pull, and disk and store get an image of the shard. Both have the context, which tells what was removed. */
-bool may_bury_own(struct shard *shard, const struct tally *tally) {
+bool may_free_own_lazily(struct shard *shard, const struct tally *tally) {
     uint64_t of_others = 0;
     for (const struct writer *w = tally->writers; w < tally->writers + tally->writer_count; w++)
         of_others += w->replica == self_of(shard) ? 0 : w->writes;

@@ -50,7 +50,7 @@ void resets_join(struct shard *shard, const struct vclock *theirs) {
 
 const struct vclock *resets_to_tell(const struct shard *shard, uint64_t after) {
     const struct resets *r = &replication_of(shard)->resets;
-    return r->told_by > after && shard_level(shard) >= LEVEL_FAR_LINKS ? &r->last : NULL;
+    return r->told_by > after && shard_level(shard) >= LEVEL_COUNTER_RESETS ? &r->last : NULL;
 }
 
 bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t origin) {

@@ -126,7 +126,7 @@ uint64_t next_dot(struct shard *shard, int64_t now_ms); /* begins a write */
 /* Notes the dot for the log record, and returns true. `arg` points to a pointer to the shard. */
 bool see_and_remove(struct dot dot, const void *arg);
 bool dot_is_own(struct dot dot, const void *shard);
-bool may_bury_own(struct shard *shard, const struct tally *tally); /* for key_bury_large, after next_dot */
+bool may_free_own_lazily(struct shard *shard, const struct tally *tally); /* for key_free_large_lazily, after next_dot */
 void clear_element(struct shard *shard, struct handle *handle, void *arg);
 void begin_clearing(struct shard *shard, struct handle *handle); /* clear_element for a live element, without handle_end_change */
 /* A complete write; settle the key afterwards. */

@@ -1,4 +1,4 @@
-/* Finds the elements of a large collection that survive a removal, without reading the others. So the others can be buried (graves.h).
+/* Finds the elements of a large collection that survive a removal, without reading the others. So these can be freed lazily (lazy_free.h).
  *
  * A peer's removal covers the writes that the peer had seen. The rest are concurrent, and so recent: the replication log names them. */
 #include "lattice/replication/units.h"

@@ -72,7 +72,7 @@ struct bytes field_ttl_name_in(uint8_t *room, struct bytes field, enum field_ttl
 
 uint64_t field_ttl_hash(const struct shard *shard, struct bytes field, enum field_ttl_sort sort) {
     uint8_t few[SMALL_NAME_MAX + 1], *room = field.len < sizeof few ? few : mem_alloc(field.len + 1);
-    uint64_t hash = shard_field_hash(shard, KIND_TERM, field_ttl_name_in(room, field, sort));
+    uint64_t hash = shard_field_hash(shard, KIND_FIELD_TTL, field_ttl_name_in(room, field, sort));
     if (room != few) mem_free(room);
     return hash;
 }
@@ -89,7 +89,7 @@ static bool is_ttl_of(void *item, const void *arg) {
 }
 
 struct field *field_ttl_separate(const struct shard *shard, const struct key *key, struct bytes field, enum field_ttl_sort sort) {
-    const struct table *table = key_fields(key, KIND_TERM);
+    const struct table *table = key_fields(key, KIND_FIELD_TTL);
     return table->count ? table_find(table, field_ttl_hash(shard, field, sort), is_ttl_of, &(struct ttl_ref){field, sort}) : NULL;
 }
 
@@ -215,7 +215,7 @@ uint32_t field_tie(const struct shard *shard, const struct key *key, struct byte
 
 int64_t field_expiry(const struct shard *shard, const struct key *key, const struct field *field) {
     shard_assert_held(shard);
-    return key_agenda(key) ? field_end(shard, key, field) : EXPIRY_NEVER;
+    return key_ttl_index(key) ? field_end(shard, key, field) : EXPIRY_NEVER;
 }
 
 void field_ttl_text(const struct shard *shard, const struct key *key, struct bytes name, enum field_ttl_sort sort, int64_t at_ms,
@@ -248,31 +248,34 @@ void field_ttl_text_of_new(const struct shard *shard, const struct key *key, str
 /* False if the element is neither a field of a hash nor a TTL of one. */
 static bool life_at(const struct shard *shard, const struct handle *handle, struct field_life *out) {
     enum kind kind = kind_of(handle->field_hash);
-    if (kind != KIND_FIELD && kind != KIND_TERM) return false;
+    if (kind != KIND_FIELD && kind != KIND_FIELD_TTL) return false;
     struct bytes name = handle->field ? field_name(handle->field) : handle->field_name;
-    if (kind == KIND_TERM && !name.len) return false;
-    *out = field_life(shard, handle->key, kind == KIND_TERM ? field_ttl_field(name) : name);
+    if (kind == KIND_FIELD_TTL && !name.len) return false;
+    *out = field_life(shard, handle->key, kind == KIND_FIELD_TTL ? field_ttl_field(name) : name);
     return true;
 }
 
 void field_ttl_begin_change(struct shard *shard, struct handle *handle) { (void)life_at(shard, handle, &shard->was_life); }
 
-/* The new agenda has the field's current expiry, but field_ttl_end_change expects the one before the change. */
+/* The new TTL index has the field's current expiry, but field_ttl_end_change expects the one before the change. */
 void field_ttl_loosened(struct shard *shard, const struct handle *handle) {
     struct field_life is;
-    if (life_at(shard, handle, &is)) agenda_move(shard, handle->key, is.field_hash, is.end_ms, shard->was_life.end_ms);
+    if (life_at(shard, handle, &is)) ttl_index_move(shard, handle->key, is.field_hash, is.end_ms, shard->was_life.end_ms);
 }
 
-static bool is_shown(const struct agenda *agenda, const struct field_life *life) { return life->is_live && life->end_ms > agenda->told_ms; }
+static bool is_shown(const struct ttl_index *ttl_index, const struct field_life *life) {
+    return life->is_live && life->end_ms > ttl_index->told_ms;
+}
 
 void field_ttl_end_change(struct shard *shard, struct handle *handle) {
-    struct agenda *agenda = key_agenda(handle->key);
+    struct ttl_index *ttl_index = key_ttl_index(handle->key);
     const struct field_life *was = &shard->was_life;
     struct field_life is;
     if (!life_at(shard, handle, &is)) return;
     bool same_end = was->end_ms == is.end_ms;
-    agenda_move(shard, handle->key, is.field_hash, was->end_ms, is.end_ms);
-    handle->is_unseen = (!is_shown(agenda, was) && !is_shown(agenda, &is)) || (kind_of(handle->field_hash) == KIND_TERM && same_end);
+    ttl_index_move(shard, handle->key, is.field_hash, was->end_ms, is.end_ms);
+    handle->is_unseen =
+        (!is_shown(ttl_index, was) && !is_shown(ttl_index, &is)) || (kind_of(handle->field_hash) == KIND_FIELD_TTL && same_end);
     handle->field_ends = life_is_timed(&is);
     if (!handle->is_same) shard->hooks->life_changed(shard, handle->key, handle->key_hash, &is);
 }

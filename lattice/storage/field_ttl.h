@@ -1,6 +1,6 @@
 /* Decides when a hash field expires. The result depends on the content alone, so nodes with equal writes agree.
  *
- * A **field TTL** is an element of its own (KIND_TERM). Its name is the field's, plus one byte for the sort:
+ * A **field TTL** is an element of its own (KIND_FIELD_TTL). Its name is the field's, plus one byte for the sort:
  *
  *   FIELD_TTL_GIVEN     HEXPIRE and HPERSIST write it. They leave the value alone, so they cannot bring a removed value back.
  *   FIELD_TTL_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this TTL, too.
@@ -13,7 +13,7 @@
  * A field with only increments takes any given time. It takes a carried one only if each incrementing replica has carried one.
  * So does a field whose value has no TTL, if the value's writer has carried a later one: that replica has seen the value's removal.
  *
- * inline_ttls.h says how TTLs are stored, and agenda.h how a hash finds the fields that have expired.
+ * inline_ttls.h says how TTLs are stored, and ttl_index.h how a hash finds the fields that have expired.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_TERMS_H

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_LATTICE_STORAGE_FORMS_H
 #define ANNEAL_LATTICE_STORAGE_FORMS_H
 
-#include "lattice/storage/agenda.h"
+#include "lattice/storage/ttl_index.h"
 #include "lattice/storage/keys.h"
 #include "lattice/storage/lifetime.h"
 #include "lattice/storage/noted.h"
@@ -49,7 +49,7 @@ struct part {
     uint32_t last_rank;    /* where runs_find has looked last; only a hint */
     struct tally *tally;   /* NULL: the part is not large */
     struct table elements; /* excludes elements in runs, and inline field TTLs */
-    struct ranked order[]; /* the sorted live elements, for ordered types only. Field TTLs store their struct loose_agenda here */
+    struct ranked order[]; /* the sorted live elements, for ordered types only. Field TTLs store their struct loose_ttl_index here */
 };
 
 /* A buffer in which an inline field TTL is shown as a packed field. */
@@ -83,8 +83,8 @@ static inline struct field *field_with_tag(const struct key *key, uint32_t tag, 
                                            const void *arg) {
     return table_find(key_fields(key, KIND_FIELD), (uint64_t)tag << (64 - TABLE_TAG_BITS), match, arg);
 }
-static inline struct loose_agenda *part_agenda(const struct part *ttls) { return (struct loose_agenda *)(uintptr_t)(ttls + 1); }
-static inline struct loose_agenda *key_loose_agenda(const struct key *key) { return part_agenda(key_part(key, KIND_TERM)); }
+static inline struct loose_ttl_index *part_ttl_index(const struct part *ttls) { return (struct loose_ttl_index *)(uintptr_t)(ttls + 1); }
+static inline struct loose_ttl_index *key_loose_ttl_index(const struct key *key) { return part_ttl_index(key_part(key, KIND_FIELD_TTL)); }
 struct part *part_make(struct shard *shard, struct key *key, enum kind kind);
 void part_free(struct shard *shard, struct key *key, struct part *part);
 void part_fini(struct shard *shard, struct part *part); /* part_free for a detached part */
@@ -169,19 +169,19 @@ static inline bool key_is_plain(const struct key *key) { return form_of(key) & F
 static inline bool key_changes_in_place(const struct key *key) {
     return (form_of(key) & (FORM_PACKED | FORM_COUNTED | FORM_NOTED)) == FORM_PACKED;
 }
-/* True if reading the key updates nothing, not even its cached type or its agenda's time. */
+/* True if reading the key updates nothing, not even its cached type or its TTL index's time. */
 static inline bool key_is_read_in_place(const struct key *key, bool any_size) {
-    if (form_of(key) != FORM_LOOSE) return !small_has_agenda(key);
+    if (form_of(key) != FORM_LOOSE) return !small_has_ttl_index(key);
     const struct part *part = key->parts;
     if (!any_size || !part || part->next) return false;
     return element_live(&key->string) ? part->kind == KIND_NOTE : !kind_has_runs(part->kind) && !kind_is_remark(part->kind);
 }
 /* True if handle_find is slow without the name, so the replication log should keep it. */
 static inline bool is_found_by_name(enum kind kind, struct bytes name) { return run_takes(name, 0) && kind_has_runs(kind); }
-static inline struct agenda *key_agenda(const struct key *key) { /* NULL: the key has no field TTLs */
-    if (form_of(key) != FORM_LOOSE) return small_has_agenda(key) ? small_agenda(key) : NULL;
-    struct part *part = key_part(key, KIND_TERM);
-    return part ? &part_agenda(part)->agenda : NULL;
+static inline struct ttl_index *key_ttl_index(const struct key *key) { /* NULL: the key has no field TTLs */
+    if (form_of(key) != FORM_LOOSE) return small_has_ttl_index(key) ? small_ttl_index(key) : NULL;
+    struct part *part = key_part(key, KIND_FIELD_TTL);
+    return part ? &part_ttl_index(part)->ttl_index : NULL;
 }
 static inline bool key_has_notes(const struct key *key) { return packed_is_noted(key) || key_part(key, KIND_NOTE); }
 /* True if the key has only the note that came with its string. key_usual_note returns its value, and key_notes does not show it. */

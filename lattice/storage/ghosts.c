@@ -605,18 +605,18 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
     return ghosts_count(&shard->ghosts) && is_evicted(shard, shard_key_by_ref(shard, ref), ref.hash, now_ms, expiry);
 }
 
-/* A hash with terms ends with its last field. */
-static bool has_terms(const struct shard *shard, uint64_t key_hash, const struct key *key) {
+/* A hash with field TTLs ends with its last field. */
+static bool has_field_ttls(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (kind_of(ghost.field_hash) == KIND_TERM) return true;
-    return key && key_agenda(key);
+        if (kind_of(ghost.field_hash) == KIND_FIELD_TTL) return true;
+    return key && key_ttl_index(key);
 }
 
 bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     uint32_t origin;
     if (!ghosts_have_value(shard, key_hash)) return has_loose_string(shard, key_hash, key);
-    if (has_terms(shard, key_hash, key)) return true;
+    if (has_field_ttls(shard, key_hash, key)) return true;
     bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, key_hash, &origin) != INT64_MIN;
     return expires ? has_rivals(shard, key_hash, key) || has_loose_expiry(shard, key_hash, key) : is_all_timed(shard, key_hash, key);
 }

@@ -17,7 +17,7 @@ void handle_refresh(struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
     const void *packed = NULL;
     handle->loose = NULL;
-    if (handle->field && in_small(handle) && kind != KIND_TERM) {
+    if (handle->field && in_small(handle) && kind != KIND_FIELD_TTL) {
         handle->element = small_view(handle->key, handle->field, &handle->view);
         return;
     }
@@ -77,7 +77,7 @@ bool handle_find(struct shard *shard, struct key *key, uint64_t hash, uint64_t f
         if (!name.len) out->field = is_small(key) ? small_by_hash(shard, key, ref.hash) : table_find(key_fields(key, kind), ref.hash, field_has_hash, &ref);
         else out->field = find_named(key, ref.hash, name);
         if (!out->field && !is_small(key)) out->field = find_in_runs(shard, key, ref.hash, name, &out->in);
-        if (!out->field && kind == KIND_TERM) inline_find(shard, out, name);
+        if (!out->field && kind == KIND_FIELD_TTL) inline_find(shard, out, name);
         if (!out->field) return false;
     }
     handle_refresh(out);
@@ -90,7 +90,7 @@ void handle_note(const struct shard *shard, struct key *noted, uint64_t hash, st
 
 /* True if the key's present form may have room for such an element, so that it need not get the loose form first. */
 static bool has_place(const struct key *key, enum kind kind) {
-    if (kind == KIND_TERM) return key && is_small(key) && small_kind(key) == KIND_FIELD;
+    if (kind == KIND_FIELD_TTL) return key && is_small(key) && small_kind(key) == KIND_FIELD;
     if (kind == KIND_NOTE) return key && packed_takes_note(key);
     if (key && packed_is_noted(key)) return false;
     if (!kind_has_field(kind)) return kind == KIND_EXPIRY || !key || !is_small(key);
@@ -114,7 +114,7 @@ void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint6
     enum kind kind = kind_of(hash);
     prepare(shard, ref, key, hash, name, out);
     if (kind_has_field(kind) && out->key) out->field = find_named(out->key, hash, name);
-    if (kind == KIND_TERM && !out->field) inline_find(shard, out, name);
+    if (kind == KIND_FIELD_TTL && !out->field) inline_find(shard, out, name);
     if (kind_has_field(kind) && out->key && !out->field && !is_small(out->key) && find_in_runs(shard, out->key, hash, name.len ? name : IN_NO_RUN, &out->in)) {
         struct part *part = key_part(out->key, kind); /* the element may need more room than a run has */
         out->field = runs_take_out(shard, part, &out->in, hash);
@@ -186,7 +186,7 @@ static bool renew_trailer(const struct shard *shard, const void *small, const vo
 static bool put_small(struct shard *shard, struct handle *handle, const struct element *e) {
     uint8_t counted[SMALL_WRITE_ROOM], room[TRAILER_BYTES_MAX];
     struct small_write write = small_write_of(handle->key, handle->field_name, handle->field_hash, e, counted);
-    void *small = handle->key, *host = small && small_has_agenda(small) ? small_find_host(small, write.name) : NULL;
+    void *small = handle->key, *host = small && small_has_ttl_index(small) ? small_find_host(small, write.name) : NULL;
     void *old = host ? host : handle->field;
     enum kind kind = kind_of(handle->field_hash);
     struct bytes trailer = {0};
@@ -241,13 +241,13 @@ static void loosen_key(struct shard *shard, struct handle *handle) {
     part->live += (uint32_t)handle->was_live - element_live(handle->element);
     part->timed += (uint32_t)handle->was_timed - element_is_timed(handle->element);
     shard->counted_bytes -= field_counted_bytes(handle);
-    if (key_agenda(handle->key)) field_ttl_loosened(shard, handle);
+    if (key_ttl_index(handle->key)) field_ttl_loosened(shard, handle);
 }
 
 /* Gives an element that is being changed a place of its own, outside of small collections, runs and hosts. */
 static void stand_alone(struct shard *shard, struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
-    if (kind == KIND_TERM) inline_take_out(shard, handle);
+    if (kind == KIND_FIELD_TTL) inline_take_out(shard, handle);
     if (!has_loose_key(handle)) loosen_key(shard, handle);
     if (handle->field && is_in_run(handle->field)) leave_run(shard, handle);
     handle_refresh(handle);
@@ -298,7 +298,7 @@ static void put_host(struct shard *shard, struct handle *handle, const struct el
 static void put_compact(struct shard *shard, struct handle *handle, const struct element *e) {
     struct view view;
     static const struct element nothing;
-    if (kind_of(handle->field_hash) == KIND_TERM) {
+    if (kind_of(handle->field_hash) == KIND_FIELD_TTL) {
         if (inline_put(shard, handle, e)) return;
         stand_alone(shard, handle);
         put_packed(shard, handle, e, NULL);
@@ -438,7 +438,7 @@ static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle
 void handle_begin_change(struct shard *shard, struct handle *handle) {
     handle->is_unseen = false;
     handle->in_order.rank = RANK_UNKNOWN;
-    if (kind_of(handle->field_hash) == KIND_TERM || (kind_of(handle->field_hash) == KIND_FIELD && handle->key && key_agenda(handle->key)))
+    if (kind_of(handle->field_hash) == KIND_FIELD_TTL || (kind_of(handle->field_hash) == KIND_FIELD && handle->key && key_ttl_index(handle->key)))
         field_ttl_begin_change(shard, handle);
     handle->was_live = element_live(handle->element);
     handle->was_timed = handle->field && element_is_timed(handle->element);
@@ -480,7 +480,7 @@ static void count_expiry(struct shard *shard, struct handle *handle) {
 
 static void count_field(struct shard *shard, struct handle *handle, bool live, uint64_t hash) {
     ages_end_change(shard, handle);
-    if (small_has_agenda(handle->key)) field_ttl_end_change(shard, handle);
+    if (small_has_ttl_index(handle->key)) field_ttl_end_change(shard, handle);
     if (!has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
     if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
@@ -493,7 +493,7 @@ static void count_field(struct shard *shard, struct handle *handle, bool live, u
     bool has_stayed = handle->in_order.rank != RANK_UNKNOWN && part_stay_or_leave(shard, part, handle->in_order, handle->field, handle->element);
     if (live && !has_stayed && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
     if (part_is_tallied(shard, part)) tally_join(shard, part, handle, hash);
-    if (part->kind == KIND_TERM || (part->next && key_agenda(handle->key))) field_ttl_end_change(shard, handle);
+    if (part->kind == KIND_FIELD_TTL || (part->next && key_ttl_index(handle->key))) field_ttl_end_change(shard, handle);
 }
 
 void handle_end_change(struct shard *shard, struct handle *handle) {
@@ -561,7 +561,7 @@ static void each_element(struct shard *shard, struct key *key, bool live_only, v
     }
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
         if (part->live || !live_only) each_field(shard, key, hash, part, live_only, visit, arg);
-    if (key_agenda(key)) inline_each(shard, key, hash, visit, arg);
+    if (key_ttl_index(key)) inline_each(shard, key, hash, visit, arg);
 }
 
 void key_each(struct shard *shard, struct key *key,

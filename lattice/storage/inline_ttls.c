@@ -51,15 +51,15 @@ static struct key *small_moved(struct shard *shard, uint64_t key_hash, const str
     return moved;
 }
 
-static void add_agenda(struct shard *shard, void **small, struct agenda agenda) {
-    small_set_agenda(small, memcpy(mem_take(&shard->account, sizeof agenda), &agenda, sizeof agenda), &shard->account);
+static void add_ttl_index(struct shard *shard, void **small, struct ttl_index ttl_index) {
+    small_set_ttl_index(small, memcpy(mem_take(&shard->account, sizeof ttl_index), &ttl_index, sizeof ttl_index), &shard->account);
 }
 
 /* -------------------------------------------------------------------- TTLs */
 
 uint64_t key_field_ttl_count(const struct key *key) {
-    const struct part *part = key_part(key, KIND_TERM);
-    if (!small_has_agenda(key)) return part ? part->live : 0;
+    const struct part *part = key_part(key, KIND_FIELD_TTL);
+    if (!small_has_ttl_index(key)) return part ? part->live : 0;
     struct small_walk walk = small_walk(key);
     uint64_t count = 0;
     for (const struct field *host; (host = small_next_host(&walk));)
@@ -96,7 +96,7 @@ static struct field *show(struct field *host, enum field_ttl_sort sort, const st
 /* An entry is (high bits of the TTL's hash, tag of the host | sort), about 5 bytes. Entries may be equal, so a search checks each host. */
 #define INDEX_BITS 22
 
-static struct pairs *index_of(const struct key *key) { return &key_loose_agenda(key)->index; }
+static struct pairs *index_of(const struct key *key) { return &key_loose_ttl_index(key)->index; }
 static int64_t index_key(uint64_t field_ttl_hash) { return (int64_t)(field_ttl_hash >> (64 - INDEX_BITS)); }
 
 static struct pair index_entry(uint64_t field_ttl_hash, uint64_t field_hash, enum field_ttl_sort sort) {
@@ -183,9 +183,9 @@ static struct field *separate(struct shard *shard, struct key *key, struct field
     struct shown_ttl shown;
     size_t size = packed_size(show(field, sort, t, &shown));
     struct field *item = memcpy(mem_take(&shard->account, size), shown.bytes, size);
-    uint64_t hash = field_hash(shard, item, KIND_TERM);
+    uint64_t hash = field_hash(shard, item, KIND_FIELD_TTL);
     pairs_remove(index_of(key), index_entry(hash, field_hash(shard, field, KIND_FIELD), sort), &shard->aside);
-    table_insert(&key_part(key, KIND_TERM)->elements, hash, item, &shard->account);
+    table_insert(&key_part(key, KIND_FIELD_TTL)->elements, hash, item, &shard->account);
     return item;
 }
 
@@ -221,14 +221,14 @@ static struct field *put_in_loose(struct shard *shard, struct key *key, struct b
     if (!may_host(key, host)) return NULL;
     inline_read(shard, key, host, &trailer);
     trailer.ttls[sort_of(name)] = *ttl;
-    part_make(shard, key, KIND_TERM);
+    part_make(shard, key, KIND_FIELD_TTL);
     pairs_add(index_of(key), index_entry(hash, field_hash, sort_of(name)), &shard->aside);
     return store_packed(shard, key, host, field_hash, &trailer);
 }
 
 /* Returns the host's new address, or NULL if the TTL stays separate. */
 static struct field *adopt_ttl(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
-    struct table *table = &key_part(key, KIND_TERM)->elements;
+    struct table *table = &key_part(key, KIND_FIELD_TTL)->elements;
     struct view view;
     const struct element *e = field_element(item, &view);
     if (!fits_inline(field_name(item), e)) return NULL;
@@ -243,10 +243,10 @@ static struct field *adopt_ttl(struct shard *shard, struct key *key, struct fiel
 }
 
 void inline_adopt(struct shard *shard, struct key *key, struct field *item, uint64_t hash) {
-    if (kind_of(hash) == KIND_TERM) adopt_ttl(shard, key, item, hash);
+    if (kind_of(hash) == KIND_FIELD_TTL) adopt_ttl(shard, key, item, hash);
     for (enum field_ttl_sort sort = 0; kind_of(hash) == KIND_FIELD && sort < FIELD_TTL_SORTS; sort++) {
         struct field *ttl = field_ttl_separate(shard, key, field_name(item), sort);
-        struct field *host = ttl ? adopt_ttl(shard, key, ttl, field_hash(shard, ttl, KIND_TERM)) : NULL;
+        struct field *host = ttl ? adopt_ttl(shard, key, ttl, field_hash(shard, ttl, KIND_FIELD_TTL)) : NULL;
         if (host) item = host;
     }
 }
@@ -264,19 +264,19 @@ static struct field *put_in_small(struct shard *shard, struct handle *handle, co
     trailer.ttls[sort_of(handle->field_name)] = *ttl;
     struct bytes bytes = encode(shard, small, host, &trailer, room);
     if (!small_takes_trailer(small, host, small_value(host).len, bytes.len)) return NULL;
-    if (!small_has_agenda(small)) {
-        add_agenda(shard, &small, agenda_empty(shard));
+    if (!small_has_ttl_index(small)) {
+        add_ttl_index(shard, &small, ttl_index_empty(shard));
         host = small_find_host(small, name);
     }
     host = small_set_trailer(&small, host, bytes, &shard->account);
-    if (handle->field) small_agenda(small)->has_slack = false; /* the removed TTL was this one */
+    if (handle->field) small_ttl_index(small)->has_slack = false; /* the removed TTL was this one */
     handle->key = small_moved(shard, handle->key_hash, handle->key, small);
     return host;
 }
 
 struct key *inline_trim_small(struct shard *shard, struct key *small, uint64_t key_hash) {
-    struct agenda *agenda = small_agenda(small);
-    if (!agenda->has_slack) return small;
+    struct ttl_index *ttl_index = small_ttl_index(small);
+    if (!ttl_index->has_slack) return small;
     struct small_walk walk = small_walk(small);
     void *moved = small;
     bool has_ttls = false;
@@ -288,16 +288,16 @@ struct key *inline_trim_small(struct shard *shard, struct key *small, uint64_t k
         host = small_set_trailer(&moved, host, encode(shard, moved, host, &trailer, room), &shard->account);
         walk = (struct small_walk){(const uint8_t *)host + small_element_size(host), small_walk(moved).end};
     }
-    agenda->has_slack = false;
+    ttl_index->has_slack = false;
     if (!has_ttls) {
-        small_set_agenda(&moved, NULL, &shard->account);
-        mem_give(&shard->account, agenda, sizeof *agenda);
+        small_set_ttl_index(&moved, NULL, &shard->account);
+        mem_give(&shard->account, ttl_index, sizeof *ttl_index);
     }
     return small_moved(shard, key_hash, small, moved);
 }
 
 static void loosen_host(struct shard *shard, const struct key *small, struct field *host, struct key *loose) {
-    struct part *part = key_part(loose, KIND_TERM);
+    struct part *part = key_part(loose, KIND_FIELD_TTL);
     uint64_t hash = field_hash(shard, host, KIND_FIELD);
     struct trailer trailer;
     inline_read(shard, small, host, &trailer);
@@ -311,22 +311,22 @@ static void loosen_host(struct shard *shard, const struct key *small, struct fie
         store_packed(shard, loose, inline_host(loose, small_name(host), hash), hash, &trailer);
     else
         separate_all(shard, loose, host, &trailer);
-    agenda_move(shard, loose, hash, EXPIRY_NEVER, field_end(shard, small, host));
+    ttl_index_move(shard, loose, hash, EXPIRY_NEVER, field_end(shard, small, host));
 }
 
 void inline_loosen(struct shard *shard, const struct key *small, struct key *loose) {
     struct small_walk walk = small_walk(small);
-    struct agenda *agenda = small_agenda(small);
-    part_make(shard, loose, KIND_TERM);
-    agenda->timed = 0;
-    *key_agenda(loose) = *agenda;
+    struct ttl_index *ttl_index = small_ttl_index(small);
+    part_make(shard, loose, KIND_FIELD_TTL);
+    ttl_index->timed = 0;
+    *key_ttl_index(loose) = *ttl_index;
     for (struct field *host; (host = small_next_host(&walk));) loosen_host(shard, small, host, loose);
-    mem_give(&shard->account, agenda, sizeof *agenda);
+    mem_give(&shard->account, ttl_index, sizeof *ttl_index);
 }
 
 void inline_pack(struct shard *shard, const struct key *loose, void **small) {
     const struct field *field;
-    add_agenda(shard, small, *key_agenda(loose));
+    add_ttl_index(shard, small, *key_ttl_index(loose));
     for (size_t at = 0; (field = table_next(key_fields(loose, KIND_FIELD), &at));)
         small_set_trailer(small, small_find(*small, packed_name(field)), packed_trailer(field), &shard->account);
 }
@@ -345,7 +345,7 @@ void inline_find(const struct shard *shard, struct handle *handle, struct bytes 
     const struct key *key = handle->key;
     struct inline_place place = {0};
     struct search s = {.shard = shard, .hash = &handle->field_hash, .visit = take_place, .arg = &place};
-    if (!key_agenda(key)) return;
+    if (!key_ttl_index(key)) return;
     if (is_ttl_name(name)) {
         place.host = inline_host(key, field_ttl_field(name), is_small(key) ? 0 : host_hash(shard, name));
         place.sort = sort_of(name);
@@ -362,7 +362,7 @@ void inline_drop(struct shard *shard, struct handle *handle) {
     trailer_drop(trailer_of(handle->ttl.host), sort_of(name));
     packed_drop_write(handle->field);
     if (is_small(handle->key))
-        small_agenda(handle->key)->has_slack = true;
+        small_ttl_index(handle->key)->has_slack = true;
     else
         pairs_remove(index_of(handle->key), index_entry(handle->field_hash, host_hash(shard, name), sort_of(name)), &shard->aside);
 }
@@ -382,7 +382,7 @@ bool inline_put(struct shard *shard, struct handle *handle, const struct element
 /* The new part counts the TTL as it was before the change, which handle_end_change expects. */
 static void loosen_in_change(struct shard *shard, struct handle *handle) {
     handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
-    struct part *part = part_make(shard, handle->key, KIND_TERM);
+    struct part *part = part_make(shard, handle->key, KIND_FIELD_TTL);
     part->live += (uint32_t)handle->was_live - element_live(handle->element);
     part->timed += (uint32_t)handle->was_timed - element_is_timed(handle->element);
     field_ttl_loosened(shard, handle);
@@ -404,7 +404,7 @@ void inline_take_out(struct shard *shard, struct handle *handle) {
 }
 
 void inline_settle(struct shard *shard, struct handle *handle) {
-    struct part *part = key_part(handle->key, KIND_TERM);
+    struct part *part = key_part(handle->key, KIND_FIELD_TTL);
     if (element_live(handle->element)) return;
     inline_trim(shard, handle->key, handle->ttl.host, field_hash(shard, handle->ttl.host, KIND_FIELD));
     if (part_is_empty(part)) part_free(shard, handle->key, part);

@@ -1,7 +1,7 @@
 /* Stores field TTLs (field_ttl.h) **inline**: in a trailer (trailer.h) of their field, which is then their **host**.
  *
  * In a loose hash, a host is a live packed field. TTLs with siblings, and TTLs without such a field, are **separate**: items of the
- * table of KIND_TERM. The counts and the tally of that part include the inline TTLs, but part_next does not return them.
+ * table of KIND_FIELD_TTL. The counts and the tally of that part include the inline TTLs, but part_next does not return them.
  * Peers name a TTL by its own hash, so the key has an index from that hash to the host.
  *
  * A small hash has only inline TTLs. A removed field keeps its bytes there while it is a host, since peers remove a value before they add
@@ -58,9 +58,9 @@ void inline_adopt(struct shard *shard, struct key *key, struct field *item, uint
 
 /* ------------------------------------------------------------- small hashes */
 
-/* Frees the bytes of removed TTLs, and the agenda with the last one. Returns the key's new address. */
+/* Frees the bytes of removed TTLs, and the TTL index with the last one. Returns the key's new address. */
 struct key *inline_trim_small(struct shard *shard, struct key *small, uint64_t key_hash);
-/* These move the TTLs and the agenda to the other form of a hash, which has the fields already. */
+/* These move the TTLs and the TTL index to the other form of a hash, which has the fields already. */
 void inline_loosen(struct shard *shard, const struct key *small, struct key *loose);
 void inline_pack(struct shard *shard, const struct key *loose, void **small);
 

@@ -175,12 +175,12 @@ const struct table *key_fields(const struct key *key, enum kind kind) {
  * longer fits, and is packed again after a change if it fits. */
 
 size_t part_size(enum kind kind) {
-    return sizeof(struct part) + (kind == KIND_TERM ? sizeof(struct loose_agenda) : kind_has_order(kind) ? sizeof(struct ranked) : 0);
+    return sizeof(struct part) + (kind == KIND_FIELD_TTL ? sizeof(struct loose_ttl_index) : kind_has_order(kind) ? sizeof(struct ranked) : 0);
 }
 
 bool part_is_empty(const struct part *part) {
     if (part->elements.count) return false;
-    return part->kind == KIND_TERM ? !pairs_count(&part_agenda(part)->index) : !(kind_has_order(part->kind) && part->order->count);
+    return part->kind == KIND_FIELD_TTL ? !pairs_count(&part_ttl_index(part)->index) : !(kind_has_order(part->kind) && part->order->count);
 }
 
 struct part *part_make(struct shard *shard, struct key *key, enum kind kind) {
@@ -194,16 +194,16 @@ struct part *part_make(struct shard *shard, struct key *key, enum kind kind) {
     while (*at && (*at)->kind < kind) at = &(*at)->next;
     part->next = *at;
     *at = part;
-    if (kind == KIND_TERM) part_agenda(part)->agenda = agenda_empty(shard);
+    if (kind == KIND_FIELD_TTL) part_ttl_index(part)->ttl_index = ttl_index_empty(shard);
     return part;
 }
 
 /* The part must be empty. */
 void part_free(struct shard *shard, struct key *key, struct part *part) {
     struct part **at = &key->parts;
-    if (part->kind == KIND_TERM) {
-        pairs_fini(&part_agenda(part)->ends, &shard->aside);
-        pairs_fini(&part_agenda(part)->index, &shard->aside);
+    if (part->kind == KIND_FIELD_TTL) {
+        pairs_fini(&part_ttl_index(part)->ends, &shard->aside);
+        pairs_fini(&part_ttl_index(part)->index, &shard->aside);
     }
     while (*at != part) at = &(*at)->next;
     *at = part->next;
@@ -311,7 +311,7 @@ struct key *key_loosen(struct shard *shard, struct key *old, struct key_ref ref)
     struct view view;
     key->lighter = !key_live(old); /* such as a key with only an expiry, which may get the field of a small hash */
     if (is_small(old) && small_has_elements(old)) unpack_small(shard, old, key);
-    if (small_has_agenda(old)) inline_loosen(shard, old, key);
+    if (small_has_ttl_index(old)) inline_loosen(shard, old, key);
     if (packed_is_noted(old) && !noted_is_gone(old)) unpack_note(shard, old, key);
     unpack_into(shard, key_string_element(old, &view), &key->string);
     unpack_into(shard, packed_view_expiry(old, &view), &key->expiry);
@@ -539,7 +539,7 @@ void field_settle(struct shard *shard, struct key *key, struct field *field, uin
         return;
     }
     if (field_packs(field)) field = field_pack(shard, key, part, field, hash);
-    if (key->parts->next && key_fields(key, KIND_TERM)->count) inline_adopt(shard, key, field, hash);
+    if (key->parts->next && key_fields(key, KIND_FIELD_TTL)->count) inline_adopt(shard, key, field, hash);
 }
 
 static bool key_empty(const struct key *key) {
@@ -558,7 +558,7 @@ void parts_free(struct shard *shard, struct key *key) {
 
 #define SMALL_AGAIN_COUNT_MAX (SMALL_COUNT_MAX / 2) /* well below the limit for small collections, so that a key does not change back and forth */
 #define SMALL_AGAIN_BYTES_MAX (SMALL_BYTES_MAX / 2)
-#define SMALL_AGAIN_TRAILERS_MAX (SMALL_BYTES_MAX / 4) /* more bytes for a hash with terms */
+#define SMALL_AGAIN_TRAILERS_MAX (SMALL_BYTES_MAX / 4) /* more bytes for a hash with field TTLs */
 #define PACKED_BYTES 15u /* of an element, besides its name and value */
 
 /* True if the element has one write and no increments. */
@@ -566,10 +566,10 @@ static bool is_plain(const struct field *field) {
     return is_in_run(field) || (form_of(field) & (FORM_PACKED | FORM_WRITE | FORM_COUNTED)) == (FORM_PACKED | FORM_WRITE);
 }
 
-/* True if no other part follows, except for inline terms. */
+/* True if no other part follows, except for inline field TTLs. */
 static bool is_only_part(const struct part *part) {
     const struct part *next = part->next;
-    return !next || (next->kind == KIND_TERM && !next->elements.count && !next->next);
+    return !next || (next->kind == KIND_FIELD_TTL && !next->elements.count && !next->next);
 }
 
 /* True if the key is likely to fit into a small collection. This is checked after an element was removed or packed, not at each write. */
@@ -679,10 +679,10 @@ static bool renew_verdict(struct shard *shard, struct key *key) {
     return key->verdict != before;
 }
 
-static struct key *settle_small_terms(struct shard *shard, struct key *key, uint64_t hash) {
+static struct key *settle_small_ttls(struct shard *shard, struct key *key, uint64_t hash) {
     key = inline_trim_small(shard, key, hash);
-    bool has_only_terms = small_has_agenda(key) && !small_count(key);
-    return has_only_terms ? key_loosen(shard, key, (struct key_ref){key_name(key), hash}) : key;
+    bool has_only_ttls = small_has_ttl_index(key) && !small_count(key);
+    return has_only_ttls ? key_loosen(shard, key, (struct key_ref){key_name(key), hash}) : key;
 }
 
 void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
@@ -693,7 +693,7 @@ void key_recount(struct shard *shard, struct key *key, uint64_t hash, bool was_l
 }
 
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
-    if (small_has_agenda(key)) key = settle_small_terms(shard, key, hash);
+    if (small_has_ttl_index(key)) key = settle_small_ttls(shard, key, hash);
     if (packed_is_noted(key) && packed_has_slack(key) && !noted_is_gone(key)) /* the note has outlived the value or the expiry */
         key = key_loosen(shard, key, (struct key_ref){key_name(key), hash});
     key_recount(shard, key, hash, was_live);

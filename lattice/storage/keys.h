@@ -165,7 +165,7 @@ uint64_t key_mem_bytes(const struct key *key, uint64_t samples);
 uint32_t shard_large(const struct shard *shard);
 static inline size_t shard_slice(const struct shard *shard) { return shard_large(shard) / 2; }
 static inline uint64_t shard_step_most(const struct shard *shard) { return UINT64_C(4) * shard_large(shard); }
-/* Frees about `most` elements of large collections that were removed (graves.h). True if some are left. */
+/* Frees about `most` elements of large collections that were removed (lazy_free.h). True if some are left. */
 bool shard_sweep(struct shard *shard, size_t most);
 
 /* Counts of rare code paths. The simulator checks that its runs cover them. */
@@ -184,7 +184,7 @@ bool shard_sweep(struct shard *shard, size_t most);
     X(flushes_heard, "FLUSHALLs of other nodes")                                                                                           \
     X(flush_resets, "keys with increments that a FLUSHALL here reset")                                                                     \
     X(databases_deleted, "flushes that deleted each key of their databases")                                                               \
-    X(buried, "large collections that were removed in one step")                                                                           \
+    X(lazy_frees, "large collections that were removed in one step")                                                                       \
     X(survivors, "of these, the ones that had concurrent writes")                                                                          \
     X(slices, "slices of large collections that were removed or evicted")                                                                  \
     X(resets_forgotten, "elements whose dead increments were forgotten")                                                                   \

@@ -64,27 +64,27 @@ double field_score(const struct shard *shard, const struct field *field) {
 static bool is_small_of(const struct key *key, enum key_type type) { return is_small(key) && small_kind(key) == type_kind(type); }
 
 const char *key_encoding(const struct key *key, enum key_type type) {
-    if (small_has_agenda(key)) return "listpackex";
+    if (small_has_ttl_index(key)) return "listpackex";
     return (type == KEY_HASH || type == KEY_ZSET || type == KEY_SET) && is_small_of(key, type) ? "listpack" : type_table[type].encoding;
 }
 
-static const struct agenda *agenda_for(const struct key *key, enum key_type type) { return type == KEY_HASH ? key_agenda(key) : NULL; }
+static const struct ttl_index *ttl_index_for(const struct key *key, enum key_type type) { return type == KEY_HASH ? key_ttl_index(key) : NULL; }
 
 /* True if clients see the field of a loose key. */
 static bool is_shown(const struct key *key, enum key_type type, const struct field *field) {
-    const struct agenda *agenda = agenda_for(key, type);
-    return field_live(field) && !(agenda && agenda_hides(agenda, key, field));
+    const struct ttl_index *ttl_index = ttl_index_for(key, type);
+    return field_live(field) && !(ttl_index && ttl_index_hides(ttl_index, key, field));
 }
 
 static bool small_hides(const struct key *key, const struct field *field) {
-    return small_has_agenda(key) && field && agenda_hides(small_agenda(key), key, field);
+    return small_has_ttl_index(key) && field && ttl_index_hides(small_ttl_index(key), key, field);
 }
 
 uint64_t key_field_count(const struct key *key, enum key_type type) {
-    if (is_small_of(key, type)) return small_count(key) - (small_has_agenda(key) ? agenda_ended(key) : 0);
+    if (is_small_of(key, type)) return small_count(key) - (small_has_ttl_index(key) ? ttl_index_ended(key) : 0);
     const struct part *part = key_part(key, type_kind(type));
-    const struct agenda *agenda = agenda_for(key, type);
-    return part ? part->live - (agenda ? agenda_ended(key) : 0) : 0;
+    const struct ttl_index *ttl_index = ttl_index_for(key, type);
+    return part ? part->live - (ttl_index ? ttl_index_ended(key) : 0) : 0;
 }
 
 struct field *key_field(const struct shard *shard, const struct key *key, enum key_type type, struct bytes name) {

@@ -44,13 +44,13 @@ static void *move_in_order(struct relocator *r, void *item, void *arg) {
 
 enum stage { IN_TABLE, IN_ORDER, IN_INDEX };
 
-static bool move_agenda(struct relocator *r, struct loose_agenda *agenda, struct key_cursor *c) {
+static bool move_ttl_index(struct relocator *r, struct loose_ttl_index *ttl_index, struct key_cursor *c) {
     if (c->stage == IN_ORDER) {
-        if (!relocate_ranked(r, &agenda->ends.blocks, &c->at, relocate_plain, NULL)) return false;
+        if (!relocate_ranked(r, &ttl_index->ends.blocks, &c->at, relocate_plain, NULL)) return false;
         c->stage = IN_INDEX;
         c->at = 0;
     }
-    return relocate_ranked(r, &agenda->index.blocks, &c->at, relocate_plain, NULL);
+    return relocate_ranked(r, &ttl_index->index.blocks, &c->at, relocate_plain, NULL);
 }
 
 static bool move_part(struct relocator *r, struct owner o, struct key_cursor *c) {
@@ -59,7 +59,7 @@ static bool move_part(struct relocator *r, struct owner o, struct key_cursor *c)
         c->stage = IN_ORDER;
         c->at = 0;
     }
-    if (o.part->kind == KIND_TERM) return move_agenda(r, part_agenda(o.part), c);
+    if (o.part->kind == KIND_FIELD_TTL) return move_ttl_index(r, part_ttl_index(o.part), c);
     return !kind_has_order(o.part->kind) || relocate_ranked(r, o.part->order, &c->at, move_in_order, &o);
 }
 
@@ -74,7 +74,7 @@ static void move_parts(const struct shard *shard, const struct key *key, struct 
 struct key *key_relocate(struct shard *shard, struct key *key, struct relocator *r, struct key_cursor *rest) {
     assert(!rest->is_open);
     void *moved = relocate(r, key);
-    if (small_has_agenda(moved)) small_set_agenda(&moved, relocate(r, small_agenda(moved)), &shard->account);
+    if (small_has_ttl_index(moved)) small_set_ttl_index(&moved, relocate(r, small_ttl_index(moved)), &shard->account);
     key = moved;
     if (form_of(key) != FORM_LOOSE) return key;
     move_element(r, &key->string);

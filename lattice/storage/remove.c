@@ -108,34 +108,34 @@ static void remove_from_element(struct shard *shard, struct handle *handle, void
     handle_end_change(shard, handle);
 }
 
-void key_bury_large(struct shard *shard, struct key *key, bool (*may)(struct shard *shard, const struct tally *tally)) {
+void key_free_large_lazily(struct shard *shard, struct key *key, bool (*may)(struct shard *shard, const struct tally *tally)) {
     for (const struct tally *tally = tally_next(key, NULL), *next; tally; tally = next) {
         next = tally_next(key, tally);
-        if (key_may_bury(key, tally) && (!may || may(shard, tally))) key_bury(shard, key, tally, NULL, 0);
+        if (key_may_free_lazily(key, tally) && (!may || may(shard, tally))) key_free_lazily(shard, key, tally, NULL, 0);
     }
 }
 
-/* Restoring an element costs more than removing one. So a collection is buried only if most of it is removed. */
-static void bury_removed(struct shard *shard, struct key *key, const struct removal *removal) {
+/* Restoring an element costs more than removing one. So a collection is freed lazily only if most of it is removed. */
+static void free_removed_lazily(struct shard *shard, struct key *key, const struct removal *removal) {
     for (const struct tally *tally = tally_next(key, NULL), *next; tally; tally = next) {
         struct survivors some = {0};
         next = tally_next(key, tally);
-        if (key_may_bury(key, tally) && removal->survivors(shard, tally, removal->arg, &some) &&
+        if (key_may_free_lazily(key, tally) && removal->survivors(shard, tally, removal->arg, &some) &&
             some.item_count <= key_part(key, tally->kind)->live / 2) {
             shard->hooks->buries(shard, key, tally, removal);
-            key_bury(shard, key, tally, some.items, some.item_count);
+            key_free_lazily(shard, key, tally, some.items, some.item_count);
         }
         mem_free(some.items);
     }
 }
 
-/* The hooks see the expiry's removal while the elements are still there, whether these are buried or not. */
+/* The hooks see the expiry's removal while the elements are still there, whether these are freed lazily or not. */
 static void remove_from_all_of(struct shard *shard, struct key *key, uint64_t key_hash, struct removal *removal) {
     struct handle handle;
     if (removal->survivors && shard->tallies && tally_next(key, NULL)) {
         if (handle_find(shard, key, key_hash, KIND_STRING, IN_NO_RUN, &handle)) remove_from_element(shard, &handle, removal);
         if (handle_find(shard, key, key_hash, KIND_EXPIRY, IN_NO_RUN, &handle)) remove_from_element(shard, &handle, removal);
-        bury_removed(shard, key, removal);
+        free_removed_lazily(shard, key, removal);
     }
     key_each(shard, key, remove_from_element, removal);
 }

@@ -43,8 +43,8 @@ bool dot_is_any(struct dot dot, const void *arg); /* always true */
  * afterwards. */
 void key_drop_all(struct shard *shard, struct key *key, uint64_t key_hash, void (*clear)(struct shard *, struct handle *, void *),
                   bool (*gone)(struct dot dot, const void *arg), const void *arg);
-/* Call it before key_drop_all. It buries the large collections for which `may` is true, or all if that is NULL. */
-void key_bury_large(struct shard *shard, struct key *key, bool (*may)(struct shard *shard, const struct tally *tally));
+/* Call it before key_drop_all. It lazily frees the large collections for which `may` is true, or all if that is NULL. */
+void key_free_large_lazily(struct shard *shard, struct key *key, bool (*may)(struct shard *shard, const struct tally *tally));
 void shard_drop_evicted(struct shard *shard); /* drops all evicted writes */
 
 #endif

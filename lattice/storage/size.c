@@ -50,19 +50,19 @@ uint64_t element_dead_bytes(const struct handle *handle) {
 }
 
 static uint64_t part_bytes(const struct part *part, uint64_t samples) {
-    uint64_t bytes = 0, seen = 0, pieces = 0, count = part->kind == KIND_TERM ? part->elements.count : part_count(part);
+    uint64_t bytes = 0, seen = 0, pieces = 0, count = part->kind == KIND_FIELD_TTL ? part->elements.count : part_count(part);
     struct part_walk walk = {.part = part};
     const struct field *field;
     for (; (!samples || seen < samples) && (field = part_next(&walk)); seen++) bytes += field_bytes(field);
     if (seen) bytes = (uint64_t)((double)bytes / (double)seen * (double)count);
     if (kind_has_order(part->kind)) bytes += samples && part->tally ? part->elements.count * RANK_BYTES : ranked_bytes(part->order, &pieces);
-    if (part->kind == KIND_TERM) bytes += pairs_bytes(&part_agenda(part)->ends) + pairs_bytes(&part_agenda(part)->index);
+    if (part->kind == KIND_FIELD_TTL) bytes += pairs_bytes(&part_ttl_index(part)->ends) + pairs_bytes(&part_ttl_index(part)->index);
     return bytes + mem_held(part_size(part->kind)) + mem_held(table_end(&part->elements) * sizeof(uint64_t));
 }
 
 uint64_t key_mem_bytes(const struct key *key, uint64_t samples) {
     uint64_t around = sizeof(uint64_t); /* its slot in the table */
-    if (is_small(key)) return around + mem_held(small_size(key)) + (small_has_agenda(key) ? mem_held(sizeof(struct agenda)) : 0);
+    if (is_small(key)) return around + mem_held(small_size(key)) + (small_has_ttl_index(key) ? mem_held(sizeof(struct ttl_index)) : 0);
     if (form_of(key) != FORM_LOOSE) return around + mem_held(packed_size(key));
     uint64_t bytes = around + mem_held(sizeof *key + key->name_len) + element_bytes(&key->string) + element_bytes(&key->expiry);
     for (const struct part *part = key->parts; part; part = part->next) bytes += part_bytes(part, samples);

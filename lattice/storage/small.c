@@ -29,15 +29,15 @@ static inline struct base base_at(const uint8_t *at) {
     return base;
 }
 
-static size_t agenda_bytes(const void *small) { return small_has_agenda(small) ? sizeof(void *) : 0; }
+static size_t ttl_index_bytes(const void *small) { return small_has_ttl_index(small) ? sizeof(void *) : 0; }
 
-struct agenda *small_agenda(const void *small) {
-    void *agenda;
-    memcpy(&agenda, base_at(small_walk(small).end).end, sizeof agenda);
-    return agenda;
+struct ttl_index *small_ttl_index(const void *small) {
+    void *ttl_index;
+    memcpy(&ttl_index, base_at(small_walk(small).end).end, sizeof ttl_index);
+    return ttl_index;
 }
 
-size_t small_size(const void *small) { return (size_t)(base_at(small_walk(small).end).end - (const uint8_t *)small) + agenda_bytes(small); }
+size_t small_size(const void *small) { return (size_t)(base_at(small_walk(small).end).end - (const uint8_t *)small) + ttl_index_bytes(small); }
 void small_free(void *small, struct mem_account *account) { mem_give(account, small, small_size(small)); }
 
 /* ------------------------------------------------------------------ stamps */
@@ -364,9 +364,9 @@ void *small_put(void **small, void *old, const void *before, const struct small_
     if (old && !is_stored(old)) *(uint8_t *)*small &= (uint8_t)~FORM_HOLES;
     if (old && before != old) place = move_place(old, was, place);
     set_bytes(content, (size_t)(all.end - all.at) - was + size_with(&stamp, w));
-    place = resize(small, place, was, size_with(&stamp, w), base.end + agenda_bytes(*small), account);
+    place = resize(small, place, was, size_with(&stamp, w), base.end + ttl_index_bytes(*small), account);
     put_element(place, &stamp, w);
-    if (stamp.len <= 2 || small_has_agenda(*small) || !all_are_written(*small, &base, place, w->clock)) return place;
+    if (stamp.len <= 2 || small_has_ttl_index(*small) || !all_are_written(*small, &base, place, w->clock)) return place;
     base = base_at(small_walk(*small).end); /* its prefix has moved */
     struct base first = first_of(*small, &base, w);
     return rebase(small, place, &base, &first, account);
@@ -407,11 +407,11 @@ void *small_set_trailer(void **small, void *element, struct bytes trailer, struc
     return (uint8_t *)memcpy(resize(small, at + before, was, len, end, account), stamp, len) - before;
 }
 
-void small_set_agenda(void **small, struct agenda *agenda, struct mem_account *account) {
-    size_t was = agenda_bytes(*small), len = agenda ? sizeof(void *) : 0;
+void small_set_ttl_index(void **small, struct ttl_index *ttl_index, struct mem_account *account) {
+    size_t was = ttl_index_bytes(*small), len = ttl_index ? sizeof(void *) : 0;
     uint8_t *form = *small, *end = form + small_size(*small);
-    *form = (uint8_t)(agenda ? *form | FORM_AGENDA : *form & ~FORM_AGENDA);
-    memcpy(resize(small, end - was, was, len, end, account), &agenda, len);
+    *form = (uint8_t)(ttl_index ? *form | FORM_TTL_INDEX : *form & ~FORM_TTL_INDEX);
+    memcpy(resize(small, end - was, was, len, end, account), &ttl_index, len);
 }
 
 /* Call it after a part of the element was removed. */

@@ -14,7 +14,7 @@
  * name and value. Elements of later writes take about 8 bytes more. When a command has written all elements anew, its first
  * write becomes the base.
  *
- * A hash with terms (inline_ttls.h) has the address of its agenda behind the base. The stamp of a host is a long one, whose n bytes are
+ * A hash with field TTLs (inline_ttls.h) has the address of its TTL index behind the base. The stamp of a host is a long one, whose n bytes are
  * the trailer and then the usual stamp, with 128 added to its last byte. No other long stamp has that bit there.
  *
  * An element has at most one write. A key that needs more changes to the loose form: after concurrent writes, with long values, or with
@@ -50,10 +50,10 @@ static inline enum kind small_kind(const void *small) { /* all elements are of t
     const uint8_t *at = packed_content(small) + SMALL_KIND_AT;
     return (enum kind)varint_take(&at);
 }
-#define FORM_AGENDA FORM_COUNTED /* the counts of a small collection are in its elements */
-static inline bool small_has_agenda(const void *key) { return (form_of(key) & (FORM_PACKED | FORM_AGENDA)) == FORM_AGENDA; }
+#define FORM_TTL_INDEX FORM_COUNTED /* the counts of a small collection are in its elements */
+static inline bool small_has_ttl_index(const void *key) { return (form_of(key) & (FORM_PACKED | FORM_TTL_INDEX)) == FORM_TTL_INDEX; }
 #define FORM_UNSORTED FORM_COUNT /* a removal has changed the score of a live element, which may be out of place now */
-struct agenda *small_agenda(const void *small); /* it must have one. small_free does not free it */
+struct ttl_index *small_ttl_index(const void *small); /* it must have one. small_free does not free it */
 bool small_has_counts(const void *small); /* live or dead */
 static inline bool small_has_elements(const void *small) { return form_of(small) & FORM_WRITE || small_has_counts(small); }
 size_t small_size(const void *small);
@@ -145,9 +145,9 @@ void small_move(void *element, const void *before); /* to an earlier place */
 #define SMALL_TRAILER_MAX 41u
 /* True if the element has room for a value and a trailer of these lengths. */
 bool small_takes_trailer(const void *small, const void *element, size_t value_len, size_t trailer_len);
-/* These two may move *small. Only a hash with an agenda has trailers; small_put leaves that of `old` out. */
+/* These two may move *small. Only a hash with a TTL index has trailers; small_put leaves that of `old` out. */
 void *small_set_trailer(void **small, void *element, struct bytes trailer, struct mem_account *account); /* returns the element */
-void small_set_agenda(void **small, struct agenda *agenda, struct mem_account *account);                 /* NULL removes it */
+void small_set_ttl_index(void **small, struct ttl_index *ttl_index, struct mem_account *account);                 /* NULL removes it */
 /* True if a removed element or expiry still has bytes. small_trim frees them, except for hosts, and returns the collection's new address. */
 static inline bool small_has_slack(const void *small) { return form_of(small) & FORM_HOLES || (form_of(small) & (FORM_TIMED | FORM_EXPIRY)) == FORM_TIMED; }
 void *small_trim(void *small, struct mem_account *account);

@@ -68,7 +68,7 @@ void storage_clear(struct shard *shard) {
     struct key *key;
     for (struct keys_at at = {0}; (key = keys_next(shard, &at));) {
         if (form_of(key) == FORM_LOOSE) parts_free(shard, key);
-        if (small_has_agenda(key)) mem_give(&shard->account, small_agenda(key), sizeof(struct agenda));
+        if (small_has_ttl_index(key)) mem_give(&shard->account, small_ttl_index(key), sizeof(struct ttl_index));
         key_free(shard, key);
     }
     shard_sweep(shard, SIZE_MAX);

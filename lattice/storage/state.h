@@ -7,7 +7,7 @@
 #include "core/latch.h"
 #include "core/sorted.h"
 #include "lattice/storage/forms.h"
-#include "lattice/storage/graves.h"
+#include "lattice/storage/lazy_free.h"
 #include "lattice/storage/hooks.h"
 #include "lattice/storage/level.h"
 #include "lattice/storage/removal_log.h"
@@ -123,7 +123,7 @@ struct shard {
     struct shard_paths paths;
     uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */
     struct tally *tallies;
-    struct graves graves;
+    struct lazy_free lazy_free;
     struct field_life was_life; /* the previous state of the field being changed, if its key has field TTLs */
     struct buf doubted_notes;   /* used by the current merge: see note_may_be_removed */
 };
@@ -220,8 +220,8 @@ void storage_init(struct shard *shard);
 void storage_clear(struct shard *shard); /* frees all keys without calling hooks */
 /* True if the key is a hash whose fields have all expired. From now on, reads of the key leave out the fields that have expired by then. */
 static inline bool key_fields_ended(const struct key *key, int64_t now_ms) {
-    struct agenda *agenda = key_agenda(key);
-    return agenda && agenda_look(key, agenda, now_ms);
+    struct ttl_index *ttl_index = key_ttl_index(key);
+    return ttl_index && ttl_index_look(key, ttl_index, now_ms);
 }
 static inline bool key_visible(const struct key *key, int64_t now_ms) {
     return key_live(key) && key_expiry(key) > now_ms && !key_fields_ended(key, now_ms);

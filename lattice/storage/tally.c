@@ -52,7 +52,7 @@ struct counting {
 
 static bool count_ttl(struct shard *shard, struct handle *handle, void *arg) {
     const struct counting *c = arg;
-    if (kind_of(handle->field_hash) != KIND_TERM) return false;
+    if (kind_of(handle->field_hash) != KIND_FIELD_TTL) return false;
     add_element(c->tally, handle, handle_hash(shard, handle), c->account);
     return true;
 }
@@ -62,8 +62,8 @@ static struct tally *count_part(struct shard *shard, struct key *key, uint64_t k
     struct tally *tally = mem_take(account, sizeof *tally);
     struct part_walk walk = {.part = part};
     *tally = (struct tally){.key_hash = key_hash, .kind = part->kind};
-    if (part->kind == KIND_TERM) { /* part_next would miss the inline TTLs */
-        key_each_from(shard, key, key_hash, &(struct element_name){key_hash, KIND_TERM}, NULL, count_ttl,
+    if (part->kind == KIND_FIELD_TTL) { /* part_next would miss the inline TTLs */
+        key_each_from(shard, key, key_hash, &(struct element_name){key_hash, KIND_FIELD_TTL}, NULL, count_ttl,
                       &(struct counting){tally, account});
         return tally;
     }
@@ -97,7 +97,7 @@ void tally_end(struct shard *shard, struct part *part) {
     part->tally = NULL;
 }
 
-/* Each new element of a large collection frees two buried ones. So graves cannot grow faster than they are swept. */
+/* Each new element of a large collection frees two removed ones. So those that wait for shard_sweep cannot pile up. */
 void tally_join(struct shard *shard, struct part *part, const struct handle *handle, uint64_t hash) {
     if (!part->tally) {
         tally_begin(shard, handle->key, handle->key_hash, part);
@@ -105,7 +105,7 @@ void tally_join(struct shard *shard, struct part *part, const struct handle *han
         tally_end(shard, part);
     } else {
         add_element(part->tally, handle, hash, &shard->aside);
-        if (shard->graves.first && !handle->was_live) shard_sweep(shard, 2);
+        if (shard->lazy_free.first && !handle->was_live) shard_sweep(shard, 2);
     }
 }
 
@@ -207,7 +207,7 @@ static bool visit_named(const struct slice *s, enum kind kind, struct bytes name
     bool was_live = key_live(key);
     handle.field_name = name;
     s->visit(s->shard, &handle, s->arg);
-    bool may_leave_ttls = kind == KIND_FIELD && !element_live(handle.element) && key_agenda(handle.key);
+    bool may_leave_ttls = kind == KIND_FIELD && !element_live(handle.element) && key_ttl_index(handle.key);
     handle_settle(s->shard, &handle, was_live);
     return may_leave_ttls;
 }
@@ -217,7 +217,7 @@ static void visit_ttls(const struct slice *s, struct bytes field) {
     struct buf name = {0};
     for (enum field_ttl_sort sort = 0; sort < FIELD_TTL_SORTS; sort++) {
         field_ttl_name(&name, field, sort);
-        visit_named(s, KIND_TERM, buf_bytes(&name));
+        visit_named(s, KIND_FIELD_TTL, buf_bytes(&name));
     }
     buf_fini(&name);
 }

@@ -10,8 +10,8 @@ struct in_order {
     enum kind kind; /* KIND_KEY: the items are keys; else fields of this kind */
     struct hashed {
         uint64_t hash;
-        void *item;       /* a key, a field, a run, or the host of an inline term */
-        uint16_t within; /* the place in the run or the sort of the term, and 1 */
+        void *item;       /* a key, a field, a run, or the host of an inline field TTL */
+        uint16_t within; /* the place in the run or the sort of the field TTL, and 1 */
     } *items; /* the items whose hashes begin with one tag (core/table.h), sorted */
     size_t count, cap;
 };
@@ -70,11 +70,11 @@ static uint32_t next_keys(struct in_order *o, uint32_t tag) {
     return o->count ? table_tag(o->items[0].hash) + 1 : TABLE_TAGS;
 }
 
-/* Reads the next tag that has terms, inline or separate. */
-static uint32_t next_terms(struct in_order *o, const struct key *key, uint32_t tag) {
+/* Reads the next tag that has field TTLs, inline or separate. */
+static uint32_t next_field_ttls(struct in_order *o, const struct key *key, uint32_t tag) {
     o->count = 0;
     inline_scan(o->shard, key, tag, gather_inline, o);
-    merge_next(o, key_fields(key, KIND_TERM), tag);
+    merge_next(o, key_fields(key, KIND_FIELD_TTL), tag);
     sort_items(o);
     return o->count && !is_small(key) ? table_tag(o->items[0].hash) + 1 : TABLE_TAGS;
 }
@@ -99,7 +99,7 @@ static bool fields_from(struct shard *shard, struct key *key, uint64_t hash, enu
     struct in_order o = {.shard = shard, .kind = kind};
     bool more = true;
     for (uint32_t tag = table_tag(from); more && tag < TABLE_TAGS;) {
-        if (kind == KIND_TERM) tag = next_terms(&o, key, tag);
+        if (kind == KIND_FIELD_TTL) tag = next_field_ttls(&o, key, tag);
         else if (is_small(key)) tag = small_in_order(&o, key);
         else if (kind_has_runs(kind)) tag = part_in_order(&o, key_part(key, kind));
         else tag = next_in_order(&o, key_fields(key, kind), tag);
@@ -108,7 +108,7 @@ static bool fields_from(struct shard *shard, struct key *key, uint64_t hash, enu
             struct handle handle;
             handle_init(&handle, key, hash, o.items[i].hash);
             handle.field = o.items[i].item;
-            if (o.items[i].within && kind == KIND_TERM) {
+            if (o.items[i].within && kind == KIND_FIELD_TTL) {
                 inline_show(shard, &handle, o.items[i].item, o.items[i].within - 1u);
             } else if (o.items[i].within) {
                 handle.in = in_run(o.items[i].item, o.items[i].within - 1u);
@@ -161,7 +161,7 @@ bool key_each_from(struct shard *shard, struct key *key, uint64_t hash, const st
     }
     const struct start at = {start, name};
     if (is_small(key) && !kind_from(shard, key, hash, small_kind(key), &at, visit, arg)) return false;
-    if (small_has_agenda(key)) return kind_from(shard, key, hash, KIND_TERM, &at, visit, arg);
+    if (small_has_ttl_index(key)) return kind_from(shard, key, hash, KIND_FIELD_TTL, &at, visit, arg);
     for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
         if (!kind_from(shard, key, hash, part->kind, &at, visit, arg)) return false;
     return true;

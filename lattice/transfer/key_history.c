@@ -67,7 +67,7 @@ static void add_element(struct shard *shard, struct handle *handle, void *arg) {
     struct dividing *d = arg;
     const struct element *e = handle->element;
     enum kind kind = kind_of(handle->field_hash);
-    if (kind == KIND_EXPIRY || kind == KIND_TERM)
+    if (kind == KIND_EXPIRY || kind == KIND_FIELD_TTL)
         for (uint32_t i = 0; i < e->sibling_count; i++)
             *(d->is_old(e->siblings[i].dot, d->arg) ? &d->ages.has_old_expiry : &d->ages.has_new_expiry) = true;
     else if (kind != KIND_NOTE)

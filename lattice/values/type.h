@@ -29,7 +29,7 @@ enum kind {
     KIND_ENTRY = KIND_LATER(3),  /* an entry of a stream, or its state */
     KIND_GROUP = KIND_LATER(4),  /* a part of a consumer group of a stream: group.h */
     KIND_NOTE = KIND_LATER(5),   /* what clients say of the key's value: note.h. It is no type, so type.c has no row for it */
-    KIND_TERM = KIND_LATER(6),   /* an expiry of a field of a hash: field_ttl.h. It is no type either */
+    KIND_FIELD_TTL = KIND_LATER(6),   /* an expiry of a field of a hash: field_ttl.h. It is no type either */
 };
 #define KIND_LATER_INC 8u /* added to a later kind, this means: increments only */
 #define KIND_SHORT_MASK 7u
@@ -48,7 +48,7 @@ static inline bool kind_exists(uint64_t kind) {
 /* True for fields, members, and so on: elements that have a name besides the key's. */
 static inline bool kind_has_field(enum kind kind) { return kind >= KIND_MEMBER; }
 /* True for elements that say something about a value, and are no part of it. */
-static inline bool kind_is_remark(enum kind kind) { return kind == KIND_NOTE || kind == KIND_TERM; }
+static inline bool kind_is_remark(enum kind kind) { return kind == KIND_NOTE || kind == KIND_FIELD_TTL; }
 /* True if a record or unit is only about increments. */
 static inline bool kind_adds(enum kind kind) {
     return kind == KIND_STRING_INC || kind == KIND_FIELD_INC || (kind_is_later(kind) && kind & KIND_LATER_INC);

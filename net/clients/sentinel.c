@@ -94,7 +94,7 @@ size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]
     struct buf packed = {0};
     size_t count = SENTINEL_PROFILE_AT;
     memcpy(numbers + SENTINEL_REPORT_AT, &beacon, sizeof beacon);
-    if (gossip_level(h->node->gossip) < LEVEL_FAR_LINKS || gossip_level(node_wide(h->node)) < LEVEL_FAR_LINKS) return count;
+    if (gossip_level(h->node->gossip) < LEVEL_ANNOUNCED_PORTS || gossip_level(node_wide(h->node)) < LEVEL_ANNOUNCED_PORTS) return count;
     profile_of(h, &profile);
     profile_pack(&profile, &packed);
     pack_number(&packed, (uint64_t)room_intact_ms(h->node));

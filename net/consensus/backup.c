@@ -191,7 +191,7 @@ static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
     return view.epoch == b->epoch && b->index >= view.before && b->batches.len <= OBJECT_PLAIN_BYTES_MAX;
 }
 
-static bool may_use_parts(const struct backup *b) { return gossip_level(b->config.host->node->gossip) >= LEVEL_FAR_LINKS; }
+static bool may_use_parts(const struct backup *b) { return gossip_level(b->config.host->node->gossip) >= LEVEL_RAFT_PARTS; }
 
 static bool can_begin_generation(struct backup *b) {
     uint64_t epoch, index;

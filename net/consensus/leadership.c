@@ -104,7 +104,7 @@ static void hold_event(struct host *h, unsigned class, struct bytes stored_name,
     buf_put_bytes(&r->events, item);
 }
 
-static bool logs_events(const struct leadership *r) { return gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS; }
+static bool logs_events(const struct leadership *r) { return gossip_level(gossip_of(r)) >= LEVEL_VOTER_REPORTS; }
 static bool has_new_classes(const struct leadership *r) {
     return logs_events(r) && r->host.router->event_classes != r->config.events->classes;
 }

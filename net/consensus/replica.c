@@ -24,7 +24,7 @@ void replica_fini(struct replica *r) {
 
 void replica_reset(struct replica *r) {
     struct gossip_config gossip = {GOSSIP_CONFIG_DEFAULT};
-    gossip.level = LEVEL_LIFETIMES; /* the format of the Raft log, snapshots and backups, whatever the cluster's level */
+    gossip.level = LEVEL_RAFT; /* the format of the Raft log, snapshots and backups, whatever the cluster's level */
     replica_fini(r);
     r->node = node_new(&(struct node_config){.clock = r->front->clock,
                                              .shards = 1,

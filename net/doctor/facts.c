@@ -169,12 +169,8 @@ static void widen_for_sidekiq(const struct host *h, const struct clue *c) {
 }
 
 static void gather_clues(struct facts *f, const struct host *h) {
-    struct remedies r = {host_rule(h),
-                         NULL,
-                         NULL,
-                         config_bool(h->config, OPTION_SPLIT_TRANSACTIONS),
-                         f->level >= LEVEL_FAR_LINKS,
-                         node_now(h->node).mono_us};
+    struct remedies r = {
+        host_rule(h), NULL, NULL, config_bool(h->config, OPTION_SPLIT_TRANSACTIONS), f->level >= LEVEL_THIRD, node_now(h->node).mono_us};
     config_matcher(h->config, OPTION_FINAL_DELETES, &r.final_deletes);
     config_matcher(h->config, OPTION_CACHE_KEYS, &r.cache_keys);
     if (atomic_exchange(&host_evidence(h)->was_cleared, false) || !f->peers) f->caches.count = 0;

@@ -52,7 +52,7 @@ static void put_deciding(const struct facts *facts, const struct clue *c, struct
         buf_printf(&f->text,
                    " %s, so the line decides their whole database. Keep caches in another one, or name the keys in decided-keys yourself.",
                    *c->pattern.text ? "They are used together with other keys" : "They have no prefix that can be shown");
-    if (facts->level < LEVEL_FAR_LINKS) buf_put_str(&f->text, " Send ANNEAL UPGRADE first.");
+    if (facts->level < LEVEL_RULE_CHANGES) buf_put_str(&f->text, " Send ANNEAL UPGRADE first.");
     put_rules(facts, c, f);
     if (facts->voters || config_bool(facts->config, OPTION_VOTER)) {
         buf_put_str(&f->text, " Set this on all nodes:");

@@ -70,7 +70,7 @@ static bool copy_objects(struct app *a, struct raft_backup *past, struct raft_ba
                          struct patience *p) {
     struct buf body = {0};
     uint32_t count = 0;
-    bool goes_on = true, has_parts = gossip_level(a->node->gossip) >= LEVEL_FAR_LINKS;
+    bool goes_on = true, has_parts = gossip_level(a->node->gossip) >= LEVEL_RAFT_PARTS;
     for (bool is_done = false; goes_on && !is_done;) {
         r->allows_loss = config_bool(a->host.config, OPTION_RESTORE_ALLOW_LOSS);
         is_done = raft_backup_read(past, r);

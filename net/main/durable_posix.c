@@ -8,7 +8,7 @@
 #include "net/main/archiver_posix.h"
 #include "net/node/room_loading.h"
 #include "net/options.h"
-#include "net/node/salvage.h"
+#include "net/node/dropped_data.h"
 #include "net/main/site_posix.h"
 #include "net/node/tier/marker_files.h"
 #include "net/node/tier/tier.h"
@@ -135,7 +135,7 @@ static void *run(void *arg) {
     int64_t due_us = 0;
     for (; !atomic_load(&d->stopping); bell_sleep(&d->bell, due_us)) {
         follow_options(d);
-        salvage_step(d->host->node->salvage);
+        dropped_data_step(d->host->node->dropped_data);
         due_us = step_keeper(d);
         int64_t archive_us = d->archiver ? step_archive(d) : INT64_MAX;
         if (archive_us < due_us) due_us = archive_us;
@@ -172,7 +172,7 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
     d->host->has_own_data = *any || has_raft_log(d);
     node_keep(d->host->node, d->keeper, *any);
     struct disk_port dir = disk_port(d->disk);
-    salvage_save_to(d->host->node->salvage, &dir);
+    dropped_data_save_to(d->host->node->dropped_data, &dir);
     for (unsigned database = 0; options_voter_only(d->host->config) && database < DATABASES_MAX; database++)
         if (node_database_counts(d->host->node, database).keys)
             return BUF_FAIL(error, "a node with voter only holds no merged keys, and dir has some: start this node as before. "
@@ -300,7 +300,7 @@ static void close_archive(struct durable *d, int64_t deadline_us, struct durable
 /* ------------------------------------------------------------- opening, closing */
 
 static void free_durable(struct durable *d) {
-    salvage_save_to(d->host->node->salvage, NULL);
+    dropped_data_save_to(d->host->node->dropped_data, NULL);
     node_keep(d->host->node, NULL, false);
     node_stream(d->host->node, NULL);
     (void)gossip_self(d->host->node->gossip); /* takes the lock of gossip, so no thread in there still uses keeper or archive */

@@ -326,8 +326,8 @@ static int serve(struct app *a, int signals) {
              replicator_listens(a->replicator).broadcast, a->node->shard_count);
     log_tls_ports(a);
     if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "dashboard and /metrics on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
-    struct parting *parting = parting_new(a->node->gossip);
-    parting_loaded(parting);
+    struct before_stop *before_stop = before_stop_new(a->node->gossip);
+    before_stop_loaded(before_stop);
     if (!slots_threads_open(a) || !leaves_thread_open(a)) complain(a);
     struct load_peers peers = {.host = &a->host, .meanwhile = gossip_briefly, .arg = &(struct joining){a, signals}};
     join(a, &peers);
@@ -336,7 +336,7 @@ static int serve(struct app *a, int signals) {
         int64_t wait_us = sentinel_tick(&a->host) ? SENTINEL_US : REMEMBER_US;
         replicator_run(a->replicator, a->node, signals, node_now(a->node).mono_us + wait_us);
         load_peers_await(&peers);
-        parting_remember(parting);
+        before_stop_remember(before_stop);
         write_guards_count_peers(&a->host);
         doctor_tick(&a->host);
     }
@@ -356,8 +356,8 @@ static int serve(struct app *a, int signals) {
     jobs_fini(&a->jobs);
     consensus_threads_close(a);
     slots_threads_close(a);
-    enum stop_code code = stop_node(a, parting, signals);
-    parting_free(parting);
+    enum stop_code code = stop_node(a, before_stop, signals);
+    before_stop_free(before_stop);
     ssd_threads_stop(a);
     clients_free(a->clients); /* only now, since durable_close may still wake clients */
     if (has_pidfile) unlink(pidfile);

@@ -29,11 +29,11 @@
 
 struct stop {
     struct app *app;
-    struct parting *parting;
+    struct before_stop *before_stop;
     int signals;
     int64_t end_us;
     int64_t ask_us, log_us; /* when the next poll and log line are due */
-    struct parting_news news;
+    struct before_stop_news news;
     bool hands_over;               /* step 2 is not over */
     struct gossip_handover values; /* the result of the last round of step 2 */
 };
@@ -47,7 +47,7 @@ uint32_t stop_take_signal(int signals) {
 
 static void run_for(struct stop *s, int64_t us) {
     gossip_for(s->app, us);
-    s->news = parting_look(s->parting);
+    s->news = before_stop_look(s->before_stop);
 }
 
 /* ------------------------------------------------------------------ waiting */
@@ -57,8 +57,8 @@ static bool waits_for_writes(const struct stop *s) {
 }
 
 static void hand_over(struct stop *s) {
-    s->hands_over = parting_hand_over(s->parting);
-    s->values = *parting_values(s->parting);
+    s->hands_over = before_stop_hand_over(s->before_stop);
+    s->values = *before_stop_values(s->before_stop);
 }
 
 static void log_waiting(struct stop *s) {
@@ -82,7 +82,7 @@ static void take_interrupt(struct stop *s) {
 }
 
 static void wait_for_peers(struct stop *s) {
-    s->news = parting_look(s->parting);
+    s->news = before_stop_look(s->before_stop);
     while ((waits_for_writes(s) || s->hands_over) && now_us(s) < s->end_us) {
         take_interrupt(s);
         if (now_us(s) >= s->ask_us) {
@@ -123,7 +123,7 @@ static void wait_for_store(struct stop *s) {
 
 static void say_goodbye(struct stop *s, bool leaves) {
     if (leaves) node_leave(s->app->node);
-    struct parting_news before = s->news;
+    struct before_stop_news before = s->news;
     int64_t end_us = now_us(s) + SECOND_US;
     do {
         run_for(s, LAST_FRAMES_US);
@@ -174,17 +174,18 @@ static bool log_unstored(const struct durable_end *end, bool has_left) {
     return true;
 }
 
-enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
+enum stop_code stop_node(struct app *a, struct before_stop *before_stop, int signals) {
     bool leaves = !durable_keeps(a->durable), had_left = gossip_has_left(a->node->gossip);
     int64_t timeout_us = config_integer(a->config, OPTION_SHUTDOWN_TIMEOUT) * SECOND_US;
-    struct stop s = {.app = a, .parting = parting, .signals = signals, .hands_over = leaves && !had_left}; /* LEAVE has handed over */
+    struct stop s = {
+        .app = a, .before_stop = before_stop, .signals = signals, .hands_over = leaves && !had_left}; /* LEAVE has handed over */
     s.end_us = now_us(&s) + (timeout_us ? timeout_us : GRACE_US);
     s.log_us = now_us(&s) + SECOND_US;
     durable_hurry(a->durable);
-    if (leaves) parting_announce(parting);
+    if (leaves) before_stop_announce(before_stop);
     wait_and_confirm(&s);
     wait_for_store(&s);
-    bool has_heir = !s.news.unconfirmed && parting_has_heir(parting);
+    bool has_heir = !s.news.unconfirmed && before_stop_has_heir(before_stop);
     say_goodbye(&s, leaves && !gossip_loads_files(a->node->gossip)); /* peers must wait for the rest of a load */
     bool only_here = (s.news.unconfirmed || (!has_heir && durable_is_uploading(a->durable))) && !had_left;
     struct durable_end end = durable_close(a->durable, only_here, max_i64(a->store_deadline_us, now_us(&s) + LAST_WRITES_US));

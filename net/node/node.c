@@ -16,7 +16,7 @@
 #include "net/node/invalidations.h"
 #include "net/node/mesh_file.h"
 #include "net/node/room_loading.h"
-#include "net/node/salvage.h"
+#include "net/node/dropped_data.h"
 #include "net/node/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
@@ -137,7 +137,7 @@ static void keep_resetting(void *self) {
         shard_unlock(((struct node *)self)->shards[i]);
     }
     last_invalidation_forget(self);
-    salvage_before_reset(((struct node *)self)->salvage);
+    dropped_data_before_reset(((struct node *)self)->dropped_data);
     if (keeper) keeper_reset_begin(keeper);
 }
 static void keep_reset(void *self) {
@@ -147,7 +147,7 @@ static void keep_reset(void *self) {
     find_databases(node);
     if (node->keeper) keeper_reset(node->keeper);
     if (node->archive) archive_reset(node->archive, replicas_id(node->replicas, shard_self(node->shards[0])));
-    salvage_after_reset(node->salvage);
+    dropped_data_after_reset(node->dropped_data);
 }
 
 static void keep_members(void *self, struct bytes members) {
@@ -346,7 +346,7 @@ static struct node *make(const struct node_config *config) {
     for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_set_reader_slots(node->shards[i], &node->seats);
     databases_init(node);
     last_invalidation_init(node);
-    node->salvage = salvage_new(node);
+    node->dropped_data = dropped_data_new(node);
     lock_init(&node->growing, LOCK_GROWING);
     node->code.shard = node_locate(node, bytes_str(NODE_CODE), &node->code.key);
     node->gossip = start_gossip(node, config, self, index);
@@ -363,7 +363,7 @@ static struct node *make_mesh(const struct node_config *of_group, struct queues 
     config.gossip.queues = queues;
     config.gossip.transport = of_group->mesh_transport;
     config.gossip.keys.tag = gossip_mesh_tag(config.cluster_name, of_group->shards);
-    if (config.gossip.level < LEVEL_LIFETIMES) config.gossip.level = LEVEL_LIFETIMES; /* no release has a mesh at the first level */
+    if (config.gossip.level < LEVEL_SECOND) config.gossip.level = LEVEL_SECOND; /* no release has a mesh at the first level */
     config.gossip.founds = false;
     config.gossip.gone_ms = INT64_MAX;
     config.gossip.replaced_ms = config.gossip.retire.after_ms = 0;
@@ -389,7 +389,7 @@ static void unmake(struct node *node) {
     lanes_fini(&node->removals.lanes);
     pthread_mutex_destroy(&node->decided.lock);
     mem_free((void *)node->writes_seen);
-    salvage_free(node->salvage);
+    dropped_data_free(node->dropped_data);
     conflicts_free(node->conflicts);
     purges_fini(&node->purges);
     buf_fini(&node->missed_entries.list);
@@ -622,7 +622,7 @@ static void keep_own_writes(struct node *node, uint32_t shard) {
 static void finish_merge(struct node *node, uint32_t shard) {
     if (node->keeper) locked(node, shard);
     bool repairs = node->keeper && shard_wrote_since_mark(node->shards[shard]);
-    if (!repairs && !salvage_dropped_count(node->salvage)) return; /* a merge that drops increments writes in its last slice */
+    if (!repairs && !dropped_data_count(node->dropped_data)) return; /* a merge that drops increments writes in its last slice */
     gossip_dirty(node->gossip, shard);
     keep_own_writes(node, shard);
 }

@@ -80,7 +80,7 @@ struct node {
     struct node *mesh; /* has no keys, and gossips with the nodes of all groups; NULL: this node is in no group */
     struct tier *tier; /* values on the SSD; NULL: it has none */
     struct defrag *defrag; /* the server sets it; NULL: allocations stay where they are */
-    struct salvage *salvage;
+    struct dropped_data *dropped_data;
     struct conflicts *conflicts; /* the last concurrent writes that met */
     atomic_bool logs;              /* it has a write-ahead log */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */

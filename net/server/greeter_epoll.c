@@ -1,4 +1,4 @@
-/* Clients in a handshake (guests) are kept in order of arrival. Addresses are hashed with a random key, so that a client cannot choose one
+/* Clients in a handshake are kept in order of arrival. Addresses are hashed with a random key, so that a client cannot choose one
  * that collides with another's. */
 #define _GNU_SOURCE /* for accept4 */
 #include <errno.h>
@@ -19,7 +19,7 @@
 #define IDLE_MS 100
 #define NETWORK_BYTES 8 /* one machine has a whole /64 of IPv6 */
 
-struct guest {
+struct pending_client {
     struct link link;
     int64_t came_ms;
     unsigned origin;
@@ -36,7 +36,7 @@ struct greeter {
     void *arg;
     struct buf doors; /* array of struct door */
     size_t count;
-    struct guest *guests[GREETER_LINKS_MAX + 1];
+    struct pending_client *pending[GREETER_LINKS_MAX + 1];
     uint16_t from_origin[ORIGINS];
     uint8_t key[crypto_shorthash_KEYBYTES];
 };
@@ -55,31 +55,31 @@ static unsigned origin_of(const struct greeter *g, const struct sockaddr_storage
     return ((unsigned)hash[0] << 8 | hash[1]) % ORIGINS;
 }
 
-static void dismiss(struct greeter *g, struct guest *guest, bool is_admitted) {
+static void dismiss(struct greeter *g, struct pending_client *client, bool is_admitted) {
     size_t at = 0;
-    while (g->guests[at] != guest) at++;
-    for (g->count--; at < g->count; at++) g->guests[at] = g->guests[at + 1];
-    g->from_origin[guest->origin]--;
-    epoll_ctl(g->epoll, EPOLL_CTL_DEL, guest->link.fd, NULL);
+    while (g->pending[at] != client) at++;
+    for (g->count--; at < g->count; at++) g->pending[at] = g->pending[at + 1];
+    g->from_origin[client->origin]--;
+    epoll_ctl(g->epoll, EPOLL_CTL_DEL, client->link.fd, NULL);
     if (is_admitted)
-        g->admit(g->arg, &guest->link);
+        g->admit(g->arg, &client->link);
     else
-        guest->link.listener->kind->close(&guest->link, false);
-    mem_free(guest);
+        client->link.listener->kind->close(&client->link, false);
+    mem_free(client);
 }
 
-static bool watch(struct greeter *g, struct guest *guest, int operation) {
-    guest->waits_to_write = guest->link.wants_write;
-    struct epoll_event e = {.events = guest->waits_to_write ? EPOLLOUT : EPOLLIN, .data.ptr = guest};
-    return epoll_ctl(g->epoll, operation, guest->link.fd, &e) == 0;
+static bool watch(struct greeter *g, struct pending_client *client, int operation) {
+    client->waits_to_write = client->link.wants_write;
+    struct epoll_event e = {.events = client->waits_to_write ? EPOLLOUT : EPOLLIN, .data.ptr = client};
+    return epoll_ctl(g->epoll, operation, client->link.fd, &e) == 0;
 }
 
-static void step(struct greeter *g, struct guest *guest) {
-    enum handshake result = guest->link.listener->kind->handshake(&guest->link);
+static void step(struct greeter *g, struct pending_client *client) {
+    enum handshake result = client->link.listener->kind->handshake(&client->link);
     if (result != HANDSHAKE_WAITS)
-        dismiss(g, guest, result == HANDSHAKE_DONE);
-    else if (guest->link.wants_write != guest->waits_to_write && !watch(g, guest, EPOLL_CTL_MOD))
-        dismiss(g, guest, false);
+        dismiss(g, client, result == HANDSHAKE_DONE);
+    else if (client->link.wants_write != client->waits_to_write && !watch(g, client, EPOLL_CTL_MOD))
+        dismiss(g, client, false);
 }
 
 static void rest(struct greeter *g, bool rests) {
@@ -89,15 +89,15 @@ static void rest(struct greeter *g, bool rests) {
 }
 
 /* A client with unread input has not stalled. */
-static bool has_stalled(const struct greeter *g, const struct guest *guest) {
-    return g->now_ms - guest->came_ms >= STALLED_MS && poll(&(struct pollfd){.fd = guest->link.fd, .events = POLLIN}, 1, 0) == 0;
+static bool has_stalled(const struct greeter *g, const struct pending_client *client) {
+    return g->now_ms - client->came_ms >= STALLED_MS && poll(&(struct pollfd){.fd = client->link.fd, .events = POLLIN}, 1, 0) == 0;
 }
 
 /* Ends one handshake to make room for a new client. Returns false if none qualifies. */
 static bool make_room(struct greeter *g) {
-    struct guest *chosen = g->guests[0], *newest = g->guests[g->count - 1];
+    struct pending_client *chosen = g->pending[0], *newest = g->pending[g->count - 1];
     for (size_t i = 1; i < g->count; i++)
-        if (g->from_origin[g->guests[i]->origin] > g->from_origin[chosen->origin]) chosen = g->guests[i];
+        if (g->from_origin[g->pending[i]->origin] > g->from_origin[chosen->origin]) chosen = g->pending[i];
     if (g->from_origin[chosen->origin] <= g->from_origin[newest->origin] && !has_stalled(g, chosen)) return false;
     dismiss(g, chosen, false);
     return true;
@@ -116,11 +116,11 @@ static bool accept_one(struct greeter *g, const struct door *door) {
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) rest(g, true);
         return false;
     }
-    struct guest *guest = g->guests[g->count++] = mem_alloc(sizeof *guest);
-    *guest = (struct guest){.link = {.listener = door->listener, .fd = fd}, .came_ms = g->now_ms, .origin = origin_of(g, &peer)};
-    g->from_origin[guest->origin]++;
-    door->listener->kind->open(&guest->link, &peer);
-    if (!watch(g, guest, EPOLL_CTL_ADD)) dismiss(g, guest, false);
+    struct pending_client *client = g->pending[g->count++] = mem_alloc(sizeof *client);
+    *client = (struct pending_client){.link = {.listener = door->listener, .fd = fd}, .came_ms = g->now_ms, .origin = origin_of(g, &peer)};
+    g->from_origin[client->origin]++;
+    door->listener->kind->open(&client->link, &peer);
+    if (!watch(g, client, EPOLL_CTL_ADD)) dismiss(g, client, false);
     return true;
 }
 
@@ -139,7 +139,7 @@ int greeter_run(struct greeter *g, int64_t now_ms) {
     if (!g->rests_until_ms) accept_some(g);
     int count = epoll_pwait(g->epoll, events, STEPS, 0, NULL);
     for (int i = 0; i < count; i++) step(g, events[i].data.ptr);
-    while (g->count && now_ms - g->guests[0]->came_ms > g->patience_ms) dismiss(g, g->guests[0], false);
+    while (g->count && now_ms - g->pending[0]->came_ms > g->patience_ms) dismiss(g, g->pending[0], false);
     return g->rests_until_ms ? REST_MS : IDLE_MS;
 }
 
@@ -160,7 +160,7 @@ struct greeter *greeter_open(int64_t patience_ms, void (*admit)(void *arg, struc
 }
 
 void greeter_close(struct greeter *g) {
-    while (g->count) dismiss(g, g->guests[g->count - 1], false);
+    while (g->count) dismiss(g, g->pending[g->count - 1], false);
     if (g->epoll >= 0) close(g->epoll);
     if (g->doors_epoll >= 0) close(g->doors_epoll);
     if (g->both_epoll >= 0) close(g->both_epoll);

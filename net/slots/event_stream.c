@@ -29,7 +29,7 @@ struct event_stream {
 };
 
 static bool keeps_backlog(const struct host *h) {
-    return (events_chosen(h) | routing_event_classes(h)) & CURSOR_CLASSES && gossip_level(node_wide(h->node)) >= LEVEL_FAR_LINKS;
+    return (events_chosen(h) | routing_event_classes(h)) & CURSOR_CLASSES && gossip_level(node_wide(h->node)) >= LEVEL_FORWARD_REPORTS;
 }
 
 static uint64_t source_of(const struct node *node, uint32_t shard, uint32_t replica) {

@@ -21,7 +21,7 @@ struct publisher {
         struct buf posts;
     } first, later;
     int64_t since_us; /* when the first round began */
-    uint64_t refresh; /* the ticket of slot_map_refresh that the first round waits for; 0: none */
+    uint64_t refresh; /* the id of slot_map_refresh that the first round waits for; 0: none */
 };
 
 struct held_messages {
@@ -29,8 +29,8 @@ struct held_messages {
     struct post_filter filter;
     pthread_mutex_t lock, stepping;
     struct publisher *publishers;
-    struct buf reached; /* tickets, packed */
-    uint64_t tickets, bytes, counted;
+    struct buf reached; /* ids, packed */
+    uint64_t await_ids, bytes, counted;
 };
 
 static void count(struct held_messages *m, uint64_t bytes) {
@@ -100,9 +100,9 @@ static bool holds(void *arg, uint64_t node, const struct post *post) {
     return p != NULL;
 }
 
-void held_messages_note_reached(struct held_messages *m, uint64_t ticket) {
+void held_messages_note_reached(struct held_messages *m, uint64_t await_id) {
     pthread_mutex_lock(&m->lock);
-    pack_number(&m->reached, ticket);
+    pack_number(&m->reached, await_id);
     pthread_mutex_unlock(&m->lock);
     wake(m);
 }
@@ -118,7 +118,7 @@ static struct route *route_of(const struct held_messages *m, const struct group_
 
 static void ask(struct held_messages *m, struct route *route, struct group_token *t) {
     struct buf item = {0};
-    await_pack(&item, t->ticket = ++m->tickets, &t->token);
+    await_pack(&item, t->await_id = ++m->await_ids, &t->token);
     t->stream = route_tell(route, buf_bytes(&item));
     buf_fini(&item);
 }
@@ -131,7 +131,7 @@ static struct route_link link_of(const struct held_messages *m, const struct gro
 /* The node that took the writes need not be asked, except for hot copies and those of leaves. */
 static bool stream_shows(const struct route_link *link, const struct group_token *t, struct bytes reached) {
     for (struct unpacker u = {reached, false}; link->stream == t->stream && unpack_more(&u);)
-        if (unpack_number(&u) == t->ticket) return true;
+        if (unpack_number(&u) == t->await_id) return true;
     return link->node == t->token.of.node && !link->has_tracked && !copy_index_has_leaves(host_copy_index(link->host));
 }
 

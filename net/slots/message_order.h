@@ -22,7 +22,7 @@ struct group_token {
     struct group_id group;
     struct gossip_token token;
     int64_t noted_us;
-    uint64_t stream, ticket; /* identify the AWAIT that was sent for this token */
+    uint64_t stream, await_id; /* identify the AWAIT that was sent for this token */
 };
 /* The newest token of each process. A full table drops its oldest one. Starts as {0}. */
 struct group_tokens {
@@ -44,7 +44,7 @@ void sent_messages_end_command(struct sent_messages *m, const struct session *s)
 struct held_messages *held_messages_new(struct host *host); /* this and the next two functions need all locks released */
 void held_messages_free(struct held_messages *m);
 bool held_messages_step(struct held_messages *m); /* true: messages wait, so call it again soon */
-void held_messages_note_reached(struct held_messages *m, uint64_t ticket);
+void held_messages_note_reached(struct held_messages *m, uint64_t await_id);
 void held_messages_note_early(struct held_messages *m); /* messages are about to be delivered without their writes */
 
 #endif

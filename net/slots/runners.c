@@ -19,7 +19,7 @@ struct group_share {
     /* These four go with the replies in base.out. */
     bool has_written;
     struct buf reads; /* the keys that the replies track */
-    struct tickets tickets;
+    struct seqs seqs;
     struct relayed_writes *relayed;
     atomic_size_t batches; /* passed, and not finished yet */
     /* Only the owner uses the rest. */
@@ -117,7 +117,7 @@ static void share_free(struct group_runner *r, struct group_share *share) {
     share_fini(&share->base);
     share->base.whole->shares->at[r - r->all->at] = NULL;
     buf_fini(&share->reads);
-    buf_fini(&share->tickets.drawn);
+    buf_fini(&share->seqs.drawn);
     buf_fini(&share->changes);
     relayed_writes_free(share->relayed);
     mem_free(share);
@@ -183,9 +183,7 @@ static void note_reply(struct share *base, const struct session *s, struct bytes
     if (outcome.len) relayed_writes_note(&share->relayed, s);
 }
 
-static void draw_ticket(struct share *base) {
-    ordered_replies_draw(&base->whole->shares->replies, base, &((struct group_share *)base)->tickets);
-}
+static void draw_seq(struct share *base) { ordered_replies_draw(&base->whole->shares->replies, base, &((struct group_share *)base)->seqs); }
 
 /* The loop ends, since a client sends its next batch only after the replies were collected. */
 static void run_batches(struct runner *runner) {
@@ -239,11 +237,11 @@ bool runners_run(struct runners *all, unsigned i) {
 
 /* --------------------------------------------------------------- collecting */
 
-static uint64_t first_open_ticket(const struct runners *all, const struct group_shares *shares) {
+static uint64_t first_open_seq(const struct runners *all, const struct group_shares *shares) {
     uint64_t first = UINT64_MAX;
     for (unsigned i = 0; i < all->count; i++) {
-        uint64_t ticket = shares->at[i] ? atomic_load(&shares->at[i]->tickets.first) : 0;
-        if (ticket && ticket < first) first = ticket;
+        uint64_t seq = shares->at[i] ? atomic_load(&shares->at[i]->seqs.first) : 0;
+        if (seq && seq < first) first = seq;
     }
     return first;
 }
@@ -254,10 +252,10 @@ static void collect(const struct runners *all, struct group_share *share) {
     whole->has_failed |= share->has_failed;
     buf_put_bytes(&whole->stale, buf_bytes(&share->base.stale));
     if (share->changes.len && share->reads.len) repeat_changes(all, share, &share->base.out);
-    if (ordered->first || share->tickets.drawn.len) {
+    if (ordered->first || share->seqs.drawn.len) {
         ordered->have_reads |= share->reads.len > 0;
-        ordered_replies_add(ordered, &share->base, &share->tickets, &share->relayed);
-        ordered_replies_release(ordered, whole, first_open_ticket(all, whole->shares));
+        ordered_replies_add(ordered, &share->base, &share->seqs, &share->relayed);
+        ordered_replies_release(ordered, whole, first_open_seq(all, whole->shares));
     } else {
         relayed_writes_take(whole, &share->relayed);
         buf_put_bytes(&whole->out, buf_bytes(&share->base.out));
@@ -278,7 +276,7 @@ int64_t runners_collect(struct runners *all, unsigned i, void (*send)(void *arg,
     for (const struct fifo_link *link = r->node.shares.first; link;) {
         struct group_share *share = link->item;
         link = link->behind;
-        bool has_news = share->base.out.len || share->tickets.drawn.len || share->has_failed || share->has_ended;
+        bool has_news = share->base.out.len || share->seqs.drawn.len || share->has_failed || share->has_ended;
         if (has_news) collect(all, share);
         end_tracking(share);
         if (has_news) send(arg, share->base.whole, share->has_written);
@@ -297,7 +295,7 @@ struct runners *runners_new(struct host *host, const struct thread_port *threads
     all->count = count;
     for (struct group_runner *r = all->at; r < all->at + count; r++) {
         r->all = all;
-        r->node = (struct node_runner){{*threads++, .catch_up = run_batches}, .note_reply = note_reply, .note_message = draw_ticket};
+        r->node = (struct node_runner){{*threads++, .catch_up = run_batches}, .note_reply = note_reply, .note_message = draw_seq};
         runner_init_worker(&r->node.base, host);
         lock_init(&r->lock, LOCK_RUNNERS);
     }

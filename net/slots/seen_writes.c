@@ -32,9 +32,9 @@ void seen_writes_put(const struct route_link *link, struct buf *out) {
     struct seen_writes *w = host_group(link->host)->seen_writes;
     const struct group_id *group = &host_slot_map(link->host)->names[link->number];
     if (link->number == GROUP_OWN) return;
-    if (link->last_token.of.node) await_pack(out, link->has_left ? TICKET_REQUIRED : TICKET_IF_REACHABLE, &link->last_token);
+    if (link->last_token.of.node) await_pack(out, link->has_left ? AWAIT_REQUIRED : AWAIT_IF_REACHABLE, &link->last_token);
     pthread_mutex_lock(&w->lock);
     for (size_t i = 0; i < w->tokens.count; i++)
-        if (group_is(&w->tokens.at[i].group, group)) await_pack(out, TICKET_IF_REACHABLE, &w->tokens.at[i].token);
+        if (group_is(&w->tokens.at[i].group, group)) await_pack(out, AWAIT_IF_REACHABLE, &w->tokens.at[i].token);
     pthread_mutex_unlock(&w->lock);
 }

@@ -10,9 +10,9 @@
 
 #include "net/slots/message_order.h"
 
-/* The tickets of these AWAIT items. REQUIRED: the route can go back to the token's node, so a node that is partitioned from it must
+/* The ids of these AWAIT items. REQUIRED: the route can go back to the token's node, so a node that is partitioned from it must
  * not take the stream. */
-enum { TICKET_IF_REACHABLE, TICKET_REQUIRED };
+enum { AWAIT_IF_REACHABLE, AWAIT_REQUIRED };
 
 struct seen_writes *seen_writes_new(void);
 void seen_writes_free(struct seen_writes *w);

@@ -78,7 +78,7 @@ static void tell_change(struct downstream *peer, const struct bytes *key) {
 static void on_invalidation(void *downstream, struct bytes message) {
     struct downstream *peer = downstream;
     if (message.len == sizeof(uint64_t)) {
-        if (gossip_level(node_wide(peer->listener->host->node)) >= LEVEL_FAR_LINKS)
+        if (gossip_level(node_wide(peer->listener->host->node)) >= LEVEL_FORWARD_REPORTS)
             memcpy(&served(peer)->writer, message.data, message.len);
         return;
     }
@@ -123,13 +123,13 @@ static void follow_wants(struct downstreams *peers) {
 #define AWAITS_MAX 4096U /* further AWAITs get no answer, and time out */
 
 struct await {
-    uint64_t ticket;
+    uint64_t await_id;
     struct gossip_token token;
     int64_t since_us;
 };
 
 static void take_await(const struct node *node, struct downstream *peer, struct unpacker *u) {
-    struct await a = {.ticket = unpack_number(u), .since_us = node_now(node).mono_us};
+    struct await a = {.await_id = unpack_number(u), .since_us = node_now(node).mono_us};
     a.token = token_unpack(u);
     if (!u->bad && served(peer)->awaits.len < AWAITS_MAX * sizeof a) buf_put(&served(peer)->awaits, &a, sizeof a);
 }
@@ -144,7 +144,7 @@ static void answer_awaits(struct serving *g, struct downstream *peer, int64_t no
         bool is_late = now_us >= all[i].since_us + message_patience_us(node);
         if (is_reached || (is_late && !gossip_may_reach(node->gossip, &all[i].token))) {
             pack_number(&peer->out, is_reached ? ITEM_REACHED : ITEM_UNREACHABLE);
-            pack_number(&peer->out, all[i].ticket);
+            pack_number(&peer->out, all[i].await_id);
         } else if (now_us < all[i].since_us + POST_WAIT_US_MAX) {
             all[kept++] = all[i];
         }
@@ -153,7 +153,7 @@ static void answer_awaits(struct serving *g, struct downstream *peer, int64_t no
 }
 
 static void tell_token(struct serving *g, struct downstream *peer) {
-    if (!served(peer)->has_written || gossip_level(mesh_of(g)) < LEVEL_FAR_LINKS) return;
+    if (!served(peer)->has_written || gossip_level(mesh_of(g)) < LEVEL_FORWARD_REPORTS) return;
     struct gossip_token token = sent_messages_own_token(host_group(g->host)->sent_messages);
     pack_number(&peer->stale, ITEM_WROTE);
     token_pack(&peer->stale, &token);
@@ -171,7 +171,7 @@ static bool is_behind(struct serving *g, struct downstream *peer) {
     bool lacks = false;
     for (size_t i = 0; i < served(peer)->awaits.len / sizeof *all; i++)
         if (!gossip_reaches(gossip, &all[i].token, INT64_MAX))
-            lacks = lacks || all[i].ticket == TICKET_REQUIRED || gossip_may_reach(gossip, &all[i].token);
+            lacks = lacks || all[i].await_id == AWAIT_REQUIRED || gossip_may_reach(gossip, &all[i].token);
     return lacks;
 }
 

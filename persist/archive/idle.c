@@ -95,7 +95,7 @@ void idle_step(struct archive *a) {
     count_segments(a);
     if (i->mark == MARK_CREATING && creation_over(a, &i->creation)) i->mark = MARK_STORED;
     if (i->mark == MARK_DELETING && fetch_over(a, &i->creation.fetch)) i->mark = MARK_NONE;
-    if (i->mark == MARK_CREATING || i->mark == MARK_DELETING || atomic_load(&a->level) < LEVEL_FAR_LINKS) return;
+    if (i->mark == MARK_CREATING || i->mark == MARK_DELETING || atomic_load(&a->level) < LEVEL_IDLE_MARKS) return;
     bool pauses = a->now.mono_us - i->segment_us >= PAUSE_US;
     if (!a->config.idle_us || atomic_load(&a->flushing) || (!pauses && i->steady >= STEADY_SEGMENTS)) {
         if (i->mark != MARK_NONE) change_mark(a, false);

@@ -89,7 +89,7 @@ static void explain(struct trial *t, uint32_t index) {
 static bool migrates_steadily(struct trial *t, uint64_t *weight) {
     const struct server *s = server_up(t, 0);
     uint64_t before = *weight;
-    if (s && s->migrator && gossip_level(node_wide(s->host.node)) < LEVEL_FAR_LINKS) *weight = map_weight(&host_group(&s->host)->map);
+    if (s && s->migrator && gossip_level(node_wide(s->host.node)) < LEVEL_SAFE_MIGRATION) *weight = map_weight(&host_group(&s->host)->map);
     return *weight > before;
 }
 

@@ -8,7 +8,7 @@
 #include "net/slots/group.h"
 
 #define HAND_OVER_US (2 * SECOND_US)
-#define PARTING_US 200000
+#define LEAVING_US 200000
 
 static void tell(struct trial *t, uint32_t index, const char *words) {
     server_send(t, index, NULL);
@@ -81,7 +81,7 @@ static void stop(struct trial *t, uint32_t index) {
     if (!s || world_stands_still(t->world, index)) return;
     s->stop_us = trial_now(t) + HAND_OVER_US;
     if (!world_enter(t->world, index, hand_over, s)) return;
-    do trial_run(t, PARTING_US);
+    do trial_run(t, LEAVING_US);
     while (s->stop_us && trial_now(t) < s->stop_us && server_up(t, index) && s->serving && !serving_is_drained(s->serving));
     if (!s->stop_us || !server_up(t, index)) return;
     if (!t->swarm->disks) world_gives_up(t->world, index);
@@ -93,7 +93,7 @@ static void take_out(struct trial *t, uint32_t index) {
     if (!server_up(t, index) || world_stands_still(t->world, index)) return;
     world_gives_up(t->world, index);
     tell(t, index, "ANNEAL LEAVE");
-    trial_run(t, trial_draw(t, PARTING_US));
+    trial_run(t, trial_draw(t, LEAVING_US));
     world_stop(t->world, index, 1000 + trial_draw(t, 5 * SECOND_US));
 }
 

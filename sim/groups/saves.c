@@ -72,7 +72,7 @@ static const struct group_id *owner_of(struct trial *t, const char *prefix, unsi
 }
 
 static void rename_sessions(struct trial *t, bool may_cross, bool has_crossed[SESSIONS]) {
-    bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_FAR_LINKS;
+    bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_CROSS_GROUP;
     for (unsigned n = 0; n < SESSIONS; n++) {
         if (!may_cross) trial_run(t, SECOND_US / 200); /* lets a checkpoint go on */
         bool stays = group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n));

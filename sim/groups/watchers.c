@@ -143,7 +143,7 @@ static void judge_copies(struct trial *t, uint32_t home, uint32_t writer) {
 
 static bool has_level(const struct trial *t) {
     for (uint32_t i = 0; i < t->nodes; i++)
-        if (gossip_level(node_wide(t->servers[i].host.node)) < LEVEL_FAR_LINKS) return false;
+        if (gossip_level(node_wide(t->servers[i].host.node)) < LEVEL_FORWARD_REPORTS) return false;
     return true;
 }
 

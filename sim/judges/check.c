@@ -513,7 +513,7 @@ static void check_listings(struct run *r) {
     world_run(r->world, world_now_us(r->world) + 5 * r->swarm.heartbeat_ms * 1000);
     while (whole < nodes && evicted_on(r, whole)) whole++;
     while (small < nodes && !evicted_on(r, small)) small++;
-    if (whole < nodes && small < nodes && all_agree(r) && gossip_level(world_node(r->world, small)->gossip) >= LEVEL_FAR_LINKS)
+    if (whole < nodes && small < nodes && all_agree(r) && gossip_level(world_node(r->world, small)->gossip) >= LEVEL_SAFE_EVICTION)
         check_listing(r, small, whole);
 }
 
@@ -531,7 +531,7 @@ static void pass_steps_back(struct run *r) {
 
 void check_settled(struct run *r) {
     uint32_t nodes = world_node_count(r->world);
-    editions_finish(r);
+    large_renames_finish(r);
     r->checking = true;
     world_heal(r->world);
     if (r->swarm.rooms && !r->swarm.voters) check_listings(r);

@@ -441,7 +441,7 @@ static void expire(void *arg) {
     struct client *c = &q->r->clients[q->index]; /* before its first command there is no worker */
     while (node_reclaim(world_node(q->r->world, q->index), q->r->seed % 2) && rng_percent(world_rng(q->r->world), 95)) continue;
     q->r->counts.expired += c->session ? worker_expire(&c->worker) : node_expire(world_node(q->r->world, q->index), 0, 1);
-    if (q->r->is_over && q->r->swarm.editions) { /* until then, editions.c does this part of the tick */
+    if (q->r->is_over && q->r->swarm.editions) { /* until then, large_renames.c does this part of the tick */
         client_up(q->r, q->index);
         redo_tick(&c->host);
     }

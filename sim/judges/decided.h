@@ -3,8 +3,8 @@
  *   voters.c      runs the shipped voters on the nodes
  *   callers.c     clients that use decided keys on all nodes at once
  *   entities.c    their commands, and the history of each key
- *   sundries.c    clients that send commands of all types
- *   reseating.c   an operator who changes the voters, and replaces those that have lost their disks
+ *   other_commands.c    clients that send commands of all types
+ *   voter_changes.c   an operator who changes the voters, and replaces those that have lost their disks
  *   verdicts.c    the checks after the faults */
 #ifndef ANNEAL_SIM_DECIDED_H
 #define ANNEAL_SIM_DECIDED_H
@@ -85,8 +85,8 @@ int64_t decided_timeout_ms(const struct run *r);
 bool voters_send(struct run *r, uint32_t index, void (*put)(struct connection *c, void *arg), void *arg);
 void voters_hang_up(struct run *r, uint32_t index);
 
-/* callers.c and sundries.c. The steps run inside the node's code, and return when to call again. */
-int64_t sundries_step(struct run *r, uint32_t index);
+/* callers.c and other_commands.c. The steps run inside the node's code, and return when to call again. */
+int64_t other_commands_step(struct run *r, uint32_t index);
 int64_t callers_step(struct run *r, uint32_t index);
 bool callers_are_idle(const struct run *r);
 
@@ -101,11 +101,11 @@ bool order_watches(const struct order *order);
 bool order_hears(struct run *r, struct order *order, struct connection *c);
 void entities_check(struct run *r); /* all histories are linearizable */
 
-/* reseating.c */
-void reseating_acts(struct run *r);
+/* voter_changes.c */
+void voter_changes_acts(struct run *r);
 /* True if the voters can do without the node's disk. The caller then throws it away. */
-bool reseating_allows_loss(struct run *r, uint32_t index);
-void reseating_explain(struct run *r); /* prints the announcements */
+bool voter_changes_allows_loss(struct run *r, uint32_t index);
+void voter_changes_explain(struct run *r); /* prints the announcements */
 uint32_t node_of_member(const struct raft_member *member);
 
 /* verdicts.c. These do nothing in runs without voters. */

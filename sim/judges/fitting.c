@@ -1,12 +1,12 @@
 /* Checks what an operator is promised about copies, nodes that do not fit, and nodes that are replaced.
  *
- * - No guest (sim/world/guests.c) ever keeps a node from serving, and a guest that does not fit gets no data.
- * - A guest in a sound network is refused, for the right reason, and no node starts over because of it.
+ * - No stray (sim/world/strays.c) ever keeps a node from serving, and a stray that does not fit gets no data.
+ * - A stray in a sound network is refused, for the right reason, and no node starts over because of it.
  * - A node that is only cut off or slow is not declared gone before gone_ms.
  * - A node without a disk that is killed and replaced is soon no member any more. */
 #include "sim/judges/fitting.h"
 
-#define GUEST_US INT64_C(40000000)
+#define STRAY_US INT64_C(40000000)
 #define LOADED_US INT64_C(5000000) /* a node that has loaded dials its peers by then */
 #define LISTED_MAX 2001
 
@@ -24,29 +24,30 @@ static bool is_wrongly_out_of_reach(const struct run *r, const struct node *node
 }
 
 void fitting_look(struct run *r) {
-    const struct node *guest = world_guest(r->world);
+    const struct node *stray = world_stray(r->world);
     bool is_copy = false;
     for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.copies || r->swarm.misfits); i++) {
         const struct node *node = world_node(r->world, i);
         if (node && (node->refused || is_wrongly_out_of_reach(r, node)))
             run_fail(r, i, "serves no clients: it %s", unfit_text(gossip_unfit(node->gossip))->text);
-        is_copy = is_copy || (guest && self_of(guest).node == world_node_id(r->world, i));
+        is_copy = is_copy || (stray && self_of(stray).node == world_node_id(r->world, i));
     }
-    if (guest && !is_copy && node_write_count(guest)) run_fail(r, 0, "a node that does not fit has got data");
+    if (stray && !is_copy && node_write_count(stray)) run_fail(r, 0, "a node that does not fit has got data");
 }
 
-static void check_guest(struct run *r, enum unfit fault) {
+static void check_stray(struct run *r, enum unfit fault) {
     uint32_t contact = any_node(r), original = any_node(r);
-    while (!world_guest_comes(r->world, fault, contact, original) && !r->failed) wait_us(r, GUEST_US);
+    while (!world_stray_comes(r->world, fault, contact, original) && !r->failed) wait_us(r, STRAY_US);
     struct replica_id before = self_of(world_node(r->world, original));
-    wait_us(r, GUEST_US);
+    wait_us(r, STRAY_US);
     if (r->failed) return;
-    const struct node *guest = world_guest(r->world);
-    if (!guest->refused || gossip_unfit(guest->gossip) != fault)
-        run_fail(r, contact, "has a guest that %s, and that says that it %s", unfit_text(fault)->text,
-                 unfit_text(gossip_unfit(guest->gossip))->text);
-    if (replica_id_compare(before, self_of(world_node(r->world, original)))) run_fail(r, original, "has started over because of a guest");
-    world_guest_goes(r->world);
+    const struct node *stray = world_stray(r->world);
+    if (!stray->refused || gossip_unfit(stray->gossip) != fault)
+        run_fail(r, contact, "has a stray process that %s, and that says that it %s", unfit_text(fault)->text,
+                 unfit_text(gossip_unfit(stray->gossip))->text);
+    if (replica_id_compare(before, self_of(world_node(r->world, original))))
+        run_fail(r, original, "has started over because of a stray process");
+    world_stray_goes(r->world);
 }
 
 static bool waits_for(struct run *r, uint32_t index, uint64_t node) {
@@ -94,7 +95,7 @@ void fitting_check(struct run *r) {
         if (world_times_given_up(r->world, i) && !excuse(EXCUSE_GONE_FOR_MEMORY, s->revokes && (s->budget || s->caps || s->rooms)) &&
             !excuse(EXCUSE_GONE_FOR_NEWCOMER, (starts_late || !remembers) && (s->upgrade || s->level || s->founds)))
             run_fail(r, i, "was declared gone, and no new node had taken its place");
-    if (s->misfits && !r->failed) check_guest(r, faults[rng_below(world_rng(r->world), 3)]);
-    if (s->copies && !r->failed) check_guest(r, UNFIT_NODE_ID);
+    if (s->misfits && !r->failed) check_stray(r, faults[rng_below(world_rng(r->world), 3)]);
+    if (s->copies && !r->failed) check_stray(r, UNFIT_NODE_ID);
     if (s->replaced_ms && s->pods && s->nodes > 1 && !s->voters && !r->failed) check_replacing(r);
 }

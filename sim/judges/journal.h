@@ -26,7 +26,7 @@ void journal_open(struct world *w, journal_listener *listener, void *arg);
 void journal_close(void);
 enum cause journal_set_cause(enum cause cause); /* of the next mutations; returns the one until now */
 
-/* NULL for a shard of a guest, of a mesh, or of decided keys. */
+/* NULL for a shard of a stray, of a mesh, or of decided keys. */
 const struct node *journal_owner_of(const struct shard *shard, uint32_t *index);
 uint64_t journal_key(const struct node *node, unsigned database, const char *name);
 uint32_t journal_count(void);

@@ -24,7 +24,7 @@ void __wrap_resets_join(struct shard *shard, const struct vclock *theirs) {
 }
 
 const struct vclock *__wrap_resets_to_tell(const struct shard *shard, uint64_t after) {
-    untold |= shard_level(shard) < LEVEL_FAR_LINKS && replication_of(shard)->resets.last.count;
+    untold |= shard_level(shard) < LEVEL_COUNTER_RESETS && replication_of(shard)->resets.last.count;
     return __real_resets_to_tell(shard, after);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */

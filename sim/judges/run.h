@@ -9,7 +9,7 @@
 #include "sim/judges/apps.h"
 #include "sim/judges/journal.h"
 #include "sim/judges/model.h"
-#include "sim/judges/editions.h"
+#include "sim/judges/large_renames.h"
 #include "sim/judges/users.h"
 #include "sim/world/world.h"
 
@@ -69,8 +69,8 @@
     X(stayed_away, "revoked keys that were absent")                                                    \
     X(purged_unseen, "values that a node purged without showing them")                                 \
     X(slices, "later slices of commands on large collections")                                         \
-    X(editions_whole, "renamed collections that a reader got whole")                                   \
-    X(editions_awaited, "readers that had to wait for a collection that was being renamed")            \
+    X(large_renames_whole, "renamed collections that a reader got whole")                                   \
+    X(large_renames_awaited, "readers that had to wait for a collection that was being renamed")            \
     X(user_changes, "changes of users")                                                                \
     X(rights_refused, "rights that were taken from users, and that all nodes refused")                 \
     X(stops_beside_store, "times that all nodes stopped beside a slow store, and lost nothing")       \
@@ -82,7 +82,7 @@
     X(decided_done, "operations on decided keys that were answered")                                   \
     X(decided_refused, "operations on decided keys that got TRYAGAIN")                                 \
     X(decided_closed, "connections that were closed, since an outcome was unknown")                    \
-    X(decided_sundries, "commands of all types on decided keys")                                       \
+    X(decided_other_commands, "commands of all types on decided keys")                                       \
     X(histories, "histories of decided keys that were checked")                                        \
     X(elections, "voters that began to lead")                                                          \
     X(snapshots_made, "snapshots that voters made")                                                    \
@@ -279,7 +279,7 @@ struct run {
     struct jobs jobs;
     struct tags tags;
     struct user_story users;
-    uint32_t edition_names; /* that publishers have taken */
+    uint32_t large_rename_names; /* that publishers have taken */
     struct full full;
     struct watched_key watched_keys[WORLD_NODES_MAX][WATCHED_KEYS];
     struct traveller traveller;

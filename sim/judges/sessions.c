@@ -86,7 +86,7 @@ void session_judge_survivors(const struct visit *v, uint64_t wanted, uint64_t sh
 
 bool session_seems_expired(const struct visit *v) {
     return v->until_ms == ABSENT && v->here & 1 && latest_of(v->story, v->here) < v->now_ms &&
-           gossip_level(v->node->gossip) >= LEVEL_FAR_LINKS;
+           gossip_level(v->node->gossip) >= LEVEL_REVIVAL;
 }
 
 void session_judge(const struct visit *v) {

@@ -3,24 +3,24 @@
  * The promise: if it reports that no write is unconfirmed, other nodes have applied all that it has written. */
 #include "sim/judges/stopping.h"
 
-#include "gossip/services/parting.h"
+#include "gossip/services/before_stop.h"
 
 #define TIMEOUT_US 10000000
 #define LOOK_US 50000
 
 struct look {
     struct node *node;
-    struct parting_news news;
+    struct before_stop_news news;
     bool has_peer;
 };
 
-/* The parting is made anew each time, since the node may crash between two looks. */
+/* The before_stop is made anew each time, since the node may crash between two looks. */
 static void look(void *arg) {
     struct look *l = arg;
     struct member_info members[2];
-    struct parting *parting = parting_new(l->node->gossip);
-    l->news = parting_look(parting);
-    parting_free(parting);
+    struct before_stop *before_stop = before_stop_new(l->node->gossip);
+    l->news = before_stop_look(before_stop);
+    before_stop_free(before_stop);
     l->has_peer = gossip_members(l->node->gossip, members, 2) > 1 && members[1].status == MEMBER_UP;
     gossip_request_acks(l->node->gossip);
 }

@@ -20,7 +20,7 @@ enum right { EXISTS, LOGIN, PASSWORD_1, PASSWORD_2, GET, SET, PUBLISH, KEYS_A, K
 #define COMMANDS (BIT(GET) | BIT(SET) | BIT(PUBLISH))
 #define KEYS (BIT(KEYS_A) | BIT(KEYS_B))
 #define LIMIT "max-connections"
-#define GUEST_ID 100U
+#define CLIENT_ID 100U
 
 static const char *const right_names[RIGHTS] = {"being there", "logging in", "the password one", "the password two", "GET",     "SET",
                                                 "PUBLISH",     "keys a:*",   "keys b:*",         "channels",         "no limit"};
@@ -79,7 +79,7 @@ static bool logs_in(struct run *r, uint32_t index, struct connection *c, const c
     char line[64];
     snprintf(line, sizeof line, "AUTH %s %s\r\n", name, password);
     struct bytes left = bytes_str(line);
-    c->session = session_new(&r->clients[index].worker, GUEST_ID, "sim:9", "sim:2", true, &c->reply);
+    c->session = session_new(&r->clients[index].worker, CLIENT_ID, "sim:9", "sim:2", true, &c->reply);
     c->resp = resp_client_new(c->session);
     resp_client_data(c->resp, &left, &c->reply);
     return c->reply.len && c->reply.data[0] == '+';
@@ -228,7 +228,7 @@ static void give_all(struct run *r, uint32_t index, const char *name) {
 }
 
 static bool note_end(void *connection, uint64_t id) {
-    ((struct connection *)connection)->was_ended |= id == GUEST_ID;
+    ((struct connection *)connection)->was_ended |= id == CLIENT_ID;
     return true;
 }
 

@@ -84,7 +84,7 @@ void verdicts_calm(struct run *r) {
     limits_end(r); /* a full node refuses transactions, also those that only read */
     world_isolate(r->world, away);
     check_serves(r, (away + 1) % world_node_count(r->world), "while only one voter is away");
-    if (r->failed) reseating_explain(r);
+    if (r->failed) voter_changes_explain(r);
     r->counts.majorities++;
 }
 
@@ -111,10 +111,10 @@ void verdicts_settled(struct run *r) {
     struct decided *d = r->decided;
     if (!d || r->failed) return;
     d->admin.is_whole = false;
-    for (int64_t end_us = deadline_us(r); !(d->admin.is_whole && callers_are_idle(r)) && verdicts_wait(r, end_us);) reseating_acts(r);
+    for (int64_t end_us = deadline_us(r); !(d->admin.is_whole && callers_are_idle(r)) && verdicts_wait(r, end_us);) voter_changes_acts(r);
     if (!callers_are_idle(r)) run_fail(r, 0, "a client of decided keys still waits, although all is well");
     if (!d->admin.is_whole) run_fail(r, 0, "the voters have no leader, or one of them gets no seat, although all is well");
-    if (r->failed) reseating_explain(r);
+    if (r->failed) voter_changes_explain(r);
     await_first_rule(r);
     check_all_serve(r, "after the faults");
     check_voters_agree(r);

@@ -94,7 +94,7 @@ static void set_maxmemory(struct run *r, uint32_t index, const char *bytes) {
 static void check_full_leader(struct run *r) {
     size_t leader = find_leader(r);
     uint32_t full = voter_at(r, leader), other = voter_at(r, leader + 1);
-    if (gossip_level(world_node(r->world, full)->gossip) < LEVEL_FAR_LINKS) return;
+    if (gossip_level(world_node(r->world, full)->gossip) < LEVEL_VOTER_REPORTS) return;
     set_maxmemory(r, full, "1");
     int64_t end_us = after(r, PATIENCE_US);
     for (size_t is = leader; (is == leader || is == voter_count(r)) && !r->failed; is = find_leader(r)) {
@@ -160,5 +160,5 @@ void voter_operation_check(struct run *r) {
     for (size_t i = 0; i < voter_count(r); i++) check_reads(r, voter_at(r, i), "although all is well");
     if (!r->failed) checks[rng_below(&r->decided->rng, sizeof checks / sizeof *checks)](r);
     for (uint32_t i = 0; i < world_node_count(r->world); i++) check_reads(r, i, "although all is well again");
-    if (r->failed) reseating_explain(r);
+    if (r->failed) voter_changes_explain(r);
 }

@@ -91,8 +91,8 @@ static int64_t serve_clients(struct run *r, uint32_t index) {
     while (worker_next_ready(worker)) continue; /* all are tried anyway */
     connection_serve(&n->own);
     int64_t next_us = callers_step(r, index);
-    int64_t sundries_us = sundries_step(r, index);
-    if (sundries_us < next_us) next_us = sundries_us;
+    int64_t other_commands_us = other_commands_step(r, index);
+    if (other_commands_us < next_us) next_us = other_commands_us;
     worker_commit(worker);
     worker_flush(worker);
     return next_us < n->tick_us ? next_us : n->tick_us;

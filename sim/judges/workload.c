@@ -389,7 +389,7 @@ static void forget(struct run *r) {
     struct bytes reply = client_ask(r, index, is_final ? 4 : 3, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
     if (reply.data[0] != '+') return;
     r->counts.forgotten++;
-    if (gossip_level(world_node(r->world, index)->gossip) < LEVEL_FAR_LINKS) world_gives_up(r->world, (uint32_t)strtoul(id, NULL, 16) - 1);
+    if (gossip_level(world_node(r->world, index)->gossip) < LEVEL_GRACE) world_gives_up(r->world, (uint32_t)strtoul(id, NULL, 16) - 1);
 }
 
 static void operator_acts(struct run *r) {
@@ -419,7 +419,7 @@ void client_acts(struct run *r) {
     if (s->users) users_tick(r, index);
     if (!world_node(r->world, index)) return;
     if (s->users && rng_percent(rng, (unsigned)s->users)) users_act(r, index);
-    else if (s->editions && rng_percent(rng, (unsigned)s->editions)) editions_act(r, index);
+    else if (s->editions && rng_percent(rng, (unsigned)s->editions)) large_renames_act(r, index);
     else if (s->pages && rng_percent(rng, (unsigned)s->pages)) full_acts(r, index);
     else if (s->apps && rng_percent(rng, (unsigned)s->apps)) apps_act(r, index);
     else if (s->patches && rng_percent(rng, (unsigned)s->patches)) long_strings_act(r, index);

@@ -77,7 +77,7 @@ static void check_inline_term(struct recount *r, const struct handle *handle) {
 
 static void count_end(struct recount *r, const struct handle *handle) {
     struct field_life life = field_life(r->shard, handle->key, field_name(handle->field));
-    must(r, key_agenda(handle->key)->bound_ms <= life.end_ms, "a field ends before the bound of its agenda");
+    must(r, key_ttl_index(handle->key)->bound_ms <= life.end_ms, "a field ends before the bound of its TTL index");
     r->timed_fields += life_is_timed(&life);
     r->ends += life_is_timed(&life) ? life.field_hash ^ (uint64_t)life.end_ms : 0;
 }
@@ -103,7 +103,7 @@ static void check_element(struct shard *shard, struct handle *handle, void *arg)
     }
     check_increments(r, handle);
     check_age(r, handle);
-    if (kind_of(handle->field_hash) == KIND_FIELD && key_agenda(handle->key)) count_end(r, handle);
+    if (kind_of(handle->field_hash) == KIND_FIELD && key_ttl_index(handle->key)) count_end(r, handle);
     if (handle_is_inline(handle)) check_inline_term(r, handle);
     else if (handle->field && is_in_run(handle->field)) r->facts->in_runs++;
     else if (handle->field && handle->loose) {
@@ -167,24 +167,24 @@ static bool uncount_end(const struct field *field, int64_t end_ms, void *arg) {
     return true;
 }
 
-static void check_agenda(struct recount *r, const struct key *key) {
-    const struct agenda agenda = *key_agenda(key);
-    int64_t next_ms = agenda_first_after(key, agenda.told_ms);
-    agenda_each_after(key, INT64_MIN, uncount_end, r);
-    *key_agenda(key) = agenda; /* a check must not tighten the bound */
-    must(r, r->timed_fields == agenda.timed && !r->ends, "the agenda of a hash");
-    must(r, (agenda.next_ms ? agenda.next_ms : EXPIRY_NEVER) <= next_ms, "a field ends before its hash is scheduled");
+static void check_ttl_index(struct recount *r, const struct key *key) {
+    const struct ttl_index ttl_index = *key_ttl_index(key);
+    int64_t next_ms = ttl_index_first_after(key, ttl_index.told_ms);
+    ttl_index_each_after(key, INT64_MIN, uncount_end, r);
+    *key_ttl_index(key) = ttl_index; /* a check must not tighten the bound */
+    must(r, r->timed_fields == ttl_index.timed && !r->ends, "the TTL index of a hash");
+    must(r, (ttl_index.next_ms ? ttl_index.next_ms : EXPIRY_NEVER) <= next_ms, "a field ends before its hash is scheduled");
     if (is_small(key)) {
-        add_piece(r, sizeof agenda);
-        must(r, r->inline_terms, "a small hash has an agenda and no terms");
+        add_piece(r, sizeof ttl_index);
+        must(r, r->inline_terms, "a small hash has a TTL index and no field TTLs");
     } else {
-        must(r, pairs_count(&key_loose_agenda(key)->ends) == agenda.timed, "the ends in an agenda");
-        must(r, pairs_count(&key_loose_agenda(key)->index) == r->inline_terms, "the index of inline terms");
+        must(r, pairs_count(&key_loose_ttl_index(key)->ends) == ttl_index.timed, "the ends in a TTL index");
+        must(r, pairs_count(&key_loose_ttl_index(key)->index) == r->inline_terms, "the index of inline terms");
     }
 }
 
 static uint64_t check_part(struct recount *r, const struct part *part) {
-    uint64_t live = part->kind == KIND_TERM ? r->inline_terms : 0, timed = part->kind == KIND_TERM ? r->inline_timed : 0;
+    uint64_t live = part->kind == KIND_FIELD_TTL ? r->inline_terms : 0, timed = part->kind == KIND_FIELD_TTL ? r->inline_timed : 0;
     struct view view;
     struct part_walk walk = {.part = part};
     for (struct field *field; (field = part_next(&walk));) {
@@ -204,7 +204,7 @@ static void check_key(struct recount *r, struct key *key) {
     struct shard *shard = r->shard;
     r->parts_live = r->inline_terms = r->inline_timed = r->timed_fields = r->ends = 0;
     key_each(shard, key, check_element, r);
-    if (key_agenda(key)) check_agenda(r, key);
+    if (key_ttl_index(key)) check_ttl_index(r, key);
     r->live += key_live(key);
     r->timed += lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
     struct type_ages ages = *shard->type_ages; /* they are being checked, so they must not change */
@@ -282,17 +282,17 @@ static void check_base(struct recount *r, const struct base *base) {
     must(r, r->timed - timed == base->timed, "the count of keys that expire in a database");
 }
 
-static void add_buried(struct recount *r, const struct field *field) {
+static void add_unfreed(struct recount *r, const struct field *field) {
     add_piece(r, form_of(field) == FORM_LOOSE ? sizeof *field + field->name_len : packed_size(field));
     if (form_of(field) != FORM_LOOSE) return;
     add_piece(r, field->element.sibling_count * sizeof *field->element.siblings);
     for (uint32_t i = 0; i < field->element.sibling_count; i++) add_piece(r, field->element.siblings[i].len);
 }
 
-static void count_graves(struct recount *r) {
-    for (const struct part *part = r->shard->graves.first; part; part = part->next) {
-        size_t at = part == r->shard->graves.first ? r->shard->graves.at : 0;
-        for (const struct field *field; (field = table_next(&part->elements, &at));) add_buried(r, field);
+static void count_unfreed(struct recount *r) {
+    for (const struct part *part = r->shard->lazy_free.first; part; part = part->next) {
+        size_t at = part == r->shard->lazy_free.first ? r->shard->lazy_free.at : 0;
+        for (const struct field *field; (field = table_next(&part->elements, &at));) add_unfreed(r, field);
         for (uint64_t rank = 0; kind_has_runs(part->kind) && rank < part->order->count;) {
             struct ranked_run one = ranked_run_at(part->order, rank);
             if (form_of(one.item) == FORM_RUN) add_piece(r, ((const struct run *)one.item)->bytes);
@@ -311,7 +311,7 @@ const char *keys_recount(struct shard *shard, struct shard_facts *facts) {
     add_table(&r, &shard->keys);
     for (const struct base *base = shard->bases; base; base = base->next) check_base(&r, base);
     count_ghosts(&r);
-    count_graves(&r);
+    count_unfreed(&r);
     must(&r, memcmp(r.cells, shard_cells(shard), sizeof r.cells) == 0, "the sum of a cell");
     must(&r, r.live == shard->live, "the count of keys");
     must(&r, r.counted_bytes == shard->counted_bytes, "the bytes of fields with increments");

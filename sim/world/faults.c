@@ -194,7 +194,7 @@ void world_heal(struct world *w) {
     memset(w->cut, 0, sizeof w->cut);
     w->hostile = false;
     floods_end(w);
-    world_guest_goes(w);
+    world_stray_goes(w);
     store_faults(w);
     world_clear_up(w);
     for (uint32_t i = 0; i < w->node_count; i++) {

@@ -151,7 +151,7 @@ void link_connect(struct sim_node *n, int link) {
         return;
     }
     l->connected = true;
-    guest_connects(n, link);
+    stray_connects(n, link);
     l->target_life = target->life;
     l->last_us = l->last_broadcast_us = w->now_us;
     node_step(n, (struct gossip_event){.kind = GOSSIP_UP, .link = link});

@@ -685,7 +685,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (!out->disks && !out->stores && !out->voters) out->crashes_all = 0;
     if (out->disks || out->stores) out->pods = 0;
     if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;
-    if (out->copies || out->misfits) out->rekeys = 0; /* the operator does not know of guests, so their keys would grow old */
+    if (out->copies || out->misfits) out->rekeys = 0; /* the operator does not know of strays, so their keys would grow old */
     if (out->stores || out->rooms || out->caps) out->copies = 0;
     if (out->copies) expect_copies(out);
     if (out->copies || out->misfits) out->corrupts = 0; /* a damaged frame looks like one under another key */

@@ -119,7 +119,7 @@
     X(names, 0, 100, "nodes join by one name, which lists this percentage of them while faults happen; 0: by addresses")            \
     X(terms, 0, 1000, "nodes that stop as by SIGTERM, for a thousand commands")                                                    \
     X(users, 0, 100, "percent of commands that change the users of the cluster; no node then ends inside its code")                 \
-    X(large, 0, 4096, "elements that make a collection large, so that it is buried, or goes in slices; 0: the usual number")        \
+    X(large, 0, 4096, "elements that make a collection large, so that it is freed lazily or in slices; 0: the usual number")        \
     X(editions, 0, 100, "percent of commands that rename large collections in slices, or read them; needs --large")                  \
     X(rekeys, 0, 1000, "nodes a minute that take the next step of a change of the cluster's key")                          \
     X(voters, 0, 9, "nodes that begin as the voters of decided keys; 0: no key is decided")                                         \

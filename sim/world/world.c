@@ -312,7 +312,7 @@ void node_step(struct sim_node *n, struct gossip_event event) {
 static void is_down(struct world *w, uint32_t index, int64_t down_us) {
     w->nodes[index].life++;
     links_lose(w, index);
-    guest_loses(w, index);
+    stray_loses(w, index);
     event_push(w, (struct event){.at_us = w->now_us + down_us, .kind = EVENT_START, .node = index});
 }
 
@@ -539,7 +539,7 @@ struct world *world_new(uint64_t seed, const struct swarm *swarm, const struct w
 }
 
 void world_free(struct world *w) {
-    world_guest_goes(w);
+    world_stray_goes(w);
     for (size_t i = 0; i < w->count; i++) frame_free(w->heap[i].frame);
     mem_free(w->heap);
     for (uint32_t i = 0; i < w->node_count; i++) {

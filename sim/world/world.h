@@ -206,11 +206,11 @@ void world_replace(struct world *w, uint32_t index, int64_t down_us);
 void world_snapshot(struct world *w, uint32_t index);
 void world_revert(struct world *w, uint32_t index);
 
-/* Starts a guest (guests.c) that joins by `contact`. With UNFIT_NODE_ID it has the id of `original`. False: there is one already, or these nodes
+/* Starts a stray (strays.c) that joins by `contact`. With UNFIT_NODE_ID it has the id of `original`. False: there is one already, or these nodes
  * have not run for long. */
-bool world_guest_comes(struct world *w, enum unfit fault, uint32_t contact, uint32_t original);
-void world_guest_goes(struct world *w);
-struct node *world_guest(struct world *w); /* NULL: there is none */
+bool world_stray_comes(struct world *w, enum unfit fault, uint32_t contact, uint32_t original);
+void world_stray_goes(struct world *w);
+struct node *world_stray(struct world *w); /* NULL: there is none */
 
 /* Crashes the node and throws its disk away. */
 bool world_has_ssd(const struct world *w, uint32_t index);

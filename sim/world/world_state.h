@@ -96,11 +96,11 @@ struct world {
     uint64_t seq;
     struct event *heap;
     size_t count, cap;
-    struct sim_node nodes[WORLD_NODES_MAX + 1]; /* the guest is behind the last node */
-    struct guest {
+    struct sim_node nodes[WORLD_NODES_MAX + 1]; /* the stray is behind the last node */
+    struct stray {
         enum unfit fault;
         uint32_t contact, original;
-    } guest;
+    } stray;
     struct link saved_links[2 * GOSSIP_LINKS]; /* see world_snapshot */
     uint32_t node_count, dead_count;
     uint64_t deaths;
@@ -196,11 +196,11 @@ const char *name_to_join(const struct sim_node *n);
 void name_is_asked(struct sim_node *n); /* the node has just been made */
 void name_is_looked_up(struct sim_node *n);
 
-/* guests.c */
+/* strays.c */
 void copy_comes_or_goes(struct world *w);
 void misfit_comes_or_goes(struct world *w);
-void guest_loses(struct world *w, uint32_t index); /* this node has ended */
-void guest_connects(struct sim_node *n, int link); /* any node has got a connection */
+void stray_loses(struct world *w, uint32_t index); /* this node has ended */
+void stray_connects(struct sim_node *n, int link); /* any node has got a connection */
 
 /* faults.c */
 void clock_goes_wrong(struct world *w, struct sim_node *n);

@@ -157,9 +157,9 @@ static void count_small(struct shard *shard, struct count *c, const struct key *
     CHECK(count == small_count(key) && count <= small_count_max(kind));
     CHECK((size_t)(walk.end - first) <= small_bytes_max(kind));
     size_t base = small_size(key) - (size_t)(walk.end - (const uint8_t *)key);
-    if (small_has_agenda(key)) {
+    if (small_has_ttl_index(key)) {
         base -= sizeof(void *);
-        add_piece(c, sizeof(struct agenda));
+        add_piece(c, sizeof(struct ttl_index));
     }
     if (!*walk.end) base -= 1 + POSITION_PREFIX_BYTES;
     CHECK(base >= 1 + 1 + 8 && base <= 3 + 7 + 8);
@@ -219,7 +219,7 @@ static void count_loose(struct count *c, const struct shard *shard, const struct
     count_element_memory(c, &key->expiry);
     for (const struct part *part = key->parts; part; part = part->next) {
         CHECK(!part_is_empty(part));
-        uint64_t inline_terms = part->kind == KIND_TERM ? pairs_count(&part_agenda(part)->index) : 0;
+        uint64_t inline_terms = part->kind == KIND_FIELD_TTL ? pairs_count(&part_ttl_index(part)->index) : 0;
         CHECK(count_fields(c, &part->elements, part->kind) + count_in_runs(part) + inline_terms == part->live);
         add_piece(c, part_size(part->kind));
         if (kind_has_order(part->kind)) count_order(c, shard, part);

@@ -38,10 +38,10 @@ static void put_vector(struct rumour *r) {
     while (count--) wire_dot(&r->w, dot_make(whom(r), number(r)));
 }
 
-/* Writes the end of a table of members: no clocks, a card (gossip/members/card.c), and places (places.c). */
+/* Writes the end of a table of members: no clocks, a sender info (gossip/members/sender_info.c), and places (places.c). */
 static void put_sections(struct rumour *r) {
     put(r, 0);
-    put(r, SECTION_CARD);
+    put(r, SECTION_SENDER);
     for (int i = 0; i < 5; i++) put_number(r);
     wire_bytes(&r->w, bytes_of("name\n", some(r)));
     unsigned count = some(r);

@@ -1,7 +1,7 @@
 """An operator takes a backup while users work, and restores it into a new node. Then the operator ends some revocations.
 
 A key that the cluster has before and after the backup is in it, and so is each logout. No key is wrong or partial. A key whose revocation
-was ended can be written on every node, also after the next happening, and the other logouts stay in force."""
+was ended can be written on every node, also after the next event, and the other logouts stay in force."""
 import os
 import subprocess
 from typing import Any

@@ -81,7 +81,7 @@ class Leaf:
 
     @property
     def has_users(self) -> bool:
-        """A happening that keeps users from a member also keeps those of its leaves away."""
+        """An event that keeps users from a member also keeps those of its leaves away."""
         dials = self.uplink.dials_since(time.monotonic())
         return len(dials) == 1 and dials[0].node.has_users
 
@@ -190,7 +190,7 @@ class Edge(threading.Thread):
         for leaf in self.leaves:
             leaf.start()
             leaf.habits.append((0.2, life.applications['price'].view))
-            life.workers.append(LeafWorker(leaf, life.agenda, life.ops, life.plan.seed))
+            life.workers.append(LeafWorker(leaf, life.schedule, life.ops, life.plan.seed))
 
     def begin_faults(self) -> None:
         for leaf in self.leaves:

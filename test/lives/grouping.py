@@ -1,4 +1,4 @@
-"""The happenings of a cluster with groups, and the operators who move its slots."""
+"""The events of a cluster with groups, and the operators who move its slots."""
 import contextlib
 import math
 import random
@@ -7,32 +7,32 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-import happenings
+import events
 from nodes import Broken, until
 
 SLOTS = 16384
 ADDED = 2  # nodes of a group that joins
 CANCEL, NO_ROOM = ['REBALANCE', 'CANCEL'], 'the plan does not fit'
-Happening = Callable[[Any, random.Random], None]
+Event = Callable[[Any, random.Random], None]
 
 
-def draw(rng: random.Random, is_founded: bool, has_logs: bool) -> tuple[list[Happening], list[Happening]]:
+def draw(rng: random.Random, is_founded: bool, has_logs: bool) -> tuple[list[Event], list[Event]]:
     """How the cluster grows, and what happens then. `is_founded`: the cluster begins with two groups, and not without any."""
     growth = [group_joins] * rng.randint(0, 1) if is_founded else [becomes_first_group, group_joins]
-    long = rng.choice((happenings.idle_node_frozen, happenings.idle_node_cut_off, happenings.users_with_minority,
-                       happenings.users_on_both_sides, happenings.users_on_both_sides, group_cut_off))
-    short = [happenings.restart, happenings.kill, happenings.kill, happenings.new_machine, happenings.freeze]
+    long = rng.choice((events.idle_node_frozen, events.idle_node_cut_off, events.users_with_minority,
+                       events.users_on_both_sides, events.users_on_both_sides, group_cut_off))
+    short = [events.restart, events.kill, events.kill, events.new_machine, events.freeze]
     chosen = [long, *rng.sample(short, 1 + is_founded), *[rng.choice((group_restarts, everything_restarts))] * has_logs]
     rng.shuffle(chosen)
     return growth, chosen
 
 
-def while_slots_move(happening: Happening) -> Happening:
+def while_slots_move(event: Event) -> Event:
     def both(life: Any, rng: random.Random) -> None:
         with moving(life, random.Random(rng.random())):
-            happening(life, rng)
+            event(life, rng)
 
-    both.__name__ = happening.__name__ + '+moves'
+    both.__name__ = event.__name__ + '+moves'
     return both
 
 
@@ -150,7 +150,7 @@ def moving(life: Any, rng: random.Random, again: bool = True) -> Iterator[None]:
         life.sync()
 
 
-# ------------------------------------------------------------------ happenings
+# ------------------------------------------------------------------ events
 
 def becomes_first_group(life: Any, rng: random.Random) -> None:
     for node in rng.sample(life.nodes, len(life.nodes)):

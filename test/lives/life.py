@@ -1,6 +1,6 @@
 """One life of a cluster: starts its nodes and users, lets things happen, and collects what the judges need.
 
-The seed decides on options and happenings, but not when threads and processes run. So a seed finds its fault again often, not always."""
+The seed decides on options and events, but not when threads and processes run. So a seed finds its fault again often, not always."""
 import concurrent.futures
 import contextlib
 import itertools
@@ -30,7 +30,7 @@ from rights import Operator
 from routes import GroupedHistory
 from seats import Seats
 from stalls import StallWatch
-from users import Agenda, Client, Worker
+from users import Schedule, Client, Worker
 from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
 from certificates import Authority
@@ -180,8 +180,8 @@ class Life:
         shutil.copy(self.cluster.key, os.path.join(directory, 'ssd-key'))
         with open(os.path.join(directory, 'hosts'), 'w') as f:
             f.writelines(f'{host} {SERVICE}\n' for host in ('::1', '127.0.0.2', *(network.host(i) for i in range(plan.nodes))))
-        self.agenda, self.workers = Agenda(), []
-        self.applications, self.seats, self.decided_agenda = {}, None, Agenda()
+        self.schedule, self.workers = Schedule(), []
+        self.applications, self.seats, self.decided_schedule = {}, None, Schedule()
         self.banners, self.moves, self.rule_changes = Banners(self), [], []
         self.operator, self.move = None, None
         self.troubles, self.early_outages = [], []
@@ -191,7 +191,7 @@ class Life:
         self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
         self.newest_since = math.inf if plan.rises_to_level_3 else -math.inf
 
-    # ------------------------------------------------------- for happenings
+    # ------------------------------------------------------- for events
 
     def note(self, text):
         self.notes.append((time.monotonic(), text))
@@ -280,7 +280,7 @@ class Life:
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'RESUME')
 
     def set_limits(self):
-        """Gives the nodes their memory limits, if the plan has any, and puts the jobs that fill the cache on the agenda."""
+        """Gives the nodes their memory limits, if the plan has any, and puts the jobs that fill the cache on the schedule."""
         if not any(self.plan.limits):
             return
         self.note('memory limits')
@@ -308,7 +308,7 @@ class Life:
                 self.use_voters()
 
     def await_full(self):
-        """Nodes of ordinary size are filled before the next happening."""
+        """Nodes of ordinary size are filled before the next event."""
         if ballast := self.applications.get('ballast'):
             until(3 * self.patience_s, lambda: self.check() or not ballast.is_filling, lambda: 'the ballast is not taken')
 
@@ -320,8 +320,8 @@ class Life:
 
     def use_voters(self):
         self.seats = Seats(self)
-        self.begin_applications(apps.WITH_VOTERS, self.decided_agenda)
-        self.workers += [Worker(node, self.decided_agenda, self.ops, f'{self.plan.seed} decided') for node in self.nodes]
+        self.begin_applications(apps.WITH_VOTERS, self.decided_schedule)
+        self.workers += [Worker(node, self.decided_schedule, self.ops, f'{self.plan.seed} decided') for node in self.nodes]
 
     def set_links(self):
         plan = self.plan
@@ -332,9 +332,9 @@ class Life:
         self.cluster.links = {region: Link(region, plan.link_bytes_per_s, plan.queue_s) for region in range(plan.regions)}
 
     def use_links(self):
-        agenda = Agenda()
-        self.begin_applications(apps.WITH_LINKS, agenda)
-        self.workers += [Worker(node, agenda, self.ops, f'{self.plan.seed} links') for node in self.nodes]
+        schedule = Schedule()
+        self.begin_applications(apps.WITH_LINKS, schedule)
+        self.workers += [Worker(node, schedule, self.ops, f'{self.plan.seed} links') for node in self.nodes]
 
     def add_group(self, name, count):
         options, logs = self.plan.server_options(self.cluster.dir), self.plan.logs
@@ -348,9 +348,9 @@ class Life:
             self.cluster.set_rules({})
         for node in added:
             node.start()
-            self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed)]
+            self.workers += [Worker(node, self.schedule, self.ops, self.plan.seed)]
             if self.seats:
-                self.workers += [Worker(node, self.decided_agenda, self.ops, f'{self.plan.seed} decided')]
+                self.workers += [Worker(node, self.decided_schedule, self.ops, f'{self.plan.seed} decided')]
         self.sync()
 
     def expect_level(self, level):
@@ -421,9 +421,9 @@ class Life:
         history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since, self.rule_changes)
         return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves) if self.members() else history
 
-    def begin_applications(self, kinds, agenda=None):
+    def begin_applications(self, kinds, schedule=None):
         for kind in kinds:
-            self.applications[kind.prefix] = kind(self.plan, agenda or self.agenda)
+            self.applications[kind.prefix] = kind(self.plan, schedule or self.schedule)
             self.applications[kind.prefix].begin()
 
     def read(self, client, key):
@@ -484,7 +484,7 @@ class Life:
         self.use_level_2()
         if not self.plan.rises_to_level_3:
             self.use_level_3()
-        self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
+        self.workers += [Worker(node, self.schedule, self.ops, self.plan.seed) for node in self.nodes]
         if self.plan.has_links:
             self.use_links()
         if not self.plan.begins_at_level_1:
@@ -576,14 +576,14 @@ class Life:
     def live(self):
         self.begin()
         backups = Backups(self)
-        for number, happening in enumerate(self.plan.happenings):
-            if number == len(self.plan.happenings) - 1:
+        for number, event in enumerate(self.plan.events):
+            if number == len(self.plan.events) - 1:
                 backups.act()
             if self.members():
                 self.banners.hang_up()
-            self.note(happening.__name__)
-            happening(self, random.Random(f'{self.plan.seed} {number}'))
-            self.note(happening.__name__ + ' is over')
+            self.note(event.__name__)
+            event(self, random.Random(f'{self.plan.seed} {number}'))
+            self.note(event.__name__ + ' is over')
             self.heal()
         backups.judge()
         if self.edge:
@@ -628,7 +628,7 @@ class Life:
             self.cluster.network.close()
 
     def write_history(self, path):
-        """All happenings and requests, in the order of time."""
+        """All events and requests, in the order of time."""
         lines = [(when, f'== {when:.2f} {text}') for when, text in self.notes] + [(op.sent, repr(op)) for op in self.ops]
         lines += [(began, f'== {began:.2f} the machine stalls until {ended:.2f}') for began, ended in self.stalls]
         for start in self.cluster.starts():

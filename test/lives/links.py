@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-import happenings
+import events
 from apps.articles import USUAL_LOAD
 from far import CHANGES, LOGGED_IN, login
 from nodes import info, until
@@ -19,11 +19,11 @@ BACKLOG_S = 5  # logouts begin when a plain queue would hold them up for so long
 FILLING_S = 8  # then writers are too slow for that, as when their requests are passed on to a far group, and get longer pipelines
 BURST_MOST = 128  # articles in a pipeline
 CATCH_UP_LOAD = 0.25  # the other applications add up to as much
-Happening = Callable[[Any, random.Random], None]
+Event = Callable[[Any, random.Random], None]
 
 
-def draw(rng: random.Random) -> list[Happening]:
-    fault = rng.choice((happenings.restart, happenings.kill, happenings.new_machine, happenings.freeze))
+def draw(rng: random.Random) -> list[Event]:
+    fault = rng.choice((events.restart, events.kill, events.new_machine, events.freeze))
     return [link_overloaded, rng.choice((region_catches_up, during_overload(fault)))]
 
 
@@ -154,12 +154,12 @@ def region_catches_up(life: Any, rng: random.Random) -> None:
         expect_within(life, (2 * (time.monotonic() - began) + 5) * life.plan.link_bytes_per_s, 'catch-up', behind)
 
 
-def during_overload(happening: Happening) -> Happening:
+def during_overload(event: Event) -> Event:
     def both(life: Any, rng: random.Random) -> None:
         with loaded(life, rng.choice((1, 2))):
             life.go_on(2)
-            happening(life, rng)
+            event(life, rng)
             life.go_on(2)
 
-    both.__name__ = happening.__name__ + '+overload'
+    both.__name__ = event.__name__ + '+overload'
     return both

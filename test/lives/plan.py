@@ -4,7 +4,7 @@ import random
 
 import absences
 import grouping
-import happenings
+import events
 import links
 import recoveries
 import ssds
@@ -50,14 +50,14 @@ class Plan:
             self.maxmemory_policy = 'noeviction'
         self.shards = self.draw('shards', 4, 32, 256)
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
-        self.happenings = happenings.draw(random.Random(f'{seed} happenings'), self.upgrade)
+        self.events = events.draw(random.Random(f'{seed} happenings'), self.upgrade)
         self.shares_users = self.draw('users', False, True) and has_level_3
         self.by_name = self.draw('join', False, True) and not is_old
         self.has_defaults = self.draw('defaults', False, False, False, True)
         self.retire_after_ms = None if is_old else self.draw('retire', None, None, 100, 1000)
         if not is_old:
-            self.happenings += happenings.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
-            self.happenings += [happenings.cluster_key_changes] * self.draw('new key', 0, 0, 1)
+            self.events += events.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
+            self.events += [events.cluster_key_changes] * self.draw('new key', 0, 0, 1)
         self.voters = self.draw('voters', 0, 0, 3, 5 if self.nodes == 5 else 3) if may_decide and self.nodes > 2 else 0
         has_ssds = self.draw('ssd', False, False, True) if ssd is None else ssd
         may_limit = may_limit and not (self.has_groups and self.draw('ample groups', False, True))
@@ -68,7 +68,7 @@ class Plan:
         self.is_volatile = any(self.limits) and self.draw('volatile', False, False, False, True)
         if any(self.limits):
             self.maxmemory_policy = self.draw('eviction', 'allkeys-lru', 'allkeys-lru', 'allkeys-lfu', 'allkeys-random')
-            self.happenings += [happenings.large_nodes_restart_in_turn] * (self.limits.count(0) > 1)
+            self.events += [events.large_nodes_restart_in_turn] * (self.limits.count(0) > 1)
         if self.is_volatile:  # keys without an expiry need room
             self.maxmemory_policy = 'volatile-' + self.draw('volatile policy', 'lru', 'lfu', 'ttl', 'random')
             self.limits = [limit and limit + (3 << 20) * (not self.ordinary_bytes) for limit in self.limits]
@@ -78,13 +78,13 @@ class Plan:
         if self.ssds_have_room:
             self.draw_roomy_ssds()
         elif any(self.ssds):
-            self.happenings += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
+            self.events += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
         if self.store and self.has_ordinary_nodes:  # the memory bound needs shards that are small beside maxmemory
             self.shards = max(self.shards, 256 if any(self.ssds) else 32)
         if any(self.limits) and not all(self.limits):
-            self.happenings += [happenings.counters_outgrow_small_nodes] * self.draw('outgrown', 0, 1)
+            self.events += [events.counters_outgrow_small_nodes] * self.draw('outgrown', 0, 1)
         if not is_old:
-            self.happenings += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
+            self.events += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
         self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE
         if self.founders:
             self.first_release = LEVEL_2_RELEASE
@@ -109,13 +109,13 @@ class Plan:
         if self.has_groups:
             self.save = self.draw('save', None, '3600 1', '3600 1', '5 1') if None in self.logs else None
             self.splits_transactions = self.draw('split transactions', False, True)
-            self.happenings += [grouping.plan_cancelled] * self.draw('cancel', 0, 1) + [grouping.all_crash_after_save] * bool(self.save)
+            self.events += [grouping.plan_cancelled] * self.draw('cancel', 0, 1) + [grouping.all_crash_after_save] * bool(self.save)
         elif not self.has_small_nodes:
-            self.happenings += [tenants.large_shard_catches_up]
-        self.happenings += surroundings.draw(random.Random(f'{self.seed} surroundings'), self)
+            self.events += [tenants.large_shard_catches_up]
+        self.events += surroundings.draw(random.Random(f'{self.seed} surroundings'), self)
         if self.voters:
-            self.happenings += voting.draw(random.Random(f'{self.seed} voting'))
-        self.happenings += recoveries.draw(self)
+            self.events += voting.draw(random.Random(f'{self.seed} voting'))
+        self.events += recoveries.draw(self)
 
     def draw_links(self):
         """Each region has one link for all that it receives. One or two nodes of other regions fill that of `far_region`."""
@@ -125,31 +125,31 @@ class Plan:
         self.one_way_s = rng.choice((0.005, 0.02) if self.has_groups else (0.02, 0.075))  # between the first two regions
         others = [i for i in range(self.nodes) if i % self.regions != self.far_region]
         self.far_writers = rng.sample(others, min(len(others), rng.choice((1, 2))))
-        self.happenings += links.draw(rng)
+        self.events += links.draw(rng)
 
     def draw_roomy_ssds(self):
-        """All nodes get one, or some. Their happenings take the place of others, so that the life is no longer."""
+        """All nodes get one, or some. Their events take the place of others, so that the life is no longer."""
         rng, share = random.Random(f'{self.seed} ssds'), self.draw('share of SSDs', 0.5, 1, 1)
         self.ssds = [rng.random() < share for _ in self.limits]
         self.ssds[rng.randrange(self.nodes)] = True
         self.maxmemory_policy = None
-        self.happenings = self.happenings[:-1] + ssds.draw(rng)
+        self.events = self.events[:-1] + ssds.draw(rng)
 
     def draw_groups(self):
-        """Other happenings take the place of the first ones, so that the life is no longer."""
+        """Other events take the place of the first ones, so that the life is no longer."""
         rng = random.Random(f'{self.seed} moves')
         if not self.has_level_3:  # each shard migrates alone, in some round trips
             self.shards = 4
         pair = [min(filter(None, self.limits), default=0), min(self.limits) and max(self.limits)]  # each group has a large node, or none
         self.limits = (2 * pair if self.founders else self.limits) + pair
         growth, faults = grouping.draw(rng, bool(self.founders), all(self.logs))
-        faults += rng.sample(self.happenings[3 if self.upgrade else 4:], 1 + bool(self.founders))
+        faults += rng.sample(self.events[3 if self.upgrade else 4:], 1 + bool(self.founders))
         faults = [grouping.while_slots_move(fault) if not n or rng.random() < 0.6 else fault for n, fault in enumerate(faults)]
-        upgrade = happenings.upgrade
+        upgrade = events.upgrade
         if self.founders:
-            upgrade = self.draw('way up', upgrade, happenings.upgrade_after_going_back)
+            upgrade = self.draw('way up', upgrade, events.upgrade_after_going_back)
             upgrade = self.draw('moves in upgrade', upgrade, *[grouping.while_slots_move(upgrade)] * 2)
-        self.happenings = [upgrade] * self.upgrade + growth + faults
+        self.events = [upgrade] * self.upgrade + growth + faults
 
     def draw_limits(self):
         """The maxmemory of each node, 0 for none: for no node, for all, or for all but one or two."""
@@ -219,7 +219,7 @@ class Plan:
 
     def features(self):
         """Whether the life has each feature that users know."""
-        names = {name for happening in self.happenings for name in happening.__name__.split('+')}
+        names = {name for event in self.events for name in event.__name__.split('+')}
         return {'log': any(self.logs), 'store': self.store, 'ssd': any(self.ssds),
                 'ssd-faults': bool(names & {'files_damaged', 'files_removed'}), 'eviction': any(self.limits),
                 'unequal-limits': len(set(self.limits)) > 1, 'groups': self.has_groups, 'moves': bool(names & {'moves', 'group_joins'}),
@@ -280,4 +280,4 @@ class Plan:
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
                  self.ssds_have_room and f'MB {self.bytes_before_ssd >> 20}',
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
-        return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)
+        return ', '.join(filter(None, parts)) + ': ' + ', '.join(event.__name__ for event in self.events)

@@ -646,7 +646,7 @@ def test_groups_and_voters_are_drawn_beside_other_features(first, others):
 def test_groups_with_voters_are_upgraded_while_slots_move(level):
     plans = [plan for plan in map(Plan, range(1000)) if plan.upgrade and plan.founders]
     assert not any(plan.begins_at_level_1 for plan in plans)
-    ways = {plan.happenings[0].__name__ for plan in plans if plan.voters and plan.first_level == level}
+    ways = {plan.events[0].__name__ for plan in plans if plan.voters and plan.first_level == level}
     assert {'upgrade+moves', 'upgrade_after_going_back+moves'} <= ways
 
 
@@ -906,9 +906,9 @@ def test_a_link_is_shared_and_drops_what_its_queue_cannot_hold():
     assert enqueue(busy_until, link, 500, now=20) == 20.5
 
 
-def test_links_only_add_happenings():
+def test_links_only_add_events():
     for seed in range(100):
-        names, without = ([happening.__name__ for happening in Plan(seed, has_network=has).happenings] for has in (True, False))
+        names, without = ([event.__name__ for event in Plan(seed, has_network=has).events] for has in (True, False))
         assert [name for name in names if 'overload' not in name and name != 'region_catches_up'] == without
         assert ('link_overloaded' in names) == bool(Plan(seed).regions)
 

@@ -1,4 +1,4 @@
-"""The users of a cluster. Applications put jobs on one agenda, and the client of any node takes those that are due.
+"""The users of a cluster. Applications put jobs on one schedule, and the client of any node takes those that are due.
 
 So the load is the same however many nodes have clients, and the requests for one key go to all of them, as behind a balancer."""
 import bisect
@@ -12,12 +12,12 @@ from history import FOR_EVER, Op, Seen, is_grouped
 from shared import Error
 from nodes import Broken, Connection
 
-PAUSE_S = 0.2  # at most, between two looks at the agenda
+PAUSE_S = 0.2  # at most, between two looks at the schedule
 LOOK_EVERY_S = 0.5
 TIMEOUT_S = 120  # longer than a node is frozen: a request stays without a reply only if its process ends
 
 
-class Agenda:
+class Schedule:
     def __init__(self):
         self.jobs, self.numbers, self.lock = [], itertools.count(), threading.Lock()
         self.habits = []
@@ -155,9 +155,9 @@ class Worker(threading.Thread):
     """Does jobs on one node, while the balancer sends users there."""
     client_type = Client
 
-    def __init__(self, node, agenda, ops, seed):
+    def __init__(self, node, schedule, ops, seed):
         super().__init__(daemon=True)
-        self.node, self.agenda, self.ops, self.rng = node, agenda, ops, random.Random(f'{seed} {node.name}')
+        self.node, self.schedule, self.ops, self.rng = node, schedule, ops, random.Random(f'{seed} {node.name}')
         self.stopping, self.failure, self.jobs_done = threading.Event(), None, 0
         self.habits_due, self.rested = {}, -FOR_EVER
         self.start()
@@ -178,7 +178,7 @@ class Worker(threading.Thread):
             while not self.stopping.wait(self.rng.random() * PAUSE_S) and client.start is self.node.start_:
                 if client.is_healthy():
                     self.keep_habits(client)
-                    while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take(client.takes)):
+                    while self.node.has_users and not self.stopping.is_set() and (due := self.schedule.take(client.takes)):
                         due[0](client, *due[1])
                         self.jobs_done += 1
                         self.keep_habits(client)
@@ -187,7 +187,7 @@ class Worker(threading.Thread):
             client.close()
 
     def habits(self):
-        return self.agenda.habits
+        return self.schedule.habits
 
     def keep_habits(self, client):
         for seconds, job in self.habits():

@@ -56,7 +56,7 @@ static void a_flood_fills_neither_the_memory_nor_the_link(void **state) {
 
 static void older_levels_get_no_copies(void **state) {
     (void)state;
-    config.level = puppets.level = LEVEL_FAR_LINKS - 1;
+    config.level = puppets.level = LEVEL_EXPRESS - 1;
     start_far();
     revoke_some(1, 5);
     assert_int_equal(g->stats.express_sent, 0);

@@ -244,7 +244,7 @@ STORY(an_upgrade_goes_as_far_as_all_members_can) {
     assert_upgrade("0000000000000061 at a runs an older release");
     table_of('a', TODAY, 0, EARLIER);
     assert_upgrade("");
-    assert_level(LEVEL_FAR_LINKS);
+    assert_level(LEVEL_THIRD);
 }
 
 STORY(a_founder_that_has_followed_an_upgrade_refuses_f74675ce) {

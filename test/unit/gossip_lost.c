@@ -117,7 +117,7 @@ static void a_writer_that_is_no_member_yet_is_waited_for(void **state) {
 
 static void a_process_that_a_twin_has_displaced_is_waited_for(void **state) {
     (void)state;
-    config.level = puppets.level = LEVEL_FAR_LINKS;
+    config.level = puppets.level = LEVEL_FAR_GHOSTS;
     start_evicted(1);
     member(11)->duplicate.former.incarnation = 99;
     member(11)->duplicate.former.until_us = stage.now_us + 3000 * MS;

@@ -159,7 +159,7 @@ static void a_damaged_frame_does_not_stop_a_node_that_dials_itself(void **state)
     assert_int_equal(unfit(0), UNFIT_NOT);
 }
 
-static void a_node_that_tells_no_card_is_known_by_its_frames(void **state) {
+static void a_node_that_sends_no_sender_info_is_known_by_its_frames(void **state) {
     (void)state;
     tells = false;
     start_of(0, "shop", "1");
@@ -207,7 +207,7 @@ int main(void) {
         CASE(a_stranger_without_the_key_stops_only_itself),
         CASE(silence_is_not_blamed_on_the_key),
         CASE(a_damaged_frame_does_not_stop_a_node_that_dials_itself),
-        CASE(a_node_that_tells_no_card_is_known_by_its_frames),
+        CASE(a_node_that_sends_no_sender_info_is_known_by_its_frames),
         CASE(options_are_compared_whenever_they_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

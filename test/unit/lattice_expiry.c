@@ -380,20 +380,20 @@ static void a_key_that_was_prolonged_elsewhere_comes_back_whole(void) {
 static void a_confirmation_covers_only_what_was_asked_for(void) {
     set_until(A, "first", END);
     set_until(A, "second", END + 1);
-    assert_false(shard_has_tickets(node[A]));
+    assert_false(shard_has_unconfirmed_expiries(node[A]));
     now = END;
     look(A);
-    assert_true(shard_has_tickets(node[A]));
-    shard_ask_tickets(node[A]);
+    assert_true(shard_has_unconfirmed_expiries(node[A]));
+    shard_ask_about_expiries(node[A]);
     now++;
     assert_int_equal(look(A), 0);
-    shard_confirm_tickets(node[A]);
+    shard_confirm_expiries(node[A]);
     assert_int_equal(look(A), 1);
-    assert_true(!stored(A, "first") && stored(A, "second") && shard_has_tickets(node[A]));
+    assert_true(!stored(A, "first") && stored(A, "second") && shard_has_unconfirmed_expiries(node[A]));
     confirm(A);
     assert_int_equal(look(A), 1);
     confirm(A);
-    assert_false(shard_has_tickets(node[A]));
+    assert_false(shard_has_unconfirmed_expiries(node[A]));
 }
 
 /* The members have confirmed the key as it was when this node asked. */
@@ -404,9 +404,9 @@ static void a_key_that_changes_needs_a_new_confirmation(void) {
         writes ? write_more(B) : expire(B, "k", END + 100);
         now = END + 200;
         look(A);
-        shard_ask_tickets(node[A]);
+        shard_ask_about_expiries(node[A]);
         carry(B, A);
-        shard_confirm_tickets(node[A]);
+        shard_confirm_expiries(node[A]);
         for (int i = 0; i < 3; i++, now += LONG_WAIT) assert_int_equal(look(A), 0);
         is_gone_for_good();
     }
@@ -435,9 +435,9 @@ static void a_held_key_is_back_when_the_time_is_set_back(void) {
     make_key_on_all();
     now = LATER_END;
     look(A);
-    shard_ask_tickets(node[A]);
+    shard_ask_about_expiries(node[A]);
     now = 3000;
-    shard_confirm_tickets(node[A]);
+    shard_confirm_expiries(node[A]);
     assert_int_equal(look(A), 0);
     assert_true(shard_key_count(node[A]) == 1 && !totals[A].held_keys);
     has_size(form->size);

@@ -68,8 +68,8 @@ static void sweep(struct cast *c, int at, int64_t now_ms) {
 
 static void confirm(struct cast *c, int at, int64_t now_ms) {
     sweep(c, at, now_ms);
-    shard_ask_tickets(c->shard[at]);
-    shard_confirm_tickets(c->shard[at]);
+    shard_ask_about_expiries(c->shard[at]);
+    shard_confirm_expiries(c->shard[at]);
     sweep(c, at, now_ms);
 }
 
@@ -285,7 +285,7 @@ static void expired_fields_are_removed_by_their_writer_once_that_is_confirmed(vo
     uint64_t writes = shard_own(c->shard[A]);
     sweep(c, A, 3000);
     assert_int_equal(shard_own(c->shard[A]), writes);
-    assert_true(shard_has_tickets(c->shard[A]));
+    assert_true(shard_has_unconfirmed_expiries(c->shard[A]));
     confirm(c, B, 3000);
     assert_int_equal(shard_own(c->shard[B]), 0);
     confirm(c, A, 3000);

@@ -100,7 +100,7 @@ static void a_large_hash_does_not_grow_while_it_is_evicted_or_deleted_in_slices(
     assert_true(shard_evicted_count(evicts) > 7000);
     assert_int_equal(shard_digest(evicts), shard_digest(deletes));
     before = data_bytes(deletes);
-    while (shard_thin(deletes, hash().hash, REMOVAL_DELETED, now_ms)) assert_in_range(data_bytes(deletes), 0, before);
+    while (shard_delete_slice(deletes, hash().hash, REMOVAL_DELETED, now_ms)) assert_in_range(data_bytes(deletes), 0, before);
     assert_int_equal(shard_key_count(deletes), 0);
     cast_fini(&cast);
 }
@@ -158,8 +158,8 @@ static void a_trailer_keeps_every_bit_of_its_ttls(void **state) {
 static void remove_expired(struct shard *shard) {
     for (int round = 0; round < 2; round++) {
         for (int64_t next_ms = now_ms; next_ms <= now_ms;) shard_expire_due(shard, now_ms, 5000, 16, &next_ms);
-        shard_ask_tickets(shard);
-        shard_confirm_tickets(shard);
+        shard_ask_about_expiries(shard);
+        shard_confirm_expiries(shard);
     }
 }
 

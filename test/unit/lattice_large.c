@@ -1,4 +1,4 @@
-/* Large collections: they are buried, thinned and evicted in slices, with the result of removing them element by element. */
+/* Large collections: they are freed lazily, or deleted and evicted in slices, with the result of removing them element by element. */
 #include "test/unit/lattice_nodes.h"
 
 enum { LARGE = 8, MANY = 100 };
@@ -77,7 +77,7 @@ static void a_deleted_collection_is_gone_at_once_and_freed_later(void **state) {
     assert_int_equal(node[A]->account.bytes, 0);
 }
 
-static void concurrent_writes_survive_a_burial(void **state) {
+static void concurrent_writes_survive_a_lazy_free(void **state) {
     (void)state;
     fill(A, "h", 0, MANY);
     push(A, B);
@@ -100,7 +100,7 @@ static void a_collection_of_others_is_deleted_without_a_delta(void **state) {
     assert_int_equal(exchange(&cast, A, B, true), STATUS_ERR_GAP);
     assert_int_equal(exchange(&cast, A, C, false), STATUS_OK); /* C hears of the delete before it hears of the writes */
     assert_int_equal(exchange(&cast, A, B, false), STATUS_OK);
-    assert_int_equal(shard_paths(node[B])->buried, 1);
+    assert_int_equal(shard_paths(node[B])->lazy_frees, 1);
     push(B, C);
     assert_int_equal(size(B, "h"), 1);
     assert_int_equal(size(C, "h"), 1);
@@ -108,14 +108,14 @@ static void a_collection_of_others_is_deleted_without_a_delta(void **state) {
     assert_int_equal(exchange(&cast, A, B, true), STATUS_OK);
 }
 
-static void counters_are_thinned_and_keep_concurrent_increments(void **state) {
+static void counters_go_in_slices_and_keep_concurrent_increments(void **state) {
     (void)state;
     count_up(A, "h");
     push(A, B);
-    assert_true(key_is_thick(node[A], stored(A, "h")));
+    assert_true(key_needs_slices(node[A], stored(A, "h")));
     hincr(B, "h", nth(7));
     int slices = 1;
-    while (shard_thin(node[A], named("h").hash, REMOVAL_DELETED, now)) slices++;
+    while (shard_delete_slice(node[A], named("h").hash, REMOVAL_DELETED, now)) slices++;
     assert_true(slices >= 4);
     assert_false(exists(A, "h"));
     push(A, B);
@@ -124,7 +124,7 @@ static void counters_are_thinned_and_keep_concurrent_increments(void **state) {
     assert_int_equal(shard_digest(node[A]), shard_digest(node[B]));
 }
 
-static void an_expired_thick_key_goes_in_slices_unless_it_is_begun_anew(void **state) {
+static void an_expired_large_key_goes_in_slices_unless_it_is_begun_anew(void **state) {
     (void)state;
     int64_t next_ms;
     for (int anew = 0; anew < 2; anew++) {
@@ -165,7 +165,7 @@ static void a_large_collection_becomes_ghosts_in_slices(void **state) {
     assert_int_equal(size(B, "h"), MANY);
 }
 
-static void an_evicted_thick_key_is_hidden_before_it_shrinks(void **state) {
+static void an_evicted_large_key_is_hidden_before_it_shrinks(void **state) {
     (void)state;
     count_up(A, "h");
     assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_KEYS}, &rng, UINT64_MAX, now), 1);
@@ -192,7 +192,7 @@ static void writes_of_peers_to_a_reserved_key_wait(void **state) {
 
 static void a_copy_waits_for_the_delete_that_made_room_for_it(void **state) {
     (void)state;
-    for (int at = A; at <= C; at++) shard_set_level(node[at], LEVEL_FAR_LINKS);
+    for (int at = A; at <= C; at++) shard_set_level(node[at], LEVEL_SLICES);
     fill(A, "h", 0, 4);
     push(A, B), push(A, C);
     assert_true(del(B, "h"));
@@ -227,7 +227,7 @@ static void a_key_that_is_being_filled_is_so_on_all_nodes_and_ends_without_its_w
     assert_false(exists(C, "h") || shard_is_filling_any(node[C], now));
 }
 
-/* ------------------------------------- beside shards that never bury, by random writes */
+/* ------------------------------------- beside shards that free at once, by random writes */
 
 static void write_randomly(struct cast *c, int at, struct rng r) {
     static const enum key_type types[] = {KEY_HASH, KEY_SET, KEY_LIST, KEY_HASH};
@@ -274,9 +274,9 @@ static void step_both(struct cast both[2], struct rng *r) {
     for (int i = A; i < ALL; i++) assert_int_equal(shard_digest(both[0].shard[i]), shard_digest(both[1].shard[i]));
 }
 
-static void burials_leave_what_removals_one_by_one_leave(void **state) {
+static void lazy_frees_leave_what_removals_one_by_one_leave(void **state) {
     (void)state;
-    uint64_t buried = 0, survivors = 0;
+    uint64_t lazy_frees = 0, survivors = 0;
     for (uint64_t seed = 1; seed <= 60; seed++) {
         struct cast both[2];
         struct rng r;
@@ -285,9 +285,9 @@ static void burials_leave_what_removals_one_by_one_leave(void **state) {
         for (int at = A; at < ALL; at++) both[0].shard[at]->config.large = seed % 2 ? 4 : LARGE;
         for (int step = 0; step < 200; step++) step_both(both, &r);
         for (int at = A; at < ALL; at++) {
-            buried += shard_paths(both[0].shard[at])->buried;
+            lazy_frees += shard_paths(both[0].shard[at])->lazy_frees;
             survivors += shard_paths(both[0].shard[at])->survivors;
-            assert_int_equal(shard_paths(both[1].shard[at])->buried, 0);
+            assert_int_equal(shard_paths(both[1].shard[at])->lazy_frees, 0);
         }
         for (int at = A; at < ALL; at++) {
             const char *wrong = shard_recount(both[0].shard[at], &(struct shard_facts){0});
@@ -295,23 +295,23 @@ static void burials_leave_what_removals_one_by_one_leave(void **state) {
         }
         for (int i = 0; i < 2; i++) cast_fini(&both[i]);
     }
-    assert_true(buried > 100 && survivors > 10);
+    assert_true(lazy_frees > 100 && survivors > 10);
 }
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(a_deleted_collection_is_gone_at_once_and_freed_later),
-        CASE(concurrent_writes_survive_a_burial),
+        CASE(concurrent_writes_survive_a_lazy_free),
         CASE(a_collection_of_others_is_deleted_without_a_delta),
-        CASE(counters_are_thinned_and_keep_concurrent_increments),
-        CASE(an_expired_thick_key_goes_in_slices_unless_it_is_begun_anew),
+        CASE(counters_go_in_slices_and_keep_concurrent_increments),
+        CASE(an_expired_large_key_goes_in_slices_unless_it_is_begun_anew),
         CASE(a_large_collection_becomes_ghosts_in_slices),
         CASE(a_large_collection_is_deleted_for_writes_that_no_peer_has),
-        CASE(an_evicted_thick_key_is_hidden_before_it_shrinks),
+        CASE(an_evicted_large_key_is_hidden_before_it_shrinks),
         CASE(writes_of_peers_to_a_reserved_key_wait),
         CASE(a_copy_waits_for_the_delete_that_made_room_for_it),
         CASE(a_key_that_is_being_filled_is_so_on_all_nodes_and_ends_without_its_writer),
-        cmocka_unit_test(burials_leave_what_removals_one_by_one_leave),
+        cmocka_unit_test(lazy_frees_leave_what_removals_one_by_one_leave),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -10,7 +10,7 @@ enum { KEYS = 6, STEPS = 80, SEEDS = 150 };
 
 static int start(void **state) {
     nodes_start(state);
-    for (int at = A; at < ALL; at++) shard_set_level(node[at], LEVEL_FAR_LINKS);
+    for (int at = A; at < ALL; at++) shard_set_level(node[at], LEVEL_FAR_GHOSTS);
     return 0;
 }
 
@@ -208,8 +208,8 @@ static void an_expiry_of_a_loser_does_not_remove_the_ghost_of_the_winner(void **
     push_lean(A, B);
     for (int i = 0; i < 5; i++) {
         shard_expire_due(node[B], now += 10000, 0, 10, &next);
-        shard_ask_tickets(node[B]);
-        shard_confirm_tickets(node[B]);
+        shard_ask_about_expiries(node[B]);
+        shard_confirm_expiries(node[B]);
     }
     fetch(A, B, "k");
     assert_true(exists(B, "k"));

@@ -89,8 +89,8 @@ static inline size_t look(int at) {
 }
 
 static inline void confirm(int at) {
-    shard_ask_tickets(node[at]);
-    shard_confirm_tickets(node[at]);
+    shard_ask_about_expiries(node[at]);
+    shard_confirm_expiries(node[at]);
 }
 
 static inline size_t remove_early(int at, uint64_t bytes) {

@@ -588,7 +588,7 @@ static int run(uint64_t seed, unsigned ways) {
     bool evicts = ways & EVICTS;
     struct world *w = test_malloc(sizeof *w);
     world_init(w, seed);
-    for (int i = 0; ways & COMPACTS && i < w->nodes; i++) shard_set_level(w->shard[i], LEVEL_FAR_LINKS);
+    for (int i = 0; ways & COMPACTS && i < w->nodes; i++) shard_set_level(w->shard[i], LEVEL_THIRD);
     w->evicts = evicts;
     int ops = 20 + (int)rng_below(&w->rng, OPS_MOST - 20);
     while (ops-- > 0) {

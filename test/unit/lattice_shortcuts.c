@@ -217,7 +217,7 @@ static void live_with_sessions(uint64_t seed, uint64_t states[STEPS]) {
     rng_seed(&rng, seed);
     told = 0;
     for (int at = A; at <= C; at++) {
-        node[at]->level = seed % 2 ? LEVEL_LIFETIMES : LEVEL_FAR_LINKS;
+        node[at]->level = seed % 2 ? LEVEL_LIFETIMES : LEVEL_THIRD;
         node[at]->hooks = &hooks;
         cache_of(node[at])->listener = &listener;
         set(at, "other", "keeps the table");

@@ -314,9 +314,9 @@ static void restart(void) {
 }
 
 TEST(a_crash_after_any_slice_leaves_the_old_target_or_the_new_one) {
-    for (int is_thick = 0; is_thick < 2; is_thick++)
+    for (int has_counters = 0; has_counters < 2; has_counters++)
         for (int slices = 0; slices < 110; slices += slices < 3 || (slices > 48 && slices < 53) || slices > 97 ? 1 : 23) {
-            interrupt(is_thick ? "ZINCRBY" : "ZADD", "RENAME old new", slices);
+            interrupt(has_counters ? "ZINCRBY" : "ZADD", "RENAME old new", slices);
             restart();
             assert_string_equal(ask(b, "ZCARD old\nZCARD new\nTTL new"), slices ? ":0\r\n:200\r\n:-1\r\n" : ":200\r\n:100\r\n:-1\r\n");
             close_both();

@@ -2,7 +2,7 @@
  * (gossip/replication/holdings.c). */
 #define _GNU_SOURCE
 #include "gossip/replication/replication.h"
-#include "gossip/services/parting.h"
+#include "gossip/services/before_stop.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/lean.h"
 #include "test/unit/net_home.h"
@@ -211,12 +211,12 @@ TEST(a_node_that_stops_counts_ghosts_as_unconfirmed_until_they_are_fetched) {
         for (int i = 0; i < 5; i++) send_ghost(page_name(i), false);
         live_ms(2000);
         b->node->room.stays_empty = !has_room;
-        struct parting *p = parting_new(a->node->gossip);
-        assert_int_equal(parting_look(p).unconfirmed, 5);
-        for (int ms = 0; parting_look(p).unconfirmed || parting_hand_over(p); ms += 10, live_ms(10)) assert_true(ms < 5000);
+        struct before_stop *p = before_stop_new(a->node->gossip);
+        assert_int_equal(before_stop_look(p).unconfirmed, 5);
+        for (int ms = 0; before_stop_look(p).unconfirmed || before_stop_hand_over(p); ms += 10, live_ms(10)) assert_true(ms < 5000);
         assert_int_equal(ghosts(b), has_room ? 0 : 5);
-        assert_int_equal(parting_values(p)->keys, ghosts(b));
-        parting_free(p);
+        assert_int_equal(before_stop_values(p)->keys, ghosts(b));
+        before_stop_free(p);
         close_both();
     }
 }
@@ -267,10 +267,10 @@ TEST(a_full_node_with_a_volatile_policy_fetches_only_the_values_without_a_ttl) {
 TEST(a_node_that_stops_waits_until_a_full_peer_has_the_values_without_a_ttl) {
     fill_with_expiring_keys(VOLATILE);
     for (int i = 0; i < 20; i++) set_page(a, page_name(i), false), copy_lean(node_shard_of(a->node, bytes_str(page_name(i))));
-    struct parting *p = parting_new(a->node->gossip);
-    for (int ms = 0; parting_look(p).unconfirmed || parting_hand_over(p); ms += 10, live_ms(10)) assert_true(ms < 10000);
+    struct before_stop *p = before_stop_new(a->node->gossip);
+    for (int ms = 0; before_stop_look(p).unconfirmed || before_stop_hand_over(p); ms += 10, live_ms(10)) assert_true(ms < 10000);
     for (int i = 0; i < 20; i++) assert_true(has_page(b, page_name(i)));
-    parting_free(p);
+    before_stop_free(p);
     close_both();
 }
 

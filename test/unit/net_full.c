@@ -1,7 +1,7 @@
 /* Whole nodes that are full: what they keep for a member that is away, and what clients see of evicted and lost keys
  * (net/node/budget.h, net/node/room.h). */
 #define _GNU_SOURCE
-#include "gossip/services/parting.h"
+#include "gossip/services/before_stop.h"
 #include "test/unit/net_home.h"
 
 #define MOST 400000
@@ -244,15 +244,15 @@ TEST(handing_over_is_not_over_before_a_peer_that_was_behind_is_asked_again) {
         open_all("", "", NULL);
         ask(b, "SET k v");
         if (!is_behind) live_ms(3000);
-        struct parting *parting = parting_new(b->node->gossip);
-        assert_true(parting_hand_over(parting));
+        struct before_stop *before_stop = before_stop_new(b->node->gossip);
+        assert_true(before_stop_hand_over(before_stop));
         talk_ms(0);
-        assert_int_equal(parting_hand_over(parting), is_behind);
+        assert_int_equal(before_stop_hand_over(before_stop), is_behind);
         live_ms(3000);
-        parting_hand_over(parting);
+        before_stop_hand_over(before_stop);
         talk_ms(0);
-        assert_false(parting_hand_over(parting));
-        parting_free(parting);
+        assert_false(before_stop_hand_over(before_stop));
+        before_stop_free(before_stop);
         close_all();
     }
 }

@@ -19,7 +19,7 @@
 static struct staleness shared;
 static struct hot_cache *hot_cache;
 static struct hot_lookup question;
-static uint64_t ticket;
+static uint64_t fill_id;
 static bool is_allowed;
 
 static bool may_keep(const void *allowed) { return *(const bool *)allowed; }
@@ -46,15 +46,15 @@ static int close_hot_cache(void **state) {
 
 static struct bytes ask(const char *text) {
     question.text = bytes_str(text);
-    return hot_cache_find(hot_cache, &question, &ticket);
+    return hot_cache_find(hot_cache, &question, &fill_id);
 }
 
 #define assert_answer(text, reply) assert_true(bytes_equal(ask(text), bytes_str(reply)))
 
-/* Returns the ticket of the third read. */
+/* Returns the fill_id of the third read. */
 static uint64_t heat(const char *text) {
     for (int i = 0; i < 3; i++) ask(text);
-    return ticket;
+    return fill_id;
 }
 
 /* Enough ticks for all cells. */
@@ -66,11 +66,11 @@ static void the_third_read_orders_one_copy(void **state) {
     (void)state;
     for (int reads = 1; reads <= 3; reads++) {
         assert_answer("GET a", "");
-        assert_int_equal(ticket != 0, reads == 3);
+        assert_int_equal(fill_id != 0, reads == 3);
     }
-    uint64_t ordered = ticket;
+    uint64_t ordered = fill_id;
     assert_answer("GET a", "");
-    assert_int_equal(ticket, 0);
+    assert_int_equal(fill_id, 0);
     hot_cache_fill(hot_cache, ordered, bytes_str("1"), UINT64_MAX);
     assert_answer("GET a", "1");
     assert_answer("GET b", "");
@@ -82,7 +82,7 @@ static void rare_and_forbidden_reads_get_no_copy(void **state) {
     (void)state;
     for (int i = 0; i < 10; i++) {
         ask("GET rare");
-        assert_int_equal(ticket, 0);
+        assert_int_equal(fill_id, 0);
         tick_all(BUDGET);
     }
     is_allowed = false;
@@ -94,13 +94,13 @@ static void a_copy_ends_with_its_key_or_after_a_second_from_the_question(void **
     (void)state;
     heat("GET a");
     for (size_t i = 0; i < sizeof lasts_ms / sizeof *lasts_ms; i++) {
-        hot_cache_fill(hot_cache, ticket, bytes_str("1"), lasts_ms[i][0]);
+        hot_cache_fill(hot_cache, fill_id, bytes_str("1"), lasts_ms[i][0]);
         question.now_us += (int64_t)lasts_ms[i][1] * MS - 1;
         assert_answer("GET a", "1");
         question.now_us++;
         assert_answer("GET a", "");
     }
-    hot_cache_fill(hot_cache, ticket, bytes_str("1"), 0);
+    hot_cache_fill(hot_cache, fill_id, bytes_str("1"), 0);
     assert_answer("GET a", "");
     question.now_us += COPY_MS * MS;
     tick_all(BUDGET);
@@ -112,10 +112,10 @@ static void a_change_ends_a_copy_and_a_reply_that_is_on_its_way(void **state) {
     hot_cache_fill(hot_cache, heat("GET a"), bytes_str("1"), COPY_MS);
     question.stamp++;
     assert_answer("GET a", "");
-    uint64_t overtaken = ticket;
+    uint64_t overtaken = fill_id;
     question.stamp++;
     assert_answer("GET a", "");
-    uint64_t latest = ticket;
+    uint64_t latest = fill_id;
     hot_cache_fill(hot_cache, overtaken, bytes_str("2"), COPY_MS);
     assert_answer("GET a", "");
     hot_cache_fill(hot_cache, latest, bytes_str("3"), COPY_MS);
@@ -128,7 +128,7 @@ static void copies_keep_to_a_budget_that_may_shrink(void **state) {
     for (int i = 0; i < 100; i++) {
         char text[24];
         snprintf(text, sizeof text, "GET %d", i);
-        if (heat(text)) hot_cache_fill(hot_cache, ticket, bytes_of(value, sizeof value), COPY_MS);
+        if (heat(text)) hot_cache_fill(hot_cache, fill_id, bytes_of(value, sizeof value), COPY_MS);
     }
     tick_all(BUDGET);
     assert_in_range(shared.bytes, BUDGET - sizeof value, BUDGET);
@@ -147,7 +147,7 @@ static void no_question_gets_the_reply_to_another(void **state) {
     for (int i = 0; i < 20000; i++) {
         char text[24];
         snprintf(text, sizeof text, "GET %d", i);
-        if (heat(text)) hot_cache_fill(hot_cache, ticket, bytes_str(text), COPY_MS);
+        if (heat(text)) hot_cache_fill(hot_cache, fill_id, bytes_str(text), COPY_MS);
         struct bytes reply = ask(text);
         assert_true(!reply.len || bytes_equal(reply, bytes_str(text)));
         answered += reply.len != 0;

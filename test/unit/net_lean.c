@@ -13,8 +13,8 @@ static int begin(void **state) {
                                          .log_bytes_max = 1 << 20,
                                          .gossip = {GOSSIP_CONFIG_DEFAULT}});
     for (uint32_t s = 0; s < far->shard_count; s++) {
-        shard_set_level(far->shards[s], LEVEL_FAR_LINKS);
-        shard_set_level(p->node->shards[s], LEVEL_FAR_LINKS);
+        shard_set_level(far->shards[s], LEVEL_FAR_GHOSTS);
+        shard_set_level(p->node->shards[s], LEVEL_FAR_GHOSTS);
     }
     return 0;
 }

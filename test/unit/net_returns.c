@@ -1,7 +1,7 @@
-/* Members that come back after they were declared gone (gossip/replication/grace.c, net/node/salvage.h). */
+/* Members that come back after they were declared gone (gossip/replication/grace.c, net/node/dropped_data.h). */
 #define _GNU_SOURCE
-#include "gossip/services/parting.h"
-#include "net/node/salvage.h"
+#include "gossip/services/before_stop.h"
+#include "net/node/dropped_data.h"
 #include "test/unit/net_home.h"
 
 #define LIMITED "maxmemory 400000\nmaxmemory-policy noeviction\n"
@@ -125,9 +125,9 @@ static void close_file(void *file, int handle) { (void)file, (void)handle; }
 static bool have_saved(const char *text) {
     struct buf file = {0};
     EACH_HOME(h) {
-        salvage_save_to(h->node->salvage, &(struct disk_port){open_file, close_file, append, sync_file, .self = &file});
-        salvage_step(h->node->salvage);
-        salvage_save_to(h->node->salvage, NULL);
+        dropped_data_save_to(h->node->dropped_data, &(struct disk_port){open_file, close_file, append, sync_file, .self = &file});
+        dropped_data_step(h->node->dropped_data);
+        dropped_data_save_to(h->node->dropped_data, NULL);
     }
     bool has = file.len && memmem(file.data, file.len, text, strlen(text));
     buf_fini(&file);
@@ -265,12 +265,12 @@ TEST(the_removal_of_an_expired_key_is_no_write_that_a_stop_loses) {
     live_s(2);
     c->cut_off = true;
     live_s(2);
-    struct parting *parting = parting_new(c->node->gossip);
+    struct before_stop *before_stop = before_stop_new(c->node->gossip);
     assert_int_equal(expire_early(c->node, 1000), 1);
-    assert_int_equal(parting_look(parting).unconfirmed, 0);
+    assert_int_equal(before_stop_look(before_stop).unconfirmed, 0);
     ask(c, "SET k 2");
-    assert_true(parting_look(parting).unconfirmed);
-    parting_free(parting);
+    assert_true(before_stop_look(before_stop).unconfirmed);
+    before_stop_free(before_stop);
     close_all();
 }
 

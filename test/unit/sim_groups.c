@@ -338,7 +338,7 @@ static void increase_fields(int count) {
     node_flush(node);
 }
 
-/* Its counters make the key thick, so it is deleted in slices, too. */
+/* The key has counters, so it is deleted in slices, too. */
 static void begin_large_key(struct slot_keys *keys) {
     struct slot_set slots = {0};
     struct key_ref ref;
@@ -379,7 +379,7 @@ static void a_write_between_two_slices_of_a_delete_stays_for_the_sweep(void **st
     while (pack_slice(&keys) == SLICE_MORE) continue;
     slot_keys_rewind(&keys);
     assert_int_equal(slot_keys_delete(&keys), SLICE_MORE);
-    assert_true(keys.walk.is_thinning);
+    assert_true(keys.walk.is_deleting);
     increase_fields(1);
     while (slot_keys_delete(&keys) != SLICE_DONE) trial_run(t, 1000);
     slot_keys_fini(&keys);

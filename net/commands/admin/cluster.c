@@ -4,7 +4,7 @@
 
 #include "core/log.h"
 #include "gossip/replication/grace.h"
-#include "gossip/services/parting.h"
+#include "gossip/services/before_stop.h"
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
 #include "lattice/access/loans.h"
@@ -294,17 +294,17 @@ static void anneal_hotkeys(struct call *call) {
 #define LEAVE_LOOK_US 50000
 
 struct departure {
-    struct parting *parting;
+    struct before_stop *before_stop;
     int64_t admitted_us; /* until then, other threads may run writes that they had admitted before */
     bool may_write;      /* that was so at the last look, or a command in slices ran */
 };
 
-static void drop_parting(struct session *s, void *state) {
+static void drop_departure(struct session *s, void *state) {
     atomic_fetch_sub(&s->host->node->leaves, 1);
-    parting_free(((struct departure *)state)->parting);
+    before_stop_free(((struct departure *)state)->before_stop);
 }
 
-static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct departure), .in_handler = true, .cancel = drop_parting};
+static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct departure), .in_handler = true, .cancel = drop_departure};
 
 /* False: the call has an error. */
 static bool has_handed_on(struct call *call, uint64_t unconfirmed, const struct gossip_handover *values) {
@@ -331,25 +331,25 @@ static bool may_leave(struct call *call) {
     struct departure *kept = wait_state(s, &LEAVE);
     int64_t timeout_s = config_integer(s->host->config, OPTION_SHUTDOWN_TIMEOUT), now_us = node_now(call->node).mono_us;
     int64_t deadline_us = kept ? s->wait.deadline_us : now_us + timeout_s * 1000000;
-    struct departure l = kept ? *kept : (struct departure){parting_new(g), now_us + (s->host->ports.run ? LEAVE_LOOK_US : 0), true};
-    struct parting *parting = l.parting;
+    struct departure l = kept ? *kept : (struct departure){before_stop_new(g), now_us + (s->host->ports.run ? LEAVE_LOOK_US : 0), true};
+    struct before_stop *before_stop = l.before_stop;
     if (!kept) atomic_fetch_add(&call->node->leaves, 1);
     bool has_slices = atomic_load(&call->node->memory.reserved);
-    if (l.may_write) parting_mark(parting);
+    if (l.may_write) before_stop_mark(before_stop);
     l.may_write = has_slices || now_us < l.admitted_us;
-    struct parting_news news = parting_look(parting);
+    struct before_stop_news news = before_stop_look(before_stop);
     bool may_wait = now_us < deadline_us && !call->in_transaction;
-    if (may_wait && (l.may_write || news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting) || news.fetching)) {
+    if (may_wait && (l.may_write || news.lagging || (news.unconfirmed && news.may_come) || before_stop_hand_over(before_stop) || news.fetching)) {
         gossip_request_acks(g);
         *(struct departure *)call_park(call, &LEAVE, deadline_us) = l;
         if (s->wait.due_us > now_us + LEAVE_LOOK_US) s->wait.due_us = now_us + LEAVE_LOOK_US;
         return false;
     }
-    struct gossip_handover values = *parting_values(parting);
+    struct gossip_handover values = *before_stop_values(before_stop);
     bool leaves = !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed + has_slices, &values);
     if (leaves) atomic_fetch_add(&call->node->leaves, 1);
     if (leaves && timeout_s && !gossip_has_left(g)) atomic_store(&call->node->has_handed_on, true);
-    if (!kept) drop_parting(s, &l);
+    if (!kept) drop_departure(s, &l);
     return leaves;
 }
 
@@ -380,7 +380,7 @@ static void anneal_forget(struct call *call) {
 
 static void anneal_upgrade(struct call *call) {
     struct buf error = {0};
-    int next = gossip_level(call->node->gossip) == LEVEL_FIRST ? LEVEL_LIFETIMES : LEVEL_HIGHEST;
+    int next = gossip_level(call->node->gossip) == LEVEL_FIRST ? LEVEL_SECOND : LEVEL_HIGHEST;
     buf_printf(&error, "ERR every member must be up and know format level %d (ANNEAL FORGET removes one that is lost): ", next);
     bool loading = atomic_load(&call->session->host->loading), raised = !loading && node_upgrade(call->node, &error) == STATUS_OK;
     buf_put_byte(&error, 0);

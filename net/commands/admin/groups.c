@@ -79,7 +79,7 @@ static bool read_options(struct call *call, size_t at, struct request *r) {
     return true;
 }
 
-static bool has_level_3(const struct call *call) { return gossip_level(node_wide(call->node)) >= LEVEL_FAR_LINKS; }
+static bool has_safe_migration(const struct call *call) { return gossip_level(node_wide(call->node)) >= LEVEL_SAFE_MIGRATION; }
 
 /* A plan from below level 3 names no drained groups. An empty group then counts as drained if it has a node that is older than the plan. */
 static bool was_drained(const struct overview *o, const struct group_line *l) {
@@ -234,9 +234,9 @@ static void spread(struct call *call, struct overview *o, const struct request *
                    o->map.founded ? "ERR no other group is up that could take the slots" : "ERR no group has slots yet; the log says why");
         return;
     }
-    if (has_level_3(call)) remember_drained(o, r->drained);
+    if (has_safe_migration(call)) remember_drained(o, r->drained);
     const struct group_size *overfull = sizing_plan(o, sizes, call->node->shard_count, (uint64_t)call->now_ms, (uint64_t)r->limit);
-    if (may_move(o, sizes, has_level_3(call) && !r->forces, &refusal) && !r->forces && keeps_persistence(o, &refusal) && overfull)
+    if (may_move(o, sizes, has_safe_migration(call) && !r->forces, &refusal) && !r->forces && keeps_persistence(o, &refusal) && overfull)
         put_overflow(&o->lines[overfull - sizes], overfull, &refusal);
     sum_cross_slot(call, o, &cross_slot);
     if (r->previews) {
@@ -254,7 +254,7 @@ static void spread(struct call *call, struct overview *o, const struct request *
 static void cancel(struct call *call, struct overview *o, const struct request *r) {
     if (plan_is_reached(&o->map)) {
         resp_error(call->out, "ERR this node knows of no plan that is running");
-    } else if (!has_level_3(call)) {
+    } else if (!has_safe_migration(call)) {
         resp_error(call->out, "ERR a plan can be cancelled from format level 3 on; send ANNEAL UPGRADE first");
     } else {
         remember_drained(o, NULL);

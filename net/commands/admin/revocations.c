@@ -136,7 +136,7 @@ static void cmd_unrevoke(struct call *call) {
     struct search s = {call, call->argv[1], .ends = true, .cursor = was.cursor, .count = was.count};
     struct gossip *gossip = host_front(call->session->host)->node->gossip;
     bool may_pause = !call->session->host->front, may_rise = gossip_level_may_rise(gossip),
-         has_level = gossip_level(gossip) >= LEVEL_FAR_LINKS;
+         has_level = gossip_level(gossip) >= LEVEL_UNREVOKE;
     if (!read_options(call, &s)) return;
     if (s.user.len && owners_are_shared(call->session, s.user)) {
         resp_error(call->out, "ERR another user's name has the same hash, so its revocations would end too; use a pattern without USER");

@@ -56,7 +56,7 @@ void sync_decided_export(struct call *call) {
     export.skips = export.arg ? is_merged : NULL;
     struct spool *keys = export_all(call, &export);
     size_t reply_at = call->out->len;
-    bool has_pages = spool_chunks(keys) > 1 && gossip_level(call->session->host->front->node->gossip) >= LEVEL_FAR_LINKS;
+    bool has_pages = spool_chunks(keys) > 1 && gossip_level(call->session->host->front->node->gossip) >= LEVEL_RAFT_PARTS;
     keep_export(call->session, has_pages ? keys : NULL);
     if (!keys) {
         resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know");

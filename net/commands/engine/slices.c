@@ -127,8 +127,8 @@ static void cut_some(struct call *call, struct place *place, struct cuts *cuts, 
 
 bool call_cut(struct call *call, struct place *place, struct cuts cuts, rank_removal *remove, uint64_t *removed) {
     struct slices *job = slices_of(call);
-    bool is_buried = place->type != KEY_STREAM && size_of(cuts) == count_at(place) && !key_is_thick(place->shard, place->key);
-    if (!job && size_of(cuts) > shard_step_most(place->shard) && !is_buried && (job = slices_begin(call))) {
+    bool is_freed_lazily = place->type != KEY_STREAM && size_of(cuts) == count_at(place) && !key_needs_slices(place->shard, place->key);
+    if (!job && size_of(cuts) > shard_step_most(place->shard) && !is_freed_lazily && (job = slices_begin(call))) {
         slices_reserve(job, call, place);
         memcpy(job->numbers, &cuts, sizeof cuts);
         job->numbers[4] = size_of(cuts);
@@ -143,25 +143,25 @@ bool call_cut(struct call *call, struct place *place, struct cuts cuts, rank_rem
     return false;
 }
 
-static struct slices *reserve_thick(struct call *call) {
+static struct slices *reserve_sliced(struct call *call) {
     struct slices *job = NULL;
     for (size_t i = 1; i < call->argc; i++) {
         struct place place = call_locate(call, call->argv[i]);
-        if (!shard_has_large(place.shard) || !key_is_thick(place.shard, shard_peek(place.shard, place.ref, call->now_ms))) continue;
+        if (!shard_has_large(place.shard) || !key_needs_slices(place.shard, shard_peek(place.shard, place.ref, call->now_ms))) continue;
         if (!job && !(job = slices_begin(call))) return NULL;
         slices_reserve(job, call, &place);
     }
     return job;
 }
 
-bool call_thin_keys(struct call *call, uint64_t *removed) {
+bool call_delete_in_slices(struct call *call, uint64_t *removed) {
     struct slices *job = slices_of(call);
-    if (!job) job = reserve_thick(call);
+    if (!job) job = reserve_sliced(call);
     *removed = job ? job->key_count : 0;
     if (!job) return true;
     if (slices_wait(job, call)) return false;
     for (uint64_t *next = &job->numbers[0]; *next < job->key_count;) {
-        *next += !shard_thin(job->keys[*next].shard, job->keys[*next].hash, REMOVAL_DELETED, call->now_ms);
+        *next += !shard_delete_slice(job->keys[*next].shard, job->keys[*next].hash, REMOVAL_DELETED, call->now_ms);
         if (*next < job->key_count && !slices_hurry(call)) return slices_pause(job, call), false;
     }
     return true;

@@ -46,7 +46,7 @@ typedef void rank_removal(struct call *call, struct place *place, uint64_t from,
 /* Removes the ranges from a list, sorted set or stream; later calls ignore `cuts`. False: the call is parked. Else *removed counts them. */
 bool call_cut(struct call *call, struct place *place, struct cuts cuts, rank_removal *remove, uint64_t *removed) MUST_CHECK;
 /* Removes the keys in argv[1...] that are too large for one shard_delete. False: the call is parked. *removed counts them. */
-bool call_thin_keys(struct call *call, uint64_t *removed) MUST_CHECK;
+bool call_delete_in_slices(struct call *call, uint64_t *removed) MUST_CHECK;
 
 /* Merges a key that the command does not name, since the merge of a large answer may not have reached it yet
  * (lattice/merging/merging.h). */

@@ -93,7 +93,7 @@ static void copy_at_once(struct call *call, const struct place *from, const stru
 /* ---------------------------------------------------------------- in slices */
 
 enum { STAGE, CURSOR, COPIED }; /* indexes into slices.numbers */
-enum { BEGINS, CLEARS, THINS_TARGET, FILLS, THINS_SOURCE, DONE };
+enum { BEGINS, CLEARS, DELETES_TARGET, FILLS, DELETES_SOURCE, DONE };
 
 static bool is_full(const struct batch *b) { return b->count >= shard_slice(b->from->shard) || b->sent_bytes >= SLICE_BYTES; }
 
@@ -144,7 +144,7 @@ static bool fill(struct slices *job, struct call *call, struct place *from, stru
 /* Returns true if the key is too large for one step, and a hidden part of it remains to be deleted. */
 static bool begin_delete(const struct call *call, struct place *place, enum removal_reason reason) {
     call_place_again(call, place);
-    if (key_is_thick(place->shard, place->key)) return shard_thin(place->shard, place->ref.hash, reason, call->now_ms);
+    if (key_needs_slices(place->shard, place->key)) return shard_delete_slice(place->shard, place->ref.hash, reason, call->now_ms);
     shard_remove(place->shard, place->ref, reason, call->now_ms);
     return false;
 }
@@ -155,20 +155,21 @@ static uint64_t do_slice(struct slices *job, struct call *call, struct place *fr
     struct intent intent = {replicas_id(call->node->replicas, shard_self(from->shard)), moves, from->ref.name, .target = to->ref.name};
     uint64_t stage = job->numbers[STAGE];
     if (stage == BEGINS && place_exists(call, to, NULL)) return intent_write(from->shard, &intent, call->now_ms), CLEARS;
-    if (stage == THINS_SOURCE) return shard_thin(from->shard, from->ref.hash, REMOVAL_DELETED, call->now_ms) ? THINS_SOURCE : DONE;
-    if (stage <= CLEARS && begin_delete(call, to, REMOVAL_REPLACED)) return THINS_TARGET;
-    if (stage == THINS_TARGET && shard_thin(to->shard, to->ref.hash, REMOVAL_REPLACED, call->now_ms)) return THINS_TARGET;
+    if (stage == DELETES_SOURCE)
+        return shard_delete_slice(from->shard, from->ref.hash, REMOVAL_DELETED, call->now_ms) ? DELETES_SOURCE : DONE;
+    if (stage <= CLEARS && begin_delete(call, to, REMOVAL_REPLACED)) return DELETES_TARGET;
+    if (stage == DELETES_TARGET && shard_delete_slice(to->shard, to->ref.hash, REMOVAL_REPLACED, call->now_ms)) return DELETES_TARGET;
     call_place_again(call, from);
     call_place_again(call, to);
     while (!fill(job, call, from, to))
         if (job->numbers[COPIED]) return FILLS;
     intent_remove(from->shard, &intent, call->now_ms);
-    return moves && begin_delete(call, from, REMOVAL_DELETED) ? THINS_SOURCE : DONE;
+    return moves && begin_delete(call, from, REMOVAL_DELETED) ? DELETES_SOURCE : DONE;
 }
 
 static bool is_worth_slices(const struct place *from, const struct place *to) {
     return from->type != KEY_STRING && key_field_count(from->key, from->type) > shard_step_most(from->shard) &&
-           shard_level(to->shard) >= LEVEL_LIFETIMES;
+           shard_level(to->shard) >= LEVEL_SLICED_COPIES;
 }
 
 static bool go_on(struct slices *job, struct call *call, bool moves) {

@@ -13,7 +13,7 @@ struct flush {
     bool all; /* FLUSHALL rather than FLUSHDB */
     struct slices *job;
     uint64_t next_shard, keys; /* keys: the count flushed in this call */
-    uint64_t thinned;          /* the hash of the large key that is being removed; 0: none */
+    uint64_t large_hash;       /* the hash of the large key that is being removed; 0: none */
 };
 
 static bool is_flushed(const struct key *key, const void *call) {
@@ -29,16 +29,16 @@ static bool may_pause(struct call *call, struct flush *f) {
 }
 
 /* Removes a slice of a key that is too large for one step. False: the shard has none. */
-static bool thin(struct call *call, struct flush *f, struct shard *shard) {
-    const struct key *key = f->thinned ? NULL : shard_any_thick(shard, f->all ? is_of_clients : is_flushed, call);
+static bool delete_slice(struct call *call, struct flush *f, struct shard *shard) {
+    const struct key *key = f->large_hash ? NULL : shard_any_needing_slices(shard, f->all ? is_of_clients : is_flushed, call);
     if (key && may_pause(call, f)) {
         struct place place = {.shard = shard, .ref = shard_ref(shard, key_name(key))};
         slices_reserve(f->job, call, &place);
-        f->thinned = place.ref.hash;
+        f->large_hash = place.ref.hash;
     }
-    if (!f->thinned) return false;
-    if (!slices_hurry(call) && shard_thin(shard, f->thinned, REMOVAL_DELETED, call->now_ms)) return true;
-    f->thinned = 0;
+    if (!f->large_hash) return false;
+    if (!slices_hurry(call) && shard_delete_slice(shard, f->large_hash, REMOVAL_DELETED, call->now_ms)) return true;
+    f->large_hash = 0;
     slices_release(f->job);
     return !slices_hurry(call);
 }
@@ -53,7 +53,7 @@ static bool flush_shard(struct call *call, uint32_t index, void *arg) {
     struct flush *f = arg;
     struct shard *shard = call->node->shards[index];
     bool is_late = f->keys >= shard_large(shard) || call_meets_busy(call, shard) || is_frozen(call, index);
-    if ((is_late && may_pause(call, f)) || (f->thinned && slices_wait(f->job, call)) || thin(call, f, shard)) return false;
+    if ((is_late && may_pause(call, f)) || (f->large_hash && slices_wait(f->job, call)) || delete_slice(call, f, shard)) return false;
     f->keys += shard_key_count(shard);
     if (f->all)
         code_flush_shard(call, index);
@@ -66,14 +66,14 @@ static bool flush_shard(struct call *call, uint32_t index, void *arg) {
 
 static bool flush(struct call *call, bool all) {
     struct flush f = {.all = all, .job = slices_of(call)};
-    if (f.job) f.next_shard = f.job->numbers[0], f.thinned = f.job->numbers[1];
+    if (f.job) f.next_shard = f.job->numbers[0], f.large_hash = f.job->numbers[1];
     if (call->session) tracking_flush_begins(call->session);
     uint32_t first = (uint32_t)f.next_shard;
     call_each_shard(call, first, flush_shard, &f);
     if (call->session) tracking_flush_ends(call->session, f.next_shard > first);
     if (!f.job || !call->session || f.next_shard == call->node->shard_count) return true;
     f.job->numbers[0] = f.next_shard;
-    f.job->numbers[1] = f.thinned;
+    f.job->numbers[1] = f.large_hash;
     if (!call->session->wait.parked) slices_pause(f.job, call);
     if (is_frozen(call, (uint32_t)f.next_shard)) call->session->wait.due_us = call->mono_us + FROZEN_LOOK_US;
     return false;

@@ -12,7 +12,7 @@ static void cmd_del(struct call *call) {
     uint64_t removed, pending_bytes = 0;
     for (size_t i = 1; i < call->argc; i++)
         if (!call_may_delete_more(call, call->argv[i], &pending_bytes)) return;
-    if (!call_thin_keys(call, &removed)) return;
+    if (!call_delete_in_slices(call, &removed)) return;
     for (size_t i = 1; i < call->argc; i++) {
         struct place place = call_place(call, call->argv[i]);
         if (place.type == KEY_STRING && sign_is_sampled(call, SIGN_DELETE, call->argv[i])) sign_delete(call, call->argv[i], &place);

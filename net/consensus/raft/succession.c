@@ -107,7 +107,7 @@ void succession_tick(struct voter *v) {
     note_limits(v, &membership);
     if (v->announced.capacity.limit > v->announced.summary.bytes) v->succession.had_room_us = v->now_us;
     if (!v->leadership) return;
-    unsigned room = gossip_level(v->config.gossip) >= LEVEL_FAR_LINKS ? HAS_ROOM : 0; /* lower format levels do not announce capacity */
+    unsigned room = gossip_level(v->config.gossip) >= LEVEL_VOTER_REPORTS ? HAS_ROOM : 0; /* lower format levels do not announce capacity */
     v->succession.has_successor = successor(v, &membership, IS_UP | HAS_ROOM);
     if (disk_hangs(v))
         yield(v, &membership, IS_HEALTHY, "its disk does not answer");

@@ -28,7 +28,7 @@ static int64_t longest_trip_us(struct voter *v) {
 
 /* Below level 3 voters announce no sync times, so this voter goes by its own, and by how long it has waited for a vote. */
 static int64_t majority_sync_ms(struct voter *v) {
-    if (gossip_level(v->config.gossip) >= LEVEL_FAR_LINKS) return voter_table_sync_ms(v->config.voter_table);
+    if (gossip_level(v->config.gossip) >= LEVEL_VOTER_REPORTS) return voter_table_sync_ms(v->config.voter_table);
     return max_i64(storage_slowest_us(v), v->election.answer_us) / MS;
 }
 

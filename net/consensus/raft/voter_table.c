@@ -126,7 +126,7 @@ static void send_announcement(struct voter_table *t, const struct voter_announce
         pack_number(&out, own->summary.databases[i].expiring);
     }
     pack_text(&out, rule);
-    if (gossip_level(t->config.gossip) >= LEVEL_FAR_LINKS) {
+    if (gossip_level(t->config.gossip) >= LEVEL_VOTER_REPORTS) {
         pack_number(&out, own->trip_ms);
         pack_number(&out, own->sync_ms);
         pack_number(&out, own->capacity.maxmemory);

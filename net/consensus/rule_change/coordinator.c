@@ -43,7 +43,7 @@ struct rule_coordinator {
     struct buf logged_obstacle;
     /* The present attempt, to copy or to sweep. */
     enum stage stage;
-    bool has_level_3, has_pulled, has_pushed;
+    bool has_logged_phases, has_pulled, has_pushed;
     uint64_t pushed_keys;
     int64_t order_asks_us, order_until_us;
     struct demand room; /* before the first copy */
@@ -54,7 +54,7 @@ struct rule_coordinator {
 
 static struct node *decided_node(const struct rule_coordinator *c) { return c->config.host->node; }
 static uint64_t maxmemory(const struct rule_coordinator *c) { return atomic_load(&c->front->node->room.most); }
-static bool has_level_3(const struct rule_coordinator *c) { return gossip_level(node_wide(c->front->node)) >= LEVEL_FAR_LINKS; }
+static bool has_logged_phases(const struct rule_coordinator *c) { return gossip_level(node_wide(c->front->node)) >= LEVEL_RULE_CHANGES; }
 static bool sweeps(const struct rule_coordinator *c) { return c->phase == RULE_SWEEPING; }
 
 static void enter(struct rule_coordinator *c, enum stage stage) {
@@ -89,7 +89,7 @@ static void log_phase(struct rule_coordinator *c, enum rule_phase phase) {
     struct buf text = {0};
     c->phase = phase;
     c->is_cleared = false;
-    if (c->has_level_3)
+    if (c->has_logged_phases)
         write_state(c, phase, &text);
     else
         buf_put_bytes(&text, buf_bytes(&c->current));
@@ -190,7 +190,7 @@ static bool is_due(const struct rule_coordinator *c) {
 /* Below format level 3, only the leader's own node takes part. */
 static bool reaches_all_groups(struct rule_coordinator *c) {
     const struct node *mesh = c->front->node->mesh;
-    if (c->has_level_3 || sweeps(c) || !mesh || !gossip_has_other_groups(mesh->gossip)) return true;
+    if (c->has_logged_phases || sweeps(c) || !mesh || !gossip_has_other_groups(mesh->gossip)) return true;
     if (!c->is_first) return rule_members_fail(&c->members, 0, "with several groups, a change needs format level 3; send ANNEAL UPGRADE");
     log_line(LOG_WARNING, "voter: below format level 3, the first rule hides the keys that it names in other groups");
     return true;
@@ -210,11 +210,11 @@ static bool begin(struct rule_coordinator *c) {
     c->report_us = c->now_us + REPORT_MS * MS;
     if (!sweeps(c) && bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current))) return commit(c), true;
     if (!reaches_all_groups(c)) return false;
-    rule_members_connect(&c->members, !c->has_level_3);
+    rule_members_connect(&c->members, !c->has_logged_phases);
     if (!has_all_members(c)) return false;
     lineage_pack(&text, c->config.lineage);
     write_state(c, sweeps(c) ? RULE_SWEEPING : RULE_COPYING, &text);
-    rule_members_ask_all(&c->members, RULE_JOIN, c->has_level_3, buf_bytes(&text));
+    rule_members_ask_all(&c->members, RULE_JOIN, c->has_logged_phases, buf_bytes(&text));
     buf_fini(&text);
     enter(c, ENLISTING);
     return true;
@@ -243,7 +243,7 @@ static bool fence(struct rule_coordinator *c) {
     RULE_MEMBERS_EACH (m, &c->members)
         if (!sweeps(c) && m->warm_bytes && !fits(c)) return false;
     if (!sweeps(c)) log_phase(c, RULE_COPYING);
-    rule_members_ask_all(&c->members, RULE_FENCE, c->has_level_3 ? c->config.replica->rule_number : 0, (struct bytes){0});
+    rule_members_ask_all(&c->members, RULE_FENCE, c->has_logged_phases ? c->config.replica->rule_number : 0, (struct bytes){0});
     enter(c, FENCING);
     return true;
 }
@@ -281,7 +281,7 @@ static enum rule_keys_step walk(struct rule_coordinator *c, enum rule_work work,
     bool is_quiet = c->keys.node || !shard_has_reserved(node->shards[0], NULL);
     node_unlock(node, 0);
     if (!is_quiet || !c->log.has_room) return RULE_KEYS_WAIT;
-    if (!c->keys.node) c->keys = (struct rule_keys){node, KEYS_DECIDED, c->served, work, slots, .has_level_3 = c->has_level_3};
+    if (!c->keys.node) c->keys = (struct rule_keys){node, KEYS_DECIDED, c->served, work, slots, .has_logged_phases = c->has_logged_phases};
     c->members.progress_us = c->now_us;
     return rule_keys_step(&c->keys, batch);
 }
@@ -339,7 +339,7 @@ static bool push(struct rule_coordinator *c) {
 /* ----------------------------------------------------------------- stepping */
 
 static bool rest(struct rule_coordinator *c) {
-    c->has_level_3 = has_level_3(c);
+    c->has_logged_phases = has_logged_phases(c);
     if (c->phase != RULE_SETTLED && !clear_replica(c)) return true;
     if (c->phase == RULE_CLEARING) end_attempt(c, RULE_SETTLED);
     measure_room(c);
@@ -417,7 +417,7 @@ struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_conf
     buf_set(&c->next, state.next);
     mailbox_init(&c->members.mail, node_wide(c->front->node), config->waker);
     serve_phase(c);
-    c->has_level_3 = true;
+    c->has_logged_phases = true;
     if (c->phase == RULE_COPYING) end_attempt(c, rule_may_change_to(c->served, KEYS_MERGED) ? RULE_SWEEPING : RULE_CLEARING);
     return c;
 }

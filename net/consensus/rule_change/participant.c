@@ -31,7 +31,7 @@ struct attempt {
     struct lineage lineage;
     uint64_t rule_number;
     struct rule *rule;
-    bool is_first, has_level_3;
+    bool is_first, has_logged_phases;
     struct slot_set slots;
     uint64_t epoch; /* of the slot map */
     struct rule_keys pins, keys;
@@ -75,7 +75,8 @@ static enum rule_status walk(struct rule_participant *p, struct rule_keys *k, en
     if (copies && !rule_may_change_to(a->rule, work == RULE_DELETE ? KEYS_MERGED : KEYS_DECIDED)) return RULE_DONE;
     if (!k->node || k->work != work) {
         rule_keys_fini(k);
-        *k = (struct rule_keys){p->node, KEYS_MERGED, a->rule, work, &a->slots, fetches, may_skip, .has_level_3 = a->has_level_3};
+        *k = (struct rule_keys){p->node,   KEYS_MERGED, a->rule,  work,
+                                &a->slots, fetches,     may_skip, .has_logged_phases = a->has_logged_phases};
     }
     uint64_t fetched = k->fetched, skipped = k->skipped;
     enum rule_keys_step step = rule_keys_step(k, &a->text);
@@ -90,7 +91,7 @@ static uint64_t epoch_of(struct slot_map *map) { return map ? slot_map_holders(m
 
 static bool slots_move(const struct rule_participant *p) {
     struct slot_map *map = host_slot_map(p->host);
-    return map && p->a.has_level_3 && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
+    return map && p->a.has_logged_phases && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
 }
 
 static void begin_attempt(struct rule_participant *p, const struct transfer_request *t) {
@@ -100,11 +101,11 @@ static void begin_attempt(struct rule_participant *p, const struct transfer_requ
     a->lineage = lineage_unpack(&u);
     a->rule = rule_new(u.rest, (struct bytes){0});
     a->is_first = rule_state_read(u.rest).is_first;
-    a->has_level_3 = t->number;
+    a->has_logged_phases = t->number;
     a->joined_us = p->now_us;
     a->epoch = epoch_of(map);
     memset(&a->slots, UINT8_MAX, sizeof a->slots);
-    if (map && a->has_level_3) slot_map_own_slots(map, 0, &a->slots);
+    if (map && a->has_logged_phases) slot_map_own_slots(map, 0, &a->slots);
 }
 
 static enum rule_status join(struct rule_participant *p, const struct transfer_request *t) {

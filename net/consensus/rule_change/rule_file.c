@@ -23,7 +23,8 @@ void rule_file_read(struct host *h) {
     if (!h->node->keeper || !expects_voters(h)) return;
     if (!record_file_read(h->node, NAME, &packed))
         log_line(LOG_WARNING, "voter: " NAME " cannot be read, so only the options decide keys until this node reaches a voter");
-    if (packed.len) gossip_level_found(h->node->gossip, LEVEL_FAR_LINKS); /* anneal-votes alone would bring the cluster back at level 2 */
+    if (packed.len)
+        gossip_level_found(h->node->gossip, LEVEL_RULE_CHANGES); /* anneal-votes alone would bring the cluster back at level 2 */
     voter_table_restore_rule(table, buf_bytes(&packed));
     if (packed.len && host_rule(h) && rule_hash(host_rule(h)) != voter_table_options(table))
         log_line(LOG_NOTICE, "voter: the voters' last rule differs from the options, and its keys stay decided. If the cluster has no "
@@ -35,7 +36,7 @@ bool rule_file_follow(struct rule_file *f, struct host *h) {
     struct buf packed = {0};
     voter_table_pack_rule(host_consensus(h)->voter_table, &packed);
     uint64_t hash = packed.len && h->node->keeper ? hash_content(buf_bytes(&packed), 0) : f->hash;
-    if (hash != f->hash && gossip_level(node_wide(h->node)) >= LEVEL_FAR_LINKS) {
+    if (hash != f->hash && gossip_level(node_wide(h->node)) >= LEVEL_RULE_CHANGES) {
         enum status status = record_file_write(h->node, NAME, buf_bytes(&packed));
         if (status == STATUS_OK)
             f->hash = hash;

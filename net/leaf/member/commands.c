@@ -25,17 +25,17 @@
 const struct metric_table served_metrics = METRIC_TABLE("", SERVED_COUNTS(X));
 #undef X
 
-/* A ticket is the request's number, and below it these flags. */
-enum ticket_flag {
-    TICKET_MULTI = 1,
-    TICKET_QUEUED = 2,
-    TICKET_EXEC = 4,
-    TICKET_WATCHES = 8,
-    TICKET_UNWATCHES = 16,  /* the client has no watches any more */
-    TICKET_LOST_WATCH = 32, /* it has some that this session lacks */
-    TICKET_TRACKS = 64,
-    TICKET_READS = 128,
-    TICKET_FLAGS = 256,
+/* A cookie is the request's number, and below it these flags. */
+enum cookie_flag {
+    COOKIE_MULTI = 1,
+    COOKIE_QUEUED = 2,
+    COOKIE_EXEC = 4,
+    COOKIE_WATCHES = 8,
+    COOKIE_UNWATCHES = 16,  /* the client has no watches any more */
+    COOKIE_LOST_WATCH = 32, /* it has some that this session lacks */
+    COOKIE_TRACKS = 64,
+    COOKIE_READS = 128,
+    COOKIE_FLAGS = 256,
 };
 
 struct totals {
@@ -175,24 +175,24 @@ static void send_backlogs(struct served_leaf *l) {
 
 /* ----------------------------------------------------- a session's requests */
 
-static void note_failure(struct client *c, uint64_t ticket, struct bytes reply) {
+static void note_failure(struct client *c, uint64_t cookie, struct bytes reply) {
     if (c->failure.len) return;
     if (reply_is_error(reply))
         remote_put_exec_abort(&c->failure, reply);
-    else if (ticket & TICKET_LOST_WATCH)
+    else if (cookie & COOKIE_LOST_WATCH)
         buf_put_bytes(&c->failure, reply);
 }
 
 static void on_closes(void *client) { send_item(client, begin_item(client, COMMANDS_CLOSES)); }
 
 /* At maxmemory-clients, the server would disconnect the whole leaf. The reply of a write does not yield to other connections. */
-static struct bytes fitting_reply(struct client *c, uint64_t ticket, struct bytes reply) {
+static struct bytes fitting_reply(struct client *c, uint64_t cookie, struct bytes reply) {
     struct host *h = leaf_host(c->of->leaf);
     if (reply.len <= PIECE_BYTES) return reply;
-    size_t others = ticket & TICKET_READS ? atomic_load(&h->quota.bytes) : c->of->backlog_bytes;
+    size_t others = cookie & COOKIE_READS ? atomic_load(&h->quota.bytes) : c->of->backlog_bytes;
     if (others + reply.len <= clients_limit(h) / 4 * 3) return reply;
     atomic_fetch_add(&h->replies_refused, 1);
-    if (ticket & TICKET_READS) return bytes_str("-" QUOTA_REFUSAL "\r\n");
+    if (cookie & COOKIE_READS) return bytes_str("-" QUOTA_REFUSAL "\r\n");
     on_closes(c);
     return bytes_str("-ERR the command was done, but its reply exceeds maxmemory-clients\r\n");
 }
@@ -203,18 +203,18 @@ static void count_command(struct service *v) {
     atomic_fetch_add_explicit(&v->totals->commands, 1, memory_order_relaxed);
 }
 
-static void on_reply(void *client, uint64_t ticket, struct bytes reply) {
+static void on_reply(void *client, uint64_t cookie, struct bytes reply) {
     struct client *c = client;
-    if (ticket & (TICKET_UNWATCHES | TICKET_EXEC)) c->watches = 0;
-    c->watches += ticket & TICKET_WATCHES && !reply_is_error(reply);
-    if (ticket & (TICKET_MULTI | TICKET_QUEUED)) {
-        note_failure(c, ticket, reply);
+    if (cookie & (COOKIE_UNWATCHES | COOKIE_EXEC)) c->watches = 0;
+    c->watches += cookie & COOKIE_WATCHES && !reply_is_error(reply);
+    if (cookie & (COOKIE_MULTI | COOKIE_QUEUED)) {
+        note_failure(c, cookie, reply);
         return;
     }
     count_command(c->of->service);
     if (c->session->slow_commands.len) send_text(c, COMMANDS_SLOW, buf_bytes(&c->session->slow_commands));
     buf_fini(&c->session->slow_commands);
-    send_reply(c, c->failure.len ? buf_bytes(&c->failure) : fitting_reply(c, ticket, reply));
+    send_reply(c, c->failure.len ? buf_bytes(&c->failure) : fitting_reply(c, cookie, reply));
     buf_fini(&c->failure);
 }
 
@@ -231,15 +231,15 @@ static void on_blocks(void *client, const struct call *call) {
 }
 
 /* Returns NULL if the gate may have the call. */
-static const char *refusal(const struct client *client, const struct call *call, uint64_t ticket) {
+static const char *refusal(const struct client *client, const struct call *call, uint64_t cookie) {
     const struct command *c = call->command;
     if (!c) return "ERR the upstream does not know this command; upgrade it";
     bool is_memcached = command_number(c) >= command_count();
-    bool is_allowed = ticket & TICKET_QUEUED ? command_is_queued_upstream(c) && !(c->flags & COMMAND_AT_ONCE) && !is_memcached
-                                             : command_may_go_upstream(c) || command_subscribes(c) || ticket & (TICKET_MULTI | TICKET_EXEC);
+    bool is_allowed = cookie & COOKIE_QUEUED ? command_is_queued_upstream(c) && !(c->flags & COMMAND_AT_ONCE) && !is_memcached
+                                             : command_may_go_upstream(c) || command_subscribes(c) || cookie & (COOKIE_MULTI | COOKIE_EXEC);
     if (!is_allowed) return "ERR a leaf cannot forward this command; send it to a member";
     if (is_memcached && !memcached_is_well_formed(call)) return "ERR the leaf has sent a malformed memcached command";
-    if (client->has_lost_writes && ticket & TICKET_QUEUED && c->fan_out == FAN_OUT_WRITES)
+    if (client->has_lost_writes && cookie & COOKIE_QUEUED && c->fan_out == FAN_OUT_WRITES)
         return "ERR the leaf has lost the upstream that took earlier writes of this connection; send WAIT outside a transaction";
     if (renames_disable(call->session, c)) return "ERR the upstream has renamed or disabled this command; give the leaf its rename-command";
     for (size_t i = 0; i < call->argc; i++)
@@ -255,16 +255,16 @@ static void use_all_groups(struct session *s) {
 }
 
 /* If MULTI was refused, the commands behind it must not run on their own. */
-static bool admit(void *client, uint64_t ticket, struct call *call) {
+static bool admit(void *client, uint64_t cookie, struct call *call) {
     struct session *s = call->session;
-    messages_prepare_tracking(s, ticket & TICKET_TRACKS, ((struct client *)client)->writer);
-    if (ticket & (TICKET_QUEUED | TICKET_EXEC) && !transaction_is_open(s->transaction)) return false;
-    const char *error = refusal(client, call, ticket);
-    if (ticket & (TICKET_UNWATCHES | TICKET_LOST_WATCH) || (error && transaction_is_open(s->transaction))) transaction_discard(s);
+    messages_prepare_tracking(s, cookie & COOKIE_TRACKS, ((struct client *)client)->writer);
+    if (cookie & (COOKIE_QUEUED | COOKIE_EXEC) && !transaction_is_open(s->transaction)) return false;
+    const char *error = refusal(client, call, cookie);
+    if (cookie & (COOKIE_UNWATCHES | COOKIE_LOST_WATCH) || (error && transaction_is_open(s->transaction))) transaction_discard(s);
     if (error) return call_fail(call, error);
     if (call->command->fan_out == FAN_OUT_TOKEN) use_all_groups(s);
-    if (ticket & TICKET_LOST_WATCH) resp_null_array(call->out);
-    return !(ticket & TICKET_LOST_WATCH);
+    if (cookie & COOKIE_LOST_WATCH) resp_null_array(call->out);
+    return !(cookie & COOKIE_LOST_WATCH);
 }
 
 static const struct leaf_session_owner OWNER = {
@@ -313,12 +313,12 @@ static bool is_within_limits(const struct served_leaf *l, struct unpacker *u) {
 
 static void add_command(struct client *c, const struct request_head *head, unsigned flags, const struct packed_command *p) {
     const struct command *command = p->name.len ? memcached_named(p->name) : command_find(p->argv, p->argc);
-    uint64_t ticket = head->number * TICKET_FLAGS + flags + (command && command->watches ? TICKET_WATCHES : 0U);
-    ticket |= head->flags & REQUEST_TRACKS ? TICKET_TRACKS : 0U;
-    ticket |= command && command->flags & COMMAND_READ && !command_has_effects(command) ? TICKET_READS : 0U;
+    uint64_t cookie = head->number * COOKIE_FLAGS + flags + (command && command->watches ? COOKIE_WATCHES : 0U);
+    cookie |= head->flags & REQUEST_TRACKS ? COOKIE_TRACKS : 0U;
+    cookie |= command && command->flags & COMMAND_READ && !command_has_effects(command) ? COOKIE_READS : 0U;
     c->last_number = head->number;
     c->is_relative = command && command->flags & COMMAND_WAITS && commands_is_relative(p->argv, p->argc);
-    leaf_session_add(c->session, &(struct leaf_request){ticket, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
+    leaf_session_add(c->session, &(struct leaf_request){cookie, (unsigned)head->database, command, p->argv, p->argc, head->request_tag});
 }
 
 static void add_word(struct client *c, const struct request_head *head, unsigned flags, struct bytes word) {
@@ -329,12 +329,12 @@ static void add_word(struct client *c, const struct request_head *head, unsigned
 static void take_request(struct client *c, struct unpacker *u, struct packed_command *p) {
     struct request_head head = commands_unpack_head(u);
     bool is_transaction = head.flags & REQUEST_TRANSACTION;
-    unsigned flags = !head.watches ? TICKET_UNWATCHES : is_transaction && head.watches != c->watches ? TICKET_LOST_WATCH : 0U;
+    unsigned flags = !head.watches ? COOKIE_UNWATCHES : is_transaction && head.watches != c->watches ? COOKIE_LOST_WATCH : 0U;
     c->open++;
-    if (is_transaction) add_word(c, &head, flags | TICKET_MULTI, bytes_str("multi"));
+    if (is_transaction) add_word(c, &head, flags | COOKIE_MULTI, bytes_str("multi"));
     for (size_t i = 0; i < head.count && is_within_limits(c->of, u) && commands_unpack_command(u, REQUEST_ARGS_MAX, p); i++)
-        add_command(c, &head, is_transaction ? TICKET_QUEUED : flags, p);
-    if (is_transaction && !u->bad) add_word(c, &head, TICKET_EXEC, bytes_str("exec"));
+        add_command(c, &head, is_transaction ? COOKIE_QUEUED : flags, p);
+    if (is_transaction && !u->bad) add_word(c, &head, COOKIE_EXEC, bytes_str("exec"));
 }
 
 static void take_batch(struct client *c, struct unpacker *u) {

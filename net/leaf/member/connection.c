@@ -309,7 +309,8 @@ const char *leaves_accept(struct session *s, struct bytes name) {
     const char *why = why_unfit(h);
     if (why) return why;
     if (!h->leaves->is_served || h->leaves->says_goodbye) return "TRYAGAIN the member is starting or stopping";
-    if (h->node->mesh && gossip_level(node_wide(h->node)) < LEVEL_FAR_LINKS) /* requests to other groups would carry no dependencies */
+    if (h->node->mesh &&
+        gossip_level(node_wide(h->node)) < LEVEL_FORWARD_REPORTS) /* requests to other groups would carry no dependencies */
         return "TRYAGAIN with groups, leaves need format level 3; send ANNEAL UPGRADE to a member, unless the cluster is new";
     pthread_mutex_lock(&h->lock);
     buf_set(&s->name, name);

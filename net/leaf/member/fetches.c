@@ -217,10 +217,10 @@ static void drop_first(struct fetch_queue *q) {
     mem_free(q);
 }
 
-static void on_reply(void *queue, uint64_t ticket, struct bytes reply) {
+static void on_reply(void *queue, uint64_t cookie, struct bytes reply) {
     struct fetch_queue *q = queue;
     struct fetch *f = q->fetches.first->item;
-    (void)ticket;
+    (void)cookie;
     assert(f);
     if (q->is_large) fifo_add(&q->of->queues, &q->link, fifo_remove(&q->of->queues, &q->link)); /* the others resume first */
     if (f->is_open) answer(q->of, q->command, f, reply);
@@ -231,10 +231,10 @@ static void on_lost(void *queue) {
     for (size_t left = ((struct fetch_queue *)queue)->count; left; left--) on_reply(queue, 0, bytes_str(""));
 }
 
-static bool is_wanted(void *queue, uint64_t ticket, struct call *call) {
+static bool is_wanted(void *queue, uint64_t cookie, struct call *call) {
     const struct fetch_queue *q = queue;
     (void)call;
-    return q->command == COMMAND_OF_USED || find_open(q->of, ticket);
+    return q->command == COMMAND_OF_USED || find_open(q->of, cookie);
 }
 
 static struct fetch_queue *open_queue(struct fetches *all, enum fetch_command command, unsigned group, bool is_large) {

@@ -89,7 +89,7 @@ static void begin(struct remote_session *base, struct remote_task *task) {
     if (!s->unanswered) s->unanswered = t;
     client->position = t->position;
     client->request_tag = t->request.request_tag;
-    if (select_database(client, t->request.database, call.out) && (!s->owner->admit || s->owner->admit(s->arg, t->request.ticket, &call))) {
+    if (select_database(client, t->request.database, call.out) && (!s->owner->admit || s->owner->admit(s->arg, t->request.cookie, &call))) {
         remote_session_run(base, &call);
         t->has_written = base->has_written;
     } else {
@@ -167,7 +167,7 @@ static void deliver(struct leaf_session *s, enum status commit) {
         const struct leaf_task *t = s->first;
         struct bytes reply = t->reply_end > at ? bytes_of(s->base.out.data + at, t->reply_end - at) : bytes_str("");
         if (s->base.client->closing && t->next == s->unanswered && s->owner->closes) s->owner->closes(s->arg);
-        s->owner->reply(s->arg, t->request.ticket, t->has_written && error.len ? buf_bytes(&error) : reply);
+        s->owner->reply(s->arg, t->request.cookie, t->has_written && error.len ? buf_bytes(&error) : reply);
         at = t->reply_end;
         drop_first(s);
     }

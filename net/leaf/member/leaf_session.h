@@ -9,11 +9,11 @@
 /* Called only within leaf_sessions_step. They may add requests and close sessions. */
 struct leaf_session_owner {
     /* Once for each request, in their order, when its writes are in the write-ahead log. */
-    void (*reply)(void *arg, uint64_t ticket, struct bytes reply);
+    void (*reply)(void *arg, uint64_t cookie, struct bytes reply);
     void (*message)(void *arg, struct bytes message); /* from its outbox; may be NULL */
     void (*lost)(void *arg);                          /* a client's connection would close now: no more replies come */
     /* Just before a request runs; may be NULL. False: it is skipped, and its reply is what this has appended to call->out. */
-    bool (*admit)(void *arg, uint64_t ticket, struct call *call);
+    bool (*admit)(void *arg, uint64_t cookie, struct call *call);
     /* The rest may be NULL. */
     void (*closes)(void *arg); /* the next reply is the last one before `lost` */
     /* Once for a request that blocks, after all earlier replies. The call has the arguments that its handler has kept. */
@@ -21,7 +21,7 @@ struct leaf_session_owner {
 };
 
 struct leaf_request {
-    uint64_t ticket;
+    uint64_t cookie;
     unsigned database;
     const struct command *command; /* NULL: argv names it */
     const struct bytes *argv;

@@ -30,7 +30,7 @@ static void finish(void *refresh) {
     drop(r);
 }
 
-static void on_reply(void *refresh, uint64_t ticket, struct bytes reply) { (void)ticket, (void)reply, finish(refresh); }
+static void on_reply(void *refresh, uint64_t cookie, struct bytes reply) { (void)cookie, (void)reply, finish(refresh); }
 
 static int64_t time_for(unsigned command, int64_t until_ms, int64_t now_ms) {
     int64_t time = command & REFRESH_RELATIVE ? until_ms - now_ms : until_ms;

@@ -38,7 +38,7 @@ static void end_renaming(struct session *s, void *state) {
 
 static const struct wait_reason RENAMING = {.name = "rename", .state_bytes = sizeof(struct renaming), .cancel = end_renaming};
 
-bool cross_rename_is_available(const struct host *h) { return gossip_level(node_wide(h->node)) >= LEVEL_FAR_LINKS; }
+bool cross_rename_is_available(const struct host *h) { return gossip_level(node_wide(h->node)) >= LEVEL_CROSS_GROUP; }
 
 bool cross_rename_has_begun(const struct session *s) {
     const struct renaming *r = wait_state(s, &RENAMING);

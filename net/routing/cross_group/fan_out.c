@@ -63,7 +63,7 @@ struct fan_out_state {
     uint64_t epoch;      /* epoch_of() when the parts were sent to the groups; 0: none were */
     size_t replies;
     struct buf sum;
-    uint64_t writers, ticket; /* used by ANNEAL AWAIT for slot_map_refresh */
+    uint64_t writers, refresh_id; /* used by ANNEAL AWAIT for slot_map_refresh */
     int64_t began_us;
 };
 
@@ -302,12 +302,12 @@ static bool awaits_maps(struct call *call, struct fan_out_state *st) {
     struct slot_map *map = host_slot_map(s->host);
     int64_t deadline_us;
     if (!st->writers || !bytes_is(buf_bytes(&st->sum), ":1\r\n")) return false;
-    if (!st->ticket) {
+    if (!st->refresh_id) {
         if (!has_met_move(s, st) && !slot_map_is_unsettled(map, call->mono_us)) return false;
-        st->ticket = slot_map_refresh(s->host, st->writers);
+        st->refresh_id = slot_map_refresh(s->host, st->writers);
         wait_restart(s, &FAN_OUT);
     }
-    if (atomic_load(&map->refreshes_done) >= st->ticket) return false;
+    if (atomic_load(&map->refreshes_done) >= st->refresh_id) return false;
     if (!call_deadline(call, call->argv[3], st->began_us, &deadline_us)) return true;
     if (call->mono_us >= deadline_us) {
         st->sum.len = 0;

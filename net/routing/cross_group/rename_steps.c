@@ -28,7 +28,7 @@ struct reserved {
     struct buf name;
     uint64_t hash;
     struct watch watch;
-    bool is_thinning;
+    bool is_deleting;
     struct key_event *events; /* keyspace events of the slices so far */
 };
 
@@ -177,19 +177,19 @@ static void end_turn(struct call *call, struct reserved *r) {
 }
 
 /* Removes a slice of a key that is too large for one step. True: more is left, and the call is parked. */
-static bool thins(struct call *call, struct reserved *r, struct place *place) {
-    if (!r->is_thinning && !key_is_thick(place->shard, place->key)) return false;
-    r->is_thinning = shard_thin(place->shard, r->hash, REMOVAL_DELETED, call->now_ms);
+static bool deletes_slice(struct call *call, struct reserved *r, struct place *place) {
+    if (!r->is_deleting && !key_needs_slices(place->shard, place->key)) return false;
+    r->is_deleting = shard_delete_slice(place->shard, r->hash, REMOVAL_DELETED, call->now_ms);
     call_place_again(call, place);
-    if (r->is_thinning) end_turn(call, r);
-    return r->is_thinning;
+    if (r->is_deleting) end_turn(call, r);
+    return r->is_deleting;
 }
 
 /* False: the call is parked. */
 static bool delete_reserved(struct call *call, struct reserved *r, struct place *place) {
     if (waits_for_peers(call, place, progress_of(call))) return false;
     resume_events(call, r);
-    if (thins(call, r, place)) return false;
+    if (deletes_slice(call, r, place)) return false;
     if (place->key) shard_delete(place->shard, place->ref, call->now_ms);
     tell_backups(call);
     release(r);
@@ -284,7 +284,7 @@ static void step_delete(struct call *call) {
     struct renamed_keys *keys = keys_of(call->session);
     struct reserved *r = &keys->source;
     struct place place = place_of(call);
-    if (!r->is_thinning || !is_reserved(r, call)) {
+    if (!r->is_deleting || !is_reserved(r, call)) {
         if (yields(call, r, &place)) return;
         enum step_result result = check_source(call, keys, &place);
         if (result != STEP_DONE) { /* if the source has expired, so has its copy */

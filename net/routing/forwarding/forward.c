@@ -106,7 +106,7 @@ static unsigned flags_of(const struct session *s, const struct forward_options *
 
 /* As for local commands, only the first quick ones and a sample of the others are timed. */
 static bool is_untimed(const struct session *s, const struct forward_options *kind) {
-    if (!kind->is_reported || kind->ticket || s->timing.follows_all || !(kind->command->flags & COMMAND_QUICK)) return false;
+    if (!kind->is_reported || kind->fill_id || s->timing.follows_all || !(kind->command->flags & COMMAND_QUICK)) return false;
     return s->counts->of[command_number(kind->command)].timed >= TIMED_ONE_IN && rng_mix(&s->worker->routing->draws) % TIMED_ONE_IN;
 }
 
@@ -152,8 +152,8 @@ struct forwarded *forward_add(struct session *s, const struct forward_options *k
     e->number = ++f->numbers;
     e->writes = kind->writes;
     e->blocks = kind->blocks;
-    e->tracks = caches || kind->ticket;
-    e->ticket = kind->ticket;
+    e->tracks = caches || kind->fill_id;
+    e->fill_id = kind->fill_id;
     e->is_reported = kind->is_reported;
     e->holds_posts = f->writes && !kind->is_alone && has_unsent_beside(f, c);
     f->is_alone = kind->is_alone;
@@ -345,9 +345,9 @@ static void put_reply(struct session *s, struct forwarded *e, struct buf *out) {
     release_posts(s->host, e);
     reply_posts_run_queued(s->host);
     s->routing->saw_moves |= e->flags & REPLY_UNSETTLED;
-    if (!e->ticket || !e->bytes.len || e->bytes.data[0] == '-') return;
+    if (!e->fill_id || !e->bytes.len || e->bytes.data[0] == '-') return;
     buf_put_byte(&e->bytes, report_lookup(forwarded_report(e))); /* forward_read takes it off again */
-    hot_cache_fill(worker_hot_cache(s->worker), e->ticket, buf_bytes(&e->bytes), e->lasts_ms);
+    hot_cache_fill(worker_hot_cache(s->worker), e->fill_id, buf_bytes(&e->bytes), e->lasts_ms);
 }
 
 static void put_down_error(const struct host *h, unsigned destination, struct buf *out) {

@@ -119,7 +119,7 @@ void forward_read(struct call *call, unsigned group, unsigned slot) {
                                depends_on_value_alone,
                                call->command,
                                (*read & bit) != 0};
-        copy = hot_cache_find(hot_cache, &q, &kind.ticket);
+        copy = hot_cache_find(hot_cache, &q, &kind.fill_id);
     }
     if (!copy.len) {
         *read |= bit;

@@ -56,9 +56,9 @@ struct gossip_token token_unpack(struct unpacker *u) {
     return token;
 }
 
-void await_pack(struct buf *out, uint64_t ticket, const struct gossip_token *token) {
+void await_pack(struct buf *out, uint64_t await_id, const struct gossip_token *token) {
     pack_number(out, ITEM_AWAIT);
-    pack_number(out, ticket);
+    pack_number(out, await_id);
     token_pack(out, token);
 }
 

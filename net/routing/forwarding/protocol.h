@@ -40,10 +40,10 @@
  *   REPLY_PIECE   piece                the `bytes` of a REPLY with REPLY_IN_PIECES. They may precede or follow it
  * And between groups, for the order of messages (net/slots/message_order.h):
  *   WROTE         token                from the serving end: covers the writes whose replies follow
- *   AWAIT         ticket token         asks for REACHED. With HELLO, it delays WELCOME instead (net/slots/seen_writes.h)
+ *   AWAIT         id token             asks for REACHED. With HELLO, it delays WELCOME instead (net/slots/seen_writes.h)
  *   BEHIND                             a heartbeat of the serving end during that delay
- *   REACHED       ticket               the serving node has the token's writes, and has sent their STALE
- *   UNREACHABLE   ticket               it reaches no node that has them
+ *   REACHED       id                   the serving node has the token's writes, and has sent their STALE
+ *   UNREACHABLE   id                   it reaches no node that has them
  *
  * From format level 3 on, WANT follows HELLO at once, and the leader also sends the events since `seen`. Each request has
  * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (commands/engine/report.h) follows lasts-ms in its
@@ -131,7 +131,7 @@ enum want { WANT_READ = 1, WANT_CHANGED = 2, WANT_ALL = 4 }; /* track keys that 
 
 void token_pack(struct buf *out, const struct gossip_token *token); /* {0}: none */
 struct gossip_token token_unpack(struct unpacker *u);
-void await_pack(struct buf *out, uint64_t ticket, const struct gossip_token *token);
+void await_pack(struct buf *out, uint64_t await_id, const struct gossip_token *token);
 void changed_pack(struct buf *out, unsigned database, struct bytes key, uint64_t writer); /* CHANGED, or CHANGED_BY if there is a writer */
 void post_pack(struct buf *out, const struct post *post);
 struct post post_unpack(struct unpacker *u);

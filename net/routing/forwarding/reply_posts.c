@@ -34,7 +34,7 @@ static bool next_item(struct unpacker *u, struct item *out) {
 }
 
 bool reply_posts_add(const struct session *s, enum post_kind kind, struct bytes channel, struct bytes text) {
-    if (kind >= POST_FACTS && gossip_level(node_wide(host_front(s->host)->node)) < LEVEL_FAR_LINKS) return false;
+    if (kind >= POST_FACTS && gossip_level(node_wide(host_front(s->host)->node)) < LEVEL_FORWARD_REPORTS) return false;
     pack_item(&session_remote(s)->posts, &(struct item){kind, channel, text});
     return true;
 }

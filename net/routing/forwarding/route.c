@@ -164,7 +164,7 @@ static bool has_room(struct route *r) {
 /* A long request fills its batch, so it is the last one. Returns false while pieces of it are left. */
 static bool upload(struct route *r, struct sender *c) {
     const struct forwarded *e = c->last_unsent;
-    if (e->bytes.len < LONG_REQUEST_BYTES || gossip_level(gossip_of(r)) < LEVEL_FAR_LINKS) return true;
+    if (e->bytes.len < LONG_REQUEST_BYTES || gossip_level(gossip_of(r)) < LEVEL_FORWARD_PIECES) return true;
     while (c->uploaded < e->bytes.len && pieces_may_send(gossip_stream_progress(gossip_of(r), r->link.stream), r->pieces_end)) {
         pack_number(&r->out, ITEM_REQUEST_PIECE);
         piece_pack(&r->out, c->number, e->number, buf_bytes(&e->bytes), &c->uploaded);
@@ -300,7 +300,7 @@ static void put_first_wants(struct route *r) {
 }
 
 static void open_stream(struct route *r) {
-    bool resumes = gossip_level(gossip_of(r)) >= LEVEL_FAR_LINKS;
+    bool resumes = gossip_level(gossip_of(r)) >= LEVEL_FORWARD_PIECES;
     r->link.stream = gossip_stream_open(gossip_of(r), r->kind->port, r->link.node, &r->user);
     r->link.aimed_us = now_us(r);
     pack_number(&r->out, ITEM_HELLO);

@@ -43,7 +43,7 @@ struct forwarded {
     bool keeps_database; /* its reply does not change the client's database */
     size_t counted;      /* bytes of a long reply charged to the quota (quota.h) */
     struct attached attached;
-    uint64_t ticket;                    /* for a hot copy of the reply (hot_copies.h); 0: none */
+    uint64_t fill_id;                   /* for a hot copy of the reply (hot_copies.h); 0: none */
     uint64_t request_tag, reply_number; /* the session's, when the command was read */
     deferred_finish *finish;            /* NULL unless the command is deferred; `bytes` is then its state */
     size_t parts;

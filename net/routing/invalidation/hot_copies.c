@@ -11,7 +11,7 @@
 #define TICKS_TO_COOL 8U /* ticks for one sweep over all cells */
 
 struct copy {
-    uint64_t ticket;
+    uint64_t fill_id;
     uint32_t stamp;
     int64_t asked_us, until_us;
     size_t question_len, reply_len; /* reply_len is 0 until the reply arrives */
@@ -26,7 +26,7 @@ struct cell {
 
 struct hot_cache {
     struct staleness *shared;
-    uint64_t bytes, bytes_max, told_bytes, hits, tickets;
+    uint64_t bytes, bytes_max, told_bytes, hits, fill_ids;
     unsigned ticks;
     uint64_t draws;
     struct slot_set wanted[2]; /* slots with hot keys, in this sweep and the previous one */
@@ -75,18 +75,18 @@ static bool vote(struct cell *cell, uint32_t mark) {
 static uint64_t order(struct hot_cache *s, struct cell *cell, const struct hot_lookup *q) {
     struct copy *c = cell->copy = mem_alloc(sizeof *c + q->text.len);
     *c = (struct copy){
-        ++s->tickets * CELLS + (uint64_t)(cell - s->cells), q->stamp, q->now_us, q->now_us + COPY_MS * INT64_C(1000), q->text.len, 0};
+        ++s->fill_ids * CELLS + (uint64_t)(cell - s->cells), q->stamp, q->now_us, q->now_us + COPY_MS * INT64_C(1000), q->text.len, 0};
     memcpy(c->bytes, q->text.data, q->text.len);
     s->bytes += weight_of(c);
-    return c->ticket;
+    return c->fill_id;
 }
 
-struct bytes hot_cache_find(struct hot_cache *s, const struct hot_lookup *q, uint64_t *ticket) {
+struct bytes hot_cache_find(struct hot_cache *s, const struct hot_lookup *q, uint64_t *fill_id) {
     uint64_t hash = hash_content(q->text, 0);
     struct cell *cell = &s->cells[hash % CELLS];
     const struct copy *c = cell->copy;
     bool is_hot = vote(cell, (uint32_t)(hash >> 32)), is_its = c && bytes_equal(bytes_of(c->bytes, c->question_len), q->text);
-    *ticket = 0;
+    *fill_id = 0;
     if (is_hot) slot_set_add(&s->wanted[0], q->slot);
     if (c && (q->now_us >= c->until_us || (is_its ? c->stamp != q->stamp : is_hot))) drop(s, cell);
     if (cell->copy && is_its) {
@@ -95,13 +95,13 @@ struct bytes hot_cache_find(struct hot_cache *s, const struct hot_lookup *q, uin
         return bytes_of(c->bytes + c->question_len, c->reply_len);
     }
     if (is_hot && q->text.len <= QUESTION_BYTES_MAX && s->bytes + sizeof *c + q->text.len <= s->bytes_max && q->may_keep(q->arg))
-        *ticket = order(s, cell, q);
+        *fill_id = order(s, cell, q);
     return (struct bytes){0};
 }
 
-void hot_cache_fill(struct hot_cache *s, uint64_t ticket, struct bytes reply, uint64_t lasts_ms) {
-    struct cell *cell = &s->cells[ticket % CELLS];
-    if (!cell->copy || cell->copy->ticket != ticket || !lasts_ms || s->bytes + reply.len > s->bytes_max) return;
+void hot_cache_fill(struct hot_cache *s, uint64_t fill_id, struct bytes reply, uint64_t lasts_ms) {
+    struct cell *cell = &s->cells[fill_id % CELLS];
+    if (!cell->copy || cell->copy->fill_id != fill_id || !lasts_ms || s->bytes + reply.len > s->bytes_max) return;
     struct copy *c = cell->copy = mem_realloc(cell->copy, weight_of(cell->copy) + reply.len);
     memcpy(c->bytes + c->question_len, reply.data, c->reply_len = reply.len);
     if (lasts_ms < COPY_MS) c->until_us = c->asked_us + (int64_t)(lasts_ms - 1) * 1000; /* the first ms is partly over */

@@ -36,10 +36,10 @@ struct hot_cache *hot_cache_new(struct staleness *shared);
 void hot_cache_free(struct hot_cache *s);                 /* NULL is allowed */
 bool hot_cache_cares(struct hot_cache *s, unsigned slot); /* false: the read need not be looked up */
 struct buf *hot_cache_scratch(struct hot_cache *s);       /* an empty buffer for hot_lookup.text */
-/* Returns the cached reply, or nothing. After a miss, a nonzero *ticket asks for hot_cache_fill. */
-struct bytes hot_cache_find(struct hot_cache *s, const struct hot_lookup *q, uint64_t *ticket);
+/* Returns the cached reply, or nothing. After a miss, a nonzero *fill_id asks for hot_cache_fill. */
+struct bytes hot_cache_find(struct hot_cache *s, const struct hot_lookup *q, uint64_t *fill_id);
 /* `lasts_ms` counts from hot_cache_find. */
-void hot_cache_fill(struct hot_cache *s, uint64_t ticket, struct bytes reply, uint64_t lasts_ms);
+void hot_cache_fill(struct hot_cache *s, uint64_t fill_id, struct bytes reply, uint64_t lasts_ms);
 void hot_cache_tick(struct hot_cache *s, uint64_t bytes_max, int64_t now_us); /* about every 100 ms */
 
 #endif

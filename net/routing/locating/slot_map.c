@@ -31,9 +31,9 @@ void slot_map_free(struct slot_map *a) {
 
 uint64_t slot_map_refresh(struct host *h, uint64_t nodes) {
     atomic_fetch_or(&host_slot_map(h)->asked_nodes, nodes);
-    uint64_t ticket = atomic_fetch_add(&host_slot_map(h)->refreshes_wanted, 1) + 1;
+    uint64_t refresh_id = atomic_fetch_add(&host_slot_map(h)->refreshes_wanted, 1) + 1;
     destination_kind(GROUP_OWN)->wake(h);
-    return ticket;
+    return refresh_id;
 }
 
 struct holders slot_map_holders(struct slot_map *a) {

@@ -70,7 +70,7 @@ static inline bool slot_map_may_be_stale(const struct slot_map *a, int64_t now_u
 }
 /* True if no key needs to be looked up. `a` may be NULL. */
 static inline bool slot_map_owns_all(const struct slot_map *a) { return !a || atomic_load_explicit(&a->is_whole, memory_order_acquire); }
-/* Asks `nodes` (slot_map_node_bit) for their maps. The maps are published once refreshes_done reaches the returned ticket. */
+/* Asks `nodes` (slot_map_node_bit) for their maps. The maps are published once refreshes_done reaches the returned id. */
 struct host;
 uint64_t slot_map_refresh(struct host *h, uint64_t nodes);
 static inline uint64_t slot_map_node_bit(uint64_t node) { return UINT64_C(1) << node % 64; }

@@ -113,7 +113,7 @@ static void put_dependencies(struct node_session *v, bool is_relayed) {
 static bool goes_in_pieces(const struct node_session *v, const struct node_request *r) {
     if (v->base.out.len < LONG_REPLY_BYTES || v->base.out.len > UINT32_MAX) return false;
     if ((r->is_logged && v->base.client->host->front) || (v->request->tracks && v->share->wants & WANT_CHANGED)) return false;
-    return gossip_level(downstream_gossip(v->share->whole)) >= LEVEL_FAR_LINKS;
+    return gossip_level(downstream_gossip(v->share->whole)) >= LEVEL_FORWARD_PIECES;
 }
 
 /* Packs the origin and the reply, and returns the latter. */

@@ -63,7 +63,7 @@ bool share_has_room(struct remote_session *s) {
     const struct node_session *v = (struct node_session *)s;
     struct share *share = v->share;
     if (v->has_left || share->stage != DOWNSTREAM_WELCOME) return false;
-    if (fills_window(share, s->unread_bytes, SESSION_DIVISOR) && gossip_level(downstream_gossip(share->whole)) >= LEVEL_FAR_LINKS) {
+    if (fills_window(share, s->unread_bytes, SESSION_DIVISOR) && gossip_level(downstream_gossip(share->whole)) >= LEVEL_FORWARD_PIECES) {
         pack_number(&share->out, ITEM_PAUSED);
         pack_number(&share->out, v->number);
         remote_session_pause(s, PAUSE_UNREAD, true);

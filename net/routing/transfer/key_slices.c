@@ -49,7 +49,7 @@ static bool is_large(const struct rdb_key *k) {
     return size > shard_slice(k->shard) || key_mem_bytes(k->key, 0) > SLICE_BYTES;
 }
 
-bool key_slices_are_needed(const struct rdb_key *key) { return shard_level(key->shard) >= LEVEL_FAR_LINKS && is_large(key); }
+bool key_slices_are_needed(const struct rdb_key *key) { return shard_level(key->shard) >= LEVEL_SLICES && is_large(key); }
 
 struct reading {
     struct key_cursor *cursor;
@@ -214,9 +214,9 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
         [KEY_STRING] = read_string, [KEY_HASH] = read_table,    [KEY_SET] = read_table,  [KEY_ZSET] = read_table,
         [KEY_LIST] = read_order,    [KEY_STREAM] = read_stream, [KEY_GROUP] = read_group};
     struct key_transfer t;
-    unsigned uses = shard_level(key->shard) >= LEVEL_FAR_LINKS ? cursor->uses : 0;
+    unsigned uses = shard_level(key->shard) >= LEVEL_SLICES ? cursor->uses : 0;
     if (has_changed(cursor, key))
-        *cursor = (cursor->is_level_3 ? is_large : key_slices_are_needed)(key) ? cursor_of(key) : (struct key_cursor){0};
+        *cursor = (cursor->target_reads_slices ? is_large : key_slices_are_needed)(key) ? cursor_of(key) : (struct key_cursor){0};
     if (!cursor->type) return pack_whole(key, uses, out);
     struct reading r = {cursor, key, .head = cursor->next};
     cursor->next.is_first = false;

@@ -41,7 +41,7 @@ struct key_cursor {
     unsigned uses; /* the caller may set it before each call: see struct key_transfer */
     bool has_field_expiries;
     struct slice_head next;
-    bool is_level_3; /* the caller may set it before a call: the target reads slices, whatever level the shard has */
+    bool target_reads_slices; /* the caller may set it before a call: the target reads slices, whatever level the shard has */
 };
 
 enum packed { PACKED_ALL, PACKED_PART, PACKED_NOTHING /* this release does not know the key's type */ };

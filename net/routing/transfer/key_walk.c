@@ -29,7 +29,7 @@ static enum key_walk_slice stay(struct key_walk *w, enum key_walk_slice why) {
 void key_walk_skip(struct key_walk *w) {
     w->history.keys++; /* widens the window, or lost values would be requested two at a time */
     w->cursor = (struct key_cursor){0};
-    w->is_thinning = false;
+    w->is_deleting = false;
     move_on(w);
 }
 
@@ -117,11 +117,11 @@ enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_
 }
 
 enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms) {
-    if (w->is_thinning || (k->is_wanted && key_is_thick(shard_of(w), k->key)))
-        w->is_thinning = shard_thin(shard_of(w), k->hash, REMOVAL_MOVED, now_ms);
+    if (w->is_deleting || (k->is_wanted && key_needs_slices(shard_of(w), k->key)))
+        w->is_deleting = shard_delete_slice(shard_of(w), k->hash, REMOVAL_MOVED, now_ms);
     else if (k->is_wanted)
         delete_at_once(w, k, now_ms);
-    return w->is_thinning ? stay(w, KEY_SLICE_PART) : KEY_SLICE_DONE;
+    return w->is_deleting ? stay(w, KEY_SLICE_PART) : KEY_SLICE_DONE;
 }
 
 struct revocations {

@@ -28,7 +28,7 @@ struct key_walk {
     size_t at, first_evicted, pinned_to; /* indexes of hashes; those from `at` to pinned_to are pinned */
     struct key_cursor cursor;            /* in the key at `at` */
     struct buf sliced_name;              /* the name of that key, in case it expires between two slices */
-    bool is_thinning;
+    bool is_deleting;
 };
 void key_walk_fini(struct key_walk *w); /* keeps the history */
 

@@ -34,7 +34,7 @@ static void note_part(struct key_writer *w, struct node *node, const struct plac
 }
 
 /* A node that has resynced may have the whole key, from a later attempt without it. A part that stays is hidden, and CLEAR deletes it.
- * Expiry removes a thick key in slices. */
+ * Expiry removes a large key in slices. */
 void key_writer_fini(struct key_writer *w, struct node *node) {
     struct key_ref ref;
     uint32_t index = w->has_part ? node_locate(node, buf_bytes(&w->name), &ref) : 0;
@@ -42,7 +42,7 @@ void key_writer_fini(struct key_writer *w, struct node *node) {
         struct shard *shard = node->shards[index];
         int64_t now_ms = node_now(node).wall_ms;
         const struct key *key = shard_self(shard) == w->replica ? shard_peek(shard, ref, now_ms) : NULL;
-        if (key_is_thick(shard, key))
+        if (key_needs_slices(shard, key))
             shard_expire(shard, ref, EXPIRY_OF_ABORTED_COPY, now_ms);
         else if (key)
             shard_remove(shard, ref, REMOVAL_UNFINISHED, now_ms);

@@ -42,8 +42,8 @@ static const char *obstacle_without_keys(const struct migrator *m, size_t groups
 
 /* The keys may be the first writes under a map that no announcement has told of yet. */
 static bool has_asked_all(struct migrator *m) {
-    if (!m->bootstrap_ticket) m->bootstrap_ticket = slot_map_refresh(m->host, UINT64_MAX);
-    return atomic_load(&m->slot_map->refreshes_done) >= m->bootstrap_ticket && !slot_map_learned(m->slot_map);
+    if (!m->bootstrap_refresh_id) m->bootstrap_refresh_id = slot_map_refresh(m->host, UINT64_MAX);
+    return atomic_load(&m->slot_map->refreshes_done) >= m->bootstrap_refresh_id && !slot_map_learned(m->slot_map);
 }
 
 void bootstrap_step(struct migrator *m) {

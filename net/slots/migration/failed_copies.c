@@ -63,7 +63,7 @@ static bool shut_out_all(struct node *node) {
 bool failed_copies_begin(struct migrator *m, uint64_t receiver) {
     struct node *node = m->node;
     struct buf *record = &m->participant.copies.record;
-    if (record->len || gossip_level(node->gossip) < LEVEL_FAR_LINKS) return true;
+    if (record->len || gossip_level(node->gossip) < LEVEL_SAFE_MIGRATION) return true;
     struct replica_id process = gossip_process_of(node->gossip, receiver);
     if (!process.node || !shut_out_all(node) || !node_enter(node, node->code.shard)) return false;
     buf_put_byte(record, FIELD_PREFIX);

@@ -19,10 +19,10 @@ static void close_stream(struct migrator *m, size_t at) {
     r->streams.len -= sizeof(uint64_t);
 }
 
-/* A round serves all tickets that were drawn before it. */
+/* A round serves all refreshes that were asked for before it. */
 static void begin_round(struct migrator *m) {
     struct refresh *r = &m->refresh;
-    r->ticket = atomic_load(&m->slot_map->refreshes_wanted);
+    r->refresh_id = atomic_load(&m->slot_map->refreshes_wanted);
     r->began_us = m->now_us;
     uint64_t asked = atomic_exchange(&m->slot_map->asked_nodes, 0);
     ROSTER_EACH (f, &m->nodes) {
@@ -46,7 +46,7 @@ static void take_answers(struct migrator *m) {
     while (r->streams.len && m->now_us >= r->began_us + patience_us(m)) close_stream(m, 0);
 }
 
-static bool is_idle(const struct migrator *m) { return atomic_load(&m->slot_map->refreshes_done) == m->refresh.ticket; }
+static bool is_idle(const struct migrator *m) { return atomic_load(&m->slot_map->refreshes_done) == m->refresh.refresh_id; }
 
 static void recheck_stale_map(struct migrator *m) {
     struct refresh *r = &m->refresh;
@@ -65,13 +65,13 @@ int64_t refresh_step(struct migrator *m) {
     struct refresh *r = &m->refresh;
     take_answers(m);
     if (!is_idle(m) && !r->streams.len && (maps_settle(m) || !m->is_open)) {
-        atomic_store(&m->slot_map->refreshes_done, r->ticket);
+        atomic_store(&m->slot_map->refreshes_done, r->refresh_id);
         maps_wake_clients(m);
     }
     grouped_note_running(m->grouped, m->now_us);
     if (slot_map_may_be_stale(m->slot_map, m->now_us)) recheck_stale_map(m);
     r->stepped_us = m->now_us;
-    if (!is_idle(m) || r->ticket == atomic_load(&m->slot_map->refreshes_wanted))
+    if (!is_idle(m) || r->refresh_id == atomic_load(&m->slot_map->refreshes_wanted))
         return r->stale_since_us ? m->now_us + AGAIN_MS * MS : INT64_MAX;
     begin_round(m);
     return m->now_us;

@@ -116,7 +116,7 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     enum key_walk_step step;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
     if (!w->is_listed) renew_tombstones(s, now.wall_ms);
-    if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_FAR_LINKS, batch);
+    if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_SAFE_MIGRATION, batch);
     for (size_t end = w->at + SLICE_KEYS; (step = key_walk_next(w, now, &k)) == KEY_WALK_KEY;) {
         enum key_walk_slice slice = key_walk_pack_slice(w, &k, now.wall_ms, batch);
         if (slice == KEY_SLICE_UNKNOWN) return end_slice(s, step), SLICE_FAILED;
@@ -133,7 +133,7 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     return end_slice(s, step);
 }
 
-/* A large collection is buried, or thinned a slice at a time. */
+/* A large collection is freed lazily, or deleted a slice at a time. */
 static size_t work_of_delete(const struct shard *shard, const struct walked_key *k) {
     enum key_type type = k->is_wanted ? key_type(shard, k->key) : KEY_STRING;
     return 1 + (type == KEY_STRING || type == KEY_UNKNOWN ? 0 : key_field_count(k->key, type) / 4);
@@ -142,14 +142,14 @@ static size_t work_of_delete(const struct shard *shard, const struct walked_key 
 /* A key with a late write stays for the sweep, also if a part of it is deleted already. */
 static bool spare(struct slot_keys *s, const struct walked_key *k, uint64_t ballot, int64_t now_ms) {
     struct buf name = {0};
-    bool is_thinning = s->walk.is_thinning;
-    if (!is_thinning && k->key) s->thinned_end_ms = key_expiry(k->key);
-    if (!(k->is_wanted || (s->is_rewound && !is_thinning)) || !tombstones_may_miss(shard_of(s), ballot, k->hash)) return false;
-    if (!is_thinning) return true;
+    bool is_deleting = s->walk.is_deleting;
+    if (!is_deleting && k->key) s->end_before_hiding_ms = key_expiry(k->key);
+    if (!(k->is_wanted || (s->is_rewound && !is_deleting)) || !tombstones_may_miss(shard_of(s), ballot, k->hash)) return false;
+    if (!is_deleting) return true;
     buf_put_bytes(&name, key_name(k->key));
-    shard_expire(shard_of(s), (struct key_ref){buf_bytes(&name), k->hash}, s->thinned_end_ms, now_ms);
+    shard_expire(shard_of(s), (struct key_ref){buf_bytes(&name), k->hash}, s->end_before_hiding_ms, now_ms);
     buf_fini(&name);
-    s->walk.is_thinning = false;
+    s->walk.is_deleting = false;
     return true;
 }
 
@@ -159,7 +159,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
     struct walked_key k;
     enum key_walk_step step = KEY_WALK_KEY;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
-    if (w->is_thinning && slice_pace_waits(&s->pace, w->node, w->shard, now.mono_us)) return end_slice(s, step), SLICE_WAITS;
+    if (w->is_deleting && slice_pace_waits(&s->pace, w->node, w->shard, now.mono_us)) return end_slice(s, step), SLICE_WAITS;
     uint64_t ballot = prepare_deletes(s, now.wall_ms);
     for (size_t work = 0; work < SLICE_KEYS;) {
         step = key_walk_next(w, now, &k);
@@ -171,7 +171,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
             continue;
         }
         if (step == KEY_WALK_UNREACHABLE && s->is_rewound) { /* it was packed, so its slot is known without its name */
-            if (shard_thin(shard_of(s), k.hash, REMOVAL_MOVED, now.wall_ms)) return s->steps++, end_slice(s, KEY_WALK_KEY);
+            if (shard_delete_slice(shard_of(s), k.hash, REMOVAL_MOVED, now.wall_ms)) return s->steps++, end_slice(s, KEY_WALK_KEY);
             step = key_walk_next(w, now, &k);
         }
         if (step != KEY_WALK_KEY) break;
@@ -180,7 +180,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
         if (!k.is_wanted) release_fetched(s, &k);
         if (key_walk_delete_slice(w, &k, now.wall_ms) == KEY_SLICE_PART) break;
     }
-    if (step == KEY_WALK_END && shard_level(shard_of(s)) >= LEVEL_FAR_LINKS) key_walk_end_revocations(w, now.wall_ms);
+    if (step == KEY_WALK_END && shard_level(shard_of(s)) >= LEVEL_SAFE_MIGRATION) key_walk_end_revocations(w, now.wall_ms);
     return end_slice(s, step);
 }
 

@@ -24,7 +24,7 @@ struct slot_keys {
     uint64_t tombstone_room;            /* bytes that are left of their budget */
     bool is_over_budget;                /* from this shard on, packing writes none */
     bool has_changed_key;               /* a large key has changed between two slices */
-    int64_t thinned_end_ms;             /* the expiry that the key had before thinning hid it */
+    int64_t end_before_hiding_ms;       /* the expiry that the key had before its first slice hid it */
     struct slice_pace pace;
 };
 enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or a slow script */, SLICE_FAILED };

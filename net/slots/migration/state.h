@@ -80,7 +80,7 @@ struct coordinator {
 struct refresh {
     struct mailbox mail;
     struct buf streams; /* that wait for an answer */
-    uint64_t ticket;
+    uint64_t refresh_id;
     int64_t began_us, answered_us; /* of the last round, and of the last one that got a map */
     int64_t stepped_us, stale_since_us;
 };
@@ -134,7 +134,7 @@ struct migrator {
     uint64_t holders;             /* a hash of the groups in the map that is published */
     int64_t stored_us, mapped_us; /* mapped_us: when the node first had both its data and a map */
     uint64_t code_changes;        /* when the stored maps were last read */
-    uint64_t bootstrap_ticket;
+    uint64_t bootstrap_refresh_id;
     bool has_bootstrapped;
     bool is_open; /* the map is known to be current, and may be published */
     struct announcement announced;

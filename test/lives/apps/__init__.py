@@ -3,7 +3,7 @@ from apps.articles import Articles
 from apps.ballast import Ballast
 from apps.baskets import Baskets
 from apps.devices import Devices
-from apps.editions import Editions
+from apps.large_renames import LargeRenames
 from apps.favourites import Favourites
 from apps.feeds import Feeds
 from apps.jobs import Jobs
@@ -25,7 +25,7 @@ from apps.visitors import Visitors
 ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets)
 WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
 WITH_LRU = (Visitors,)  # it begins with the limits too, on nodes of ordinary size
-WITH_LEVEL_2 = (Devices, Editions)  # they begin when the cluster has that format level
+WITH_LEVEL_2 = (Devices, LargeRenames)  # they begin when the cluster has that format level
 WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of their own, since these may wait for a leader
 WITH_SSDS = (Tiers,)  # it begins with level 2 too
 WITH_ROOMY_SSDS = (Photos, Records)  # they take the place of WITH_LIMITS where the SSDs have room for all

@@ -11,8 +11,8 @@ class Application:
     unless_evicted = ()  # further promises, for lives in which some node keeps all keys
     runs_on_leaves = False  # the clients of leaves take its jobs too. Its reads are transactions, which the upstream runs
 
-    def __init__(self, plan, agenda):
-        self.plan, self.agenda = plan, agenda
+    def __init__(self, plan, schedule):
+        self.plan, self.schedule = plan, schedule
         self.rng = random.Random(f'{plan.seed} {self.prefix}')
 
     @classmethod
@@ -21,7 +21,7 @@ class Application:
         return cls.promises + cls.unless_evicted * bool(limits.large or not limits)
 
     def begin(self):
-        """Puts the first jobs on the agenda."""
+        """Puts the first jobs on the schedule."""
         raise NotImplementedError
 
     def read(self, client, key):
@@ -29,10 +29,10 @@ class Application:
         return client.read(key)
 
     def try_harder(self, client):
-        """Is called for each node, again and again, if the happenings are over and a promise has not been tried."""
+        """Is called for each node, again and again, if the events are over and a promise has not been tried."""
 
     def watched(self):
-        """The keys to read on each node after each happening."""
+        """The keys to read on each node after each event."""
         return []
 
     @staticmethod
@@ -90,7 +90,7 @@ class Decided(Application):
     """Its keys are decided. Without a leader, a request gets TRYAGAIN and has not run, or loses its connection and may have run.
 
     A node may lack a leader from its start, or from a fault that meets it or a voter, until it serves a request again.
-    It must do so after each happening."""
+    It must do so after each event."""
 
     @staticmethod
     def may_fail(history, op):

@@ -48,8 +48,8 @@ class Articles(Application):
         self.burst = 0  # if not 0, writers send pipelines of so many requests without a pause
         self.due = dict.fromkeys(self.plan.far_writers, 0.0)
         self.written = dict.fromkeys(self.plan.far_writers, 0)
-        self.agenda.on_each_node(0, self.write)
-        self.agenda.on_each_node(READ_EVERY_S, self.view)
+        self.schedule.on_each_node(0, self.write)
+        self.schedule.on_each_node(READ_EVERY_S, self.view)
 
     @property
     def link_bytes(self) -> int:

@@ -66,8 +66,8 @@ class Ballast(Application):
         self.page = self.rng.randbytes(PAGE_BYTES // 100) * 100 if plan.ordinary_bytes else self.rng.randbytes(PAGE_BYTES)
         room_bytes = max(plan.ordinary_bytes, *plan.limits) + plan.ssd_bytes * (any(plan.ssds) and not plan.ssds_have_room)
         self.unfilled_bytes = room_bytes * (len(set(plan.founders)) or 1) if plan.ordinary_bytes else 0
-        self.agenda.every(LOAD_EVERY_S, self.load)
-        self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
+        self.schedule.every(LOAD_EVERY_S, self.load)
+        self.schedule.on_each_node(MEASURE_EVERY_S, self.measure)
 
     @property
     def is_filling(self):

@@ -1,4 +1,4 @@
-"""Baskets are hashes that are changed at chosen moments of a partition, by the happenings of absences.py.
+"""Baskets are hashes that are changed at chosen moments of a partition, by the events of absences.py.
 
 The name of a basket tells what happens to it. *Far* is the node that is cut off, and *home* is another one."""
 from apps.application import Application

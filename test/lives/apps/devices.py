@@ -17,7 +17,7 @@ class Devices(Application):
 
     def begin(self):
         self.keys = []
-        self.agenda.every(LOGIN_EVERY_S, self.login)
+        self.schedule.every(LOGIN_EVERY_S, self.login)
 
     def watched(self):
         return self.keys[-15:]
@@ -34,14 +34,14 @@ class Devices(Application):
     def login(self, client, n):
         key, device = f'devices:{n // DEVICES}', n % DEVICES
         self.keys += [key] * (device == 0)
-        self.agenda.after(VISIT_EVERY_S, self.visit, key, device, self.rng.randint(*VISITS))
+        self.schedule.after(VISIT_EVERY_S, self.visit, key, device, self.rng.randint(*VISITS))
         self.show(client, 'login', key, device, [['HSETEX', key, 'EX', TTL_S, 'FIELDS', 1, device, 'token']], TTL_S)
 
     def visit(self, client, key, device, left):
         """In the end, the first device of a user is remembered for long, and the second for ever."""
         field = ['FIELDS', 1, device]
         if left:
-            self.agenda.after(VISIT_EVERY_S, self.visit, key, device, left - 1)
+            self.schedule.after(VISIT_EVERY_S, self.visit, key, device, left - 1)
             command = self.rng.choice((['HEXPIRE', key, TTL_S, *field], ['HGETEX', key, 'EX', TTL_S, *field]))
             self.show(client, 'expire', key, device, [command], TTL_S)
         elif device == 0:

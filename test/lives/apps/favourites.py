@@ -32,7 +32,7 @@ class Favourites(Application):
 
     def begin(self):
         self.used, self.pauses = collections.defaultdict(float), collections.Counter()
-        self.agenda.on_each_node(USE_EVERY_S, self.use_all)
+        self.schedule.on_each_node(USE_EVERY_S, self.use_all)
 
     def use_all(self, client):
         if not client.node.has_users:

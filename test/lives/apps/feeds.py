@@ -15,7 +15,7 @@ class Feeds(Application):
 
     def begin(self):
         self.keys = []
-        self.agenda.every(POST_EVERY_S, self.post)
+        self.schedule.every(POST_EVERY_S, self.post)
 
     def watched(self):
         return self.keys[-WATCHED:]
@@ -25,7 +25,7 @@ class Feeds(Application):
 
     def post(self, client, number):
         self.keys.append(key := f'feed:{number}')
-        self.agenda.after(READ_AFTER_S, self.read, key)
+        self.schedule.after(READ_AFTER_S, self.read, key)
         commands = [['RPUSH', f'{key}:{n}', *range(n)] for n in LENGTHS] + [['EXPIRE', f'{key}:{n}', TTL_S] for n in LENGTHS]
         client.ask('post', key, commands, lambda *replies: list(replies), ttl_s=TTL_S)
         self.read(client, key)

@@ -14,7 +14,7 @@ class Jobs(Decided):
 
     def begin(self):
         self.numbers = itertools.count()
-        self.agenda.on_each_node(TURN_S, self.turn)
+        self.schedule.on_each_node(TURN_S, self.turn)
 
     def turn(self, client):
         """As many takes as pushes on average, so the queue is empty at times and long at others."""

@@ -19,7 +19,7 @@ class Journals(Application):
     def begin(self) -> None:
         self.counts: collections.Counter[Any] = collections.Counter()
         self.current: dict[Any, str] = {}
-        self.agenda.every(LINE_EVERY_S, self.append)
+        self.schedule.every(LINE_EVERY_S, self.append)
 
     def append(self, client: Any, n: int) -> None:
         if self.counts[client.start] % LINES == 0:

@@ -10,7 +10,7 @@ class Ledger(Application):
 
     def begin(self):
         self.books = list(range(BOOKS))
-        self.agenda.every(ORDER_EVERY_S, self.order)
+        self.schedule.every(ORDER_EVERY_S, self.order)
 
     def order(self, client, n):
         """The last book is replaced now and then, since a fault may leave nothing to judge in the old ones."""

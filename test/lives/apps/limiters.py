@@ -12,11 +12,11 @@ class Limiters(Application):
     promises = ('a limiter begins anew',)
 
     def begin(self):
-        self.agenda.every(CALLER_EVERY_S, lambda client, n: self.call(client, f'rate:{n}', self.rng.randint(*CALLS), n % 2))
+        self.schedule.every(CALLER_EVERY_S, lambda client, n: self.call(client, f'rate:{n}', self.rng.randint(*CALLS), n % 2))
 
     def call(self, client, key, left, by_script):
         if left:
-            self.agenda.after(CALL_EVERY_S, self.call, key, left - 1, by_script)
+            self.schedule.after(CALL_EVERY_S, self.call, key, left - 1, by_script)
         if by_script:
             client.ask('count', key, [['EVAL', COUNT, 1, key, WINDOW_S]], ttl_s=WINDOW_S)
         elif client.ask('incr', key, [['INCR', key]]).reply == 1:

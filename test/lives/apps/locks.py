@@ -16,7 +16,7 @@ class Locks(Decided):
 
     def begin(self):
         self.tokens, self.held = itertools.count(), {}
-        self.agenda.on_each_node(TURN_S, self.turn)
+        self.schedule.on_each_node(TURN_S, self.turn)
 
     def turn(self, client):
         name = client.node.name

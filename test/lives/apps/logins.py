@@ -20,7 +20,7 @@ class Logins(Renaming):
 
     def begin(self):
         self.keys = []
-        self.agenda.every(LOGIN_EVERY_S, self.login)
+        self.schedule.every(LOGIN_EVERY_S, self.login)
 
     def watched(self):
         return self.keys[-WATCHED:]
@@ -35,7 +35,7 @@ class Logins(Renaming):
         if client.ask('arrive', key, commands, lambda *_: 'OK', ttl_s=TTL_S).refused:
             return
         for later_s in READS_AFTER_S:
-            self.agenda.after(later_s, self.read, key)
+            self.schedule.after(later_s, self.read, key)
         client.ask('rename', key, [['RENAME', guest_of(key), key]])
         self.read(client, key)
 

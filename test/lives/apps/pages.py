@@ -12,7 +12,7 @@ class Pages(Application):
     unless_evicted = ('a hot page hits',)
 
     def begin(self):
-        self.agenda.every(VIEW_EVERY_S, self.view)
+        self.schedule.every(VIEW_EVERY_S, self.view)
 
     def view(self, client, n):
         newest = n // VIEWS_OF_ARTICLE + ARTICLES_HOT

@@ -23,7 +23,7 @@ class Photos(Application):
 
     def begin(self) -> None:
         self.keys: list[str] = []
-        self.agenda.every(PHOTO_EVERY_S, self.store)
+        self.schedule.every(PHOTO_EVERY_S, self.store)
 
     def watched(self) -> list[str]:
         return self.rng.sample(self.keys, min(WATCHED, len(self.keys)))

@@ -21,16 +21,16 @@ class Prices(Application):
 
     def begin(self) -> None:
         self.keys: list[str] = []
-        self.agenda.every(NEW_EVERY_S, self.offer)
+        self.schedule.every(NEW_EVERY_S, self.offer)
 
     def offer(self, _: Any, n: int) -> None:
         """The key is viewed while it is still absent."""
         self.keys.append(f'price:{list(STALE_S)[n % len(STALE_S)]}:{n}')
-        self.agenda.after(0.5, self.change, self.keys[-1], 1, ENDS[n % len(ENDS)])
+        self.schedule.after(0.5, self.change, self.keys[-1], 1, ENDS[n % len(ENDS)])
 
     def change(self, client: Any, key: str, number: int, end: str) -> None:
         if number <= CHANGES:
-            self.agenda.after(CHANGE_EVERY_S, self.change, key, number + 1, end)
+            self.schedule.after(CHANGE_EVERY_S, self.change, key, number + 1, end)
             op = client.ask('set', key, [['SET', key, number, 'EX', TTL_S, 'TAG', key]], value=str(number), ttl_s=TTL_S)
         elif end == 'expiry':
             return

@@ -67,7 +67,7 @@ class Records(Application):
 
     def begin(self):
         self.keys, self.unvisited = [], []
-        self.agenda.every(RECORD_EVERY_S * (4 if self.plan.has_groups else 1), self.create)  # reads cross the network there
+        self.schedule.every(RECORD_EVERY_S * (4 if self.plan.has_groups else 1), self.create)  # reads cross the network there
 
     def watched(self):
         return self.rng.sample(self.keys, min(WATCHED, len(self.keys)))
@@ -93,7 +93,7 @@ class Records(Application):
 
     def come_again(self, key, part, left):
         if left:
-            self.agenda.after(self.rng.uniform(*PAUSES_S), self.visit, key, part, left)
+            self.schedule.after(self.rng.uniform(*PAUSES_S), self.visit, key, part, left)
 
     def visit(self, client, key, part, left):
         self.come_again(key, part + 1, left - 1)

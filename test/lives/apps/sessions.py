@@ -34,7 +34,7 @@ class Sessions(Application):
 
     def begin(self):
         self.keys = []
-        self.agenda.every(LOGIN_EVERY_S, self.login)
+        self.schedule.every(LOGIN_EVERY_S, self.login)
 
     def watched(self):
         return self.keys[-60:]
@@ -52,14 +52,14 @@ class Sessions(Application):
         key = f'sess:{self.rng.choice(["string", "string", "hash", *TYPES])}:{n}'
         self.keys.append(key)
         end = (self.logout, self.remember, None, self.persist)[n % 4]
-        self.agenda.after(VISIT_EVERY_S, self.visit, key, int(self.rng.uniform(*STAYS_S) / VISIT_EVERY_S), end)
+        self.schedule.after(VISIT_EVERY_S, self.visit, key, int(self.rng.uniform(*STAYS_S) / VISIT_EVERY_S), end)
         add = type_of(key).add
         store = [add(key, m) for m in FIRST] + [['EXPIRE', key, TTL_S]] if add else [['SET', key, ' '.join(FIRST), 'EX', TTL_S]]
         self.show(client, 'login', key, store, FIRST, TTL_S)
 
     def visit(self, client, key, left, end):
         if left:
-            self.agenda.after(VISIT_EVERY_S, self.visit, key, left - 1, end)
+            self.schedule.after(VISIT_EVERY_S, self.visit, key, left - 1, end)
             self.prolong(client, key, TTL_S, f'item{left}')
         elif end:
             end(client, key)
@@ -85,7 +85,7 @@ class Sessions(Application):
 
     def logout(self, client, key):
         """Another tab of the user goes on for some visits."""
-        self.agenda.after(0, self.visit, key, 4, None)
+        self.schedule.after(0, self.visit, key, 4, None)
         how = self.rng.choice(('DEL', 'UNLINK', 'EXPIRE', 'REVOKE')) if self.plan.final_deletes else 'REVOKE'
         if how == 'EXPIRE':
             client.ask('expire now', key, [[how, key, 0]])

@@ -11,14 +11,14 @@ class Settings(Application):
     unless_evicted = ('a setting stays',)
 
     def begin(self):
-        self.agenda.every(KEY_EVERY_S, self.change)
+        self.schedule.every(KEY_EVERY_S, self.change)
 
     def change(self, client, n):
         key, gap_s = f'setting:{n}', self.rng.choice(GAPS_S)
         first, second = (self.choose, self.default) if n % 4 == 3 else (self.default, self.choose)
-        self.agenda.after(gap_s, second, key)
+        self.schedule.after(gap_s, second, key)
         for later_s in (1, 4):
-            self.agenda.after(gap_s + later_s, self.read, key)
+            self.schedule.after(gap_s + later_s, self.read, key)
         first(client, key)
 
     def default(self, client, key):

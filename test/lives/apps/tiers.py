@@ -24,9 +24,9 @@ class Tiers(Application):
     promises = ('values come back from the SSD',)
 
     def begin(self) -> None:
-        self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
+        self.schedule.on_each_node(MEASURE_EVERY_S, self.measure)
         if self.plan.ssds_have_room and self.plan.draw('moves all', False, True, True):
-            self.agenda.on_each_node(MOVE_EVERY_S, self.move_all)
+            self.schedule.on_each_node(MOVE_EVERY_S, self.move_all)
 
     def measure(self, client: Any) -> None:
         if client.node.has_ssd:

@@ -10,7 +10,7 @@ class Uploads(Application):
 
     def begin(self):
         self.content = self.rng.randbytes(BYTES)
-        self.agenda.every(UPLOAD_EVERY_S, self.upload)
+        self.schedule.every(UPLOAD_EVERY_S, self.upload)
 
     def upload(self, client, n):
         client.ask('set', f'upload:{n}', [['SET', f'upload:{n}', self.content, 'EX', TTL_S]], value=BYTES, ttl_s=TTL_S)

@@ -17,7 +17,7 @@ class Visitors(Application):
 
     def begin(self):
         self.numbers, self.present = itertools.count(), collections.defaultdict(list)
-        self.agenda.on_each_node(STEP_EVERY_S, self.step)
+        self.schedule.on_each_node(STEP_EVERY_S, self.step)
 
     def step(self, client):
         """One visitor arrives, and some of the earlier ones load a page."""

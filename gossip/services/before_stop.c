@@ -7,7 +7,7 @@
  * no member has room, they count as evicted (handover.c).
  *
  * Peers disconnect from a node that has announced its leave, and confirm nothing more. So it must ask first, and leave afterwards. */
-#include "gossip/services/parting.h"
+#include "gossip/services/before_stop.h"
 
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
@@ -18,7 +18,7 @@
 #define OFFERED_RANGES_MAX 1024U /* per member and request */
 #define OFFERED_RANGE_US 250
 
-struct parting {
+struct before_stop {
     struct gossip *g;
     struct vclock *held;  /* for each shard: the writes of members that have fallen silent */
     struct vclock *whole; /* the part of `held` up to which these members had all values */
@@ -31,16 +31,16 @@ struct parting {
     bool round_runs, round_is_early, has_handed_over;
 };
 
-struct parting *parting_new(struct gossip *g) {
-    struct parting *p = mem_alloc(sizeof *p);
+struct before_stop *before_stop_new(struct gossip *g) {
+    struct before_stop *p = mem_alloc(sizeof *p);
     uint32_t shards = g->config.shard_count;
-    *p = (struct parting){.g = g, .held = mem_zero(shards, sizeof *p->held), .due = mem_zero(shards, sizeof *p->due)};
+    *p = (struct before_stop){.g = g, .held = mem_zero(shards, sizeof *p->held), .due = mem_zero(shards, sizeof *p->due)};
     p->whole = mem_zero(shards, sizeof *p->whole);
     p->had = mem_zero(shards, sizeof *p->had);
     return p;
 }
 
-static void forget_held(struct parting *p) {
+static void forget_held(struct before_stop *p) {
     for (uint32_t s = 0; s < p->g->config.shard_count; s++) {
         vclock_fini(&p->held[s]);
         vclock_fini(&p->whole[s]);
@@ -48,7 +48,7 @@ static void forget_held(struct parting *p) {
     }
 }
 
-void parting_free(struct parting *p) {
+void before_stop_free(struct before_stop *p) {
     forget_held(p);
     for (uint32_t s = 0; s < p->g->config.shard_count; s++) vclock_fini(&p->due[s]);
     mem_free(p->due);
@@ -59,7 +59,7 @@ void parting_free(struct parting *p) {
     mem_free(p);
 }
 
-static struct gossip *enter(struct parting *p) {
+static struct gossip *enter(struct before_stop *p) {
     gossip_enter(p->g);
     return p->g;
 }
@@ -72,7 +72,7 @@ static void copy_applied(struct gossip *g, uint32_t s, struct vclock *out) {
     if (entered) shard_unlock(g->config.shards[s]);
 }
 
-void parting_loaded(struct parting *p) {
+void before_stop_loaded(struct before_stop *p) {
     struct gossip *g = enter(p);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         copy_applied(g, s, &p->held[s]);
@@ -81,7 +81,7 @@ void parting_loaded(struct parting *p) {
     pthread_mutex_unlock(&g->lock);
 }
 
-void parting_mark(struct parting *p) {
+void before_stop_mark(struct before_stop *p) {
     struct gossip *g = enter(p);
     struct vclock applied = {0};
     if (!p->marks) p->marks = mem_zero(g->config.shard_count, sizeof *p->marks);
@@ -104,7 +104,7 @@ static void add_values_of(const struct gossip *g, const struct member *m, uint32
 }
 
 /* Remembered confirmations are dropped once any member is reachable, since it may be the silent one, back without its data. */
-void parting_remember(struct parting *p) {
+void before_stop_remember(struct before_stop *p) {
     struct gossip *g = enter(p);
     bool any = false;
     for (uint32_t i = 0; i < g->member_count; i++) any = any || speaks(g, g->members[i]);
@@ -127,7 +127,7 @@ static bool is_owed(struct gossip *g, uint32_t replica) {
     return !g->own.leaving && !(m && m->up && speaks(g, m));
 }
 
-static uint64_t most_confirmed(const struct parting *p, uint32_t s, uint32_t replica) {
+static uint64_t most_confirmed(const struct before_stop *p, uint32_t s, uint32_t replica) {
     uint64_t most = vclock_get(&p->held[s], replica);
     for (uint32_t i = 0; i < p->g->member_count; i++) {
         const struct member *m = p->g->members[i];
@@ -138,7 +138,7 @@ static uint64_t most_confirmed(const struct parting *p, uint32_t s, uint32_t rep
 }
 
 /* A step of the history stands for the writes of retired replicas, and counts as one. */
-static uint64_t count_unconfirmed(const struct parting *p, uint32_t s, const struct vclock *applied, uint64_t own) {
+static uint64_t count_unconfirmed(const struct before_stop *p, uint32_t s, const struct vclock *applied, uint64_t own) {
     uint64_t count = 0;
     VCLOCK_EACH(e, applied) {
         uint64_t last = e->replica == p->g->config.self_index ? own : e->counter, confirmed = most_confirmed(p, s, e->replica);
@@ -156,7 +156,7 @@ static uint64_t without_expiring(struct gossip *g, uint32_t s, uint64_t own) {
 }
 
 /* Returns how many writes are unconfirmed. lacks[i] is set if the present member i lacks a write of this node. */
-static uint64_t compare_shards(const struct parting *p, bool lacks[MEMBERS_MAX]) {
+static uint64_t compare_shards(const struct before_stop *p, bool lacks[MEMBERS_MAX]) {
     struct gossip *g = p->g;
     struct vclock applied = {0};
     uint64_t count = 0;
@@ -201,14 +201,14 @@ static void keep_values_here(struct gossip *g, uint32_t s, struct dot_set *dots)
 }
 
 /* The last write of the replica that counts, and that some member has applied. */
-static uint64_t last_applied(const struct parting *p, uint32_t s, const struct vclock_entry *e) {
+static uint64_t last_applied(const struct before_stop *p, uint32_t s, const struct vclock_entry *e) {
     uint64_t last = most_confirmed(p, s, e->replica);
     if (e->replica == p->g->config.self_index && p->marks && p->marks[s] < last) last = p->marks[s];
     return last < e->counter ? last : e->counter;
 }
 
 /* Finds the writes that members have applied, and whose values may be only here. Returns the last own write that they have applied. */
-static uint64_t find_only_here(const struct parting *p, uint32_t s, struct dot_set *out) {
+static uint64_t find_only_here(const struct before_stop *p, uint32_t s, struct dot_set *out) {
     struct gossip *g = p->g;
     struct vclock applied = {0}, whole;
     struct dot_set had = {0};
@@ -236,7 +236,7 @@ struct owed {
 };
 
 /* Returns how many ranges of writes the member may lack. It is asked for them when that is due. */
-static size_t offer(const struct parting *p, struct member *m, const struct owed *shards, bool any_only_here, enum query query) {
+static size_t offer(const struct before_stop *p, struct member *m, const struct owed *shards, bool any_only_here, enum query query) {
     struct gossip *g = p->g;
     size_t count = 0, most = g->now.mono_us >= p->offer_us ? OFFERED_RANGES_MAX : 0;
     uint32_t first = query == QUERY_ASKS ? (uint32_t)rng_below(&g->rng, g->config.shard_count) : 0; /* gaps stay unless they are fetched */
@@ -253,7 +253,7 @@ static size_t offer(const struct parting *p, struct member *m, const struct owed
     return count < OFFERED_RANGES_MAX ? count : OFFERED_RANGES_MAX;
 }
 
-static void look_at_values(struct parting *p, struct parting_news *news) {
+static void look_at_values(struct before_stop *p, struct before_stop_news *news) {
     struct gossip *g = p->g;
     struct owed *shards = mem_zero(g->config.shard_count, sizeof *shards);
     uint64_t only_here = 0, ranges = 0;
@@ -276,10 +276,10 @@ static void look_at_values(struct parting *p, struct parting_news *news) {
     mem_free(shards);
 }
 
-struct parting_news parting_look(struct parting *p) {
+struct before_stop_news before_stop_look(struct before_stop *p) {
     struct gossip *g = enter(p);
     bool lacks[MEMBERS_MAX] = {false}, has_company = joins_failed(g) && !g->own.leaving; /* this node's successor may be waiting for DNS */
-    struct parting_news news = {.may_come = has_company};
+    struct before_stop_news news = {.may_come = has_company};
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         has_company = has_company || member_may_hold(m);
@@ -300,7 +300,7 @@ struct parting_news parting_look(struct parting *p) {
     return news;
 }
 
-void parting_announce(struct parting *p) {
+void before_stop_announce(struct before_stop *p) {
     struct gossip *g = enter(p);
     g->own.stops = g->own.members_changed = true;
     for (uint32_t i = 0; i < g->member_count && !gossip_paused(g); i++) {
@@ -311,7 +311,7 @@ void parting_announce(struct parting *p) {
 }
 
 static bool stays(const struct gossip *g, const struct member *m) {
-    if (!member_counts(m) || m->process.flags & CARD_STOPS) return false;
+    if (!member_counts(m) || m->process.flags & SENDER_STOPS) return false;
     return m->place.disk == DISK_KEPT || (m->up && speaks(g, m));
 }
 
@@ -324,7 +324,7 @@ static bool is_inherited(struct gossip *g, uint32_t s, const struct vclock_entry
     return is;
 }
 
-bool parting_has_heir(struct parting *p) {
+bool before_stop_has_heir(struct before_stop *p) {
     struct gossip *g = enter(p);
     struct vclock applied = {0};
     bool has = false;
@@ -339,7 +339,7 @@ bool parting_has_heir(struct parting *p) {
 }
 
 /* Replicas that were retired meanwhile are in no digest any more, and not in `applied`. */
-static bool is_behind(const struct parting *p, const struct member *m, uint32_t s, const struct vclock *applied) {
+static bool is_behind(const struct before_stop *p, const struct member *m, uint32_t s, const struct vclock *applied) {
     VCLOCK_EACH(e, &p->due[s]) {
         bool counts = e->replica != m->replica && vclock_get(applied, e->replica);
         if (counts && member_confirmed(p->g, m, s, e->replica) < e->counter) return true;
@@ -348,7 +348,7 @@ static bool is_behind(const struct parting *p, const struct member *m, uint32_t 
 }
 
 /* A member cannot tell that it lacks the value of a write that it has not received. It may yet get only a ghost of it, from a full node. */
-static bool any_is_behind(const struct parting *p) {
+static bool any_is_behind(const struct before_stop *p) {
     struct gossip *g = p->g;
     struct vclock applied = {0};
     bool any = false;
@@ -361,14 +361,14 @@ static bool any_is_behind(const struct parting *p) {
     return any;
 }
 
-static void begin_to_hand_over(struct parting *p) {
+static void begin_to_hand_over(struct before_stop *p) {
     struct gossip *g = p->g;
     handover_drop_round(g); /* the client of an earlier round may have disconnected long ago */
     for (uint32_t s = 0; s < g->config.shard_count; s++) copy_applied(g, s, &p->due[s]);
     p->round_us = g->now.mono_us;
 }
 
-bool parting_hand_over(struct parting *p) {
+bool before_stop_hand_over(struct before_stop *p) {
     struct gossip *g = enter(p);
     int64_t now_us = g->now.mono_us;
     if (!p->round_us) begin_to_hand_over(p);
@@ -385,4 +385,4 @@ bool parting_hand_over(struct parting *p) {
     return !p->has_handed_over;
 }
 
-const struct gossip_handover *parting_values(const struct parting *p) { return &p->values; }
+const struct gossip_handover *before_stop_values(const struct before_stop *p) { return &p->values; }

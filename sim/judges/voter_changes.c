@@ -104,7 +104,7 @@ static void take_reply(struct run *r) {
     if (!has_reply) voters_hang_up(r, d->admin.at);
 }
 
-void reseating_acts(struct run *r) {
+void voter_changes_acts(struct run *r) {
     struct decided *d = r->decided;
     struct membership membership;
     bool knows_all;
@@ -127,7 +127,7 @@ void reseating_acts(struct run *r) {
     }
 }
 
-bool reseating_allows_loss(struct run *r, uint32_t index) {
+bool voter_changes_allows_loss(struct run *r, uint32_t index) {
     struct decided *d = r->decided;
     if (!may_vote(r, index)) return true;
     if (!d->admin.is_whole || d->admin.membership.count < 3) return false;
@@ -137,7 +137,7 @@ bool reseating_allows_loss(struct run *r, uint32_t index) {
     return true;
 }
 
-void reseating_explain(struct run *r) {
+void voter_changes_explain(struct run *r) {
     static const char *const roles[VOTER_ROLES] = {"witness", "spare", "pledged", "follower", "leader", "failed"};
     struct voter_announcement b;
     for (uint32_t i = 0; may_vote(r, i); i++) {

@@ -18,7 +18,7 @@ static void put_any(struct run *r, struct connection *c) {
     connection_put(c, words, words[2] ? 3 : words[1] ? 2 : 1);
 }
 
-int64_t sundries_step(struct run *r, uint32_t index) {
+int64_t other_commands_step(struct run *r, uint32_t index) {
     struct decided *d = r->decided;
     struct sundries *s = &d->nodes[index].sundries;
     int64_t now_us = world_now_us(r->world);
@@ -32,7 +32,7 @@ int64_t sundries_step(struct run *r, uint32_t index) {
     connection_serve(&s->connection);
     for (struct bytes reply; connection_reply(&s->connection, &reply); s->replies--) {
         world_trace_add(r->world, reply);
-        r->counts.decided_sundries += reply.data[0] != '-';
+        r->counts.decided_other_commands += reply.data[0] != '-';
     }
     if (connection_is_lost(&s->connection)) {
         connection_close(&s->connection);

@@ -1,4 +1,4 @@
-#include "sim/judges/editions.h"
+#include "sim/judges/large_renames.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 
 #define TEXT_MAX 32
 
-/* The number of a name decides on its type. Counters make a thick key. */
+/* The number of a name decides on its type. A key with counters is deleted in slices. */
 static const struct shape {
     const char *add, *before, *after; /* the command, and what stands around each element */
     const char *read[3], *trim[2];
@@ -95,7 +95,7 @@ static void open_publisher(const struct act *a) {
     struct replica_id self = self_of(world_node(a->r->world, a->index));
     if (p->session && replica_id_compare(p->self, self) == 0) return;
     publisher_free(p);
-    *p = (struct publisher){.self = self, .name = a->r->edition_names++};
+    *p = (struct publisher){.self = self, .name = a->r->large_rename_names++};
     p->session = session_new(&c->worker, 6, "sim:7", "sim:2", true, &p->reply);
     p->reader = session_new(&c->worker, 7, "sim:8", "sim:2", true, &p->reply);
     p->resp = resp_client_new(p->session);
@@ -132,7 +132,7 @@ static void judge(const struct act *a, uint32_t name, struct bytes reply) {
         edition = strtoul(text, NULL, 10);
     }
     if (count && count != size_of(a->r)) run_fail(a->r, a->index, "edition:%u has %lu of its %u elements", name, count, size_of(a->r));
-    a->r->counts.editions_whole += count > 0;
+    a->r->counts.large_renames_whole += count > 0;
 }
 
 static void read_one(void *arg) {
@@ -140,14 +140,14 @@ static void read_one(void *arg) {
     struct buf query = {0};
     open_publisher(a);
     redo_tick(a->p->reader->host);
-    uint32_t recent = a->r->edition_names < 8 ? a->r->edition_names : 8;
-    uint32_t name = a->r->edition_names - 1 - (uint32_t)rng_below(world_rng(a->r->world), recent);
+    uint32_t recent = a->r->large_rename_names < 8 ? a->r->large_rename_names : 8;
+    uint32_t name = a->r->large_rename_names - 1 - (uint32_t)rng_below(world_rng(a->r->world), recent);
     const char *const *read = shape_of(name)->read;
     a->p->reply.len = 0;
     begin(&query, read[1] ? 4 : 2, read[0], "edition:%u", name);
     put_words(&query, read + 1, 2);
     send_all(a->p->reader_resp, a->p->reader, &query, &a->p->reply);
-    a->r->counts.editions_awaited += a->p->reader->wait.parked;
+    a->r->counts.large_renames_awaited += a->p->reader->wait.parked;
     if (a->p->reader->wait.parked)
         wait_end(a->p->reader);
     else
@@ -162,7 +162,7 @@ static bool enter(struct act *a, void (*act)(void *arg)) {
     return lives;
 }
 
-void editions_act(struct run *r, uint32_t index) {
+void large_renames_act(struct run *r, uint32_t index) {
     struct act a = {r, index, &r->clients[index].publisher};
     bool reads = rng_percent(world_rng(r->world), 30);
     int slices = 1 + (int)rng_below(world_rng(r->world), 6);
@@ -180,7 +180,7 @@ static void finish(void *arg) {
     if (a->r->swarm.writers) worker_flush(&a->r->clients[a->index].worker);
 }
 
-void editions_finish(struct run *r) {
+void large_renames_finish(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct act a = {r, i, &r->clients[i].publisher};
         if (world_node(r->world, i) && a.p->session) enter(&a, finish);

@@ -2,8 +2,8 @@
  *
  * The promise: a reader gets one whole edition, or after faults none. It never gets a part of one, or a mix of two. These are the only
  * clients whose commands work in slices (net/commands/engine/slices.h), with all faults between two slices. */
-#ifndef ANNEAL_SIM_JUDGES_EDITIONS_H
-#define ANNEAL_SIM_JUDGES_EDITIONS_H
+#ifndef ANNEAL_SIM_JUDGES_LARGE_RENAMES_H
+#define ANNEAL_SIM_JUDGES_LARGE_RENAMES_H
 
 #include "net/node/node.h"
 
@@ -18,9 +18,9 @@ struct publisher {
     enum { BUILDS, TRIMS, RENAMES } next;
 };
 
-void editions_act(struct run *r, uint32_t index);
+void large_renames_act(struct run *r, uint32_t index);
 /* All faults are over: the commands that have begun come to their end. */
-void editions_finish(struct run *r);
+void large_renames_finish(struct run *r);
 void publisher_free(struct publisher *p);
 
 #endif

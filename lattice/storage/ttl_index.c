@@ -1,11 +1,11 @@
-#include "lattice/storage/agenda.h"
+#include "lattice/storage/ttl_index.h"
 
 #include "lattice/storage/state.h"
 
 /* -------------------------------------------------------------- small hashes */
 
 static void each_in_small(const struct key *key, int64_t after_ms, end_visit *visit, void *arg) {
-    struct agenda *agenda = key_agenda(key);
+    struct ttl_index *ttl_index = key_ttl_index(key);
     struct small_walk walk = small_walk(key);
     struct end {
         const struct field *field;
@@ -13,13 +13,13 @@ static void each_in_small(const struct key *key, int64_t after_ms, end_visit *vi
     } ends[SMALL_COUNT_MAX], one;
     size_t count = 0;
     while ((one.field = small_next(&walk))) {
-        one.ms = field_end(agenda->shard, key, one.field);
+        one.ms = field_end(ttl_index->shard, key, one.field);
         if (one.ms == EXPIRY_NEVER) continue;
         size_t at = count++;
         for (; at && ends[at - 1].ms > one.ms; at--) ends[at] = ends[at - 1];
         ends[at] = one;
     }
-    agenda->bound_ms = count ? ends->ms : EXPIRY_NEVER;
+    ttl_index->bound_ms = count ? ends->ms : EXPIRY_NEVER;
     for (size_t i = 0; i < count; i++)
         if (ends[i].ms > after_ms && !visit(ends[i].field, ends[i].ms, arg)) return;
 }
@@ -38,7 +38,7 @@ static bool take_end(const struct field *field, int64_t end_ms, void *out) {
 
 /* -------------------------------------------------------------- loose hashes */
 
-static struct pairs *ends_of(const struct key *key) { return &key_loose_agenda(key)->ends; }
+static struct pairs *ends_of(const struct key *key) { return &key_loose_ttl_index(key)->ends; }
 
 struct visiting {
     const struct key *key;
@@ -50,24 +50,24 @@ struct visiting {
 /* Several fields may have one tag. */
 static bool stops_at(void *field, const void *arg) {
     const struct visiting *v = arg;
-    return field_end(key_agenda(v->key)->shard, v->key, field) == v->end.key && !v->visit(field, v->end.key, v->arg);
+    return field_end(key_ttl_index(v->key)->shard, v->key, field) == v->end.key && !v->visit(field, v->end.key, v->arg);
 }
 
 static void each_in_loose(const struct key *key, int64_t after_ms, end_visit *visit, void *arg) {
     const struct pairs *ends = ends_of(key);
     struct visiting v = {.key = key, .visit = visit, .arg = arg};
-    key_agenda(key)->bound_ms = agenda_first_after(key, INT64_MIN);
+    key_ttl_index(key)->bound_ms = ttl_index_first_after(key, INT64_MIN);
     for (uint64_t rank = pairs_until(ends, after_ms); pairs_next(ends, &rank, &v.end);)
         if (field_with_tag(key, (uint32_t)v.end.value, stops_at, &v)) return;
 }
 
 /* ---------------------------------------------------------------- both forms */
 
-void agenda_each_after(const struct key *key, int64_t after_ms, end_visit *visit, void *arg) {
+void ttl_index_each_after(const struct key *key, int64_t after_ms, end_visit *visit, void *arg) {
     (is_small(key) ? each_in_small : each_in_loose)(key, after_ms, visit, arg);
 }
 
-int64_t agenda_first_after(const struct key *key, int64_t after_ms) {
+int64_t ttl_index_first_after(const struct key *key, int64_t after_ms) {
     int64_t first_ms = EXPIRY_NEVER;
     if (is_small(key)) {
         each_in_small(key, after_ms, take_end, &first_ms);
@@ -77,42 +77,42 @@ int64_t agenda_first_after(const struct key *key, int64_t after_ms) {
     return rank < pairs_count(ends_of(key)) ? pairs_at(ends_of(key), rank).key : first_ms;
 }
 
-int64_t agenda_bound_after(const struct key *key, int64_t after_ms) {
-    int64_t bound_ms = key_agenda(key)->bound_ms;
-    return bound_ms > after_ms ? bound_ms : agenda_first_after(key, after_ms);
+int64_t ttl_index_bound_after(const struct key *key, int64_t after_ms) {
+    int64_t bound_ms = key_ttl_index(key)->bound_ms;
+    return bound_ms > after_ms ? bound_ms : ttl_index_first_after(key, after_ms);
 }
 
-uint64_t agenda_ended(const struct key *key) {
-    const struct agenda *agenda = key_agenda(key);
+uint64_t ttl_index_ended(const struct key *key) {
+    const struct ttl_index *ttl_index = key_ttl_index(key);
     uint64_t later = 0;
-    if (agenda->bound_ms > agenda->now_ms) return 0;
-    if (!is_small(key)) return pairs_until(ends_of(key), agenda->now_ms);
-    each_in_small(key, agenda->now_ms, count_end, &later);
-    return agenda->timed - later;
+    if (ttl_index->bound_ms > ttl_index->now_ms) return 0;
+    if (!is_small(key)) return pairs_until(ends_of(key), ttl_index->now_ms);
+    each_in_small(key, ttl_index->now_ms, count_end, &later);
+    return ttl_index->timed - later;
 }
 
-bool agenda_look(const struct key *key, struct agenda *agenda, int64_t now_ms) {
-    bool is_step_back = now_ms < agenda->told_ms && now_ms >= agenda->told_ms - STEP_BACK_MS;
-    agenda->now_ms = is_step_back ? agenda->told_ms : now_ms;
-    return agenda->timed && agenda->timed == key_live_elements(key) && agenda_ended(key) == agenda->timed;
+bool ttl_index_look(const struct key *key, struct ttl_index *ttl_index, int64_t now_ms) {
+    bool is_step_back = now_ms < ttl_index->told_ms && now_ms >= ttl_index->told_ms - STEP_BACK_MS;
+    ttl_index->now_ms = is_step_back ? ttl_index->told_ms : now_ms;
+    return ttl_index->timed && ttl_index->timed == key_live_elements(key) && ttl_index_ended(key) == ttl_index->timed;
 }
 
-bool agenda_hides(const struct agenda *agenda, const struct key *key, const struct field *field) {
-    return agenda->bound_ms <= agenda->now_ms && field_end(agenda->shard, key, field) <= agenda->now_ms;
+bool ttl_index_hides(const struct ttl_index *ttl_index, const struct key *key, const struct field *field) {
+    return ttl_index->bound_ms <= ttl_index->now_ms && field_end(ttl_index->shard, key, field) <= ttl_index->now_ms;
 }
 
 bool key_has_field_expiries(const struct key *key) {
-    const struct agenda *agenda = key_agenda(key);
-    return agenda && agenda->timed > agenda_ended(key);
+    const struct ttl_index *ttl_index = key_ttl_index(key);
+    return ttl_index && ttl_index->timed > ttl_index_ended(key);
 }
 
-void agenda_move(struct shard *shard, const struct key *key, uint64_t field_hash, int64_t was_ms, int64_t is_ms) {
+void ttl_index_move(struct shard *shard, const struct key *key, uint64_t field_hash, int64_t was_ms, int64_t is_ms) {
     if (was_ms == is_ms) return;
-    struct agenda *agenda = key_agenda(key);
-    agenda->timed += (uint32_t)(is_ms != EXPIRY_NEVER) - (was_ms != EXPIRY_NEVER);
-    if (is_ms < agenda->bound_ms || !agenda->timed) agenda->bound_ms = is_ms;
+    struct ttl_index *ttl_index = key_ttl_index(key);
+    ttl_index->timed += (uint32_t)(is_ms != EXPIRY_NEVER) - (was_ms != EXPIRY_NEVER);
+    if (is_ms < ttl_index->bound_ms || !ttl_index->timed) ttl_index->bound_ms = is_ms;
     if (is_small(key)) return;
     if (was_ms != EXPIRY_NEVER) pairs_remove(ends_of(key), (struct pair){was_ms, table_tag(field_hash)}, &shard->aside);
     if (is_ms != EXPIRY_NEVER) pairs_add(ends_of(key), (struct pair){is_ms, table_tag(field_hash)}, &shard->aside);
-    if (was_ms <= agenda->told_ms) agenda->bound_ms = agenda_first_after(key, INT64_MIN);
+    if (was_ms <= ttl_index->told_ms) ttl_index->bound_ms = ttl_index_first_after(key, INT64_MIN);
 }

@@ -1,7 +1,7 @@
-/* The **card** is a section of a member table in which its sender describes itself. Nodes read it before the records, and also when the
+/* The **sender info** is a section of a member table in which its sender describes itself. Nodes read it before the records, and also when the
  * sender cannot become a member: it has another cluster-name, say, or the node id of another process.
  *
- *   card    := CARD running-ms home flags rival shards cluster-name count (option value hash)* notice [label]  (see groups.c)
+ *   sender  := SENDER running-ms home flags rival shards cluster-name count (option value hash)* notice [label]  (see groups.c)
  *   notice  := 0 | kind to rival address
  *
  * A sender that is not a member has no link from this node. It gets its answer by a **call**, a short connection made for that answer.
@@ -19,7 +19,7 @@
 #define VERSION_SETTING "version"
 #define KEYS_SETTING "cluster-keys"
 
-void card_text(struct bytes text, char *out, size_t size) {
+void sender_info_text(struct bytes text, char *out, size_t size) {
     size_t len = text.len < size ? text.len : size - 1;
     for (size_t i = 0; i < len; i++) out[i] = (char)(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
     if (len < text.len) memset(out + len - 3, '.', 3);
@@ -47,13 +47,13 @@ static void write_setting(struct wire_writer *w, const char *name, const char *v
     wire_u64(w, hash);
 }
 
-void card_write(struct gossip *g, struct wire_writer *w, const struct notice *notice) {
+void sender_info_write(struct gossip *g, struct wire_writer *w, const struct notice *notice) {
     int64_t running_us = g->now.mono_us - duplicate_started_us(g);
     if (!g->config.home) return;
-    wire_u64(w, SECTION_CARD);
+    wire_u64(w, SECTION_SENDER);
     wire_u64(w, running_us > 0 ? (uint64_t)running_us / MS : 0);
     wire_u64(w, g->config.home);
-    wire_u64(w, (g->duplicate.held ? CARD_HELD : 0U) | (g->own.stops ? CARD_STOPS : 0U) | (g->config.restores ? CARD_RESTORES : 0U) |
+    wire_u64(w, (g->duplicate.held ? SENDER_HELD : 0U) | (g->own.stops ? SENDER_STOPS : 0U) | (g->config.restores ? SENDER_RESTORES : 0U) |
                     mismatch_flags(g));
     wire_u64(w, g->duplicate.rival);
     wire_u64(w, g->config.shard_count);
@@ -76,15 +76,15 @@ static void read_notice(struct wire_reader *r, struct notice *out) {
     out->kind = kind == NOTICE_YIELD ? NOTICE_YIELD : NOTICE_RIVAL;
     out->to = wire_read_u64(r);
     out->rival = wire_read_u64(r);
-    card_text(wire_read_bytes(r), out->address, sizeof out->address);
+    sender_info_text(wire_read_bytes(r), out->address, sizeof out->address);
 }
 
 /* A later release may send more settings than there is room for. */
-static void read_settings(struct wire_reader *r, struct card *out) {
+static void read_settings(struct wire_reader *r, struct sender_info *out) {
     for (uint64_t count = wire_read_u64(r); count && !r->bad; count--) {
         struct setting s;
-        card_text(wire_read_bytes(r), s.name, sizeof s.name);
-        card_text(wire_read_bytes(r), s.value, sizeof s.value);
+        sender_info_text(wire_read_bytes(r), s.name, sizeof s.name);
+        sender_info_text(wire_read_bytes(r), s.value, sizeof s.value);
         s.hash = wire_read_u64(r);
         if (strcmp(s.name, STORE_SETTING) == 0) {
             out->tells_store = true;
@@ -99,8 +99,8 @@ static void read_settings(struct wire_reader *r, struct card *out) {
     }
 }
 
-void card_read(const struct gossip *g, struct wire_reader *r, struct card *out) {
-    if (!members_section(r, SECTION_CARD)) return;
+void sender_info_read(const struct gossip *g, struct wire_reader *r, struct sender_info *out) {
+    if (!members_section(r, SECTION_SENDER)) return;
     uint64_t running_ms = wire_read_u64(r);
     if (running_ms > RUNNING_MS_MAX) r->bad = true;
     out->process.started_us = g->now.mono_us - (r->bad ? 0 : (int64_t)running_ms * MS);
@@ -108,7 +108,7 @@ void card_read(const struct gossip *g, struct wire_reader *r, struct card *out) 
     out->process.flags = wire_read_u64(r);
     out->rival = wire_read_u64(r);
     out->shards = wire_read_u64(r);
-    card_text(wire_read_bytes(r), out->cluster, sizeof out->cluster);
+    sender_info_text(wire_read_bytes(r), out->cluster, sizeof out->cluster);
     out->setting_count = 0;
     read_settings(r, out);
     read_notice(r, &out->notice);
@@ -117,13 +117,13 @@ void card_read(const struct gossip *g, struct wire_reader *r, struct card *out) 
 }
 
 /* Reads a record up to its epoch, the part that all releases share. */
-static void read_record_head(struct wire_reader *r, struct card *out) {
+static void read_record_head(struct wire_reader *r, struct sender_info *out) {
     (void)wire_read_dot(r);
     struct bytes place = wire_read_bytes(r);
     uint64_t epoch = wire_read_u64(r);
     if (!out) return;
     out->epoch = epoch;
-    card_text(place, out->address, sizeof out->address);
+    sender_info_text(place, out->address, sizeof out->address);
     out->address[strcspn(out->address, "/")] = 0;
 }
 
@@ -140,8 +140,8 @@ static void skip_to_sections(struct wire_reader *r, uint64_t records) {
     }
 }
 
-bool card_of_table(const struct gossip *g, struct wire_reader r, struct card *out) {
-    *out = (struct card){0};
+bool sender_info_of_table(const struct gossip *g, struct wire_reader r, struct sender_info *out) {
+    *out = (struct sender_info){0};
     out->asks = wire_read_u64(&r);
     out->token = wire_read_u64(&r);
     (void)wire_read_u64(&r);
@@ -149,17 +149,17 @@ bool card_of_table(const struct gossip *g, struct wire_reader r, struct card *ou
     if (records) read_record_head(&r, out);
     if (r.bad) return false;
     skip_to_sections(&r, records);
-    card_read(g, &r, out);
+    sender_info_read(g, &r, out);
     return true;
 }
 
 /* The replica ids in the message are not kept, since its sender may never become a member. */
-bool card_of_message(const struct gossip *g, struct bytes message, struct card *out) {
+bool sender_info_of_message(const struct gossip *g, struct bytes message, struct sender_info *out) {
     struct replicas *replicas = replicas_new();
     struct wire_reader r;
     bool read = false;
     if (message.len && wire_open(&r, message, replicas) == STATUS_OK) {
-        read = wire_read_u64(&r) == MESSAGE_MEMBERS && card_of_table(g, r, out);
+        read = wire_read_u64(&r) == MESSAGE_MEMBERS && sender_info_of_table(g, r, out);
         wire_close(&r);
     }
     replicas_free(replicas);
@@ -169,7 +169,7 @@ bool card_of_message(const struct gossip *g, struct bytes message, struct card *
 /* --------------------------------------------------------------------- calls */
 
 /* Release 0.1.0 reads no notice, but it stops serving when it is refused. A notice has no record, so that it adds no member. */
-void card_send(struct gossip *g, int link, const struct notice *notice) {
+void sender_info_send(struct gossip *g, int link, const struct notice *notice) {
     struct wire_writer w;
     message_begin(g, &w, MESSAGE_MEMBERS);
     wire_u64(&w, levels_asks(g) | (notice->kind == NOTICE_YIELD ? ASKS_REFUSES : 0U));
@@ -178,7 +178,7 @@ void card_send(struct gossip *g, int link, const struct notice *notice) {
     wire_u64(&w, !notice->kind);
     if (!notice->kind) members_write_own(g, &w);
     wire_u64(&w, 0);
-    card_write(g, &w, notice);
+    sender_info_write(g, &w, notice);
     transfer_send_link(g, link, &w);
 }
 
@@ -210,7 +210,7 @@ void calls_tick(struct gossip *g) {
     for (struct call_back *c = g->calls.at; c < g->calls.at + CALLS_MAX; c++) {
         if (!*c->dial.address) continue;
         if (c->owed && c->dial.up && (!c->dial.said_us || g->now.mono_us - c->dial.said_us >= g->config.heartbeat_ms * MS / 2)) {
-            card_send(g, c->dial.link, &c->notice);
+            sender_info_send(g, c->dial.link, &c->notice);
             if (!c->dial.said_us) c->hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS; /* other nodes may be waiting for a call */
             c->dial.said_us = g->now.mono_us;
             c->owed = false;

@@ -1,14 +1,14 @@
-/* Which writes a node that stops would take with it (gossip/services/parting.c). */
-#include "gossip/services/parting.h"
+/* Which writes a node that stops would take with it (gossip/services/before_stop.c). */
+#include "gossip/services/before_stop.h"
 #include "test/unit/gossip_played.h"
 
 /* The news, as text. The object is freed. */
-static const char *last_look(struct parting *p) {
-    struct parting_news news = parting_look(p);
-    parting_free(p);
+static const char *last_look(struct before_stop *p) {
+    struct before_stop_news news = before_stop_look(p);
+    before_stop_free(p);
     return text_of("%d unconfirmed, %d lagging%s", (int)news.unconfirmed, (int)news.lagging, news.may_come ? ", may come" : "");
 }
-static const char *look(void) { return last_look(parting_new(g)); }
+static const char *look(void) { return last_look(before_stop_new(g)); }
 
 STORY(a_node_without_members_owes_nothing) {
     begin("", 0);
@@ -43,10 +43,10 @@ STORY(writes_of_a_member_count_once_it_has_left) {
 STORY(a_member_that_is_down_counts_with_what_it_had) {
     config.down_ms = 10000;
     begin("a", 0);
-    struct parting *p = parting_new(g);
+    struct before_stop *p = before_stop_new(g);
     publishes(0, 1);
     tells('a', .shards = "1 0 0 [m1]");
-    for (int i = 0; i < 12; i++) pass(1000), parting_remember(p);
+    for (int i = 0; i < 12; i++) pass(1000), before_stop_remember(p);
     assert_false(member('a')->present);
     publishes(0, 1);
     assert_string_equal(last_look(p), "1 unconfirmed, 0 lagging");
@@ -54,9 +54,9 @@ STORY(a_member_that_is_down_counts_with_what_it_had) {
 
 STORY(writes_after_the_mark_do_not_count) {
     begin("a", 0);
-    struct parting *p = parting_new(g);
+    struct before_stop *p = before_stop_new(g);
     writes('m', 0, 1);
-    parting_mark(p);
+    before_stop_mark(p);
     writes('m', 0, 1), writes('m', 1, 1);
     assert_string_equal(last_look(p), "1 unconfirmed, 1 lagging, may come");
 }

@@ -1,11 +1,11 @@
-#include "lattice/storage/graves.h"
+#include "lattice/storage/lazy_free.h"
 
 #include "lattice/storage/state.h"
 
 #define RUN_STEPS 4U /* a run's cost in elements: it takes longer to find */
 
-bool key_may_bury(const struct key *key, const struct tally *tally) {
-    return !tally->counting && !kind_is_remark(tally->kind) && !key_agenda(key);
+bool key_may_free_lazily(const struct key *key, const struct tally *tally) {
+    return !tally->counting && !kind_is_remark(tally->kind) && !key_ttl_index(key);
 }
 
 void shard_count_reclaims(struct shard *shard, int by) {
@@ -30,10 +30,10 @@ static uint64_t leave_key(struct shard *shard, struct key *key, struct part *par
     return sum;
 }
 
-/* Copies a survivor from the buried part, which the temporary key `grave` holds. Returns the hash that it adds. */
-static uint64_t bring_back(struct shard *shard, struct key *key, struct key *grave, const struct survivor *one) {
+/* Copies a survivor from the detached part, which the temporary key `detached` holds. Returns the hash that it adds. */
+static uint64_t bring_back(struct shard *shard, struct key *key, struct key *detached, const struct survivor *one) {
     struct handle old, back;
-    if (!handle_find(shard, grave, key->hash, one->field_hash, one->name, &old)) return 0;
+    if (!handle_find(shard, detached, key->hash, one->field_hash, one->name, &old)) return 0;
     handle_make(shard, (struct key_ref){key_name(key), key->hash}, key, one->field_hash, field_name(old.field), &back);
     if (element_live(back.element) || !element_live(old.element)) return 0;
     handle_begin_change(shard, &back);
@@ -45,14 +45,14 @@ static uint64_t bring_back(struct shard *shard, struct key *key, struct key *gra
     return handle_hash(shard, &back);
 }
 
-void key_bury(struct shard *shard, struct key *key, const struct tally *tally, const struct survivor *survivors, size_t count) {
+void key_free_lazily(struct shard *shard, struct key *key, const struct tally *tally, const struct survivor *survivors, size_t count) {
     static const struct element nothing;
     struct part *part = key_part(key, tally->kind);
-    struct key grave = {.form = FORM_LOOSE, .parts = part};
+    struct key detached = {.form = FORM_LOOSE, .parts = part};
     uint64_t hash_by = -leave_key(shard, key, part);
     part->next = NULL;
     shard->hooks->folds(shard, true); /* the survivors stay as they are */
-    for (size_t i = 0; i < count; i++) hash_by += bring_back(shard, key, &grave, &survivors[i]);
+    for (size_t i = 0; i < count; i++) hash_by += bring_back(shard, key, &detached, &survivors[i]);
     shard->hooks->folds(shard, false);
 
     struct handle all;
@@ -60,10 +60,10 @@ void key_bury(struct shard *shard, struct key *key, const struct tally *tally, c
     all.element = &nothing;
     if (shard->tells_all) shard->hooks->element_changed(shard, &all, hash_by);
 
-    struct part **at = shard->graves.first ? &shard->graves.first->next : &shard->graves.first; /* the first grave may be half swept */
+    struct part **at = shard->lazy_free.first ? &shard->lazy_free.first->next : &shard->lazy_free.first; /* the first may be half swept */
     part->next = *at;
     *at = part;
-    shard->paths.buried++;
+    shard->paths.lazy_frees++;
     shard->paths.survivors += count > 0;
     shard_count_reclaims(shard, 1);
 }
@@ -79,13 +79,13 @@ static size_t sweep_order(struct shard *shard, struct part *part, size_t most) {
 }
 
 bool shard_sweep(struct shard *shard, size_t most) {
-    struct graves *g = &shard->graves;
+    struct lazy_free *g = &shard->lazy_free;
     while (g->first && most) {
         struct part *part = g->first;
         if (kind_has_runs(part->kind)) most = sweep_order(shard, part, most);
         for (struct field *field; most && (field = table_next(&part->elements, &g->at)); most--) field_free(shard, field);
         if (!most) break;
-        *g = (struct graves){.first = part->next};
+        *g = (struct lazy_free){.first = part->next};
         part_fini(shard, part);
         shard_count_reclaims(shard, -1);
     }

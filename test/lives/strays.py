@@ -26,12 +26,12 @@ def copy_if_there(source, target):
         shutil.copy2(source, target)
 
 
-class Guest:
+class Stray:
     """It has the options of the member `like`, but its own ports and directory, and runs beside the member `beside`."""
 
     def __init__(self, like, beside, options=(), copies_data=False):
         self.network, self.i = beside.cluster.network, beside.i
-        folder = tempfile.mkdtemp(prefix='guest-', dir=like.cluster.dir)
+        folder = tempfile.mkdtemp(prefix='stray-', dir=like.cluster.dir)
         data = os.path.join(folder, 'data')
         if copies_data:
             shutil.copytree(like.data, data, copy_function=copy_if_there)

@@ -1,30 +1,30 @@
-/* For a node that stops or leaves: finds out which writes and values only it has (parting.c). Any thread, but one at a time for each struct
- * parting. */
-#ifndef ANNEAL_GOSSIP_SERVICES_PARTING_H
-#define ANNEAL_GOSSIP_SERVICES_PARTING_H
+/* For a node that stops or leaves: finds out which writes and values only it has (before_stop.c). Any thread, but one at a time for each struct
+ * before_stop. */
+#ifndef ANNEAL_GOSSIP_SERVICES_BEFORE_STOP_H
+#define ANNEAL_GOSSIP_SERVICES_BEFORE_STOP_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 struct gossip;
 struct gossip_handover;
-struct parting;
-struct parting *parting_new(struct gossip *g);
-void parting_free(struct parting *p);
+struct before_stop;
+struct before_stop *before_stop_new(struct gossip *g);
+void before_stop_free(struct before_stop *p);
 
 /* The writes that are applied now came from a disk or an object store, so they do not count until a peer is reached. */
-void parting_loaded(struct parting *p);
+void before_stop_loaded(struct before_stop *p);
 /* Call this about every second. It keeps what members have confirmed before they fell silent, which gossip forgets when they are down. */
-void parting_remember(struct parting *p);
+void before_stop_remember(struct before_stop *p);
 /* Excludes this node's later writes from the check. */
-void parting_mark(struct parting *p);
+void before_stop_mark(struct before_stop *p);
 
 /* Tells the members that this node is stopping, and that its data end with it. */
-void parting_announce(struct parting *p);
+void before_stop_announce(struct before_stop *p);
 /* True if members that keep running, or have a disk, have all writes that this node is responsible for. */
-bool parting_has_heir(struct parting *p);
+bool before_stop_has_heir(struct before_stop *p);
 
-struct parting_news {
+struct before_stop_news {
     uint64_t unconfirmed; /* writes that no other member is known to have, with their values; 0 if there is no other member */
     uint32_t lagging;     /* members that are connected and not down, and lack writes of this node, or unconfirmed ones */
     bool fetching;        /* a region with room has only ghosts of some writes of this node */
@@ -34,10 +34,10 @@ struct parting_news {
 };
 /* Reports the progress. It also sends delayed writes, and lets members fetch the values of their ghosts.
  * gossip_request_acks makes members confirm sooner. */
-struct parting_news parting_look(struct parting *p);
+struct before_stop_news before_stop_look(struct before_stop *p);
 
 /* Lets members with room fetch the values that only this node has. Call it repeatedly until it returns false. */
-bool parting_hand_over(struct parting *p);
-const struct gossip_handover *parting_values(const struct parting *p); /* the result of the last round */
+bool before_stop_hand_over(struct before_stop *p);
+const struct gossip_handover *before_stop_values(const struct before_stop *p); /* the result of the last round */
 
 #endif

@@ -1,4 +1,4 @@
-#include "net/node/salvage.h"
+#include "net/node/dropped_data.h"
 
 #include <stdio.h>
 
@@ -21,7 +21,7 @@
 #define GATHER_US 1000000
 #define BYTES_A_TICK (32U << 20) /* shard bytes searched for deleted keys per tick */
 
-struct salvage {
+struct dropped_data {
     struct node *node;
     pthread_mutex_t dir_lock;
     struct disk_port dir;
@@ -112,7 +112,7 @@ static void export_shard(struct file *f, struct shard *shard, uint32_t index, st
 }
 
 /* Needs dir_lock. Leaves no file if it fails, or if there is no key. */
-static struct file save(struct salvage *s, const char *what, struct shard *const *shards, uint32_t count) {
+static struct file save(struct dropped_data *s, const char *what, struct shard *const *shards, uint32_t count) {
     int64_t now_ms = node_now(s->node).wall_ms;
     struct file f = {.export = {.replicas = s->node->replicas, .order = databases_order(&s->node->databases), .now_ms = now_ms},
                      .node = s->node,
@@ -146,8 +146,8 @@ static void add_count(struct shard *to, const struct arrived_increment *one, int
     shard_unlock(to);
 }
 
-static void take_increment(void *salvage, uint32_t shard, const struct arrived_increment *one) {
-    struct salvage *s = salvage;
+static void take_increment(void *dropped_data, uint32_t shard, const struct arrived_increment *one) {
+    struct dropped_data *s = dropped_data;
     struct node *node = s->node;
     struct counts *c = &s->counts;
     gossip_dirty(node->gossip, shard); /* the merge ends with a write */
@@ -170,7 +170,7 @@ static void take_increment(void *salvage, uint32_t shard, const struct arrived_i
     pthread_mutex_unlock(&s->counts_lock);
 }
 
-static void save_counts(struct salvage *s, int64_t now_us) {
+static void save_counts(struct dropped_data *s, int64_t now_us) {
     pthread_mutex_lock(&s->counts_lock);
     struct counts c = s->counts;
     bool is_due = c.shard && now_us >= c.due_us;
@@ -189,9 +189,9 @@ static void save_counts(struct salvage *s, int64_t now_us) {
         log_line(LOG_WARNING, "these totals could not be saved: %s", status_text(f.status));
 }
 
-void salvage_step(struct salvage *s) { save_counts(s, node_now(s->node).mono_us); }
+void dropped_data_step(struct dropped_data *s) { save_counts(s, node_now(s->node).mono_us); }
 
-uint64_t salvage_dropped_count(const struct salvage *s) { return atomic_load(&s->dropped); }
+uint64_t dropped_data_count(const struct dropped_data *s) { return atomic_load(&s->dropped); }
 
 /* -------------------------------------------------------------------- resync */
 
@@ -241,7 +241,7 @@ static void keep_purges(const struct keeping *k, int64_t now_ms) {
     }
 }
 
-static void save_keys(struct salvage *s) {
+static void save_keys(struct dropped_data *s) {
     pthread_mutex_lock(&s->dir_lock);
     struct file f = s->dir.open ? save(s, "keys", s->node->shards, s->node->shard_count) : (struct file){0};
     pthread_mutex_unlock(&s->dir_lock);
@@ -265,10 +265,10 @@ static void count_writes(const struct node *node, struct vclock *out) {
 }
 
 /* A process that was never a member deletes nothing: an operator may have flushed its directory in order to join anew. */
-void salvage_before_reset(struct salvage *s) {
+void dropped_data_before_reset(struct dropped_data *s) {
     struct node *node = s->node;
     struct vclock writes = {0};
-    bool has_level = gossip_level(node->gossip) >= LEVEL_FAR_LINKS, sifts = has_level && !resync_went_on_alone(node->gossip);
+    bool has_level = gossip_level(node->gossip) >= LEVEL_GRACE, sifts = has_level && !resync_went_on_alone(node->gossip);
     if (!s->carried) s->carried = mem_zero(node->shard_count, sizeof *s->carried);
     save_keys(s);
     count_writes(node, &writes);
@@ -309,8 +309,8 @@ static void write_kept(struct node *node, struct shard *shard, struct buf *list)
     buf_fini(list);
 }
 
-static bool finish_resync(void *salvage) {
-    struct salvage *s = salvage;
+static bool finish_resync(void *dropped_data) {
+    struct dropped_data *s = dropped_data;
     struct node *node = s->node;
     for (uint64_t bytes = 0; s->finished < node->shard_count; s->finished++) {
         struct shard *shard = node->shards[s->finished];
@@ -325,7 +325,7 @@ static bool finish_resync(void *salvage) {
     return true;
 }
 
-void salvage_after_reset(struct salvage *s) {
+void dropped_data_after_reset(struct dropped_data *s) {
     struct node *node = s->node;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         node_lock(node, i);
@@ -338,23 +338,23 @@ void salvage_after_reset(struct salvage *s) {
 
 /* ---------------------------------------------------------------- life cycle */
 
-struct salvage *salvage_new(struct node *node) {
-    struct salvage *s = mem_zero(1, sizeof *s);
+struct dropped_data *dropped_data_new(struct node *node) {
+    struct dropped_data *s = mem_zero(1, sizeof *s);
     s->node = node;
-    lock_init(&s->dir_lock, LOCK_SALVAGE_DIR);
-    lock_init(&s->counts_lock, LOCK_SALVAGE_COUNTS);
+    lock_init(&s->dir_lock, LOCK_DROPPED_DATA_DIR);
+    lock_init(&s->counts_lock, LOCK_DROPPED_DATA_COUNTS);
     for (uint32_t i = 0; i < node->shard_count; i++) shard_report_drops(node->shards[i], (struct drop_listener){take_increment, s});
     return s;
 }
 
-void salvage_save_to(struct salvage *s, const struct disk_port *dir) {
+void dropped_data_save_to(struct dropped_data *s, const struct disk_port *dir) {
     if (!dir) save_counts(s, INT64_MAX);
     pthread_mutex_lock(&s->dir_lock);
     s->dir = dir ? *dir : (struct disk_port){0};
     pthread_mutex_unlock(&s->dir_lock);
 }
 
-void salvage_free(struct salvage *s) {
+void dropped_data_free(struct dropped_data *s) {
     for (uint32_t i = 0; s->carried && i < s->node->shard_count; i++) {
         buf_fini(&s->carried[i].later);
         deleted_fini(&s->carried[i].deleted);

@@ -7,12 +7,12 @@ RARELY_S, BRIEFLY_S = 20, 4  # small nodes have room for one edition
 BUILD = "for i = 1, ARGV[1] do redis.call('SADD', KEYS[1], i) end return redis.call('EXPIRE', KEYS[1], ARGV[2])"
 
 
-class Editions(Renaming):
+class LargeRenames(Renaming):
     prefix = 'edition'
 
     def begin(self):
         every_s, self.life_s = (RARELY_S, BRIEFLY_S) if self.plan.has_small_nodes else (EDITION_EVERY_S, LIFE_S)
-        self.agenda.every(every_s, self.publish)
+        self.schedule.every(every_s, self.publish)
 
     def read(self, client, key):
         return client.ask('read', key, [['SCARD', key]])
@@ -23,7 +23,7 @@ class Editions(Renaming):
         if client.ask('build', draft, [['EVAL', BUILD, 1, draft, MEMBERS, self.life_s]], value=BYTES, ttl_s=self.life_s).reply != 1:
             return
         for later_s in READS_AFTER_S:
-            self.agenda.after(later_s, self.read, key)
+            self.schedule.after(later_s, self.read, key)
         client.ask('rename', key, [['RENAME', draft, key]])
 
     @staticmethod

@@ -1,7 +1,7 @@
-/* A **guest** is a process that an operator has started by mistake: it has the node id of a node that runs, or it does not fit the cluster. It
+/* A **stray** is a process that an operator has started by mistake: it has the node id of a node that runs, or it does not fit the cluster. It
  * joins by one node, has no clients, and is stopped after a while. There is one at a time, in the place behind the nodes.
  *
- * A guest is always the newcomer: it comes only to nodes that have run for a while, and goes when one of these ends. */
+ * A stray is always the newcomer: it comes only to nodes that have run for a while, and goes when one of these ends. */
 #include <stdio.h>
 
 #include "sim/world/world_state.h"
@@ -9,17 +9,17 @@
 #define SETTLED_US INT64_C(30000000) /* more than down_ms, and than a frame can be late */
 #define STRANGER_US 5000000          /* as in net/peers */
 
-static struct sim_node *guest_of(struct world *w) { return &w->nodes[w->node_count]; }
+static struct sim_node *stray_of(struct world *w) { return &w->nodes[w->node_count]; }
 
 static bool has_settled(const struct world *w, uint32_t index) {
     const struct sim_node *n = &w->nodes[index];
     return n->node && !n->dead && !n->loading && w->now_us - n->up_us >= SETTLED_US;
 }
 
-bool world_guest_comes(struct world *w, enum unfit fault, uint32_t contact, uint32_t original) {
-    struct sim_node *n = guest_of(w);
+bool world_stray_comes(struct world *w, enum unfit fault, uint32_t contact, uint32_t original) {
+    struct sim_node *n = stray_of(w);
     if (n->node || !has_settled(w, contact) || !has_settled(w, original)) return false;
-    w->guest = (struct guest){fault, contact, original};
+    w->stray = (struct stray){fault, contact, original};
     n->world = w;
     n->index = w->node_count;
     n->id = fault == UNFIT_NODE_ID ? w->nodes[original].id : n->index + 1;
@@ -39,8 +39,8 @@ bool world_guest_comes(struct world *w, enum unfit fault, uint32_t contact, uint
     return true;
 }
 
-void world_guest_goes(struct world *w) {
-    struct sim_node *n = guest_of(w);
+void world_stray_goes(struct world *w) {
+    struct sim_node *n = stray_of(w);
     if (!n->node) return;
     node_free(n->node);
     n->node = NULL;
@@ -48,17 +48,17 @@ void world_guest_goes(struct world *w) {
     links_lose(w, n->index);
 }
 
-struct node *world_guest(struct world *w) {
-    return guest_of(w)->node;
+struct node *world_stray(struct world *w) {
+    return stray_of(w)->node;
 }
 
-void guest_loses(struct world *w, uint32_t index) {
-    if (index == w->guest.contact || index == w->guest.original) world_guest_goes(w);
+void stray_loses(struct world *w, uint32_t index) {
+    if (index == w->stray.contact || index == w->stray.original) world_stray_goes(w);
 }
 
 static void come_or_go(struct world *w, enum unfit fault) {
     uint32_t contact = (uint32_t)rng_below(&w->rare, w->node_count), original = (uint32_t)rng_below(&w->rare, w->node_count);
-    if (!world_guest_comes(w, fault, contact, original)) world_guest_goes(w);
+    if (!world_stray_comes(w, fault, contact, original)) world_stray_goes(w);
 }
 
 void copy_comes_or_goes(struct world *w) { come_or_go(w, UNFIT_NODE_ID); }
@@ -68,9 +68,9 @@ void misfit_comes_or_goes(struct world *w) {
     come_or_go(w, faults[rng_below(&w->rare, 3)]);
 }
 
-void guest_connects(struct sim_node *n, int link) {
+void stray_connects(struct sim_node *n, int link) {
     struct world *w = n->world;
-    if (n != guest_of(w) || w->guest.fault != UNFIT_KEY) return;
+    if (n != stray_of(w) || w->stray.fault != UNFIT_KEY) return;
     event_push(w, (struct event){.at_us = w->now_us + STRANGER_US,
                                  .kind = EVENT_DISCONNECT,
                                  .node = n->index,

@@ -1,4 +1,4 @@
-"""What happens to a cluster. A happening is a function of a Life and random numbers. It returns when all nodes run and can hear each
+"""What happens to a cluster. An event is a function of a Life and random numbers. It returns when all nodes run and can hear each
 other again, and takes the data of at most one node between two calls of life.sync, unless it waits for /readyz.
 To add one, write it and name it in `draw`."""
 import os
@@ -8,7 +8,7 @@ import time
 
 from apps.ballast import COUNTER_S
 from apps.sessions import TTL_S
-from guests import Guest
+from strays import Stray
 from limits import Outage
 from nodes import info, until
 
@@ -94,10 +94,10 @@ def node_without_disk_replaced(life, rng):
     until(2 * life.patience_s, lambda: life.check() or not dead(), lambda: f'dead members are kept: {dead()}')
 
 
-def expect_refusal(life, guest, cause):
-    """The guest is not ready, and both sides name the cause. It stays for a while, and no member may lose its data by that."""
+def expect_refusal(life, stray, cause):
+    """The stray process is not ready, and both sides name the cause. It stays for a while, and no member may lose its data by that."""
     def logs():
-        return {'guest': cause in guest.server.output(), 'members': any(cause in node.server.output() for node in life.nodes)}
+        return {'stray': cause in stray.server.output(), 'members': any(cause in node.server.output() for node in life.nodes)}
 
     def resets():
         return [info(node)['gossip_resets'] for node in life.nodes]
@@ -105,23 +105,23 @@ def expect_refusal(life, guest, cause):
     before = resets()
     until(life.patience_s, lambda: life.check() or all(logs().values()), lambda: f'the logs that name "{cause}": {logs()}')
     life.go_on(4)
-    if guest.is_ready() or resets() != before:
-        raise RuntimeError(f'the guest is ready, or members have started over: {before}, then {resets()}')
+    if stray.is_ready() or resets() != before:
+        raise RuntimeError(f'the stray process is ready, or members have started over: {before}, then {resets()}')
 
 
 def copy_starts(life, rng):
     """As from the image of a machine: a second process starts with the directory of a member that runs."""
     node = rng.choice(life.nodes)
     life.go_on(1)  # of two processes that start together, either may stay
-    with Guest(node, rng.choice(life.others([node])), copies_data=True) as guest:
-        expect_refusal(life, guest, 'another process' if life.plan.store else 'node id')  # the store refuses it first
+    with Stray(node, rng.choice(life.others([node])), copies_data=True) as stray:
+        expect_refusal(life, stray, 'another process' if life.plan.store else 'node id')  # the store refuses it first
 
 
 def misfit_knocks(life, rng):
     """It has no object store, which would refuse it before any member could."""
     option, value = rng.choice((('cluster-name', 'other'), ('shards', 7)))
-    with Guest(*rng.sample(life.nodes, 2), ['--' + option, value, '--object-store', '']) as guest:
-        expect_refusal(life, guest, f'has {option}')
+    with Stray(*rng.sample(life.nodes, 2), ['--' + option, value, '--object-store', '']) as stray:
+        expect_refusal(life, stray, f'has {option}')
 
 
 def restart(life, rng):
@@ -258,7 +258,7 @@ def raise_level(life, rng):
     life.use_level_3()
     if life.edge:
         life.edge.begin_faults()
-    life.go_on(2)  # so the next happening meets keys that have the new promises
+    life.go_on(2)  # so the next event meets keys that have the new promises
     life.await_full()
 
 
