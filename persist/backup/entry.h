@@ -1,4 +1,4 @@
-/* An entry of a backup: a key, a revocation, a library or a script. README.md has the format. Any thread. */
+/* An entry of a backup: a key, a revocation, a library or a script. persist/FORMATS.md has the format. Any thread. */
 #ifndef ANNEAL_PERSIST_BACKUP_ENTRY_H
 #define ANNEAL_PERSIST_BACKUP_ENTRY_H
 

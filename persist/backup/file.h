@@ -1,4 +1,4 @@
-/* The file of a backup. README.md has its format. Sans-I/O. */
+/* The file of a backup. persist/FORMATS.md has its format. Sans-I/O. */
 #ifndef ANNEAL_PERSIST_BACKUP_FILE_H
 #define ANNEAL_PERSIST_BACKUP_FILE_H
 

@@ -1,4 +1,4 @@
-/* The index of the live records, which a clean stop leaves beside the files. README.md has its format. */
+/* The index of the live records, which a clean stop leaves beside the files. persist/FORMATS.md has its format. */
 #include "core/big_endian.h"
 #include "core/rng.h"
 #include "persist/ssd/state.h"

@@ -1,4 +1,4 @@
-/* The records of the files on the SSD. README.md has their format. */
+/* The records of the files on the SSD. persist/FORMATS.md has their format. */
 #ifndef ANNEAL_PERSIST_SSD_RECORD_H
 #define ANNEAL_PERSIST_SSD_RECORD_H
 
