@@ -6,11 +6,13 @@ import shutil
 import signal
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
 from groups import PATIENT, SLOTS, add, client, group_of, grouped, key_in, overview, plan, serve, settle, slots
 from servers import Cluster, connected, free_port, freeze, until
+from slow_links import linked
 
 MOVING = key_in(1, 2)  # goes to the second group, when the first one shares its slots
 
@@ -108,6 +110,19 @@ def test_no_command_fails_while_a_cluster_grows_and_shrinks():
         until(lambda: own_keys(cluster, 2) + own_keys(cluster, 4) == clients[0].dbsize())
         infos = [c.info("groups") for c in clients]
         assert sum(i["groups_moved_keys_sent"] for i in infos) == sum(i["groups_moved_keys_received"] for i in infos)
+
+
+def test_a_write_of_many_keys_follows_them_through_all_batches_of_a_move():
+    def write(number):
+        c, values = client(cluster, 0), {f"{number}:{n}": "v" for n in range(1000)}
+        while slots(c)["a"]:
+            assert c.pipeline(transaction=number % 2).mset(values).execute() == [True]
+
+    with linked("ab", "--shards", "256", "--split-transactions", "yes") as (cluster, clients, links), ThreadPoolExecutor(8) as pool:
+        links.delay_s = 0.02
+        plan(clients[0], "DRAIN", "a")
+        list(pool.map(write, range(8)))
+        assert clients[0].info("groups")["groups_commands_delayed"]
 
 
 def test_waiting_watching_and_listening_clients_follow_their_keys():

@@ -109,6 +109,8 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
     s.is_frozen &= !has_reserved_key(waiter);
     s.is_frozen |= doubts && s.has_keys;
     if (key_groups_is_here(&s) && !s.is_incoming && !(s.is_frozen && writes) && !(waiter->in_script && s.has_wild_pattern)) return GATE_RUN;
+    /* A write of many keys is split again after each batch of a migration, although the maps agree. */
+    if (key_groups_is_here(&s) && session_remote(session) && session_remote(session)->hops) session_remote(session)->hops = 1;
     return waiter->in_script ? refuse_in_script(waiter, &s) : await_map(waiter, LOOK_US);
 }
 

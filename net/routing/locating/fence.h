@@ -7,7 +7,7 @@
 
 #include "net/routing/forwarding/forward_call.h"
 
-#define HOPS_MAX 3U /* after this many hops the nodes' slot maps disagree, so the request waits for a newer one */
+#define HOPS_MAX 8U /* after so many hops in a row the nodes' slot maps disagree, so the request waits for a newer one */
 
 /* Checks the first command with keys in a script that declared none. Returns 0 if it can run here, or else the group where the script must
  * restart. GROUP_OWN means here, once the map has changed. */
