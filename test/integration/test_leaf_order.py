@@ -1,5 +1,6 @@
 """With the long wait for missing writes, a leaf never goes back to an older value, also when it changes its upstream."""
 import contextlib
+import itertools
 import socket
 import time
 
@@ -158,6 +159,24 @@ def test_a_repeated_deletion_spares_newer_writes():
         agree(cluster.clients)
         assert c.hlen("extended") == c.hlen("hash") == c.incr("count") == c.rpush("list", "own") == 2
         assert b.get("lifted") == b"new"
+
+
+def test_an_evicted_key_does_not_come_back_in_part_on_another_member():
+    def fill(client, names):
+        for name in names:
+            client.set(name, "x" * 100_000, ex=9000)
+
+    with members(2, "--maxmemory", "32mb", "--maxmemory-policy", "volatile-ttl") as cluster, moving(cluster.ports[0]) as (leaf, move):
+        (a, b), c = cluster.clients, leaf.client
+        a.pipeline().hset("session", "user", 1).expire("session", 600).execute()
+        fill(a, range(200))
+        isolate_first(cluster)
+        b.hset("session", "seen", 1)
+        more = itertools.count(200)
+        until(lambda: fill(a, itertools.islice(more, 100)) or not c.exists("session"))
+        move(cluster.ports[1])
+        assert c.hset("session", "own", 1) == 1
+        assert sorted(c.hkeys("session")) == [b"own"]
 
 
 def test_lost_expiries_are_repeated_although_a_third_member_stays_down():

@@ -172,6 +172,13 @@ static bool surely_lacks(const struct look *l, enum arrival arrival) {
     return arrival != RETIRED && replicas_find(l->call->node->replicas, l->missing.process);
 }
 
+/* In a full cache the absence may be an eviction, which takes concurrent writes with it (lattice/replication/remainders.h). */
+static bool may_be_evicted(const struct look *l) {
+    const struct node *node = l->call->node;
+    bool is_full = gossip_company_traits(node->gossip) & COMPANY_ALL_EVICT && node_mem_about(node) > atomic_load(&node->room.most) / 2;
+    return is_full && (atomic_load(&node->room.policy) > ROOM_VOLATILE_TTL || key_expiry(l->place.key) != EXPIRY_NEVER);
+}
+
 static enum finding compare_absence(struct look *l, enum arrival arrival) {
     const struct place *p = &l->place;
     struct key_ages ages = ages_of(l);
@@ -182,7 +189,7 @@ static enum finding compare_absence(struct look *l, enum arrival arrival) {
     if (!ages.has_old || (l->seen.is_expiry && ages.has_new_expiry)) return CURRENT;
     enum key_type type = key_type(p->shard, p->key);
     if (ages.has_new && (type == KEY_STRING || type == KEY_LIST || type == KEY_STREAM)) return may_be_older(arrival);
-    l->has_newer = ages.has_new;
+    l->has_newer = ages.has_new && !may_be_evicted(l);
     return arrival == AWAITED || l->seen.kind == DEPENDS_FLUSH ? OUTDATED : LOGGED_OUT;
 }
 
