@@ -8,6 +8,7 @@
  *           | 3 piece rest                                  the first part of a long answer: pull again for the rest */
 #include <assert.h>
 
+#include "core/minmax.h"
 #include "gossip/members/bundles.h"
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/prefixes.h"
@@ -25,6 +26,8 @@
 #define RESERVED_MS 20000
 #define PULLS_MAX 32u
 #define FAR_PULLS_MAX REQUESTS_MAX
+#define USUAL_SHARDS 256u
+#define BOUNDED_BYTES_MIN (32u << 20)    /* a node with less maxmemory has no memory bound */
 #define ANSWERS_BYTES (64u << 10)        /* small answers are sent together, in messages of about this size */
 #define REQUESTS_OUTBOX_BYTES (1u << 20) /* no pull is answered while the peer's outbox is this full */
 
@@ -199,10 +202,17 @@ static bool begin_pull(struct gossip *g, uint32_t s, const struct member *m) {
     return !v->pull.sums;
 }
 
+/* The answers of all running pulls are in memory together. Where shards are few and large, fewer fit into the memory bound. */
+static uint32_t pulls_max(const struct gossip *g, const struct member *m) {
+    uint32_t most = member_has_flow(g, m) ? FAR_PULLS_MAX : PULLS_MAX;
+    bool is_bounded = g->config.queues && atomic_load(&g->config.queues->maxmemory) >= BOUNDED_BYTES_MIN;
+    return is_bounded ? (uint32_t)min_u64(most, 2 + most * g->config.shard_count / USUAL_SHARDS) : most;
+}
+
 static bool wants_pull(struct gossip *g, const struct member *m, uint32_t s, int64_t patience_us) {
     const struct shard_view *v = &g->replication->shards[s];
     return v->behind_since_us && v->behind_since_us + patience_us <= g->now.mono_us && !v->pull.token &&
-           g->replication->pulls.running < (member_has_flow(g, m) ? FAR_PULLS_MAX : PULLS_MAX);
+           g->replication->pulls.running < pulls_max(g, m);
 }
 
 /* True if the shard should be pulled from this member. After an audit, only the member that differed can repair it, while that one is

@@ -103,6 +103,17 @@ STORY(the_pieces_of_an_answer_follow_the_limit) {
     assert_int_equal(counted(QUEUE_OUTBOXES), 3 * MB / 2);
 }
 
+STORY(few_large_shards_are_pulled_a_few_at_a_time) {
+    char shards[600] = "32";
+    config.shard_count = 32;
+    begin_limited("a", SENT(PULL));
+    for (int s = 0; s < 32; s++) sprintf(shards + strlen(shards), " %d 0 [a1]", s);
+    tells('a', .shards = shards);
+    pass(155);
+    assert_counted("pulls_sent 6");
+    skip_all();
+}
+
 STORY(published_messages_take_half_of_the_budget) {
     static const uint8_t text[MB - 100];
     begin_limited("a", 0);
@@ -120,6 +131,7 @@ int main(void) {
         cmocka_unit_test(an_earlier_release_keeps_the_window_for_which_it_confirms),
         cmocka_unit_test(fetched_values_wait_as_names_while_the_outbox_is_full),
         cmocka_unit_test(the_pieces_of_an_answer_follow_the_limit),
+        cmocka_unit_test(few_large_shards_are_pulled_a_few_at_a_time),
         cmocka_unit_test(published_messages_take_half_of_the_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
