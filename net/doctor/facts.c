@@ -21,15 +21,13 @@
 /* ------------------------------------------------------------------ members */
 
 /* Gossip repeats a measurement until the next one, and it may have spanned a stall. So each measurement counts once. */
-static void trip_add(struct trip *t, int64_t us) {
-    if (!us)
-        t->count = 0;
-    else if (!t->count || us != t->samples_us[(t->count - 1) % TRIP_SAMPLES])
-        t->samples_us[t->count++ % TRIP_SAMPLES] = us;
+void trip_add(struct trip *t, int64_t us) {
+    t->has_peers = us != 0;
+    if (us && (!t->count || us != t->samples_us[(t->count - 1) % TRIP_SAMPLES])) t->samples_us[t->count++ % TRIP_SAMPLES] = us;
 }
 
 int64_t trip_ms(const struct trip *t) {
-    int64_t us = t->count < TRIP_SAMPLES_MIN ? 0 : INT64_MAX;
+    int64_t us = !t->has_peers || t->count < TRIP_SAMPLES_MIN ? 0 : INT64_MAX;
     for (size_t i = 0; i < min_u64(t->count, TRIP_SAMPLES); i++) us = min_i64(us, t->samples_us[i]);
     return us / 1000;
 }

@@ -12,8 +12,10 @@
 struct trip {
     int64_t samples_us[TRIP_SAMPLES];
     uint64_t count;
+    bool has_peers; /* the samples outlast a partition, since the first ones after it include its end */
 };
-int64_t trip_ms(const struct trip *t); /* 0: not known yet */
+void trip_add(struct trip *t, int64_t us); /* 0: no peer is up */
+int64_t trip_ms(const struct trip *t);     /* 0: not known yet */
 
 /* The members that have neither left nor gone. */
 struct roll {

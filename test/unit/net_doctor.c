@@ -1,6 +1,7 @@
 /* Tests how ANNEAL DOCTOR recognises locks, queues and lasting data, and hides keys. sim_doctor.c has logouts and waits. */
 #define _GNU_SOURCE
 #include "net/doctor/evidence.h"
+#include "net/doctor/facts.h"
 #include "test/unit/net_home.h"
 
 #define NONE "~This node has no findings.~"
@@ -346,6 +347,15 @@ TEST(concurrent_writes_that_lose_nothing_get_no_finding) {
     close_pair();
 }
 
+TEST(the_late_answers_after_a_partition_are_no_distance) {
+    static const int64_t samples_ms[] = {2, 1, 3, 0, 1000, 847, 1000};
+    struct trip trip = {0};
+    for (size_t i = 0; i < sizeof samples_ms / sizeof *samples_ms; i++) trip_add(&trip, 1000 * samples_ms[i]);
+    assert_int_equal(trip_ms(&trip), 1);
+    trip_add(&trip, 0);
+    assert_int_equal(trip_ms(&trip), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(locks_get_a_line_that_covers_all_their_keys),
@@ -364,6 +374,7 @@ int main(void) {
         cmocka_unit_test(a_cache_shows_by_itself_once_there_is_a_peer),
         cmocka_unit_test(writes_that_keep_overwriting_each_other_are_named),
         cmocka_unit_test(concurrent_writes_that_lose_nothing_get_no_finding),
+        cmocka_unit_test(the_late_answers_after_a_partition_are_no_distance),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
