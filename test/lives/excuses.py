@@ -8,7 +8,7 @@ NAMES = (
     'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'evicted-everywhere',
     'lost-with-forgotten-node',
     'hot-key-evicted-in-burst', 'hot-key-evicted-in-partition', 'hot-key-evicted-at-random',
-    'cache-empty-under-overload', 'expiry-before-upgrade',
+    'expiry-before-upgrade',
     # Requests, and what operators meet.
     'clusterdown',
     'tryagain-while-moving', 'forwarded-request-unanswered', 'rename-misses-key',

@@ -84,6 +84,7 @@ def ask_for(life: Any, node: Any, words: list[str], timeout_s: float = 20) -> in
     if NO_ROOM in str(reply) and 'FORCE' not in words:
         if not any(life.plan.limits):
             life.cluster.complaints.append(f'{node.name} refuses a plan that fits: {reply}')
+        life.forced_moves.append(life.moves[-1])
         return ask_for(life, node, words + ['FORCE'], timeout_s)
     return reply if isinstance(reply, int) else None
 

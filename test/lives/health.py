@@ -20,7 +20,7 @@ Span = collections.namedtuple('Span', 'name began ended')
 CAUSES = {'not_serving': 'start outage overload', 'refused_writes': 'errors disk', 'no_leader': 'start outage overload stall',
           'leaf_offline': 'uplink outage', 'leaf_blocked': 'uplink outage overload', 'failing_saves': 'disk',
           'failing_ssd': 'errors', 'failing_commands': 'errors start outage uplink', 'failing_join': 'outage', 'members_down': 'outage',
-          'voters_down': 'outage overload', 'region_behind': 'outage overload', 'store_behind': 'store disk outage stall',
+          'voters_down': 'outage overload lost_voter', 'region_behind': 'outage overload', 'store_behind': 'store disk outage stall',
           'waiting_rule': 'start outage rule', 'low_format_level': 'old', 'dropped_fills': 'outage overload',
           'differing_options': 'rule'}
 

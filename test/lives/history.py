@@ -92,14 +92,18 @@ class History:
         self.decided_served = {start: sorted(op.sent for op in served) for start, served in by(lambda op: op.start, decided)}
         self.trips = dict(by(lambda op: op.leaf, [op for op in ops if op.leaf and op.answered and op.kind != 'view']))
         self.builds = [op for op in ops if op.kind == 'build']
+        self.counter_loads = [op for op in ops if op.key == 'ballast:load' and op.ttl_s]
         articles = [(op.sent, ARTICLE_BYTES) for op in ops if op.key.startswith('article:') and op.kind == 'set']
         bulk = sorted([(op.sent, op.value) for op in ops if op.key.startswith(BULK) and op.value] + articles)
-        self.articles_sent = sorted(sent for sent, _ in articles)
+        self.article_bytes = ARTICLE_BYTES * len(articles)
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
 
     def allows(self, excuse):
         """Judges name each excuse here, so that it can be counted. None stands for no excuse."""
         return excuse is not None and self.tally.allows(excuse)
+
+    def is_below_least_maxmemory(self):
+        return self.limits.is_tiny and self.allows('below-least-maxmemory')
 
     @property
     def slack_s(self):
@@ -132,6 +136,10 @@ class History:
         return has_all_of(read.start, sync)
 
     def is_moving(self, since, until):
+        return False
+
+    def is_forced(self, since, until):
+        """Whether slots were moving by a plan that does not fit, so that their keys displace others."""
         return False
 
     def waited_for_voters(self, op):
@@ -223,8 +231,9 @@ class History:
         """The room that editions and their drafts may have taken between two moments."""
         return sum(2 * op.value for op in self.builds if op.sent <= until and since <= op.over + op.ttl_s)
 
-    def article_bytes(self, since=-FOR_EVER, until=FOR_EVER):
-        return ARTICLE_BYTES * (bisect.bisect_right(self.articles_sent, until) - bisect.bisect_left(self.articles_sent, since))
+    def has_many_counters(self, since, until):
+        """Whether counters that soon expire may have taken the room of the other keys between two moments."""
+        return any(op.sent <= until and since <= op.over + op.ttl_s for op in self.counter_loads)
 
     def promises_expiry(self, ops):
         """`ops` are all requests for one key."""

@@ -32,8 +32,11 @@ def is_due(history, op):
 
 
 def excuse_for(history, op):
-    if op.refused and 'OOM' in op.reply and history.limits and not history.limits.is_ordinary:
-        return 'below-least-maxmemory'
+    if op.refused and 'OOM' in op.reply:
+        if history.limits.is_tiny:
+            return 'below-least-maxmemory'
+        if history.limits and op.sent < history.newest_since:
+            return 'features-after-upgrade'
     return APPLICATIONS[op.key.split(':')[0]].excuse_for(history, op)
 
 
@@ -71,7 +74,7 @@ def photo_bytes(history):
 
 def held_bulk_bytes(history):
     """Articles replace each other, so a full link must not make a node keep more of them."""
-    return history.bulk_bytes(-FOR_EVER, FOR_EVER) - max(0, history.article_bytes() - articles.NAMES * ARTICLE_BYTES)
+    return history.bulk_bytes(-FOR_EVER, FOR_EVER) - max(0, history.article_bytes - articles.NAMES * ARTICLE_BYTES)
 
 
 def untried(history, verdict):
@@ -98,7 +101,7 @@ def judge_process(start, verdict, tally):
     peak_bytes, maxmemory = getattr(start, 'peak', (0, 0))
     if maxmemory:
         bound = bound_of(maxmemory)
-        is_excused = maxmemory < ORDINARY_BYTES and bound < peak_bytes <= bound_of(ORDINARY_BYTES)
+        is_excused = maxmemory < ORDINARY_BYTES and peak_bytes > bound
         tally.count('below-least-maxmemory', is_excused)
         is_kept = peak_bytes <= bound or is_excused
         verdict.check('a process keeps its bound', is_kept, 'bound exceeded', start, 'took', peak_bytes, 'of', bound)
@@ -117,7 +120,8 @@ def judge_nodes(history, ends, verdict):
         small = end.name in history.limits.small
         rss_max = PROCESS_BYTES + (0 if small else 4 * held_bulk_bytes(history) + 2 * photo_bytes(history))
         rss_max = max(rss_max, bound_of(history.limits.maxmemory.get(end.name, 0)))
-        verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
+        is_bounded = end.rss_bytes <= rss_max or (small and history.is_below_least_maxmemory())
+        verdict.check('memory is bounded', is_bounded, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
         verdict.check('nothing is evicted', small or not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
         judge_memory_left(history, end, verdict)
     return verdict

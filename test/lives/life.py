@@ -29,7 +29,7 @@ from moving import FileMove, LiveMove
 from rights import Operator
 from routes import GroupedHistory
 from seats import Seats
-from stalls import StallWatch
+from stalls import StallWatch, patience_after
 from users import Schedule, Client, Worker
 from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
@@ -159,13 +159,13 @@ class Machine(Node):
 
 
 class Life:
-    patience_s = 180 if os.environ.get('SAN') else 60  # for what takes a second or two
+    quiet_patience_s = 180 if os.environ.get('SAN') else 60  # for what takes a second or two
 
     def __init__(self, plan, directory, program, first_program, tally, loopback=False, counts_checks=False):
         """Nodes begin with `first_program`. An upgrade gives them `program`. `counts_checks`: `tally` gets the judges' excuses too."""
         self.plan, self.program, self.tally, self.counts_checks = plan, program, tally, counts_checks
         if plan.has_ordinary_nodes and plan.has_links and plan.rises_to_level_3:  # lower levels do not compress a first copy
-            self.patience_s += int(3 * plan.ordinary_bytes / plan.link_bytes_per_s)
+            self.quiet_patience_s += int(3 * plan.ordinary_bytes / plan.link_bytes_per_s)
         for name, applies in plan.excuses().items():
             tally.count(name, applies)
         tally.count('rss-under-sanitizer', bool(os.environ.get('SAN')))
@@ -182,7 +182,7 @@ class Life:
             f.writelines(f'{host} {SERVICE}\n' for host in ('::1', '127.0.0.2', *(network.host(i) for i in range(plan.nodes))))
         self.schedule, self.workers = Schedule(), []
         self.applications, self.seats, self.decided_schedule = {}, None, Schedule()
-        self.banners, self.moves, self.rule_changes = Banners(self), [], []
+        self.banners, self.moves, self.forced_moves, self.rule_changes = Banners(self), [], [], []
         self.operator, self.move = None, None
         self.troubles, self.early_outages = [], []
         self.cluster.authority = Authority(directory) if plan.leaves_use_tls else None
@@ -192,6 +192,10 @@ class Life:
         self.newest_since = math.inf if plan.rises_to_level_3 else -math.inf
 
     # ------------------------------------------------------- for events
+
+    @property
+    def patience_s(self):
+        return patience_after(self.stalls, self.quiet_patience_s, time.monotonic())
 
     def note(self, text):
         self.notes.append((time.monotonic(), text))
@@ -416,10 +420,11 @@ class Life:
     def history(self):
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
         limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages, self.stalls,
-                        self.members().values(), self.plan.reads_wait_s, self.overloads)
+                        self.members().values(), self.plan.reads_wait_s, self.overloads,
+                        self.plan.bytes_before_ssd * self.plan.ssds_have_room)
         voters = [node.name for node in self.nodes[:self.plan.voters]]
         history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since, self.rule_changes)
-        return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves) if self.members() else history
+        return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves, self.forced_moves) if self.members() else history
 
     def begin_applications(self, kinds, schedule=None):
         for kind in kinds:

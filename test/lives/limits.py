@@ -7,7 +7,7 @@ import re
 
 READS_WAIT_S = 0.5  # evicted-reads-ms
 DEFAULT_READS_WAIT_S, WRITES_WAIT_S = 0.02, 3  # the least defaults of evicted-reads-ms and evicted-writes-ms
-ORDINARY_BYTES = 32 << 20  # the least maxmemory for which the bound of a process and "no OOM" are promised
+ORDINARY_BYTES = 32 << 20  # the least maxmemory that is promised a memory bound, no OOM, and that keys in use stay
 LOGGED_S = 5  # a peer's write is in the log within a second of the node's own time
 RECOVERY_S = 2  # a node remembers for a while that it asked for a value in vain
 
@@ -30,16 +30,18 @@ class Outage:
 class Limits:
     """`maxmemory` has the bytes of each node by its name, 0 for a large one. The limits hold from the moment `since`.
 
-    `delays` has (began, ended) for each stall of the machine, and `overloads` for each overload of a link. `groups` has sets of names."""
+    `delays` has (began, ended) for each stall of the machine, and `overloads` for each overload of a link. `groups` has sets of names.
+    `before_ssd` is the maxmemory of nodes whose SSD has room for all, which count as large."""
 
     def __init__(self, maxmemory=(), policy=None, since=-math.inf, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S,
-                 overloads=()):
+                 overloads=(), before_ssd=0):
         self.maxmemory, self.policy, self.since, self.outages = dict(maxmemory), policy, since, list(outages)
         self.small = {name for name, limit in self.maxmemory.items() if limit}
         self.large = set(self.maxmemory) - self.small
         self.delays, self.groups, self.reads_wait_s = [*delays, *overloads], list(groups) or [set(self.maxmemory)], reads_wait_s
         self.is_volatile = bool(self.small) and policy.startswith('volatile')
-        self.is_ordinary = bool(self.small) and all(self.maxmemory[name] >= ORDINARY_BYTES for name in self.small)
+        self.is_tiny = any(0 < limit < ORDINARY_BYTES for limit in (before_ssd, *self.maxmemory.values()))
+        self.is_ordinary = bool(self.small) and not self.is_tiny
 
     def __bool__(self):
         return bool(self.small)

@@ -79,10 +79,11 @@ class Plan:
             self.draw_roomy_ssds()
         elif any(self.ssds):
             self.events += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
+        is_outgrown = any(self.limits) and not all(self.limits) and self.draw('outgrown', False, True)
+        self.events += [events.counters_outgrow_small_nodes] * is_outgrown
         if self.store and self.has_ordinary_nodes:  # the memory bound needs shards that are small beside maxmemory
-            self.shards = max(self.shards, 256 if any(self.ssds) else 32)
-        if any(self.limits) and not all(self.limits):
-            self.events += [events.counters_outgrow_small_nodes] * self.draw('outgrown', 0, 1)
+            has_large_tags = self.has_groups and is_outgrown
+            self.shards = max(self.shards, 256 if any(self.ssds) or has_large_tags else 32)
         if not is_old:
             self.events += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
         self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE

@@ -4,6 +4,7 @@ Users cannot tell which node has run a request. So a write is safe only if no pr
 if all processes that ran had it. A node keeps to one node of each group while it can, and counts each change in INFO."""
 import bisect
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from history import FOR_EVER, History, has_all_of, is_grouped
@@ -13,10 +14,11 @@ STALL_S = 1.5  # half of the silence after which nodes give each other up
 
 
 class GroupedHistory(History):
-    def __init__(self, base: History, starts: list[Any], members: dict[str, set[str]], moves: list[list[float]]) -> None:
-        """`members` has the nodes of each group, and `moves` when slots began and ceased to move."""
+    def __init__(self, base: History, starts: list[Any], members: dict[str, set[str]], moves: list[list[float]],
+                 forced_moves: Sequence[list[float]] = ()) -> None:
+        """`members` has the nodes of each group, `moves` when slots began and ceased to move, and `forced_moves` those with FORCE."""
         super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.voters, base.newest_since, base.rule_changes)
-        self.starts, self.members, self.moves = starts, members, moves
+        self.starts, self.members, self.moves, self.forced_moves = starts, members, moves, forced_moves
         self.looks = {start: sorted(getattr(start, 'looks', ())) for start in starts}
         self.running: dict[Any, list[Any]] = {}
         self.is_kept: dict[Any, bool] = {}
@@ -25,6 +27,9 @@ class GroupedHistory(History):
 
     def is_moving(self, since: float, until: float) -> bool:
         return any(began <= until and since <= ended for began, ended in self.moves)
+
+    def is_forced(self, since: float, until: float) -> bool:
+        return any(began <= until and since <= ended for began, ended in self.forced_moves)
 
     def has_fault(self, since: float, until: float) -> bool:
         return any(outage.how != 'stop' and outage.overlaps(since, until) for outage in self.outages)

@@ -1,4 +1,7 @@
 """An operator looks after the voters of the decided keys: a new machine gets the seat of the one that it replaces."""
+import time
+
+from health import Span
 from nodes import info, until
 
 
@@ -43,7 +46,8 @@ class Seats:
     def fill(self):
         """All nodes hear each other."""
         before, self.ids = self.ids, self.ids_now()
-        for old, new in zip(before, self.ids):
+        for voter, old, new in zip(self.voters, before, self.ids):
             if old != new:
                 self.replace(self.life.nodes[int(new, 16) % len(self.life.nodes)], old, new)
+                self.life.troubles.append(Span('lost_voter', voter.starts[-1].began, time.monotonic()))
         self.expect()

@@ -22,6 +22,11 @@ def waits_for_cpu(pid):
     return waits
 
 
+def patience_after(stalls, quiet_s, now):
+    """Nothing is promised to be quick on a machine that stalls. So a wait takes up to three times as long after recent stalls."""
+    return quiet_s + int(2 * sum(max(0, ended - max(began, now - quiet_s)) for began, ended in stalls))
+
+
 class StallWatch(threading.Thread):
     """Appends (began, ended) to `delays` for each stall."""
 

@@ -27,6 +27,7 @@ from network import Link, enqueue  # noqa: E402
 from plan import Plan  # noqa: E402
 from routes import GroupedHistory  # noqa: E402
 from shared import Error, Start  # noqa: E402
+from stalls import patience_after  # noqa: E402
 
 SESSION, MEMBERS = 'sess:hash:1', ('role', 'user')
 NO_VALUE, NO_LEADER = Error('TRYAGAIN the old value was evicted here'), Error('TRYAGAIN decided keys need a majority')
@@ -288,7 +289,8 @@ def test_no_write_that_survives_is_lost_at_any_level(tale, count, orders, faults
 # --------------------------------------------------------------- a full cache
 
 MB = 1 << 20
-ALL_SMALL, ONE_LARGE, TWO_LARGE = {'a': MB, 'b': MB}, {'a': 0, 'b': MB}, {'a': 0, 'b': MB, 'c': 0}
+FULL = 32 * MB
+ALL_SMALL, ONE_LARGE, TWO_LARGE = {'a': FULL, 'b': FULL}, {'a': 0, 'b': FULL}, {'a': 0, 'b': FULL, 'c': 0}
 RECORD, ABSENT = 'record:1:hash:1', Found(0, [])
 
 
@@ -365,7 +367,7 @@ def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
     tale.limit(ALL_SMALL, Outage('cut', 'b', 2, 3, divides_users=True))
     assert not tale.faults()
     tale.limit(ALL_SMALL)
-    tale.ask(2.5, 'a', 'load', 'ballast:load', 'OK', MB)
+    tale.ask(2.5, 'a', 'load', 'ballast:load', 'OK', FULL)
     assert not tale.faults()
 
 
@@ -374,12 +376,31 @@ def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
 def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     tale.limit(ALL_SMALL)
     for at, part in enumerate(used):
-        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(part * MB, 0))
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(part * FULL, 0))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('at, faults', [(15, set()), (35, {'cache wiped'})])
+def test_counters_that_expire_leave_room_in_a_full_node(tale, at, faults):
+    tale.limit(ONE_LARGE)
+    tale.ask(1, 'a', 'load', 'ballast:load', 'OK', FULL, 10)
+    for before_s, part in (2, 1), (1, 1), (0, 0.4):
+        tale.ask(at - before_s, 'b', 'measure', 'ballast:memory:b.0', Memory(part * FULL, 0))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('limit, faults', [(FULL, {'favourite evicted', 'limit exceeded', 'cache wiped'}), (FULL - 1, set())])
+def test_a_tiny_node_is_promised_neither_its_limit_nor_its_keys_in_use(tale, limit, faults):
+    tale.limit({'a': limit, 'b': limit})
+    for at, count in (1, 6), (2, 1):
+        tale.ask(at, 'b', 'use', 'favourite:tally:b', count)
+    for at, part in enumerate([2] * 20 + [0.1]):
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(part * FULL, 0))
     assert tale.faults() == faults
 
 
 @pytest.mark.parametrize('peak, faults', [((112 * MB, 64 * MB), []), ((112 * MB + 1, 64 * MB), ['bound exceeded']), ((999 * MB, 0), []),
-                                          ((72 * MB, 4 * MB), []), ((72 * MB + 1, 4 * MB), ['bound exceeded'])])
+                                          ((99 * MB, FULL - 1), []), ((72 * MB + 1, FULL), ['bound exceeded'])])
 def test_a_process_must_keep_its_bound(tale, peak, faults):
     assert [kind for kind, _ in judges.judge_process(types.SimpleNamespace(peak=peak), Verdict(), tale.history().tally).faults] == faults
 
@@ -390,6 +411,25 @@ def test_a_node_of_ordinary_size_never_answers_oom(tale, limit, other, faults):
     tale.limit({'a': limit, 'b': other})
     tale.ask(9, 'a', 'script', RECORD, Error('OOM'), ())
     assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('before_ssd, faults', [(FULL, {'request not taken'}), (3 * MB, set())])
+def test_only_a_tiny_node_with_an_ssd_may_answer_oom(tale, before_ssd, faults):
+    tale.limit({'a': 0, 'b': 0}, before_ssd=before_ssd)
+    tale.ask(9, 'a', 'script', RECORD, Error('OOM'), ())
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('upgraded, passes', [(8, False), (10, True)])
+def test_a_full_node_may_answer_oom_until_the_upgrade_is_complete(tale, upgraded, passes):
+    tale.limit(ONE_LARGE)
+    tale.ask(9, 'b', 'script', RECORD, Error('OOM'), ())
+    assert passes != bool(judges.judge_requests(History(tale.ops, [], limits=tale.limits, newest_since=upgraded)).faults)
+
+
+@pytest.mark.parametrize('stalls, patience_s', [([], 60), ([(0, 30)], 60), ([(30, 50), (90, 95)], 90), ([(0, 100)], 180)])
+def test_an_operator_waits_longer_on_a_machine_that_stalls(stalls, patience_s):
+    assert patience_after(stalls, 60, 100) == patience_s
 
 
 @pytest.mark.parametrize('written_mb, is_found, faults', [(8, True, set()), (8, False, {'visitor logged out'}), (40, False, set())])
@@ -409,7 +449,7 @@ def test_the_size_of_full_nodes_changes_only_the_shards_of_a_plan():
 
 def test_a_node_that_was_declared_gone_must_fill_up_again(tale):
     tale.limit(ALL_SMALL)
-    for at, memory in enumerate([Memory(MB, 0), Memory(0, 1)]):
+    for at, memory in enumerate([Memory(FULL, 0), Memory(0, 1)]):
         tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', memory)
     assert not tale.faults()
     tale.sync(2)
@@ -625,6 +665,16 @@ def test_only_the_keys_of_a_group_that_is_out_of_reach_may_fail(how, away, reply
     op = tale.ask(1, 'c', 'count', 'ledger:count:0', reply and Error(reply))
     op.done = reply and op.done
     assert tale.faults() == (set() if is_excused else {'request not taken'})
+
+
+@pytest.mark.parametrize('forced, faults', [([], ['visitor logged out']), ([[1, 2]], [])])
+def test_only_a_forced_plan_may_log_visitors_out(forced, faults):
+    tale = GroupedTale()
+    tale.limit(dict.fromkeys('abc', FULL))
+    tale.ask(1, 'a', 'login', 'visitor:0', 'OK')
+    tale.ask(2, 'a', 'page', 'visitor:0', False)
+    history = GroupedHistory(Tale.history(tale), tale.starts, {'g': {'a', 'b'}, 'h': {'c'}}, [[1, 2]], forced)
+    assert [kind for kind, _ in judges.judge_requests(history).faults] == faults
 
 
 def test_each_life_with_groups_has_a_move_under_a_fault():
@@ -911,16 +961,6 @@ def test_links_only_add_events():
         names, without = ([event.__name__ for event in Plan(seed, has_network=has).events] for has in (True, False))
         assert [name for name in names if 'overload' not in name and name != 'region_catches_up'] == without
         assert ('link_overloaded' in names) == bool(Plan(seed).regions)
-
-
-@pytest.mark.parametrize('at, faults', [(3, set()), (9, {'cache wiped'})])
-def test_a_full_node_may_lack_values_only_while_articles_overload_its_link(tale, at, faults):
-    tale.limit({'a': MB, 'b': MB})
-    tale.ask(1, 'a', 'measure', 'ballast:memory:a.0', Memory(MB, 0))
-    for version in range(1, 30):
-        tale.ask(2, 'b', 'set', ARTICLE, 'plain', version)
-    tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(MB // 4, 0))
-    assert tale.faults() == faults
 
 
 @pytest.mark.parametrize('text, store, faults', [('saves no writes', False, []), ('saves no writes', True, ['finding without a cause']),

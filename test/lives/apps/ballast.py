@@ -40,7 +40,8 @@ def judge_growth(history, shares, verdict):
     for op, share in shares:
         most = MOST_WHILE_BEHIND if history.limits.is_disturbed(op) else MOST
         in_a_row = (in_a_row + 1) * (share > most)
-        verdict.check('a node keeps its limit', in_a_row < LASTING, 'limit exceeded', op, f'is {share:.2f} times maxmemory')
+        is_kept = in_a_row < LASTING or history.is_below_least_maxmemory()
+        verdict.check('a node keeps its limit', is_kept, 'limit exceeded', op, f'is {share:.2f} times maxmemory')
 
 
 def least_bytes(history, op, limit):
@@ -48,17 +49,12 @@ def least_bytes(history, op, limit):
     return LEAST * limit - history.edition_bytes(op.sent - 2 * REFILL_S, op.done)
 
 
-def lacks_articles(history, op, limit):
-    """Articles have displaced the other keys, and their values do not get through the link."""
-    return history.article_bytes(op.sent - REFILL_S, op.done) >= limit and history.allows('cache-empty-under-overload')
-
-
 class Ballast(Application):
     prefix = 'ballast'
 
     @classmethod
     def promised(cls, limits):
-        return ('a full node stays full',) + ('a full node makes room',) * limits.is_ordinary
+        return ('a full node stays full', 'a full node makes room') * limits.is_ordinary
 
     def begin(self):
         plan, self.outgrows = self.plan, False
@@ -95,7 +91,7 @@ class Ballast(Application):
         keys = [f'{name}:page:{i}' for i in range(pages)]
         commands += [['SET', key, self.page, *expiry] for key in keys] + [['TOUCH', *keys]] * (TOUCHES * self.plan.has_visitors)
         size = counters * (COUNTER_BYTES + len(padding)) + pages * PAGE_BYTES
-        client.ask('load', 'ballast:load', commands, lambda *_: 'OK', size, db=DATABASES[db])
+        client.ask('load', 'ballast:load', commands, lambda *_: 'OK', size, COUNTER_S if self.outgrows else None, db=DATABASES[db])
         self.unfilled_bytes -= size
 
     def measure(self, client):
@@ -117,13 +113,14 @@ class Ballast(Application):
         verdict.tried['a full node makes room'] += sum(op.reply.evicted + op.reply.spilled > 0 for op in measures)
         full_from = FOR_EVER
         for before, op in zip(measures[:1] + measures, measures):
-            if history.is_moving(before.sent - REFILL_S, op.done):  # its group may have given all keys away
+            since = before.sent - REFILL_S
+            if history.is_moving(since, op.done) or history.has_many_counters(since, op.done):  # both free memory without eviction
                 full_from = FOR_EVER
                 continue
             if op.reply.starts_over != before.reply.starts_over and full_from < FOR_EVER:
                 full_from, level = history.synced_after(op.done), min(limits.maxmemory[name] for name in limits.small)
             if op.sent >= full_from:
-                is_full = op.reply.used + op.reply.spilled >= least_bytes(history, op, level) or lacks_articles(history, op, limit)
+                is_full = op.reply.used + op.reply.spilled >= least_bytes(history, op, level) or history.is_below_least_maxmemory()
                 verdict.check('a full node stays full', is_full, 'cache wiped', op, 'of', limit)
             elif op.reply.used >= FULL * limit and full_from == FOR_EVER:
                 full_from, level = op.done, limit

@@ -28,7 +28,7 @@ class Favourites(Application):
 
     @classmethod
     def promised(cls, limits):
-        return ('a favourite stays',) * (limits.policy != 'allkeys-random')
+        return ('a favourite stays',) * (limits.policy != 'allkeys-random' and not limits.is_tiny)
 
     def begin(self):
         self.used, self.pauses = collections.defaultdict(float), collections.Counter()
@@ -51,7 +51,7 @@ class Favourites(Application):
     @classmethod
     def judge_all(cls, history, ops, verdict):
         """TRYAGAIN counts as a miss: the node has evicted the key."""
-        if not cls.promised(history.limits) and history.allows('hot-key-evicted-at-random'):
+        if not cls.promised(history.limits) and history.allows(excuse_of_life(history.limits)):
             return
         for _, uses in by(lambda op: op.start, [op for op in ops if op.kind == 'use' and op.done is not None and not op.is_after_leave]):
             is_own = not uses[0].key.endswith(':shared')
@@ -68,6 +68,10 @@ class Favourites(Application):
                     cold_until = cold_until if kept else use.sent
 
 
+def excuse_of_life(limits):
+    return 'below-least-maxmemory' if limits.is_tiny else 'hot-key-evicted-at-random'
+
+
 def stays_hot(history, before, use):
     """Nodes that fill up on the other side of a cut cannot know which keys the clients on this side use."""
     limits = history.limits
@@ -82,9 +86,10 @@ def stays_hot(history, before, use):
     since = before.sent - COPY_S * is_grouped(use.start)
     written = history.bulk_bytes(since, use.done) + history.edition_bytes(since, use.done)
     is_calm = written <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
+    is_calm = is_calm and not history.is_forced(since, use.done)
     return is_calm or not may_evict(history, 'hot-key-evicted-in-burst')
 
 
 def may_evict(history, excuse):
-    """Under allkeys-random each eviction counts for the policy, and for no other excuse."""
+    """Where no favourite is promised, each eviction counts for excuse_of_life alone."""
     return bool(Favourites.promised(history.limits)) and history.allows(excuse)
