@@ -13,7 +13,7 @@
 #include "lattice/cache/writes.h"
 
 #define TOGETHER 8U /* keys that go from one sample, at most */
-#define SAMPLES_EACH 24U /* more for each further key. With 16, test/bench/hits.c has fewer hits than with a sample for each key */
+#define SAMPLES_EACH 24U /* more for each further key. With 16, make bench-hits has fewer hits than with a sample for each key */
 #define PART_MOST 32u /* of a shard, such a part goes at a time. Else a small shard would also lose keys that are used */
 #define MANY_ELEMENTS 256u
 #define ELEMENTS_A_MS 1000u /* after a look at many elements in vain, a shard looks at no such key for some twenty times as long */

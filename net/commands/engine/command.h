@@ -199,7 +199,7 @@ struct command {
     bool watches; /* WATCH */
     bool asks;    /* ask-peers covers it, although it is no plain read */
     bool is_idle_in_multi; /* UNWATCH: so another node may run it, too */
-    /* Adds the code that another node needs to run the call (routing/protocol.h). Nothing is locked. */
+    /* Adds the code that another node needs to run the call (routing/forwarding/protocol.h). Nothing is locked. */
     void (*brings)(struct call *call, struct attached *to);
     bool (*declares_no_writes)(struct call *call); /* its script has the flag no-writes. Nothing is locked */
     enum { ON_HTTP_BY_FLAGS, ON_HTTP_OFFERED, ON_HTTP_REFUSED } on_http : 8; /* net/rest refuses commands about the connection */
