@@ -3,7 +3,7 @@
     run.py             the quick parts                          make test
     run.py --gate      the parts of the gate that follow        make test-gate
     run.py --all       both, then the rest                      make test-all
-    run.py --shaken    tests whose threads pause at random      make shake
+    run.py --shaken    tests whose threads pause at random      make test-races
 
 With STRICT=1, as in .ci/run, a test that is skipped has failed, unless the kernel has denied it something."""
 import argparse

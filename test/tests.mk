@@ -29,19 +29,20 @@ OPS     ?= 1000
 test: quick-deps ## run the quick tests, in about five minutes; SAN=address|undefined|thread THREADS=128 TUNED=1 V=1
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py
 
-test-gate: deps ## the fixed list that .ci/run runs after make test: lint, seeds, long tests, earlier releases, S3, sanitizers
+test-gate: deps ## the fixed list that .ci/run runs after make test: lint, seeds, long tests, the last release, S3, sanitizers
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --gate
 
 test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
-hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions,caches,fills or ONLY=known
+hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions,caches,fills,releases or ONLY=known
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/hunt/hunt.py --time '$(or $(TIME),20m)' $(if $(ONLY),--only '$(ONLY)') --jobs $(JOBS) --fuzzers $(FUZZ_TARGETS)
 
-lint: deps ## includes between folders, texts of planted faults, and linters on new files; QUICK=1 leaves clang-tidy out, DEEP=1 follows more paths
+lint: deps ## includes between folders, texts of planted faults, paths in comments, and linters on new files; QUICK=1 leaves clang-tidy out, DEEP=1 follows more paths
 	@sh test/layers.sh
 	@$(PYTHON) -B test/faults/plant.py
 	@$(PYTHON) -B test/lint/command_names.py
+	@$(PYTHON) -B test/lint/paths.py
 	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) $(if $(DEEP),--deep) -- -std=gnu17 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
 
 lint-workflow: ## the GitHub workflow, by actionlint, which micromamba installs from conda-forge
@@ -108,7 +109,7 @@ contention: deps ## count the cache lines that threads share on the way of GET a
 	@build/thread/contention
 
 ##@ Tests of real nodes
-lives: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=6, RELEASE=0.4.0 or a commit
+test-scenarios: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=6, RELEASE=0.4.0 or a commit
 	@$(MAKE) --no-print-directory -j$(shell nproc) $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/lives/run.py $(if $(SEED),--first $(SEED),--seeds $(if $(filter file,$(origin SEEDS)),4,$(SEEDS)) $(if $(FIRST),--first $(FIRST))) \
 	    $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS)) $(if $(RELEASE),--release $(RELEASE)) $(if $(BINARY),--binary $(BINARY)) $(LIVES_ARGS)
@@ -142,15 +143,20 @@ differential: all ## compare the replies to random commands with those of Redis 
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_users.py $(or $(USERS),10000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_import.py $(or $(IMPORT),40000) $(SEED)
 
+RELEASES := c0ae976 b70f733 f74675ce 64a174d5 ce438d6e
 releases: deps ## earlier releases, built from the git history, beside today's program: upgrades, and the way back
 	@$(MAKE) --no-print-directory -j$(JOBS) programs release-builds
 	@$(PYTEST) -n 6 test/releases
 
-release-builds: $(patsubst %,build/releases/%/anneal-server,c0ae976 b70f733 f74675ce 64a174d5 ce438d6e)
+test-last-release: deps ## the part of make releases that needs only the release before this one
+	@$(MAKE) --no-print-directory -j$(JOBS) programs build/releases/$(lastword $(RELEASES))/anneal-server
+	@LAST_RELEASE_ONLY=1 $(PYTEST) -n 6 -m 'not older' test/releases
+
+release-builds: $(RELEASES:%=build/releases/%/anneal-server)
 build/releases/%/anneal-server:
 	@sh test/deps/release.sh $*
 
-shake: deps ## unit and integration tests while threads pause at random, so that rare races happen: some minutes
+test-races: deps ## unit and integration tests while threads pause at random, so that rare races happen: some minutes
 	@BUILD=$(BUILD) $(PYTHON) -B test/run.py --shaken
 
 test-stores: deps ## the object store against SeaweedFS, which micromamba installs from conda-forge
@@ -213,9 +219,15 @@ faults: deps ## plant random mistakes, and list those that no test notices; N=10
 	@$(PYTHON) -B test/faults/chance.py $(if $(N),--count $(N)) $(if $(SEED),--seed $(SEED)) $(if $(TIME),--seconds $(TIME)) $(if $(EFFORT),--effort $(EFFORT)) \
 	    $(if $(AGAIN),--again) $(subst $(comma), ,$(ONLY))
 
-sieve: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/cache/due.c WITH=test,... EFFORT=seconds
+mutants-quick: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/cache/due.c WITH=test,... EFFORT=seconds
 	@$(PYTHON) -B test/faults/sieve.py $(if $(WITH),--tests $(WITH)) $(if $(EFFORT),--effort $(EFFORT)) $(subst $(comma), ,$(ONLY))
 
+##@ Other names
+lives: test-scenarios ## make test-scenarios
+shake: test-races ## make test-races
+sieve: mutants-quick ## make mutants-quick
+
+.PHONY: test-scenarios test-races mutants-quick test-last-release
 .PHONY: quick-programs test test-gate test-all hunt lint lint-workflow format all deps quick-deps test-deps unit unit-long unit-pure unit-other test-costs sim \
     sim-groups sim-same maelstrom contention lives stress applications session-deps cache-deps differential releases release-builds shake test-stores \
     test-page test-manual test-deb test-package test-kubernetes test-arm64 fuzz fuzz-save fuzz-deps fuzz-build mutants faults sieve

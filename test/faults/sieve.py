@@ -1,4 +1,4 @@
-"""Tries all mistakes of some files with the quickest tests, and prints the lines whose mistakes are left: make sieve.
+"""Tries all mistakes of some files with the quickest tests, and prints the lines whose mistakes are left: make mutants-quick.
 
 This is for writing tests. Mistakes are switched on, not compiled in (switches.py), so most take some milliseconds. A mistake that was noticed is
 not tried again; remove build/chance/noticed to begin anew. `make faults` measures: it also runs the slow tests, and the thread sanitizer."""

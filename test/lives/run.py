@@ -58,7 +58,7 @@ def release(commit):
 def again(seed, args):
     chosen = [f'--{name} {value}' for name in ('groups', 'ssd', 'leaves', 'memory') if (value := getattr(args, name))]
     more = ' '.join(['--loopback'] * args.loopback + ['--backup'] * args.backup + chosen)
-    words = [f'make lives SEED={seed}', args.release and f'RELEASE={args.release}', args.binary and f'BINARY={args.binary}',
+    words = [f'make test-scenarios SEED={seed}', args.release and f'RELEASE={args.release}', args.binary and f'BINARY={args.binary}',
              os.environ.get('SAN') and f'SAN={os.environ["SAN"]}', more and f'LIVES_ARGS="{more}"']
     return ' '.join(filter(None, words))
 

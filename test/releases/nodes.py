@@ -4,6 +4,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
+import pytest
 import redis
 from servers import ROOT, SERVER, Cluster, Server, free_port
 from stores import connect
@@ -15,7 +16,16 @@ PATIENT = ("--join-patience-ms", "60000")
 DEFAULT_WAIT = ("--new-cluster-ms", "6000")
 
 
+def with_release(commit, *more):
+    """The parameters of a test, marked if they name an older release."""
+    return pytest.param(commit, *more, marks=() if commit == LAST else pytest.mark.older)
+
+
+each_release = pytest.mark.parametrize("commit", [with_release(commit) for commit in LEVELS])
+
+
 def release(commit):
+    assert commit == LAST or not os.environ.get("LAST_RELEASE_ONLY"), f"the gate does not build {commit}: mark this test as `older`"
     subprocess.run(["sh", "test/deps/release.sh", commit], cwd=ROOT, check=True)
     return os.path.join(ROOT, "build", "releases", commit, "anneal-server")
 

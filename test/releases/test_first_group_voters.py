@@ -1,7 +1,10 @@
 """Voters of f74675ce get today's program and their first group in one rolling restart."""
+import pytest
 from nodes import Nodes, release
 from servers import SERVER
 from voters import PATIENT, settled
+
+pytestmark = pytest.mark.older
 
 
 def test_decided_keys_work_between_voters_with_and_without_a_group():

@@ -7,12 +7,11 @@ import pytest
 import redis
 import voters
 from leaves import Leaf
-from nodes import LAST, LEVELS, Nodes, inspector_of, page_at, release
+from nodes import LAST, Nodes, each_release, inspector_of, page_at, release
 from servers import ROOT, SERVER, agree, connected, free_port, until
 from stores import on_directory
 
 ROUTES = ["/", "/page.css", "/page.js", "/state.json", "/history.json", "/metrics", "/healthz", "/readyz"]
-each_release = pytest.mark.parametrize("commit", LEVELS)
 
 
 def printed(*command):

@@ -1,11 +1,14 @@
 """A leaf in front of a cluster that has a node of f74675ce."""
 from groups import client, key_in, serve
 from leaves import Leaf
+import pytest
 from nodes import Mixed, release, upgrade
 from servers import SERVER, until
 from stores import connect
 from test_leaf_forward import OK, Client
 from test_third_level import TWO_GROUPS
+
+pytestmark = pytest.mark.older
 
 
 def test_groups_refuse_a_leaf_until_the_upgrade():

@@ -3,14 +3,14 @@ import groups
 import pytest
 import redis
 from leaves import Leaf, Wire
-from nodes import FIRST_AT_LEVEL_3, LAST, Mixed, release
+from nodes import FIRST_AT_LEVEL_3, LAST, Mixed, release, with_release
 from servers import SERVER, agree, connected, until
 from stores import client_of, contents, fill
 from test_leaf_forward import LASTING, OK, Client
 from test_third_level import TWO_GROUPS
 
 
-@pytest.fixture(params=[FIRST_AT_LEVEL_3, LAST])
+@pytest.fixture(params=[with_release(FIRST_AT_LEVEL_3), LAST])
 def old(request):
     return release(request.param)
 

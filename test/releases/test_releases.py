@@ -12,6 +12,8 @@ from nodes import Nodes, is_upgraded, level, release, upgrade
 from servers import SERVER, agree, connected, free_port, freeze, until
 from stores import checkpointed, connect, on_directory
 
+pytestmark = pytest.mark.older
+
 
 @pytest.fixture(scope="module")
 def old():

@@ -1,10 +1,13 @@
 """RENAME and COPY across groups beside f74675ce, and after the upgrade."""
 from groups import client, key_in, serve
+import pytest
 from nodes import Mixed, release, upgrade
 from servers import SERVER, until
 from test_cross_slot import counted
 from test_groups_across import connect, execute
 from test_third_level import TWO_GROUPS, levels
+
+pytestmark = pytest.mark.older
 
 
 def test_a_rename_across_groups_changes_nothing_below_level_3_and_names_the_upgrade():

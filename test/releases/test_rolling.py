@@ -7,7 +7,7 @@ import groups
 import pytest
 import voters
 from loads import Level2Load
-from nodes import LEVELS, Nodes, inspector_of, is_upgraded, level, release, upgrade
+from nodes import LEVELS, Nodes, each_release, inspector_of, is_upgraded, level, release, upgrade, with_release
 from servers import SERVER, agree, connected, until
 from stores import checkpointed, flushed, on_directory, wipe
 
@@ -95,7 +95,7 @@ class Rolling(Nodes):
             assert (info["gossip_audit_mismatches"], info.get("ssd_damaged", 0)) == (0, 0)
 
 
-@pytest.mark.parametrize("commit, features", CLUSTERS, ids=lambda word: word or "memory")
+@pytest.mark.parametrize("commit, features", [with_release(*cluster) for cluster in CLUSTERS], ids=lambda word: word or "memory")
 def test_no_write_is_lost_on_the_way_forth_and_back_and_in_the_upgrade(commit, features, tmp_path):
     old = release(commit)
     with Rolling(commit, features.split(), tmp_path) as cluster:
@@ -115,7 +115,7 @@ def test_no_write_is_lost_on_the_way_forth_and_back_and_in_the_upgrade(commit, f
 
 
 @pytest.mark.parametrize("features", ["log ssd", "store"])
-@pytest.mark.parametrize("commit", LEVELS)
+@each_release
 def test_a_release_starts_from_the_files_of_todays_program_alone(commit, features, tmp_path):
     """All nodes stop, so no peer can make up for what the release cannot read."""
     old = release(commit)

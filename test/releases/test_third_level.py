@@ -1,7 +1,7 @@
 """Format level 3 beside f74675ce, which knows levels 1 and 2. The upgrade of regions also covers later releases."""
 import pytest
 from loads import PageLoad
-from nodes import LEVELS, Mixed, Nodes, is_upgraded, level, release, upgrade
+from nodes import LEVELS, Mixed, Nodes, each_release, is_upgraded, level, release, upgrade
 from servers import SERVER, agree, connected, until
 from stores import connect, on_directory
 from voters import wipe
@@ -18,6 +18,7 @@ def levels(cluster):
     return {level(client) for client in cluster.clients()}
 
 
+@pytest.mark.older
 @pytest.mark.parametrize("own", [None, TWO_GROUPS], ids=["no groups", "groups"])
 def test_a_new_cluster_of_both_releases_takes_level_2(old, own):
     with Mixed([SERVER, old], own=own) as cluster:
@@ -27,6 +28,7 @@ def test_a_new_cluster_of_both_releases_takes_level_2(old, own):
         until(lambda: levels(cluster) == {2})
 
 
+@pytest.mark.older
 @pytest.mark.parametrize("asked", [0, 1], ids=["today's", "f74675ce"])
 def test_either_release_raises_a_cluster_of_both_from_level_1_to_2(old, asked):
     with Nodes(release("b70f733"), 2, "--appendonly", "yes") as cluster:
@@ -39,6 +41,7 @@ def test_either_release_raises_a_cluster_of_both_from_level_1_to_2(old, asked):
         until(lambda: levels(cluster) == {2})
 
 
+@pytest.mark.older
 def test_f74675ce_at_an_address_that_was_silent_is_refused_and_keeps_its_data(old):
     with Nodes(old, 3, "--appendonly", "yes") as cluster:
         until(lambda: levels(cluster) == {2})
@@ -58,6 +61,7 @@ def test_f74675ce_at_an_address_that_was_silent_is_refused_and_keeps_its_data(ol
         until(lambda: [c.mget("before", "apart") for c in cluster.clients()] == [[b"1", b"2"]] * 3)
 
 
+@pytest.mark.older
 def test_a_group_of_f74675ce_is_not_ready_in_an_upgraded_cluster(old):
     with Nodes(SERVER, 2, "--groups", "2", own=TWO_GROUPS) as cluster:
         until(lambda: levels(cluster) == {3} and cluster.readiness(0) == "ok")
@@ -67,7 +71,7 @@ def test_a_group_of_f74675ce_is_not_ready_in_an_upgraded_cluster(old):
         assert connect(cluster, 0).info()["unfit"] == "no"
 
 
-@pytest.mark.parametrize("commit", LEVELS)
+@each_release
 def test_two_regions_with_large_values_go_forth_and_back_and_are_upgraded_under_load(commit, tmp_path):
     old = release(commit)
     regions = {i: ["--region", region] for i, region in enumerate(["east", "west"] * 2)}

@@ -4,6 +4,8 @@ from nodes import FIRST_AT_LEVEL_3, Mixed, release
 from servers import SERVER, until
 from voters import PATIENT, RULE, client, retried, settled, status
 
+pytestmark = pytest.mark.older
+
 
 @pytest.mark.parametrize("left", [0, 1], ids=["today's", FIRST_AT_LEVEL_3])
 def test_a_voter_follows_the_recovery_of_the_other_release(left):

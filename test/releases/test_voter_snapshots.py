@@ -4,14 +4,14 @@ import os
 import shutil
 
 import pytest
-from nodes import LEVELS, Nodes, level, release
+from nodes import LEVELS, Nodes, level, release, with_release
 from servers import SERVER, until
 from stores import connect
 from test_decided_stored import in_store
 from voters import PATIENT, node_of, retried, settled
 
 
-@pytest.mark.parametrize("commit, writer", [(commit, "today's") for commit in LEVELS] + [("f74675ce", "earlier")])
+@pytest.mark.parametrize("commit, writer", [*(with_release(commit, "today's") for commit in LEVELS), with_release("f74675ce", "earlier")])
 def test_the_other_release_reads_a_large_snapshot(commit, writer, tmp_path):
     old = release(commit)
     first, second = (SERVER, old) if writer == "today's" else (old, SERVER)
