@@ -134,12 +134,13 @@ class Machine(Node):
         keeps_all = self.policy is not None or (self.saves and how == 'stop')
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=keeps_all))
 
-    def stop(self, has_left=False):
+    def stop(self, has_left=False, is_last=False):
+        """`is_last`: its peers have stopped, so without a disk or store nothing keeps its latest writes."""
         start = self.start_
         self.note_outage('stop')
         self.note_peak()
         writes_on = has_left and self.awaits_level_3  # releases before 0.3.0 take writes after ANNEAL LEAVE
-        super().stop(may_lose_writes=writes_on)
+        super().stop(may_lose_writes=writes_on or (is_last and not (self.policy or self.saves or self.plan.store)))
         hands_over = has_left or not self.policy  # a node with a log may keep its writes there
         if servers.knows_levels(self.program) and hands_over and not writes_on:
             start.handed_over_until = math.inf
@@ -601,7 +602,7 @@ class Life:
         if self.counts_checks:
             self.tally.counts += judges.count_excuses(self.history())
         for node in self.nodes:  # sanitizers speak at the end
-            node.stop()
+            node.stop(is_last=node is self.fellows(node)[-1])
             self.cluster.complaints += node.taints()
             with open(os.path.join(node.dir, 'log'), errors='replace') as log:
                 findings.judge(self.plan, log.read(), {op.key for op in self.ops}, verdict)
