@@ -22,7 +22,6 @@ from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
 from edge import Edge, bounds_wait
-from guests import is_ready
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
 from moving import FileMove, LiveMove
@@ -30,6 +29,7 @@ from rights import Operator
 from routes import GroupedHistory
 from seats import Seats
 from stalls import StallWatch, patience_after
+from strays import is_ready
 from users import Schedule, Client, Worker
 from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
