@@ -93,7 +93,8 @@ def link_overloaded(life: Any, rng: random.Random) -> None:
         articles.burst = min(articles.burst + 8 * is_late, BURST_MOST)
         if backlog() >= (wanted / 2 if is_late else wanted):
             return True
-        is_slowed = time.monotonic() > late + FILLING_S and all(life.plan.limits[i] for i in life.plan.far_writers)
+        is_held_up = all(life.plan.limits[i] for i in life.plan.far_writers) or any(ended > late for _, ended in life.stalls)
+        is_slowed = time.monotonic() > late + FILLING_S and is_held_up
         life.tally.count('link-not-overloaded', is_slowed)
         return is_slowed
 
