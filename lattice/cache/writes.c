@@ -317,8 +317,8 @@ bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason r
     bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
     if (!visible && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
+    bool is_del = visible && removal_table[reason].class != RING_RARE && shard_level(shard) >= LEVEL_MARKED_DELETES; /* by a client */
     if (visible || evicted || key_has_leftovers(key))
-        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE,
-                   visible && shard_level(shard) >= LEVEL_MARKED_DELETES, now_ms);
+        remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE, is_del, now_ms);
     return visible;
 }

@@ -35,6 +35,21 @@ def test_a_busy_leaf_goes_on_in_a_minority_and_late_writes_merge():
         until(lambda: dict(zip(merged, c.mget(*merged))) == merged and c.hlen("hash") == 3 and c.scard("set") == 1)
 
 
+def test_the_doctor_takes_the_removal_of_an_outdated_session_for_no_logout():
+    with members(2, *SHORT_WAIT) as cluster, moving(cluster.ports[0]) as (leaf, move):
+        (a, b), c = cluster.clients, leaf.client
+        cluster.await_level()
+        a.set("sess:1", "old")
+        isolate_first(cluster)
+        c.set("sess:1", "new")
+        move(cluster.ports[1])
+        until(lambda: outcome(c, "GET", "sess:1") is None)
+        assert not c.expire("sess:1", 600) and not b.exists("sess:1")
+        gossip(a, "RESUME")
+        assert a.execute_command("ANNEAL", "AWAIT", b.execute_command("ANNEAL", "TOKEN"), 60000)
+        assert a.get("sess:1") == b"new" and b"logout" not in a.execute_command("ANNEAL", "DOCTOR")
+
+
 def test_a_leaf_goes_on_without_a_node_of_another_group():
     with grouped("abb", *SHORT_WAIT) as (cluster, _), moving(cluster.ports[1]) as (leaf, move):
         clients, c = [connect(port) for port in cluster.ports], leaf.client
