@@ -46,7 +46,7 @@ struct destination_kind {
     void (*wake)(struct host *h); /* a route needs a new node, or the table a refresh. NULL: a route dials the same node again */
     bool (*is_starting)(const struct route_link *link);                                  /* the timeout does not run yet */
     bool (*is_reachable)(const struct host *h, unsigned number);                         /* asked while the route has no working stream */
-    void (*put_preamble)(struct route_link *link, struct buf *out);                      /* items that must precede the next requests */
+    void (*put_preamble)(struct route_link *link, bool relays, struct buf *out);         /* items that must precede the next requests */
     void (*put_awaits)(const struct route_link *link, struct buf *out);                  /* the writes that a new stream must show */
     void (*disconnected)(struct route_link *link);                                       /* a stream that took requests has ended */
     bool (*redirect)(struct call *call, unsigned number, unsigned slot);                 /* true: the reply sends the client there */

@@ -111,10 +111,11 @@ static unsigned wants(const struct route_link *l, int64_t *event_classes) {
     return l->has_tracked ? WANT_READ | (trackers_clients(h->trackers) ? WANT_CHANGED : 0U) : 0;
 }
 
-/* A client that has sent PURGE must not read a purged value in another group. */
-static void put_facts(struct route_link *l, struct buf *out) {
+/* A client that has sent PURGE must not read a purged value in another group, even if an old owner relays its request. */
+static void put_facts(struct route_link *l, bool relays, struct buf *out) {
     struct buf facts = {0};
-    if (l->number != GROUP_OWN) global_state_recent(host_global_state(l->host), &l->preamble_at, &facts);
+    if (l->number != GROUP_OWN) global_state_recent(host_global_state(l->host), false, &l->preamble_at, &facts);
+    if (relays) global_state_recent(host_global_state(l->host), true, &l->relayed_at, &facts);
     if (!facts.len) return;
     pack_number(out, ITEM_FACTS);
     pack_text(out, buf_bytes(&facts));

@@ -49,14 +49,20 @@ struct exchange {
     size_t bytes, news_bytes;
 };
 
+/* The last facts, which precede forwarded requests. */
+struct recent_facts {
+    struct buf parts[2];    /* oldest first */
+    _Atomic uint64_t bytes; /* total so far; `parts` hold the tail */
+};
+
 struct global_state {
     struct node *node;
     struct gossip *mesh;
     struct mailbox mailbox;
-    pthread_mutex_t lock; /* guards the next four fields */
+    pthread_mutex_t lock; /* guards the next three lines */
     struct waker waker;
-    struct buf news, recent[2];
-    _Atomic uint64_t told_bytes; /* total so far; `recent` holds the tail, oldest first */
+    struct buf news;
+    struct recent_facts own, received;
     atomic_bool is_current;
 
     struct rng rng;
@@ -96,8 +102,7 @@ void global_state_free(struct global_state *c) {
     mailbox_fini(&c->mailbox);
     pthread_mutex_destroy(&c->lock);
     buf_fini(&c->news);
-    buf_fini(&c->recent[0]);
-    buf_fini(&c->recent[1]);
+    for (size_t i = 0; i < 2; i++) buf_fini(&c->own.parts[i]), buf_fini(&c->received.parts[i]);
     buf_fini(&c->out);
     mem_free(c->others);
     mem_free(c);
@@ -111,27 +116,36 @@ void global_state_wake_by(struct global_state *c, struct waker waker) {
 
 bool global_state_is_current(const struct global_state *c) { return !c || atomic_load(&c->is_current); }
 
-static void keep_recent(struct global_state *c, struct bytes news) {
-    if (news.len > RECENT_BYTES) return;
-    if (c->recent[1].len > RECENT_BYTES) {
-        buf_fini(&c->recent[0]);
-        c->recent[0] = c->recent[1];
-        c->recent[1] = (struct buf){0};
+static void keep_recent(struct recent_facts *r, struct bytes facts) {
+    if (facts.len > RECENT_BYTES) return;
+    if (r->parts[1].len > RECENT_BYTES) {
+        buf_fini(&r->parts[0]);
+        r->parts[0] = r->parts[1];
+        r->parts[1] = (struct buf){0};
     }
-    buf_put_bytes(&c->recent[1], news);
-    atomic_fetch_add(&c->told_bytes, news.len);
+    buf_put_bytes(&r->parts[1], facts);
+    atomic_fetch_add(&r->bytes, facts.len);
 }
 
-void global_state_recent(struct global_state *c, uint64_t *since, struct buf *out) {
-    if (*since == atomic_load(&c->told_bytes)) return;
+void global_state_recent(struct global_state *c, bool of_others, uint64_t *since, struct buf *out) {
+    const struct recent_facts *r = of_others ? &c->received : &c->own;
+    if (*since == atomic_load(&r->bytes)) return;
     pthread_mutex_lock(&c->lock);
-    uint64_t at = atomic_load(&c->told_bytes) - c->recent[0].len - c->recent[1].len;
-    for (const struct buf *part = c->recent; part < c->recent + 2; at += part++->len) {
+    uint64_t at = atomic_load(&r->bytes) - r->parts[0].len - r->parts[1].len;
+    for (const struct buf *part = r->parts; part < r->parts + 2; at += part++->len) {
         size_t known = *since > at ? *since - at : 0;
         if (known < part->len) buf_put(out, part->data + known, part->len - known);
     }
     *since = at;
     pthread_mutex_unlock(&c->lock);
+}
+
+void global_state_receive(struct global_state *c, struct bytes facts) {
+    pthread_mutex_lock(&c->lock);
+    keep_recent(&c->received, facts);
+    pthread_mutex_unlock(&c->lock);
+    bool has_joined = facts_join(c->node, facts, &(size_t){0});
+    (void)has_joined; /* if a slow script is in the way, an exchange brings the facts later */
 }
 
 void global_state_tell(struct global_state *c, struct bytes news) {
@@ -142,7 +156,7 @@ void global_state_tell(struct global_state *c, struct bytes news) {
         waker_ring(&c->waker);
     }
     if (c->news.len < NEWS_BYTES_MAX) buf_put_bytes(&c->news, news);
-    keep_recent(c, news);
+    keep_recent(&c->own, news);
     pthread_mutex_unlock(&c->lock);
 }
 

@@ -23,8 +23,9 @@ int64_t global_state_step(struct global_state *c, bool may_write);
 /* Sends the facts that stamps_note_* have packed. `c` may be NULL. */
 void global_state_tell(struct global_state *c, struct bytes news);
 
-/* Appends the recent news after position *since, which starts as 0. Cheap if there is none. */
-void global_state_recent(struct global_state *c, uint64_t *since, struct buf *out);
+/* Appends this node's recent news, or the received ones `of_others`, after position *since, which starts as 0. Cheap if there is none. */
+void global_state_recent(struct global_state *c, bool of_others, uint64_t *since, struct buf *out);
+void global_state_receive(struct global_state *c, struct bytes facts); /* that precede a forwarded request. No shard may be locked */
 
 /* False while a node that has just started may lack users or purges of other groups. That ends when it has asked a node that had them
  * all, or one node of each other group that is up. It ends after GLOBAL_STATE_TIMEOUT_MS in any case, and after GLOBAL_STATE_BRIEF_MS if the node's

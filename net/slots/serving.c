@@ -11,7 +11,7 @@
 #include "net/clients/tracking.h"
 #include "net/routing/invalidation/copy_streams.h"
 #include "net/slots/event_stream.h"
-#include "net/slots/global_facts.h"
+#include "net/slots/global_state.h"
 #include "net/slots/relayed_writes.h"
 #include "net/slots/runners.h"
 #include "net/slots/seen_writes.h"
@@ -216,8 +216,7 @@ static void take_item(struct downstreams *peers, struct downstream *peer, enum f
     } else if (item == ITEM_LEAVE) {
         begin_leaving(peer, node_now(node).mono_us);
     } else if (item == ITEM_FACTS) {
-        bool has_joined = facts_join(node, unpack_text(u), &(size_t){0});
-        (void)has_joined; /* if a slow script is in the way, the facts arrive later by global_state.h */
+        global_state_receive(host_global_state(peers->worker->host), unpack_text(u));
     } else {
         unpack_fail(u);
     }

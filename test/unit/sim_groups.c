@@ -469,6 +469,19 @@ static void a_token_holds_on_a_node_that_takes_no_part_in_a_move(void **state) {
     }
 }
 
+/* n4 takes g1 for the owner, as just after a migration, and its own news do not reach g0. */
+static void a_relayed_read_does_not_overtake_its_purge(void **state) {
+    (void)state;
+    open_groups(3, false);
+    says(4, "+OK", "SET " KEY " page TAG t");
+    struct slot_map *map = host_slot_map(&t->servers[4].host);
+    map->words[slot_of(bytes_str(KEY))] = slot_map_word(map, SLOTS / 2);
+    t->world->cut[4][0] = t->world->cut[4][1] = true;
+    says(4, "$4", "GET " KEY);
+    says(4, "+OK", "PURGE t");
+    says(4, "$-1", "GET " KEY);
+}
+
 /* g1 gets all slots from an older founding, as when two parts of a new cluster meet. */
 static void a_revocation_outlasts_the_map_that_it_was_made_by(void **state) {
     struct map older = {.founded = 1};
@@ -580,6 +593,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_whose_group_had_all_slots_waits_for_the_other_group, close_groups),
         cmocka_unit_test_teardown(a_flush_that_waits_for_a_frozen_shard_sends_no_invalidations, close_groups),
         cmocka_unit_test_teardown(a_token_holds_on_a_node_that_takes_no_part_in_a_move, close_groups),
+        cmocka_unit_test_teardown(a_relayed_read_does_not_overtake_its_purge, close_groups),
         cmocka_unit_test_teardown(a_revocation_outlasts_the_map_that_it_was_made_by, close_groups),
         cmocka_unit_test_teardown(small_shards_migrate_together, close_groups),
         cmocka_unit_test(the_first_writes_of_a_peer_lead_to_no_second_map),

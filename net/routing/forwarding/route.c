@@ -133,7 +133,7 @@ static void put_was_killed(struct route *r, const struct forwarded *e) {
 }
 
 static void put_requests(struct route *r, struct forwarded *first) {
-    if (r->kind->put_preamble) r->kind->put_preamble(&r->link, &r->out);
+    if (r->kind->put_preamble) r->kind->put_preamble(&r->link, first && session_remote(first->sender->session), &r->out);
     for (struct forwarded *e = first; e; e = e->later) {
         if (r->scripts.count >= FORWARDED_SCRIPTS_MAX) {
             forget_scripts(r);
@@ -335,7 +335,7 @@ static void close_stream(struct route *r) {
     if (r->link.stream) gossip_stream_close(gossip_of(r), r->link.stream);
     if (r->link.is_welcome && r->kind->disconnected) r->kind->disconnected(&r->link);
     if (r->link.is_welcome && r->wants & WANT_CHANGED) tracking_elsewhere_flushed(r->link.host->trackers);
-    r->link.stream = r->link.preamble_at = r->wants = 0;
+    r->link.stream = r->link.preamble_at = r->link.relayed_at = r->wants = 0;
     r->link.is_welcome = r->link.has_tracked = false;
     r->wanted_events = 0;
     r->messages = 0;

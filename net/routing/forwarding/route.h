@@ -113,7 +113,7 @@ struct route_link {
     bool has_tracked;      /* a request on this stream has asked to track its keys */
     bool is_for_expiries;
     int64_t heard_us, aimed_us, trip_ms;
-    uint64_t preamble_at; /* for put_preamble; 0 on a new stream */
+    uint64_t preamble_at, relayed_at; /* for put_preamble; 0 on a new stream */
 
     uint64_t served_by;             /* the node of the last WELCOME */
     struct gossip_token last_token; /* of its GOODBYE; {0}: none */
