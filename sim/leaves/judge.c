@@ -63,6 +63,19 @@ static void follow_routes(struct edge *e) {
 /* A purge is acknowledged before other groups have it. */
 static bool is_local(const struct edge *e, const struct key_version *v) { return v->kind == BY_PURGE && e->swarm->groups > 1; }
 
+/* A node that has not learnt of a migration yet still shows the old group's value, and so do the leaves behind it. */
+static bool has_two_owners(const struct edge *e, const struct edge_key *k) {
+    const struct group_id *first = NULL;
+    for (uint32_t i = 0; i < e->trial->nodes && edge_now(e) > e->healed_us; i++) {
+        const struct slot_map *map = server_up(e->trial, i) ? host_slot_map(&e->trial->servers[i].host) : NULL;
+        uint8_t group = map ? slot_map_locate(map, slot_of(bytes_str(k->name)), k->database, bytes_str(k->name)).group : GROUP_NONE;
+        if (group == GROUP_NONE) continue;
+        if (first && !group_is(first, &map->names[group])) return true;
+        first = &map->names[group];
+    }
+    return false;
+}
+
 static bool has_trouble(struct edge *e, const struct sim_leaf *l) {
     SOCKETS_EACH (s, l) {
         if (s->streams[TO_MEMBER].closed_us) continue;
@@ -88,7 +101,7 @@ void edge_judge_look(struct edge *e) {
         if (has_trouble(e, l)) sim_leaf_trouble(l, edge_now(e) + e->swarm->pause_us);
     KEYS_EACH (k, e) {
         struct key_version *v = &k->versions[k->last];
-        if (v->state == VERSION_DONE && !v->everywhere_us && v->done_us < agreed_us && !is_local(e, v))
+        if (v->state == VERSION_DONE && !v->everywhere_us && v->done_us < agreed_us && !is_local(e, v) && !has_two_owners(e, k))
             v->everywhere_us = max_i64(edge_now(e), v->done_us + v->ttl_us + CLOCK_US);
         if (v->everywhere_us && !k->loss) k->replicated = k->last;
         if (has_gone && !k->loss && k->last > k->replicated) k->loss = EXCUSE_GROUP_STALE_AFTER_FAULT;
@@ -231,6 +244,11 @@ static bool raise_demand(struct demand *d, unsigned least, const char *breach) {
     return true;
 }
 
+/* An invalidation from another group may wait behind values, if the link between their regions is slow. */
+static bool has_bounded_trip(const struct edge *e, int64_t since_us) {
+    return e->swarm->groups == 1 || (e->healed_us < since_us && !(e->swarm->regions && e->swarm->link_kbit));
+}
+
 static struct demand demand_of(struct edge *e, const struct sim_leaf *l, const struct asked_key *a, int64_t sent_us) {
     const struct edge_key *k = a->key;
     struct demand d = {a->least > k->missing ? a->least : 0, "goes back behind what it has shown or acknowledged"};
@@ -240,7 +258,7 @@ static struct demand demand_of(struct edge *e, const struct sim_leaf *l, const s
             raise_demand(&d, i, "misses a write to a decided key");
     e->counts.overdue +=
         raise_demand(&d, version_upstream(e, l, k, sent_us - k->stale_us), "misses a change for longer than leaf-stale-ms");
-    if (l->troubled_us < left_us && !has_trouble(e, l) && (e->swarm->groups == 1 || e->healed_us < left_us))
+    if (l->troubled_us < left_us && !has_trouble(e, l) && has_bounded_trip(e, left_us))
         e->counts.timed += raise_demand(&d, version_on(e, l->upstream, k, left_us), "misses a change for longer than one trip");
     return d;
 }
