@@ -77,6 +77,8 @@ static void end(void *edge, uint32_t index, bool has_died) {
     m->admin = (struct connection){0};
     m->has_user = false;
     edge_judge_forget(e, index);
+    /* A failed log lacks the writes that were not acknowledged, although reads may have shown them. */
+    if (!e->trial->is_calm && (e->swarm->disk_fails || e->swarm->fulls)) edge_judge_doubt(e, INT64_MAX, EXCUSE_GROUP_REFUSED_WROTE);
 }
 
 struct trial_clients edge_members_open(struct edge *e) {
