@@ -50,6 +50,7 @@ void bundles_forget(struct member *m) {
 
 /* `stream` is a shard, or the number of shards for PUBLISH. */
 static int length_of(struct sifting *s, uint32_t stream, bool is_long) {
+    assert(stream <= s->g->config.shard_count);
     uint64_t **last = &s->to->bundles.last_long;
     if (!is_long && (!*last || (*last)[stream] <= flow_last_sent(s->to, TRAFFIC_LONG_NEWS))) return SHORT;
     if (!*last) *last = mem_zero(s->g->config.shard_count + 1, sizeof **last);
@@ -158,6 +159,7 @@ static void sift_after(struct sifting *s, struct bytes part, struct wire_reader 
 
 static void sift_part(struct sifting *s, struct bytes part) {
     struct wire_reader r;
+    assert(part.len >= PART_HEADER);
     if (take_big_endian(part.data + PART_HEADER - 2, 2) != 1) return; /* a part of a message from before the upgrade */
     if (wire_open_from(&r, between(part.data + PART_HEADER, part.data + part.len), s->g->config.replicas, WIRE_FOREIGN) != STATUS_OK)
         return;
@@ -193,6 +195,7 @@ static void send_sifted(struct sifting *s, struct packing *whole) {
     struct bytes parts = whole->parts;
     for (size_t at = 0, len; at < parts.len; at += BUNDLE_LENGTH_BYTES + len) {
         len = take_big_endian(parts.data + at, BUNDLE_LENGTH_BYTES);
+        assert(at + BUNDLE_LENGTH_BYTES + len <= parts.len);
         sift_part(s, bytes_of(parts.data + at + BUNDLE_LENGTH_BYTES, len));
     }
     bool overflows = s->parts[LONG].len && flow_queued(s->to, TRAFFIC_LONG_NEWS) > LONG_NEWS_BYTES_MAX;

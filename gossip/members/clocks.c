@@ -49,8 +49,9 @@ static void take_least(const struct gossip *g, struct clock_heard *c, int64_t le
     c->told = told;
 }
 
-/* Applies the upper bound: the message just passed to take_least was written after `asked_us`. */
+/* Applies the upper bound: the last message was written after `asked_us`. */
 static void take_most(const struct gossip *g, struct clock_heard *c, int64_t asked_us) {
+    assert(c->heard_us == g->now.mono_us);
     int64_t most_ms = c->least_ms + g->now.mono_us / MS - asked_us / MS, own_ms = g->time.own_ms;
     if (c->offset_ms > most_ms) {
         c->offset_ms = !c->known || c->offset_ms - most_ms > CLOCK_AGREE_MS ? guess(g, c->least_ms, most_ms) : most_ms;

@@ -127,6 +127,7 @@ static bool is_alive(const struct gossip *g, const struct member *m) {
 }
 
 static void tell_member(struct gossip *g, struct member *m, bool yields, struct replica_id other, const char *address) {
+    assert(m->up);
     struct notice notice = notice_of(yields, m->id.incarnation, other.incarnation, address);
     sender_info_send(g, m->link, &notice);
     if (is_time_to_note(g, &m->duplicate.noted_us))

@@ -106,6 +106,7 @@ static void widen(struct congestion *c, struct congestion_mark mark, uint64_t mo
 
 /* `delays` include the waits in both nodes. */
 static void measure_link(struct gossip *g, struct flow *f, const struct stamp *s, struct delays delays, int64_t waited_there_us) {
+    assert(delays.round_trip_us > 0);
     f->cpu_us = min_i64(waited_there_us + g->transfer.waited_us, delays.round_trip_us - 1);
     delays = (struct delays){delays.round_trip_us - f->cpu_us, delays.one_way_us - waited_there_us};
     struct now arrival = {.mono_us = g->now.mono_us - f->cpu_us, .wall_ms = g->now.wall_ms - f->cpu_us / MS};

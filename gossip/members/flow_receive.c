@@ -10,6 +10,7 @@ struct chunk {
 static size_t held(const struct flow_inbox *in) { return in->block.len + in->message.len; }
 
 static void clear(struct gossip *g, struct flow_inbox *in) {
+    assert(g->transfer.inbox_bytes >= held(in));
     g->transfer.inbox_bytes -= held(in);
     g->stats.parts_dropped += in->chunks;
     buf_fini(&in->block);
@@ -46,6 +47,8 @@ static bool continues(struct gossip *g, struct flow_inbox *in, const struct chun
 
 /* The message leaves its inbox first, since the member may be forgotten while it is read. */
 static void deliver(struct gossip *g, struct flow_inbox *in, struct replica_id sender) {
+    assert(!in->block.len);
+    assert(!g->transfer.reads_chunks);
     struct buf message = in->message;
     g->transfer.inbox_bytes -= message.len;
     *in = (struct flow_inbox){.number = in->number + 1};

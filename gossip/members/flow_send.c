@@ -44,6 +44,7 @@ struct flow *flow_of(struct gossip *g, struct member *m) {
 
 static void pop(struct flow_queue *q) {
     struct flow_message *first = fifo_pop(&q->messages);
+    assert(q->bytes >= parcel_len(first->parcel));
     q->bytes -= parcel_len(first->parcel);
     q->last_sent++;
     q->at = q->chunks = 0;
@@ -127,6 +128,8 @@ void flow_charge(struct gossip *g, struct member *m, size_t bytes) {
 static void make_block(const struct gossip *g, struct member *m, struct flow_queue *q) {
     const struct parcel *parcel = flow_first(q)->parcel;
     struct buf plain = {0};
+    assert(!q->block.len);
+    assert(q->at < parcel_len(parcel));
     size_t left = parcel_len(parcel) - q->at;
     q->block_len = left < BLOCK_BYTES ? left : BLOCK_BYTES;
     q->block_sent = 0;
@@ -162,6 +165,7 @@ static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffi
     struct flow *f = m->flow;
     struct flow_queue *q = &f->queues[traffic];
     struct wire_writer w;
+    assert(q->block_sent < q->block.len);
     size_t len = chunk_len(q, is_bulk(f, traffic) ? &f->bulk : &f->news);
     bool ends_block = q->block_sent + len == q->block.len, ends = ends_block && q->at == parcel_len(flow_first(q)->parcel);
     message_begin(g, &w, MESSAGE_CHUNK);
@@ -247,6 +251,7 @@ static int64_t send_due(struct gossip *g, struct member *m) {
 }
 
 static void push(struct gossip *g, struct member *m, enum traffic traffic, struct parcel *parcel) {
+    assert(traffic < TRAFFIC_CLASSES);
     struct flow_queue *q = &flow_of(g, m)->queues[traffic];
     if (!transfer_has_room(g, m, q->bytes, parcel_len(parcel))) {
         g->stats.outbox_dropped++;

@@ -21,6 +21,7 @@
 #define MESH_SHARDS (UINT32_C(1) << 31) /* an impossible shard count, so the mesh's tag is unique */
 
 uint64_t gossip_mesh_tag(const char *cluster_name, uint32_t shards) {
+    assert(shards < MESH_SHARDS);
     struct keyring ring = {0};
     keyring_cluster(&ring, bytes_str(cluster_name), MESH_SHARDS | shards);
     return ring.tag;

@@ -39,6 +39,7 @@ struct node_name gossip_node_name(uint64_t node, const char *address) {
 
 void members_hangup_join(struct gossip *g, struct join *j) {
     if (j->link >= 0) {
+        assert(g->links.join[j->link] == j);
         g->config.transport.hangup(g->config.transport.self, j->link);
         g->links.join[j->link] = NULL;
     }
@@ -63,6 +64,7 @@ static bool take_address(const char **list, char out[GOSSIP_ADDRESS_MAX]) {
 }
 
 static struct join *join_new(struct gossip *g, const char *address) {
+    assert(strlen(address) < GOSSIP_ADDRESS_MAX);
     struct join *j = mem_alloc(sizeof *j);
     *j = (struct join){.link = -1, .token = ++g->joins.tokens, .is_self = address_is_same(address, g->config.address)};
     memcpy(j->address, address, strlen(address));
@@ -227,6 +229,7 @@ static void knock(struct gossip *g, struct join *j) {
 }
 
 static void dial(struct gossip *g, struct join *j) {
+    assert(j->link < 0);
     j->dialled_us = g->now.mono_us;
     j->link = members_dial(g, j->address, false);
     if (j->link >= 0) g->links.join[j->link] = j;

@@ -59,12 +59,13 @@ enum message_kind { MESSAGES(X) MESSAGE_KINDS };
 #undef X
 
 struct message {
-    struct wire_reader r; /* positioned after the kind. Must be the first field, for message_with */
+    struct wire_reader r; /* positioned after the kind */
     struct bytes bytes;
     struct replica_id sender;
     struct member *from; /* NULL: the sender is not a member */
     uint64_t kind;
 };
+_Static_assert(offsetof(struct message, r) == 0, "message_with casts a reader to its message");
 
 /* A reader sets r->bad if the message is malformed. message_with(r) returns the message's metadata. */
 typedef void message_reader(struct gossip *g, struct wire_reader *r, struct member *from);

@@ -53,6 +53,7 @@ static void tell_all(struct gossip *g) {
 }
 
 static void set_level(struct gossip *g, unsigned level) {
+    assert(level >= gossip_level(g));
     atomic_store(&g->levels.now, level);
     for (uint32_t s = 0; s < g->config.shard_count; s++) shard_set_level(g->config.shards[s], level);
 }

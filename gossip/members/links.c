@@ -16,6 +16,7 @@ static bool is_echo_overdue(const struct gossip *g, const struct member *m) {
 /* Each member answers the greeting on a new connection, and a near one sends its heartbeats directly. */
 static bool answers(const struct gossip *g, const struct member *m) {
     if (!m->up) return false;
+    assert(m->link >= 0);
     if (!m->near && m->last_message_us) return !is_echo_overdue(g, m);
     return member_silence_us(g, m, max_i64(m->last_message_us, g->links.up_us[m->link])) < g->config.suspect_ms * MS;
 }
@@ -59,6 +60,7 @@ static void note_link(struct gossip *g, struct member *m) {
 }
 
 void link_judge(struct gossip *g, struct member *m) {
+    assert(m->present);
     bool is_vain = m->link >= 0 && is_dialled_in_vain(g, m);
     m->vain_dials = m->up || m->near ? 0 : (m->vain_dials + is_vain) % VAIN_DIALS_MAX;
     if (m->link >= 0 && (m->left || is_vain)) member_hangup(g, m);

@@ -42,6 +42,7 @@ static void look_at_member(const struct gossip *g, const struct member *m, struc
     /* Waits down_ms, since a node that is about to be refused is in the mesh for a moment. */
     if (!is_ours && is_of_other_data(g, m) && g->now.mono_us - m->found_us >= g->config.down_ms * MS) out->several = true;
     if (m->unidentified || !(is_ours || (member_is_heard(g, m) && m->owns_address))) return;
+    assert(out->count < g->known_count);
     struct sighting *s = &out->members[out->count++];
     *s = (struct sighting){.node = m->id.node, .epoch = m->epoch, .status = member_status_of(g, m), .is_ours = is_ours};
     s->has_mesh = *m->group;
@@ -138,6 +139,8 @@ static void teach_mesh(struct gossip *g, const struct outlook *group) {
 }
 
 bool gossip_couple(struct gossip *group, struct gossip *mesh, int64_t mono_us) {
+    assert(!group->config.is_mesh);
+    assert(mesh->config.is_mesh);
     bool group_has_news = atomic_exchange(&group->groups.has_news, false), mesh_has_news = atomic_exchange(&mesh->groups.has_news, false);
     if (!group_has_news && !mesh_has_news && mono_us < atomic_load(&group->groups.couple_us)) return false;
     atomic_store(&group->groups.couple_us, mono_us + group->config.heartbeat_ms * MS / 2);

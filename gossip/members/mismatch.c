@@ -140,6 +140,7 @@ static bool suspects_key(const struct gossip *g) {
 
 /* The peer closed the link, then accepted a new one at once. So does a frozen peer that restarts, but not twice in a row. */
 static void on_turned_away(struct gossip *g, int link) {
+    assert(g->links.member[link] || g->links.join[link]);
     struct mismatch *f = &g->mismatch;
     if (is_time_to_note(g, &f->noted_link_us))
         gossip_note(g,

@@ -159,6 +159,7 @@ static void put_leavers_first(const struct gossip *g, struct turn *turns, uint32
 
 /* Assigns an open place to the arrival. */
 static void take_place(const struct turn *arrival, struct turn **open, uint32_t count) {
+    assert(count > 0);
     uint32_t at = count;
     while (at && !address_is_same(open[at - 1]->address, arrival->address)) at--;
     struct member_place *p = &open[(at ? at : count) - 1]->opens->place;

@@ -20,6 +20,7 @@
 #define KEYS_SETTING "cluster-keys"
 
 void sender_info_text(struct bytes text, char *out, size_t size) {
+    assert(size > 3);
     size_t len = text.len < size ? text.len : size - 1;
     for (size_t i = 0; i < len; i++) out[i] = (char)(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
     if (len < text.len) memset(out + len - 3, '.', 3);
@@ -171,6 +172,7 @@ bool sender_info_of_message(const struct gossip *g, struct bytes message, struct
 /* Release 0.1.0 reads no notice, but it stops serving when it is refused. A notice has no record, so that it adds no member. */
 void sender_info_send(struct gossip *g, int link, const struct notice *notice) {
     struct wire_writer w;
+    assert(link >= 0);
     message_begin(g, &w, MESSAGE_MEMBERS);
     wire_u64(&w, levels_asks(g) | (notice->kind == NOTICE_YIELD ? ASKS_REFUSES : 0U));
     wire_u64(&w, 0);

@@ -37,6 +37,8 @@ void settings_tick(struct gossip *g) {
     }
 }
 
+_Static_assert(GOSSIP_SETTINGS_MAX <= 32, "member.differs has a bit for each");
+
 static void compare(struct gossip *g, struct member *m, uint32_t at, const struct setting *theirs) {
     const struct setting *ours = &g->settings.at[at];
     bool differs = ours->hash != theirs->hash, differed = m->differs >> at & 1;

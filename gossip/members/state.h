@@ -6,6 +6,7 @@
 #ifndef ANNEAL_GOSSIP_MEMBERS_STATE_H
 #define ANNEAL_GOSSIP_MEMBERS_STATE_H
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdatomic.h>
 

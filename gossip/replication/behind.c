@@ -40,6 +40,7 @@ void behind_end(struct gossip *g, struct member *m) {
 static void await_latest(struct gossip *g, struct member *m) {
     struct member_behind *b = &m->replication->behind;
     const struct vclock *latest = m->replication->digests.latest;
+    assert(!b->awaited);
     b->awaited_us = b->latest_us;
     if (has_all(g, latest)) {
         b->complete_us = b->latest_us;

@@ -29,6 +29,8 @@ void deferred_keep(struct gossip *g, struct member *from, struct bytes front, st
 
 static void drop_first(struct gossip *g, struct fifo *queue) {
     struct deferred *d = fifo_pop(queue);
+    assert(g->replication->pulls.deferred_count > 0);
+    assert(g->replication->pulls.early_bytes >= sizeof *d + d->len);
     g->replication->pulls.early_bytes -= sizeof *d + d->len;
     mem_free(d);
     if (--g->replication->pulls.deferred_count) return;

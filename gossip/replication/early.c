@@ -19,6 +19,7 @@ size_t early_bytes_max(const struct gossip *g) { return queues_limit(g->config.q
 
 void early_drop(struct gossip *g, uint32_t shard) {
     struct buf *early = &g->replication->shards[shard].early;
+    assert(g->replication->pulls.early_bytes >= early->len);
     g->replication->pulls.early_bytes -= early->len;
     buf_fini(early);
 }
@@ -43,6 +44,7 @@ static void apply_once(struct gossip *g, uint32_t shard) {
     g->replication->shards[shard].early = (struct buf){0};
     for (size_t at = 0; at < early.len; at += sizeof head + head.len) {
         memcpy(&head, early.data + at, sizeof head);
+        assert(at + sizeof head + head.len <= early.len);
         struct member *from = member_find(g, head.from);
         if (from && from->up && member_counts(from)) publish_read_again(g, bytes_of(early.data + at + sizeof head, head.len), from);
     }

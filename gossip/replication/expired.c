@@ -29,6 +29,7 @@ static void await_members(struct gossip *g) {
 
 static void begin_round(struct gossip *g) {
     struct expired *e = &g->replication->expired;
+    assert(!e->shard_count);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct shard *shard = g->config.shards[s];
         if (!shard_has_unconfirmed_expiries(shard) || !shard_view_enter(g, s)) continue;
@@ -66,6 +67,7 @@ static void put_round_off(struct gossip *g) {
 
 static void end_round(struct gossip *g) {
     const struct expired *e = &g->replication->expired;
+    assert(e->shard_count > 0);
     for (uint32_t i = 0; i < e->shard_count; i++) {
         if (!shard_view_enter(g, e->shards[i].shard)) continue; /* the next round asks again */
         shard_spare_expired(g->config.shards[e->shards[i].shard], grace_since_ms(g));

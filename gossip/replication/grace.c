@@ -45,6 +45,7 @@ int64_t grace_since_ms(const struct gossip *g) {
 /* ------------------------------------------------------------------- ending */
 
 static void end_grace(struct gossip *g, struct member *m, const char *why) {
+    assert(is_in_grace(g, m));
     m->duplicate.former.until_us = 0;
     if (!m->grace.runs) {
         gossip_note(g, "the earlier process of member %s is not waited for any more: %s", member_name(m).text, why);

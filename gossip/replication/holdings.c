@@ -135,6 +135,7 @@ static void keep_whole(const struct member *m, struct holdings *h, uint32_t shar
     vclock_join(&s->whole, &m->replication->digests.latest[shard]);
     DOT_SET_EACH (range, &s->dots)
         if (dot_counter(range->last) > vclock_get(&s->whole, dot_replica(range->last))) dot_set_add(&rest, *range);
+    assert(h->ranges >= s->dots.count);
     h->ranges -= s->dots.count - rest.count;
     dot_set_fini(&s->dots);
     s->dots = rest;
@@ -152,6 +153,7 @@ void holdings_heard(struct gossip *g, struct member *m, bool lacked) {
 /* ------------------------------------------------------------------- asking */
 
 static void write_set(struct wire_writer *w, const struct dot_range *ranges, size_t count) {
+    assert(count <= MESSAGE_RANGES_MAX);
     wire_u64(w, count);
     for (size_t i = 0; i < count; i++) {
         wire_dot(w, ranges[i].first);
@@ -263,6 +265,7 @@ static size_t survey_shard(struct gossip *g, const struct member *m, struct wire
     struct survey *v = &m->replication->holdings->survey;
     struct dot_set gaps = {0};
     size_t from = 0;
+    assert(v->shard < g->config.shard_count);
     find_unknown(g, m, v->shard, &gaps);
     while (from < gaps.count && gaps.at[from].last.v < v->dot.v) from++;
     size_t count = min_u64(gaps.count - from, most);
@@ -279,6 +282,7 @@ static int64_t pause_us(const struct member *m, size_t ranges) { return (int64_t
 static void ask_next(struct gossip *g, struct member *m, struct survey *v) {
     struct wire_writer w;
     size_t ranges = 0;
+    assert(v->answered == v->number);
     begin_query(g, &w, v->number + 1, member_is_full(m) && elsewhere_awaits(g, m) ? QUERY_FETCHES : QUERY_ASKS);
     while (v->shard < g->config.shard_count && ranges < SURVEY_RANGES) ranges += survey_shard(g, m, &w, SURVEY_RANGES - ranges);
     end_query(g, m, &w, ranges);
@@ -369,6 +373,7 @@ void had_send(struct gossip *g, struct had *had, struct member *to, uint64_t num
 static void learn(struct gossip *g, struct holdings *h, uint32_t shard, const struct dot_set *dots) {
     struct held_shard *s = &h->shards[shard];
     if (h->ranges > KNOWN_RANGES_MAX) forget_dots(g, h);
+    assert(h->ranges >= s->dots.count);
     h->ranges -= s->dots.count;
     DOT_SET_EACH (range, dots) {
         if (replica_is_past(g->config.replicas, dot_replica(range->last))) {

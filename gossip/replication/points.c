@@ -41,12 +41,15 @@ static bool is_here(struct gossip *g, const struct lack *lack) {
 }
 
 static void drop_lack(struct told *t, uint32_t at) {
+    assert(at < t->lack_count);
     vclock_fini(&t->lacks[at].wants);
     t->lacks[at] = t->lacks[--t->lack_count];
 }
 
 static void set_goal(struct gossip *g, struct member *m) {
     struct told *t = &m->replication->told;
+    assert(!t->lack_count);
+    assert(t->point > t->goal);
     t->goal = t->point;
     if (!t->lacks) t->lacks = mem_alloc(g->config.shard_count * sizeof *t->lacks);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
@@ -60,6 +63,7 @@ static void set_goal(struct gossip *g, struct member *m) {
 
 static void reach(struct gossip *g, struct member *m) {
     struct told *t = &m->replication->told;
+    assert(!t->lack_count);
     vclock_raise(&g->replication->points.reached, m->replica, t->goal);
     if (!t->others_at || t->goal < t->others_at) return;
     vclock_drop_retired(&t->others, g->config.replicas);

@@ -7,6 +7,7 @@
 #define KEPT_BYTES_LEAST (UINT64_C(1) << 20)
 #define KEPT_PART 32U /* prefixes take at most this fraction of maxmemory */
 #define KEPT_MAX 1024U
+_Static_assert(PATCHABLE_BYTES_MIN >= sizeof((struct prefix_name *)0)->head, "each prefix has a whole head");
 
 struct prefix {
     struct prefix *next; /* the next older prefix */

@@ -30,6 +30,7 @@ static void count_merge(struct gossip *g, struct shard_view *v) {
 /* The merge counts as a running pull, so the limit on pulls also bounds the memory of merges. */
 void pull_slices_merge(struct gossip *g, uint32_t shard, struct merge **merge, bool is_far) {
     struct shard_view *v = &g->replication->shards[shard];
+    assert(!v->slices.merge);
     v->slices.merge = *merge;
     *merge = NULL;
     v->slices.is_far = is_far;
@@ -40,6 +41,7 @@ void pull_slices_merge(struct gossip *g, uint32_t shard, struct merge **merge, b
 }
 
 static void end_merge(struct gossip *g, struct shard_view *v) {
+    assert(g->replication->pulls.running > 0);
     merge_free(v->slices.merge);
     v->slices.merge = NULL;
     count_merge(g, v);
@@ -94,6 +96,7 @@ struct sliced_answer {
 };
 
 void pull_slices_answer(struct gossip *g, struct pull_request *request) {
+    assert(!request->sliced);
     struct sliced_answer *a = request->sliced = mem_zero(1, sizeof *a);
     message_begin(g, &a->message, MESSAGE_ANSWER);
     wire_u64(&a->message, request->shard + 1);
@@ -150,6 +153,7 @@ static void continue_answer(struct gossip *g, struct member *m, struct pull_requ
     struct sliced_answer *a = request->sliced;
     uint32_t s = request->shard;
     enum status status = STATUS_OK;
+    assert(request < p->requests + p->request_count);
     keep_log(g, s, g->now.mono_us + KEEP_LOG_MS * MS + 4 * round_trip_us(m));
     bool is_complete = has_sums(g->config.shards[s], request) && write_slice(g, m, request, &status);
     shard_unlock(g->config.shards[s]);

@@ -86,6 +86,7 @@ static void count_pieces(struct gossip *g, struct pull *p, uint64_t bytes) {
 }
 
 static void pull_end(struct gossip *g, struct shard_view *v) {
+    assert(!v->pull.token || g->replication->pulls.running > 0);
     count_pieces(g, &v->pull, 0);
     if (v->pull.token) g->replication->pulls.running--;
     shard_summary_fini(&v->pull.asked);
@@ -135,6 +136,7 @@ static const struct shard_summary nothing;
 
 static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s) {
     struct shard_view *v = &g->replication->shards[s];
+    assert(v->pull.token);
     v->pull.asked_us = g->now.mono_us;
     wire_u64(w, s + 1);
     wire_u64(w, v->pull.token);
@@ -185,6 +187,7 @@ static void pulls_expire(struct gossip *g) {
 static bool begin_pull(struct gossip *g, uint32_t s, const struct member *m) {
     struct shard_view *v = &g->replication->shards[s];
     struct shard *shard = g->config.shards[s];
+    assert(!v->pull.token);
     v->pull = (struct pull){.token = next_token(g), .peer = m->id, .asked_us = g->now.mono_us};
     vclock_copy(&v->pull.wanted, &m->replication->digests.latest[s]);
     g->replication->pulls.running++;
@@ -344,6 +347,7 @@ void pull_request_fini(struct pull_request *request) {
 }
 
 void pulls_begin(struct gossip *g, struct member *m) {
+    assert(!m->replication->pulls.requests);
     uint32_t most = g->config.shard_count < REQUESTS_MAX ? g->config.shard_count : REQUESTS_MAX; /* at most one pull waits for each shard */
     m->replication->pulls.requests = mem_alloc(most * sizeof *m->replication->pulls.requests);
 }
@@ -410,7 +414,8 @@ bool answer_end(struct gossip *g, struct wire_writer *w, size_t form_at, const s
         return false;
     }
     if (request->rest.len) {
-        w->body.data[form_at] = ANSWER_PIECE; /* a form is one byte */
+        assert(w->body.data[form_at] == ANSWER_FOLLOWS);
+        w->body.data[form_at] = ANSWER_PIECE;
         wire_bytes(w, buf_bytes(&request->rest));
         return false;
     }

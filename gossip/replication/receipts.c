@@ -21,6 +21,7 @@ bool receipts_want(struct gossip *g, uint32_t shard, uint64_t counter) {
     struct receipts *r = &g->replication->receipts;
     struct receipt_shard *s = &r->shards[shard];
     if (counter <= s->asked) return false;
+    assert(s->wanted > s->asked || r->open_count < g->config.shard_count);
     if (s->wanted <= s->asked) r->open[r->open_count++] = shard;
     if (counter > s->wanted) s->wanted = counter;
     return true;
@@ -43,6 +44,7 @@ void receipts_ask(struct gossip *g, struct wire_writer *w) {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < r->open_count; i++) {
         uint32_t shard = r->open[i];
+        assert(r->shards[shard].wanted > r->shards[shard].asked);
         if (is_due(g, shard)) {
             wire_u64(w, shard + 1);
             r->shards[shard].asked = g->replication->shards[shard].published;

@@ -193,6 +193,7 @@ static struct dot next_step(struct gossip *g) {
 
 static void make_plan(struct gossip *g) {
     struct retire *t = &g->replication->retire;
+    assert(!t->ended.count);
     if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || members_need_resets(g) || grace_runs(g)) return;
     find_ended(g, &t->ended);
     struct dot last = past_last(g->config.replicas);
@@ -231,6 +232,8 @@ static bool ask_all(struct gossip *g) {
 static void begin_step(struct gossip *g) {
     struct retire *t = &g->replication->retire;
     struct retired retired = {0};
+    assert(t->sum);
+    assert(!t->taking);
     VCLOCK_EACH(e, &t->ended) { /* for tokens: a node that has the step has reached the points that this one has */
         vclock_raise(&retired.points, e->replica, vclock_get(&g->replication->points.reached, e->replica) + 1);
         vclock_raise(&retired.writes, e->replica, history_count_writes(g, e->replica));
@@ -249,6 +252,7 @@ static void begin_step(struct gossip *g) {
 static bool go_on_with_step(struct gossip *g) {
     struct retire *t = &g->replication->retire;
     uint64_t bytes = 0;
+    assert(t->taking);
     for (; t->shard < g->config.shard_count; t->shard++) {
         if (bytes >= SMALL_BYTES || !shard_view_enter(g, t->shard)) return false;
         long_hold_begin(g->config.shards[t->shard], 0);

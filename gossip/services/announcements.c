@@ -12,6 +12,7 @@ void gossip_on_announcement(struct gossip *g, enum announcement_topic topic, ann
 }
 
 static void queue(struct gossip *g, enum announcement_topic topic, struct bytes announcement) {
+    assert(topic < TOPICS);
     struct peer_streams *all = &g->services->streams;
     pthread_mutex_lock(&all->lock);
     all->announcements[topic].len = 0;

@@ -52,6 +52,7 @@ static bool is_empty(const struct express_queue *q) { return q->first == q->end;
 static struct queued_copy *copy_at(const struct express_queue *q, uint64_t number) { return q->ring[number % QUEUE_COPIES]; }
 
 static struct queued_copy *pop(struct express_queue *q) {
+    assert(!is_empty(q));
     struct queued_copy *first = copy_at(q, q->first++);
     q->dropped_bytes += weight(&first->copy);
     return first;
@@ -74,6 +75,7 @@ static void queue_fini(struct express_queue *q) {
 }
 
 static struct queued_copy *copy_new(const struct express_copy *copy, struct dot original) {
+    assert(copy->name.len <= NAME_BYTES_MAX);
     struct queued_copy *c = mem_alloc(sizeof *c + copy->name.len);
     *c = (struct queued_copy){.copy = *copy, .original = original};
     if (copy->name.len) memcpy(c->name, copy->name.data, copy->name.len);
@@ -136,6 +138,8 @@ static bool region_lacks(const struct gossip *g, const char *region, const struc
 }
 
 static bool is_within(const struct express_queue *q, uint64_t from, uint64_t number, uint64_t bytes) {
+    assert(from >= q->first);
+    assert(from <= number);
     return number < q->end && copy_at(q, number)->offset - copy_at(q, from)->offset < bytes;
 }
 

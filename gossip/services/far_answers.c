@@ -41,6 +41,7 @@ static enum traffic traffic_of(int for_client) { return for_client ? TRAFFIC_WAN
 static struct wanted_key *first_of(const struct want_queue *q) { return fifo_first(&q->keys); }
 
 static void append(struct want_queue *q, struct wanted_key *want) {
+    assert(q->count < WANTS_MAX);
     fifo_add(&q->keys, &want->link, want);
     q->count++;
 }
@@ -50,6 +51,7 @@ static struct wanted_key *take_out(struct want_queue *q, uint64_t key_hash) {
     struct wanted_key *want = first_of(q);
     while (want && want->key_hash != key_hash) want = fifo_next(&want->link);
     if (!want) return NULL;
+    assert(q->count > 0);
     q->count--;
     return fifo_remove(&q->keys, &want->link);
 }

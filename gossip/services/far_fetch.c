@@ -124,6 +124,7 @@ void far_wait_answered(const struct far_wait *wait, struct member *from, uint64_
 }
 
 void far_copy(struct wire_writer *w, const struct wire_reader *r, const uint8_t *from, const uint8_t *to) {
+    assert(!w->id_count);
     for (uint32_t i = 0; i < r->id_count; i++) wire_mention(w, r->ids[i]);
     buf_put(&w->body, from, (size_t)(to - from));
 }

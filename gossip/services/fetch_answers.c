@@ -94,6 +94,7 @@ bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash) {
 static bool want(struct gossip *g, struct asked_key key) { return fetch_reads_back(g, key.shard, key.hash); }
 
 static void set_pins(struct gossip *g, const struct owed_answer *a, bool pins) {
+    assert(pins || g->services->owed_keys >= count_of(a));
     for (size_t i = 0; gossip_spill_memory(g) && i < count_of(a); i++) g->config.pin(g->config.applied.self, keys_of(a)[i].hash, pins);
     g->services->owed_keys += pins ? count_of(a) : 0 - count_of(a);
 }

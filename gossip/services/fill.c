@@ -121,6 +121,7 @@ static bool has_news(const struct gossip *g) {
 
 static void begin_pass(struct gossip *g) {
     struct fill *f = &g->services->fill;
+    assert(!f->runs);
     f->runs = true;
     f->shard = 0;
     f->hash = 0;
@@ -143,6 +144,7 @@ static void keep_pass_near(struct gossip *g) {
 static void end_pass(struct gossip *g) {
     struct fill *f = &g->services->fill;
     struct elsewhere *e = &g->replication->elsewhere;
+    assert(f->runs);
     f->runs = false;
     f->ended_us = g->now.mono_us;
     f->pause_us = f->pause_us ? 2 * f->pause_us : PAUSE_MS * MS;
@@ -162,6 +164,7 @@ static uint64_t memory_limit(const struct gossip *g) { return gossip_spill_memor
 /* Lists lacked keys of a locked shard from *next on, which becomes 0 at the end. Skips oversized keys that would be dropped again at
  * once. */
 static size_t list_keys(const struct gossip *g, const struct shard *shard, uint64_t *next, uint64_t *hashes, size_t most) {
+    assert(most > 0);
     uint64_t fitting = gossip_company(g) == COMPANY_HEARD ? memory_limit(g) - memory_limit(g) / FREE_PART : UINT64_MAX;
     size_t count = shard_lacked_keys(shard, *next, hashes, most), kept = 0;
     *next = count == most ? hashes[count - 1] + 1 : 0;

@@ -18,9 +18,9 @@
 #define BATCH 256U
 
 struct lacked_key {
-    uint64_t hash; /* must be first, for order_u64 */
-    uint64_t shard;
+    uint64_t hash, shard;
 };
+_Static_assert(offsetof(struct lacked_key, hash) == 0, "order_u64 compares the first field");
 
 static void write_evicted(struct shard *shard, struct wire_writer *w) {
     uint64_t hashes[BATCH], from = 0;
@@ -133,6 +133,7 @@ static void ask_next(struct gossip *g) {
     struct handover *h = &g->services->handover;
     struct wire_writer w;
     struct member *m = h->answers && !h->lacked.len ? NULL : next_member(g);
+    assert(h->runs);
     h->number++;
     if (!m) {
         h->runs = false;
@@ -174,6 +175,7 @@ void lacked_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 /* A long answer takes time on a slow link. So a reachable far member is asked again, with a longer timeout. */
 static void give_up(struct gossip *g) {
     struct handover *h = &g->services->handover;
+    assert(h->asked_count > 0);
     const struct member *m = member_of_node(g, h->asked[h->asked_count - 1]);
     if (m && !m->near && member_answers(g, m) && h->misses < MISSES_MAX) {
         h->misses++;

@@ -9,6 +9,7 @@ struct inquiry {
     uint64_t number; /* random, so it serves as the request's id */
     struct buf awaited, answers;
 };
+_Static_assert(offsetof(struct inquiry, number) == 0, "a request begins with its id");
 
 static void begin(struct gossip *g, struct wire_writer *w, enum message_kind kind, uint64_t number, struct bytes text) {
     message_begin(g, w, kind);

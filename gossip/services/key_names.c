@@ -24,6 +24,7 @@ struct key_names_poll {
     bool has_pattern, asks_far, is_complete;
     atomic_bool is_done;
 };
+_Static_assert(offsetof(struct key_names_poll, id) == 0, "a request begins with its id");
 
 /* The numbers differ from those of earlier processes of this node, whose answers may still arrive. */
 void key_names_init(struct gossip *g) {

@@ -111,6 +111,7 @@ static bool go_on(struct gossip *g, struct name_answer *a) {
     bool may_wait = g->now.mono_us - a->progress_us < STALL_MS * MS;
     for (; a->next < count_of(a); a->next++, a->progress_us = g->now.mono_us) {
         while (a->pinned_end < min_u64(count_of(a), a->next + READ_TOGETHER)) set_pin(g, keys_of(a)[a->pinned_end++], true);
+        assert(a->next < a->pinned_end);
         if (!answer_for(g, a, keys_of(a)[a->next], may_wait)) break;
         set_pin(g, keys_of(a)[a->next], false);
     }

@@ -48,6 +48,7 @@ struct cached_name name_cache_find(const struct name_cache *c, uint64_t id) {
 /* ------------------------------------------------- caches between commands */
 
 static void unlist(struct key_names *n, struct name_cache *c) {
+    assert(n->cache_count > 0);
     fifo_remove(&n->caches, &c->link);
     n->cache_count--;
 }

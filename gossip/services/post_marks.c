@@ -168,6 +168,7 @@ static void release(struct gossip *g, struct held_posts *q) {
 static void drop_queue(struct gossip *g, struct held_posts **at) {
     struct held_posts *q = *at;
     while (q->items.first) drop_first(g, q);
+    assert(!q->bytes);
     *at = q->next;
     mem_free(q);
 }

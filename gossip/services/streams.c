@@ -86,6 +86,7 @@ static uint64_t next_number(struct peer_streams *all) {
 }
 
 static uint64_t add(struct peer_streams *all, const struct peer_stream *fresh) {
+    assert(fresh->port < STREAM_PORTS);
     struct peer_stream *l = mem_alloc(sizeof *l);
     *l = *fresh;
     l->pace = stream_pace_new(l->port == STREAM_SNAPSHOT || l->port == STREAM_MOVE);
@@ -299,6 +300,7 @@ void streams_read(struct gossip *g, struct wire_reader *r, struct member *from) 
 /* ------------------------------------------------------------------ sending */
 
 static void send_segment(struct gossip *g, struct peer_stream *l, struct member *to, struct bytes bytes, uint64_t flags) {
+    assert(l->peer_number || !bytes.len);
     struct segment s = {l->peer_number, l->number, flags | (l->lacks ? LACKS : 0), l->port, l->received, l->sent, bytes};
     l->sent += bytes.len;
     l->sent_us = g->now.mono_us;
@@ -317,6 +319,8 @@ static void send_segment(struct gossip *g, struct peer_stream *l, struct member 
 static struct bytes next_bytes(struct peer_streams *all, const struct peer_stream *l, bool *closing) {
     all->segment.len = 0;
     pthread_mutex_lock(&all->lock);
+    assert(l->sent >= l->out_offset);
+    assert(l->sent <= l->out_offset + l->out.len);
     size_t at = l->sent - l->out_offset, most = stream_pace_segment(&l->pace), len = l->out.len - at < most ? l->out.len - at : most;
     uint64_t window =
         l->closing && !l->pace.is_bulk ? STREAM_WINDOW_BYTES_MAX : stream_pace_window(&l->pace); /* the last replies cannot wait */
@@ -329,6 +333,7 @@ static struct bytes next_bytes(struct peer_streams *all, const struct peer_strea
 /* Retransmits the last bytes. They are not timed, since the confirmation may be that of their first copy. */
 static void probe(struct gossip *g, struct peer_stream *l, struct member *to) {
     struct peer_streams *all = streams_of(g);
+    assert(l->confirmed <= l->sent);
     size_t len = l->sent - l->confirmed < PROBE_BYTES ? l->sent - l->confirmed : PROBE_BYTES;
     l->sent -= len;
     l->resend_us = 0;

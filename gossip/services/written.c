@@ -42,6 +42,7 @@ struct written {
 /* ----------------------------------------------------------- evicted writes */
 
 static void join_oldest(struct dot_set *set) {
+    assert(set->count >= 2);
     if (dot_replica(set->at[0].first) == dot_replica(set->at[1].first)) set->at[1].first = set->at[0].first;
     memmove(set->at, set->at + 1, --set->count * sizeof *set->at);
 }
@@ -190,6 +191,7 @@ static struct written *make_room(struct gossip *g, struct written *w) {
 static void add(struct gossip *g, struct written **list, struct listed next) {
     if ((*list)->is_answered) mark_answered(*list);
     if ((*list)->count == (*list)->cap) *list = make_room(g, *list);
+    assert((*list)->count < (*list)->cap);
     (*list)->at[(*list)->count++] = next;
 }
 

@@ -20,6 +20,7 @@ static void tell_listener(const struct merge *m) {
 }
 
 static void set_under_way(struct merge *m, bool is) {
+    assert(m->is_under_way != is);
     m->is_under_way = is;
     replication_of(m->shard)->unmerged = is ? &m->unmerged : NULL;
     if (m->shard->config.total && is) atomic_fetch_add(&m->shard->config.total->reserved, 1);
@@ -93,6 +94,7 @@ static uint64_t merge_whole(struct merge *m, uint64_t hash, bool may_wait) {
 static void note_early(struct merge *m, uint64_t hash) { sorted_add(&m->unmerged.early, &hash, &m->shard->aside); }
 
 static void begin_large(struct merge *m, uint64_t hash) {
+    assert(!m->large);
     m->large = large_merge_new(m->shard, merge_part(m, hash));
     m->unmerged.has_large = true;
     m->unmerged.large = hash;

@@ -139,6 +139,7 @@ static size_t take_units(struct image *image, struct buf *out) {
     for (size_t i = 0; i < count; i++) {
         struct unit_mark mark = marks[i];
         struct bytes unit = bytes_of(body->data + mark.at, (i + 1 < count ? marks[i + 1].at : body->len) - mark.at);
+        assert(mark.what != MARKS_HEAD || mark.at == image->begin);
         mark.at = image->taken.units;
         if (mark.replaces) buf_put(&image->taken.replacing, &mark, sizeof mark);
         if (mark.what == MARKS_HEAD) head_bytes = unit.len;

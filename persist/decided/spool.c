@@ -49,6 +49,7 @@ static void close_file(struct spool *s) {
 }
 
 void spool_discard(struct spool *s, size_t chunk) {
+    assert(chunk < s->count);
     struct chunk *c = &s->chunks[chunk];
     if (c->data) s->memory_bytes -= c->len;
     mem_free(c->data);

@@ -1,5 +1,7 @@
 #include "persist/disk/backlog.h"
 
+#include <assert.h>
+
 #include "core/locks.h"
 #include "core/mem.h"
 
@@ -45,6 +47,7 @@ bool backlog_takes(struct backlog *b, struct bytes message) {
 
 void backlog_write(struct backlog *b, size_t bytes, struct journal *log, uint16_t kind) {
     pthread_mutex_lock(&b->lock);
+    assert(bytes <= b->messages.len);
     for (size_t at = 0, len = 0; at < bytes; at += sizeof len + len) {
         memcpy(&len, b->messages.data + at, sizeof len);
         journal_add(log, kind, bytes_of(b->messages.data + at + sizeof len, len));

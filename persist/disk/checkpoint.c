@@ -110,6 +110,7 @@ static void begin_files(struct keeper *k, struct now now) {
 }
 
 static void begin_checkpoint(struct keeper *k, struct now now) {
+    assert(!k->image);
     pthread_mutex_lock(&k->lock);
     k->was_wanted = k->wanted;
     k->wanted = false;
@@ -121,6 +122,7 @@ static void begin_checkpoint(struct keeper *k, struct now now) {
 
 /* Appends the temporary log to the checkpoint, so that one rename commits both. */
 static enum status continue_log_copy(struct keeper *k) {
+    assert(k->log_copied < k->log_end);
     uint64_t at = k->log_copied;
     k->log_copied = min_u64(k->log_end, at + min_u64(COPY_BYTES, wal_unwritten_bytes_max(k)));
     return journal_add_copy(k->image, k->log, at, k->log_copied - at);

@@ -51,6 +51,7 @@ enum status image_records_write(struct keeper *k, struct journal *to, uint32_t i
 
 /* Writes a slice of the next shard. An image that is too large for one record is written again, in pieces and without a pause. */
 enum status image_records_continue(struct keeper *k) {
+    assert(k->image_shard < k->config.shard_count);
     struct buf image = {0};
     bool is_done = replay_write_slice(&k->shards, k->image_shard, &k->slices, k->config.slice_elements, &image, NULL);
     bool fits = (is_done ? image.len : k->slices.wire.body.len) <= image_bytes_max(k);

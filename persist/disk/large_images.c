@@ -17,6 +17,7 @@ void large_images_drop(struct keeper *k) {
 }
 
 static void next_shard(struct keeper *k) {
+    assert(k->large.left > 0);
     large_images_drop(k);
     k->large.shard = (k->large.shard + 1) % k->config.shard_count;
     k->large.failures = 0;

@@ -72,6 +72,7 @@ void wal_open_group(struct keeper *k) {
 }
 
 static void close_group(struct keeper *k) {
+    assert(k->group.is_open);
     journal_end_group(k->log);
     enum status status = k->group.has_pieces ? journal_write(k->log) : STATUS_OK;
     if (status != STATUS_OK) wal_set_lost(k, status);
@@ -100,8 +101,9 @@ bool wal_owes_image(struct keeper *k, uint32_t index) {
     return atomic_load(&k->sync) == SYNC_ALWAYS && (has_bit(k->arriving, index) || has_bit(k->changed, index));
 }
 
-/* Call under batches_stop, so that a commit finds either the bit or the image. */
+/* Commits are stopped meanwhile, so they find either the bit or the image. */
 static void log_if_changed(struct keeper *k, uint32_t index) {
+    assert(k->batches.is_stopped);
     atomic_store(&k->imaging, index + 1);
     if (take_bit(k->changed, index) && wal_is_on(k)) wal_log_image(k, index);
     atomic_store(&k->imaging, 0);
@@ -159,7 +161,7 @@ static bool read_dirty_shards(struct keeper *k, bool waits) {
     return has_all;
 }
 
-/* Logs the writes of clients as one record. Call under batches_stop.
+/* Logs the writes of clients as one record.
  *
  * A pass locks one shard at a time, so it may read half of another thread's RENAME. The next pass reads the other half. With `is_snapshot`,
  * any write causes another pass, so no write is logged without those before it. The passes end, since each writer soon waits in its
@@ -177,6 +179,7 @@ static void log_dirty_shards(struct keeper *k, bool is_snapshot) {
 }
 
 void wal_gather_locked(struct keeper *k, bool is_snapshot) {
+    assert(k->batches.is_stopped);
     do {
         if (k->group.has_new || is_snapshot) await_message(k);
         k->group.has_new = false;

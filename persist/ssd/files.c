@@ -21,6 +21,7 @@ struct file *file_add(struct ssd *s, uint64_t number, enum ssd_file_state state)
 }
 
 void file_let_go(struct ssd *s, struct file *f) {
+    assert(f->users > 0);
     if (--f->users || !f->is_removed) return;
     s->files[f->shown.slot] = NULL;
     int handle = f->handle;

@@ -1,5 +1,6 @@
 #include "persist/ssd/record.h"
 
+#include <assert.h>
 #include <sodium.h>
 
 #include "core/big_endian.h"
@@ -35,6 +36,7 @@ uint64_t place_bytes(uint64_t place) {
 static uint64_t padded(uint64_t body_bytes) { return place_bytes(code_of(RECORD_HEAD_BYTES + body_bytes)); }
 
 void record_write(const struct spill_record *record, const struct keyring *keys, const uint8_t nonce[RECORD_NONCE_BYTES], struct buf *out) {
+    assert(record->message.len <= RECORD_MESSAGE_BYTES_MAX);
     size_t plain_bytes = LABEL_BYTES + record->message.len, before = keys->count ? RECORD_NONCE_BYTES : 0;
     size_t body_bytes = before + plain_bytes + (keys->count ? MAC_BYTES : 0), all = padded(body_bytes);
     buf_reserve(out, all);

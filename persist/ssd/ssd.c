@@ -34,6 +34,7 @@ struct ssd *ssd_new(const struct ssd_config *config) {
 
 static void drop_first_piece(struct ssd *s) {
     struct piece *p = fifo_pop(&s->pieces);
+    assert(s->waiting_bytes >= p->bytes.len);
     set_waiting_bytes(s, s->waiting_bytes - p->bytes.len);
     buf_fini(&p->bytes);
     mem_free(p);
