@@ -1,12 +1,6 @@
-/* The state of a flow (flow.h), and its messages.
+/* The state of a flow (flow.h). gossip/MESSAGES.md has the fields of its messages.
  *
- *   message ── cut ── block ── compressed ── cut ── chunk ... chunk
- *
- *   CHUNK := class number index flags length bytes [PROBE]     number: of the message; index: of the chunk in it; length: of its block
- *   PROBE := (2 * news-delay + reaches) stamp                  reaches: 1 if the receiver reaches the sender
- *   ECHO  := arrival busy stamp [waited]                       busy: a bit for each class in which the sender has more to send
- *                                                              waited: how long before `arrival` the probe came off the network
- *   stamp := flow time asked (sent in-flight) (sent in-flight) */
+ *   message ── cut ── block ── compressed ── cut ── chunk ... chunk */
 #ifndef ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
 #define ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
 

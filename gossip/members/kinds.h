@@ -1,4 +1,4 @@
-/* The kinds of messages: number on the wire, name, reader, flags. Each reader's file tells the format. Only gossip.c uses the readers. */
+/* The kinds of messages: number on the wire, name, reader, flags. gossip/MESSAGES.md has their fields. Only gossip.c uses the readers. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_KINDS_H
 #define ANNEAL_GOSSIP_MEMBERS_KINDS_H
 

@@ -6,9 +6,7 @@
  *
  *   a is partitioned  b is killed    c arrives    d is killed    e arrives         c replaces b, and e replaces d; a is still awaited
  *
- * If members fall silent together, any of them may be the dead one. So they are replaced only when all their places are taken.
- *
- *   places := PLACES count (replica disk heartbeat silent-ms arrived-ms+1)*     (arrived 0: not known) */
+ * If members fall silent together, any of them may be the dead one. So they are replaced only when all their places are taken. */
 #include <stdlib.h>
 
 #include "gossip/members/state.h"

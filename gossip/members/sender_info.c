@@ -1,9 +1,6 @@
 /* The **sender info** is a section of a member table in which its sender describes itself. Nodes read it before the records, and also when the
  * sender cannot become a member: it has another cluster-name, say, or the node id of another process.
  *
- *   sender  := SENDER running-ms home flags rival shards cluster-name count (option value hash)* notice [label]  (see groups.c)
- *   notice  := 0 | kind to rival address
- *
  * A sender that is not a member has no link from this node. It gets its answer by a **call**, a short connection made for that answer.
  * Only holders of the cluster's key are called. */
 #include <stdio.h>

@@ -1,14 +1,5 @@
-/* Tells the shards which values other nodes have, so that this node may evict them (lattice/storage/ghosts.h).
- *
- *   ROOM := maxmemory asks short pass (node maxmemory)*
- *
- *   maxmemory   of the sender, the least since it last had all values; UINT64_MAX: no limit
- *   asks        1: the receiver shall answer unless it evicts, and so tells all soon; 2: it shall answer in any case
- *   short       1 if the sender is too small for the data
- *   pass        see below. The list is of members that the sender does not reach. Releases of format level 1 ignore both
- *   node 0      stands for the memory of a sender that spills. Its maxmemory includes its files
- *   the sender  is in its own list if it has a volatile- policy. Releases before 0.4.0 ignore that
- *   last node   (UINT64_MAX) has 1 if the sender knows that some node has dropped a value. Releases before 0.5.0 do not list it
+/* Tells the shards which values other nodes have, so that this node may evict them (lattice/storage/ghosts.h). gossip/MESSAGES.md has the
+ * fields of ROOM, by which nodes tell their maxmemory.
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
  * with a lower one. A node drops values that a node before it has applied. Only the largest nodes drop what any other has applied,

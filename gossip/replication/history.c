@@ -1,9 +1,6 @@
 /* Keeps the histories of retired replicas (lattice/values/past.h) equal. Digests carry a checksum of the sender's history. A node that has
  * a different checksum asks for the history, and pulls nothing from that member until both have the same. So a node whose data do not fit
- * the history resyncs before any other takes them.
- *
- *   HISTORY := 0                     send me yours
- *            | 1 checksum history */
+ * the history resyncs before any other takes them. */
 #include "gossip/replication/replication.h"
 
 enum { HISTORY_ASK, HISTORY_FOLLOWS };

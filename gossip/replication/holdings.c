@@ -1,8 +1,4 @@
-/* Finds out which values a member has had. From format level 3 on.
- *
- *   QUERY := number query (shard + 1, set)* 0              of which of these writes have you had the values? See enum query
- *   HAD   := (shard + 1, dot, set)* 0 number room          of these. The dot is the last write of the asker that is applied
- *   set   := count (dot, further dots)*
+/* Finds out which values a member has had, by QUERY and HAD (gossip/MESSAGES.md). From format level 3 on.
  *
  * A digest says which writes a member has applied. If it also says LACKS_VALUES, some of them came as ghosts, and WAIT, eviction and a node
  * that stops must ask. An answer stays true, so answers are joined, and their order does not matter. Queries leave out what is known.

@@ -1,11 +1,5 @@
 /* Anti-entropy: pulls a shard's missing writes from a peer, and answers the pulls of peers. For each shard there is one pull at a time.
- *
- *   PULL   := (shard + 1, token, summary, rest)* 0
- *   ANSWER := (shard + 1, token, form)* 0
- *   form   := 0                                             the replication log is too short: pull again, and compare cells
- *           | 1 answer                                      the missing writes
- *           | 2 refinement                                  pull again, and compare smaller cells
- *           | 3 piece rest                                  the first part of a long answer: pull again for the rest */
+ * gossip/WALKTHROUGHS.md follows a pull, and gossip/MESSAGES.md has the fields of PULL and ANSWER. */
 #include <assert.h>
 
 #include "core/minmax.h"

@@ -6,10 +6,7 @@
  *   3. When the leader has all that each member had when it agreed, it takes the step. The others pull it.
  *
  * A member that is down holds up all steps until it is back, or its grace period has ended (grace.c).
- * A plan is dropped when a later one arrives, and its number is never used again.
- *
- *   PLAN   := step checksum count replica*
- *   AGREED := checksum point */
+ * A plan is dropped when a later one arrives, and its number is never used again. */
 #include "gossip/replication/grace.h"
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/replication.h"

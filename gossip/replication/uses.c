@@ -1,7 +1,5 @@
 /* Tells peers which keys clients use here, where some node deletes keys (lattice/cache/uses.h). From format level 2 on.
  *
- *   USES := (shard + 1, uses)* 0
- *
  * A peer that is new, or was away, has missed these reports. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its disk has the keys and needs no such answer, so each new process also gets the counts of all shards. */
 #include "gossip/replication/replication.h"

@@ -1,9 +1,4 @@
-/* Sends copies of revocations and purges to other nodes, ahead of all deltas.
- *
- *   EXPRESS := 1 from to copies           to one node of each other region; from and to are numbers in the sender's queue
- *            | 2 copies                   to the neighbours of that node, and of the writer
- *            | 3 from to                  acknowledges form 1
- *   copies  := (kind, shard, dot, name, time, stamp)* 0
+/* Sends copies of revocations and purges to other nodes, ahead of all deltas. gossip/MESSAGES.md has the three forms of EXPRESS.
  *
  * A shard applies each node's writes in order. So a REVOKE waits if small writes alone overfill the link, or if its shard waits for a pull
  * or merges one. It cannot be merged early: the context would then say that the writes before it were seen and removed.

@@ -1,7 +1,4 @@
-/* Peer streams (gossip/streams.h): the bytes of each direction are split into segments of one frame.
- *
- *   STREAM := receiver's number, sender's number, flags, port, confirmed, offset, bytes
- *   data   := (length message)*
+/* Peer streams (gossip/streams.h): the bytes of each direction are split into segments of one frame (gossip/MESSAGES.md).
  *
  * Each end draws its own number for the stream. The opener sends the receiver's number 0 until it is answered, and no bytes before that. So
  * a frame that is repeated after its stream has closed finds no stream, and no message is delivered twice.
