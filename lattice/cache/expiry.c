@@ -42,7 +42,8 @@ static void look_at(struct pass *p, uint64_t hash) {
     uint32_t origin = 0;
     int64_t at_ms = expiry_due(shard, key, hash, &origin);
     if (at_ms > p->now_ms || held_find(shard, hash)) return; /* the key is gone, or has another entry */
-    if (shard->spill && spill_delays_expiry(shard, key, hash)) {
+    const struct unmerged *merge = replication_of(shard)->unmerged; /* it may bring a later expiry, so keys are only held */
+    if ((merge && merge->has_large && merge->large == hash) || (shard->spill && spill_delays_expiry(shard, key, hash))) {
         due_push(&cache_of(shard)->due, (struct due){p->now_ms + READ_BACK_MS, hash});
         return;
     }
@@ -50,6 +51,7 @@ static void look_at(struct pass *p, uint64_t hash) {
     bool is_held = !is_note && !(key && database_of(key_name(key)) == DATABASE_REVOKED);
     if (is_note && !notes_may_go(shard, key, &origin)) return;
     int64_t from_ms = key && revoked_stays(shard, key) ? p->now_ms + LOOK_AGAIN_MS : turn_ms(p, origin, at_ms);
+    if (merge) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
     if (unfinished_is_kept(shard, hash, p->now_ms)) from_ms = p->now_ms + LOOK_AGAIN_MS;
     if (from_ms <= p->now_ms && !(is_held && cache_of(shard)->held.has_members)) {
         finish(p, key, hash);
@@ -126,10 +128,12 @@ size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, s
     for (struct due due; p.steps < max && hints && due_pop(&cache_of(shard)->due, now_ms, &due); hints--)
         look_at(&p, due.key_hash);
     p.steps = p.removed; /* removals go on, however many keys expire */
+    bool merges = replication_of(shard)->unmerged;
+    if (merges) p.steps = max;
     while (cache_of(shard)->held.keys.count && p.steps < max && held_next(shard, true, &held, &hash)) look_at_held(&p, hash, false);
     while (cache_of(shard)->held.keys.count && p.steps < max && next_ripe(shard, now_ms, &held, &hash)) look_at_held(&p, hash, true);
-    if (cache_of(shard)->revoked.table.count) revoked_tidy(shard, now_ms);
-    int64_t fields_ms = fields_expire_due(shard, now_ms, grace_ms, max), keys_ms = next_due_ms(shard, now_ms);
+    if (cache_of(shard)->revoked.table.count && !merges) revoked_tidy(shard, now_ms);
+    int64_t fields_ms = merges ? EXPIRY_NEVER : fields_expire_due(shard, now_ms, grace_ms, max), keys_ms = next_due_ms(shard, now_ms);
     cache_of(shard)->expiry_work += read / KEYS_READ_A_STEP + (most - hints) + (most - held) + p.removed + (fields_ms <= now_ms ? max : 0);
     *next_ms = fields_ms < keys_ms ? fields_ms : keys_ms;
     return p.removed;

@@ -22,7 +22,7 @@ uint64_t shard_mem_bytes(const struct shard *shard);
 
 /* Holds or removes expired keys, at most `max`, and returns how many it has removed. *next_ms is when to call it again. The node that
  * wrote an expiry removes the key. The others do so only `grace_ms` later, in case that node is down. With GRACE_FOREVER they never do,
- * and look again every half minute. */
+ * and look again every half minute. During a merge in slices, it only holds keys. */
 #define GRACE_FOREVER INT64_MAX
 size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max, int64_t *next_ms);
 /* A work counter of shard_expire_due: about one for each key looked up. */

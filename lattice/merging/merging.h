@@ -7,6 +7,7 @@
  *   internal keys        are merged already, and may be used
  *   deltas of own writes are built as always
  *   eviction             spares unmerged keys, which count as reserved (replication/reserved.h)
+ *   expiry               holds the keys that are due, which sends their events, and removes none
  *   all other work       waits, or calls shard_finish_merge
  *
  * Threads: hold the shard's lock, unless a comment says otherwise. */

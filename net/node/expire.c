@@ -2,6 +2,7 @@
 
 #include "gossip/replication/expired.h"
 #include "lattice/cache/revival.h"
+#include "lattice/merging/merging.h"
 #include "net/node/node.h"
 
 #define GRACE_MS 5000 /* the node that wrote a key gets this long to remove it first */
@@ -54,12 +55,12 @@ static size_t keep_budget(struct node *node, bool *more) {
 /* Returns true if more is due in this shard. */
 static bool expire_shard(struct node *node, uint32_t index, struct now now, bool only_hides, size_t *removed, uint64_t *work) {
     struct shard *shard = node->shards[index];
-    if (!node_enter(node, index)) return false; /* locked before the time is read, so that no write of a peer comes in between */
+    if (!node_enter_merging(node, index)) return false; /* locked before the time is read, so that no write of a peer comes in between */
     bool knows_time = gossip_removes_expired(node->gossip);
     int64_t next_ms = INT64_MAX, now_ms = gossip_now(node->gossip, now).wall_ms;
     int64_t sure_ms = knows_time ? now_ms : gossip_earliest_ms(node->gossip, now.mono_us);
     room_watch_use(node, index);
-    shard_sweep_purged(shard, sure_ms);
+    if (!shard_is_merging(shard)) shard_sweep_purged(shard, sure_ms);
     shard_set_company(shard, gossip_expired_wait(node->gossip) != EXPIRED_WAIT_FOR_NOBODY, now_ms - sure_ms);
     uint64_t before = shard_expiry_work(shard);
     if (!only_hides) *removed += shard_expire_due(shard, now_ms, knows_time ? GRACE_MS : GRACE_FOREVER, AT_ONCE, &next_ms);

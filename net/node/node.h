@@ -186,7 +186,7 @@ bool node_note_read(const struct node *node, uint32_t shard); /* see keeper_read
 /* These wait for other commands, but not for a slow script: then they return false, and have locked nothing. */
 bool node_wait(struct node *node, uint32_t shard) MUST_CHECK; /* the same as node_enter_merging, but slower if the shard is free */
 MUST_CHECK static inline bool node_enter_merging(struct node *node, uint32_t shard) { return node_try_lock_first(node, shard) || node_wait(node, shard); }
-/* Also false while an answer is being merged (lattice/merging/merging.h). Only commands and eviction allow for that. */
+/* Also false while an answer is being merged (lattice/merging/merging.h). Only commands, eviction and expiry allow for that. */
 bool node_enter(struct node *node, uint32_t shard) MUST_CHECK;
 bool node_enter_several(struct node *node, const uint32_t *shards, size_t count) MUST_CHECK;
 /* Opens a shard to readers and enters it (lattice/access/readers.h). False: a slow script has it, or it was closed again at once. */

@@ -128,6 +128,18 @@ static void a_reclaim_that_waits_for_the_merge_asks_for_no_digests(void **state)
     assert_false(p->node->gossip->replication->digests.ask_acks);
 }
 
+static void an_expiry_is_announced_during_the_merge(void **state) {
+    (void)state;
+    talk(&a, "CONFIG SET notify-keyspace-events Ex; SET {t}brief v PX 100", "+OK +OK");
+    talk(&b, "SUBSCRIBE __keyevent@0__:expired", "[subscribe __keyevent@0__:expired :1]");
+    mono_us += 200000;
+    assert_int_equal(node_expire(p->node, 0, 1), 0);
+    talk(&b, "", "[message __keyevent@0__:expired {t}brief]");
+    finish_merge();
+    assert_int_equal(node_expire(p->node, 0, 1), 1);
+    talk(&b, "PING", "[pong '']");
+}
+
 #define MERGING(test) cmocka_unit_test_setup_teardown(test, begin, end)
 
 int main(void) {
@@ -139,6 +151,7 @@ int main(void) {
         MERGING(a_logout_from_another_region_does_not_wait),
         MERGING(blocked_clients_can_be_woken),
         MERGING(a_reclaim_that_waits_for_the_merge_asks_for_no_digests),
+        MERGING(an_expiry_is_announced_during_the_merge),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
