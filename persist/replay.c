@@ -192,6 +192,7 @@ void replay_deltas_begin(struct replay_deltas *d, const struct replay *r) {
     d->wire.body_bytes_max = DELTAS_BYTES_MAX;
     wire_u64(&d->wire, 0);
     d->empty = d->wire.body.len;
+    d->is_tied = false;
 }
 
 bool replay_deltas_add(struct replay_deltas *d, const struct replay *r, uint32_t index, enum feed_reader reader, uint64_t *position) {
@@ -202,7 +203,7 @@ bool replay_deltas_add(struct replay_deltas *d, const struct replay *r, uint32_t
 }
 
 bool replay_deltas_add_locked(struct replay_deltas *d, const struct replay *r, uint32_t index, enum feed_reader reader, uint64_t *position) {
-    enum status status = feed_read(r->shards[index], reader, position, &d->wire);
+    enum status status = (d->is_tied ? feed_read_tied : feed_read)(r->shards[index], reader, position, &d->wire);
     return status != STATUS_ERR_GAP && status != STATUS_ERR_TOO_LARGE;
 }
 
@@ -394,6 +395,28 @@ void replay_read_values(const struct replay_sink *s, struct wire_reader *reader)
     }
 }
 
+/* Reads the shard's number of the next delta, or 0. A peer leaves the last delta of a transaction unmarked, so bit 0 of *marks is set for a
+ * marked delta, and bit 1 for the one after it. */
+static uint64_t next_delta(const struct replay_sink *s, struct wire_reader *reader, unsigned *marks) {
+    *marks = (*marks << 1 | (reader->at < reader->end && feed_is_tied(reader->at))) & 3;
+    uint64_t number = wire_read_u64(reader);
+    reader->bad |= number > s->to.shard_count;
+    return reader->bad ? 0 : number;
+}
+
+/* True if a part of a transaction follows a lost write. Its other parts alone could, for example, delete a key that it renames. */
+static bool transaction_has_gap(const struct replay_sink *s, struct wire_reader reader) {
+    unsigned marks = 0;
+    for (uint64_t number; (number = next_delta(s, &reader, &marks)) != 0;) {
+        shard_lock(s->to.shards[number - 1]);
+        enum status status = shard_check_delta(s->to.shards[number - 1], &reader);
+        shard_unlock(s->to.shards[number - 1]);
+        if (status == STATUS_ERR_GAP && marks) return true;
+        reader.bad |= status == STATUS_ERR_MALFORMED;
+    }
+    return false;
+}
+
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
     struct wire_reader reader;
     if (wire_open_stored(&reader, payload, s->to.replicas) != STATUS_OK) {
@@ -401,10 +424,11 @@ void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
         return;
     }
     uint64_t number = wire_read_u64(&reader);
-    bool has_values = replay_has_values(&reader, number);
-    while (!reader.bad && (number = wire_read_u64(&reader)) != 0) {
+    bool has_values = replay_has_values(&reader, number), skips_tied = s->is_causal && transaction_has_gap(s, reader);
+    for (unsigned marks = 0; (number = next_delta(s, &reader, &marks)) != 0;) {
         struct wire_reader before = reader;
-        enum status status = apply(s, &reader, number, false, NULL);
+        enum status status = skips_tied && marks ? STATUS_ERR_GAP : apply(s, &reader, number, false, NULL);
+        if (skips_tied && marks) reader.bad = shard_skip_delta(s->to.shards[number - 1], &reader) != STATUS_OK;
         if (status == STATUS_ERR_GAP && s->gaps) note_gap(s->gaps, number - 1, before);
         s->counts->gaps += status == STATUS_ERR_GAP;
         if (status != STATUS_OK && status != STATUS_ERR_GAP) reader.bad = true;

@@ -91,6 +91,7 @@ bool replay_write_short_piece(const struct replay *r, uint32_t shard, struct rep
 struct replay_deltas {
     struct wire_writer wire;
     size_t empty;
+    bool is_tied; /* the next delta is part of a transaction, and gets the mark of feed_read_tied */
 };
 void replay_deltas_begin(struct replay_deltas *d, const struct replay *r);
 /* All that the reader has not read of the shard's feed. False: the shard's log does not reach back to `position`, or no record holds them

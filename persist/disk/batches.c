@@ -148,6 +148,7 @@ bool batches_are_logged(const struct batches *b) {
 
 static void read_delta(struct keeper *k, struct replay_deltas *deltas, uint32_t shard) {
     struct logged *l = &k->batches.logged[shard];
+    deltas->is_tied = l->tie;
     l->tie = 0;
     l->has_gap |= !replay_deltas_add_locked(deltas, &k->shards, shard, FEED_DISK, &l->position);
 }

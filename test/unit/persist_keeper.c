@@ -1417,6 +1417,36 @@ static void lock_when_logged(struct shard *shard) {
     }
 }
 
+static void log_padding(struct world *w, uint32_t shard) {
+    char padding[2000];
+    memset(padding, 'p', sizeof padding);
+    shard_set(w->shards[shard], key_named(w, "pad"), bytes_of(padding, sizeof padding), false, w->now.wall_ms);
+    keeper_dirty(w->keeper, shard);
+    assert_int_equal(keeper_commit(w->keeper), STATUS_OK);
+}
+
+static void a_hole_before_one_half_of_a_write_leaves_out_the_other_half(void **state) {
+    (void)state;
+    const uint32_t both[] = {0, 1};
+    unsigned left_out = 0;
+    for (uint64_t seed = 1; seed <= 200; seed++) {
+        struct world w;
+        open_world(&w, seed, SYNC_NO);
+        log_padding(&w, seed % 2);
+        for (uint32_t s = 0; s < 2; s++) shard_lock(w.shards[s]), set_locked(&w, s, "v");
+        keeper_dirty_together(w.keeper, both, 2);
+        for (uint32_t s = 0; s < 2; s++) shard_unlock(w.shards[s]);
+        assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
+        log_padding(&w, 2); /* so that the file's torn end is seldom in the write */
+        restart_machine(&w);
+        struct key_ref key = key_named(&w, "k");
+        assert_int_equal(!shard_find(w.shards[0], key, w.now.wall_ms), !shard_find(w.shards[1], key, w.now.wall_ms));
+        left_out += w.recovery.gaps == 2;
+        close_world(&w);
+    }
+    assert_true(left_out);
+}
+
 static void a_commit_of_another_thread_logs_both_halves_of_a_write(void **state) {
     (void)state;
     struct world w;
@@ -1510,6 +1540,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(committed_writes_come_back),
         cmocka_unit_test(a_checkpoint_has_all_shards_as_of_one_moment),
+        cmocka_unit_test(a_hole_before_one_half_of_a_write_leaves_out_the_other_half),
         cmocka_unit_test(a_commit_of_another_thread_logs_both_halves_of_a_write),
         cmocka_unit_test(a_checkpoint_makes_no_commit_wait_for_the_disk_or_a_script),
         cmocka_unit_test(a_catch_up_adds_one_image_to_a_checkpoint),
