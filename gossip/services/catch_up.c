@@ -3,6 +3,7 @@
 #include "gossip/services/catch_up.h"
 
 #include "gossip/replication/holdings.h"
+#include "gossip/services/services.h"
 
 #define SKEW_MS 50 /* the assumed skew of the cluster time between two nodes */
 #define PAUSE_MS 3000
@@ -10,10 +11,11 @@
 static const struct gossip_token *tokens_in(const struct buf *tokens) { return (const struct gossip_token *)(const void *)tokens->data; }
 static size_t count_of(const struct buf *tokens) { return tokens->len / sizeof(struct gossip_token); }
 
-static bool has_token(const struct catch_up *c, const struct member *m) {
+/* Only the token of the member's current process counts. One that has ended may never have sent the digest that would cover its token. */
+static const struct gossip_token *token_of(const struct catch_up *c, const struct member *m) {
     for (size_t i = 0; i < count_of(&c->tokens); i++)
-        if (replica_id_compare(tokens_in(&c->tokens)[i].of, m->id) == 0) return true;
-    return false;
+        if (replica_id_compare(tokens_in(&c->tokens)[i].of, m->id) == 0) return &tokens_in(&c->tokens)[i];
+    return NULL;
 }
 
 /* False: it is too early for a token. */
@@ -37,12 +39,10 @@ uint64_t gossip_catch_up(struct gossip *g, struct catch_up *c, struct now now, i
     gossip_enter(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
-        if (c->skips_down && member_status_of(g, m) != MEMBER_UP) continue;
-        if (member_may_hold(m) && !m->unidentified && !has_token(c, m) && !take_token(g, c, m)) node = m->id.node;
+        if (!member_may_hold(m) || m->unidentified || (c->skips_down && member_status_of(g, m) != MEMBER_UP)) continue;
+        if (!(token_of(c, m) || take_token(g, c, m)) || !tokens_reach(g, token_of(c, m), until_us)) node = m->id.node;
     }
     pthread_mutex_unlock(&g->lock);
     if (node) gossip_hurry(g);
-    for (size_t i = 0; i < count_of(&c->tokens); i++)
-        if (!gossip_reaches(g, &tokens_in(&c->tokens)[i], until_us)) node = tokens_in(&c->tokens)[i].of.node;
     return node;
 }

@@ -1,4 +1,5 @@
 /* When a node has all that another one had: for the tokens of clients, and when it joins (gossip/services/tokens.c, points.c, joining.c). */
+#include "gossip/services/catch_up.h"
 #include "gossip_puppets.h"
 
 static bool reaches_within(int node, uint64_t point, int64_t ms) {
@@ -94,6 +95,27 @@ static void a_node_that_starts_over_has_reached_nothing(void **state) {
     assert_int_equal(gossip_token(g, stage.now_us - 1, &token), STATUS_ERR_STALE);
     assert_int_equal(gossip_token(g, stage.now_us, &token), STATUS_ERR_STALE);
     assert_int_equal(gossip_token(g, stage.now_us + 1, &token), STATUS_OK);
+}
+
+static uint64_t awaited_member(struct catch_up *c) { return gossip_catch_up(g, c, g->now, stage.now_us); }
+
+static void a_catch_up_ends_although_a_member_has_restarted_since_its_token(void **state) {
+    (void)state;
+    struct catch_up c = {0};
+    start_with(1);
+    assert_int_equal(awaited_member(&c), 1);
+    run(3100);
+    digest_from(1, .point = 3);
+    assert_int_equal(awaited_member(&c), 1);
+    assert_int_equal(c.tokens.len, sizeof(struct gossip_token));
+    puppets.restarts[1]++;
+    tell_of(1, 1, 2, 1, 0);
+    set_link("n1", true);
+    digest_from(1, .point = 1);
+    assert_int_equal(awaited_member(&c), 1);
+    digest_from(1, .point = 2);
+    assert_int_equal(awaited_member(&c), 0);
+    buf_fini(&c.tokens);
 }
 
 static void a_member_is_asked_again_after_four_round_trips_while_a_client_waits(void **state) {
@@ -259,6 +281,7 @@ int main(void) {
         puppet_test(a_point_is_reached_when_its_writes_are_here_although_later_digests_have_more),
         puppet_test(the_points_that_a_member_has_reached_count_when_its_writes_are_here),
         puppet_test(a_node_that_starts_over_has_reached_nothing),
+        puppet_test(a_catch_up_ends_although_a_member_has_restarted_since_its_token),
         puppet_test(a_member_is_asked_again_after_four_round_trips_while_a_client_waits),
         puppet_test(a_flush_wakes_gossip_in_time_to_ask_again),
         puppet_test(a_member_is_asked_until_it_has_told_the_latest_point_that_clients_want),
