@@ -163,7 +163,8 @@ void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct heard_posts *h = &from->services->posts;
     uint64_t number = wire_read_u64(r), kind;
     if (r->bad || !posts_concern(g, from)) return;
-    if (h->incarnation == from->id.incarnation && number <= h->number) {
+    bool is_retired = replica_is_retired(g->config.replicas, from->replica); /* its record, with `h`, may have been dropped since */
+    if (is_retired || (h->incarnation == from->id.incarnation && number <= h->number)) {
         g->stats.posts_late++;
         return;
     }

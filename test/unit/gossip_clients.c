@@ -1,6 +1,7 @@
 /* Messages that a node sends to peers for its clients: missing keys, subscribers, published messages, and keys that clients wait for
  * (gossip/services/asks.c, census.c, posts.c, awaited.c). */
 #include "gossip_puppets.h"
+#include "lattice/values/past.h"
 
 /* Members 1 to 3 can answer. Of three more, one is suspect, one has no connection, and one has left. */
 static void start_mixed(void) {
@@ -271,6 +272,20 @@ static void only_batches_that_are_newer_than_all_before_reach_subscribers(void *
     assert_int_equal(g->stats.posts_late, 3);
 }
 
+/* A node drops the record of a retired process, and with it the number of its last batch. */
+static void a_repeated_batch_of_a_retired_process_reaches_no_subscriber(void **state) {
+    (void)state;
+    struct retired retired = {0};
+    config.posted = on_posted;
+    start_with(1);
+    vclock_raise(&retired.points, index_of(1), 1);
+    past_take_step(config.replicas, dot_make(intern((struct replica_id){PAST_NODE, 1}), 1), &retired, 64);
+    retired_fini(&retired);
+    say(1, MESSAGE_POSTS, "3 1 'a 'again 0");
+    assert_int_equal(g->stats.posts_received, 0);
+    assert_int_equal(g->stats.posts_late, 1);
+}
+
 /* ------------------------------------------------ keys that clients wait for */
 
 static void await(uint64_t key, bool waits) { gossip_await(g, key, waits, stage.now_us); }
@@ -388,6 +403,7 @@ int main(void) {
         puppet_test(the_queue_of_messages_holds_16_mb),
         puppet_test(messages_wait_until_a_peer_confirms_earlier_ones),
         puppet_test(only_batches_that_are_newer_than_all_before_reach_subscribers),
+        puppet_test(a_repeated_batch_of_a_retired_process_reaches_no_subscriber),
         puppet_test(awaited_keys_are_told_when_they_change_and_every_5_s),
         puppet_test(awaited_keys_are_told_as_soon_as_a_peer_is_there),
         puppet_test(of_256_awaited_keys_the_served_ones_make_room),
