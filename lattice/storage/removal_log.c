@@ -2,6 +2,7 @@
 
 #include "core/hlc.h"
 #include "core/minmax.h"
+#include "lattice/storage/ghosts.h"
 #include "lattice/storage/state.h"
 
 #define SUSPECTS_KEPT_BYTES 256U
@@ -113,7 +114,7 @@ void removal_merge_ends(struct shard *shard, uint32_t origin, uint64_t clock, bo
     if (origin) one.origin = replicas_id(shard->config.replicas, origin).node;
     for (size_t i = 0; i < log->suspects.len / sizeof *all; i++) {
         const struct key *key = shard_key_by_hash(shard, one.key_hash = all[i].key_hash);
-        if (!(key && key_live(key)) && key_is_whole(shard, one.key_hash))
+        if (!(key && key_live(key)) && (key_is_whole(shard, one.key_hash) || !ghosts_have_value(shard, one.key_hash)))
             add(log, all[i].is_delete ? RING_DELETES : RING_ROUTINE, one, !is_replay);
     }
     buf_empty(&log->suspects, SUSPECTS_KEPT_BYTES);
