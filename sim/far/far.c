@@ -6,6 +6,7 @@
 
 #define RECOVERY_US (3 * SECOND_US) /* to dial again, and for a heartbeat in each direction */
 #define RECOVERY_ROUND_TRIPS 3
+#define QUEUES_US_MOST (12 * SECOND_US) /* of both directions together. A node takes a longer round trip for a partition, and dials again */
 
 void scenario_fail(struct scenario *s, enum promise promise, const char *format, ...) {
     va_list arguments;
@@ -30,8 +31,9 @@ static void begin_outage(struct scenario *s) {
         world_isolate_region(s->world, last, s->swarm->cut_breaks);
         s->outage_end_us = s->now_us + 1000 * s->swarm->cut_ms;
     } else if (s->swarm->floods) {
-        if (directions & 1) world_flood(s->world, 0, last, 2 * queue_us);
-        if (directions & 2) world_flood(s->world, last, 0, 2 * queue_us);
+        int64_t flood_us = directions == 3 && 2 * queue_us > QUEUES_US_MOST ? QUEUES_US_MOST : 2 * queue_us;
+        if (directions & 1) world_flood(s->world, 0, last, flood_us);
+        if (directions & 2) world_flood(s->world, last, 0, flood_us);
         s->outage_end_us = s->now_us + 3 * queue_us;
     }
 }

@@ -573,17 +573,36 @@ void check_settled(struct run *r) {
 
 /* What a shard had before all machines were lost. */
 struct was {
-    uint64_t digest;
+    uint64_t digest, values;
     struct model_seen *seen;
     uint32_t count;
     bool is_back; /* node 0 has had this digest again */
 };
+
+/* A hash of the shard's keys, values and expiries. Unlike its digest, it does not depend on how counters are folded. */
+static uint64_t values_of(struct shard *shard) {
+    struct keys_at at = {0};
+    struct scratch scratch;
+    uint64_t sum = 0;
+    shard_lock(shard);
+    for (const struct key *key; (key = shard_key_next(shard, &at, -1));) {
+        enum key_type type = key_type(shard, key);
+        uint64_t name = hash_content(key_name(key), (uint64_t)key_expiry(key) + type);
+        size_t next = 0;
+        if (type == KEY_STRING) sum += hash_content(key_string(shard, key, &scratch), name);
+        for (const struct field *field; type != KEY_STRING && (field = key_field_next(key, type, &next));)
+            sum += hash_content(field_value(shard, type, field, &scratch), hash_content(field_name(field), name));
+    }
+    shard_unlock(shard);
+    return sum;
+}
 
 static void remember(struct run *r, struct was *was) {
     const struct node *node = world_node(r->world, 0);
     struct model_seen seen[ORIGINS_MAX];
     for (uint32_t s = 0; s < node->shard_count; s++) {
         was[s].digest = gossip_digest(node->gossip, s);
+        was[s].values = values_of(node->shards[s]);
         was[s].count = vector_of(node, s, seen);
         was[s].seen = mem_alloc(was[s].count * sizeof *seen);
         memcpy(was[s].seen, seen, was[s].count * sizeof *seen);
@@ -621,7 +640,8 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
     if (now > before) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
-    if (now == before && gossip_digest(node->gossip, shard) != was->digest && !(was->is_back && was_folded(r, shard)))
+    bool is_only_folded = was_folded(r, shard) && (was->is_back || values_of(node->shards[shard]) == was->values);
+    if (now == before && gossip_digest(node->gossip, shard) != was->digest && !is_only_folded)
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);
 }
 

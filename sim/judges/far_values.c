@@ -274,7 +274,12 @@ static void note_answer(struct run *r, const struct shard *shard, uint64_t key_h
     memory_switch(caller);
 }
 
-/* Where all nodes have a limit, any key may be evicted. But none may be taken for lost while its writer in another region has it. */
+static bool has_room_for_value(const struct run *r, const struct node *node) {
+    return !room_evicts(node) || node_mem_about(node) + (uint64_t)r->swarm.pad_bytes < atomic_load(&node->room.most);
+}
+
+/* Where all nodes have a limit, a full one may evict any key. But no other may take a key for lost while its writer in another region has
+ * it. */
 static void judge_loss_in_cache(struct run *r, struct shard *shard, uint64_t key_hash) {
     struct memory *caller = memory_switch(NULL);
     struct located key;
@@ -283,6 +288,7 @@ static void judge_loss_in_cache(struct run *r, struct shard *shard, uint64_t key
     shard_lacked_dots(shard, key_hash, SIZE_MAX, &dots);
     bool is_judged =
         key.node && is_member(r, index) && dots.len == sizeof(struct dot) && !shard_lacks_within(shard, key_hash, &(struct vclock){0});
+    is_judged = is_judged && has_room_for_value(r, key.node);
     for (uint32_t i = 0; is_judged && !is_given_up_for_command(&key) && i < world_node_count(r->world); i++) {
         struct located other = {world_node(r->world, i), key.shard, key_hash};
         if (!is_member(r, i) || swarm_region(&r->swarm, i) == swarm_region(&r->swarm, index) || !is_held(&other)) continue;

@@ -3,6 +3,7 @@
 #include <assert.h>
 
 #include "lattice/cache/repair.h"
+#include "lattice/cache/revival.h"
 #include "lattice/cache/spill_state.h"
 #include "lattice/replication/state.h"
 #include "sim/devices/memory.h"
@@ -189,6 +190,7 @@ WRAPPED(shard_cull_record);
 WRAPPED(spill_cull_any);
 WRAPPED(shard_expire_early);
 WRAPPED(repair_lifetimes);
+WRAPPED(revival_field_deleted);
 
 static struct shard *shard_of_log(struct records *log) { return (void *)((char *)log - offsetof(struct shard_replication, log)); }
 
@@ -243,6 +245,13 @@ size_t __wrap_shard_expire_early(struct shard *shard, uint64_t bytes, int64_t no
 void __wrap_repair_lifetimes(struct shard *shard, int64_t now_ms) {
     enum cause before = journal_set_cause(CAUSE_UPKEEP);
     __real_repair_lifetimes(shard, now_ms);
+    journal_set_cause(before);
+}
+
+/* An HDEL that finds nothing still notes that a revival must leave the field out. That note is in a hidden key. */
+void __wrap_revival_field_deleted(struct shard *shard, uint64_t key_hash, enum key_type type, struct bytes name, int64_t now_ms) {
+    enum cause before = journal_set_cause(CAUSE_UPKEEP);
+    __real_revival_field_deleted(shard, key_hash, type, name, now_ms);
     journal_set_cause(before);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */

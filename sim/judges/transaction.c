@@ -14,6 +14,7 @@
  * must run if the shard has not changed. */
 #include <stdio.h>
 
+#include "gossip/replication/replication.h"
 #include "lattice/merging/merging.h"
 #include "persist/archive/archive.h"
 #include "sim/judges/far_values.h"
@@ -154,12 +155,8 @@ static uint64_t catch_ups(struct run *r, uint32_t index) {
     struct gossip_stats gossip;
     struct archive_status store = {0};
     if (!node || world_stands_still(r->world, index)) return 0;
-    for (uint32_t i = 0; i < node->shard_count; i++) {
-        shard_lock(node->shards[i]);
-        bool merges = shard_is_merging(node->shards[i]);
-        shard_unlock(node->shards[i]);
-        if (merges) return 0;
-    }
+    for (uint32_t i = 0; i < node->shard_count; i++) /* gossip holds deltas back until its own last slice, which may follow the shard's */
+        if (node->gossip->replication->shards[i].slices.merge) return 0;
     gossip_stats(node->gossip, &gossip);
     if (node->archive) archive_status(node->archive, 0, &store);
     return self_of(node).incarnation + gossip.deltas_gap + gossip.answers_received + store.read_objects;

@@ -152,7 +152,7 @@ void link_connect(struct sim_node *n, int link) {
     }
     l->connected = true;
     stray_connects(n, link);
-    l->target_life = target->life;
+    l->target_life = node_inbound_life(target);
     l->last_us = l->last_broadcast_us = w->now_us;
     node_step(n, (struct gossip_event){.kind = GOSSIP_UP, .link = link});
 }

@@ -369,6 +369,7 @@ void world_snapshot(struct world *w, uint32_t index) {
 void world_revert(struct world *w, uint32_t index) {
     struct sim_node *n = &w->nodes[index];
     memory_revert(n->memory);
+    n->reverts++;
     links_lose(w, index);
     links_revert(n, w->saved_links);
 }
@@ -417,7 +418,7 @@ static void run_event(struct world *w, const struct event *e) {
         if (same_link) link_disconnect(n, e->link);
         break;
     case EVENT_ARRIVE:
-        if (same_life && !w->cut[e->from][e->node]) link_arrive(w, e);
+        if (n->node && node_inbound_life(n) == e->life && !w->cut[e->from][e->node]) link_arrive(w, e);
         break;
     case EVENT_SENT:
         if (same_link) link_sent(n, e);

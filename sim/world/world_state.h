@@ -42,6 +42,7 @@ struct sim_node {
     uint32_t index;
     struct node *node; /* NULL: down */
     uint64_t life;     /* changes whenever the node starts or ends */
+    uint64_t reverts;  /* each ends the connections to the node, since its TCP has forgotten bytes that it had confirmed */
     int64_t skew_ms, drift; /* errors of its clock; drift is in 1/1000 */
     int64_t stopped_until_us;
     int64_t slow_us; /* frames to this node are late by up to this time */
@@ -180,6 +181,7 @@ struct transport_port links_mesh_port(struct sim_node *n);
 void links_clear(struct sim_node *n); /* a starting node has no connections */
 void links_revert(struct sim_node *n, const struct link *saved); /* the links are dialled as then, and their connections break */
 void links_lose(struct world *w, uint32_t target);
+static inline uint64_t node_inbound_life(const struct sim_node *n) { return n->life + n->reverts; } /* of the frames that reach it */
 void link_connect(struct sim_node *n, int link);
 void link_disconnect(struct sim_node *n, int link);
 void link_sent(struct sim_node *n, const struct event *e);
