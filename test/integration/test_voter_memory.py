@@ -63,10 +63,9 @@ def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("share", [pytest.param(1 / 4, id="promised"), pytest.param(SHARE, id="beyond", marks=pytest.mark.hunt)])
-def test_a_full_voter_keeps_the_bound_while_it_stores_and_restores(tmp_path, share):
+def test_a_full_voter_keeps_the_bound_while_it_stores_and_restores(tmp_path):
     with voting(1, 1, *OPTIONS, *in_store(tmp_path)) as (cluster, (c,)):
-        count = fill(c, share)
+        count = fill(c, 1 / 4)  # the largest share for which the bound is promised
         for _ in range(4):
             write(c, "q:", count)
         check(cluster, "storing")
