@@ -112,6 +112,26 @@ def test_a_full_node_restarts_from_its_disk_beside_segments_that_it_has_applied(
         assert_has_pages(small, range(PAGES // 2))
 
 
+@pytest.mark.hunt
+@pytest.mark.xfail(reason="a segment is read whole; see test/hunt/known-failures.md")
+def test_a_small_node_reads_the_backlog_of_a_large_one_within_the_bound(aws):
+    """Transactions on common shards must be stored together, so all that pile up while the store is away make one segment."""
+    cache = ["--maxmemory", "32mb", "--maxmemory-policy", "allkeys-lru"]
+    with Cluster(2, *OPTIONS, *on_bucket(aws), "--enable-debug-command", "yes", own={0: cache}) as cluster:
+        small, large = connect(cluster, 0), connect(cluster, 1)
+        connected([small, large])
+        write_pages(large, range(PAGES // 2))
+        agree([small, large])
+        flushed(large)
+        large.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        with aws.lock:
+            for turn in range(64):
+                large.mset({f"new:{turn}:{n}": "x" * 4000 for n in range(160)})
+        flushed(large)
+        until("the small node has read the store", lambda: small.dbsize() == large.dbsize())
+        assert_within_bound(small, 32 * MB)
+
+
 @pytest.mark.parametrize("away", ["member", "store"])
 def test_resets_keep_to_their_budget_beside_a_store(aws, away):
     with Cluster(2, *OPTIONS, *CACHE, *on_bucket(aws)) as cluster:
