@@ -141,7 +141,15 @@ static void begin_round(struct taking *t, bool is_first, int64_t now_us) {
     t->stage = TAKE_ROUND;
 }
 
+/* If a long pass leaves two thirds of all keys to be read again, clients touch keys faster than it reads them. */
+static bool is_outrun(const struct taking *t) {
+    size_t count = 0;
+    for (size_t i = 0; i < t->round.ranges.len; i++) count += (size_t)__builtin_popcount(t->round.ranges.data[i]);
+    return !t->round.is_first && t->round.pass_us > t->patience_us / SHORT_PASS_SHARE && 3 * count > 2 * (size_t)KEY_RANGES;
+}
+
 static void end_round(struct taking *t) {
+    if (is_outrun(t)) t->round.vain += VAIN_PASSES_MOST - 1; /* one more try, since the cause may have been a burst */
     if (t->round.members != t->round.members_before) key_ranges_add_all(&t->round.ranges); /* a departed node's keys are unknown */
     if (t->round.is_first || (t->round.ranges.len && t->at.pass < PASSES_MOST && t->round.vain < VAIN_PASSES_MOST)) {
         if (!t->round.is_first) backup_write_pass(&t->at, buf_bytes(&t->round.ranges), &t->out);

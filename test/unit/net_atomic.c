@@ -1,5 +1,6 @@
 /* Backups, scripts and commands in slices show all of a change or nothing. */
 #define _GNU_SOURCE
+#include "gossip/services/touched.h"
 #include "lattice/storage/state.h"
 #include "net/backup/take.h"
 #include "net/routing/cross_group/redo.h"
@@ -110,6 +111,22 @@ static void back_up_beside_moves(int64_t patience_us, bool is_whole) {
 
 TEST(a_backup_has_each_key_once_that_another_node_keeps_moving) { back_up_beside_moves(30000000, true); }
 TEST(a_backup_that_may_not_pause_such_moves_fails) { back_up_beside_moves(0, false); }
+
+TEST(a_backup_gives_up_after_two_passes_if_most_keys_are_touched_during_each) {
+    static uint32_t ranges[KEY_RANGES / 4 * 3];
+    struct taking t = {0};
+    struct buf file = {0};
+    for (uint32_t i = 0; i < KEY_RANGES / 4 * 3; i++) ranges[i] = i;
+    for (open_both(); t.stage < TAKE_DONE; talk_ms(100)) {
+        backup_step(&t, &file);
+        touched_note(b->node->gossip, ranges, KEY_RANGES / 4 * 3, clock_us);
+    }
+    assert_int_equal(t.stage, TAKE_FAILED);
+    assert_int_equal(t.at.pass, 1);
+    taking_fini(&t);
+    buf_fini(&file);
+    close_both();
+}
 
 TEST(an_export_has_each_key_once_that_another_node_keeps_moving) {
     open_both();
@@ -373,6 +390,7 @@ int main(void) {
         cmocka_unit_test(a_backup_has_each_key_once_that_another_node_keeps_moving),
         cmocka_unit_test(a_backup_deletes_no_key_that_a_forgotten_member_brings_back),
         cmocka_unit_test(a_backup_that_may_not_pause_such_moves_fails),
+        cmocka_unit_test(a_backup_gives_up_after_two_passes_if_most_keys_are_touched_during_each),
         cmocka_unit_test(a_script_that_cannot_get_an_undeclared_key_writes_nothing),
         cmocka_unit_test(a_purge_of_another_client_comes_after_a_transaction_or_script),
         cmocka_unit_test(a_delete_of_counters_that_stops_leaves_no_part),
