@@ -50,14 +50,17 @@ class Backups:
         return sum(int(info(node)['evicted_keys_lost']) for node in self.life.nodes)
 
     def run_tool(self, action: str, node: Any) -> None:
-        """The tool may say that values are lost only if the nodes have found that, too. The operator then saves the rest."""
+        """The tool may say that values are lost only if the nodes have found that, too. It may fail to follow the transactions only if
+        it must fetch values, or the machine stalls. The operator then saves the rest."""
         words = [self.life.program, action, os.path.join(self.life.cluster.dir, 'backup'), f'redis://127.0.0.1:{node.port}']
         words += ['--patience', str(self.life.patience_s)] + ['--partial'] * self.is_partial
-        lost = self.lost_keys()
+        lost, stalls = self.lost_keys(), len(self.life.stalls)
         with self.life.cluster.network.inside(node.i):
             done = subprocess.run(['timeout', '600', *words], capture_output=True, text=True)
         self.life.note(f'{action}: {done.stdout.strip() or done.stderr[-200:]}')
-        if 'no node has the values' in done.stderr and not self.is_partial and self.lost_keys() > lost:
+        has_lost = 'no node has the values' in done.stderr and self.lost_keys() > lost
+        is_slow = any(self.life.plan.limits) or len(self.life.stalls) > stalls
+        if (has_lost or ('faster than the backup follows' in done.stderr and is_slow)) and not self.is_partial:
             self.is_partial = True
             self.run_tool(action, node)
         elif done.returncode:
