@@ -42,6 +42,8 @@ static void compare(struct edge *e, const struct edge_key *k) {
     edge_read_words(k, words, sizeof words);
     calm_ask(e->trial, 0, "SELECT %u", k->database);
     struct bytes wanted = calm_ask(e->trial, 0, "%s", words);
+    /* An eviction is not synced, so a crash may undo it. A leaf that has shown the key as absent must not go back. */
+    bool may_have_returned = e->swarm->caps && e->swarm->power && e->trial->upsets && journal_evicted(k->hash);
     SIM_LEAVES_EACH (l, e) {
         edge_pushes_check(e, l, k, edge_version_in(k, wanted));
         sim_leaf_ask(l, "SELECT %u", k->database);
@@ -51,6 +53,7 @@ static void compare(struct edge *e, const struct edge_key *k) {
         struct bytes reply = sim_leaf_reply(l, words);
         bool differs = edge_content(reply) != edge_content(wanted);
         bool may_hide = k->loss && !edge_version_in(k, reply); /* the members have gone back, and the leaf must not */
+        if (may_have_returned && !edge_version_in(k, reply)) differs = false;
         if (reply_begins(reply, "-") || !reply.len || (differs && !excuse(k->loss, may_hide)))
             trial_fail(e->trial, "%s and n0 differ for %s: %.*s", l->site.name, words, (int)min_u64(reply.len, 150), reply.data);
     }
