@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "lattice/cache/deleted.h"
 #include "lattice/cache/repair.h"
 #include "lattice/cache/revival.h"
 #include "lattice/cache/spill_state.h"
@@ -190,6 +191,7 @@ WRAPPED(shard_cull_record);
 WRAPPED(spill_cull_any);
 WRAPPED(shard_expire_early);
 WRAPPED(repair_lifetimes);
+WRAPPED(deleted_repeat);
 WRAPPED(revival_field_deleted);
 
 static struct shard *shard_of_log(struct records *log) { return (void *)((char *)log - offsetof(struct shard_replication, log)); }
@@ -245,6 +247,12 @@ size_t __wrap_shard_expire_early(struct shard *shard, uint64_t bytes, int64_t no
 void __wrap_repair_lifetimes(struct shard *shard, int64_t now_ms) {
     enum cause before = journal_set_cause(CAUSE_UPKEEP);
     __real_repair_lifetimes(shard, now_ms);
+    journal_set_cause(before);
+}
+
+void __wrap_deleted_repeat(const struct deleted *d, struct shard *shard, int64_t now_ms) {
+    enum cause before = journal_set_cause(CAUSE_RESYNC);
+    __real_deleted_repeat(d, shard, now_ms);
     journal_set_cause(before);
 }
 

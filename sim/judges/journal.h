@@ -8,7 +8,7 @@
 
 #include "sim/world/world.h"
 
-enum cause { CAUSE_UPKEEP, CAUSE_COMMAND, CAUSE_EVICTION };
+enum cause { CAUSE_UPKEEP, CAUSE_COMMAND, CAUSE_EVICTION, CAUSE_RESYNC /* a delete that a node repeats after its resync */ };
 
 struct mutation {
     uint32_t number;                    /* from 1 on, in the order of time */

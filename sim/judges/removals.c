@@ -37,8 +37,24 @@ static uint32_t model_key_of(const struct run *r, const struct node *node, uint6
     return MODEL_KEYS;
 }
 
+static bool was_ever_deleted(const struct mutation *last) {
+    for (const struct mutation *m = journal_at(last->earlier); m; m = journal_at(m->earlier))
+        if (m->deletes) return true;
+    return journal_flushed(last->key, 0);
+}
+
+/* The first delete was dropped in the resync, so for the model this is a DEL of its own. */
+static void note_repeated_delete(struct run *r, const struct node *node, const struct mutation *m) {
+    struct model_seen seen[ORIGINS_MAX];
+    struct model_op op = {MODEL_DEL, model_key_of(r, node, m->key), .shard = m->shard, .seen = seen};
+    op.at = (struct model_seen){m->by.node, m->by.incarnation, m->counter};
+    op.seen_count = vector_of(node, m->shard, seen);
+    if (op.key != MODEL_KEYS) model_add(r->model, op);
+}
+
 void removals_note(struct run *r, const struct node *node, const struct mutation *m) {
     struct model_seen seen[ORIGINS_MAX];
+    if (m->cause == CAUSE_RESYNC && m->deletes && was_ever_deleted(m)) note_repeated_delete(r, node, m);
     if (m->cause != CAUSE_EVICTION || !swarm_deletes(&r->swarm)) return;
     struct model_op op = {MODEL_DEL, model_key_of(r, node, m->key), .shard = m->shard, .seen = seen, .evicts = true};
     r->counts.evictions++;
