@@ -22,7 +22,7 @@ struct waker world_waker(struct world *w, uint32_t index, unsigned part) {
 
 void world_resume_parts(struct world *w, uint32_t index) {
     struct sim_node *n = &w->nodes[index];
-    for (unsigned part = 0; n->node && world_stands_still(w, index) && part < WORLD_PARTS; part++)
+    for (unsigned part = 0; world_node(w, index) && world_stands_still(w, index) && part < WORLD_PARTS; part++)
         if (n->parts[part].at_us != INT64_MAX) plan(n, part, 0);
 }
 
