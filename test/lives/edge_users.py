@@ -37,7 +37,9 @@ class LeafClient(Client):
         if op.kind == 'view':
             op.has_moved = any(dial.start is not op.start for dial in self.node.uplink.dials_since(op.sent))
             op.upstreams = {op.start} | {dial.start for dial in self.node.uplink.dials_since(op.sent - STALE_S[class_of(op.key)])}
-        elif op.answered and {dial.start for dial in self.node.uplink.dials_since(op.sent)} != {op.start}:
+        elif op.refused:
+            op.upstreams |= {dial.start for dial in self.node.uplink.dials_since(op.sent)}
+        elif {dial.start for dial in self.node.uplink.dials_since(op.sent)} != {op.start}:
             self.start.troubles.append([op.sent, op.done])
             op.reply = op.done = None
             raise Broken('another upstream')

@@ -78,13 +78,14 @@ class GroupedHistory(History):
         return not is_elsewhere and super().knows(read, write)
 
     def excuse_for(self, op: Any) -> str | None:
-        if not self.explain(self.outages, op):
+        if not any(self.explain(self.outages, op, start.node) for start in op.upstreams):
             return None
         if not op.refused:
             return 'forwarded-request-unanswered'
         return 'clusterdown' if op.reply.startswith('CLUSTERDOWN') else 'tryagain-while-moving'
 
-    def explain(self, outages: list[Outage], op: Any) -> bool:
+    def explain(self, outages: list[Outage], op: Any, node: str) -> bool:
+        """Whether the outages explain the error, if this node has given it. A leaf may change its upstream during a request."""
         outages = [outage for outage in outages if outage.overlaps(op.sent, op.over)]
         if not is_grouped(op.start) or not outages:
             return False
@@ -92,7 +93,7 @@ class GroupedHistory(History):
             return any(outage.how in ('kill', 'wipe', 'freeze', 'cut') for outage in outages)
         everybody, hidden = set().union(*self.members.values()), set()
         for outage in outages:
-            hidden |= everybody - outage.away if outage.how in ('cut', 'freeze') and op.start.node in outage.away else outage.away
+            hidden |= everybody - outage.away if outage.how in ('cut', 'freeze') and node in outage.away else outage.away
         if down := re.match(r"CLUSTERDOWN the group '(\w+)'", op.reply):
             return self.members[down[1]] <= hidden
         if op.reply.startswith('CLUSTERDOWN slots may have moved'):  # from a node that has started, and reaches none that serves

@@ -667,6 +667,15 @@ def test_only_the_keys_of_a_group_that_is_out_of_reach_may_fail(how, away, reply
     assert tale.faults() == (set() if is_excused else {'request not taken'})
 
 
+@pytest.mark.parametrize('upstreams, excuse', [('a', None), ('ab', 'clusterdown')])
+def test_an_error_through_a_leaf_may_be_that_of_its_next_upstream(upstreams, excuse):
+    tale = GroupedTale()
+    tale.limit({}, Outage('cut', 'b', 0, 2))
+    op = tale.ask(1, 'a', 'read', SESSION, Error("CLUSTERDOWN the group 'h' is needed"))
+    op.upstreams = {tale.running[name] for name in upstreams}
+    assert tale.history().excuse_for(op) == excuse
+
+
 @pytest.mark.parametrize('forced, faults', [([], ['visitor logged out']), ([[1, 2]], [])])
 def test_only_a_forced_plan_may_log_visitors_out(forced, faults):
     tale = GroupedTale()
