@@ -88,15 +88,14 @@ static void arrived(struct shard *shard, const struct arrival *a) {
 }
 
 static void learned(struct shard *shard, const struct bare_write *write) {
-    static const enum key_type awaited[] = {KEY_LIST, KEY_ZSET, KEY_STREAM}; /* the ghost may be an item for which a client waits */
     const struct shard_listener *listener = cache_of(shard)->listener;
     uint64_t hash = write->key.hash;
     bool is_named = write->key.name.data;
     if (write->kind == KIND_EXPIRY) expiry_hint(shard, write->at_ms, hash);
     if (cache_of(shard)->watched && is_named) watched_ghost_comes(shard, write);
     if (cache_of(shard)->watched && !is_named) watched_unnamed(shard, hash);
-    for (size_t i = 0; listener && i < sizeof awaited / sizeof *awaited; i++)
-        listener->added(listener->arg, hash, awaited[i], is_named ? dot_replica(write->dot) : self_of(shard));
+    for (enum key_type type = 0; listener && type < KEY_TYPES; type++) /* the ghost may be an item for which a client waits */
+        if (type_table[type].is_awaited) listener->added(listener->arg, hash, type, is_named ? dot_replica(write->dot) : self_of(shard));
     if (write->kind == KIND_EXPIRY) held_expiry_changes(shard, hash);
     held_part_changed(shard, shard_key_by_hash(shard, hash), hash);
     evicted_recount(shard, hash);

@@ -119,8 +119,8 @@ void revival_field_deleted(struct shard *shard, uint64_t key_hash, enum key_type
     if (!shard->bases) return;
     struct holding_copies h = {.field_hash = shard_field_hash(shard, type_kind(type), name)};
     if (type == KEY_HASH) note_deleted(shard, (struct copy_source){key_hash, h.field_hash}, now_ms);
-    /* Other types reuse no names. */
-    if ((type != KEY_HASH && type != KEY_SET && type != KEY_ZSET) || !revival_state_of(shard, key_hash)) return;
+    /* Lists and streams reuse no names. */
+    if (type_table[type].in_runs || type_table[type].within || !revival_state_of(shard, key_hash)) return;
     key_each_live(shard, facts_key(shard, copy_of_key(key_hash)), add_if_holding, &h);
     for (size_t at = 0; at < h.ids.len; at += sizeof(uint64_t))
         note_removed(shard, key_hash, (struct removed_field){h.field_hash, facts_word_at(h.ids.data + at)}, now_ms);

@@ -356,8 +356,8 @@ bool tombstones_may_miss(struct shard *shard, uint64_t ballot, uint64_t key_hash
     struct key *key = shard_key_by_hash(shard, key_hash);
     bool is_large = key && (tally_next(key, NULL) || key_is_unfinished(shard, key)); /* the first slice writes an expiry */
     bool misses = is_large ? evicted_dots_exceed(shard, key_hash, &seal.applied) : key_dots_exceed(shard, key_hash, &seal.applied);
-    for (enum key_type type = KEY_STRING; is_large && type < KEY_GROUP; type++)
-        misses |= kind_exceeds(shard, key, type_kind(type), &seal.applied);
+    for (enum key_type type = KEY_STRING; is_large && type < KEY_TYPES; type++)
+        if (type != KEY_UNKNOWN && !type_table[type].within) misses |= kind_exceeds(shard, key, type_kind(type), &seal.applied);
     tombstone_close(&seal);
     return misses;
 }

@@ -83,7 +83,7 @@ static void describe(const struct shard *shard, const struct handle *handle, str
     out->value_count = 0;
     out->database = database_of(handle->key_name);
     put_text(&out->key, database_shown(handle->key_name));
-    put_text(&out->field, out->type == KEY_HASH || out->type == KEY_ZSET ? handle->field_name : (struct bytes){0});
+    put_text(&out->field, out->type != KEY_STRING && !type->in_runs ? handle->field_name : (struct bytes){0});
     put_read(&out->shown, type, handle->element, replicas);
     for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
         struct sibling *s = &handle->element->siblings[i];

@@ -5,7 +5,6 @@
 #include "lattice/cache/writes.h"
 #include "lattice/shard.h"
 #include "lattice/values/score.h"
-#include "lattice/values/stream.h"
 
 #define APPLIED_MS (INT64_C(3600) * 1000)
 
@@ -98,7 +97,7 @@ static bool next_addition(const struct target *t, struct unpacker *u, struct add
     a->end_ms = end_of_number(unpack_at_most(u, t->type == KEY_HASH ? FIELD_EXPIRY_MAX : 0));
     a->increments = unpack_text(u);
     a->field_hash = t->type == KEY_STRING ? KIND_STRING : shard_field_hash(t->shard, type_kind(t->type), a->name);
-    if ((a->increments.len && !kind_may_count(type_kind(t->type))) || (t->type == KEY_SET && a->value.len)) unpack_fail(u);
+    if ((a->increments.len && !kind_may_count(type_kind(t->type))) || (!type_table[t->type].read && a->value.len)) unpack_fail(u);
     return !u->bad;
 }
 
@@ -119,20 +118,22 @@ static void add_increments(struct target *t, const struct addition *a) {
     }
 }
 
-/* Concurrent HyperLogLogs and states of a stream are read as their union. */
+/* Some concurrent values are read as their join, such as HyperLogLogs and states of a stream. */
 static bool unite(const struct target *t, const struct addition *a, const struct element *e) {
     struct scratch own, both;
-    bool (*is_joinable)(struct bytes) = t->type == KEY_STRING ? hll_is : t->type == KEY_STREAM ? stream_is_state : NULL;
+    bool (*is_joinable)(struct bytes) = type_table[t->type].is_joinable;
     if (!is_joinable || !e->sibling_count || !is_joinable(a->value)) return false;
     struct bytes here = type_table[t->type].read(e, t->shard->config.replicas, &own);
     if (!is_joinable(here)) return false;
     struct sibling pair[] = {{e->siblings->dot, 1, (uint8_t *)(uintptr_t)here.data, (uint32_t)here.len},
                              {e->siblings->dot, 2, (uint8_t *)(uintptr_t)a->value.data, (uint32_t)a->value.len}};
-    struct bytes joined = type_table[t->type].read(&(struct element){pair, .sibling_count = 2}, t->shard->config.replicas, &both);
+    struct buf joined = {0}; /* a copy, since `read` may return the value that the write frees */
+    buf_put_bytes(&joined, type_table[t->type].read(&(struct element){pair, .sibling_count = 2}, t->shard->config.replicas, &both));
     if (t->type == KEY_STRING)
-        shard_edit(t->shard, t->ref, joined, t->now_ms);
+        shard_edit(t->shard, t->ref, buf_bytes(&joined), t->now_ms);
     else
-        shard_write_field(t->shard, t->ref, t->type, a->name, joined, t->now_ms);
+        shard_write_field(t->shard, t->ref, t->type, a->name, buf_bytes(&joined), t->now_ms);
+    buf_fini(&joined);
     return true;
 }
 
@@ -259,7 +260,7 @@ static void keep_count(const struct target *t, struct bytes name, __int128 count
     else if (t->type == KEY_HASH)
         shard_set_field_until(t->shard, t->ref, name, bytes_str("0"), FIELD_KEEPS_EXPIRY, t->now_ms);
     else
-        shard_write_field(t->shard, t->ref, t->type, name, score_pack(0, zero), t->now_ms);
+        shard_write_field(t->shard, t->ref, t->type, name, t->type == KEY_ZSET ? score_pack(0, zero) : bytes_str("0"), t->now_ms);
     increase(t, name, count);
 }
 

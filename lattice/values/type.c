@@ -55,26 +55,30 @@ static struct bytes print_score(struct bytes value, struct scratch *scratch) {
     return bytes_of(scratch->text, score_print(score_unpack(value), scratch->text));
 }
 
-const struct type type_table[KEY_TYPES] = {
+const struct type type_table[] = {
     [KEY_NONE] = {.name = "none"},
-    [KEY_STRING] = {.name = "string", .kind = KIND_STRING, .read = read_string},
+    [KEY_STRING] = {.name = "string", .kind = KIND_STRING, .read = read_string, .is_joinable = hll_is},
     [KEY_SET] = {.name = "set", .encoding = "hashtable", .kind = KIND_MEMBER},
     [KEY_HASH] = {.name = "hash", .encoding = "hashtable", .kind = KIND_FIELD, .read = read_text},
     [KEY_ZSET] = {.name = "zset", .encoding = "skiplist", .kind = KIND_SCORED, .read = read_score, .print = print_score,
-                  .sorted = true, .rank_by = score_of},
-    [KEY_LIST] = {.name = "list", .encoding = "quicklist", .kind = KIND_ITEM, .read = read_item, .sorted = true, .in_runs = true},
+                  .sorted = true, .rank_by = score_of, .is_awaited = true},
+    [KEY_LIST] = {.name = "list", .encoding = "quicklist", .kind = KIND_ITEM, .read = read_item, .sorted = true, .in_runs = true,
+                  .is_awaited = true},
     [KEY_STREAM] = {.name = "stream", .encoding = "stream", .kind = KIND_ENTRY, .read = read_entry, .sorted = true,
-                    .in_runs = true},
+                    .in_runs = true, .is_awaited = true, .is_joinable = stream_is_state},
     [KEY_GROUP] = {.name = "stream", .encoding = "stream", .within = KEY_STREAM, .kind = KIND_GROUP, .read = read_item, .sorted = true},
     [KEY_UNKNOWN] = {.name = "unknown", .encoding = "unknown"},
 };
+_Static_assert(sizeof type_table / sizeof *type_table == KEY_TYPES, "add a row for the new type to type_table");
+_Static_assert(KEY_UNKNOWN == 8, "put the new type after KEY_UNKNOWN, whose number other nodes know");
 
 uint8_t type_by_kind[KIND_MASK + 1];
 
 /* Runs before main(). */
 __attribute__((constructor)) static void fill_type_by_kind(void) {
     memset(type_by_kind, KEY_UNKNOWN, sizeof type_by_kind);
-    for (enum key_type type = KEY_STRING; type < KEY_UNKNOWN; type++) type_by_kind[type_table[type].kind] = (uint8_t)type;
+    for (enum key_type type = KEY_STRING; type < KEY_TYPES; type++)
+        if (type != KEY_UNKNOWN) type_by_kind[type_table[type].kind] = (uint8_t)type;
 }
 
 enum key_type type_shown(enum kind kind) {

@@ -66,6 +66,7 @@ struct element_name {
     uint64_t key_hash, field_hash;
 };
 
+/* Messages carry these numbers, so a new type goes right before KEY_TYPES. */
 enum key_type { KEY_NONE, KEY_STRING, KEY_SET, KEY_HASH, KEY_ZSET, KEY_LIST, KEY_STREAM, KEY_GROUP, KEY_UNKNOWN, KEY_TYPES };
 
 /* Memory for a value that is computed: a number as text, or the merge of concurrent HyperLogLogs. */
@@ -87,9 +88,11 @@ struct type {
     bool sorted;
     double (*rank_by)(const struct element *e, const struct replicas *replicas);
     bool in_runs; /* most elements share allocations with their neighbours: see runs.h. They are sorted by name alone, and have no increments */
+    bool is_awaited; /* blocking commands wait for its elements */
+    bool (*is_joinable)(struct bytes value); /* `read` joins such siblings, so a migration joins them too. NULL: the last writer wins */
 };
 
-extern const struct type type_table[KEY_TYPES];
+extern const struct type type_table[];
 extern uint8_t type_by_kind[KIND_MASK + 1];
 /* The type whose elements are of this kind; KEY_UNKNOWN if no row names it. */
 static inline enum key_type type_of_kind(enum kind kind) { return (enum key_type)type_by_kind[kind]; }

@@ -7,6 +7,7 @@
 #include "net/clients/evicted_names.h"
 #include "net/clients/host.h"
 #include "net/clients/pubsub_leaves.h"
+#include "net/clients/types.h"
 #include "net/options.h"
 #include "net/routing/routing.h"
 
@@ -162,20 +163,11 @@ void events_send_expired(struct host *host, const struct key_event *event) {
     if (!routing_send_expiry(host, database_selected(&order, database_of(key)), key, event->was_due)) events_send(host, EVENT_EXPIRED, "expired", key);
 }
 
-static const struct {
-    enum event_class class;
-    const char *added, *removed;
-} PLAIN[KEY_TYPES] = {[KEY_STRING] = {EVENT_STRING, "set", "del"}, [KEY_SET] = {EVENT_SET, "sadd", "srem"},
-                      [KEY_HASH] = {EVENT_HASH, "hset", "hdel"},   [KEY_ZSET] = {EVENT_ZSET, "zadd", "zrem"},
-                      [KEY_LIST] = {EVENT_LIST, "rpush", "lrem"},  [KEY_STREAM] = {EVENT_STREAM, "xadd", "xdel"},
-                      [KEY_GROUP] = {EVENT_STREAM, NULL, NULL},
-                      [KEY_UNKNOWN] = {EVENT_MODULE, "set", "del"}};
-
-enum event_class event_class_of(enum key_type type) { return PLAIN[type].class; }
+enum event_class event_class_of(enum key_type type) { return CLIENT_TYPES[type].class; }
 /* XDEL also writes the state of its stream, so what was removed decides. */
 const char *event_plain_name(const struct key_event *event) {
     bool removed = event->type == KEY_STREAM ? event->removed : !event->added;
-    return removed ? PLAIN[event->type].removed : PLAIN[event->type].added;
+    return removed ? CLIENT_TYPES[event->type].removed : CLIENT_TYPES[event->type].added;
 }
 
 void events_send_field_expiry(struct host *host, const struct key_event *event) {

@@ -27,7 +27,7 @@ static struct bytes write_key(struct applier *a) {
     const struct rdb_reader *r = &a->reader;
     char text[24];
     struct bytes expiry = bytes_of(text, bytes_from_i64(r->expires_ms, text));
-    if (r->value.kind == RDB_STRING && !a->filter.replaces_nothing) {
+    if (r->value.type == KEY_STRING && !a->filter.replaces_nothing) {
         struct bytes argv[] = {bytes_str("set"), r->key, r->value.elements->name, bytes_str("pxat"), expiry};
         return writer_call(&a->writer, &(struct call){.argv = argv, .argc = r->expires_ms ? 5 : 3});
     }
@@ -42,7 +42,6 @@ static struct bytes write_key(struct applier *a) {
 }
 
 static bool load_key(struct applier *a) {
-    static const char *const kinds[] = {"string", "list", "set", "hash", "zset", "stream"};
     const struct rdb_reader *r = &a->reader;
     if (!apply_select(a, r->database, &a->skipped)) return true;
     struct source_key key = source_key_of(a->writer.session.host->node, (unsigned)r->database, r->key);
@@ -52,7 +51,7 @@ static bool load_key(struct applier *a) {
     struct bytes reply = write_key(a);
     if (apply_is_refused(a, reply)) return false;
     if (*reply.data == '-') {
-        apply_count_error(&a->skipped, r->value.fields_expire ? "hash-with-expiries" : kinds[r->value.kind], reply);
+        apply_count_error(&a->skipped, r->value.fields_expire ? "hash-with-expiries" : type_table[r->value.type].name, reply);
         return true;
     }
     a->status.import_keys++;

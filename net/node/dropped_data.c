@@ -114,7 +114,7 @@ static void export_shard(struct file *f, struct shard *shard, uint32_t index, st
 /* Needs dir_lock. Leaves no file if it fails, or if there is no key. */
 static struct file save(struct dropped_data *s, const char *what, struct shard *const *shards, uint32_t count) {
     int64_t now_ms = node_now(s->node).wall_ms;
-    struct file f = {.export = {.replicas = s->node->replicas, .order = databases_order(&s->node->databases), .now_ms = now_ms},
+    struct file f = {.export = {s->node->replicas, databases_order(&s->node->databases), .for_anneal = true, .now_ms = now_ms},
                      .node = s->node,
                      .dir = &s->dir};
     struct buf out = {0};

@@ -52,7 +52,8 @@ bool state_export(const struct state *s, struct inspect *i, int64_t now_ms) {
     if (progress == RDB_EVICTED)
         buf_put_str(error, "the node had evicted values, so the file would lack keys. Use redis-cli --rdb, which fetches them, or the "
                            "directory of a node without maxmemory");
-    if (progress == RDB_UNKNOWN_TYPE) buf_put_str(error, "a key has a type that this version of anneal-inspect does not know");
+    if (progress == RDB_UNKNOWN_TYPE)
+        buf_put_str(error, "a key has a type that this version of anneal-inspect does not know, or that Redis lacks");
     if (progress != RDB_SHARD_DONE) return false;
     rdb_export_begin(&e, &out);
     pass(s, &e, &out);
@@ -75,7 +76,10 @@ static bool pass_backup(struct inspect *i, const struct backup_reader *file, str
     for (struct bytes entries; !r.error && backup_read(&r, &entries); print(out)) {
         struct unpacker u = {entries, false};
         for (struct backup_entry entry; backup_entry_unpack(&u, &entry);)
-            if (!take_entry(e, &entry, out)) r.error = "a value is invalid";
+            if (entry.kind == BACKUP_DUMP && entry.value.len && *entry.value.data == RDB_TYPE_ELEMENTS)
+                r.error = "a key has a type that Redis lacks";
+            else if (!take_entry(e, &entry, out))
+                r.error = "a value is invalid";
     }
     bool is_sound = !r.error;
     if (!is_sound) buf_printf(&i->error, "%s: %s", i->where, r.error);

@@ -229,9 +229,9 @@ static void dump_key(const struct shard *shard, const struct key *key, const str
     if (database == DATABASE_SETTINGS) return;
     enum key_type type = key_type(shard, key);
     struct scratch scratch;
-    json_t *value = type == KEY_STRING                      ? inspect_json(key_string(shard, key, &scratch))
-                    : type == KEY_LIST || type == KEY_STREAM ? items_of(shard, key, type)
-                                                             : fields_of(shard, key, type);
+    json_t *value = type == KEY_STRING         ? inspect_json(key_string(shard, key, &scratch))
+                    : type_table[type].in_runs ? items_of(shard, key, type)
+                                               : fields_of(shard, key, type);
     json_t *line = json_pack("{s:o, s:s, s:o}", "key", inspect_json(database_shown(key_name(key))), "type", type_table[type].name, "value", value);
     unsigned number = database_selected(order, database);
     if (number) json_object_set_new(line, "database", json_integer(number));

@@ -7,6 +7,10 @@
 /* The versions of the format that are written, each named for the first release that reads it. */
 enum { RDB_OF_REDIS_5_0 = 9, RDB_OF_REDIS_7_0 = 10, RDB_OF_REDIS_7_2 = 11, RDB_OF_REDIS_7_4 = 12, RDB_OF_VALKEY_9 = 80 };
 
+/* The form of all types that Redis lacks. Only anneal reads it.
+ *   value := kind count (name [value])*        the kind of the elements; they have values if the type has `read` (lattice/values/type.h) */
+#define RDB_TYPE_ELEMENTS 200U
+
 /* `crc` is the checksum of the bytes before these, or 0. */
 uint64_t rdb_crc64(uint64_t crc, struct bytes text);
 

@@ -119,7 +119,7 @@ static void take_key(struct key *key, void *arg) {
         v->unknown |= !e->takes(e->taker, &k);
         return;
     }
-    if (!rdb_form_of(&k, &form)) {
+    if (!rdb_form_of(&k, &form) || (form.type == RDB_TYPE_ELEMENTS && !e->for_anneal)) {
         v->unknown = true;
         return;
     }

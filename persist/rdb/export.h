@@ -21,6 +21,7 @@ struct rdb_export {
     const struct replicas *replicas;
     struct database_order order;
     bool for_valkey; /* see rdb_form_for_valkey */
+    bool for_anneal; /* the file may have types that Redis lacks */
     int64_t now_ms;  /* keys that have expired then are left out */
     /* True for a merged key that a decided key in the same file hides. May be NULL. */
     bool (*skips)(const void *arg, unsigned database, struct bytes name);
@@ -39,9 +40,9 @@ struct rdb_export {
 
 enum rdb_progress {
     RDB_GOES_ON,
-    RDB_SHARD_DONE, /* the next call begins another shard */
-    RDB_EVICTED,    /* the next key is evicted (rdb_export_evicted), and is not skipped */
-    RDB_UNKNOWN_TYPE,
+    RDB_SHARD_DONE,   /* the next call begins another shard */
+    RDB_EVICTED,      /* the next key is evicted (rdb_export_evicted), and is not skipped */
+    RDB_UNKNOWN_TYPE, /* this release does not know the next key's type, or the reader lacks it */
 };
 
 void rdb_export_begin(struct rdb_export *e, struct buf *out); /* call it after the first pass */

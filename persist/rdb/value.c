@@ -9,8 +9,9 @@ bool rdb_form_of(const struct rdb_key *k, struct rdb_form *out) {
         [KEY_SET] = {TYPE_SET, RDB_OF_REDIS_5_0},       [KEY_HASH] = {TYPE_HASH, RDB_OF_REDIS_5_0},
         [KEY_ZSET] = {TYPE_ZSET, RDB_OF_REDIS_5_0},     [KEY_STREAM] = {TYPE_STREAM, RDB_OF_REDIS_7_0}};
     enum key_type type = key_type(k->shard, k->key);
-    if (type >= KEY_TYPES || !forms[type].version) return false;
+    if (type == KEY_NONE || type == KEY_UNKNOWN) return false;
     *out = type == KEY_HASH && key_has_field_expiries(k->key) ? (struct rdb_form){TYPE_TIMED_HASH, RDB_OF_REDIS_7_4} : forms[type];
+    if (!out->version) *out = (struct rdb_form){RDB_TYPE_ELEMENTS, RDB_OF_REDIS_5_0}; /* a type that Redis lacks needs no row */
     return true;
 }
 
@@ -25,14 +26,14 @@ void rdb_form_for_valkey(struct rdb_form *form) {
 static void put_field(struct buf *out, const struct shard *shard, enum key_type type, const struct field *field) {
     struct scratch scratch;
     if (type != KEY_LIST) rdb_put_text(out, field_name(field)); /* the name of an item is its position */
-    if (type == KEY_HASH || type == KEY_LIST) rdb_put_text(out, field_value(shard, type, field, &scratch));
+    if (type != KEY_ZSET && type_table[type].read) rdb_put_text(out, field_value(shard, type, field, &scratch));
     if (type == KEY_ZSET) rdb_put_score(out, field_score(shard, field));
 }
 
 static void put_fields(struct buf *out, const struct rdb_key *k) {
     enum key_type type = key_type(k->shard, k->key);
     size_t at = 0;
-    bool ordered = type == KEY_LIST || type == KEY_ZSET;
+    bool ordered = type_table[type].sorted;
     struct order_walk walk = {0};
     if (ordered) walk = order_walk(key_order(k->key, type), 0);
     rdb_put_length(out, key_field_count(k->key, type));
@@ -80,6 +81,7 @@ void rdb_put_value(struct buf *out, const struct rdb_key *k, const struct rdb_fo
     } else if (form->type == TYPE_TIMED_HASH_OF_VALKEY) {
         put_timed_hash_of_valkey(out, k);
     } else {
+        if (form->type == RDB_TYPE_ELEMENTS) rdb_put_length(out, type_table[key_type(k->shard, k->key)].kind);
         put_fields(out, k);
     }
 }

@@ -630,6 +630,7 @@ int words_to_read(const char *type, const char *key, const char *argv[5]) {
         const char *type, *command, *rest[3];
     } reads[] = {{"string", "GET", {0}}, {"set", "SMEMBERS", {0}}, {"hash", "HGETALL", {0}}, {"zset", "ZRANGE", {"0", "-1", "WITHSCORES"}},
                  {"list", "LRANGE", {"0", "-1"}}, {"stream", "XRANGE", {"-", "+"}}};
+    _Static_assert(sizeof reads / sizeof *reads == KEY_TYPES - 3, "add the command that reads the new type"); /* not none, group, unknown */
     int argc = 0;
     for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
         if (strcmp(type, reads[i].type) != 0) continue;

@@ -29,15 +29,15 @@ static int by_name(const void *a, const void *b) {
 }
 
 static void sort(struct rdb_value *v) {
-    if (v->kind != RDB_LIST) qsort(v->elements, v->count, sizeof *v->elements, by_name);
+    if (v->type != KEY_LIST) qsort(v->elements, v->count, sizeof *v->elements, by_name);
 }
 
 static void check_same(const struct rdb_value *a, const struct rdb_value *b) {
-    CHECK(a->kind == b->kind && a->count == b->count && a->count);
+    CHECK(a->type == b->type && a->count == b->count && a->count);
     for (size_t i = 0; i < a->count; i++) {
         CHECK(bytes_equal(a->elements[i].name, b->elements[i].name));
-        if (a->kind == RDB_HASH || a->kind == RDB_STREAM) CHECK(bytes_equal(a->elements[i].value, b->elements[i].value));
-        if (a->kind == RDB_ZSET) CHECK(!isnan(a->elements[i].score) && !(a->elements[i].score != b->elements[i].score));
+        if (a->type == KEY_HASH || a->type == KEY_STREAM) CHECK(bytes_equal(a->elements[i].value, b->elements[i].value));
+        if (a->type == KEY_ZSET) CHECK(!isnan(a->elements[i].score) && !(a->elements[i].score != b->elements[i].score));
     }
 }
 

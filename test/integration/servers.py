@@ -213,7 +213,7 @@ class Server:
 class Cluster:
     """Nodes of anneal that know each other; `with` ends them and removes their directories."""
 
-    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None, awaits_level=True):
+    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None, awaits_level=True, binary=SERVER):
         """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port.
         own: options that only some nodes get, by node. redis: True, or the program that runs in place of redis-server.
         awaits_level: False if the nodes or their data are of an earlier release, or if the nodes do not meet."""
@@ -224,7 +224,7 @@ class Cluster:
         self.ports = [free_port() for _ in range(nodes)]
         self.gossip = [free_port() for _ in range(nodes)]
         self.memcached = [free_port() for _ in range(nodes)] if memcached else []
-        self.options, self.own = list(options), own or {}
+        self.options, self.own, self.binary = list(options), own or {}, binary
         self.nodes = [None] * nodes
         for i in range(nodes):
             self.start(i)
@@ -264,8 +264,9 @@ class Cluster:
     def clock_of(self, i):
         return os.path.join(self.dir, f"clock{i}")
 
-    def start(self, i, *options, loaded=True, binary=SERVER):
+    def start(self, i, *options, loaded=True, binary=None):
         """loaded: comes back once it has what it had."""
+        binary = binary or self.binary
         directory = os.path.join(self.dir, f"n{i}")
         os.makedirs(directory, exist_ok=True)
         join = ",".join(f"127.0.0.1:{p}" for p in self.gossip)

@@ -207,6 +207,8 @@ static void malformed_parts_are_refused(void **state) {
         BODY("\x03\x01\x01x\xfd"), BODY("\x03\x01\x01x\x01y"),                            /* scores that are no numbers */
         BODY("\x12\x02\x01\x01x\x03\x02yz"),                                              /* an unknown kind of part of a list */
         BODY("\x02\x03\x01x\x01y\x01x"), BODY("\x04\x02\x01x\x01y\x01x\x01z"),            /* a name twice */
+        BODY("\xc8\x30\x01\x01x\x01y"), BODY("\xc8\x05\x01\x01x"),    /* RDB_TYPE_ELEMENTS with the kinds of a stream and a set, */
+        BODY("\xc8\x42\x80\x01\x01x"), BODY("\xc8\x44\x10\x01\x01x"), /* an unknown kind, and one beyond KIND_MASK */
     };
     for (size_t i = 0; i < sizeof bodies / sizeof *bodies; i++) restores("k", bodies[i], BAD_DATA);
     restores_compact(ZIPLIST, BODY("\0\x01x\0\xc1"), BAD_DATA);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "net/clients/types.h"
 #include "net/commands/engine/syntax.h"
 #include "net/commands/engine/traits.h"
 #include "test/unit/net_says.h"
@@ -264,6 +265,27 @@ static void keys_are_found_in_calls(void **state) {
     says(n, "COMMAND GETKEYS sintercard 3 a b", "-ERR Invalid arguments specified for command\r\n");
 }
 
+static void expect_of_type(enum key_type type, bool holds, const char *advice) {
+    if (!holds) fail_msg("type %d of enum key_type: %s", type, advice);
+}
+
+static void each_type_has_complete_rows(void **state) {
+    (void)state;
+    for (enum key_type type = KEY_STRING; type < KEY_TYPES; type++) {
+        const struct type *row = &type_table[type];
+        if (type == KEY_UNKNOWN || type == KEY_GROUP) continue;
+        expect_of_type(type, row->name && (row->encoding || type == KEY_STRING), "add its name and encoding to lattice/values/type.c");
+        expect_of_type(type, row->kind && type_of_kind(row->kind) == type, "give it a kind of its own in lattice/values/type.c");
+        expect_of_type(type, type < KEY_UNKNOWN || !(row->in_runs || row->within), "RDB_TYPE_ELEMENTS cannot hold in_runs or within");
+        expect_of_type(type, CLIENT_TYPES[type].class && CLIENT_TYPES[type].added && CLIENT_TYPES[type].removed,
+                       "add its events to net/clients/types.h");
+        for (size_t i = 0; i < 2 && (!i || CLIENT_TYPES[type].readers[i]); i++) {
+            const struct command *c = CLIENT_TYPES[type].readers[i] ? command_named(bytes_str(CLIENT_TYPES[type].readers[i])) : NULL;
+            expect_of_type(type, c && c->flags & COMMAND_READ, "name a command that reads the whole key in net/clients/types.h");
+        }
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rows_agree_with_their_syntax),
@@ -272,6 +294,7 @@ int main(void) {
         cmocka_unit_test(only_plain_reads_of_one_key_run_without_a_lock),
         cmocka_unit_test(absolute_expiries_are_where_the_syntax_has_them),
         cmocka_unit_test(roles_agree_with_flags),
+        cmocka_unit_test(each_type_has_complete_rows),
         cmocka_unit_test(a_trait_is_a_whole_word),
         cmocka_unit_test(the_list_of_commands_is_fresh),
         ON_A_NODE(commands_are_described),

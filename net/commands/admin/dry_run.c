@@ -2,7 +2,7 @@
 
 #include "net/commands/engine/slices.h"
 #include "net/commands/engine/steps.h"
-#include "persist/rdb/value.h"
+#include "net/commands/rdb/values.h"
 
 #define BYTES_MOST (64U << 10) /* limit on the total size of the copies */
 #define COMMANDS_MOST 1000U
@@ -42,13 +42,9 @@ static void lock_copies(struct node *copies) {
 
 static bool copy_value(struct dry_run *run, struct call restore, const struct rdb_key *from, struct bytes name) {
     struct buf dump = {0}, reply = {0};
-    struct rdb_form form;
     char digits[24];
     run->bytes += key_mem_bytes(from->key, SAMPLES);
-    if (run->bytes > BYTES_MOST || !rdb_form_of(from, &form)) return false;
-    buf_put_byte(&dump, form.type);
-    rdb_put_value(&dump, from, &form);
-    rdb_end(&dump, form.version);
+    if (run->bytes > BYTES_MOST || !dump_value(from, DUMP_FOR_REDIS, &dump)) return false;
     struct bytes until = bytes_of(digits, bytes_from_i64(key_expiry(from->key) == EXPIRY_NEVER ? 0 : key_expiry(from->key), digits));
     struct bytes argv[] = {bytes_str("restore"), name, until, buf_bytes(&dump), bytes_str("absttl"), bytes_str("replace")};
     restore.command = command_named(argv[0]);

@@ -149,7 +149,9 @@ static const char *take_keys(const struct call *call, struct sync *sync, struct 
         rdb_export_keys_in(&sync->export, shard, ranges_of_shard(sync), sync->shards, out ? out : &sync->spool.chunk);
     *waits = progress == RDB_EVICTED;
     if (progress == RDB_EVICTED) return fetch(call, sync) ? NULL : EVICTED;
-    if (progress == RDB_UNKNOWN_TYPE) return "ERR a key has a type that this version of anneal does not know. Export from a newer node";
+    if (progress == RDB_UNKNOWN_TYPE)
+        return "ERR a key has a type that this version of anneal does not know, or that Redis lacks. Export from a newer node, or use "
+               "--backup";
     sync->asked_us = 0;
     if (progress == RDB_SHARD_DONE) {
         unpin(call->node, sync);

@@ -9,7 +9,7 @@
 
 /* ---------------------------------------------------------------- the leader */
 
-/* Returns NULL if a key has an unknown type. */
+/* Returns NULL if a key has a type that cannot be exported. */
 static struct spool *export_all(const struct call *call, struct rdb_export *export) {
     struct spool_config config = voter_spool_config(atomic_load(&host_consensus(call->session->host->front)->voter));
     config.chunk_bytes = config.memory_bytes = PAGE_BYTES;
@@ -59,7 +59,7 @@ void sync_decided_export(struct call *call) {
     bool has_pages = spool_chunks(keys) > 1 && gossip_level(call->session->host->front->node->gossip) >= LEVEL_RAFT_PARTS;
     keep_export(call->session, has_pages ? keys : NULL);
     if (!keys) {
-        resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know");
+        resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know, or that Redis lacks");
     } else if (!has_pages && spool_bytes(keys) > REPLY_BYTES_MAX) {
         resp_error(call->out, "ERR an export of more than 4 GiB of decided keys needs format level 3; send ANNEAL UPGRADE");
     } else {

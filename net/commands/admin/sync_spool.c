@@ -25,7 +25,7 @@ bool sync_spool_add(struct sync_spool *s, struct rdb_export *e, const struct rdb
     struct head head = {range % KEY_RANGES, s->pass % 64U, (uint8_t)name.database, (uint32_t)name.name.len, .expiry = name.expiry};
     struct rdb_form form;
     size_t at = s->chunk.len;
-    if (!rdb_form_of(key, &form)) return false;
+    if (!rdb_form_of(key, &form) || form.type == RDB_TYPE_ELEMENTS) return false;
     if (form.version > e->version) e->version = form.version;
     if (s->has_failed) return true;
     buf_put(&s->chunk, &head, sizeof head);

@@ -159,7 +159,7 @@ static void add(struct rdb_source *s, struct bytes text) {
     if (v->count == v->cap && !may_take(s, v->cap * sizeof *v->elements)) return;
     if (v->count == v->cap) v->elements = mem_realloc(v->elements, (v->cap = v->cap ? 2 * v->cap : 8) * sizeof *v->elements);
     v->elements[v->count++] = (struct rdb_element){.name = text};
-    v->half = v->kind == RDB_HASH || v->kind == RDB_ZSET;
+    v->half = v->type != KEY_STRING && type_table[v->type].read && !type_table[v->type].in_runs;
 }
 
 void rdb_add_text(struct rdb_source *s, struct bytes text) { add(s, text); }
@@ -286,19 +286,21 @@ static void add_lists(struct rdb_source *s, bool newer) {
     }
 }
 
-static bool read_kind(unsigned type, enum rdb_kind *kind) {
-    static const uint8_t kinds[] = {
-        [TYPE_STRING] = 1 + RDB_STRING,      [TYPE_LIST] = 1 + RDB_LIST,          [TYPE_SET] = 1 + RDB_SET,
-        [TYPE_ZSET_TEXT] = 1 + RDB_ZSET,     [TYPE_HASH] = 1 + RDB_HASH,          [TYPE_ZSET] = 1 + RDB_ZSET,
-        [TYPE_HASH_ZIPMAP] = 1 + RDB_HASH,   [TYPE_LIST_ZIPLIST] = 1 + RDB_LIST,  [TYPE_SET_INTSET] = 1 + RDB_SET,
-        [TYPE_ZSET_ZIPLIST] = 1 + RDB_ZSET,  [TYPE_HASH_ZIPLIST] = 1 + RDB_HASH,  [TYPE_LIST_ZIPLISTS] = 1 + RDB_LIST,
-        [TYPE_HASH_LISTPACK] = 1 + RDB_HASH, [TYPE_ZSET_LISTPACK] = 1 + RDB_ZSET, [TYPE_LIST_LISTPACKS] = 1 + RDB_LIST,
-        [TYPE_STREAM_OLD] = 1 + RDB_STREAM,  [TYPE_STREAM] = 1 + RDB_STREAM,
-        [TYPE_SET_LISTPACK] = 1 + RDB_SET};
-    if (type >= sizeof kinds || !kinds[type]) return false;
-    *kind = (enum rdb_kind)(kinds[type] - 1);
-    return true;
+/* Types that Redis has are refused in this form, since their names and values would go unchecked. */
+static void add_of_kind(struct rdb_source *s) {
+    uint64_t kind = rdb_take_number(s);
+    s->value->type = kind <= KIND_MASK ? type_of_kind((enum kind)kind) : KEY_UNKNOWN;
+    if (s->value->type <= KEY_UNKNOWN) rdb_fail(s);
+    add_texts(s);
 }
+
+static const uint8_t KEY_TYPE_OF[] = {
+    [TYPE_STRING] = KEY_STRING,      [TYPE_LIST] = KEY_LIST,          [TYPE_SET] = KEY_SET,
+    [TYPE_ZSET_TEXT] = KEY_ZSET,     [TYPE_HASH] = KEY_HASH,          [TYPE_ZSET] = KEY_ZSET,
+    [TYPE_HASH_ZIPMAP] = KEY_HASH,   [TYPE_LIST_ZIPLIST] = KEY_LIST,  [TYPE_SET_INTSET] = KEY_SET,
+    [TYPE_ZSET_ZIPLIST] = KEY_ZSET,  [TYPE_HASH_ZIPLIST] = KEY_HASH,  [TYPE_LIST_ZIPLISTS] = KEY_LIST,
+    [TYPE_HASH_LISTPACK] = KEY_HASH, [TYPE_ZSET_LISTPACK] = KEY_ZSET, [TYPE_LIST_LISTPACKS] = KEY_LIST,
+    [TYPE_STREAM_OLD] = KEY_STREAM,  [TYPE_STREAM] = KEY_STREAM,      [TYPE_SET_LISTPACK] = KEY_SET};
 
 static void read_elements(struct rdb_source *s, unsigned type) {
     switch (type) {
@@ -330,7 +332,9 @@ static bool has_repeats(const struct rdb_value *v) {
 }
 
 void rdb_add_value(struct rdb_source *s, unsigned type, unsigned version) {
-    if (read_kind(type, &s->value->kind)) read_elements(s, type);
+    s->value->type = type < sizeof KEY_TYPE_OF ? KEY_TYPE_OF[type] : KEY_NONE;
+    if (s->value->type) read_elements(s, type);
+    else if (type == RDB_TYPE_ELEMENTS) add_of_kind(s);
     else rdb_add_newer(s, type, version);
     if (s->value->half) rdb_fail(s);
 }
@@ -344,7 +348,7 @@ bool rdb_read_within(struct bytes dump, struct rdb_quota quota, struct rdb_value
     unsigned type = take_byte(&s);
     rdb_add_value(&s, type, (unsigned)(s.end[0] | s.end[1] << 8));
     bool good = !s.bad && s.at == s.end && out->count;
-    if (good && out->kind >= RDB_SET) good = !has_repeats(out);
+    if (good && out->type != KEY_STRING && out->type != KEY_LIST) good = !has_repeats(out);
     if (!good) rdb_value_fini(out);
     return good;
 }

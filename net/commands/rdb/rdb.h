@@ -10,13 +10,12 @@
 #define ANNEAL_NET_COMMANDS_RDB_H
 
 #include "core/bytes.h"
+#include "lattice/values/type.h"
 #include "net/commands/rdb/group_content.h"
 #include "persist/rdb/encode.h"
 
 #define RDB_FOOTER_BYTES 10u    /* version and checksum */
 #define RDB_EXPANSION_MAX 1000u /* a byte of a dump may stand for so many: in compressed texts, and in streams, whose entries share fields */
-
-enum rdb_kind { RDB_STRING, RDB_LIST, RDB_SET, RDB_HASH, RDB_ZSET, RDB_STREAM };
 
 struct rdb_element {
     struct bytes name;  /* the string itself, an item, a member, a field, an id */
@@ -32,7 +31,7 @@ struct rdb_quota {
 };
 
 struct rdb_value {
-    enum rdb_kind kind;
+    enum key_type type;
     struct rdb_element *elements; /* at least one. No two have the same name, except in a list */
     size_t count, cap;
     bool fields_expire;       /* some element has expires_ms */

@@ -103,7 +103,7 @@ void rdb_add_groups(struct rdb_source *s, enum stream_form form) {
 }
 
 bool rdb_read_groups(struct bytes text, struct rdb_value *out) {
-    *out = (struct rdb_value){.kind = RDB_STREAM, .chunk_bytes_max = UINT64_MAX};
+    *out = (struct rdb_value){.type = KEY_STREAM, .chunk_bytes_max = UINT64_MAX};
     struct rdb_source none = {0}, s = rdb_inside(&none, text, out);
     rdb_add_groups(&s, STREAM_FORM_ACTIVE);
     bool good = !s.bad && s.at == s.end;

@@ -51,9 +51,9 @@ static void add_timed_hash(struct rdb_source *s, uint64_t earliest_ms) {
 /* The listpack is read as a list, whose items are then regrouped into fields. */
 static void add_triples(struct rdb_source *s) {
     struct rdb_value *v = s->value;
-    v->kind = RDB_LIST;
+    v->type = KEY_LIST;
     rdb_add_listpack(s, rdb_take_text(s));
-    v->kind = RDB_HASH;
+    v->type = KEY_HASH;
     size_t parts = v->count;
     if (parts % 3) rdb_fail(s);
     v->count = 0;
@@ -67,7 +67,7 @@ static void add_triples(struct rdb_source *s) {
 }
 
 static void add_stream(struct rdb_source *s, enum stream_form form) {
-    s->value->kind = RDB_STREAM;
+    s->value->type = KEY_STREAM;
     rdb_add_stream(s, form);
 }
 
@@ -96,7 +96,7 @@ static void add_of_redis(struct rdb_source *s, unsigned type) {
 }
 
 void rdb_add_newer(struct rdb_source *s, unsigned type, unsigned version) {
-    s->value->kind = RDB_HASH;
+    s->value->type = KEY_HASH;
     if (type == TYPE_STREAM_ACTIVE)
         add_stream(s, STREAM_FORM_ACTIVE);
     else if (version != RDB_VERSION_VALKEY)

@@ -133,7 +133,8 @@ static enum rdb_found skip_cron(struct rdb_reader *r, struct rdb_source *s) {
 }
 
 static enum rdb_found read_key(struct rdb_reader *r, struct rdb_source *s, unsigned type) {
-    if (type == TYPE_MODULE_EARLY || type == TYPE_UNUSED || type > (r->version == RDB_VERSION_VALKEY ? TYPE_LAST_OF_VALKEY : TYPE_ARRAY)) {
+    unsigned last = r->version == RDB_VERSION_VALKEY ? TYPE_LAST_OF_VALKEY : TYPE_ARRAY;
+    if (type == TYPE_MODULE_EARLY || type == TYPE_UNUSED || (type > last && type != RDB_TYPE_ELEMENTS)) {
         snprintf(r->error, sizeof r->error, "the record at byte %llu has the unknown type %u", (unsigned long long)r->offset, type);
         return RDB_FOUND_DAMAGE;
     }

@@ -76,7 +76,7 @@ static void read_entry(struct parts *p, struct stream_id first, const struct rdb
 }
 
 static void read_node(struct rdb_source *s) {
-    struct rdb_value texts = {.kind = RDB_LIST, .chunk_bytes_max = s->value->chunk_bytes_max};
+    struct rdb_value texts = {.type = KEY_LIST, .chunk_bytes_max = s->value->chunk_bytes_max};
     struct bytes name = rdb_take_text(s), text = rdb_take_text(s);
     struct rdb_source inside = rdb_inside(s, text, &texts);
     rdb_add_listpack(&inside, text);

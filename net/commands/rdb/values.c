@@ -87,11 +87,16 @@ void restore_groups(const struct call *call, const struct place *to, const struc
     for (size_t i = 0; i < value->group_count; i++) write_group(call, to, &value->groups[i]);
 }
 
-static void write_field(const struct call *call, const struct place *to, const struct rdb_element *e) {
+void restore_element(const struct call *call, const struct place *to, enum key_type type, const struct rdb_element *e) {
+    uint8_t score[SCORE_BYTES_MAX];
     int64_t at_ms = e->expires_ms;
-    assert(!at_ms || shard_level(to->shard) >= LEVEL_LIFETIMES);
-    if (!at_ms || at_ms == EXPIRY_NEVER)
-        shard_set_field(to->shard, to->ref, e->name, e->value, call->now_ms);
+    assert(!at_ms || (type == KEY_HASH && shard_level(to->shard) >= LEVEL_LIFETIMES));
+    if (type == KEY_STRING)
+        shard_set(to->shard, to->ref, e->name, false, call->now_ms);
+    else if (type == KEY_LIST)
+        shard_push_items(to->shard, to->ref, true, &e->name, 1, call->now_ms);
+    else if (!at_ms || at_ms == EXPIRY_NEVER)
+        shard_write_field(to->shard, to->ref, type, e->name, type == KEY_ZSET ? score_pack(e->score, score) : e->value, call->now_ms);
     else if (at_ms > call->now_ms)
         shard_set_field_until(to->shard, to->ref, e->name, e->value, at_ms < FIELD_EXPIRY_MAX ? at_ms : FIELD_EXPIRY_MAX, call->now_ms);
 }
@@ -101,39 +106,17 @@ static void write_field(const struct call *call, const struct place *to, const s
 /* Returns false, and writes nothing, unless the value is a small hash or set. */
 static bool write_small(struct call *call, const struct place *to, const struct rdb_value *value) {
     struct bytes words[2 * AT_ONCE], *word = words;
-    if ((value->kind != RDB_HASH && value->kind != RDB_SET) || value->count > AT_ONCE || value->fields_expire) return false;
+    if ((value->type != KEY_HASH && value->type != KEY_SET) || value->count > AT_ONCE || value->fields_expire) return false;
     for (size_t i = 0; i < value->count; i++) {
         *word++ = value->elements[i].name;
-        if (value->kind == RDB_HASH) *word++ = value->elements[i].value;
+        if (value->type == KEY_HASH) *word++ = value->elements[i].value;
     }
-    return shard_begin_fields(to->shard, to->ref, value->kind == RDB_HASH ? KEY_HASH : KEY_SET, words, value->count, call->now_ms);
+    return shard_begin_fields(to->shard, to->ref, value->type, words, value->count, call->now_ms);
 }
 
 static void write_value(struct call *call, const struct place *to, const struct rdb_value *value) {
-    uint8_t packed[SCORE_BYTES_MAX];
     if (write_small(call, to, value)) return;
-    for (size_t i = 0; i < value->count; i++) {
-        const struct rdb_element *e = &value->elements[i];
-        switch (value->kind) {
-        case RDB_STRING:
-            shard_set(to->shard, to->ref, e->name, false, call->now_ms);
-            break;
-        case RDB_LIST:
-            shard_push_items(to->shard, to->ref, true, &e->name, 1, call->now_ms);
-            break;
-        case RDB_SET:
-            shard_add_member(to->shard, to->ref, e->name, call->now_ms);
-            break;
-        case RDB_HASH:
-            write_field(call, to, e);
-            break;
-        case RDB_STREAM:
-            shard_write_field(to->shard, to->ref, KEY_STREAM, e->name, e->value, call->now_ms);
-            break;
-        case RDB_ZSET:
-            shard_write_field(to->shard, to->ref, KEY_ZSET, e->name, score_pack(e->score, packed), call->now_ms);
-        }
-    }
+    for (size_t i = 0; i < value->count; i++) restore_element(call, to, value->type, &value->elements[i]);
     restore_groups(call, to, value);
 }
 

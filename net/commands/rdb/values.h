@@ -17,6 +17,7 @@ bool restore_read(struct call *call, struct bytes dump, struct rdb_value *value,
 bool call_may_expire_fields(struct call *call, const struct shard *shard) MUST_CHECK;
 /* Replaces place->key. If the expiry has passed, the key is only removed. */
 void restore_value(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms);
+void restore_element(const struct call *call, const struct place *to, enum key_type type, const struct rdb_element *e);
 /* Writes only the consumer groups, to a stream that has none. */
 void restore_groups(const struct call *call, const struct place *to, const struct rdb_value *value);
 

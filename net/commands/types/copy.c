@@ -95,20 +95,9 @@ static void copy_at_once(struct call *call, const struct place *from, const stru
 enum { STAGE, CURSOR, COPIED }; /* indexes into slices.numbers */
 enum { BEGINS, CLEARS, DELETES_TARGET, FILLS, DELETES_SOURCE, DONE };
 
-static bool is_full(const struct batch *b) { return b->count >= shard_slice(b->from->shard) || b->sent_bytes >= SLICE_BYTES; }
-
-/* Returns false at the end. Slots of a table move when dead counters are forgotten, so its cursor is that of a scan. */
-static bool collect_slice(struct batch *b, uint64_t *cursor) {
-    const struct place *from = b->from;
-    if (from->type == KEY_LIST || from->type == KEY_STREAM) {
-        const struct ranked *order = key_order(from->key, from->type);
-        for (struct order_walk walk = order_walk(order, *cursor); *cursor < order->count && !is_full(b); ++*cursor)
-            collect(order_next(&walk), b);
-        return *cursor < order->count;
-    }
-    for (size_t looked = 0; *cursor < TABLE_TAGS && !is_full(b) && looked < shard_large(from->shard); looked++)
-        *cursor = key_field_scan(from->shard, from->key, from->type, (uint32_t)*cursor, 1, collect, b);
-    return *cursor < TABLE_TAGS;
+static bool is_full(const void *batch) {
+    const struct batch *b = batch;
+    return b->count >= shard_slice(b->from->shard) || b->sent_bytes >= SLICE_BYTES;
 }
 
 /* Even reserved keys can change: by data from an object store, by a purge, or by expiry. */
@@ -129,7 +118,7 @@ static bool fill(struct slices *job, struct call *call, struct place *from, stru
         return true;
     }
     struct batch b = batch_of(from, to);
-    bool more = collect_slice(&b, &job->numbers[CURSOR]);
+    bool more = key_slices_walk(from->shard, from->key, from->type, &job->numbers[CURSOR], collect, is_full, &b);
     if (!more) read_attributes(call, from, &attributes);
     if (!job->numbers[COPIED]) shard_begin_filling(to->shard);
     write_batch(call, &b, from->type, to);

@@ -40,7 +40,7 @@ struct rewrite *rewrite_new(struct host *real) {
     struct buf text = {0}, error = {0};
     r->real = real;
     r->count = PARTITIONS;
-    r->export.version = RDB_OF_REDIS_7_4;
+    r->export = (struct rdb_export){.for_anneal = true, .version = RDB_OF_REDIS_7_4};
     r->config = options_new();
     buf_printf(&text, "databases %lld", (long long)config_integer(real->config, OPTION_DATABASES));
     enum status status = config_load_text(r->config, "", buf_bytes(&text), &error);

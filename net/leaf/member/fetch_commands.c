@@ -47,7 +47,7 @@ static bool is_longer(const struct place *p, uint64_t most) {
     struct scratch scratch;
     if (p->type == KEY_STRING) return place_text(p, &scratch).len > most;
     if (key_mem_bytes(p->key, MEMORY_SAMPLES) / MEMORY_TIMES > most) return true;
-    bool is_ordered = p->type == KEY_LIST || p->type == KEY_STREAM;
+    bool is_ordered = type_table[p->type].in_runs;
     struct order_walk walk = order_walk(is_ordered ? key_order(p->key, p->type) : NULL, 0);
     uint64_t bytes = ELEMENT_BYTES * key_field_count(p->key, p->type);
     size_t at = 0;

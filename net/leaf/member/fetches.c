@@ -12,6 +12,7 @@
 #include "core/minmax.h"
 #include "core/text.h"
 #include "net/clients/accounts.h"
+#include "net/clients/types.h"
 #include "net/commands/engine/renames.h"
 #include "net/leaf/member/fetch_commands.h"
 #include "net/leaf/member/invalidations.h"
@@ -105,15 +106,11 @@ static bool may_run(struct fetches *all, const char *command, const struct fetch
 
 /* The types with which the user could read all of the key by an ordinary command. */
 static unsigned readable_types(struct fetches *all, const struct fetch *f) {
-    static const struct {
-        enum key_type type;
-        const char *command;
-    } readers[] = {{KEY_STRING, "get"},  {KEY_STRING, "mget"}, {KEY_HASH, "hgetall"}, {KEY_SET, "smembers"},
-                   {KEY_LIST, "lrange"}, {KEY_ZSET, "zrange"}, {KEY_STREAM, "xrange"}};
     unsigned types = 0;
     if (f->database >= config_integer(all->host->config, OPTION_DATABASES) || (f->database && !may_run(all, "select", f))) return 0;
-    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++)
-        if (may_run(all, readers[i].command, f)) types |= 1U << readers[i].type;
+    for (enum key_type type = 0; type < KEY_TYPES; type++)
+        for (size_t i = 0; i < 2 && CLIENT_TYPES[type].readers[i]; i++)
+            if (may_run(all, CLIENT_TYPES[type].readers[i], f)) types |= 1U << type;
     return types;
 }
 

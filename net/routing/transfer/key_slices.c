@@ -6,7 +6,6 @@
 #include "core/minmax.h"
 #include "lattice/operations/consumers.h"
 #include "lattice/values/group.h"
-#include "lattice/values/score.h"
 #include "net/commands/rdb/values.h"
 #include "net/routing/transfer/key_transfer.h"
 
@@ -42,8 +41,7 @@ static uint64_t size_of(const struct shard *shard, const struct key *key) {
 static uint64_t whole_string_most(const struct shard *shard) { return max_u64(SLICE_BYTES, UINT64_C(2048) * shard_large(shard)); }
 
 static bool is_large(const struct rdb_key *k) {
-    struct rdb_form form;
-    if (!rdb_form_of(k, &form)) return false;
+    if (!rdb_form_of(k, &(struct rdb_form){0})) return false;
     uint64_t size = size_of(k->shard, k->key);
     if (key_type(k->shard, k->key) == KEY_STRING) return size > whole_string_most(k->shard);
     return size > shard_slice(k->shard) || key_mem_bytes(k->key, 0) > SLICE_BYTES;
@@ -59,7 +57,8 @@ struct reading {
     size_t count;
 };
 
-static bool is_full(const struct reading *r) {
+static bool is_slice_full(const void *reading) {
+    const struct reading *r = reading;
     return r->count >= shard_slice(r->key->shard) || r->elements.len + r->count * (WRITE_BYTES + key_name(r->key->key).len) >= SLICE_BYTES;
 }
 
@@ -90,6 +89,20 @@ static void add_field(struct field *field, void *arg) {
     add(r, e);
 }
 
+/* Slots of a table move when dead counters are forgotten, so its cursor is that of a scan. */
+bool key_slices_walk(const struct shard *shard, const struct key *key, enum key_type type, uint64_t *cursor,
+                     void (*visit)(struct field *field, void *arg), bool (*is_full)(const void *arg), void *arg) {
+    if (type_table[type].in_runs) {
+        const struct ranked *order = key_order(key, type);
+        for (struct order_walk walk = order_walk(order, *cursor); *cursor < order->count && !is_full(arg); ++*cursor)
+            visit(order_next(&walk), arg);
+        return *cursor < order->count;
+    }
+    for (size_t looked = 0; *cursor < TABLE_TAGS && !is_full(arg) && looked < shard_large(shard); looked++)
+        *cursor = key_field_scan(shard, key, type, (uint32_t)*cursor, 1, visit, arg);
+    return *cursor < TABLE_TAGS;
+}
+
 /* The read_ functions return false at the end of the key. */
 static bool read_string(struct reading *r) {
     struct scratch scratch;
@@ -99,25 +112,14 @@ static bool read_string(struct reading *r) {
     return (r->cursor->at += len) < all.len;
 }
 
-/* Slots of a table move when dead counters are forgotten, so its cursor is that of a scan. */
-static bool read_table(struct reading *r) {
-    uint64_t *at = &r->cursor->at;
-    for (size_t looked = 0; *at < TABLE_TAGS && !is_full(r) && looked < shard_large(r->key->shard); looked++)
-        *at = key_field_scan(r->key->shard, r->key->key, r->head.type, (uint32_t)*at, 1, add_field, r);
-    return *at < TABLE_TAGS;
-}
-
-static bool read_order(struct reading *r) {
-    const struct ranked *order = key_order(r->key->key, r->head.type);
-    uint64_t *at = &r->cursor->at;
-    for (struct order_walk walk = order_walk(order, *at); *at < order->count && !is_full(r); ++*at) add_field(order_next(&walk), r);
-    return *at < order->count;
+static bool read_elements(struct reading *r) {
+    return key_slices_walk(r->key->shard, r->key->key, r->head.type, &r->cursor->at, add_field, is_slice_full, r);
 }
 
 /* A stream that was deleted while another node used a group has no state, and needs one at the target. */
 static bool read_stream(struct reading *r) {
     uint8_t state[STREAM_STATE_BYTES];
-    if (read_order(r)) return true;
+    if (read_elements(r)) return true;
     if (!r->cursor->at) add(r, (struct sent_element){.value = stream_write_state(&(struct stream_state){.removed_count = 0}, state)});
     r->cursor->next.type = KEY_GROUP;
     r->cursor->at = 0;
@@ -172,7 +174,7 @@ static bool read_group(struct reading *r) {
              end = group_rank(key, name.group, GROUP_PENDING + 1);
     if (first == consumers || *at >= end) return (*at = max_u64(end, *at + 1)) < count;
     r->head.group = group_position_name(field_value(r->key->shard, KEY_GROUP, group_element(key, first), &scratch));
-    for (; *at < end && !is_full(r); *at = max_u64(*at + 1, consumers)) add_group_element(r, group_element(key, *at));
+    for (; *at < end && !is_slice_full(r); *at = max_u64(*at + 1, consumers)) add_group_element(r, group_element(key, *at));
     return *at < count;
 }
 
@@ -210,9 +212,8 @@ static struct key_cursor cursor_of(const struct rdb_key *k) {
 }
 
 enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key, struct buf *out) {
-    static bool (*const readers[KEY_TYPES])(struct reading * r) = {
-        [KEY_STRING] = read_string, [KEY_HASH] = read_table,    [KEY_SET] = read_table,  [KEY_ZSET] = read_table,
-        [KEY_LIST] = read_order,    [KEY_STREAM] = read_stream, [KEY_GROUP] = read_group};
+    static bool (*const readers[KEY_TYPES])(struct reading *
+                                            r) = {[KEY_STRING] = read_string, [KEY_STREAM] = read_stream, [KEY_GROUP] = read_group};
     struct key_transfer t;
     unsigned uses = shard_level(key->shard) >= LEVEL_SLICES ? cursor->uses : 0;
     if (has_changed(cursor, key))
@@ -220,7 +221,7 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
     if (!cursor->type) return pack_whole(key, uses, out);
     struct reading r = {cursor, key, .head = cursor->next};
     cursor->next.is_first = false;
-    r.head.is_last = !readers[r.head.type](&r);
+    r.head.is_last = !(readers[r.head.type] ? readers[r.head.type] : read_elements)(&r);
     key_transfer_read_head(key, &t);
     t.uses = uses;
     pack_slice(&t, &r.head, buf_bytes(&r.elements), out);
@@ -252,8 +253,6 @@ static bool is_valid(const struct slice_head *h, const struct sent_element *e) {
         return h->least == h->most && h->most + e->value.len <= STRING_BYTES_MAX;
     case KEY_HASH:
         return e->number <= FIELD_EXPIRY_MAX;
-    case KEY_SET:
-        return !e->value.len;
     case KEY_ZSET:
         return !isnan(((union score_bits){.bits = e->number}).score);
     case KEY_STREAM:
@@ -261,7 +260,7 @@ static bool is_valid(const struct slice_head *h, const struct sent_element *e) {
     case KEY_GROUP:
         return h->least && group_read_name(e->name, &name);
     default:
-        return h->type == KEY_LIST;
+        return h->type != KEY_NONE && (type_table[h->type].read || !e->value.len);
     }
 }
 
@@ -299,18 +298,14 @@ static void write_group_element(const struct call *call, const struct place *to,
 }
 
 static void write_one(const struct call *call, const struct place *to, const struct slice_head *h, const struct sent_element *e) {
-    uint8_t score[SCORE_BYTES_MAX];
-    struct bytes value = h->type == KEY_ZSET ? score_pack((union score_bits){.bits = e->number}.score, score) : e->value;
+    struct rdb_element element = {h->type == KEY_LIST ? e->value : e->name, e->value, (union score_bits){.bits = e->number}.score,
+                                  h->type == KEY_HASH ? (int64_t)e->number : 0};
     if (h->type == KEY_STRING)
-        shard_patch(to->shard, to->ref, h->most, value, call->now_ms);
-    else if (h->type == KEY_LIST)
-        shard_push_items(to->shard, to->ref, true, &value, 1, call->now_ms);
+        shard_patch(to->shard, to->ref, h->most, e->value, call->now_ms);
     else if (h->type == KEY_GROUP)
         write_group_element(call, to, h->group, e);
-    else if (h->type != KEY_HASH || !e->number)
-        shard_write_field(to->shard, to->ref, h->type, e->name, value, call->now_ms);
-    else if ((int64_t)e->number > call->now_ms)
-        shard_set_field_until(to->shard, to->ref, e->name, value, (int64_t)e->number, call->now_ms);
+    else
+        restore_element(call, to, h->type, &element);
 }
 
 static bool is_part(const struct key *key, const struct key_transfer *t, int64_t now_ms) {
