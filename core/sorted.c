@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <string.h>
 
-#include "core/sorted_seek.h"
 #include "core/table.h"
 
 #define PAGE_MOST 16u /* records in a page, on average, before there are more pages; about */

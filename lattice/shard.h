@@ -135,4 +135,9 @@ enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, st
 bool shard_stable(struct shard *shard, const struct vclock *stable);
 bool shard_remembers(const struct shard *shard); /* whether shard_stable will have something to forget */
 
+/* INCRBY as one step, which decodes the counter only once. `key` is the string that shard_find has returned, or NULL.
+ * STATUS_ERR_INVALID: the value is not an integer. STATUS_ERR_OVERFLOW: the sum is out of range. */
+enum status shard_add_integer(struct shard *shard, struct key_ref ref, struct key *key, int64_t by, int64_t now_ms,
+                              int64_t *sum) MUST_CHECK;
+
 #endif

@@ -5,7 +5,6 @@
 #include "lattice/cache/partial.h"
 #include "lattice/values/position.h"
 #include "lattice/cache/shortcuts.h"
-#include "lattice/operations/integer.h"
 #include "lattice/operations/patch.h"
 #include "lattice/shard.h"
 

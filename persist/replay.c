@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "core/buf_taken.h"
+#include "core/bytes.h"
 #include "core/mem.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/access/loans.h"

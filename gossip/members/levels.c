@@ -20,7 +20,6 @@
 #include "gossip/members/levels.h"
 
 #include "core/minmax.h"
-#include "gossip/members/upgrade.h"
 
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u

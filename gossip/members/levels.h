@@ -16,4 +16,7 @@ struct level_outlook levels_look(const struct gossip *g);
 void levels_teach_group(struct gossip *g, const struct level_outlook *mesh);
 void levels_teach_mesh(struct gossip *g, const struct level_outlook *group);
 
+/* As gossip_upgrade, but the group goes beyond level 2 only if all members of the mesh can. The other groups then follow. Hold no lock. */
+enum status gossip_upgrade_groups(struct gossip *group, struct gossip *mesh, struct buf *why) MUST_CHECK;
+
 #endif

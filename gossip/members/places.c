@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "gossip/members/state.h"
-#include "gossip/members/disks.h"
+#include "gossip/members/places.h"
 
 #define AGE_MS_MAX (UINT64_C(1) << 42)
 #define TOGETHER_BEATS 2

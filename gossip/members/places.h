@@ -43,4 +43,7 @@ bool member_is_expelled(const struct gossip *g, const struct member *m);
 /* True if the member's record can be dropped. */
 bool member_is_history(const struct gossip *g, const struct member *m);
 
+/* False if all present peers have said that they have no disk. Takes the lock of gossip. */
+bool gossip_peer_may_have_disk(struct gossip *g);
+
 #endif

@@ -10,7 +10,7 @@
 #include "gossip/replication/smallest.h"
 #include "lattice/cache/cache_keys.h"
 #include "lattice/replication/missed_patches.h"
-#include "lattice/replication/quiet.h"
+#include "lattice/replication/reserved.h"
 
 #define FAR_PATIENCE_MS 1000       /* how long nodes wait for their region's first node to fetch what all lack */
 #define FAR_PATIENCE_MS_MOST 30000 /* the longest wait, while that node reports catching up */

@@ -1,6 +1,6 @@
 /* Finds expired keys, and removes them once they need not be held (held.h). */
 #include "lattice/cache/lacked.h"
-#include "lattice/cache/unfinished.h"
+#include "lattice/cache/filling.h"
 #include "lattice/cache/writes.h"
 
 #define KEYS_READ_A_STEP 4U /* to read the next key of a table is so much quicker than to look one up */

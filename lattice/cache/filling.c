@@ -1,6 +1,5 @@
 #include "lattice/cache/filling.h"
 
-#include "lattice/cache/unfinished.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/resets.h"
 
@@ -140,7 +139,7 @@ void filling_noted(struct shard *shard, uint64_t key_hash, const struct element 
     raise_filled_until(shard, until_ms);
 }
 
-/* ------------------------------------------------------------- unfinished.h */
+/* ------------------------------------------------------------- unfinished copies */
 
 bool unfinished_is_of(const struct shard *shard, uint64_t key_hash, struct replica_id writer) {
     const struct key *key = shard_key_by_hash(shard, key_hash);

@@ -2,7 +2,6 @@
 
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/ghost_search.h"
 
 bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum kind kind, struct dot dot, const void *arg),
                 const void *arg) {

@@ -2,7 +2,6 @@
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/ghost_search.h"
 
 #define PROBATION_PART 16U /* the fraction of in-memory keys on probation */
 

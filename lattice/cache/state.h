@@ -2,7 +2,7 @@
 #ifndef ANNEAL_LATTICE_CACHE_STATE_H
 #define ANNEAL_LATTICE_CACHE_STATE_H
 
-#include "lattice/cache/cache_keys_state.h"
+#include "lattice/cache/cache_keys.h"
 #include "lattice/cache/dots.h"
 #include "lattice/cache/due.h"
 #include "lattice/cache/features.h"
@@ -21,6 +21,20 @@
 #include "lattice/cache/uses.h"
 #include "lattice/replication/reserved.h"
 #include "lattice/replication/state.h"
+
+/* The part of cache_keys.h that only the cache layer uses. Hold the shard's lock for every call. */
+
+struct stale_fills {
+    struct matcher *rules;
+    struct buf found; /* keys to delete, since a merge must not write */
+    struct buf names;
+    struct sorted undated;
+};
+
+void cache_keys_arrived(struct shard *shard, const struct arrival *a);
+void cache_keys_ghost_arrived(struct shard *shard, const struct bare_write *write);
+void cache_keys_delete_stale(struct shard *shard, int64_t now_ms);
+void cache_keys_fini(struct shard *shard);
 
 struct shard_cache {
     struct shard_replication replication;

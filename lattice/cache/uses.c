@@ -1,7 +1,6 @@
 #include "lattice/cache/uses.h"
 
 #include "core/minmax.h"
-#include "lattice/cache/arrival.h"
 #include "lattice/cache/copied.h"
 #include "lattice/cache/state.h"
 #include "lattice/cache/writes.h"

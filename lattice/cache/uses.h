@@ -56,4 +56,7 @@ void uses_pass(struct shard *shard, uint64_t bytes, bool expiring);
  * too much memory. */
 bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash);
 
+/* Gives a migrated key its use count from the old keyspace, since the write that moved it is not a use. */
+void shard_key_arrived(struct shard *shard, struct key_ref ref, unsigned uses);
+
 #endif

@@ -6,7 +6,7 @@
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/shortcuts.h"
-#include "lattice/cache/unfinished.h"
+#include "lattice/cache/filling.h"
 #include "lattice/values/score.h"
 
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {

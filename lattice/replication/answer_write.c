@@ -10,7 +10,6 @@
 #include "lattice/replication/lean.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/ghost_search.h"
 #include "lattice/storage/ranges.h"
 
 static struct element_name name_of(const struct record *r) { return (struct element_name){r->key_hash, r->field_hash}; }

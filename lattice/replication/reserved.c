@@ -2,7 +2,6 @@
 
 #include <assert.h>
 
-#include "lattice/replication/quiet.h"
 #include "lattice/replication/state.h"
 
 #define ASKED_US 100000

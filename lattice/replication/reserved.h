@@ -27,4 +27,11 @@ enum status shard_offer_delta(struct shard *shard, struct wire_reader *reader, i
 /* Skips a delta, and tells whether it would have to wait: STATUS_ERR_BUSY for a reserved key, STATUS_ERR_GAP for other writes. */
 enum status shard_check_delta(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
 
+/* A shard is quiet while none of its keys is reserved. Reservations that span round trips may overlap for ever, so new ones
+ * give way to work that needs a quiet shard: a pull, a flush, a backup or a migration. Times are monotonic. Hold the shard's lock. */
+
+/* True if only `owner`, which may be NULL, has reserved keys. If not, ask again within 50 ms. */
+bool shard_ask_quiet(struct shard *shard, const void *owner, int64_t now_us);
+bool shard_wants_quiet(const struct shard *shard, int64_t now_us); /* a new reservation should wait */
+
 #endif

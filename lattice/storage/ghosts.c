@@ -3,8 +3,6 @@
 #include <assert.h>
 #include <string.h>
 
-#include "lattice/storage/ghost_search.h"
-
 /* The time of an expiry stands where others have their field's hash, above the kind. */
 #define TIME_BITS 60u
 #define TIME_NEVER ((UINT64_C(1) << TIME_BITS) - 1)

@@ -1,5 +1,5 @@
 /* Guesses where keys are, for prefetching. A wrong guess costs a little time, and changes nothing. */
-#include "core/sorted_seek.h"
+#include "core/sorted.h"
 #include "lattice/storage/state.h"
 
 void key_expect(const struct shard *shard, uint64_t key_hash) {

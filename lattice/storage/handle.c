@@ -5,7 +5,7 @@
 #include <assert.h>
 
 #include "lattice/storage/inline_ttls.h"
-#include "lattice/values/element_hash.h"
+#include "lattice/values/element.h"
 
 /* ------------------------------------------------------------------- handles */
 

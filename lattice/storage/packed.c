@@ -4,7 +4,7 @@
 
 #include "lattice/storage/noted.h"
 #include "lattice/storage/small.h"
-#include "lattice/values/element_hash.h"
+#include "lattice/values/element.h"
 #include "lattice/values/varint.h"
 
 /* --------------------------------------------------------------- numbers */

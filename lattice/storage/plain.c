@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "lattice/values/element_hash.h"
+#include "lattice/values/element.h"
 
 static void add_to_cell(struct shard *shard, uint64_t key_hash, uint64_t field_hash, uint64_t by) {
     shard->cells[cell_index(key_hash, field_hash)] += by;

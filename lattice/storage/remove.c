@@ -1,6 +1,6 @@
 #include "lattice/storage/remove.h"
 
-#include "lattice/storage/ghost_search.h"
+#include "lattice/storage/ghosts.h"
 
 struct doubted_note {
     struct element_name name;

@@ -4,7 +4,6 @@
 #define XXH_INLINE_ALL /* with lengths and seeds that the compiler knows, a hash takes a third of the instructions */
 #include <xxhash.h>
 
-#include "lattice/values/element_hash.h"
 #include "lattice/values/hash.h"
 
 /* ------------------------------------------------------------ increments */

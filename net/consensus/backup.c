@@ -1,6 +1,6 @@
 #include "net/consensus/backup.h"
 
-#include "core/buf_taken.h"
+#include "core/bytes.h"
 #include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"

@@ -1,6 +1,6 @@
 #include "net/consensus/replica.h"
 
-#include "core/buf_taken.h"
+#include "core/bytes.h"
 #include <assert.h>
 
 /* The writer of all decided keys. A follower's shard must be another replica, or it would refuse the deltas as its own. */

@@ -1,7 +1,7 @@
 #include "net/doctor/facts.h"
 
 #include "core/minmax.h"
-#include "gossip/members/disks.h"
+#include "gossip/members/places.h"
 #include "lattice/access/readers.h"
 #include "net/clients/import_status.h"
 #include "net/consensus/destination.h"

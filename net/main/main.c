@@ -52,7 +52,6 @@
 #include "net/server/clients.h"
 #include "net/main/stop_posix.h"
 #include "net/main/ssd_posix.h"
-#include "net/tls/buffers_openssl.h"
 #include "net/tls/tls.h"
 #include "net/main/consensus_posix.h"
 #include "net/slots/group.h"

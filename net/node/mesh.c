@@ -1,6 +1,6 @@
 #include "net/node/mesh.h"
 
-#include "gossip/members/upgrade.h"
+#include "gossip/members/levels.h"
 #include "gossip/replication/grace.h"
 
 struct node *node_of_frame(struct node *node, struct bytes frame) {

@@ -1,6 +1,6 @@
 /* OpenSSL allocates a buffer of about 17 kB for each read and each write, so that an idle connection has none. The allocator's thread
  * caches do not take that size. So each thread that serves clients keeps one such buffer here. */
-#include "net/tls/buffers_openssl.h"
+#include "net/tls/tls.h"
 
 #include <malloc.h>
 #include <openssl/crypto.h>

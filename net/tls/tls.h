@@ -24,4 +24,7 @@ bool tls_reload(struct tls *tls, struct buf *error) MUST_CHECK;
 /* As config_set. If a pair is about TLS, all files are read again, and nothing is set unless they can be used. */
 enum status tls_set_options(struct tls *tls, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) MUST_CHECK;
 
+/* Speeds up OpenSSL's reads and writes. It has no effect once OpenSSL has allocated anything, so call it first. */
+void tls_reuse_buffers(void);
+
 #endif

@@ -8,7 +8,7 @@
 #include <lz4.h>
 #include <sodium.h>
 
-#include "core/buf_taken.h"
+#include "core/bytes.h"
 #include "core/compress.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"

@@ -16,7 +16,7 @@
 #include <endian.h>
 #include <pthread.h>
 
-#include "core/buf_taken.h"
+#include "core/bytes.h"
 #include "core/locks.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "core/sorted_seek.h"
+#include "core/sorted.h"
 
 /* The bytes that were asked for. Adds the number of allocations to *pieces. */
 static uint64_t sorted_bytes(const struct sorted *s, uint64_t *pieces) {

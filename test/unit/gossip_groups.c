@@ -2,7 +2,7 @@
 #define NODES 6
 #define SIDES (2 * NODES)
 #define STEP_MS 20
-#include "gossip/members/upgrade.h"
+#include "gossip/members/levels.h"
 #include "test/unit/gossip_sides.h"
 
 static struct {

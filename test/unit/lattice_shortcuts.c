@@ -1,6 +1,6 @@
 /* The shortcuts of writes (cache/shortcuts.h) against the long way, which a shard takes while a client watches one of its keys. */
 #include "lattice/cache/shortcuts.h"
-#include "lattice/operations/integer.h"
+#include "lattice/shard.h"
 #include "test/unit/lattice_nodes.h"
 
 #define STEPS 400U

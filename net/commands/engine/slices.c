@@ -2,7 +2,7 @@
 
 #include "lattice/access/loans.h"
 #include "lattice/merging/merging.h"
-#include "lattice/replication/quiet.h"
+#include "lattice/replication/reserved.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/steps.h"
 #include "net/routing/routing.h"

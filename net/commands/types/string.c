@@ -1,6 +1,6 @@
 /* Strings and counters. Conditions (NX, IFEQ, MSETNX) are checked on this node only. If one fails, nothing is written or replicated. */
 #include "core/hot.h"
-#include "lattice/operations/integer.h"
+#include "lattice/shard.h"
 #include "net/commands/types/cache.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/types/compare.h"

@@ -3,7 +3,7 @@
 #include "core/locks.h"
 #include "core/log.h"
 #include "core/minmax.h"
-#include "lattice/replication/quiet.h"
+#include "lattice/replication/reserved.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
 #include "net/consensus/destination.h"

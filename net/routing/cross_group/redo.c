@@ -3,7 +3,7 @@
 #include "core/log.h"
 #include "gossip/services/catch_up.h"
 #include "gossip/services/successor.h"
-#include "lattice/cache/unfinished.h"
+#include "lattice/cache/filling.h"
 #include "lattice/transfer/intents.h"
 #include "lattice/merging/merging.h"
 #include "net/clients/names.h"

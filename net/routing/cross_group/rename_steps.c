@@ -3,7 +3,7 @@
 #include "core/minmax.h"
 #include "gossip/services/touched.h"
 #include "lattice/access/loans.h"
-#include "lattice/replication/quiet.h"
+#include "lattice/replication/reserved.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/fitting.h"

@@ -1,7 +1,7 @@
 #include "net/slots/migration/late_writes.h"
 
 #include "lattice/cache/key_age.h"
-#include "lattice/replication/quiet.h"
+#include "lattice/replication/reserved.h"
 #include "net/commands/rdb/values.h"
 #include "net/routing/transfer/key_transfer.h"
 

@@ -4,7 +4,7 @@
  * and says so in its announcement. When all but the coordinator have quit, any node may thaw the shard. */
 #include "core/log.h"
 #include "gossip/replication/grace.h"
-#include "lattice/replication/quiet.h"
+#include "lattice/replication/reserved.h"
 #include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"
 
