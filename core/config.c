@@ -217,10 +217,8 @@ bool config_read_percent(const struct config_option *o, struct bytes text, int64
 
 static bool read_bytes(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
     if (config_read_size(text, out)) return is_within(o, *out, error);
-    if (!config_read_percent(o, text, out)) {
-        buf_printf(error, "argument must be a memory%s value", o->flags & CONFIG_PERCENT_OF_LIMIT ? " or percent" : "");
-        return false;
-    }
+    if (!config_read_percent(o, text, out))
+        return BUF_FAIL(error, "argument must be a memory%s value", o->flags & CONFIG_PERCENT_OF_LIMIT ? " or percent" : "");
     if (*out > 100) buf_put_str(error, "percentage argument must be less or equal to 100");
     *out = -*out;
     return *out >= -100;
@@ -242,16 +240,14 @@ bool config_parse(const struct config_option *o, struct bytes text, int64_t *out
     switch (o->kind) {
     case CONFIG_BOOL:
         if (read_bool(text, out)) return true;
-        buf_put_str(error, "argument must be 'yes' or 'no'");
-        return false;
+        return BUF_FAIL(error, "argument must be 'yes' or 'no'");
     case CONFIG_CHOICE:
         if (config_read_choice(o->choices, text, out)) return true;
         say_choices(o->choices, error);
         return false;
     case CONFIG_INTEGER:
         if (bytes_to_i64(is_auto(o, text) ? bytes_str(o->initial) : text, out)) return is_within(o, *out, error);
-        buf_put_str(error, "argument couldn't be parsed into an integer");
-        return false;
+        return BUF_FAIL(error, "argument couldn't be parsed into an integer");
     case CONFIG_BYTES: return read_bytes(o, text, out, error);
     case CONFIG_BUFFER_LIMIT: {
         struct limits limits;
@@ -259,21 +255,18 @@ bool config_parse(const struct config_option *o, struct bytes text, int64_t *out
     }
     case CONFIG_EVENTS:
         if (read_events(text, out)) return true;
-        buf_put_str(error, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
-        return false;
+        return BUF_FAIL(error, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
     case CONFIG_KEYS: return read_keys(o, text, out, error);
     case CONFIG_NUMBERS: return read_numbers(o, text, out, error);
     case CONFIG_SCHEDULE:
         if (read_schedule(text, out)) return true;
-        buf_put_str(error, "Invalid save parameters");
-        return false;
+        return BUF_FAIL(error, "Invalid save parameters");
     case CONFIG_STRING:
         if (o->choices && *o->choices) return has_only_choices(o->choices, text, error);
         if (o->flags & CONFIG_HOST && (text.len > (size_t)o->most || !config_is_host(text)))
             return BUF_FAIL(error, "argument must have at most %d letters, digits, dots, dashes, underscores and colons", (int)o->most);
         if (!text.len || o->flags & CONFIG_PASSWORD || !memchr(text.data, 0, text.len)) return true;
-        buf_put_str(error, "argument must not hold a zero byte");
-        return false;
+        return BUF_FAIL(error, "argument must not hold a zero byte");
     }
     return false;
 }

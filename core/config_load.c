@@ -352,10 +352,7 @@ static bool load_include(struct loading *l, struct bytes name, struct buf *why) 
 /* Returns false if the setting is wrong, and says why. Errors in included files are reported with their own location. */
 static bool load_setting(struct loading *l, struct config_setting *s, struct buf *why) {
     struct config_subject subject = config_subject_of(l->config, s);
-    if (!s->values && (subject.is != CONFIG_UNKNOWN || !s->name.len)) {
-        buf_printf(why, "'%.*s' has no value", SHOWN(s->name));
-        return false;
-    }
+    if (!s->values && (subject.is != CONFIG_UNKNOWN || !s->name.len)) return BUF_FAIL(why, "'%.*s' has no value", SHOWN(s->name));
     if (subject.foreign && l->origin != CONFIG_FROM_ENVIRONMENT) buf_printf(&l->config->loaded_foreign, "%s\n", subject.foreign->name);
     switch (subject.is) {
     case CONFIG_OWN:

@@ -41,13 +41,9 @@ static bool has_open_class(struct bytes pattern) {
 }
 
 static bool check_pattern(struct bytes pattern, struct buf *error) {
-    if (pattern.len > MATCHER_PATTERN_BYTES_MAX) {
-        buf_printf(error, "a pattern may have %d bytes at most", MATCHER_PATTERN_BYTES_MAX);
-        return false;
-    }
+    if (pattern.len > MATCHER_PATTERN_BYTES_MAX) return BUF_FAIL(error, "a pattern may have %d bytes at most", MATCHER_PATTERN_BYTES_MAX);
     if (!has_open_class(pattern)) return true;
-    buf_printf(error, "the pattern '%.*s' has a [ without a ]; write \\[ for the character itself", SHOWN(pattern));
-    return false;
+    return BUF_FAIL(error, "the pattern '%.*s' has a [ without a ]; write \\[ for the character itself", SHOWN(pattern));
 }
 
 static bool say_syntax(struct bytes word, struct buf *error) {
@@ -98,8 +94,7 @@ static bool read_auto_clause(struct bytes first, struct bytes *rest, struct clau
 
 static bool is_within(int64_t number, int64_t least, int64_t most, struct buf *error) {
     if (number >= least && number <= most) return true;
-    buf_printf(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
-    return false;
+    return BUF_FAIL(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
 }
 
 typedef bool clause_reader(struct bytes first, struct bytes *rest, struct clause *out, struct buf *error);

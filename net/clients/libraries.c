@@ -97,8 +97,7 @@ static struct bytes next_word(struct bytes *line) {
 static bool fail(struct buf *error, const char *format, struct bytes word) {
     char text[130];
     snprintf(text, sizeof text, "%.*s", (int)(word.len < sizeof text ? word.len : sizeof text), word.len ? (const char *)word.data : "");
-    buf_printf(error, format, text);
-    return false;
+    return BUF_FAIL(error, format, text);
 }
 
 static bool is_lua(struct bytes engine) { return engine.len == 3 && bytes_is(engine, "lua"); }

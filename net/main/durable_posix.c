@@ -190,10 +190,7 @@ static bool find_values(struct durable *d, bool any, bool (*interrupted)(void *a
     if (!marker_files_check(&dir, node, error)) return false;
     if (node->tier) tier_loaded(node->tier, any);
     for (uint64_t read, total; node->tier && any && !tier_has_claimed(node->tier, &read, &total); bell_sleep(&d->bell, WAIT_US / 10)) {
-        if (interrupted(arg)) {
-            buf_put_str(error, "stopped while loading");
-            return false;
-        }
+        if (interrupted(arg)) return BUF_FAIL(error, "stopped while loading");
         report_load(d, "the files in ssd-dir", read, total);
     }
     return true;
@@ -231,16 +228,11 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
         archive_status(archive, now_us, &status);
         if (status.failures > before.failures || status.read_objects > before.read_objects)
             archiver_tell_wait(d->host, status.failures > before.failures ? status.why : "");
-        if (status.phase == ARCHIVE_STOPPED) {
-            buf_printf(error, "object store: %s", status.why);
-            return false;
-        }
+        if (status.phase == ARCHIVE_STOPPED) return BUF_FAIL(error, "object store: %s", status.why);
         if (status.phase >= ARCHIVE_READING && !site_watch_fits(d->site_watch, error)) return false;
         if (status.phase == ARCHIVE_STREAMING) break;
-        if (!any && status.invalid_lists) {
-            buf_printf(error, "object store: it cannot be listed, so nothing can be restored from it: %s", status.why);
-            return false;
-        }
+        if (!any && status.invalid_lists)
+            return BUF_FAIL(error, "object store: it cannot be listed, so nothing can be restored from it: %s", status.why);
         report_load(d, "the object store", status.read_bytes, status.bytes_to_read ? status.read_bytes + status.bytes_to_read : 0);
         if (now_us - reported_us >= REPORT_US && !status.bytes_to_read) {
             report_reading(&status, now_us - began_us, false);
@@ -251,10 +243,7 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
             archive_serves(archive);
             return true;
         }
-        if (interrupted(arg)) {
-            buf_put_str(error, "stopped while loading");
-            return false;
-        }
+        if (interrupted(arg)) return BUF_FAIL(error, "stopped while loading");
         await_store(d, &before, &status, due_us);
     }
     report_reading(&status, node_now(d->host->node).mono_us - began_us, true);
@@ -269,10 +258,8 @@ static bool open_archive(struct durable *d, const char *dir, const char *cluster
     d->site_watch = site_watch_open(&(struct site_watch_config){d->host, dir, any, interrupted, arg, &d->patience_us}, &folders, error);
     if (d->site_watch) d->archiver = archiver_open(d->host, dir, cluster, &folders, (struct waker){ring, d}, error);
     if (!d->archiver) return false;
-    if (any && archiver_restores(d->archiver)) {
-        buf_printf(error, "restore-from needs an empty directory, and %s already has data", dir);
-        return false;
-    }
+    if (any && archiver_restores(d->archiver))
+        return BUF_FAIL(error, "restore-from needs an empty directory, and %s already has data", dir);
     node_stream(d->host->node, archiver_archive(d->archiver));
     return read_store(d, any, interrupted, arg, error);
 }

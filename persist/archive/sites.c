@@ -185,8 +185,8 @@ static bool settle_first_time(const struct asker *a, const struct site_seeker *s
     if (!look_at_root(a, seeker, &root) || (!*s->root && !sites_read_below(a, s)) || !sites_read_root(a, s)) return false;
     if (!*s->root && !settle_unmarked(a, seeker, root, s)) return false;
     if (seeker->remembered || !seeker->has_data || !root.knows_node || !*s->root || !strcmp(s->root, seeker->group)) return true;
-    buf_printf(a->error, "the data of this node belong to the group %s. Start it with --group %s, or with an empty dir", s->root, s->root);
-    return false;
+    return BUF_FAIL(a->error, "the data of this node belong to the group %s. Start it with --group %s, or with an empty dir", s->root,
+                    s->root);
 }
 
 bool sites_settle(const struct asker *a, const struct site_seeker *seeker, enum site *out) {

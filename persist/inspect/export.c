@@ -92,9 +92,8 @@ bool backup_export(struct inspect *i, const struct backup_reader *file) {
     struct buf out = {0};
     if (!pass_backup(i, file, &e, NULL)) return false;
     if (i->valkey && e.version > RDB_OF_REDIS_7_0) {
-        buf_put_str(&i->error,
-                    "a backup has fields that expire in Redis's form. For Valkey, restore it into a new node, and export its directory");
-        return false;
+        return BUF_FAIL(
+            &i->error, "a backup has fields that expire in Redis's form. For Valkey, restore it into a new node, and export its directory");
     }
     rdb_export_begin(&e, &out);
     bool is_done = pass_backup(i, file, &e, &out);

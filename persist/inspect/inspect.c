@@ -105,8 +105,7 @@ static bool split(int argc, char **argv, struct arguments *out, struct buf *erro
         } else if (out->word_count < 3)
             out->words[out->word_count++] = arg;
         else {
-            buf_printf(error, "unexpected argument %s; see --help", arg);
-            return false;
+            return BUF_FAIL(error, "unexpected argument %s; see --help", arg);
         }
     }
     return true;

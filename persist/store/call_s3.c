@@ -260,8 +260,7 @@ static bool take_redirect(struct s3_client *s, struct call *c, long status, cons
     const char *refusal = may_follow ? s3_redirect_follow(&s->location, &redirect, &c->target) : "there are too many in a row";
     if (!refusal) return true;
     why->len = 0; /* the store's message would leave no room */
-    buf_printf(why, "the redirect (%ld) is not followed, since %s: %.*s", status, refusal, (int)strcspn(url, "?"), url);
-    return false;
+    return BUF_FAIL(why, "the redirect (%ld) is not followed, since %s: %.*s", status, refusal, (int)strcspn(url, "?"), url);
 }
 
 static void send_redirected(struct s3_client *s, struct call *c) {

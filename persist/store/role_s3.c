@@ -109,8 +109,7 @@ static bool read_token(struct role_fetch *f, const struct credentials_source *so
     else if (aws_read_secret_file(path, TOKEN_BYTES_MAX, &f->token, error) != STATUS_OK)
         return false;
     if (trim_token(&f->token)) return true;
-    buf_printf(error, "the token in %s is not one line of text", *path ? path : "AWS_CONTAINER_AUTHORIZATION_TOKEN");
-    return false;
+    return BUF_FAIL(error, "the token in %s is not one line of text", *path ? path : "AWS_CONTAINER_AUTHORIZATION_TOKEN");
 }
 
 enum role_progress role_fetch_begin(struct role_fetch *fetch, const struct credentials_source *source,

@@ -308,10 +308,8 @@ static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(
 
 /* False: the call has an error. */
 static bool has_handed_on(struct call *call, uint64_t unconfirmed, const struct gossip_handover *values) {
-    if (unconfirmed) {
-        resp_error(call->out, "ERR this node has not left, since no other node has confirmed its last writes; with shutdown-timeout 0 it leaves anyway");
-        return false;
-    }
+    if (unconfirmed)
+        return call_fail(call, "ERR this node has not left, since no other node has confirmed its last writes; with shutdown-timeout 0 it leaves anyway");
     if (values->keys && values->fills) {
         resp_error(call->out, "ERR this node has not left, since other nodes are still fetching values that only it has; send ANNEAL LEAVE "
                               "again, or raise shutdown-timeout");

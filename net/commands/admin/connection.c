@@ -188,8 +188,7 @@ static bool read_type(struct call *call, struct bytes text, enum client_type *ty
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) known = known || bytes_is(text, others[i]);
     char error[128];
     snprintf(error, sizeof error, "ERR Unknown client type '%.*s'", (int)(text.len > 64 ? 64 : text.len), (const char *)text.data);
-    if (!known) resp_error(call->out, error);
-    return known;
+    return known || call_fail(call, error);
 }
 
 /* Reads the ids from argv[from] on, and sorts them. Returns NULL after an error. */
@@ -285,10 +284,7 @@ static bool read_filter(struct call *call, struct bytes what, struct bytes value
 static bool read_kill(struct call *call, struct kill *k) {
     k->keep_me = true;
     for (size_t i = 2; i < call->argc; i += 2) {
-        if (i + 1 == call->argc) {
-            reply_syntax(call);
-            return false;
-        }
+        if (i + 1 == call->argc) return call_fail(call, ERROR_SYNTAX);
         if (!read_filter(call, call->argv[i], call->argv[i + 1], k)) return false;
     }
     return true;

@@ -152,8 +152,7 @@ static bool is_free(const struct libraries *all, const struct library *fresh, bo
     for (const struct function *f = fresh->functions; f; f = f->next) {
         const struct function *there = (replace ? libraries_exact_function : libraries_function)(all, buf_bytes(&f->name));
         if (!there || bytes_equal(buf_bytes(&there->library->name), buf_bytes(&fresh->name))) continue;
-        buf_printf(error, "Function %s already exists", (const char *)f->name.data);
-        return false;
+        return BUF_FAIL(error, "Function %s already exists", (const char *)f->name.data);
     }
     return true;
 }
@@ -163,10 +162,8 @@ static bool may_load(struct call *call, struct bytes code, bool replace, struct 
     struct libraries *all = libraries_of(call);
     struct bytes name;
     if (!library_read_name(code, &name, error)) return false;
-    if (!replace && libraries_find(all, name)) {
-        buf_printf(error, "Library '%.*s' already exists", (int)(name.len < 128 ? name.len : 128), (const char *)name.data);
-        return false;
-    }
+    if (!replace && libraries_find(all, name))
+        return BUF_FAIL(error, "Library '%.*s' already exists", (int)(name.len < 128 ? name.len : 128), (const char *)name.data);
     struct libraries *alone = new_libraries(call);
     bool may = call_load_library(call, alone, code, error) && is_free(all, alone->first, replace, error);
     libraries_free(alone);

@@ -70,8 +70,7 @@ static bool read_options(struct call *call, size_t at, struct request *r) {
         } else if (bytes_is(call->argv[at], "preview")) {
             r->previews = true;
         } else if (!bytes_is(call->argv[at], "limit") || ++at == call->argc) {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         } else if (!config_read_size(call->argv[at], &r->limit) || r->limit < 1) {
             return call_fail(call, "ERR the limit must be a number of bytes a second above 0, such as 500000 or 20mb");
         }

@@ -12,7 +12,7 @@ static const char *accept_leaf(struct call *call) {
     int64_t version;
     if (!bytes_to_i64(call->argv[2], &version) || version < LEAF_PROTOCOL) return "ERR the version of a leaf's protocol is 1 or higher";
     if (!link_is_name(call->argv[3])) return "ERR a leaf's name has 1 to 100 bytes, and no spaces or control characters";
-    if (call->argc > 5) return "ERR syntax error";
+    if (call->argc > 5) return ERROR_SYNTAX;
     if (!bytes_equal(s->login.account->name, call->argc > 4 ? call->argv[4] : bytes_str(USER_DEFAULT)))
         return "ERR this connection is not logged in as the leaf's user; check upstream-user";
     if (s->for_leaf || s->imports || !s->outbox || s->subscriber || s->tracking || s->monitors || s->transaction ||

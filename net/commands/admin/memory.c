@@ -12,13 +12,9 @@
 static bool read_samples(struct call *call, int64_t *samples) {
     for (size_t i = 3; i < call->argc; i++) {
         bool named = bytes_is(call->argv[i], "samples") && i + 1 < call->argc;
-        if (named && !bytes_to_i64(call->argv[++i], samples)) {
-            reply_not_integer(call);
-            return false;
-        }
+        if (named && !bytes_to_i64(call->argv[++i], samples)) return call_fail(call, ERROR_NOT_INTEGER);
         if (named && *samples >= 0) continue;
-        reply_syntax(call);
-        return false;
+        return call_fail(call, ERROR_SYNTAX);
     }
     return true;
 }

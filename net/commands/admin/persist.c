@@ -27,10 +27,7 @@ bool call_save(struct call *call, bool after) {
     if (!keeper) return false;
     uint64_t number = kept ? *kept : keeper_save(keeper, after);
     if (!kept) also_archive(call);
-    if (!number) {
-        resp_error(call->out, "ERR Background save already in progress");
-        return false;
-    }
+    if (!number) return call_fail(call, "ERR Background save already in progress");
     keeper_status(keeper, &status);
     if (status.saves < number) {
         *(uint64_t *)call_park(call, &SAVE, INT64_MAX) = number;
@@ -40,8 +37,7 @@ bool call_save(struct call *call, bool after) {
     if (status.last_save == STATUS_OK) return true;
     char text[96];
     snprintf(text, sizeof text, "ERR the checkpoint failed: %s", status_text(status.last_save));
-    resp_error(call->out, text);
-    return false;
+    return call_fail(call, text);
 }
 
 static void cmd_save(struct call *call) {

@@ -697,8 +697,7 @@ static void script_exists(struct call *call) {
 
 bool call_flush_option(struct call *call, const char *error) {
     bool valid = call->argc == 2 || (call->argc == 3 && (bytes_is(call->argv[2], "sync") || bytes_is(call->argv[2], "async")));
-    if (!valid) resp_error(call->out, error);
-    return valid;
+    return valid || call_fail(call, error);
 }
 
 static void script_flush(struct call *call) {

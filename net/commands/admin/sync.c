@@ -60,7 +60,7 @@ static void cmd_replconf(struct call *call) {
         return;
     }
     unsigned wishes = call->session->sync_wishes;
-    const char *error = call->argc % 2 ? NULL : "ERR syntax error";
+    const char *error = call->argc % 2 ? NULL : ERROR_SYNTAX;
     for (size_t i = 1; i < call->argc && !error; i += 2) error = take_wish(call->argv[i], call->argv[i + 1], &wishes);
     if (error) {
         resp_error(call->out, error);

@@ -43,8 +43,7 @@ static bool read_wish(struct call *call, struct wish *w) {
         } else if (more && bytes_is(call->argv[i], "prefix")) {
             w->prefixes[w->count++] = call->argv[++i];
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     return true;

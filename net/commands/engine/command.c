@@ -198,9 +198,7 @@ uint64_t call_string_bytes_max(const struct call *call) {
 }
 
 bool call_fits(struct call *call, uint64_t bytes) {
-    bool fits = bytes <= call_string_bytes_max(call);
-    if (!fits) resp_error(call->out, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
-    return fits;
+    return bytes <= call_string_bytes_max(call) || call_fail(call, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 }
 
 #define REPLY_BYTES_MAX (512u << 20) /* for calls without a client */
@@ -241,9 +239,7 @@ bool call_expects_int(struct call *call, struct bytes text, const char *wrong) {
 
 bool call_database(struct call *call, struct bytes text, unsigned *out) {
     if (!call_expects_int(call, text, NULL)) return false;
-    bool there = call_is_database(call, text, out);
-    if (!there) resp_error(call->out, "ERR DB index is out of range");
-    return there;
+    return call_is_database(call, text, out) || call_fail(call, "ERR DB index is out of range");
 }
 
 bool call_is_infinite(struct bytes text) {
@@ -275,10 +271,8 @@ bool call_double(struct bytes text, double *out) {
     return errno != ERANGE || !(isinf(*out) || *out == 0);
 }
 
-void reply_syntax(struct call *call) { resp_error(call->out, "ERR syntax error"); }
-void reply_not_integer(struct call *call) {
-    resp_error(call->out, "ERR value is not an integer or out of range");
-}
+void reply_syntax(struct call *call) { resp_error(call->out, ERROR_SYNTAX); }
+void reply_not_integer(struct call *call) { resp_error(call->out, ERROR_NOT_INTEGER); }
 
 void reply_subcommand_or_arity(struct call *call) {
     char text[256], family[NAME_BYTES_MAX] = {0};

@@ -426,6 +426,8 @@ static inline bool call_fail(struct call *call, const char *error) {
     resp_error(call->out, error);
     return false;
 }
+#define ERROR_SYNTAX "ERR syntax error"
+#define ERROR_NOT_INTEGER "ERR value is not an integer or out of range"
 void reply_syntax(struct call *call);
 void reply_not_integer(struct call *call);
 

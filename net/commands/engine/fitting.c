@@ -73,8 +73,7 @@ bool fitting_take(struct call *call, size_t *work, size_t bytes) {
             atomic_fetch_sub(&front_of(call)->quota.bytes, more);
             atomic_fetch_add(&front_of(call)->quota.shortages, *work + bytes <= most);
             atomic_fetch_add(&front_of(call)->replies_refused, 1);
-            resp_error(call->out, "ERR the working memory of the command would exceed maxmemory-clients");
-            return false;
+            return call_fail(call, "ERR the working memory of the command would exceed maxmemory-clients");
         }
     }
     *work += bytes;

@@ -22,10 +22,7 @@ bool command_set_aside(struct call *call) {
     bool function = false;
     int64_t now_us = call->node->clock.now(call->node->clock.self).mono_us, since_us = scripts_slow_since(s->host->scripts, &function);
     int64_t until_us = since_us + options_busy_us(s->host->config);
-    if (since_us && now_us >= until_us && !s->wait.begun) {
-        resp_error(call->out, function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT);
-        return false;
-    }
+    if (since_us && now_us >= until_us && !s->wait.begun) return call_fail(call, function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT);
     bool soon = s->wait.begun || !since_us; /* without since_us, the script has ended just now */
     call_park(call, &SLOW_SCRIPT, soon ? now_us + ASIDE_US : until_us);
     return true;
@@ -33,10 +30,7 @@ bool command_set_aside(struct call *call) {
 
 /* A parked command keeps the deadline of its first call. */
 static bool set_deadline(struct call *call, int64_t timeout_ms, int64_t now_us, int64_t *deadline_us) {
-    if (timeout_ms < 0) {
-        resp_error(call->out, "ERR timeout is negative");
-        return false;
-    }
+    if (timeout_ms < 0) return call_fail(call, "ERR timeout is negative");
     if (call->in_transaction)
         *deadline_us = now_us;
     else
@@ -55,10 +49,8 @@ bool call_deadline(struct call *call, struct bytes timeout, int64_t now_us, int6
 
 bool call_deadline_s(struct call *call, struct bytes timeout, int64_t now_us, int64_t *deadline_us) {
     double seconds;
-    if (!timeout.len || timeout.data[0] == ' ' || !call_strtod(timeout, &seconds) || isnan(seconds)) {
-        resp_error(call->out, "ERR timeout is not a float or out of range");
-        return false;
-    }
+    if (!timeout.len || timeout.data[0] == ' ' || !call_strtod(timeout, &seconds) || isnan(seconds))
+        return call_fail(call, "ERR timeout is not a float or out of range");
     double ms = ceil(seconds * 1000);
     if (ms >= (double)INT64_MAX) return call_fail(call, "ERR timeout is out of range");
     if (ms < 0) ms = -1;

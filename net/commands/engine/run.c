@@ -326,6 +326,5 @@ void call_place_again(const struct call *call, struct place *place) {
 
 bool call_expects(struct call *call, const struct place *place, enum key_type type) {
     if (!place->key || place->type == type) return true;
-    resp_error(call->out, "WRONGTYPE Operation against a key holding the wrong kind of value");
-    return false;
+    return call_fail(call, "WRONGTYPE Operation against a key holding the wrong kind of value");
 }

@@ -209,10 +209,7 @@ static void cmd_sintercard(struct call *call) {
 static bool read_weights(struct algebra_call *a, size_t at) {
     struct call *call = a->call;
     for (size_t i = 0; i < a->count; i++)
-        if (!call_double(call->argv[at + i], &a->sources[i].weight)) {
-            resp_error(call->out, "ERR weight value is not a float");
-            return false;
-        }
+        if (!call_double(call->argv[at + i], &a->sources[i].weight)) return call_fail(call, "ERR weight value is not a float");
     return true;
 }
 
@@ -255,8 +252,7 @@ static bool read_options(struct algebra_call *a, size_t at, enum outcome outcome
             *scores = true;
             at++;
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     return true;

@@ -52,8 +52,7 @@ static bool read_offset(struct call *call, struct bytes text, unsigned width, ui
     bool good = bytes_to_i64(fields ? bytes_of(text.data + 1, text.len - 1) : text, &value);
     if (good) *offset = (uint64_t)value * (fields ? width : 1); /* may wrap around, as in Redis */
     good = good && *offset <= INT64_MAX && *offset / 8 < call_string_bytes_max(call);
-    if (!good) resp_error(call->out, "ERR bit offset is not an integer or out of range");
-    return good;
+    return good || call_fail(call, "ERR bit offset is not an integer or out of range");
 }
 
 /* --------------------------------------------------------------- single bits */
@@ -100,14 +99,12 @@ static bool read_unit(struct call *call, size_t at, struct range *range) {
     if (at >= call->argc) return true;
     range->bits = bytes_is(call->argv[at], "bit");
     if (range->bits || bytes_is(call->argv[at], "byte")) return true;
-    reply_syntax(call);
-    return false;
+    return call_fail(call, ERROR_SYNTAX);
 }
 
 static bool read_border(struct call *call, size_t at, int64_t *border) {
     if (at >= call->argc || bytes_to_i64(call->argv[at], border)) return true;
-    reply_not_integer(call);
-    return false;
+    return call_fail(call, ERROR_NOT_INTEGER);
 }
 
 /* Turns a range into offsets of bits that exist. Returns false if there are none. */
@@ -355,8 +352,7 @@ static bool read_overflow(struct call *call, struct bytes word, enum overflow *o
             *out = o;
             return true;
         }
-    resp_error(call->out, "ERR Invalid OVERFLOW type specified");
-    return false;
+    return call_fail(call, "ERR Invalid OVERFLOW type specified");
 }
 
 /* How many arguments follow the word of an action. */
@@ -366,14 +362,10 @@ static bool read_step(struct call *call, size_t at, struct step *step) {
     static const char *const names[ACTIONS] = {[GET] = "get", [SET] = "set", [INCRBY] = "incrby"};
     const struct bytes *argv = call->argv + at;
     while (step->action < ACTIONS && !bytes_is(*argv, names[step->action])) step->action++;
-    if (step->action == ACTIONS || call->argc - at <= arguments_of(step->action)) {
-        reply_syntax(call);
-        return false;
-    }
+    if (step->action == ACTIONS || call->argc - at <= arguments_of(step->action)) return call_fail(call, ERROR_SYNTAX);
     if (!read_type(call, argv[1], step) || !read_offset(call, argv[2], step->width, &step->offset)) return false;
     if (step->action == GET || bytes_to_i64(argv[3], &step->value)) return true;
-    reply_not_integer(call);
-    return false;
+    return call_fail(call, ERROR_NOT_INTEGER);
 }
 
 static bool read_steps(struct call *call, struct steps *steps) {

@@ -16,13 +16,11 @@
 bool call_add_tags(struct call *call, const struct place *place, size_t from, struct note *note) {
     _Static_assert(NOTE_TAGS_MAX == 64, "the error names the limit");
     if (call->session && call->session->host->front) { /* PURGE would have to wait for the voters */
-        resp_error(call->out, "ERR a decided key cannot have tags; nothing was written");
-        return false;
+        return call_fail(call, "ERR a decided key cannot have tags; nothing was written");
     }
     for (size_t i = from; i < call->argc; i++) {
         if (note_add_tag(note, shard_tag(place->shard, call->argv[i], call->now_ms))) continue;
-        resp_error(call->out, "ERR a value can have at most 64 tags; nothing was written");
-        return false;
+        return call_fail(call, "ERR a value can have at most 64 tags; nothing was written");
     }
     return true;
 }
@@ -141,8 +139,7 @@ void cached_mark_stale(const struct call *call, struct cached *c) {
 
 static bool read_span(struct call *call, struct bytes text, int64_t *ms) {
     if (bytes_to_i64(text, ms) && *ms > 0 && *ms <= LEASE_MS_MAX) return true;
-    resp_error(call->out, "ERR the time must be 1 to 3600000 milliseconds");
-    return false;
+    return call_fail(call, "ERR the time must be 1 to 3600000 milliseconds");
 }
 
 static void reply_leased(struct call *call, const struct cached *c, bool wins) {

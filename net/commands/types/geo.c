@@ -16,10 +16,8 @@
 
 /* Reads a longitude and a latitude from argv[at] on. */
 static bool read_place(struct call *call, size_t at, struct geo_place *out) {
-    if (!call_double(call->argv[at], &out->longitude) || !call_double(call->argv[at + 1], &out->latitude)) {
-        resp_error(call->out, "ERR value is not a valid float");
-        return false;
-    }
+    if (!call_double(call->argv[at], &out->longitude) || !call_double(call->argv[at + 1], &out->latitude))
+        return call_fail(call, "ERR value is not a valid float");
     if (geo_is_valid(*out)) return true;
     struct buf text = {0};
     buf_printf(&text, "ERR invalid longitude,latitude pair %f,%f", out->longitude, out->latitude);
@@ -39,8 +37,7 @@ static bool read_unit(struct call *call, struct bytes word, double *metres) {
             *metres = units[i].metres;
             return true;
         }
-    resp_error(call->out, "ERR unsupported unit provided. please use M, KM, FT, MI");
-    return false;
+    return call_fail(call, "ERR unsupported unit provided. please use M, KM, FT, MI");
 }
 
 /* ------------------------------------------------------------------ places */
@@ -183,10 +180,7 @@ static bool read_store_distance(struct search *s, size_t at) {
 /* If the key does not exist, errors in later arguments still come first. */
 static bool read_member(struct search *s, size_t at) {
     const struct field *member = zset_member(&s->set, s->call->argv[at]);
-    if (s->from_place) {
-        reply_syntax(s->call);
-        return false;
-    }
+    if (s->from_place) return call_fail(s->call, ERROR_SYNTAX);
     s->from_member = true;
     if (member) s->area.center = place_of(&s->set, member);
     if (!member && s->set.key) resp_error(s->call->out, "ERR could not decode requested zset member");
@@ -200,22 +194,14 @@ static bool read_center(struct search *s, size_t at) {
 }
 
 static bool read_length(struct search *s, size_t at, const char *error, double *out) {
-    bool good = call_double(s->call->argv[at], out);
-    if (!good) resp_error(s->call->out, error);
-    return good;
+    return call_double(s->call->argv[at], out) || call_fail(s->call, error);
 }
 
 static bool read_radius(struct search *s, size_t at) {
     double radius;
-    if (s->by_box) {
-        reply_syntax(s->call);
-        return false;
-    }
+    if (s->by_box) return call_fail(s->call, ERROR_SYNTAX);
     if (!read_length(s, at, "ERR need numeric radius", &radius)) return false;
-    if (radius < 0) {
-        resp_error(s->call->out, "ERR radius cannot be negative");
-        return false;
-    }
+    if (radius < 0) return call_fail(s->call, "ERR radius cannot be negative");
     s->by_radius = read_unit(s->call, s->call->argv[at + 1], &s->unit_m);
     s->area.radius_m = radius * s->unit_m;
     return s->by_radius;
@@ -223,15 +209,9 @@ static bool read_radius(struct search *s, size_t at) {
 
 static bool read_box(struct search *s, size_t at) {
     double width, height;
-    if (s->by_radius) {
-        reply_syntax(s->call);
-        return false;
-    }
+    if (s->by_radius) return call_fail(s->call, ERROR_SYNTAX);
     if (!read_length(s, at, "ERR need numeric width", &width) || !read_length(s, at + 1, "ERR need numeric height", &height)) return false;
-    if (width < 0 || height < 0) {
-        resp_error(s->call->out, "ERR height or width cannot be negative");
-        return false;
-    }
+    if (width < 0 || height < 0) return call_fail(s->call, "ERR height or width cannot be negative");
     s->by_box = s->area.is_box = read_unit(s->call, s->call->argv[at + 2], &s->unit_m);
     s->area.width_m = width * s->unit_m;
     s->area.height_m = height * s->unit_m;

@@ -200,8 +200,7 @@ static bool read_create_options(struct call *call, bool creates, struct create_o
         } else if (bytes_is(call->argv[i], "entriesread") && i + 1 < call->argc) {
             if (!bytes_to_i64(call->argv[++i], &o->read)) return reply_not_integer(call), false;
             if (o->read >= GROUP_READ_UNKNOWN) continue;
-            resp_error(call->out, "ERR value for ENTRIESREAD must be positive or -1");
-            return false;
+            return call_fail(call, "ERR value for ENTRIESREAD must be positive or -1");
         } else {
             reply_subcommand(call);
             return false;

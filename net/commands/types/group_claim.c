@@ -111,9 +111,7 @@ struct claim {
 };
 
 static bool read_ms(struct call *call, struct bytes text, const char *error, int64_t *out) {
-    bool good = bytes_to_i64(text, out);
-    if (!good) resp_error(call->out, error);
-    return good;
+    return bytes_to_i64(text, out) || call_fail(call, error);
 }
 
 /* Reads one option at argv[*i]. Returns false after an error. */
@@ -280,11 +278,9 @@ static bool read_auto_options(struct call *call, struct auto_options *o) {
             o->just_id = true;
         } else if (bytes_is(call->argv[i], "count") && i + 1 < call->argc) {
             if (bytes_to_i64(call->argv[++i], &o->count) && o->count >= 1 && o->count <= AUTO_COUNT_MAX) continue;
-            resp_error(call->out, "ERR COUNT must be > 0");
-            return false;
+            return call_fail(call, "ERR COUNT must be > 0");
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     return true;

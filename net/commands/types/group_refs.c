@@ -95,7 +95,7 @@ static const char *read_removal(const struct call *call, size_t at, struct remov
     for (; at < call->argc; at++) {
         int64_t count = 0;
         if (refs_take(call->argv[at], &r->refs)) continue;
-        if (!bytes_is(call->argv[at], "ids") || at + 1 == call->argc) return "ERR syntax error";
+        if (!bytes_is(call->argv[at], "ids") || at + 1 == call->argc) return ERROR_SYNTAX;
         if (!bytes_to_i64(call->argv[++at], &count) || count < 1) return "ERR Number of IDs must be a positive integer";
         if ((uint64_t)count >= call->argc - at) return "ERR The `numids` parameter must match the number of arguments";
         r->first = at + 1;

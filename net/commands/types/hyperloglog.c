@@ -80,8 +80,7 @@ static bool read_text(struct call *call, const struct place *place, struct scrat
     if (!call_expects(call, place, KEY_STRING)) return false;
     *out = place_text(place, scratch);
     if (!place->key || hll_is(*out)) return true;
-    resp_error(call->out, "WRONGTYPE Key is not a valid HyperLogLog string value.");
-    return false;
+    return call_fail(call, "WRONGTYPE Key is not a valid HyperLogLog string value.");
 }
 
 static void reply_corrupted(struct call *call) { resp_error(call->out, "INVALIDOBJ Corrupted HLL object detected"); }

@@ -55,7 +55,7 @@ static bool read_options(struct call *call, struct increx *n) {
             *given = true;
             continue;
         }
-        if (!at || *at || i + 1 == call->argc) return call_fail(call, "ERR syntax error");
+        if (!at || *at || i + 1 == call->argc) return call_fail(call, ERROR_SYNTAX);
         *at = ++i;
         if (at == &n->time_at) n->unit = string_expiry_unit(word);
         if (at != &n->by_at) continue;
@@ -93,7 +93,7 @@ static bool read_counter(struct call *call, const struct place *place, bool deci
     if (!call_expects(call, place, KEY_STRING)) return false;
     if (!place->key) return true;
     struct bytes text = place_text(place, &scratch);
-    if (!decimal) return read_integer(text, out) || call_fail(call, "ERR value is not an integer or out of range");
+    if (!decimal) return read_integer(text, out) || call_fail(call, ERROR_NOT_INTEGER);
     if (call_is_infinite(text)) return call_fail(call, "ERR value cannot be Infinity");
     return call_decimal(text, out) == STATUS_OK || call_fail(call, "ERR value is not a valid float");
 }

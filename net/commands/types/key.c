@@ -61,14 +61,9 @@ static bool read_rule(struct call *call, struct expire_rule *rule) {
             return false;
         }
     }
-    if (rule->nx && (rule->xx || rule->gt || rule->lt)) {
-        resp_error(call->out, "ERR NX and XX, GT or LT options at the same time are not compatible");
-        return false;
-    }
-    if (rule->gt && rule->lt) {
-        resp_error(call->out, "ERR GT and LT options at the same time are not compatible");
-        return false;
-    }
+    if (rule->nx && (rule->xx || rule->gt || rule->lt))
+        return call_fail(call, "ERR NX and XX, GT or LT options at the same time are not compatible");
+    if (rule->gt && rule->lt) return call_fail(call, "ERR GT and LT options at the same time are not compatible");
     return true;
 }
 

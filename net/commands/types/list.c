@@ -26,17 +26,13 @@ static struct bytes text_at(const struct place *place, uint64_t rank, struct scr
 }
 
 static bool read_integer(struct call *call, size_t arg, int64_t *out) {
-    bool good = bytes_to_i64(call->argv[arg], out);
-    if (!good) reply_not_integer(call);
-    return good;
+    return bytes_to_i64(call->argv[arg], out) || call_fail(call, ERROR_NOT_INTEGER);
 }
 
 /* Reads LEFT or RIGHT. */
 static bool read_end(struct call *call, size_t arg, bool *right) {
     *right = bytes_is(call->argv[arg], "right");
-    bool good = *right || bytes_is(call->argv[arg], "left");
-    if (!good) reply_syntax(call);
-    return good;
+    return *right || bytes_is(call->argv[arg], "left") || call_fail(call, ERROR_SYNTAX);
 }
 
 /* Walks over the items, from either end. */

@@ -166,8 +166,7 @@ static bool may_touch(const struct request *r, enum ending ending) {
 /* Nodes of format level 1 would go on to compare their own versions. */
 static bool may_choose_cas(const struct request *r) {
     if (!has(r, 'E') || shard_level(call_locate(r->call, r->call->argv[1]).shard) > LEVEL_FIRST) return true;
-    resp_error(r->call->out, "ERR the flag E only works after ANNEAL UPGRADE");
-    return false;
+    return call_fail(r->call, "ERR the flag E only works after ANNEAL UPGRADE");
 }
 
 /* Reads the item after it was written. With the flag E, it gets that cas value until it changes again. */

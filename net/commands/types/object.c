@@ -7,10 +7,7 @@ static bool rename_key(struct call *call, bool unless_there) {
     bool done;
     if (copy_goes_on(call, true, &done)) return done;
     struct place from = call_place(call, call->argv[1]), to = call_place(call, call->argv[2]);
-    if (!from.key) {
-        resp_error(call->out, "ERR no such key");
-        return false;
-    }
+    if (!from.key) return call_fail(call, "ERR no such key");
     bool same = bytes_equal(call->argv[1], call->argv[2]);
     if (unless_there && to.key) {
         resp_integer(call->out, 0);

@@ -187,9 +187,9 @@ static const char *read_limits(const struct call *call, struct numbers *limits) 
     for (size_t i = 2; i < call->argc; i += 2) {
         enum limit limit = bytes_is(call->argv[i], options[SECONDS].word) ? SECONDS : MESSAGES;
         int64_t value = 0;
-        if (!bytes_is(call->argv[i], options[limit].word) || i + 1 == call->argc) return "ERR syntax error";
+        if (!bytes_is(call->argv[i], options[limit].word) || i + 1 == call->argc) return ERROR_SYNTAX;
         if (given[limit]) return options[limit].twice;
-        if (!bytes_to_i64(call->argv[i + 1], &value)) return "ERR value is not an integer or out of range";
+        if (!bytes_to_i64(call->argv[i + 1], &value)) return ERROR_NOT_INTEGER;
         if (value < 1 || value > options[limit].most) return options[limit].outside;
         given[limit] = true;
         limits->at[limit] = (uint64_t)value;

@@ -74,14 +74,10 @@ static bool read_options(struct call *call, struct lcs_options *o) {
         else if (bytes_is(call->argv[i], "withmatchlen"))
             o->with_len = true;
         else if (bytes_is(call->argv[i], "minmatchlen") && i + 1 < call->argc) {
-            if (!bytes_to_i64(call->argv[++i], &o->least)) {
-                reply_not_integer(call);
-                return false;
-            }
+            if (!bytes_to_i64(call->argv[++i], &o->least)) return call_fail(call, ERROR_NOT_INTEGER);
             if (o->least < 0) o->least = 0;
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     if (o->len && o->idx) resp_error(call->out, "ERR If you want both the length and indexes, please just use IDX.");

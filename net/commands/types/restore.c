@@ -38,7 +38,7 @@ static void cmd_restore_entry(struct call *call) {
     struct place to = call_locate(call, call->argv[2]);
     struct backup_entry e;
     if (call->argc > 5 || (call->argc == 5 && !bytes_is(call->argv[4], "nx")))
-        resp_error(call->out, "ERR syntax error");
+        resp_error(call->out, ERROR_SYNTAX);
     else if (!backup_entry_unpack(&u, &e) || u.rest.len || e.kind > BACKUP_REVOCATION)
         resp_error(call->out, "ERR this is no entry of a backup; to restore one, run anneal-server --restore FILE URL");
     else if (e.kind == BACKUP_REVOCATION)

@@ -42,14 +42,8 @@ bool call_scan_options(struct call *call, size_t at, enum key_type type, struct 
             o->match = call->argv[at + 1];
             o->has_match = true;
         } else if (valued && bytes_is(call->argv[at], "count")) {
-            if (!bytes_to_i64(call->argv[at + 1], &count)) {
-                reply_not_integer(call);
-                return false;
-            }
-            if (count < 1) {
-                reply_syntax(call);
-                return false;
-            }
+            if (!bytes_to_i64(call->argv[at + 1], &count)) return call_fail(call, ERROR_NOT_INTEGER);
+            if (count < 1) return call_fail(call, ERROR_SYNTAX);
             o->count = (uint64_t)count < COUNT_MAX ? (size_t)count : COUNT_MAX;
         } else if (valued && type == KEY_NONE && bytes_is(call->argv[at], "type")) {
             o->type = call->argv[at + 1];

@@ -58,16 +58,13 @@ static const uint8_t *star_of(struct bytes pattern) { return pattern.len ? memch
 static bool read_limit(struct sort *s, size_t at) {
     const struct bytes *argv = s->call->argv;
     if (bytes_to_i64(argv[at], &s->offset) && bytes_to_i64(argv[at + 1], &s->most)) return true;
-    reply_not_integer(s->call);
-    return false;
+    return call_fail(s->call, ERROR_NOT_INTEGER);
 }
 
 /* [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA], and for SORT also [STORE destination] */
 /* A pattern may lead to any key. */
 static bool may_use_pattern(struct call *call, const char *error) {
-    bool may = permit_reads_all(call);
-    if (!may) resp_error(call->out, error);
-    return may;
+    return permit_reads_all(call) || call_fail(call, error);
 }
 
 static bool read_options(struct sort *s) {
@@ -98,8 +95,7 @@ static bool read_options(struct sort *s) {
             if (!may_use_pattern(call, "ERR GET option of SORT denied due to insufficient ACL permissions.")) return false;
             s->gets[s->get_count++] = call->argv[++i];
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     return true;
@@ -254,10 +250,7 @@ static bool arrange(struct sort *s, const struct place *place) {
         s->alpha = true;
     }
     if (s->in_order) return true;
-    if (!weigh(s)) {
-        resp_error(s->call->out, "ERR One or more scores can't be converted into double");
-        return false;
-    }
+    if (!weigh(s)) return call_fail(s->call, "ERR One or more scores can't be converted into double");
     if (s->count) qsort(s->items, s->count, sizeof *s->items, s->alpha ? by_text : by_number);
     if (s->descending) reverse(s->items, s->count);
     return true;

@@ -79,8 +79,7 @@ bool read_id(struct call *call, struct bytes text, uint64_t number, enum id_form
     out->number = is_star ? 0 : number;
     good = good && read_number(copy, &out->ms) && (!dash || is_star || read_number(dash + 1, &out->number));
     if (star) *star = is_star;
-    if (!good) resp_error(call->out, "ERR Invalid stream ID specified as stream command argument");
-    return good;
+    return good || call_fail(call, "ERR Invalid stream ID specified as stream command argument");
 }
 
 /* --------------------------------------------------------------------- streams */
@@ -182,10 +181,7 @@ static bool read_strategy(struct call *call, size_t *i, struct trim *t) {
     bool length = bytes_is(call->argv[*i], "maxlen");
     size_t left = call->argc - 1 - *i;
     struct bytes next = call->argv[*i + 1];
-    if (t->by != TRIM_NONE) {
-        resp_error(call->out, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
-        return false;
-    }
+    if (t->by != TRIM_NONE) return call_fail(call, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
     t->about = left >= 2 && bytes_is(next, "~");
     *i += t->about || (left >= 2 && bytes_is(next, "=")) ? 2 : 1;
     t->by = length ? TRIM_LENGTH : TRIM_ID;
@@ -249,14 +245,10 @@ static bool read_options(struct call *call, bool adds, struct add_options *o, si
             if (!producer_read_option(call, &i, &o->name)) return false;
         } else if (adds) {
             if (!read_id(call, word, 0, ID_STARS, &o->id, &o->number_star)) return false;
-            if (o->name.producer.len) {
-                resp_error(call->out, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
-                return false;
-            }
+            if (o->name.producer.len) return call_fail(call, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
             named = true;
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     *end = i;
@@ -306,17 +298,14 @@ static bool choose_id(struct call *call, const struct stream *s, struct add_opti
     struct stream_id last = s->state.last;
     bool good = true;
     if (o->star) good = make_id(call, s, &o->id);
-    if (!stream_id_compare(last, ID_MAX) || !good) {
-        resp_error(call->out, "ERR The stream has exhausted the last possible ID, unable to add more items");
-        return false;
-    }
+    if (!stream_id_compare(last, ID_MAX) || !good)
+        return call_fail(call, "ERR The stream has exhausted the last possible ID, unable to add more items");
     if (o->number_star && o->id.ms == last.ms) {
         o->id.number = last.number + 1;
         good = o->id.number != 0;
     }
     good = good && stream_id_compare(o->id, last) > 0;
-    if (!good) resp_error(call->out, "ERR The ID specified in XADD is equal or smaller than the target stream top item");
-    return good;
+    return good || call_fail(call, "ERR The ID specified in XADD is equal or smaller than the target stream top item");
 }
 
 static void write_entry(const struct call *call, const struct stream *s, struct stream_id id, size_t from) {
@@ -393,9 +382,7 @@ bool read_border(struct call *call, struct bytes text, uint64_t number, bool (*s
     bool excludes = text.len > 1 && *text.data == '(';
     if (!excludes) return read_id(call, text, number, ID_BORDERS, out, NULL);
     if (!read_id(call, bytes_of(text.data + 1, text.len - 1), number, ID_STRICT, out, NULL)) return false;
-    bool good = step(out);
-    if (!good) resp_error(call->out, error);
-    return good;
+    return step(out) || call_fail(call, error);
 }
 
 bool read_count(struct call *call, struct bytes text, int64_t *count) {
@@ -450,8 +437,7 @@ static bool read_position(struct call *call, struct bytes key, struct bytes text
         return true;
     }
     if (!bytes_is(text, ">")) return read_id(call, text, 0, ID_STRICT, out, NULL);
-    resp_error(call->out, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.");
-    return false;
+    return call_fail(call, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.");
 }
 
 /* Replies with the entries behind the ids, for those streams that have any. Returns false, without a reply, if none has. */
@@ -615,7 +601,7 @@ static bool read_set_options(struct call *call, struct set_options *o) {
             if (stream_id_compare(o->last, o->removed) < 0)
                 error = "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id";
         } else {
-            error = "ERR syntax error";
+            error = ERROR_SYNTAX;
         }
     }
     if (error) resp_error(call->out, error);

@@ -72,10 +72,7 @@ const struct expiry_unit *string_expiry_unit(struct bytes word) {
 
 bool string_expiry_read(struct call *call, const struct expiry_unit *unit, struct bytes time, int64_t *at_ms) {
     int64_t value;
-    if (!bytes_to_i64(time, &value)) {
-        reply_not_integer(call);
-        return false;
-    }
+    if (!bytes_to_i64(time, &value)) return call_fail(call, ERROR_NOT_INTEGER);
     bool ok = value > 0 && !(unit->seconds && __builtin_mul_overflow(value, 1000, &value)) &&
               !(!unit->absolute && __builtin_add_overflow(value, call_later_ms(call), &value)) && value < EXPIRY_NEVER;
     if (!ok) {
@@ -141,9 +138,7 @@ static bool parse_options(const struct call *call, size_t from, bool getex, stru
 }
 
 static bool read_options(struct call *call, size_t from, bool getex, struct set_options *o) {
-    bool good = call->argc == from || parse_options(call, from, getex, o);
-    if (!good) reply_syntax(call);
-    return good;
+    return call->argc == from || parse_options(call, from, getex, o) || call_fail(call, ERROR_SYNTAX);
 }
 
 static void describe_set(const struct call *call, struct description *d) {
@@ -327,7 +322,7 @@ static const char *parse_msetex(const struct call *call, size_t *end, struct set
     if (!bytes_to_i64(call->argv[1], &count) || count < 1 || count > INT32_MAX) return "ERR invalid numkeys value";
     *end = 2 + 2 * (size_t)count;
     if (*end > call->argc) return "ERR wrong number of key-value pairs";
-    return parse_many_options(call, *end, o) ? NULL : "ERR syntax error";
+    return parse_many_options(call, *end, o) ? NULL : ERROR_SYNTAX;
 }
 
 static void describe_msetex(const struct call *call, struct description *d) {

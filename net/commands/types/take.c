@@ -6,16 +6,10 @@
 
 bool take_arguments(struct call *call, size_t at, const char *first, const char *last, struct take *out) {
     int64_t keys, want = 1;
-    if (!bytes_to_i64(call->argv[at], &keys) || keys < 1) {
-        resp_error(call->out, "ERR numkeys should be greater than 0");
-        return false;
-    }
+    if (!bytes_to_i64(call->argv[at], &keys) || keys < 1) return call_fail(call, "ERR numkeys should be greater than 0");
     size_t end = at + 1 + (size_t)keys;
     bool fits = (uint64_t)keys < call->argc - at - 1, from_last = fits && bytes_is(call->argv[end], last);
-    if (!fits || (!from_last && !bytes_is(call->argv[end], first))) {
-        reply_syntax(call);
-        return false;
-    }
+    if (!fits || (!from_last && !bytes_is(call->argv[end], first))) return call_fail(call, ERROR_SYNTAX);
     bool counted = end + 2 < call->argc && bytes_is(call->argv[end + 1], "count");
     *out = (struct take){.first_key = at + 1, .keys = (size_t)keys, .last = from_last, .want = 1};
     if (counted && (!bytes_to_i64(call->argv[end + 2], &want) || want < 1))

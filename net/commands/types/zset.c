@@ -28,9 +28,7 @@ struct field *zset_member(const struct place *place, struct bytes name) {
 static uint64_t count_of(const struct place *place) { return place->key ? key_field_count(place->key, KEY_ZSET) : 0; }
 
 static bool read_score(struct call *call, struct bytes text, double *out) {
-    bool good = call_double(text, out);
-    if (!good) resp_error(call->out, "ERR value is not a valid float");
-    return good;
+    return call_double(text, out) || call_fail(call, "ERR value is not a valid float");
 }
 
 /* ----------------------------------------------------------------- writing */
@@ -70,10 +68,7 @@ static bool add_scored(struct call *call, struct place *place, const struct zadd
     const struct field *field = zset_member(place, name);
     double old = field ? field_score(place->shard, field) : 0, by = score;
     if (o->incr) score += old;
-    if (isnan(score)) {
-        resp_error(call->out, "ERR resulting score is not a number (NaN)");
-        return false;
-    }
+    if (isnan(score)) return call_fail(call, "ERR resulting score is not a number (NaN)");
     *out = (struct scored){.score = score, .refused = field ? o->nx || (o->gt && score <= old) || (o->lt && score >= old) : o->xx};
     if (out->refused) return true;
     out->added = !field;
@@ -251,13 +246,11 @@ static bool read_range(struct call *call, enum range_by by, struct bytes from, s
     *out = (struct range){.by = by};
     if (by == BY_RANK) {
         bool good = bytes_to_i64(from, &out->first) && bytes_to_i64(to, &out->last);
-        if (!good) reply_not_integer(call);
-        return good;
+        return good || call_fail(call, ERROR_NOT_INTEGER);
     }
     bool (*read)(struct bytes, bool, struct border *) = by == BY_SCORE ? read_score_border : read_name_border;
     bool good = read(from, false, &out->from) && read(to, true, &out->to);
-    if (!good) resp_error(call->out, by == BY_SCORE ? "ERR min or max is not a float" : "ERR min or max not valid string range item");
-    return good;
+    return good || call_fail(call, by == BY_SCORE ? "ERR min or max is not a float" : "ERR min or max not valid string range item");
 }
 
 /* The members with ranks [from, to). */
@@ -343,8 +336,7 @@ struct zrange {
 
 static bool read_limit(struct call *call, size_t at, struct zrange *z) {
     bool good = bytes_to_i64(call->argv[at + 1], &z->offset) && bytes_to_i64(call->argv[at + 2], &z->limit);
-    if (!good) reply_not_integer(call);
-    return good;
+    return good || call_fail(call, ERROR_NOT_INTEGER);
 }
 
 static bool read_zrange(struct call *call, size_t at, struct zrange *z) {
@@ -363,8 +355,7 @@ static bool read_zrange(struct call *call, size_t at, struct zrange *z) {
             z->by = bytes_is(word, "byscore") ? BY_SCORE : BY_NAME;
             z->by_is_open = false;
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     if (z->limit != -1 && z->by == BY_RANK)

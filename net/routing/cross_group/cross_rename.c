@@ -199,8 +199,7 @@ static bool read_options(struct call *call, struct renaming *r) {
             if (!call_database(call, call->argv[++i], &number)) return false;
             r->to.database = databases_stored(&call->node->databases, number);
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     return true;
