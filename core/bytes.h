@@ -71,6 +71,12 @@ static inline struct bytes buf_bytes(const struct buf *buf) {
     return (struct bytes){buf->data, buf->len};
 }
 
+/* Appends a terminating 0, which `len` counts, and returns the text. */
+static inline char *buf_c_string(struct buf *buf) {
+    buf_put_byte(buf, 0);
+    return (char *)buf->data;
+}
+
 /* Replaces the content. */
 static inline void buf_set(struct buf *buf, struct bytes bytes) {
     buf->len = 0;

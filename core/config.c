@@ -491,8 +491,7 @@ void config_string(const struct config *c, int option, struct buf *out) {
 char *config_c_string(const struct config *c, int option) {
     struct buf text = {0};
     config_string(c, option, &text);
-    buf_put_byte(&text, 0);
-    return (char *)text.data;
+    return buf_c_string(&text);
 }
 
 const struct matcher *config_matcher(const struct config *c, int option, struct matcher **held) {

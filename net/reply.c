@@ -1,5 +1,8 @@
 #include "net/reply.h"
 
+#include <stdarg.h>
+#include <stdio.h>
+
 #include "core/hot.h"
 
 /* A variable of the thread, because many functions that write a part of a reply know nothing of the client. */
@@ -55,6 +58,21 @@ void resp_status(struct buf *out, const char *text) {
 }
 
 void resp_error(struct buf *out, const char *text) { line(out, '-', text); }
+
+void resp_errorf(struct buf *out, const char *format, ...) {
+    char text[512];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    resp_error(out, text);
+}
+
+void resp_error_taken(struct buf *out, struct buf *text) {
+    resp_error(out, buf_c_string(text));
+    buf_fini(text);
+}
+
 void resp_integer(struct buf *out, int64_t value) { head(out, ':', value); }
 void resp_array(struct buf *out, size_t count) { head(out, '*', (int64_t)count); }
 void resp_set(struct buf *out, size_t count) { head(out, resp3 ? '~' : '*', (int64_t)count); }

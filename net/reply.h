@@ -46,6 +46,8 @@ void resp_take_over(struct buf *out, struct buf *from); /* appends a reply and e
 /* CR and LF in texts of statuses and errors become spaces, since they would end the reply. */
 void resp_status(struct buf *out, const char *text);
 void resp_error(struct buf *out, const char *text); /* begins with a code: "ERR no such key" */
+void resp_errorf(struct buf *out, const char *format, ...) __attribute__((format(printf, 2, 3))); /* of at most 511 bytes */
+void resp_error_taken(struct buf *out, struct buf *text);                                         /* frees the text */
 void resp_integer(struct buf *out, int64_t value);
 void resp_bulk(struct buf *out, struct bytes bytes);
 void resp_bulk_integer(struct buf *out, int64_t value);

@@ -100,8 +100,7 @@ static bool follow_members(struct gossip *g, const struct outlook *other) {
         buf_printf(&addresses, "%s,", s->address);
         awaited = awaited || s->status == MEMBER_UP;
     }
-    buf_put_byte(&addresses, 0);
-    joins_hint(g, (const char *)addresses.data);
+    joins_hint(g, buf_c_string(&addresses));
     buf_fini(&addresses);
     g->groups.other_answered = other->answered;
     return awaited;

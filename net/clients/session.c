@@ -161,9 +161,7 @@ void session_unsettled(struct session *s, struct buf *out, size_t from, size_t t
 }
 
 void session_reply_misconf(struct buf *out, enum status failure) {
-    char text[128];
-    snprintf(text, sizeof text, "MISCONF Errors writing to the AOF file: %s", status_text(failure));
-    resp_error(out, text);
+    resp_errorf(out, "MISCONF Errors writing to the AOF file: %s", status_text(failure));
 }
 
 /* Replaces replies by an error. */

@@ -125,8 +125,7 @@ static void put_kind_of_message(const char *message, struct buf *out) {
         if (word.len && (is_status || is_plain_word(word))) buf_printf(&kind, "%s%.*s", kind.len ? " " : "", (int)word.len, at);
         at += word.len;
     }
-    buf_put_byte(&kind, 0);
-    put_count("", "value", (const char *)kind.data, 1, out);
+    put_count("", "value", buf_c_string(&kind), 1, out);
     buf_fini(&kind);
 }
 

@@ -350,8 +350,7 @@ static void begin_slow(void *out, uint64_t count) { (void)count, buf_put_str(out
 static void put_slow(void *out, const struct slow_command *entry) {
     struct buf text = {0};
     for (size_t i = 0; i < entry->arg_count; i++) buf_printf(&text, "%s%.*s", i ? " " : "", (int)entry->args[i].len, (char *)entry->args[i].data);
-    buf_put_byte(&text, 0);
-    begin_item("command", (char *)text.data, out);
+    begin_item("command", buf_c_string(&text), out);
     json_put_name("client", out);
     json_put_text(buf_bytes(&entry->peer), out);
     put_number("id", (int64_t)entry->id, out);

@@ -76,8 +76,7 @@ static bool check_addresses(struct bytes text, struct buf *error) {
     struct buf list = {0};
     char *rest = NULL;
     buf_put_bytes(&list, text);
-    buf_put_byte(&list, 0);
-    const char *entry = strtok_r((char *)list.data, ", ", &rest);
+    const char *entry = strtok_r(buf_c_string(&list), ", ", &rest);
     bool good = check_address(entry ? entry : "", error);
     while (good && (entry = strtok_r(NULL, ", ", &rest))) good = check_address(entry, error);
     buf_fini(&list);

@@ -124,8 +124,7 @@ static void tell_answer(struct node *node, const struct join_name *name, const s
         resolver_write_ip(&found->addresses[i], ip);
         if (address_write(ip, name->address.ports.direct, address)) buf_printf(&list, "%s,", address);
     }
-    buf_put_byte(&list, 0);
-    tell_addresses(node, name->entry, (const char *)list.data);
+    tell_addresses(node, name->entry, buf_c_string(&list));
     buf_fini(&list);
 }
 

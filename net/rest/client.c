@@ -251,8 +251,7 @@ static void begin_commands(struct client *c, struct buf *out) {
     unsigned status = rest_commands_read(&c->commands, &c->request, c->session, &error);
     c->stage = RUNS;
     if (status) {
-        buf_put_byte(&error, 0);
-        refuse(c, out, status, (const char *)error.data);
+        refuse(c, out, status, buf_c_string(&error));
         buf_fini(&error);
     } else if (wants_resp2(r) && (wants_base64(r) || c->commands.route == REST_TRANSACTION)) {
         refuse(c, out, 400, "ERR the response format resp2 goes neither with base64 nor with /multi-exec");

@@ -252,9 +252,7 @@ static void put_error(struct vm *vm, struct buf *out) {
     } else {
         buf_printf(&text, "ERR Error running script %s, %.100s", vm->run->name, lua_isstring(L, error) ? lua_tostring(L, error) : "execution failure");
     }
-    buf_put_byte(&text, 0);
-    resp_error(out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(out, &text);
 }
 
 bool vm_run(struct vm *vm, const struct vm_run *run, struct buf *out) {

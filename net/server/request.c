@@ -44,10 +44,8 @@ static OUTLINED void refuse_transaction(struct session *s, const struct call *ca
     struct bytes why = bytes_of(call->out->data + from + 1, call->out->len - from - 3);
     size_t code = why.len > 4 && error_has_code(why, "ERR") ? 4 : 0;
     buf_printf(&text, "EXECABORT Transaction discarded because of: %.*s", (int)(why.len - code), (const char *)why.data + code);
-    buf_put_byte(&text, 0);
     call->out->len = from;
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(call->out, &text);
     transaction_discard(s);
 }
 

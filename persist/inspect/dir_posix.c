@@ -139,8 +139,7 @@ static void read_node_id(struct directory *d) {
     int file;
     if (port_open(d, NODE_ID_FILE, &file) != STATUS_OK) return;
     if (port_read(d, file, 0, 64, &text) == STATUS_OK) {
-        buf_put_byte(&text, 0);
-        d->node_id = strtoull((char *)text.data, NULL, 16);
+        d->node_id = strtoull(buf_c_string(&text), NULL, 16);
     }
     close(file);
     buf_fini(&text);
@@ -168,8 +167,7 @@ static bool look_at_header(void *arg, uint16_t kind, struct bytes payload) {
     struct buf text = {0};
     if (kind != RECORD_HEADER || !payload.len) return true;
     buf_put(&text, payload.data, payload.len - 1);
-    buf_put_byte(&text, 0);
-    f->header = (char *)text.data;
+    f->header = buf_c_string(&text);
     return false;
 }
 
@@ -412,8 +410,7 @@ static void judge(struct directory *d, const struct file *f) {
         buf_put_str(&what, "it ends early");
     buf_put_byte(&what, 0);
     describe_cost(d, f, &cost);
-    buf_put_byte(&cost, 0);
-    inspect_problem(d->inspect, f->name, (char *)what.data, (char *)cost.data);
+    inspect_problem(d->inspect, f->name, (char *)what.data, buf_c_string(&cost));
     buf_fini(&what);
     buf_fini(&cost);
 }

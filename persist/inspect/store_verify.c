@@ -469,8 +469,7 @@ static void report_missing(struct reading *r) {
                 char what[64];
                 snprintf(what, sizeof what, "missing, and named by manifest %" PRIu64, m->number);
                 describe_cost_of_part(r, (char *)key.data, &cost);
-                buf_put_byte(&cost, 0);
-                inspect_problem(r->inspect, (char *)key.data, what, (char *)cost.data);
+                inspect_problem(r->inspect, (char *)key.data, what, buf_c_string(&cost));
             }
             buf_fini(&key);
             buf_fini(&cost);

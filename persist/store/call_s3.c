@@ -119,8 +119,7 @@ void call_send(struct s3_client *s, struct call *c) {
     c->url.len = c->headers.len = 0;
     const struct s3_location *location = c->target.origin.len ? &c->target : &s->location;
     s3_write(location, &s->credentials, &ask, s->settings.clock.now(s->settings.clock.self).wall_ms, &c->url, &c->headers);
-    buf_put_byte(&c->url, 0);
-    http.url = (const char *)c->url.data;
+    http.url = buf_c_string(&c->url);
     http.headers = buf_bytes(&c->headers);
     c->credentials_version = s->credentials_version;
     c->tries++;
@@ -487,8 +486,7 @@ void call_receive(struct s3_client *s, struct call *c, CURLcode code) {
         if (is_from_gcs(&c->http)) s->location.is_gcs = true;
         if (take_redirect(s, c, status, &error, &why)) verdict = S3_REDIRECTED;
     }
-    buf_put_byte(&why, 0);
-    act_on_verdict(s, c, verdict, status, (char *)why.data);
+    act_on_verdict(s, c, verdict, status, buf_c_string(&why));
     buf_fini(&why);
 }
 

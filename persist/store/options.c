@@ -10,8 +10,7 @@ enum {
 
 static const char *text(const struct config *config, int option, struct buf *out) {
     config_string(config, option, out);
-    buf_put_byte(out, 0);
-    return (const char *)out->data;
+    return buf_c_string(out);
 }
 
 void store_options_read(const struct config *config, int first, struct store_options *out) {

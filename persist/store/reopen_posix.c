@@ -42,8 +42,7 @@ struct store store_open_on_demand(struct store_options *options) {
     struct on_demand *d = mem_zero(1, sizeof *d);
     d->options = *options;
     buf_put_str(&d->folder, options->settings.folder ? options->settings.folder : "");
-    buf_put_byte(&d->folder, 0);
-    d->options.settings.folder = (const char *)d->folder.data;
+    d->options.settings.folder = buf_c_string(&d->folder);
     store_queue_init(&d->refused);
     *options = (struct store_options){0};
     return (struct store){submit, poll, close_store, d, hurry};

@@ -150,10 +150,8 @@ static void cmd_hello(struct call *call) {
             name = call->argv[++i];
             named = true;
         } else {
-            char text[160];
-            snprintf(text, sizeof text, "ERR Syntax error in HELLO option '%.*s'", (int)(call->argv[i].len > 64 ? 64 : call->argv[i].len),
-                     (const char *)call->argv[i].data);
-            resp_error(call->out, text);
+            resp_errorf(call->out, "ERR Syntax error in HELLO option '%.*s'", (int)(call->argv[i].len > 64 ? 64 : call->argv[i].len),
+                        (const char *)call->argv[i].data);
             return;
         }
     }

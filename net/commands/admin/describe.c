@@ -207,8 +207,7 @@ static void put_usage(struct buf *out, const char *name, const struct command *c
 }
 
 static void put_line(struct call *call, struct buf *text) {
-    buf_put_byte(text, 0);
-    resp_status(call->out, (const char *)text->data);
+    resp_status(call->out, buf_c_string(text));
     text->len = 0;
 }
 

@@ -141,9 +141,7 @@ static void reply_error(struct call *call, struct buf *why) {
     struct buf text = {0};
     buf_put_str(&text, "ERR ");
     buf_put_bytes(&text, buf_bytes(why));
-    buf_put_byte(&text, 0);
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(call->out, &text);
 }
 
 /* True if no function of the library belongs to another one already. Backups are restored with REPLACE, and those of 0.2.0 may have

@@ -13,9 +13,7 @@ static void reply_incomplete(struct call *call, const char *head, const struct i
     struct buf text = {0};
     buf_printf(&text, "ERR %s is incomplete: %s", head, status->import_missing);
     if (*status->import_last_error) buf_printf(&text, ". Its last error: %s", status->import_last_error);
-    buf_put_byte(&text, 0);
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(call->out, &text);
 }
 
 /* Replies once the source's last write is applied, so that no imported write can overwrite the client's next one. */

@@ -58,9 +58,7 @@ static void reply_overlap(struct call *call, struct bytes prefix, const char *wh
     struct buf text = {0};
     buf_printf(&text, "ERR Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not overlap.", (int)prefix.len,
                (const char *)prefix.data, which, (int)other.len, (const char *)other.data);
-    buf_put_byte(&text, 0);
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(call->out, &text);
 }
 
 static bool are_apart(struct call *call, const struct wish *w) {

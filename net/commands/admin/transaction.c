@@ -200,10 +200,8 @@ static OUTLINED void abort_by_error(struct call *exec, size_t from) {
     struct buf why = {0};
     buf_put_str(&why, "EXECABORT Transaction discarded because of: ");
     buf_put(&why, exec->out->data + from + 1, exec->out->len - from - 3);
-    buf_put_byte(&why, 0);
     exec->out->len = from;
-    resp_error(exec->out, (const char *)why.data);
-    buf_fini(&why);
+    resp_error_taken(exec->out, &why);
     transaction_discard(exec->session);
 }
 

@@ -155,9 +155,7 @@ static void reply_unknown(const struct bytes *argv, size_t argc, struct buf *out
     size_t end = text.len + SHOWN_BYTES_MAX;
     for (size_t i = 1; i < argc && text.len < end; i++)
         buf_printf(&text, "'%.*s' ", (int)(argv[i].len > end - text.len ? end - text.len : argv[i].len), (const char *)argv[i].data);
-    buf_put_byte(&text, 0);
-    resp_error(out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(out, &text);
 }
 
 /* Replies that the command, or its subcommand, is unknown. */
@@ -173,9 +171,8 @@ static void reply_not_found(const struct call *call) {
     buf_printf(&text, "ERR unknown subcommand '%.*s'. Try ", (int)(name.len > SHOWN_BYTES_MAX ? SHOWN_BYTES_MAX : name.len),
                (const char *)name.data);
     for (const char *letter = family->name; *letter; letter++) buf_put_byte(&text, (uint8_t)toupper(*letter));
-    buf_put(&text, " HELP.", sizeof " HELP.");
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    buf_put_str(&text, " HELP.");
+    resp_error_taken(call->out, &text);
 }
 
 void command_reply_unfit(struct call *call) {
@@ -283,15 +280,11 @@ void reply_subcommand_or_arity(struct call *call) {
 }
 
 void reply_arity(struct call *call, const char *name) {
-    char text[128];
-    snprintf(text, sizeof text, "ERR wrong number of arguments for '%s' command", name);
-    resp_error(call->out, text);
+    resp_errorf(call->out, "ERR wrong number of arguments for '%s' command", name);
 }
 
 void reply_expire_time(struct call *call) {
-    char text[96];
-    snprintf(text, sizeof text, "ERR invalid expire time in '%s' command", call->command->name);
-    resp_error(call->out, text);
+    resp_errorf(call->out, "ERR invalid expire time in '%s' command", call->command->name);
 }
 
 void reply_score(struct buf *out, double score) {

@@ -96,8 +96,7 @@ static OUTLINED enum verdict refuse_joining(struct call *call) {
     buf_put_str(&text, "LOADING ");
     if (!gossip_describe_file_load(g, &text))
         buf_printf(&text, "this node has just started, and is still getting data from the others%s%s", *copy.text ? ": " : "", copy.text);
-    buf_put_byte(&text, 0);
-    enum verdict verdict = gate_refuse(call, (const char *)text.data);
+    enum verdict verdict = gate_refuse(call, buf_c_string(&text));
     buf_fini(&text);
     return verdict;
 }

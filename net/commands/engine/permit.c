@@ -189,10 +189,8 @@ enum verdict permit_queued(struct call *call) { return check(call, login_user(ca
 /* ------------------------------------------------------------------ limits */
 
 static void reply_limit(struct call *call, const struct account *account, const char *limit, const char *when) {
-    char text[256];
-    snprintf(text, sizeof text, "LIMIT the user '%.*s' has reached its %s; try again %s",
-             (int)(account->name.len > 64 ? 64 : account->name.len), (const char *)account->name.data, limit, when);
-    resp_error(call->out, text);
+    resp_errorf(call->out, "LIMIT the user '%.*s' has reached its %s; try again %s", (int)(account->name.len > 64 ? 64 : account->name.len),
+                (const char *)account->name.data, limit, when);
     atomic_fetch_add(&call->session->host->acl_limit_refusals, 1);
 }
 

@@ -279,9 +279,7 @@ static void sorted_sets(struct call *call, enum algebra op, enum outcome outcome
     if (!bytes_to_i64(call->argv[at], &keys)) {
         reply_not_integer(call);
     } else if (keys < 1) {
-        char text[96];
-        snprintf(text, sizeof text, "ERR at least 1 input key is needed for '%s' command", call->command->name);
-        resp_error(call->out, text);
+        resp_errorf(call->out, "ERR at least 1 input key is needed for '%s' command", call->command->name);
     } else if ((uint64_t)keys > call->argc - at - 1) {
         reply_syntax(call);
     } else if (find_sources(&a, at + 1, (size_t)keys) && read_options(&a, at + 1 + (size_t)keys, outcome, &scores) && calculate(&a)) {

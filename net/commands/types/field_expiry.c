@@ -27,9 +27,8 @@ static bool refuse_with(struct call *call, const char *before, struct bytes word
     struct buf text = {0};
     buf_printf(&text, "%s", before);
     for (size_t i = 0; i < word.len && i < 128 && word.data[i]; i++) buf_printf(&text, "%c", word.data[i] < ' ' ? ' ' : word.data[i]);
-    buf_put(&text, behind, strlen(behind) + 1);
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    buf_put_str(&text, behind);
+    resp_error_taken(call->out, &text);
     return false;
 }
 

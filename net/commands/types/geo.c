@@ -21,9 +21,7 @@ static bool read_place(struct call *call, size_t at, struct geo_place *out) {
     if (geo_is_valid(*out)) return true;
     struct buf text = {0};
     buf_printf(&text, "ERR invalid longitude,latitude pair %f,%f", out->longitude, out->latitude);
-    buf_put_byte(&text, 0);
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(call->out, &text);
     return false;
 }
 
@@ -289,9 +287,7 @@ static bool check_options(struct search *s) {
         buf_printf(&text, "ERR the ANY argument requires COUNT argument");
     else
         return true;
-    buf_put_byte(&text, 0);
-    resp_error(s->call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(s->call->out, &text);
     return false;
 }
 

@@ -170,9 +170,7 @@ bool remove_pending(const struct call *call, const struct stream *s, uint64_t gr
 void reply_names(struct call *call, const char *format, struct bytes a, struct bytes b) {
     struct buf text = {0};
     buf_printf(&text, format, (int)a.len, (const char *)a.data, (int)b.len, (const char *)b.data);
-    buf_put_byte(&text, 0);
-    resp_error(call->out, (const char *)text.data);
-    buf_fini(&text);
+    resp_error_taken(call->out, &text);
 }
 
 void reply_subcommand(struct call *call) {

@@ -53,11 +53,7 @@ static bool read_rule(struct call *call, struct expire_rule *rule) {
         else if (bytes_is(word, "lt"))
             rule->lt = true;
         else {
-            struct buf text = {0};
-            buf_printf(&text, "ERR Unsupported option %.*s", (int)(word.len > 64 ? 64 : word.len), (const char *)word.data);
-            buf_put_byte(&text, 0);
-            resp_error(call->out, (const char *)text.data);
-            buf_fini(&text);
+            resp_errorf(call->out, "ERR Unsupported option %.*s", (int)(word.len > 64 ? 64 : word.len), (const char *)word.data);
             return false;
         }
     }

@@ -670,9 +670,7 @@ static bool read_full(struct call *call, bool *full, int64_t *count) {
         struct buf text = {0};
         buf_printf(&text, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO HELP.", (int)call->argv[1].len,
                    (const char *)call->argv[1].data);
-        buf_put_byte(&text, 0);
-        resp_error(call->out, (const char *)text.data);
-        buf_fini(&text);
+        resp_error_taken(call->out, &text);
         return false;
     }
     if (!counts) return true;

@@ -178,13 +178,6 @@ static struct buf begin_error(const struct call *call, const char *code) {
     return text;
 }
 
-static void end_error(struct call *call, struct buf *text) {
-    buf_put_byte(text, 0);
-    resp_error(call->out, (const char *)text->data);
-    buf_fini(text);
-    if (call_is_exec(call)) transaction_discard(call->session);
-}
-
 void locate_refuse_mixed(struct call *call, const struct location *s) {
     const struct example *decided = &s->of[KEYS_DECIDED], *merged = &s->of[KEYS_MERGED];
     struct buf text = begin_error(call, "ERR");
@@ -197,7 +190,7 @@ void locate_refuse_mixed(struct call *call, const struct location *s) {
     if (!is_same) put_example(&text, merged, "merged");
     buf_put_str(&text, "; one command, transaction or script cannot use both kinds (decided-keys, decided-databases)");
     if (call->session->imports) call->session->imports->has_mixed_keys = true;
-    end_error(call, &text);
+    resp_error_taken(call->out, &text);
 }
 
 void locate_refuse_local_only(struct call *call, const struct location *s) {
@@ -206,7 +199,7 @@ void locate_refuse_local_only(struct call *call, const struct location *s) {
     if (is_decided) put_example(&text, &s->of[KEYS_DECIDED], "decided");
     buf_printf(&text, "%s, so the transaction runs %s, and '%s' cannot be part of it", is_decided ? "" : "its keys are in another group",
                is_decided ? "at the leader" : "there", s->local_only->name);
-    end_error(call, &text);
+    resp_error_taken(call->out, &text);
 }
 
 void locate_refuse_other(struct call *call, const struct location *s, enum key_kinds other) {
@@ -219,14 +212,14 @@ void locate_refuse_other(struct call *call, const struct location *s, enum key_k
         buf_put_str(&text, ", and this script runs on decided keys; a script cannot use both kinds");
     else
         buf_put_str(&text, ", and this script runs on merged keys; pass a decided key in KEYS, and use no other kind");
-    end_error(call, &text);
+    resp_error_taken(call->out, &text);
 }
 
 void locate_refuse_changing(struct call *call) {
     struct buf text = begin_error(call, "TRYAGAIN");
     buf_put_str(&text,
                 "keys are moving to or from the voters, after a change of decided-keys or decided-databases; see the leader's log file");
-    end_error(call, &text);
+    resp_error_taken(call->out, &text);
 }
 
 static const char *other_remedy(const struct call *call, const struct command *c) {
@@ -246,7 +239,7 @@ void locate_refuse_keys(struct call *call, const struct command *c, const struct
     if (c != call->command) buf_printf(&text, " of '%s'", c->name);
     buf_printf(&text, " are in different groups%s; give keys that are used together one {tag}%s",
                keys->has_other_slots ? "" : " while their slot moves", other_remedy(call, c));
-    end_error(call, &text);
+    resp_error_taken(call->out, &text);
 }
 
 void locate_refuse_cross_group(struct call *call, const struct location *s) {
@@ -263,5 +256,5 @@ void locate_refuse_cross_group(struct call *call, const struct location *s) {
     } else {
         buf_put_str(&text, "the watched keys and those of the transaction are in different groups; give them one {tag}");
     }
-    end_error(call, &text);
+    resp_error_taken(call->out, &text);
 }
