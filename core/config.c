@@ -338,8 +338,7 @@ void config_assign(struct config *c, size_t option, struct bytes text, int64_t n
     if (c->table[option].kind == CONFIG_KEYS) assign_matcher(c, option, text);
     if (has_text(&c->table[option])) {
         pthread_mutex_lock(&c->lock);
-        v->text.len = 0;
-        buf_put_bytes(&v->text, text);
+        buf_set(&v->text, text);
         pthread_mutex_unlock(&c->lock);
     }
     v->changed |= changed;

@@ -106,8 +106,7 @@ static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf li
     struct tied_deltas tied = {0};
     const uint8_t *begun = r->at;
     for (uint32_t shard; message_next_shard(s->g, r, &shard); begun = r->at) {
-        delta.len = 0;
-        buf_put_bytes(&delta, between(begun, r->at));
+        buf_set(&delta, between(begun, r->at));
         r->bad = !copy_delta(s, s->g->config.shards[shard], r, &delta);
         s->has_ghosts = s->has_ghosts || delta.len < between(begun, r->at).len;
         buf_put_bytes(&tied.bytes, buf_bytes(&delta));

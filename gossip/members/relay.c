@@ -128,8 +128,7 @@ void relay_read_unreached(struct wire_reader *r, struct member *from) {
     struct bytes names = r->at < r->end ? wire_read_bytes(r) : (struct bytes){0};
     if (names.len > REGIONS_MAX * GOSSIP_REGION_MAX || (names.len && names.data[names.len - 1])) r->bad = true;
     if (r->bad) return;
-    from->unreached.len = 0;
-    buf_put_bytes(&from->unreached, names);
+    buf_set(&from->unreached, names);
 }
 
 /* ------------------------------------------------------------------ sending */

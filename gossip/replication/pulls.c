@@ -533,8 +533,7 @@ static bool read_piece(struct gossip *g, struct wire_reader *r, uint32_t s, stru
     count_pieces(g, p, merge_bytes(p->received));
     p->token = next_token(g);
     p->repeats = 0;
-    p->rest.len = 0;
-    buf_put_bytes(&p->rest, rest);
+    buf_set(&p->rest, rest);
     pull_send(g, s, from);
     return true;
 }

@@ -249,10 +249,7 @@ int64_t shard_own_invalidation(const struct shard *shard) {
     return at_ms;
 }
 
-void shard_take_missed_names(struct shard *shard, struct buf *out) {
-    buf_put_bytes(out, buf_bytes(&stale_of(shard)->names));
-    buf_fini(&stale_of(shard)->names);
-}
+void shard_take_missed_names(struct shard *shard, struct buf *out) { buf_pour(&stale_of(shard)->names, out); }
 
 void shard_drop_entry(struct shard *shard, uint64_t key_hash, int64_t before_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);

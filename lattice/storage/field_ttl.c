@@ -59,8 +59,7 @@ struct elements {
 };
 
 void field_ttl_name(struct buf *out, struct bytes field, enum field_ttl_sort sort) {
-    out->len = 0;
-    buf_put_bytes(out, field);
+    buf_set(out, field);
     buf_put(out, &(uint8_t){(uint8_t)sort}, 1);
 }
 

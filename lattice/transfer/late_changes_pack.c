@@ -161,8 +161,7 @@ bool late_changes_pack(struct shard *shard, struct tombstone_index *index, uint6
     pack_number(out, end_to_number(p.listed_end_ms));
     pack_number(out, (uint64_t)p.listed_ms);
     bool has_any = additions.len;
-    buf_put_bytes(out, buf_bytes(&additions));
-    buf_fini(&additions);
+    buf_pour(&additions, out);
     buf_fini(&p.listed);
     return has_any;
 }

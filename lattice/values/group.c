@@ -33,8 +33,7 @@ struct bytes group_write_prefix(uint64_t group, unsigned part, uint8_t out[GROUP
 
 struct bytes group_write_name(const struct group_name *name, struct buf *out) {
     uint8_t prefix[GROUP_PREFIX_BYTES];
-    out->len = 0;
-    buf_put_bytes(out, group_write_prefix(name->group, name->part, prefix));
+    buf_set(out, group_write_prefix(name->group, name->part, prefix));
     buf_put_bytes(out, name->rest);
     return buf_bytes(out);
 }

@@ -246,12 +246,10 @@ static void put_commands(struct host *h, struct buf *out) {
     }
     for (size_t k = 0; k < sizeof lines / sizeof *lines; k++) {
         buf_printf(out, "# HELP %s %s\n# TYPE %s counter\n", command_counts[k].name, command_counts[k].help, command_counts[k].name);
-        buf_put_bytes(out, buf_bytes(&lines[k]));
-        buf_fini(&lines[k]);
+        buf_pour(&lines[k], out);
     }
     buf_put_str(out, "# HELP anneal_command_seconds how long the command took\n# TYPE anneal_command_seconds histogram\n");
-    buf_put_bytes(out, buf_bytes(&histograms));
-    buf_fini(&histograms);
+    buf_pour(&histograms, out);
     mem_free(t);
     buf_put_str(out, "# HELP anneal_errors_total replies that were errors, by their first word\n# TYPE anneal_errors_total counter\n");
     each_error_code(h, put_error_code, out);

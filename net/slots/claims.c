@@ -144,8 +144,7 @@ bool map_join(struct map *m, const struct map *other) {
         m->plan.stamp = other->plan.stamp;
         m->plan.limit = other->plan.limit;
         ranges_replace(&m->plan.targets, &other->plan.targets);
-        m->plan.drained.len = 0;
-        buf_put_bytes(&m->plan.drained, buf_bytes(&other->plan.drained));
+        buf_set(&m->plan.drained, buf_bytes(&other->plan.drained));
     }
     return ranges_join(&m->claims, &other->claims) || has_new_plan;
 }

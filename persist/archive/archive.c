@@ -249,8 +249,7 @@ void archive_dirty(struct archive *a, uint32_t shard) {
 
 void archive_members(struct archive *a, struct bytes table) {
     pthread_mutex_lock(&a->lock);
-    a->members.len = 0;
-    buf_put_bytes(&a->members, table);
+    buf_set(&a->members, table);
     a->members_new = true;
     pthread_mutex_unlock(&a->lock);
 }

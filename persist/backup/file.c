@@ -92,8 +92,7 @@ static bool take_head(struct backup_reader *r) {
     }
     if (take_block(r) != BLOCK_HEAD) return false;
     struct unpacker u = {buf_bytes(&r->block), false};
-    r->cluster.len = 0;
-    buf_put_bytes(&r->cluster, unpack_text(&u));
+    buf_set(&r->cluster, unpack_text(&u));
     r->began_ms = (int64_t)unpack_at_most(&u, INT64_MAX >> 18);
     return !u.bad;
 }

@@ -27,8 +27,7 @@ static bool read_rule(const struct batch_reader *r, struct bytes part) {
     struct unpacker u = {part, false};
     if (!r->rule) return true;
     *r->rule_number = unpack_number(&u);
-    r->rule->len = 0;
-    buf_put_bytes(r->rule, u.rest);
+    buf_set(r->rule, u.rest);
     return !u.bad;
 }
 

@@ -69,8 +69,7 @@ void raft_log_snapshot_unpack(struct unpacker *u, struct raft_log_snapshot *out)
 void snapshot_reserve(struct buf *data, size_t bytes) {
     if (data->cap >= bytes) return;
     struct buf larger = {.data = mem_alloc(bytes), .cap = bytes};
-    buf_put_bytes(&larger, buf_bytes(data));
-    buf_fini(data);
+    buf_pour(data, &larger);
     *data = larger;
 }
 

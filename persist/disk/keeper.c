@@ -121,8 +121,7 @@ void keeper_add_members(struct keeper *k, struct journal *to) {
 
 void keeper_set_members(struct keeper *k, struct bytes table) {
     pthread_mutex_lock(&k->lock);
-    k->members.len = 0;
-    buf_put_bytes(&k->members, table);
+    buf_set(&k->members, table);
     pthread_mutex_unlock(&k->lock);
 }
 

@@ -23,8 +23,7 @@ static struct bytes variable(const char *name) {
 static struct bytes either(struct bytes first, struct bytes second) { return first.len > 0 ? first : second; }
 
 static void set_text(struct buf *out, struct bytes text) {
-    out->len = 0;
-    buf_put_bytes(out, text);
+    buf_set(out, text);
     buf_put_byte(out, 0);
 }
 

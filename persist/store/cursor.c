@@ -1,10 +1,5 @@
 #include "persist/store/cursor.h"
 
-static void set(struct buf *buf, struct bytes to) {
-    buf->len = 0;
-    buf_put_bytes(buf, to);
-}
-
 void store_cursor_ask(const struct store_cursor *cursor, struct store_request *request) {
     request->after = buf_bytes(&cursor->after);
     request->token = buf_bytes(&cursor->token);
@@ -14,7 +9,7 @@ void store_cursor_ask(const struct store_cursor *cursor, struct store_request *r
 static const char *count_empty_page(struct store_cursor *c, const struct store_request *r) {
     if (c->empty_pages && bytes_equal(r->next_token, buf_bytes(&c->earlier_token))) return "the store repeats its continuation token";
     if (++c->empty_pages > STORE_EMPTY_PAGES_MAX) return "the store sends only empty pages; let a lifecycle rule remove delete markers";
-    if ((c->empty_pages & (c->empty_pages - 1)) == 0) set(&c->earlier_token, r->next_token);
+    if ((c->empty_pages & (c->empty_pages - 1)) == 0) buf_set(&c->earlier_token, r->next_token);
     return NULL;
 }
 
@@ -26,8 +21,8 @@ void store_cursor_advance(struct store_cursor *cursor, struct store_request *req
         store_page_clear(request);
         return store_answer(request, STORE_MALFORMED, "the list makes no progress: %s", stuck);
     }
-    if (request->count > 0) set(&cursor->after, request->entries[request->count - 1].key);
-    set(&cursor->token, request->next_token);
+    if (request->count > 0) buf_set(&cursor->after, request->entries[request->count - 1].key);
+    buf_set(&cursor->token, request->next_token);
     store_cursor_ask(cursor, request); /* the buffers may have moved */
 }
 

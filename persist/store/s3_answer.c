@@ -174,8 +174,7 @@ static bool end_entry(struct page *p) {
     struct bytes key = buf_bytes(&p->key);
     if (key.len < p->prefix.len || !bytes_equal(bytes_of(key.data, p->prefix.len), p->prefix)) return false;
     if (bytes_compare(key, buf_bytes(p->last)) <= 0) return false;
-    p->last->len = 0;
-    buf_put_bytes(p->last, key);
+    buf_set(p->last, key);
     key = bytes_of(key.data + p->prefix.len, key.len - p->prefix.len);
     struct bytes asked = p->request->key;
     if (key.len < asked.len || !bytes_equal(bytes_of(key.data, asked.len), asked)) return false;

@@ -183,16 +183,6 @@ static void anneal_await(struct call *call) {
 
 /* ------------------------------------------------------------------ ANNEAL */
 
-static void put_text(struct call *call, const char *name, const char *value) {
-    resp_bulk(call->out, bytes_str(name));
-    resp_bulk(call->out, bytes_str(value));
-}
-
-static void put_number(struct call *call, const char *name, int64_t value) {
-    resp_bulk(call->out, bytes_str(name));
-    resp_integer(call->out, value);
-}
-
 static void anneal_nodes(struct call *call) {
     struct member_info *m;
     struct voter_status raft_status = {0};
@@ -205,28 +195,28 @@ static void anneal_nodes(struct call *call) {
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
         const struct voter_status_line *voter = voter_status_find(&raft_status, m[i].id.node);
         resp_map(call->out, raft_status.count ? 18 : 16);
-        put_text(call, "node", id);
-        put_text(call, "incarnation", incarnation);
-        put_text(call, "address", m[i].address);
-        put_text(call, "region", m[i].region);
-        put_text(call, "state", member_status_text(m[i].status));
-        put_text(call, "link", m[i].connected ? "up" : "down");
-        put_number(call, "silent-ms", m[i].silent_ms);
+        resp_field_str(call->out, "node", id);
+        resp_field_str(call->out, "incarnation", incarnation);
+        resp_field_str(call->out, "address", m[i].address);
+        resp_field_str(call->out, "region", m[i].region);
+        resp_field_str(call->out, "state", member_status_text(m[i].status));
+        resp_field_str(call->out, "link", m[i].connected ? "up" : "down");
+        resp_field_integer(call->out, "silent-ms", m[i].silent_ms);
         resp_bulk(call->out, bytes_str("clock-offset-ms"));
         if (m[i].clock_known) resp_integer(call->out, m[i].clock_offset_ms);
         else resp_null(call->out);
-        put_number(call, "round-trip-us", m[i].ack_us);
-        put_number(call, "unacked", (int64_t)m[i].unacked);
-        put_number(call, "missing", (int64_t)m[i].missing);
-        put_text(call, "memory", m[i].too_small ? "too-small" : "ok");
-        put_text(call, "options-differ", m[i].differs);
+        resp_field_integer(call->out, "round-trip-us", m[i].ack_us);
+        resp_field_integer(call->out, "unacked", (int64_t)m[i].unacked);
+        resp_field_integer(call->out, "missing", (int64_t)m[i].missing);
+        resp_field_str(call->out, "memory", m[i].too_small ? "too-small" : "ok");
+        resp_field_str(call->out, "options-differ", m[i].differs);
         resp_bulk(call->out, bytes_str("format-level-highest"));
         if (m[i].level_highest) resp_integer(call->out, m[i].level_highest);
         else resp_null(call->out);
-        if (raft_status.count) put_text(call, "voter", voter ? voter->role : "no");
-        if (raft_status.count) put_number(call, "voter-lag", voter ? (int64_t)voter->lag : 0);
-        put_text(call, "version", m[i].version);
-        put_text(call, "cluster-keys", m[i].keys.text);
+        if (raft_status.count) resp_field_str(call->out, "voter", voter ? voter->role : "no");
+        if (raft_status.count) resp_field_integer(call->out, "voter-lag", voter ? (int64_t)voter->lag : 0);
+        resp_field_str(call->out, "version", m[i].version);
+        resp_field_str(call->out, "cluster-keys", m[i].keys.text);
     }
     mem_free(m);
 }
@@ -239,13 +229,13 @@ static void anneal_lag(struct call *call) {
         char id[20];
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         resp_map(call->out, 7);
-        put_text(call, "node", id);
-        put_text(call, "address", m[i].address);
-        put_number(call, "ack-us", m[i].ack_us);
-        put_number(call, "unacked", (int64_t)m[i].unacked);
-        put_number(call, "missing", (int64_t)m[i].missing);
-        put_number(call, "digest-age-ms", m[i].digest_age_ms);
-        put_number(call, "outbox-bytes", (int64_t)m[i].outbox_bytes);
+        resp_field_str(call->out, "node", id);
+        resp_field_str(call->out, "address", m[i].address);
+        resp_field_integer(call->out, "ack-us", m[i].ack_us);
+        resp_field_integer(call->out, "unacked", (int64_t)m[i].unacked);
+        resp_field_integer(call->out, "missing", (int64_t)m[i].missing);
+        resp_field_integer(call->out, "digest-age-ms", m[i].digest_age_ms);
+        resp_field_integer(call->out, "outbox-bytes", (int64_t)m[i].outbox_bytes);
     }
     mem_free(m);
 }
@@ -282,11 +272,10 @@ static void anneal_hotkeys(struct call *call) {
     resp_array(call->out, count);
     for (size_t i = 0; i < count; i++) {
         resp_map(call->out, 4);
-        resp_bulk(call->out, bytes_str("key"));
-        resp_bulk(call->out, buf_bytes(&keys[i].name));
-        put_number(call, "database", keys[i].database);
-        put_number(call, "reads", (int64_t)(keys[i].reads + 0.5));
-        put_number(call, "writes", (int64_t)(keys[i].writes + 0.5));
+        resp_field(call->out, "key", buf_bytes(&keys[i].name));
+        resp_field_integer(call->out, "database", keys[i].database);
+        resp_field_integer(call->out, "reads", (int64_t)(keys[i].reads + 0.5));
+        resp_field_integer(call->out, "writes", (int64_t)(keys[i].writes + 0.5));
     }
     hotkeys_free(keys, count);
 }

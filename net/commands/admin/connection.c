@@ -38,8 +38,7 @@ static void cmd_quit(struct call *call) {
 
 static void set_shown(struct session *s, struct buf *field, struct bytes text) {
     pthread_mutex_lock(&s->host->lock);
-    field->len = 0;
-    buf_put_bytes(field, text);
+    buf_set(field, text);
     pthread_mutex_unlock(&s->host->lock);
 }
 
@@ -113,15 +112,11 @@ static void reply_hello(struct call *call) {
     static const char *const texts[][2] = {{"server", "redis"}, {"version", VERSION_AS_REDIS}};
     resp_map(call->out, call->session->sentinel_port ? 6 : 7);
     for (int i = 0; i < 2; i++) {
-        resp_bulk(call->out, bytes_str(texts[i][0]));
-        resp_bulk(call->out, bytes_str(texts[i][1]));
+        resp_field_str(call->out, texts[i][0], texts[i][1]);
     }
-    resp_bulk(call->out, bytes_str("proto"));
-    resp_integer(call->out, call->session->resp3 ? 3 : 2);
-    resp_bulk(call->out, bytes_str("id"));
-    resp_integer(call->out, (int64_t)call->session->id);
-    resp_bulk(call->out, bytes_str("mode"));
-    resp_bulk(call->out, bytes_str(role_mode(call->session)));
+    resp_field_integer(call->out, "proto", call->session->resp3 ? 3 : 2);
+    resp_field_integer(call->out, "id", (int64_t)call->session->id);
+    resp_field_str(call->out, "mode", role_mode(call->session));
     if (!call->session->sentinel_port) resp_field_str(call->out, "role", role_is_replica(call) ? "replica" : "master");
     resp_bulk(call->out, bytes_str("modules"));
     resp_array(call->out, 0);

@@ -43,11 +43,6 @@ static size_t count_enabled(const struct call *call) {
     return count;
 }
 
-static void put_text(struct buf *out, const char *name, const char *value) {
-    resp_bulk(out, bytes_str(name));
-    resp_bulk(out, bytes_str(value));
-}
-
 /* ------------------------------------------------------------- COMMAND INFO */
 
 static void put_command(struct buf *out, const struct command *c) {
@@ -97,18 +92,18 @@ static void put_docs(struct buf *out, const struct command *c) {
     size_t arguments = *c->syntax != 0, fields = (old ? 7u : 4u + internal) + arguments + (subcommands > 0);
     resp_bulk(out, bytes_str(c->name));
     resp_map(out, fields);
-    put_text(out, "summary", c->summary);
-    put_text(out, "since", c->since);
-    put_text(out, "group", command_group(c));
-    put_text(out, "complexity", c->complexity);
+    resp_field_str(out, "summary", c->summary);
+    resp_field_str(out, "since", c->since);
+    resp_field_str(out, "group", command_group(c));
+    resp_field_str(out, "complexity", c->complexity);
     if (old || internal) {
         resp_bulk(out, bytes_str("doc_flags"));
         resp_set(out, 1);
         resp_status(out, old ? "deprecated" : "syscmd");
     }
     if (old) {
-        put_text(out, "deprecated_since", c->outdated.since);
-        put_text(out, "replaced_by", c->outdated.instead);
+        resp_field_str(out, "deprecated_since", c->outdated.since);
+        resp_field_str(out, "replaced_by", c->outdated.instead);
     }
     if (arguments) {
         resp_bulk(out, bytes_str("arguments"));
@@ -152,8 +147,7 @@ static void command_list(struct call *call) {
         found++;
     }
     resp_array(call->out, found);
-    buf_put_bytes(call->out, buf_bytes(&names));
-    buf_fini(&names);
+    buf_pour(&names, call->out);
 }
 
 /* `flags`: each key comes with what the command does to it. */
@@ -172,8 +166,7 @@ static void put_keys(struct call *call, const struct command *c, const struct by
         }
     if (count || traits_has(c, "no_mandatory_keys")) resp_array(call->out, count);
     else resp_error(call->out, "ERR Invalid arguments specified for command");
-    buf_put_bytes(call->out, buf_bytes(&keys));
-    buf_fini(&keys);
+    buf_pour(&keys, call->out);
     description_fini(&d);
 }
 

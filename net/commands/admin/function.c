@@ -198,15 +198,10 @@ static void function_flush(struct call *call) {
 
 /* ----------------------------------------------------------------------- LIST */
 
-static void put_text(struct buf *out, const char *name, struct bytes text) {
-    resp_bulk(out, bytes_str(name));
-    resp_bulk(out, text);
-}
-
 static void put_function(struct buf *out, const struct function *f) {
     size_t flags = 0;
     resp_map(out, 3);
-    put_text(out, "name", buf_bytes(&f->name));
+    resp_field(out, "name", buf_bytes(&f->name));
     resp_bulk(out, bytes_str("description"));
     if (f->has_description) resp_bulk(out, buf_bytes(&f->description));
     else resp_null(out);
@@ -219,12 +214,12 @@ static void put_function(struct buf *out, const struct function *f) {
 
 static void put_library(struct buf *out, const struct library *library, bool with_code) {
     resp_map(out, with_code ? 4 : 3);
-    put_text(out, "library_name", buf_bytes(&library->name));
-    put_text(out, "engine", bytes_str("LUA"));
+    resp_field(out, "library_name", buf_bytes(&library->name));
+    resp_field(out, "engine", bytes_str("LUA"));
     resp_bulk(out, bytes_str("functions"));
     resp_array(out, library->function_count);
     for (const struct function *f = library->functions; f; f = f->next) put_function(out, f);
-    if (with_code) put_text(out, "library_code", buf_bytes(&library->code));
+    if (with_code) resp_field(out, "library_code", buf_bytes(&library->code));
 }
 
 /* [LIBRARYNAME pattern] [WITHCODE] */
@@ -275,11 +270,10 @@ static void put_running(struct call *call) {
         return;
     }
     resp_map(call->out, 3);
-    put_text(call->out, "name", bytes_str(found.name));
+    resp_field(call->out, "name", bytes_str(found.name));
     resp_bulk(call->out, bytes_str("command"));
     buf_put_bytes(call->out, buf_bytes(&command));
-    resp_bulk(call->out, bytes_str("duration_ms"));
-    resp_integer(call->out, (call->mono_us - found.since_us) / 1000);
+    resp_field_integer(call->out, "duration_ms", (call->mono_us - found.since_us) / 1000);
     buf_fini(&command);
 }
 
@@ -291,10 +285,8 @@ static void function_stats(struct call *call) {
     resp_map(call->out, 1);
     resp_bulk(call->out, bytes_str("LUA"));
     resp_map(call->out, 2);
-    resp_bulk(call->out, bytes_str("libraries_count"));
-    resp_integer(call->out, (int64_t)all->count);
-    resp_bulk(call->out, bytes_str("functions_count"));
-    resp_integer(call->out, (int64_t)all->function_count);
+    resp_field_integer(call->out, "libraries_count", (int64_t)all->count);
+    resp_field_integer(call->out, "functions_count", (int64_t)all->function_count);
 }
 
 static void function_kill(struct call *call) { call_kill(call, true); }

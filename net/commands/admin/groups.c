@@ -178,10 +178,8 @@ static void sum_cross_slot(const struct call *call, const struct overview *o, st
 static void begin_preview(struct buf *out, unsigned slots, struct bytes refusal, struct bytes cross_slot, size_t groups) {
     resp_map(out, 4);
     put_number(out, "slots-to-move", slots);
-    resp_bulk(out, bytes_str("refusal"));
-    resp_bulk(out, refusal);
-    resp_bulk(out, bytes_str("cross-slot"));
-    resp_bulk(out, cross_slot);
+    resp_field(out, "refusal", refusal);
+    resp_field(out, "cross-slot", cross_slot);
     resp_bulk(out, bytes_str("groups"));
     resp_array(out, groups);
 }

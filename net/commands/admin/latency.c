@@ -49,8 +49,7 @@ static void latency_latest(struct call *call) {
         mem_free(of);
     }
     resp_array(call->out, count);
-    buf_put_bytes(call->out, buf_bytes(&rows));
-    buf_fini(&rows);
+    buf_pour(&rows, call->out);
 }
 
 static void latency_history(struct call *call) {
@@ -176,12 +175,10 @@ static void put_histogram(struct buf *out, const struct command_totals *t) {
         told = calls;
         while (i + 1 < LATENCY_BUCKETS && us < latency_bucket_us(i + 1)) us *= 2;
     }
-    resp_bulk(out, bytes_str("calls"));
-    resp_integer(out, (int64_t)t->calls);
+    resp_field_integer(out, "calls", (int64_t)t->calls);
     resp_bulk(out, bytes_str("histogram_usec"));
     resp_map(out, count);
-    buf_put_bytes(out, buf_bytes(&pairs));
-    buf_fini(&pairs);
+    buf_pour(&pairs, out);
 }
 
 static bool is_asked_for(const struct call *call, const struct command *c) {
@@ -206,8 +203,7 @@ static void latency_histogram(struct call *call) {
         count++;
     }
     resp_map(call->out, count);
-    buf_put_bytes(call->out, buf_bytes(&maps));
-    buf_fini(&maps);
+    buf_pour(&maps, call->out);
     mem_free(totals);
 }
 

@@ -46,8 +46,7 @@ static void put_leaf(struct buf *out, const struct leaf_info *leaf) {
     resp_map(out, text_count / 2 + number_count);
     for (size_t i = 0; i < text_count; i++) resp_bulk(out, bytes_str(texts[i]));
     for (size_t i = 0; i < number_count; i++) {
-        resp_bulk(out, bytes_str(numbers[i].name));
-        resp_integer(out, (int64_t)numbers[i].value);
+        resp_field_integer(out, numbers[i].name, (int64_t)numbers[i].value);
     }
 }
 

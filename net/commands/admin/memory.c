@@ -45,8 +45,7 @@ static struct usage take_usage(struct call *call) {
 }
 
 static void put_number(struct call *call, const char *name, uint64_t value) {
-    resp_bulk(call->out, bytes_str(name));
-    resp_integer(call->out, (int64_t)value);
+    resp_field_integer(call->out, name, (int64_t)value);
 }
 
 static void put_ratio(struct call *call, const char *name, double part, double of) {

@@ -118,8 +118,7 @@ static void list_channels(struct call *call, enum subject subject) {
     }
     pubsub_each(call->session->host->channels, subject, add_name, &l);
     resp_array(call->out, l.count);
-    buf_put_bytes(call->out, buf_bytes(&l.names));
-    buf_fini(&l.names);
+    buf_pour(&l.names, call->out);
 }
 
 static void pubsub_channels(struct call *call) { list_channels(call, SUBJECT_CHANNEL); }

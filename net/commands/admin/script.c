@@ -383,8 +383,7 @@ bool call_collects(struct call *call) {
     s->wait.worked_us = j->took_us;
     if (s->report) report_add(s->report, j->session.report);
     call->passes_secret = j->call.passes_secret;
-    s->script_lines.len = 0;
-    buf_put_bytes(&s->script_lines, buf_bytes(&j->session.script_lines));
+    buf_set(&s->script_lines, buf_bytes(&j->session.script_lines));
     if (j->session.written) session_list_writes(s);
     written_take(call->node->gossip, &s->written, j->session.written);
     for (uint32_t i = 0; session_next_written(&j->session, SINCE_WAIT, &i); i++) session_wrote(s, i);

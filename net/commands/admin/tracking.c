@@ -160,8 +160,7 @@ static void client_trackinginfo(struct call *call) {
     resp_map(call->out, 3);
     resp_bulk(call->out, bytes_str("flags"));
     put_flags(call);
-    resp_bulk(call->out, bytes_str("redirect"));
-    resp_integer(call->out, redirection(call->session));
+    resp_field_integer(call->out, "redirect", redirection(call->session));
     resp_bulk(call->out, bytes_str("prefixes"));
     resp_array(call->out, count);
     for (size_t i = 0; i < count; i++) resp_bulk(call->out, prefixes[i]);

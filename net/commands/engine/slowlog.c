@@ -74,8 +74,7 @@ void command_ran_in_script(const struct call *call) {
 static void put_lines(const struct call *call, struct buf *lines) {
     struct session *s = call->session;
     put_line(call, s->peer, lines);
-    buf_put_bytes(lines, buf_bytes(&s->script_lines));
-    buf_fini(&s->script_lines);
+    buf_pour(&s->script_lines, lines);
 }
 
 void command_show_slow(struct session *s, const struct command_record *r) {

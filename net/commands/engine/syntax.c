@@ -32,15 +32,10 @@ static const char *type_of(struct bytes name) {
     return "string";
 }
 
-static void put_text(struct buf *out, const char *name, struct bytes value) {
-    resp_bulk(out, bytes_str(name));
-    resp_bulk(out, value);
-}
-
 static void put_name(struct buf *out, const char *field, struct bytes name) {
     struct buf small = {0};
     for (size_t i = 0; i < name.len; i++) buf_put_byte(&small, (uint8_t)tolower(name.data[i]));
-    put_text(out, field, buf_bytes(&small));
+    resp_field(out, field, buf_bytes(&small));
     buf_fini(&small);
 }
 
@@ -56,13 +51,12 @@ static void put_argument(struct buf *out, struct argument *a) {
     fields += flags > 0;
     resp_map(out, fields);
     put_name(out, "name", a->name);
-    put_text(out, "type", bytes_str(a->type));
+    resp_field(out, "type", bytes_str(a->type));
     if (!a->part_count) put_name(out, "display_text", a->name);
     if (is_key) {
-        resp_bulk(out, bytes_str("key_spec_index"));
-        resp_integer(out, keys++);
+        resp_field_integer(out, "key_spec_index", keys++);
     }
-    if (a->token.len) put_text(out, "token", a->token);
+    if (a->token.len) resp_field(out, "token", a->token);
     if (flags) {
         resp_bulk(out, bytes_str("flags"));
         resp_set(out, flags);
@@ -198,6 +192,5 @@ void syntax_reply(const char *syntax, struct buf *out) {
         put_argument(&replies, &a);
     }
     resp_array(out, count);
-    buf_put_bytes(out, buf_bytes(&replies));
-    buf_fini(&replies);
+    buf_pour(&replies, out);
 }

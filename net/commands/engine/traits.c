@@ -76,8 +76,7 @@ bool traits_has_category(const struct command *c, struct bytes category) {
 
 static void put_set(struct buf *out, size_t count, struct buf *members) {
     resp_set(out, count);
-    buf_put_bytes(out, buf_bytes(members));
-    buf_fini(members);
+    buf_pour(members, out);
 }
 
 void traits_put_flags(struct buf *out, const struct command *c) {
@@ -119,17 +118,11 @@ void traits_put_tips(struct buf *out, const struct command *c) {
 
 /* ------------------------------------------------------------------- keys */
 
-static void put_number(struct buf *out, const char *name, int value) {
-    resp_bulk(out, bytes_str(name));
-    resp_integer(out, value);
-}
-
 /* Begins the description of a place, which has a type and `fields` numbers. */
 static void put_place(struct buf *out, const char *name, const char *type, size_t fields) {
     resp_bulk(out, bytes_str(name));
     resp_map(out, 2);
-    resp_bulk(out, bytes_str("type"));
-    resp_bulk(out, bytes_str(type));
+    resp_field_str(out, "type", type);
     resp_bulk(out, bytes_str("spec"));
     resp_map(out, fields);
 }
@@ -147,12 +140,11 @@ static void put_spec(struct buf *out, const struct key_spec *s) {
     traits_put_key_flags(out, s->flags);
     put_place(out, "begin_search", s->unknown ? "unknown" : s->word.len ? "keyword" : "index", s->unknown ? 0 : s->word.len ? 2 : 1);
     if (s->word.len) {
-        resp_bulk(out, bytes_str("keyword"));
-        resp_bulk(out, s->word);
+        resp_field(out, "keyword", s->word);
     }
-    if (!s->unknown) put_number(out, s->word.len ? "startfrom" : "index", s->first);
+    if (!s->unknown) resp_field_integer(out, s->word.len ? "startfrom" : "index", s->first);
     put_place(out, "find_keys", s->unknown ? "unknown" : s->counted ? "keynum" : "range", s->unknown ? 0 : 3);
-    for (int i = 0; i < 3 && !s->unknown; i++) put_number(out, s->counted ? counted[i] : range[i], s->numbers[i]);
+    for (int i = 0; i < 3 && !s->unknown; i++) resp_field_integer(out, s->counted ? counted[i] : range[i], s->numbers[i]);
 }
 
 /* Unlisted specifications are the last ones. */

@@ -52,8 +52,7 @@ static void list_pending(struct call *call, const struct stream *s, uint64_t gro
         resp_integer(&entries, (int64_t)pending.deliveries);
     }
     resp_array(call->out, (size_t)count);
-    buf_put_bytes(call->out, buf_bytes(&entries));
-    buf_fini(&entries);
+    buf_pour(&entries, call->out);
 }
 
 /* Replies how many entries are pending, the first and last of them, and how many each consumer has. */

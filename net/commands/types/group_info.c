@@ -134,11 +134,6 @@ void read_content(const struct stream *s, uint64_t group, bool entries, struct g
 
 /* --------------------------------------------------------------------- XINFO */
 
-static void put_text(struct buf *out, const char *name, struct bytes text) {
-    resp_bulk(out, bytes_str(name));
-    resp_bulk(out, text);
-}
-
 static void put_read(struct buf *out, const struct group_position *position) {
     resp_bulk(out, bytes_str("entries-read"));
     if (position->read == GROUP_READ_UNKNOWN) resp_null(out);
@@ -172,7 +167,7 @@ static void xinfo_groups(struct call *call) {
         struct group g;
         open_group(call, &s, groups[i].name, &g);
         resp_map(call->out, 6);
-        put_text(call->out, "name", groups[i].name);
+        resp_field(call->out, "name", groups[i].name);
         put_number(call->out, "consumers", count_part(&s, g.hash, GROUP_CONSUMER));
         put_number(call->out, "pending", count_part(&s, g.hash, GROUP_PENDING));
         put_named_id(call->out, "last-delivered-id", group_last(&g.position));
@@ -200,7 +195,7 @@ static void xinfo_consumers(struct call *call) {
     resp_array(call->out, content.consumer_count);
     for (const struct consumer *c = content.consumers; c < content.consumers + content.consumer_count; c++) {
         resp_map(call->out, 4);
-        put_text(call->out, "name", c->name);
+        resp_field(call->out, "name", c->name);
         put_number(call->out, "pending", c->pending);
         resp_field_integer(call->out, "idle", ms_since(call, last_seen_ms(call, &s, group, c)));
         resp_field_integer(call->out, "inactive", c->times.active_ms == GROUP_NEVER_ACTIVE ? -1 : ms_since(call, c->times.active_ms));
@@ -222,7 +217,7 @@ static uint64_t at_most(uint64_t count, uint64_t most) { return most && count > 
 static void put_consumer(struct buf *out, const struct group_content *content, const struct consumer *c, uint64_t most) {
     uint64_t shown = at_most(c->pending, most);
     resp_map(out, 5);
-    put_text(out, "name", c->name);
+    resp_field(out, "name", c->name);
     resp_field_integer(out, "seen-time", c->times.seen_ms);
     resp_field_integer(out, "active-time", c->times.active_ms);
     put_number(out, "pel-count", c->pending);
@@ -239,7 +234,7 @@ static void put_group(struct call *call, const struct stream *s, struct bytes na
     read_content(s, g.hash, true, &content);
     uint64_t shown = at_most(content.pending_count, most);
     resp_map(out, 7);
-    put_text(out, "name", name);
+    resp_field(out, "name", name);
     put_named_id(out, "last-delivered-id", group_last(&g.position));
     put_read(out, &g.position);
     put_lag(out, s, &g.position);

@@ -174,8 +174,7 @@ static void cmd_zrandmember(struct call *call) { random_fields(call, KEY_ZSET, "
 
 /* Copies the name, since removing the member frees it. */
 static void pop_one(struct pick *p, struct buf *name) {
-    name->len = 0;
-    buf_put_bytes(name, field_name(draw(p)));
+    buf_set(name, field_name(draw(p)));
     resp_bulk(p->call->out, buf_bytes(name));
     shard_remove_field(p->place.shard, p->place.ref, KEY_SET, buf_bytes(name), p->call->now_ms);
 }

@@ -150,8 +150,7 @@ static void reply_matches(struct call *call, const struct match *matches, size_t
         put_range(call, matches[i].b_end, matches[i].len);
         if (o->with_len) resp_integer(call->out, (int64_t)matches[i].len);
     }
-    resp_bulk(call->out, bytes_str("len"));
-    resp_integer(call->out, len);
+    resp_field_integer(call->out, "len", len);
 }
 
 static void reply_lcs(struct call *call, struct lcs *l, const struct lcs_options *o) {

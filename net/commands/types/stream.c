@@ -633,8 +633,7 @@ static void cmd_xsetid(struct call *call) {
 /* ----------------------------------------------------------------------- XINFO */
 
 void put_number(struct buf *out, const char *name, uint64_t number) {
-    resp_bulk(out, bytes_str(name));
-    resp_integer(out, (int64_t)number);
+    resp_field_integer(out, name, (int64_t)number);
 }
 void put_named_id(struct buf *out, const char *name, struct stream_id id) {
     resp_bulk(out, bytes_str(name));

@@ -58,8 +58,7 @@ void multi_key_merge(const struct command *command, struct bytes groups, struct 
     }
     if (!sum.len) resp_array(out, groups.len);
     for (size_t key = 0; !sum.len && key < groups.len; key++) buf_put_bytes(out, reply_take_element(&replies[groups.data[key]]));
-    buf_put_bytes(out, buf_bytes(&sum));
-    buf_fini(&sum);
+    buf_pour(&sum, out);
 }
 
 static void send_part(struct call *call, const uint8_t *groups, unsigned group) {

@@ -52,8 +52,7 @@ void slot_set_pack(const struct slot_set *s, struct buf *out) {
         count++;
     }
     pack_number(out, count);
-    buf_put_bytes(out, buf_bytes(&ranges));
-    buf_fini(&ranges);
+    buf_pour(&ranges, out);
 }
 
 void slot_set_unpack(struct unpacker *u, struct slot_set *out) {

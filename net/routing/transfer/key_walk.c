@@ -111,8 +111,7 @@ enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_
     w->cursor.uses = uses > 0 ? (unsigned)uses : 0;
     enum packed packed = key_slices_pack(&w->cursor, &(struct rdb_key){shard_of(w), k->key, w->node->replicas, now_ms}, out);
     if (packed != PACKED_PART) return packed == PACKED_ALL ? KEY_SLICE_DONE : KEY_SLICE_UNKNOWN;
-    w->sliced_name.len = 0;
-    buf_put_bytes(&w->sliced_name, key_name(k->key));
+    buf_set(&w->sliced_name, key_name(k->key));
     return stay(w, KEY_SLICE_PART);
 }
 
